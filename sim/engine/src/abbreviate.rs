@@ -1,6 +1,6 @@
-//! Long texts, such as padded values, in few characters.
+//! Abbreviates long texts, such as padded values.
 
-/// The beginning and the end of a text that is longer than about `chars_max`, with the number of characters left out.
+/// Replaces the middle of a text longer than about `chars_max` with the number of omitted characters.
 pub(crate) fn shorten(text: &str, chars_max: usize) -> String {
     let chars = text.chars().count();
     if chars <= chars_max {
@@ -12,20 +12,20 @@ pub(crate) fn shorten(text: &str, chars_max: usize) -> String {
     format!("{head}…({} more)…{end}", chars - chars_max)
 }
 
-/// Replaces a character that is repeated many times, as in padded values, by one with its count.
+/// Replaces a long run of one character, as in padded values, with the character and its count.
 pub(crate) fn collapse_runs(text: &str) -> String {
     const RUN_MIN: usize = 20;
-    let (mut brief, mut rest) = (String::new(), text);
+    let (mut collapsed, mut rest) = (String::new(), text);
     while let Some(one) = rest.chars().next() {
         let run = rest.chars().take_while(|other| *other == one).count();
         let (run_text, after) = rest.split_at(run * one.len_utf8());
         match run < RUN_MIN {
-            true => brief.push_str(run_text),
-            false => brief.push_str(&format!("{one}×{run}")),
+            true => collapsed.push_str(run_text),
+            false => collapsed.push_str(&format!("{one}×{run}")),
         }
         rest = after;
     }
-    brief
+    collapsed
 }
 
 #[cfg(test)]

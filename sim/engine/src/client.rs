@@ -1,4 +1,4 @@
-//! Clients: sequential processes that ask nodes and remember the answers.
+//! Clients: sequential processes that send requests to nodes and record the history.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,24 +15,23 @@ use crate::plan::Workload;
 use crate::platform::{SimRuntime, global_now};
 use crate::process::{LiveNode, ProcessHandle};
 use crate::subject::{OpStatus, Serials, Subject};
-use crate::trace::Event;
-use crate::trace::Trace;
+use crate::trace::{Event, Trace};
 
-/// A client gives up on an answer after this long; what it asked for may still happen.
+/// A request that times out may still take effect.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A client that is to crash does so within this time after it has asked.
+/// A crashing client crashes within this time of its request.
 const CRASH_WITHIN: Duration = Duration::from_millis(30);
-/// The number of the client that goes on is higher by this than that of the one that crashed.
+/// Added to a crashed client's id to get that of its successor.
 const CLIENT_ID_STEP: u64 = 1_000;
 
-/// What clients of a subject did and saw.
+/// The client history of a subject.
 pub type OpHistory<S> = Vec<Operation<<S as Subject>::Op, <S as Subject>::Outcome>>;
 
-/// The record that all clients of a run share.
+/// The history and counters that all clients of a run share.
 pub struct ClientJournal<S: Subject>(Arc<JournalState<S>>);
 
-/// For each node the interface to a process of it, and the number of that process. Kept since making one takes longer than a request.
+/// Each node's process number and client API. Cached, since creating the API takes longer than a request.
 type ServiceCache<S> = Vec<Option<(u64, <S as Subject>::Service)>>;
 
 struct JournalState<S: Subject> {
@@ -53,14 +52,13 @@ impl<S: Subject> Clone for ClientJournal<S> {
 }
 
 impl<S: Subject> ClientJournal<S> {
-    /// An empty journal.
     pub fn new(trace: Trace, in_flight: InFlightOps) -> Self {
         let (forwarded, rejected, crashed, retried) = Default::default();
         let (recorder, services) = (Mutex::default(), Mutex::default());
         Self(Arc::new(JournalState { recorder, forwarded, rejected, crashed, retried, services, in_flight, trace }))
     }
 
-    /// Records that a client asks `node` for an operation.
+    /// Records that a client sends an operation to `node`.
     fn invoke(&self, client: u64, node: u32, op: S::Op) -> usize {
         self.0.in_flight.fetch_add(1, Ordering::Relaxed);
         let text = op.to_string();
@@ -89,7 +87,7 @@ impl<S: Subject> ClientJournal<S> {
         self.0.forwarded.load(Ordering::Relaxed)
     }
 
-    /// Writes that were not taken because a disk was full.
+    /// Writes that were rejected because a disk was full.
     pub fn rejected(&self) -> u64 {
         self.0.rejected.load(Ordering::Relaxed)
     }
@@ -99,7 +97,7 @@ impl<S: Subject> ClientJournal<S> {
         self.0.crashed.load(Ordering::Relaxed)
     }
 
-    /// Writes of unknown outcome that were tried once more.
+    /// Retries of writes of unknown outcome.
     pub fn retried(&self) -> u64 {
         self.0.retried.load(Ordering::Relaxed)
     }
@@ -108,23 +106,23 @@ impl<S: Subject> ClientJournal<S> {
         self.0.services.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Everything that was recorded, as the clients' history.
+    /// Takes the recorded history.
     pub fn finish(&self) -> OpHistory<S> {
         std::mem::take(&mut *self.0.recorder.lock().unwrap_or_else(PoisonError::into_inner)).finish()
     }
 }
 
-/// One client.
+/// One sequential client.
 pub struct SimClient<S: Subject> {
     subject: S,
     journal: ClientJournal<S>,
     rng: SplitMix,
     serials: Serials,
-    /// Decides when the client crashes and whether it tries again, from its own stream.
+    /// Decides when the client crashes and whether it retries.
     crash_rng: SplitMix,
     crash_per_mille: u32,
     memory: S::Memory,
-    /// Decides which operations depend on the client's memory, from its own stream.
+    /// Decides which operations are conditional on the client's memory.
     condition_rng: SplitMix,
 }
 
@@ -138,12 +136,12 @@ impl<S: Subject> SimClient<S> {
         Self { subject, journal, rng, serials, crash_rng, crash_per_mille: 0, memory, condition_rng }
     }
 
-    /// From now on the client crashes in this many of 1000 operations, and continues under another number.
+    /// Sets the share of operations in which the client crashes and continues under another id.
     pub fn set_crash_rate(&mut self, per_mille: u32) {
         self.crash_per_mille = per_mille;
     }
 
-    /// The operation to try after one with this outcome, if any: a new one, since the old one may still take effect.
+    /// The retry after this outcome, if any: a new operation, since the old one may still take effect.
     pub fn retry(&mut self, op: S::Op, outcome: &S::Outcome, workload: &Workload) -> Option<S::Op> {
         if S::fate(outcome) != OpStatus::Unknown || !self.crash_rng.chance(workload.retry_per_mille) {
             return None;
@@ -178,7 +176,7 @@ impl<S: Subject> SimClient<S> {
         self.subject.probe_read(&mut self.rng, &mut self.serials)
     }
 
-    /// The interface to the process that runs on a node.
+    /// The client API of the process that runs on a node.
     fn service(&self, node: u32, live: &LiveNode) -> S::Service {
         let at = node as usize;
         let mut services = self.journal.services();
@@ -191,7 +189,7 @@ impl<S: Subject> SimClient<S> {
         service
     }
 
-    /// What a node answers to an orchestrator; `None` if it has not answered `within` this time, or if no process runs there.
+    /// Probes a node's health; `None` if it does not respond `within` this time, or is down.
     pub async fn probe(&self, (machine, live): &ProcessHandle, within: Duration) -> Option<Health> {
         let service = self.service(machine.node(), &live()?);
         let (sender, receiver) = oneshot::channel();
@@ -199,13 +197,13 @@ impl<S: Subject> SimClient<S> {
         SimRuntime::timeout(within, receiver).await.ok()?.ok()?
     }
 
-    /// Drops the interfaces to all processes, so that what they hold is freed.
+    /// Drops the client APIs of all processes, to free what they hold.
     pub fn disconnect(&self) {
         self.journal.services().clear();
     }
 
-    /// Performs an operation on a node and records it. The request runs in the node's process; the way there and back
-    /// takes time, and a process that dies takes the answer with it.
+    /// Performs an operation on a node and records it. The request runs in the node's process. Both directions have
+    /// latency, and the response is lost if the process dies.
     pub async fn perform(&mut self, (machine, _): &ProcessHandle, live: &LiveNode, op: S::Op) -> S::Outcome {
         let client = self.serials.client;
         let index = self.journal.invoke(client, machine.node(), op.clone());

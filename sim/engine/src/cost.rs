@@ -1,7 +1,8 @@
-//! What the work of a node costs, and how much of it is allowed.
+//! The cost model: how long a node's work takes, and how much of it is allowed.
 //!
-//! The simulator counts every row of the state that a node reads, writes or passes over, including removed rows that the store still holds in
-//! memory. With a [price](Costs::row_price), that work takes simulated time on the thread that would do it in production:
+//! The simulator counts every row of the state that a node reads, writes or skips, including removed rows that the
+//! store still holds in memory. With a [price](Costs::row_price), that work takes simulated time on the thread that
+//! would do it in production:
 //!
 //! | thread | runs | delays |
 //! |---|---|---|
@@ -31,7 +32,7 @@ pub struct Costs {
     pub host_poll_max: Work,
     /// How many bytes of the state's values one request may hold at a time. Tracking them makes a run slower.
     pub request_bytes_max: Option<u64>,
-    /// Selects keys that do not count against the limits of commands and of the host while they have no value. They still take time.
+    /// Selects keys that are exempt from the command and host limits while they have no value. They still take time.
     pub exempts_removed: fn(&[u8]) -> bool,
 }
 
@@ -61,7 +62,7 @@ impl Costs {
         Self { command_max: Work { bytes, ..self.command_max }, ..self }
     }
 
-    /// Lets each row take so much simulated time.
+    /// Sets the simulated time that each row takes.
     #[must_use]
     pub fn with_row_price(self, row_price: Duration) -> Self {
         Self { row_price, ..self }
@@ -80,7 +81,7 @@ impl Costs {
 pub struct ApplyCall<'a> {
     /// The command; `None` for `on_deadline`.
     pub command: Option<&'a Bytes>,
-    /// The keys of the rows that it deleted.
+    /// The keys of the rows that the call deleted.
     pub deleted: &'a [Bytes],
 }
 

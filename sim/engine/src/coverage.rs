@@ -1,4 +1,4 @@
-//! What a sweep must have reached: a situation that never occurred was not tested.
+//! Coverage targets of a sweep: a situation that never occurred was not tested.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use crate::run::Stats;
 
 /// With fewer seeds a sweep is not expected to reach everything.
 pub const SEEDS_MIN: u64 = 1_000;
-/// With fewer seeds a sweep is not expected to cut a journal at every crash point.
+/// With fewer seeds a sweep is not expected to crash at every crash point.
 pub const SEEDS_MIN_FOR_POINTS: u64 = 2_000;
 
-/// Each situation, and how often at least it must occur in a thousand seeds.
+/// Each target, and its minimum count per thousand seeds.
 const REACHED: [(&str, u64); 58] = [
     ("cores that served alone", 250),
     ("outsiders as they were", 12),
@@ -73,7 +73,7 @@ const REACHED: [(&str, u64); 58] = [
     ("ticks", 2_000),
 ];
 
-/// The same for what happens to disks.
+/// The targets for disks.
 const DISKS: [(&str, u64); 10] = [
     ("operations undone by a kill", 2_000),
     ("torn writes", 20),
@@ -87,7 +87,7 @@ const DISKS: [(&str, u64); 10] = [
     ("misdirected writes", 8),
 ];
 
-/// The same for what happens to the network.
+/// The targets for the network.
 const NET: [(&str, u64); 5] = [
     ("connects that hung", 4_000),
     ("look-ups that failed", 500),
@@ -96,14 +96,14 @@ const NET: [(&str, u64); 5] = [
     ("late bytes of old connections", 10_000),
 ];
 
-/// What this many seeds should have reached and have not, one line for each. Empty if there are too few seeds to tell.
-/// `own` is what the clients of this subject must have met in a thousand seeds, and how often. It overrides a general minimum of the same name.
+/// The targets that a sweep of this many seeds has missed, one line each; empty if there are too few seeds. `own` has
+/// the subject's own targets, per thousand seeds. They override a general minimum of the same name.
 pub fn missing(seeds: u64, stats: &Stats, own: &[(&str, u64)]) -> Vec<String> {
     let mut missing = Vec::new();
     if seeds < SEEDS_MIN {
         return missing;
     }
-    let mut demand = |counts: &BTreeMap<&'static str, u64>, what: &str, least: u64| {
+    let mut require = |counts: &BTreeMap<&'static str, u64>, what: &str, least: u64| {
         let count = counts.get(what).copied().unwrap_or(0);
         if count < least {
             missing.push(format!("{what}: {count} times, expected at least {least}"));
@@ -112,15 +112,15 @@ pub fn missing(seeds: u64, stats: &Stats, own: &[(&str, u64)]) -> Vec<String> {
     let due = |of_a_thousand: u64| of_a_thousand * seeds / 1_000;
     let mut own = BTreeMap::from_iter(own.iter().copied());
     for (counts, general) in [(&stats.reached, &REACHED[..]), (&stats.disk, &DISKS), (&stats.net, &NET)] {
-        general.iter().for_each(|(what, least)| demand(counts, what, due(own.remove(what).unwrap_or(*least))));
+        general.iter().for_each(|(what, least)| require(counts, what, due(own.remove(what).unwrap_or(*least))));
     }
-    own.into_iter().for_each(|(what, least)| demand(&stats.reached, what, due(least)));
-    fault_classes().into_iter().for_each(|class| demand(&stats.faults, class, due(50)));
-    mistakes().for_each(|class| demand(&stats.faults, class, due(10)));
+    own.into_iter().for_each(|(what, least)| require(&stats.reached, what, due(least)));
+    fault_classes().into_iter().for_each(|class| require(&stats.faults, class, due(50)));
+    mistakes().for_each(|class| require(&stats.faults, class, due(10)));
     if seeds >= SEEDS_MIN_FOR_POINTS {
-        CRASH_POINTS.iter().for_each(|point| demand(&stats.points, point.name, 1));
+        CRASH_POINTS.iter().for_each(|point| require(&stats.points, point.name, 1));
     }
-    demand(&BTreeMap::from([("operations of unknown outcome", stats.unknown)]), "operations of unknown outcome", 100);
+    require(&BTreeMap::from([("operations of unknown outcome", stats.unknown)]), "operations of unknown outcome", 100);
     missing
 }
 
@@ -156,7 +156,7 @@ mod tests {
     #[test]
     fn unreached_situations_are_reported() {
         assert_eq!(missing(2_000, &full(), &OWN), Vec::<String>::new());
-        assert_eq!(missing(SEEDS_MIN - 1, &Stats::default(), &OWN), Vec::<String>::new(), "too few to tell");
+        assert_eq!(missing(SEEDS_MIN - 1, &Stats::default(), &OWN), Vec::<String>::new(), "too few seeds");
         let names = REACHED.iter().chain(&OWN).chain(&DISKS).chain(&NET).map(|(what, _)| *what);
         let names = names.chain(fault_classes()).chain(mistakes()).chain(CRASH_POINTS.iter().map(|point| point.name));
         for name in names {

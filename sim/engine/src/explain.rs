@@ -1,4 +1,5 @@
-//! Everything about a failing plan in one call: as few faults as possible, when it was decided, what led to it, and the page to look at.
+//! Explains a failing plan in one call: the shrunk plan, when the violation became inevitable, the events that led to
+//! it, and the timeline page.
 
 use std::fmt::Write as _;
 
@@ -9,18 +10,18 @@ use crate::shrink::{Failure, failure, shrink};
 use crate::subject::Subject;
 use crate::timeline;
 
-/// How much an explanation may cost.
+/// The budget of an explanation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Effort {
-    /// At most this many runs to make the plan smaller.
+    /// The maximum number of runs for shrinking.
     pub runs: u64,
-    /// This many futures from each of [`MOMENTS`] moments; with 0 the run is not taken back.
+    /// The number of futures to run from each of [`MOMENTS`] times; 0 disables the rewind.
     pub futures: u64,
     /// The number of threads. The result does not depend on it.
     pub jobs: usize,
 }
 
-/// From this many moments a run's future is drawn again.
+/// The number of times in a run from which its future is reseeded.
 pub const MOMENTS: usize = 9;
 
 /// A failing plan, explained.
@@ -30,12 +31,12 @@ pub struct Explained {
     pub plan: Plan,
     /// What happened, for a terminal. The first line is the property.
     pub text: String,
-    /// The [timeline] of the small plan's run.
+    /// The [timeline] of the shrunk plan's run.
     pub page: String,
 }
 
-/// Explains what a plan violates; `None` if it violates nothing. `name` and `commands` are for the page. `found` is called with the number of runs so far and
-/// every smaller plan, at once.
+/// Explains what a plan violates; `None` if it violates nothing. `name` and `commands` are for the page. `found` is
+/// called with the number of runs so far and each smaller plan, as soon as it is found.
 pub fn explain<S: Subject>(
     subject: &S,
     (plan, name): (&Plan, &str),
@@ -46,13 +47,13 @@ pub fn explain<S: Subject>(
     let check = |plan: &Plan| failure(&run(subject, plan, 0));
     let shrunk = shrink(plan, effort.runs, effort.jobs, check, found)?;
     let (mut report, recorded) = record(subject, &shrunk.plan);
-    report.file = Some(format!("{name}, made smaller"));
+    report.file = Some(format!("{name}, shrunk"));
     let by_ms = failure(&report).and_then(|Failure { by_ms, .. }| by_ms).unwrap_or(shrunk.plan.heal_ms);
     let moments = match effort.futures {
         0 => vec![],
         futures => rewind(&shrunk.plan, (&shrunk.class, by_ms), (MOMENTS, futures), effort.jobs, check),
     };
-    // Before the first fault only the timing differs: that is luck, and no event explains it.
+    // Before the first fault only the timing differs: no event explains that.
     let first_ms = shrunk.plan.faults.iter().map(|fault| fault.at_ms).min().unwrap_or(0);
     let between =
         decided(&moments).filter(|(_, to)| *to >= first_ms).map(|(from, to)| (from * 1_000_000, to * 1_000_000));
@@ -60,17 +61,23 @@ pub fn explain<S: Subject>(
     Some(Explained { plan: shrunk.plan, text: text + &futures(&moments), page })
 }
 
-/// The table of a run that was taken back.
+/// The results of a rewind, as a table.
 fn futures(moments: &[Moment]) -> String {
     let Some(last) = moments.last() else { return String::new() };
-    let mut text = "\nThe same run with another future from a moment on:\n".to_owned();
+    let mut text = "\nThe same run, reseeded from a given time on:\n".to_owned();
     for Moment { at_ms, failed, futures } in moments {
         let _ = writeln!(text, "  {:>3}.{:03} s  {failed:>2} of {futures} violate it", at_ms / 1_000, at_ms % 1_000);
     }
     text += match decided(moments) {
-        Some(_) => "Where the number rises, it was decided. Before the first fault, that is only luck in the timing.\n",
-        None if last.failed > last.futures / 2 => "The number does not rise: it takes these faults, and no luck.\n",
-        None => "The number stays low: it was decided at the very end.\n",
+        Some(_) => {
+            "Where the count rises, the violation became inevitable. A rise before the first fault is only \
+                    timing.\n"
+        }
+        None if last.failed > last.futures / 2 => {
+            "The count does not rise: these faults are enough, whatever the \
+    timing.\n"
+        }
+        None => "The count stays low: the violation became inevitable only at the very end.\n",
     };
     text
 }

@@ -1,4 +1,4 @@
-//! What clients are promised beyond safety: that they are served in runs of [maintenance](Maintenance), and that time is not fast.
+//! Guarantees beyond safety: availability in [maintenance](Maintenance) runs, and a cluster time that never runs fast.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::plan::{FaultKind, Maintenance, Plan};
 use crate::property::{ALL_WRITES_COMPLETE, SERVES_WITH_A_QUORUM};
 use crate::subject::{Applied, OpStatus, Subject};
 
-/// Judges what clients were answered.
+/// Checks availability in the client history.
 pub(crate) fn check<S: Subject>(plan: &Plan, history: &OpHistory<S>) -> Result<(), Violation> {
     let first = |wanted: OpStatus, from_ns| {
         // Client 0 only checks whether the cluster has healed.
@@ -28,15 +28,15 @@ pub(crate) fn check<S: Subject>(plan: &Plan, history: &OpHistory<S>) -> Result<(
         Some(Maintenance::OneMissing { from_ms }) => {
             let from_ns = from_ms * 1_000_000;
             let text = "this was refused, although a quorum was there all the time, and nothing went wrong";
-            let refused = first(OpStatus::NotApplied, from_ns).or_else(|| first(OpStatus::Unknown, from_ns));
-            refused.map(|index| (SERVES_WITH_A_QUORUM, text, index))
+            let rejected = first(OpStatus::NotApplied, from_ns).or_else(|| first(OpStatus::Unknown, from_ns));
+            rejected.map(|index| (SERVES_WITH_A_QUORUM, text, index))
         }
         Some(Maintenance::AllAtOnce | Maintenance::SlowCommand) | None => None,
     };
     found.map_or(Ok(()), |(property, text, index)| Err(Violation::new(property, text.to_owned(), [index])))
 }
 
-/// Checks the cluster's time at writes that were answered: each with its operation, and its index in the log.
+/// Checks the cluster time of acknowledged writes, each given by its operation and its log index.
 pub(crate) fn check_time<S: Subject>(
     plan: &Plan,
     history: &OpHistory<S>,
@@ -52,9 +52,9 @@ pub(crate) fn check_time<S: Subject>(
     let mut writes: Vec<(u64, Write)> = written.iter().filter_map(write).collect();
     writes.sort_unstable_by_key(|(index, _)| *index);
     let writes: Vec<Write> = writes.into_iter().map(|(_, write)| write).collect();
-    // A clock that steps forward counts for as long as a leader stays confirmed, which is ten heartbeats.
+    // A forward step counts for at most the time that a leader stays confirmed: ten heartbeats.
     let lasts_ms = 10 * plan.setup.heartbeat_ms;
-    // Of clocks that step together, only that of the leader counts.
+    // Of clocks that step together, only the leader's counts.
     let mut ahead: BTreeMap<u64, u64> = BTreeMap::new();
     for fault in &plan.faults {
         if let FaultKind::ClockStep(_, ms) = fault.kind {

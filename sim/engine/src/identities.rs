@@ -1,7 +1,7 @@
-//! The identities that machines had, and the configurations that are in force.
+//! The node ids that machines have had, and the Raft configurations in force.
 //!
-//! A machine that loses its data comes back as another node: this is another *life* of the machine. Promises are checked for
-//! each life, not for each machine.
+//! A machine that loses its data comes back as another node: a new *generation* of the machine. Invariants are checked
+//! per generation, not per machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,15 +11,15 @@ use quorate::inside::raft::types::{Types, log_id_from, membership_from};
 
 use crate::platform::SimRuntime;
 
-/// A life is the machine's number, plus the count of its earlier lives shifted by this many bits.
+/// A generation is the machine's number, plus the count of its earlier generations shifted by this many bits.
 const GENERATION_SHIFT: u32 = 32;
 
-/// The number of a machine's life; the first life has the machine's own number.
+/// The first generation has the machine's own number.
 fn generation(machine: u32, wipes: u64) -> u64 {
     u64::from(machine) | wipes << GENERATION_SHIFT
 }
 
-/// The machine that a life belongs to.
+/// The machine of a generation.
 pub(crate) fn machine_of(generation: u64) -> u32 {
     generation as u32
 }
@@ -37,9 +37,9 @@ struct RaftConfig {
 struct IdentityTable {
     /// How often a machine has lost its data.
     wipes: BTreeMap<u32, u64>,
-    /// The ids of machines, in their present lives.
+    /// The node id of each machine's current generation.
     ids: BTreeMap<u32, u64>,
-    /// The life that an id belongs to.
+    /// The generation that owns each id.
     owners: BTreeMap<u64, u64>,
     /// Ids whose nodes have lost their data.
     lost: BTreeSet<u64>,
@@ -57,9 +57,9 @@ struct IdentityTable {
     changes: usize,
     /// Ids of nodes that must not become members.
     foreign_ids: BTreeSet<u64>,
-    /// A removal that was asked for and is not done yet.
+    /// A removal that was requested and is not finished.
     leaving: Option<u64>,
-    /// Every removal that was ever asked for.
+    /// Every removal that was ever requested.
     removals: BTreeSet<u64>,
 }
 
@@ -69,7 +69,7 @@ impl IdentityTable {
         self.configs.get(&self.committed?)
     }
 
-    /// These voters as they would be if this learner became one: it replaces the former life of its machine, if that votes.
+    /// The voters after this learner's promotion: it replaces any earlier generation of its machine.
     fn promoted(&self, voters: &BTreeSet<u64>, learner: u64) -> BTreeSet<u64> {
         let machine = |id: &u64| self.owners.get(id).map(|generation| machine_of(*generation));
         let others = voters.iter().copied().filter(|id| machine(id) != machine(&learner));
@@ -77,7 +77,7 @@ impl IdentityTable {
     }
 }
 
-/// See the module. Clones share it.
+/// Tracks node ids and configurations. Clones share the state.
 #[derive(Clone, Debug, Default)]
 pub struct Identities(Arc<Mutex<IdentityTable>>);
 
@@ -95,12 +95,12 @@ impl Identities {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The present life of a machine.
+    /// The current generation of a machine.
     pub(crate) fn generation(&self, machine: u32) -> u64 {
         generation(machine, self.lock().wipes.get(&machine).copied().unwrap_or(0))
     }
 
-    /// A machine has lost its data, or is about to: the node that made its promises never comes back.
+    /// Records that a machine has lost its data, or is about to: its node never comes back.
     pub(crate) fn record_loss(&self, machine: u32) {
         let mut state = self.lock();
         if let Some(id) = state.ids.get(&machine).copied() {
@@ -108,7 +108,7 @@ impl Identities {
         }
     }
 
-    /// A machine begins another life, without data.
+    /// Starts a machine's next generation, without data.
     pub(crate) fn next_generation(&self, machine: u32) {
         let mut state = self.lock();
         if let Some(id) = state.ids.remove(&machine) {
@@ -120,7 +120,7 @@ impl Identities {
     /// Records that a machine's node has this id.
     ///
     /// # Errors
-    /// Another life has the id, or this life has another id.
+    /// Another generation has the id, or this generation has another id.
     pub(crate) fn record_id(&self, machine: u32, id: u64) -> Result<(), String> {
         let own = self.generation(machine);
         let mut state = self.lock();
@@ -137,8 +137,8 @@ impl Identities {
         Ok(())
     }
 
-    /// Two machines had this id before there was a cluster, and `yields` begins again: the id belongs to `stays`, whichever machine
-    /// reported it first.
+    /// Two machines had this id before the bootstrap, and `yields` is reset: the id belongs to `stays`, whichever
+    /// machine reported it first.
     pub(crate) fn resolve_clone(&self, id: u64, stays: u32, yields: u32) {
         let own = self.generation(stays);
         let mut state = self.lock();
@@ -150,7 +150,7 @@ impl Identities {
         }
     }
 
-    /// Records what a machine's node says about the membership. Returns only what is new.
+    /// Records the membership that a machine's node reports. Returns only what is new.
     pub(crate) fn observe(&self, machine: u32, metrics: &RaftMetrics<Types<SimRuntime>>) -> ConfigUpdate {
         let mut state = self.lock();
         let mut update = ConfigUpdate::default();
@@ -188,7 +188,7 @@ impl Identities {
         self.lock().changes
     }
 
-    /// The node with this id must not become a member.
+    /// Records that the node with this id must not become a member.
     pub(crate) fn mark_foreign(&self, id: u64) {
         self.lock().foreign_ids.insert(id);
     }
@@ -204,15 +204,15 @@ impl Identities {
         self.lock().initial_members
     }
 
-    /// Whether a reported membership named this id, or none was reported yet: in memory a cluster may be bootstrapped by
-    /// second lives.
+    /// Whether a reported membership named this id, or none was reported yet: second generations may bootstrap an
+    /// in-memory cluster.
     pub(crate) fn was_member(&self, id: u64) -> bool {
         let state = self.lock();
         state.named.is_empty() || state.named.contains(&id)
     }
 
-    /// The voters of the configurations that may be in force now: the newest committed one, those that came after it, and
-    /// each of them without the member whose removal was asked for. Empty before the cluster is bootstrapped.
+    /// The voters of the configurations that may be in force: the newest committed one, all later ones, and each of
+    /// them without the member whose removal was requested. Empty before the bootstrap.
     fn voters_in_force(state: &IdentityTable) -> Vec<(BTreeSet<u64>, &BTreeSet<u64>)> {
         let mut all = Vec::new();
         for config in state.configs.values() {
@@ -229,8 +229,8 @@ impl Identities {
         all
     }
 
-    /// Whether the voters that are lost, and the members on these machines, are a minority of every configuration in force,
-    /// also after a learner was promoted; `None` if there is no configuration yet.
+    /// Whether the voters that are lost, and the members on these machines, are a minority of every configuration in
+    /// force, also after a learner was promoted; `None` if there is no configuration yet.
     pub(crate) fn are_a_minority(&self, machines: &BTreeSet<u32>) -> Option<bool> {
         let state = self.lock();
         let owner = |id: &u64| state.owners.get(id).map(|generation| machine_of(*generation));
@@ -247,8 +247,8 @@ impl Identities {
         (!in_force.is_empty()).then(|| in_force.iter().all(|(voters, members)| within(voters, members)))
     }
 
-    /// Whether these machines, in their present lives, are a majority of every configuration in force, also after a learner
-    /// was promoted.
+    /// Whether the current generations of these machines are a majority of every configuration in force, also after a
+    /// learner's promotion.
     pub(crate) fn are_a_quorum(&self, machines: &[u32]) -> bool {
         let state = self.lock();
         let ids: BTreeSet<u64> = machines.iter().filter_map(|machine| state.ids.get(machine).copied()).collect();
@@ -266,7 +266,7 @@ impl Identities {
         state.committed().zip(id).is_some_and(|(config, id)| config.voters.iter().all(|half| half.contains(id)))
     }
 
-    /// Whether there is a committed configuration, and a machine's node is no member of the newest one.
+    /// Whether there is a committed configuration, and a machine's node is not a member of the newest one.
     pub(crate) fn has_left(&self, machine: u32) -> bool {
         let state = self.lock();
         let id = state.ids.get(&machine);
@@ -292,7 +292,7 @@ impl Identities {
         state.ids.get(&machine).copied().filter(|id| config.members.contains(id))
     }
 
-    /// A member of a configuration in force that is the node of this machine, in this life or another; voters come first.
+    /// A member of a configuration in force that belongs to any generation of this machine; voters come first.
     pub(crate) fn member_at(&self, machine: u32) -> Option<u64> {
         let state = self.lock();
         let of = |id: &&u64| state.owners.get(id).is_some_and(|generation| machine_of(*generation) == machine);
@@ -319,23 +319,23 @@ impl Identities {
         self.lock().joined.contains(&machine)
     }
 
-    /// Records that a removal was asked for; `None`: that it is over.
+    /// Records that a removal is in progress, or with `None` that it is over.
     pub(crate) fn set_leaving(&self, id: Option<u64>) {
         self.lock().leaving = id;
     }
 
-    /// Records that an operator has asked for a removal.
+    /// Records that an operator has requested a removal.
     pub(crate) fn record_removal(&self, id: u64) {
         self.lock().removals.insert(id);
     }
 
-    /// Whether an operator ever asked for the removal of a machine's node.
+    /// Whether an operator ever requested the removal of a machine's node.
     pub(crate) fn was_removal_requested(&self, machine: u32) -> bool {
         let state = self.lock();
         state.ids.get(&machine).is_some_and(|id| state.removals.contains(id))
     }
 
-    /// Whether a removal was asked for and is not over.
+    /// Whether a removal is in progress.
     pub(crate) fn is_leaving(&self) -> bool {
         self.lock().leaving.is_some()
     }
@@ -350,7 +350,7 @@ mod tests {
 
     use super::*;
 
-    /// Reports a configuration with these sets of voters and these learners, at this index, committed or not, as a node's metrics do.
+    /// Reports a configuration with these voters and learners at this index, as a node's metrics do.
     fn report(identities: &Identities, machine: u32, index: u64, voters: &[&[u64]], learners: &[u64], committed: bool) {
         let ids = voters.iter().copied().flatten().chain(learners);
         let membership = Membership {
@@ -385,7 +385,7 @@ mod tests {
         assert!(identities.record_id(1, 7).expect_err("another").contains("had 0000000000000001"));
         assert!(identities.record_id(2, 1).expect_err("of 1").contains("n1 in its life 1"));
         identities.next_generation(1);
-        assert!(identities.record_id(1, 1).expect_err("it is another life").contains("n1 in its life 2"));
+        assert!(identities.record_id(1, 1).expect_err("another generation").contains("n1 in its life 2"));
         let identities = of(1);
         identities.next_generation(1);
         identities.record_id(1, 9).expect("a new id");

@@ -1,13 +1,13 @@
-//! The deterministic simulator: whole clusters of the production code, thousands of seeded runs, every failure
-//! replayable. You bring a state machine, the operations that clients ask for, and the right answers.
+//! Deterministic simulation testing: whole clusters of the production code, thousands of seeded runs, every failure
+//! replayable. You supply a state machine, the clients' operations, and a model of the expected responses.
 //!
 //! ```
 //! use bytes::Bytes;
 //! use quorate_core::{Context, StateMachine, StateMut, StateRef};
 //! use quorate_sim::SplitMix;
-//! use quorate_sim::harness::{Ask, Trial, check};
+//! use quorate_sim::harness::{TrialOp, Trial, check};
 //!
-//! /// A counter: every command adds its first byte and answers the sum.
+//! /// A counter: every command adds its first byte and returns the sum.
 //! struct Counter;
 //!
 //! fn sum(state: &dyn StateRef) -> u64 {
@@ -22,7 +22,7 @@
 //!     }
 //! }
 //!
-//! /// Alternatives clients ask, and a number that does the same as the counter.
+//! /// The clients' operations, and a number that models the counter.
 //! struct Adding;
 //!
 //! impl Trial for Adding {
@@ -34,8 +34,8 @@
 //!     fn machine(&self) -> Counter {
 //!         Counter
 //!     }
-//!     fn draw(&self, rng: &mut SplitMix) -> Ask<()> {
-//!         if rng.chance(400) { Ask::Read(()) } else { Ask::Write(vec![rng.below(100) as u8].into()) }
+//!     fn draw(&self, rng: &mut SplitMix) -> TrialOp<()> {
+//!         if rng.chance(400) { TrialOp::Read(()) } else { TrialOp::Write(vec![rng.below(100) as u8].into()) }
 //!     }
 //!     fn query(&self, state: &dyn StateRef, _: &()) -> u64 {
 //!         sum(state)
@@ -49,7 +49,7 @@
 //!     }
 //! }
 //!
-//! // Admitted a test: #[test] fn the_counter_counts() {
+//! // In a test: #[test] fn the_counter_counts() {
 //! check(Adding, 0..2);
 //! ```
 //!
@@ -57,8 +57,8 @@
 //!
 //! # What your workspace needs
 //!
-//! Add `quorate-sim` to the `[dev-dependencies]`, and these lines to `.cargo/config.toml`: without them it does not compile. They
-//! change nothing in any other crate of Quorate:
+//! Add `quorate-sim` to `[dev-dependencies]`, and these lines to `.cargo/config.toml`. The crate does not compile
+//! without them. They affect no other Quorate crate:
 //!
 //! ```toml
 //! [build]
@@ -68,8 +68,8 @@
 //!
 //! # What is simulated
 //!
-//! Nothing here stands in for code that production runs. The simulator binds the three seams of
-//! [`quorate::inside::Platform`] and runs everything above them as it is:
+//! No production code is mocked. The simulator implements the three interfaces of [`quorate::inside::Platform`] and
+//! runs everything above them unchanged:
 //!
 //! ```text
 //!            your state machine · log store · store · snapshots · transport · node      (the production code)
@@ -80,55 +80,55 @@
 //!     and seeded randomness       cache and medium images        pipes with latency
 //! ```
 //!
-//! [`platform::Machine`] ties the three together and kills a process in the right order: first the network
-//! and the disk stop listening to the old process, then its tasks are dropped.
+//! [`platform::Machine`] ties the three together and kills a process in the right order: first the network and the disk
+//! disconnect from the process, then its tasks are dropped.
 //!
 //! # A run is data
 //!
 //! ```text
-//!  seed ──plan::Plan::draw──► Plan ─────────run::run─────────► Report ──► run::Report::describe: what failed, the plan
+//!  seed ──plan::Plan::draw──► Plan ─────────run::run─────────► Report ──► run::Report::describe: the violation
 //!  file ──plan::Plan::parse─► nodes, settings,                 verdict, hash,
-//!                             workload, faults                 history, figures
+//!                             workload, faults                 history, statistics
 //!                                 ▲                               │
 //!                                 └───────── shrink::shrink ──────┘              the smallest plan that fails alike
 //!
-//!  in run():  cluster boots production's nodes ── clients use a subject's interface ── nemesis makes the faults happen
-//!                  └──────── witness: observations of logs, votes, applies, metrics ────────┘
+//!  in run():  cluster boots production nodes ── clients call the subject's API ── nemesis injects faults
+//!                  └──────── monitor: observations of logs, votes, applies, metrics ────────┘
 //!             heal a core → it must serve alone → heal everything → every node must serve and catch up
-//!                  → compare logs and states → judge the history
+//!                  → compare logs and states → check the history
 //! ```
 //!
-//! A plan prints as text that can be edited and read again ([`plan::Plan::to_text`], [`plan::Plan::parse`]). It holds
-//! everything that is drawn before the run; what is random during the run comes from the same seed. Property tests draw plans with
-//! [`strategy::plans`]. [`timeline`] makes an HTML page that shows a run.
+//! A plan prints as text that can be edited and parsed ([`plan::Plan::to_text`], [`plan::Plan::parse`]). It holds
+//! everything that is drawn before the run; randomness during the run comes from the same seed. Property tests draw
+//! plans with [`strategy::plans`]. [`timeline`] renders a run as an HTML page.
 //!
-//! The oracles are in [`quorate_check`], one property each with its source: the safety properties of Raft over what the
-//! witness observed ([`quorate_check::raft`]), and the clients' history, in the order of the log
-//! ([`quorate_check::log_order`]) or as a [`subject::Subject`] of your own judges it. A run also fails if a node panics,
-//! refuses to start or stops by itself, or if a healed quorum or the healed cluster does not serve in time:
-//! [`property`] has the names. The first violation is the verdict.
+//! The oracles are in [`quorate_check`], one per property, each with its source. They check Raft's safety properties on
+//! the monitor's observations ([`quorate_check::raft`]), and the client history, either in log order
+//! ([`quorate_check::log_order`]) or with the checker of your own [`subject::Subject`]. A run also fails if a node
+//! panics, fails to start or stops unexpectedly, or if a healed quorum or cluster does not serve in time: [`property`]
+//! has the names. A run reports its first violation.
 //!
-//! # What makes a run repeatable
+//! # Determinism
 //!
-//! A run is a function of its seed. The entropy sources and how each is closed:
+//! A run is a function of its seed. These are the sources of nondeterminism, and how each is controlled:
 //!
-//! | source | closed by |
+//! | source | controlled by |
 //! |---|---|
 //! | scheduling, time | madsim's executor and clock, one fresh OS thread for each run |
-//! | the machines' own clocks | integers over that clock: offset, drift and steps are the plan's |
-//! | wake-up order in channels | our own FIFO channels ([`platform`], and [`quorate::inside::watch`], which is production's, too); tokio's watch spreads waiters by a counter that is global to the process |
+//! | the machines' clocks | integer arithmetic on that clock, with the plan's offset, drift and steps |
+//! | wake-up order | FIFO channels ([`platform`], [`quorate::inside::watch`]); tokio's watch uses a global counter |
 //! | randomness of the code under test | [`platform::SimRng`] over madsim's seeded generator |
-//! | randomness of disks and links | one [`SplitMix`] stream for each disk and each link, derived from the seed and a label |
+//! | randomness of disks and links | one [`SplitMix`] stream per disk and per link, from the seed and a label |
 //! | iteration order | `BTreeMap` only |
-//! | threads | none: `spawn_blocking` runs inline, a disk worker is a task; [`cost`] models the time that they take |
+//! | threads | none: `spawn_blocking` runs inline, a disk worker is a task; [`cost`] models their time |
 //! | state that outlives a run | no statics; thread locals hold the clocks and the meter of the thread's only run |
 //!
-//! [`Trace`] records this: a rolling hash over what took effect, when and where. Two runs of a seed must have the same
-//! hash, in the same process and in another.
+//! [`Trace`] verifies this with a rolling hash over every event, its time and its node. Two runs of a seed must have
+//! the same hash, in the same process and in another.
 
 #[cfg(not(madsim))]
 compile_error!(
-    "quorate-sim needs the flag `--cfg madsim` in the whole build. Write these lines into the file .cargo/config.toml, in \
+    "quorate-sim needs the flag `--cfg madsim` in the whole build. Add these lines to .cargo/config.toml, in \
      the folder of your workspace's Cargo.toml:
 
 [build]
@@ -165,6 +165,8 @@ mod liveness;
 #[cfg(madsim)]
 pub mod log;
 #[cfg(madsim)]
+mod monitor;
+#[cfg(madsim)]
 mod nemesis;
 #[cfg(madsim)]
 mod operator;
@@ -181,8 +183,6 @@ pub mod rewind;
 #[cfg(madsim)]
 pub mod run;
 // For the tests of Quorate itself: it may change in any release.
-#[cfg(madsim)]
-mod monitor;
 #[cfg(madsim)]
 #[doc(hidden)]
 pub mod scenario;

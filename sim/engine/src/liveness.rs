@@ -1,30 +1,30 @@
-//! What is demanded once faults are over: first of a core alone, then of all nodes.
+//! Liveness checks once the faults are over: first of the core alone, then of all nodes.
 //!
 //! # The core
 //!
-//! TigerBeetle's VOPR heals a random quorum and makes the faults of the others permanent; so does a plan's
-//! [`Core`]. Its members must serve writes and linearizable reads, each through itself, and apply the same log, in bounded
-//! time, and again after two election timeouts: an outsider that can send but not receive must not keep disturbing the core.
+//! TigerBeetle's VOPR heals a random quorum and makes the faults of the others permanent; so does a plan's [`Core`].
+//! Each member must serve writes and linearizable reads, and all must apply the same log, in bounded time, and again
+//! after two election timeouts: an outsider that can send but not receive must not keep disrupting the core.
 //!
-//! A core consists of nodes of which something may be demanded. A drawn member whose log or store was damaged, or that is
-//! gone, is replaced by an outsider without damage. The reason: a member that must build its store again may need the state of
-//! an outsider, if the other members are behind. There is no core if too few nodes are left, if a member has never learned that the
-//! cluster was bootstrapped, or if the members are no quorum of the present configuration. The cluster may stall then; this is counted.
+//! A core consists of healthy nodes. A drawn member that is retired or has a corrupt log or store is replaced by an
+//! intact outsider, because a member that rebuilds its store may need an outsider's state if the other members lag.
+//! There is no core if too few nodes are left, if a member never learned that the cluster was bootstrapped, or if the
+//! members are not a quorum of the current configuration. The cluster may stall then; this is counted.
 //!
 //! The bound, where E is the longest election timeout (ten heartbeats):
 //!
 //! ```text
 //!   start and replay   40 syncs, 4 of which stall (200 ms), and the log through the disk once
-//!   election           10 E: split votes, the quiet time after a start, a leader that finds out that it was deposed
+//!   election           10 E: split votes, the quiet period after a start, a leader that learns that it was deposed
 //!   backoff            a half-open connection found dead (1.5 s), connect (1 s), handshake (2 s), backoff (0.5 s),
 //!                      openraft's own (0.5 s)
 //!   snapshot           a chunk stream that waits for a peer that is gone (2 s), and the state through two disks
-//!   looks              until a disk is seen to have space again (1 s), and a peer to have the state (1 s)
+//!   polling            until a disk is seen to have space again (1 s), and a peer to have the state (1 s)
 //!   requests           for each member one request that was sent too early and reaches its deadline (3 s)
 //! ```
 //!
-//! The bound is a quarter longer where clocks drift. It is longer by the time that the slowest disk needs for all that is ever written,
-//! and by the time that the slowest link needs for what is under way when it heals.
+//! The bound is a quarter longer where clocks drift. It also includes the time that the slowest disk needs for all
+//! writes, and the time that the slowest link needs for the bytes in flight when it heals.
 
 use std::time::Duration;
 
@@ -44,18 +44,17 @@ use crate::process::ProcessHandle;
 use crate::property::{ALIVE, CORE_LIVENESS, DEADLINES_COME, LIVENESS, READINESS, STEADY, STOPS_WHEN_DISK_FAILS};
 use crate::subject::{OpStatus, Subject};
 
-/// A node may count as led for this many election timeouts after it last heard from a leader; two of them are for inexact clocks.
+/// How many election timeouts a node may stay ready after its last contact with a leader; two allow for clock skew.
 const READY_FOR: u64 = 4 + 2;
 
 /// The cluster must serve through every node this soon after everything has healed, if no disk needs longer.
 const LIVENESS_WITHIN: Duration = Duration::from_secs(20);
-/// The probes themselves write, and over slow links they may use up the time. So long the last of them may take to reach all nodes.
+/// How long the last probe may take to replicate. Probes write, and over slow links they may use up the time.
 const PROBE_REPLICATION_TIME: Duration = Duration::from_secs(1);
-/// A leader counts as stable after this many of the longest election timeouts in which nothing was wrong.
+/// A leader counts as stable after this many maximum election timeouts without a fault.
 const STEADY_FOR: u64 = 4;
-/// How long an orchestrator waits for the answer to a probe.
+/// How long an orchestrator waits for the response to a probe.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The time between two checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The plan's core with the members that can serve, or why there is no core.
@@ -86,7 +85,7 @@ fn viable_core(cluster: &SimCluster, plan: &Plan) -> Result<Core, &'static str> 
     if !is_bootstrapped {
         return Err("cores that were not bootstrapped");
     }
-    // A plan whose core is a minority must be found out.
+    // A plan whose core is a minority must fail.
     let is_majority = core.members.len() as u32 > plan.nodes / 2;
     if is_majority && !fault_model.identities().are_a_quorum(&core.members) {
         return Err("cores that were no quorum of the members");
@@ -99,7 +98,7 @@ fn viable_core(cluster: &SimCluster, plan: &Plan) -> Result<Core, &'static str> 
     }
 }
 
-/// See the module's documentation.
+/// The time within which a core must serve; the module's documentation derives it.
 fn bound(plan: &Plan, members: usize) -> Duration {
     let setup = &plan.setup;
     let value_kib = plan.workload.padding_bytes as u64 / 1024 + 1;
@@ -118,10 +117,10 @@ fn bound(plan: &Plan, members: usize) -> Duration {
     Duration::from_millis(if plan.has_clocks() { all_ms * 5 / 4 } else { all_ms })
 }
 
-/// Demands that the plan's core, if it has one, serves while all other nodes are out of order.
+/// Checks that the plan's core, if it has one, serves while all other nodes are faulty.
 ///
 /// # Errors
-/// What the core does not do.
+/// What the core fails to do.
 pub async fn check_core<S: Subject>(
     nemesis: &mut Nemesis<'_>,
     cluster: &mut SimCluster,
@@ -183,8 +182,8 @@ pub async fn check_core<S: Subject>(
     Ok(())
 }
 
-/// Demands that a write and a read through every node succeed, and that all nodes then have the same state and disks without
-/// faults. Nothing is demanded of a node whose log is damaged.
+/// Checks that a write and a read through every node succeed, and that all nodes then have the same state and
+/// fault-free disks. Nothing is required of a node with a corrupt log.
 ///
 /// # Errors
 /// What does not happen in time.
@@ -236,18 +235,19 @@ pub async fn check_all<S: Subject>(
     }
 }
 
-/// Waits until all nodes that run have applied the same log. The state machine may still be called now and then, so this holds only for a moment.
+/// Waits until all running nodes have applied the same log. Ticks may follow, so this holds only for a moment.
 ///
 /// # Errors
-/// They do not.
+/// The nodes do not converge in time.
 pub async fn await_quiescence(cluster: &mut SimCluster, plan: &Plan) -> Result<(), Violation> {
-    // A leader that was lost at the end stays away.
+    // A leader that was killed at the end stays down.
     let live: Vec<u32> = cluster.healthy().filter(|it| it.live().is_some()).map(|it| it.machine.node()).collect();
     let check = LivenessCheck::new(CORE_LIVENESS, &live, bound(plan, live.len()));
     let processes = check.processes(cluster);
     loop {
         check.await_convergence(cluster, &processes).await?;
-        // A node may have applied an entry that its readers do not see yet. If the others never get it, a rule says so.
+        // A node may have applied an entry that its readers do not see yet. An oracle reports it if the others never
+        // get the entry.
         let applied = processes.iter().filter_map(|(_, live)| live()?.node.store().applied());
         if applied.map(|last| last.index).min() >= cluster.monitor().furthest_applied() || check.is_expired() {
             return Ok(());
@@ -256,7 +256,7 @@ pub async fn await_quiescence(cluster: &mut SimCluster, plan: &Plan) -> Result<(
     }
 }
 
-/// The state machine is called when its deadline has come, although no client asks for anything.
+/// Checks that the state machine's deadline fires without any client request.
 async fn check_deadlines(cluster: &mut SimCluster, plan: &Plan, nodes: &[u32]) -> Result<(), Violation> {
     let tick_interval = Duration::from_millis(plan.setup.waits_for_ms);
     let check = LivenessCheck::new(DEADLINES_COME, nodes, 2 * tick_interval + bound(plan, nodes.len()));
@@ -279,7 +279,7 @@ async fn check_deadlines(cluster: &mut SimCluster, plan: &Plan, nodes: &[u32]) -
     Ok(())
 }
 
-/// A leader stays while nothing is wrong, and no client asks for anything.
+/// Checks that an idle, fault-free cluster keeps its leader.
 async fn check_stable_leader(cluster: &mut SimCluster, plan: &Plan, nodes: &[u32]) -> Result<(), Violation> {
     let check = LivenessCheck::new(STEADY, nodes, LIVENESS_WITHIN);
     loop {
@@ -295,8 +295,8 @@ async fn check_stable_leader(cluster: &mut SimCluster, plan: &Plan, nodes: &[u32
     }
 }
 
-/// The next fault after the recovery: the leader is lost, and the others must serve. This finds nodes that look recovered and can no longer
-/// campaign, vote or be reached.
+/// Kills the leader after the recovery, and checks that the others serve. This finds nodes that look recovered but can
+/// no longer campaign, vote or be reached.
 async fn check_failover<S: Subject>(
     cluster: &mut SimCluster,
     client: &mut SimClient<S>,
@@ -316,7 +316,7 @@ async fn check_failover<S: Subject>(
     })
 }
 
-/// Members that were to be removed are removed, and their nodes have stopped; their machines come back.
+/// Waits until pending removals are finished and their nodes have stopped; then their machines rejoin.
 async fn await_removals(cluster: &mut SimCluster, within: Duration) -> Result<(), Violation> {
     let check = LivenessCheck::new(LIVENESS, &[], within);
     while let Some((node, what)) = cluster.pending_removal() {
@@ -334,7 +334,7 @@ fn is_full((_, live): &ProcessHandle) -> bool {
     live().is_some_and(|live| live.node.disk_full())
 }
 
-/// Something that some nodes must do in time.
+/// A property that some nodes must satisfy by a deadline.
 struct LivenessCheck<'a> {
     property: &'static str,
     nodes: &'a [u32],
@@ -360,14 +360,14 @@ impl<'a> LivenessCheck<'a> {
         cluster.members.iter().filter(wanted).map(SimMember::process).collect()
     }
 
-    /// The term of each node, for those that run.
+    /// The term of each running node.
     fn terms(&self, cluster: &SimCluster) -> Vec<Option<u64>> {
         let term =
             |(_, live): &ProcessHandle| live().map(|live| live.node.raft().metrics().borrow_watched().current_term);
         self.processes(cluster).iter().map(term).collect()
     }
 
-    /// Starts every node again that has ended by itself.
+    /// Restarts every node that has exited on its own.
     fn restart_ended(&self, cluster: &mut SimCluster) {
         match self.property {
             LIVENESS => cluster.restart_ended(),
@@ -396,7 +396,7 @@ impl<'a> LivenessCheck<'a> {
         Ok(())
     }
 
-    /// A node that serves must say that it is ready.
+    /// A node that serves must report that it is ready.
     async fn await_ready<S: Subject>(
         &self,
         cluster: &mut SimCluster,

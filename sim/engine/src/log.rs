@@ -1,5 +1,5 @@
-//! The log lines of production code in a run, for people: each line has the run's time and the machine that wrote it. They are printed,
-//! or they become part of a recording.
+//! The log output of the production code in a run. Each line has the simulated time and its machine, and is printed or
+//! added to a recording.
 
 use std::fmt::{self, Write as _};
 use std::str::FromStr;
@@ -30,7 +30,7 @@ impl FormatTime for LogTimer {
     }
 }
 
-/// Which log lines to print: a level for all of production, or a list as `RUST_LOG` has it, of modules with their levels:
+/// Which log lines to print: one level for all production code, or levels by module as in `RUST_LOG`:
 /// `quorate::transport=debug,quorate=info`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Filter(Targets);
@@ -40,18 +40,21 @@ impl FromStr for Filter {
 
     fn from_str(text: &str) -> Result<Self, String> {
         if let Ok(level) = text.parse::<LevelFilter>() {
-            // openraft's own lines are many.
+            // openraft is verbose.
             let openraft = if level >= LevelFilter::DEBUG { level } else { LevelFilter::OFF };
             return Ok(Self(Targets::new().with_target("quorate", level).with_target("openraft", openraft)));
         }
         let targets = text.parse().map_err(|error| {
-            format!("{error}: write off, error, warn, info, debug or trace, or modules as in quorate::transport=debug,quorate=info")
+            format!(
+                "{error}: write off, error, warn, info, debug or trace, or modules as in \
+                 quorate::transport=debug,quorate=info"
+            )
         })?;
         Ok(Self(targets))
     }
 }
 
-/// From now on this process prints these log lines of production code.
+/// Makes this process print the log lines that match the filter.
 pub fn show(filter: Filter) {
     let lines = tracing_subscriber::fmt::layer().with_timer(LogTimer).with_ansi(false).log_internal_errors(false);
     // If another subscriber is set already, it stays.
@@ -60,8 +63,8 @@ pub fn show(filter: Filter) {
 
 /// Until the guard is dropped, the log lines of this thread's run are part of its recording.
 pub(crate) fn record(trace: &Trace) -> (DefaultGuard, Dispatch) {
-    // While only one subscriber exists, `tracing` asks just the thread that first reaches a log statement. If that thread does not record, the
-    // statement stays disabled for this one, too.
+    // While only one subscriber exists, `tracing` asks just the thread that first reaches a log statement. If that
+    // thread does not record, the statement stays disabled for this one, too.
     let second = Dispatch::new(NoSubscriber::new());
     let wanted = Targets::new().with_target("quorate", LevelFilter::INFO);
     (tracing_subscriber::registry().with(RecordingLayer(trace.clone()).with_filter(wanted)).set_default(), second)

@@ -1,5 +1,5 @@
-//! What operators do about members: ask any node to remove one, repeatedly until it is done, and bring
-//! machines back with an empty disk.
+//! A simulated operator that removes a member: it retries through any node until the removal succeeds, so that the
+//! machine can rejoin with an empty disk.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,14 +18,12 @@ use crate::platform::{SimRuntime, SimWake};
 use crate::process::ProcessHandle;
 use crate::property::FAILED_REMOVAL_INVISIBLE;
 
-/// The time between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// How long an operator waits for an answer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
-/// The operator gives up after this many attempts: the cluster had many times the time that it may need to recover.
+/// The operator gives up after this many attempts, which is many times what the cluster may need to recover.
 const ATTEMPTS: u32 = 1_000;
 
-/// What an operator learned from a node.
+/// The outcome of one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RemovalOutcome {
     Removed,
@@ -33,26 +31,26 @@ enum RemovalOutcome {
     Unknown,
 }
 
-/// The order to remove a member, pending or done.
+/// The removal of a member, pending or done.
 #[derive(Debug)]
 pub(crate) struct MemberRemoval {
     /// The index of its machine.
     pub(crate) index: usize,
     /// The node id of the member.
     member: Option<u64>,
-    /// When its machine starts again with an empty disk, in nanoseconds.
+    /// When its machine restarts with an empty disk.
     pub(crate) rejoin_ns: u64,
     /// Whether the member is removed.
     done: Arc<AtomicBool>,
 }
 
 impl MemberRemoval {
-    /// An order for a machine whose member is gone already.
+    /// A removal for a machine whose member is already gone.
     pub(crate) fn completed(index: usize) -> Self {
         Self { index, member: None, rejoin_ns: 0, done: Arc::new(true.into()) }
     }
 
-    /// Begins to ask for the removal of a member. Wakes `bell` when it is done.
+    /// Starts to request the removal of a member. Signals `wake` when it is done.
     pub(crate) fn start(
         index: usize,
         rejoin_ns: u64,
@@ -91,20 +89,19 @@ impl MemberRemoval {
         Self { index, member: Some(member), rejoin_ns, done }
     }
 
-    /// Forgets the removed member if it has joined again, and returns whether it has. A node that never learned of its admission
-    /// keeps asking to join under the same id. It then counts as any other member that joined on this machine.
+    /// Forgets the removed member if it has rejoined, and returns whether it has. A node that never learned of its
+    /// admission keeps sending join requests under the same id. It then counts like any other member of this machine.
     pub(crate) fn forget_rejoined(&mut self, identities: &Identities) -> bool {
         self.member.take_if(|member| identities.stays_member(*member)).is_some()
     }
 
-    /// Whether another node has become a member on this machine meanwhile. This can happen without an operator if the machine had
-    /// lost its disk before its member was removed.
+    /// Whether another node has become a member on this machine meanwhile. This can happen without an operator if the
+    /// machine had lost its disk before its member was removed.
     pub(crate) fn is_superseded(&self, machine: u32, identities: &Identities) -> bool {
         let present = identities.current_id(machine);
         present.is_some() && present != self.member && !identities.is_non_member(machine)
     }
 
-    /// Whether the order is to remove this member.
     pub(crate) fn removes(&self, member: u64) -> bool {
         self.member == Some(member)
     }
@@ -115,7 +112,7 @@ impl MemberRemoval {
     }
 }
 
-/// Asks a node to remove the member.
+/// Sends one removal request to a node.
 async fn request_removal(process: &ProcessHandle, member: u64, identities: &Identities) -> RemovalOutcome {
     let Some(live) = process.1() else { return RemovalOutcome::NotApplied };
     let (sender, receiver) = oneshot::channel();
@@ -128,7 +125,7 @@ async fn request_removal(process: &ProcessHandle, member: u64, identities: &Iden
     }
     match SimRuntime::timeout(REQUEST_TIMEOUT, receiver).await {
         Ok(Ok(Ok(_))) => RemovalOutcome::Removed,
-        // A leader that was deposed, and does not know it yet, may not have learned of the member.
+        // A leader that does not know yet that it was deposed may not have learned of the member.
         Ok(Ok(Err(MemberError::NotFound(_)))) if !identities.is_member(member) => RemovalOutcome::Removed,
         Ok(Ok(Err(MemberError::NotApplied(_)))) => RemovalOutcome::NotApplied,
         _ => RemovalOutcome::Unknown,

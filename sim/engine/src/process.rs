@@ -1,4 +1,4 @@
-//! The process that runs on a machine, as others see it.
+//! The process on a machine, as clients and operators see it.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::platform::{Machine, SimPlatform};
 /// A process that is up.
 #[derive(Clone)]
 pub struct LiveNode {
-    /// Production's node.
+    /// The production node.
     pub node: Node<SimPlatform>,
     /// The number of this process on its machine, from 1.
     pub incarnation: u64,

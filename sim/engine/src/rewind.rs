@@ -1,8 +1,9 @@
-//! When was a violation decided?
+//! Finds the time at which a violation became inevitable.
 //!
-//! A run is a function of its plan, so it can be taken back to any moment, and from there its future can be drawn again: the faults stay,
-//! but the scheduler, the links, the disks and the nodes' own randomness decide differently. From early moments a few of these futures violate
-//! the property, from late ones all of them. Where the share rises, the bug happened, which may be long before it was noticed.
+//! A run is a function of its plan, so it can be rewound to any moment and reseeded from there: the faults stay, but
+//! the scheduler, the links, the disks and the nodes' own randomness decide differently. From early moments a few of
+//! these futures violate the property, from late ones all of them. The bug happened where the share rises, which may be
+//! long before it was detected.
 //!
 //! Antithesis describes the idea for whole machines ("Debugging with the multiverse").
 
@@ -11,24 +12,24 @@ use std::collections::BTreeMap;
 use crate::plan::{Fault, FaultKind, Plan};
 use crate::shrink::Failure;
 
-/// Two moments that are closer than this are not told apart, in milliseconds.
+/// The resolution of the search.
 const CLOSE_MS: u64 = 20;
 
-/// If the share does not rise between this many moments, there are no more of them.
+/// The search ends if the share is flat across this many moments.
 const FLAT_MOMENTS: usize = 4;
 
 /// The futures from one moment on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Moment {
-    /// Until then, each of these runs is the run of the plan, in milliseconds.
+    /// Until this time each future is identical to the plan's run, in milliseconds.
     pub at_ms: u64,
-    /// How many of them violate the property.
+    /// How many futures violate the property.
     pub failed: u64,
-    /// How many there were.
+    /// How many futures were run.
     pub futures: u64,
 }
 
-/// The plan whose run is the same up to a time, and has another future.
+/// The plan whose run is the same up to `at_ms`, and is reseeded there.
 pub fn other_future(plan: &Plan, at_ms: u64, number: u64) -> Plan {
     let mut plan = plan.clone();
     let at = plan.faults.partition_point(|fault| fault.at_ms < at_ms);
@@ -36,8 +37,8 @@ pub fn other_future(plan: &Plan, at_ms: u64, number: u64) -> Plan {
     plan
 }
 
-/// Runs `futures` futures from each of at most `moments` moments before `by_ms`, at which the violation of `plan` was complete. Most of the
-/// moments are where the share of failures rises. `judge` runs a plan.
+/// Runs `futures` futures from each of at most `moments` moments before `by_ms`, the time at which the violation of
+/// `plan` was complete. Most of the moments are where the share of failures rises. `check` runs a plan.
 pub fn rewind<C: PartialEq + Sync>(
     plan: &Plan,
     (class, by_ms): (&C, u64),
@@ -55,7 +56,7 @@ pub fn rewind<C: PartialEq + Sync>(
     while known.len() < moments {
         let pairs = known.iter().zip(known.iter().skip(1));
         let apart = pairs.filter(|((from, _), (to, _))| **to - **from > CLOSE_MS);
-        // The steepest rise. Once a few moments have the same share, the others have it, too.
+        // Bisect the steepest rise. If a few moments have the same share, so do the others.
         let steepest = apart.map(|((from, before), (to, after))| (after.saturating_sub(*before), to - from, *from));
         let steepest = steepest.max().filter(|(rise, ..)| *rise > 0 || known.len() < FLAT_MOMENTS);
         let Some(middle) = steepest.map(|(_, apart, from)| from + apart / 2) else { break };
@@ -64,7 +65,7 @@ pub fn rewind<C: PartialEq + Sync>(
     known.into_iter().map(|(at_ms, failed)| Moment { at_ms, failed, futures }).collect()
 }
 
-/// How many plans fail, each on its own thread.
+/// How many of the plans fail. Each runs on its own thread.
 fn in_parallel(plans: &[Plan], fails: &(impl Fn(&Plan) -> bool + Sync)) -> u64 {
     std::thread::scope(|scope| {
         let handles: Vec<_> = plans.iter().map(|plan| scope.spawn(|| fails(plan))).collect();
@@ -72,8 +73,8 @@ fn in_parallel(plans: &[Plan], fails: &(impl Fn(&Plan) -> bool + Sync)) -> u64 {
     })
 }
 
-/// The moments between which the violation was decided: before the first of them at most half of the futures that fail in the end fail, after
-/// the second more. `None` if the share does not rise.
+/// The two moments between which the violation became inevitable: those where the number of failing futures passes the
+/// midpoint between its first and last value. `None` if the number does not rise.
 pub fn decided(moments: &[Moment]) -> Option<(u64, u64)> {
     let (first, last) = (moments.first()?, moments.last()?);
     let half = first.failed.midpoint(last.failed);
@@ -85,7 +86,7 @@ pub fn decided(moments: &[Moment]) -> Option<(u64, u64)> {
 mod tests {
     use super::*;
 
-    /// A bug that a quarter of the futures meet, until it happens at 2,345 ms.
+    /// A bug that a quarter of the futures hit, until it happens at 2,345 ms.
     fn check(plan: &Plan) -> Option<Failure<()>> {
         let other = plan.faults.iter().find_map(|fault| match fault.kind {
             FaultKind::OtherFuture(number) => Some((fault.at_ms, number)),

@@ -1,4 +1,4 @@
-//! One run: a plan, executed and judged.
+//! One run: executes a plan and checks the result.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -29,15 +29,15 @@ use crate::{guarantees, liveness, log};
 /// Longer lines of a description are shortened.
 const LINE_CHARS_MAX: usize = 1_000;
 
-/// How long a client waits before it goes on, if no process runs on the node that it asked.
+/// How long a client waits after it finds no process on the node that it chose.
 const RECONNECT_DELAY: Duration = Duration::from_millis(5);
 
-/// The result of a run, in numbers.
+/// The statistics of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
     /// The simulated time, in nanoseconds.
     pub simulated_ns: u64,
-    /// Operations of clients that were answered with success.
+    /// Client operations that succeeded.
     pub acknowledged: u64,
     /// Writes whose outcome stayed unknown.
     pub unknown: u64,
@@ -45,15 +45,15 @@ pub struct Stats {
     pub not_applied: u64,
     /// Faults, by class.
     pub faults: BTreeMap<&'static str, u64>,
-    /// Processes that were started again.
+    /// Process restarts.
     pub restarts: u64,
-    /// How often the run reached each situation that the runs are meant to reach.
+    /// How often the run reached each coverage target.
     pub reached: BTreeMap<&'static str, u64>,
-    /// What happened to the disks.
+    /// Disk events, by name.
     pub disk: BTreeMap<&'static str, u64>,
-    /// How often the journal of a disk was cut at each named point.
+    /// How often a disk crashed at each named crash point.
     pub points: BTreeMap<&'static str, u64>,
-    /// What happened to the network.
+    /// Network events, by name.
     pub net: BTreeMap<&'static str, u64>,
 }
 
@@ -62,23 +62,23 @@ pub struct Stats {
 pub struct Report<O> {
     /// The seed.
     pub seed: u64,
-    /// What was run.
+    /// The plan that was run.
     pub plan: Plan,
     /// The path of the plan's file, if the caller has set it.
     pub file: Option<String>,
-    /// The hash over everything that took effect: see [`crate::Trace`].
+    /// The trace hash: see [`crate::Trace`].
     pub hash: u64,
     /// The number of events in the hash.
     pub events: u64,
-    /// The first property that did not hold.
+    /// The first violated property.
     pub violation: Option<Violation>,
-    /// When it was reported, in nanoseconds of the run. What clients saw is judged after the run.
+    /// When the violation was reported, in nanoseconds of the run. The client history is checked after the run.
     pub violated_ns: Option<u64>,
-    /// What clients did, for a report on the violation.
+    /// The client history, if a property was violated or the run was recorded.
     pub history: Vec<O>,
-    /// The figures of the run.
+    /// The statistics of the run.
     pub stats: Stats,
-    /// The last events of the trace, if the caller asked for them.
+    /// The last events of the trace, if the caller requested them.
     pub tail: Vec<String>,
 }
 
@@ -90,8 +90,7 @@ pub fn run<S: Subject>(subject: &S, plan: &Plan, trace_keep: usize) -> ReportOf<
     run_into(subject, plan, Vec::new(), &Trace::new(trace_keep))
 }
 
-/// Runs a plan and also returns everything that happened. The report is the same as that of [`run`], except that the history is
-/// there even if no property was violated.
+/// Like [`run`], but also returns all events, and reports the history even if no property was violated.
 pub fn record<S: Subject>(subject: &S, plan: &Plan) -> (ReportOf<S>, Vec<Recorded>) {
     let trace = Trace::recording();
     let report = run_into(subject, plan, Vec::new(), &trace);
@@ -105,7 +104,7 @@ pub fn play<S: Subject>(subject: &S, seed: u64, nodes: u32, steps: &[Step]) -> R
 }
 
 impl<O> Report<O> {
-    /// What was run: a seed, or a file and the seed from which its plan comes.
+    /// The run's name: a seed, or a file and the seed of its plan.
     pub fn name(&self) -> String {
         let seed = self.seed;
         self.file.as_ref().map_or_else(|| format!("seed {seed}"), |file| format!("{file} (seed: {seed})"))
@@ -120,8 +119,8 @@ impl<O: Display> Report<O> {
         Report { seed, plan, file, hash, events, violation, violated_ns, history, stats, tail }
     }
 
-    /// Describes a failure for a person: the violation, the operations in conflict, and how to run it `again`. Long values are
-    /// shortened.
+    /// Describes a failure: the violation, the conflicting operations, and the command to run it `again`. Long values
+    /// are shortened.
     pub fn describe(&self, again: &str) -> String {
         let name = self.name();
         let Some(violation) = &self.violation else {
@@ -146,7 +145,7 @@ fn run_into<S: Subject>(subject: &S, plan: &Plan, steps: Vec<Step>, trace: &Trac
     caught.unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
         let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_default();
-        // The violation that was seen before the panic is its cause.
+        // A violation that preceded the panic is its cause.
         let (violation, violated_ns) = monitor.violation().unzip();
         let violation = violation.or_else(|| Some(Violation::new(NO_PANIC, text, vec![])));
         let stats = Stats::default();
@@ -278,7 +277,7 @@ async fn execute<S: Subject>(
     Report { seed: plan.seed, plan, file: None, hash, events, violation, violated_ns, history, stats, tail }
 }
 
-/// No load is a reason for an election.
+/// Requires that load alone causes no election.
 async fn keep_first_leader(monitor: RunMonitor, heartbeat: Duration) {
     while monitor.stats().leaders.is_empty() {
         SimRuntime::sleep(heartbeat).await;

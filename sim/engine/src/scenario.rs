@@ -1,7 +1,7 @@
-//! Runs that are written by hand: each step does one thing to a node, or waits for a state. No step names a time.
+//! Scripted runs: each step acts on one node or waits for a state. No step names a time.
 //!
-//! A scenario begins when all nodes vote and node 1 leads. After its last step everything heals, and it is judged as every
-//! other run is. The steps are data, so a test that lists them compiles no node.
+//! A scenario starts when all nodes are voters and node 1 leads. After its last step everything heals, and the run is
+//! checked like any other. The steps are data, so a test that lists them compiles no node.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,23 +18,21 @@ use crate::plan::{Core, Place, Plan, Rot, Setup, Workload};
 use crate::platform::{FileClass, OperationKind, SimRuntime, Trap, TrapKind, global_now};
 use crate::subject::{OpStatus, Subject};
 
-/// The property that a run violates if a step cannot be done, or its state does not come.
+/// The property that a run violates if a step fails or times out.
 pub const AS_WRITTEN: &str = "a scenario goes as it is written";
 
-/// A step that waits gives up after this long.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
-/// The time between two looks at a state.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// This many entries stay in a log below its snapshot.
+/// The number of entries that a log keeps below its snapshot.
 const KEEP_ENTRIES: u64 = 5;
 
-/// One line of a scenario. The first number is that of a node, from 1.
+/// One step of a scenario. The first number is the node, from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Step {
     /// A process starts on a machine that is down.
     Start(u32),
-    /// The process stops in good order.
+    /// The process stops gracefully.
     Stop(u32),
     /// `kill -9`.
     Kill(u32),
@@ -42,9 +40,9 @@ pub enum Step {
     PowerLoss(u32),
     /// The process is suspended.
     Pause(u32),
-    /// The suspended process goes on.
+    /// The suspended process resumes.
     Resume(u32),
-    /// Nothing gets to the node, or from it.
+    /// The node is isolated in both directions.
     CutOff(u32),
     /// All links work again.
     Reconnect,
@@ -54,17 +52,17 @@ pub enum Step {
     Wipe(u32),
     /// Other programs take all free space of the disk.
     FillDisk(u32),
-    /// They give it back.
+    /// The disk has free space again.
     FreeDisk(u32),
     /// The next sync of the log fails.
     FailSync(u32),
     /// A machine that is down gets another address.
     Move(u32),
-    /// An operator begins to remove the member.
+    /// An operator starts to remove the member.
     Remove(u32),
-    /// An operator begins to remove the lost member, and then lets its machine join with an empty disk.
+    /// An operator starts to remove the lost member, and then lets its machine join with an empty disk.
     Replace(u32),
-    /// An operator asks that the node leads, until it does.
+    /// An operator requests a leadership transfer to the node, until it leads.
     HandOverTo(u32),
     /// A client writes through the node, until this many writes have succeeded.
     Write(u32, u32),
@@ -76,44 +74,44 @@ pub enum Step {
     ReadFails(u32),
     /// Waits until the node is in this state.
     Until(u32, NodeState),
-    /// By now the witness, or the rules for damage, must have counted this many of a situation: see [`crate::coverage`].
+    /// The monitor or the fault model must have counted this event this many times: see [`crate::coverage`].
     Counted(&'static str, u64),
 }
 
-/// What a scenario can wait for.
+/// A state that a scenario can wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum NodeState {
-    /// It is the leader with the highest term.
+    /// The node is the leader with the highest term.
     Leads,
-    /// It runs, and does not consider itself leader, and another node does.
+    /// The node runs, and only other nodes consider themselves leader.
     Follows,
-    /// It is a voter.
+    /// The node is a voter.
     Votes,
-    /// It has applied all that any node has applied.
+    /// The node has applied everything that any node has applied.
     CaughtUp,
-    /// Its log is purged up to its snapshot: it keeps nothing for a follower that is far behind.
+    /// The node's log is purged up to its snapshot: it keeps nothing for a follower that is far behind.
     Purged,
-    /// It answers a probe, and is not ready.
+    /// The node responds to a probe, and is not ready.
     NotReady,
-    /// It has noticed that its disk is full.
+    /// The node has detected that its disk is full.
     DiskFull,
-    /// It has stopped by itself, since its disk failed.
+    /// The node has exited because its disk failed.
     DiskFailed,
-    /// It has stopped by itself, since it was removed.
+    /// The node has exited because it was removed.
     Removed,
-    /// It has stopped by itself or refused to start, and cannot take part with this disk.
+    /// The node has exited or failed to start, and cannot take part with this disk.
     StaysOut,
 }
 
-/// A plan in which nothing happens by itself. Logs are short: 100 writes make two snapshots.
+/// A plan without faults or clients. Logs are short: 100 writes make two snapshots.
 pub(crate) fn plan(seed: u64, nodes: u32) -> Plan {
     let setup = Setup { snapshot_every_entries: 40, keep_entries: KEEP_ENTRIES, ..Setup::default() };
     let workload = Workload { clients: 0, ..Workload::default() };
     Plan { seed, nodes, spares: 0, heal_ms: 0, canary: false, setup, workload, faults: vec![], core: Core::default() }
 }
 
-/// Does the steps in order. Without steps nothing is awaited, so a run from a seed is not changed.
+/// Runs the steps in order. Without steps nothing is awaited, so a seeded run is unchanged.
 pub(crate) async fn play<S: Subject>(
     steps: &[Step],
     cluster: &mut SimCluster,
@@ -138,9 +136,9 @@ pub(crate) async fn play<S: Subject>(
 struct ScenarioRunner<'a, S: Subject> {
     cluster: &'a mut SimCluster,
     client: &'a mut SimClient<S>,
-    /// The nodes that have ended by themselves, and why.
+    /// The nodes that have exited on their own, and why.
     exits: BTreeMap<u32, ExitCause>,
-    /// When the present step gives up.
+    /// When the current step times out.
     deadline_ns: u64,
 }
 
@@ -232,7 +230,7 @@ impl<S: Subject> ScenarioRunner<'_, S> {
         }
     }
 
-    /// Lets a moment pass. A process whose node has ended is not started again: that is for a step to do.
+    /// Sleeps for one poll interval. An exited node is not restarted: only a step does that.
     async fn wait(&mut self) -> Result<(), String> {
         SimRuntime::sleep(POLL_INTERVAL).await;
         for member in &mut self.cluster.members {
@@ -312,7 +310,7 @@ impl<S: Subject> ScenarioRunner<'_, S> {
         self.succeeds(node, op).await
     }
 
-    /// `None` if the node could not be asked.
+    /// `None` if the node is down.
     async fn succeeds(&mut self, node: u32, op: S::Op) -> Option<bool> {
         let (process, live) = (self.member(node).process(), self.member(node).live()?);
         Some(S::fate(&self.client.perform(&process, &live, op).await) == OpStatus::Done)

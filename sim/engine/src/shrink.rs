@@ -1,15 +1,15 @@
-//! Makes a plan that violates a property as small as possible, while it still violates the same one.
+//! Shrinking: minimizes a failing plan while it still violates the same property.
 //!
 //! Delta debugging (Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", IEEE TSE 2002) over the
 //! faults and bursts: halves, then quarters, down to single ones. The other parts of a plan follow in turn: clients,
 //! operations, nodes, durations, settings. A round tries all of them; there are more rounds until one changes nothing.
 //!
-//! A run is chaotic: without one fault, even an unrelated one, everything after it happens at another
-//! time, and a bug that depends on timing may not show. Three things help:
+//! A run is chaotic: removing any fault, even an unrelated one, shifts everything after it, and a timing-dependent bug
+//! may disappear. Three things help:
 //!
-//! - What begins after the violation was complete is cut off at once: up to that time the run stays as it is.
-//! - While there are many faults, random parts of them are left out, under other seeds for what is random during the run. That removes
-//!   half of them with the few runs that it takes to meet the bug again, however many faults there are.
+//! - Everything that starts after the violation is cut off first: up to that time the run is unchanged.
+//! - While there are many faults, random subsets are removed, under other seeds. That halves the faults in the few runs
+//!   that it takes to hit the bug again, however many faults there are.
 //! - When nothing more can be removed, everything is tried once more with other seeds.
 
 use std::collections::VecDeque;
@@ -24,30 +24,30 @@ use crate::run::Report;
 /// How many other seeds are tried for each plan when nothing more can be removed.
 const OTHER_SEEDS: u64 = 3;
 
-/// Up to this many faults, single ones are removed, and no random parts.
+/// With at most this many faults, no random subsets are removed.
 const FEW_FAULTS: usize = 8;
 
-/// This many random parts of the faults are tried before smaller parts are left out.
+/// How many random subsets are tried before smaller ones.
 const RANDOM_PARTS: u64 = 16;
 
-/// A fault of this length is not made shorter, in milliseconds.
+/// Faults are not shortened below this duration.
 const SHORT_MS: u64 = 10;
 
-/// By this time a cluster is bootstrapped and has a leader, in milliseconds. Later faults are moved to this time.
+/// By this time a cluster is bootstrapped and has a leader. Later faults are moved to this time.
 const SETTLED_MS: u64 = 1_500;
 
 /// One kind of simplification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ShrinkPass {
-    /// Removes a random part of the faults and bursts, one of this many, under another seed.
+    /// Removes a random one in `one_in` of the faults and bursts, under another seed.
     Part {
         one_in: u64,
     },
-    /// Removes this many neighbouring faults.
+    /// Removes `chunk` adjacent faults.
     Faults {
         chunk: usize,
     },
-    /// Removes this many neighbouring bursts.
+    /// Removes `chunk` adjacent bursts.
     Bursts {
         chunk: usize,
     },
@@ -55,7 +55,7 @@ enum ShrinkPass {
     Clients,
     Operations,
     Nodes,
-    /// Moves all faults and bursts to the front, together.
+    /// Moves all faults and bursts earlier, together.
     Sooner,
     Healing,
     Durations,
@@ -63,12 +63,12 @@ enum ShrinkPass {
     Workload,
 }
 
-/// The halves of a number, down to 1.
+/// A number and its successive halves, down to 1.
 fn halves(number: usize) -> impl Iterator<Item = usize> {
     std::iter::successors(Some(number), |half| Some(half / 2)).take_while(|half| *half > 0)
 }
 
-/// Every list without one stretch of `chunk` neighbours.
+/// Every copy of the list without one run of `chunk` adjacent items.
 fn without<T: Clone>(list: &[T], chunk: usize) -> impl Iterator<Item = Vec<T>> {
     (0..list.len()).step_by(chunk).map(move |at| {
         let end = (at + chunk).min(list.len());
@@ -76,7 +76,7 @@ fn without<T: Clone>(list: &[T], chunk: usize) -> impl Iterator<Item = Vec<T>> {
     })
 }
 
-/// Smaller numbers: the least, the middle, and the number minus one.
+/// Smaller numbers: the minimum, the midpoint, and the number minus one.
 fn smaller(number: u64, least: u64) -> Vec<u64> {
     let mut numbers = vec![least, least.midpoint(number), number.saturating_sub(1)];
     numbers.retain(|smaller| (least..number).contains(smaller));
@@ -146,7 +146,7 @@ fn without_part(plan: &Plan, one_in: u64, number: u64) -> Plan {
     plan
 }
 
-/// A plan that ends at a time. Until then, its run is the same.
+/// The plan truncated at `by_ms`. Until then, its run is the same.
 fn ended_at(plan: &Plan, by_ms: u64) -> Plan {
     let mut plan = Plan { heal_ms: plan.heal_ms.min(by_ms + 1), ..plan.clone() };
     plan.faults.retain(|fault| fault.at_ms <= by_ms);
@@ -261,7 +261,7 @@ fn workloads(plan: &Plan) -> Vec<Plan> {
     changes.into_iter().map(|change| with_workload(plan, change)).collect()
 }
 
-/// The state of shrinking a plan. It asks one question after the other: does this simpler plan violate the property, too?
+/// The state of shrinking a plan. It proposes simpler plans one at a time; the caller accepts those that still fail.
 #[derive(Clone, Debug)]
 pub struct Shrinking {
     /// The smallest violating plan so far.
@@ -270,14 +270,14 @@ pub struct Shrinking {
     candidates: Vec<Plan>,
     /// The index of the next candidate.
     next: usize,
-    /// Whether the round has changed anything.
+    /// Whether this round has found a smaller plan.
     changed: bool,
     /// Whether this is the round with other seeds.
     reseeded: bool,
 }
 
 impl Shrinking {
-    /// Begins with a plan that violates a property.
+    /// Starts with a plan that violates a property.
     pub fn new(plan: Plan) -> Self {
         let passes = ShrinkPass::round(&plan);
         let mut new = Self { best: plan, passes, candidates: vec![], next: 0, changed: false, reseeded: false };
@@ -291,7 +291,7 @@ impl Shrinking {
         &self.best
     }
 
-    /// The next plans to be judged, in order; empty when shrinking is finished.
+    /// The next plans to check, in order; empty when shrinking is finished.
     pub fn upcoming(&self) -> &[Plan] {
         &self.candidates[self.next..]
     }
@@ -308,15 +308,15 @@ impl Shrinking {
         self.best = plan.clone();
         self.changed = true;
         if matches!(self.passes.front(), Some(ShrinkPass::Part { .. })) {
-            // These are random: there are new ones.
+            // This pass is random, so all its candidates are new.
             self.next = 0;
         }
-        // The candidates before it were rejected, and what follows has moved up.
+        // The earlier candidates were rejected, and the later ones have moved up.
         self.list();
         self.advance();
     }
 
-    /// The violation of the best plan was complete at this time, in milliseconds: next, what comes later is cut off.
+    /// The best plan's violation was complete at `by_ms`: the next candidate cuts off everything later.
     pub fn cut(&mut self, by_ms: u64) {
         let cut = ended_at(&self.best, by_ms);
         let shorter = cut.faults.len() < self.best.faults.len() || cut.heal_ms + 100 < self.best.heal_ms;
@@ -356,7 +356,7 @@ impl Shrinking {
 pub struct Shrunk<C> {
     /// The smallest plan that was found.
     pub plan: Plan,
-    /// What it violates, as the original plan did.
+    /// The violation's class, which is that of the original plan.
     pub class: C,
     /// How many plans were run.
     pub runs: u64,
@@ -367,7 +367,7 @@ pub struct Shrunk<C> {
 pub struct Failure<C> {
     /// Equal for violations that count as the same.
     pub class: C,
-    /// When everything had happened that contradicts the property, in milliseconds of the run, if that is known.
+    /// When the violation was complete, in milliseconds of the run, if known.
     pub by_ms: Option<u64>,
 }
 
@@ -379,8 +379,8 @@ pub fn failure<Q, A>(report: &Report<Operation<Q, A>>) -> Option<Failure<String>
     Some(Failure { class: class(violation), by_ms: seen.or(report.violated_ns).map(|ns| ns / 1_000_000 + 1) })
 }
 
-/// What two violations have in common if they count as the same: the property. For panics, nodes that refuse to start or stop, and
-/// demands that are not met in time, also the words of the explanation, without numbers.
+/// The class of a violation: its property. For panics, unexpected exits and liveness timeouts, also the words of the
+/// explanation, without numbers.
 fn class(violation: &Violation) -> String {
     if ![NO_PANIC, NO_SPONTANEOUS_STOP, LIVENESS].contains(&violation.property) {
         return violation.property.to_owned();
@@ -390,8 +390,8 @@ fn class(violation: &Violation) -> String {
     format!("{}: {}", violation.property, words.collect::<Vec<_>>().join(" "))
 }
 
-/// Shrinks a plan for which `judge` finds a violation; `None` if it finds none. At most `runs` plans are judged,
-/// on `jobs` threads; the result does not depend on their number. `progress` is called with every smaller plan that is found.
+/// Shrinks a plan for which `check` finds a violation; `None` if it finds none. At most `runs` plans are checked, on
+/// `jobs` threads; the result does not depend on `jobs`. `progress` is called with every smaller plan found.
 pub fn shrink<C: PartialEq + Send + Sync>(
     plan: &Plan,
     runs: u64,
@@ -408,7 +408,7 @@ pub fn shrink<C: PartialEq + Send + Sync>(
         let failures: Vec<_> = std::thread::scope(|scope| {
             let checked: Vec<_> =
                 batch.iter().map(|plan| scope.spawn(|| check(plan).filter(|failure| failure.class == class))).collect();
-            // A judge that panics counts as no violation.
+            // A check that panics counts as no violation.
             checked.into_iter().map(|failure| failure.join().ok().flatten()).collect()
         });
         let good = failures.iter().take_while(|failure| failure.is_none()).count();
@@ -433,7 +433,7 @@ mod tests {
 
     const PROPERTY: &str = "a planted property";
 
-    /// Violates if two particular faults are there, and clients that do something.
+    /// Fails if the plan has two particular faults and at least two clients.
     fn check(plan: &Plan) -> Option<Failure<&'static str>> {
         let has = |wanted: &FaultKind| plan.faults.iter().any(|fault| fault.kind == *wanted);
         let bad = has(&FaultKind::PowerLossAll) && has(&FaultKind::IsolateLeader) && plan.workload.clients >= 2;
@@ -448,7 +448,7 @@ mod tests {
     #[test]
     fn shrinking_keeps_only_what_the_failure_needs() {
         let plan = bad_plan();
-        let Shrunk { plan: least, class, runs } = shrink(&plan, 10_000, 1, check, |_, _| ()).expect("it is bad");
+        let Shrunk { plan: least, class, runs } = shrink(&plan, 10_000, 1, check, |_, _| ()).expect("the plan fails");
         assert!(class == PROPERTY && check(&least).is_some());
         assert_eq!((least.faults.len(), least.workload.clients, least.workload.burst_ops, least.nodes), (2, 2, 1, 1));
         assert_eq!((least.setup, least.workload.bursts_ms.len()), (Setup::default(), 0));
@@ -464,7 +464,7 @@ mod tests {
             checked.fetch_add(1, Ordering::Relaxed);
             check(plan)
         };
-        let serial = shrink(&plan, 40, 1, counting, |_, _| ()).expect("it is bad");
+        let serial = shrink(&plan, 40, 1, counting, |_, _| ()).expect("the plan fails");
         assert_eq!((serial.runs, checked.into_inner()), (40, 40));
         let mut steps = Vec::new();
         let parallel = shrink(&plan, 40, 3, check, |runs, plan| steps.push((runs, plan.clone())));
@@ -506,7 +506,7 @@ mod tests {
             let lucky = plan.faults.len() == faults || (plan.seed != seed && plan.faults.len() >= 3);
             check(plan).filter(|_| lucky)
         };
-        let shrunk = shrink(&plan, 10_000, 1, flaky, |_, _| ()).expect("it is bad");
+        let shrunk = shrink(&plan, 10_000, 1, flaky, |_, _| ()).expect("the plan fails");
         assert_eq!(shrunk.plan.faults.len(), 3);
         assert_ne!(shrunk.plan.seed, seed);
     }
@@ -523,14 +523,14 @@ mod tests {
             let kills = plan.faults.iter().any(|fault| fault.kind == FaultKind::Kill(Victim::Node(5)));
             kills.then_some(Failure { class: PROPERTY, by_ms: None })
         };
-        let shrunk = shrink(&plan, 10_000, 1, kills, |_, _| ()).expect("it is bad");
+        let shrunk = shrink(&plan, 10_000, 1, kills, |_, _| ()).expect("the plan fails");
         assert_eq!((shrunk.plan.nodes, shrunk.plan.faults.len()), (5, 1));
     }
 
     #[test]
     fn plan_is_first_truncated_at_the_violation() {
         let plan = bad_plan();
-        let last = plan.faults.iter().rposition(|fault| fault.kind == FaultKind::PowerLossAll).expect("it is bad");
+        let last = plan.faults.iter().rposition(|fault| fault.kind == FaultKind::PowerLossAll).expect("the plan fails");
         let by_ms = plan.faults[last].at_ms;
         let timed = |plan: &Plan| check(plan).map(|failure| Failure { by_ms: Some(by_ms), ..failure });
         let mut steps = Vec::new();
@@ -540,7 +540,7 @@ mod tests {
         assert_eq!(steps.first(), check(&cut).map(|_| cut).as_ref());
     }
 
-    /// Each run meets the bug in one of eight cases, whatever else is in the plan: one fault at a time, that would take thousands.
+    /// One run in eight hits the bug, whatever the plan: removing one fault at a time would take thousands of runs.
     #[test]
     fn intermittent_bug_shrinks_by_random_subsets() {
         let plan = bad_plan();
@@ -548,7 +548,7 @@ mod tests {
             let lucky = *tried == plan || SplitMix::labelled(tried.seed, &tried.to_text()).chance(125);
             check(tried).filter(|_| lucky)
         };
-        let shrunk = shrink(&plan, 500, 1, rare, |_, _| ()).expect("it is bad");
+        let shrunk = shrink(&plan, 500, 1, rare, |_, _| ()).expect("the plan fails");
         assert!(shrunk.plan.faults.len() <= 5, "{} of {} faults are left", shrunk.plan.faults.len(), plan.faults.len());
     }
 }

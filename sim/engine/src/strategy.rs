@@ -1,4 +1,4 @@
-//! Plans for property tests: drawn as the sweeps draw them, shrunk as `sim shrink` does.
+//! A proptest strategy for plans: drawn as in a sweep, shrunk as by `sim shrink`.
 
 use proptest::arbitrary::any;
 use proptest::strategy::{NewTree, Strategy, ValueTree};
@@ -49,7 +49,7 @@ impl Strategy for Plans {
 #[derive(Clone, Debug)]
 pub struct PlanTree {
     shrinking: Shrinking,
-    /// Whether the plan that is judged is the first of the upcoming ones, rather than the best so far.
+    /// Whether the current plan is the first upcoming candidate, rather than the best so far.
     is_candidate: bool,
 }
 
@@ -92,7 +92,7 @@ mod tests {
     use crate::plan::FaultKind;
 
     proptest! {
-        /// Drawn from the whole range of seeds, and in every form that shrinking gives it.
+        /// Covers the whole range of seeds, and every form that shrinking produces.
         #[test]
         fn shrunk_plans_round_trip_through_text(plan in plans(), accepted in any::<u64>()) {
             let mut shrinking = Shrinking::new(plan.clone());
@@ -104,7 +104,7 @@ mod tests {
             }
         }
 
-        /// Whatever a person changes in a plan's file, the file is read or refused, without a panic.
+        /// Any edit of a plan file is accepted or rejected without a panic.
         #[test]
         fn edited_text_is_a_valid_plan_or_is_rejected(
             plan in plans(),

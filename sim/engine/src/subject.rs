@@ -1,8 +1,8 @@
-//! What is under test: a state machine, the interface through which clients reach it, their operations, and the right answers.
+//! The system under test: a state machine, its client API, the clients' operations, and the checker of their history.
 //!
-//! Everything else of a run (nodes, faults, disks, network, the oracles inside the nodes) is the same whatever the
-//! state machine does. [`crate::harness`] makes a [`Subject`] from a machine and its model. A program with its own interface in
-//! front of the machine, as Quorate's server, implements [`Subject`] itself.
+//! The rest of a run (nodes, faults, disks, network, the oracles inside the nodes) is independent of the state machine.
+//! [`crate::harness`] makes a [`Subject`] from a machine and its model. An application with its own API in front of the
+//! machine, like Quorate's server, implements [`Subject`] itself.
 
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Display};
@@ -20,7 +20,7 @@ use crate::cost::{ApplyCall, Costs};
 use crate::plan::Workload;
 use crate::platform::SimPlatform;
 
-/// Numbers the operations of one client, so that each has its own number.
+/// Generates the serial numbers of one client's operations.
 #[derive(Clone, Debug)]
 pub struct Serials {
     /// The client; 0 for the one that checks whether the cluster has healed.
@@ -29,7 +29,7 @@ pub struct Serials {
 }
 
 impl Serials {
-    /// The numbers of a client's operations.
+    /// Starts the numbering for a client.
     pub fn new(client: u64) -> Self {
         Self { client, last: 0 }
     }
@@ -44,66 +44,66 @@ impl Serials {
 /// What a client may conclude from an outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpStatus {
-    /// It was answered.
+    /// The operation completed.
     Done,
-    /// It had no effect and never will have.
+    /// The operation had no effect and never will.
     NotApplied,
-    /// It takes effect at some time, or never.
+    /// The operation may take effect at any time, or never.
     Unknown,
 }
 
-/// What a node answered.
+/// A node's response to an operation.
 #[derive(Clone, Debug)]
 pub struct OpResponse<A> {
-    /// What the client learnt.
+    /// The outcome that the client sees.
     pub outcome: A,
-    /// Whether a write was refused because a disk was full.
+    /// Whether a write was rejected because a disk was full.
     pub disk_full: bool,
 }
 
 /// A command that at least one replica has reported as applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
-    /// Its place in the log.
+    /// The position in the log.
     pub at: LogId,
-    /// The cluster's time there.
+    /// The cluster time at that position.
     pub time: Duration,
-    /// What the state machine was given.
+    /// The input of the state machine.
     pub command: Bytes,
-    /// What it answered.
+    /// The response of the state machine.
     pub response: Bytes,
 }
 
-/// What was applied, in the order of the log.
+/// The applied entries, in log order.
 #[derive(Clone, Debug, Default)]
 pub struct Applied {
     /// The commands of clients.
     pub commands: Vec<Committed>,
-    /// The entries that only brought the time: [`StateMachine::on_deadline`] was called there.
+    /// The entries that only advanced the time and called [`StateMachine::on_deadline`].
     pub ticks: Vec<(LogId, Duration)>,
 }
 
-/// The [version](quorate_core::Context::version) that the members had agreed on at each command and tick, by its index in the log.
+/// The agreed [version](quorate_core::Context::version) at each command and tick, by log index.
 pub type VersionsByIndex = BTreeMap<u64, u32>;
 
-/// The result of judging a history.
+/// The result of checking a history.
 #[derive(Clone, Debug, Default)]
 pub struct CheckResult {
-    /// The first property that does not hold.
+    /// The first violated property.
     pub violation: Option<Violation>,
-    /// How often clients met a situation that a sweep must have reached.
+    /// How often clients reached each coverage target.
     pub reached: BTreeMap<&'static str, u64>,
     /// Acknowledged writes: the index of the operation, and that of its command in the log.
     pub written: Vec<(usize, u64)>,
 }
 
-/// See the module.
+/// A system under test: a state machine with its client API, workload and checker.
 pub trait Subject: Clone + Send + Sync + 'static {
-    /// What clients call: made by each client for each process that it talks to.
+    /// The client API: a handle to one process.
     type Service: Clone + Send + 'static;
-    /// What a client asks for.
+    /// A client operation.
     type Op: Clone + Debug + Display + Send + Sync + 'static;
-    /// What a client learns; the default is that the outcome is unknown.
+    /// The outcome of an operation; the default must mean "unknown".
     type Outcome: Clone + Debug + Display + Default + Send + 'static;
     /// What a client remembers of its operations.
     type Memory: Default + Send;
@@ -111,15 +111,15 @@ pub trait Subject: Clone + Send + Sync + 'static {
     /// The outcome of an operation that never reached a node.
     const NOT_APPLIED: Self::Outcome;
 
-    /// The [version](StateMachine::version) of the machine in the oldest programs that a run has.
+    /// The machine's [version](StateMachine::version) in the oldest binary of a run.
     const FIRST_VERSION: u32 = 0;
 
-    /// The same, for a subject whose runs begin at different versions.
+    /// Overrides [`FIRST_VERSION`](Self::FIRST_VERSION), for a subject whose runs start at different versions.
     fn first_version(&self) -> u32 {
         Self::FIRST_VERSION
     }
 
-    /// The state machine of a process that starts.
+    /// Creates the state machine of a starting process.
     fn machine(&self) -> Arc<dyn StateMachine>;
 
     /// The price of work, and its limits.
@@ -127,19 +127,19 @@ pub trait Subject: Clone + Send + Sync + 'static {
         Costs::default()
     }
 
-    /// The work limit of one call of the state machine, for a subject whose limit depends on the command. It is only checked if
-    /// [`costs`](Self::costs) sets a price or a limit.
+    /// The work limit of one call of the state machine, for a subject whose limit depends on the command. It is only
+    /// checked if [`costs`](Self::costs) sets a price or a limit.
     fn work_max(&self, _call: &ApplyCall<'_>) -> Work {
         self.costs().command_max
     }
 
-    /// The interface to a node.
+    /// Creates the client API of a node.
     fn serve(&self, node: &Node<SimPlatform>) -> Self::Service;
 
     /// Draws an operation.
     fn draw(&self, workload: &Workload, rng: &mut SplitMix, serials: &mut Serials) -> Self::Op;
 
-    /// Makes an operation that was drawn depend on what the client remembers, in as many cases as the workload says.
+    /// Makes a drawn operation conditional on the client's memory, as often as the workload says.
     fn hang(&self, op: Self::Op, _memory: &Self::Memory, _workload: &Workload, _rng: &mut SplitMix) -> Self::Op {
         op
     }
@@ -147,13 +147,13 @@ pub trait Subject: Clone + Send + Sync + 'static {
     /// Remembers an outcome.
     fn remember(&self, _memory: &mut Self::Memory, _op: &Self::Op, _outcome: &Self::Outcome) {}
 
-    /// Another operation in place of one whose outcome stayed unknown: a new one, since the old one may still take effect.
+    /// The retry of an operation of unknown outcome: a new operation, since the old one may still take effect.
     fn again(&self, op: Self::Op, workload: &Workload, serials: &mut Serials) -> Self::Op;
 
     /// A write that must succeed through every node of a healed cluster.
     fn probe_write(&self, rng: &mut SplitMix, serials: &mut Serials) -> Self::Op;
 
-    /// A linearizable read that must succeed through every node of a healed cluster: the more it shows, the better.
+    /// A linearizable read that must succeed through every node of a healed cluster. It should cover much of the state.
     fn probe_read(&self, rng: &mut SplitMix, serials: &mut Serials) -> Option<Self::Op>;
 
     /// Whether an operation may change the state.
@@ -162,33 +162,31 @@ pub trait Subject: Clone + Send + Sync + 'static {
     /// What a client may conclude from an outcome.
     fn fate(outcome: &Self::Outcome) -> OpStatus;
 
-    /// Asks a node. Runs in its process.
+    /// Sends an operation to a node. Runs in the node's process.
     fn ask(service: Self::Service, op: Self::Op) -> impl Future<Output = OpResponse<Self::Outcome>> + Send + 'static;
 
-    /// What an orchestrator learns that asks the node whether to restart it, and whether to send it requests; `None` if there is no
-    /// answer. Runs in its process.
+    /// An orchestrator's liveness and readiness probe; `None` if there is no response. Runs in the node's process.
     fn probe(service: Self::Service) -> impl Future<Output = Option<Health>> + Send + 'static;
 
-    /// A command in words, for people who read a recorded run.
+    /// Formats a command for a recorded run.
     fn command_in_words(command: &Bytes) -> String {
         format!("a command of {} B", command.len())
     }
 
-    /// What the state machine answered, in words, for the same readers.
+    /// Formats a response for a recorded run.
     fn response_in_words(response: &Bytes) -> String {
-        format!("an answer of {} B", response.len())
+        format!("a response of {} B", response.len())
     }
 
-    /// The revision of the state at which a client was answered, if the outcome has it: every write that takes effect makes
-    /// the next one.
+    /// The state's revision in an outcome, if it has one. Every effective write increments the revision.
     fn revision(_outcome: &Self::Outcome) -> Option<u64> {
         None
     }
 
-    /// Judges what clients saw by the commands that were applied, in the order of the log.
+    /// Checks the client history against the applied commands, in log order.
     fn judge(&self, history: &[Operation<Self::Op, Self::Outcome>], log: &Applied) -> CheckResult;
 
-    /// The same, for a subject that also needs the version of the machine at each command and tick.
+    /// Like [`judge`](Self::judge), for a subject that also needs the machine's version at each command and tick.
     fn check_with_versions(
         &self,
         history: &[Operation<Self::Op, Self::Outcome>],
@@ -199,7 +197,7 @@ pub trait Subject: Clone + Send + Sync + 'static {
     }
 }
 
-/// The commands and responses of replicas, in the words of a [`Subject`].
+/// A [`Subject`]'s formatters for commands and responses.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Formatters {
     pub(crate) command: fn(&Bytes) -> String,

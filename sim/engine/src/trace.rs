@@ -7,15 +7,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// An event that took effect.
 #[derive(Clone, Copy, Debug)]
 pub struct Event<'a> {
-    /// Virtual time, nanoseconds since the start of the run.
+    /// Simulated time, in nanoseconds since the start of the run.
     pub at: u64,
-    /// The machine it happened to.
+    /// The affected machine.
     pub node: u32,
     /// What happened, two words at most: `disk write`, `net deliver`.
     pub kind: &'static str,
-    /// What it happened to: a file, a link.
+    /// The affected object: a file, a link.
     pub subject: &'a str,
-    /// Two numbers that say more: an offset and a length, a connection and its bytes.
+    /// Two numeric details: an offset and a length, a connection and its bytes.
     pub numbers: [u64; 2],
     /// Bytes that were written or delivered.
     pub payload: &'a [u8],
@@ -29,18 +29,18 @@ impl fmt::Display for Event<'_> {
     }
 }
 
-/// An [`Event`] that was kept.
+/// An [`Event`] in a recording.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recorded {
-    /// Virtual time, nanoseconds since the start of the run.
+    /// Simulated time, in nanoseconds since the start of the run.
     pub at: u64,
-    /// The machine it happened to; 0 if it concerns no single machine.
+    /// The affected machine; 0 if there is no single one.
     pub node: u32,
     /// What happened.
     pub kind: &'static str,
-    /// What it happened to.
+    /// The affected object.
     pub subject: String,
-    /// Two numbers that say more.
+    /// Two numeric details.
     pub numbers: [u64; 2],
     /// Bytes that were written or delivered.
     pub payload: Vec<u8>,
@@ -53,10 +53,10 @@ impl From<Event<'_>> for Recorded {
     }
 }
 
-/// A rolling 64-bit hash over a run's events. Clones share it. It is not cryptographic; it tells two runs apart.
+/// A rolling, non-cryptographic 64-bit hash over a run's events. Clones share the state.
 ///
-/// Text for people (log lines, `Debug` output) must not be hashed: openraft prints wall-clock times there. What
-/// only a recording needs comes through [`Trace::detail`].
+/// Log lines and `Debug` output must not be hashed: openraft prints wall-clock times there. Events that only a
+/// recording needs go through [`Trace::detail`].
 #[derive(Clone, Debug)]
 pub struct Trace {
     inner: Arc<Mutex<TraceState>>,
@@ -79,12 +79,12 @@ impl Default for Trace {
 }
 
 impl Trace {
-    /// An empty trace that keeps the last `keep` events as text. With 0 this costs nothing; a report runs the seed again.
+    /// An empty trace that keeps the last `keep` events as text. 0 costs nothing; a report replays the seed.
     pub fn new(keep: usize) -> Self {
         Self::with(keep, false)
     }
 
-    /// An empty trace that keeps every event whole. Its hash is the same as that of a trace that does not.
+    /// An empty trace that records every event in full. Recording does not change the hash.
     pub fn recording() -> Self {
         Self::with(0, true)
     }
@@ -94,7 +94,7 @@ impl Trace {
         Self { inner: Arc::new(Mutex::new(inner)), recording }
     }
 
-    /// Whether events are kept. An expensive [`Trace::detail`] should be made only then.
+    /// Whether events are recorded. An expensive [`Trace::detail`] should be built only then.
     pub fn is_recording(&self) -> bool {
         self.recording
     }
@@ -122,15 +122,14 @@ impl Trace {
         }
     }
 
-    /// Keeps an event without hashing it, if this is a recording. For what is the same in every run of a plan anyway, and
-    /// text for people.
+    /// Adds an event to a recording without hashing it: for text, and for data that the hashed events determine.
     pub fn detail(&self, event: Event<'_>) {
         if self.recording {
             self.lock().recorded.push(event.into());
         }
     }
 
-    /// Everything that was kept so far, in the order in which it was reported. Disks report late: sort by time.
+    /// Takes the recorded events, in the order in which they were reported. Disks report late: sort by time.
     pub fn take_recorded(&self) -> Vec<Recorded> {
         std::mem::take(&mut self.lock().recorded)
     }
@@ -140,12 +139,12 @@ impl Trace {
         self.lock().hash
     }
 
-    /// How many events there were.
+    /// The number of hashed events.
     pub fn events(&self) -> u64 {
         self.lock().events
     }
 
-    /// The last events as text, oldest first; empty unless [`Trace::new`] was told to keep some.
+    /// The last events as text, oldest first; empty unless [`Trace::new`] had a positive `keep`.
     pub fn tail(&self) -> Vec<String> {
         self.lock().tail.iter().cloned().collect()
     }
@@ -169,7 +168,8 @@ pub(crate) fn fold_bytes(hash: u64, bytes: &[u8]) -> u64 {
     let mut hash = fold(hash, bytes.len() as u64);
     let (blocks, bytes) = bytes.as_chunks::<32>();
     if !blocks.is_empty() {
-        // Long input is hashed in four parallel lanes: in a single one each multiplication would wait for the one before it.
+        // Long input is hashed in four parallel lanes: in a single one each multiplication would wait for the one
+        // before it.
         let mut lanes = [0, 1, 2, 3].map(|lane| fold(hash, lane));
         for block in blocks {
             let (words, _) = block.as_chunks::<8>();

@@ -1,4 +1,4 @@
-//! The addresses of machines: how they change, and which nodes are told.
+//! Address changes of machines, and which nodes learn of them.
 
 use std::collections::BTreeMap;
 
@@ -6,12 +6,12 @@ use super::{SimCluster, SimMember};
 use crate::fault_model::has_cluster;
 
 impl SimCluster {
-    /// Machines that are down get other addresses. Every node that starts from now on has the new ones in its settings.
+    /// Moves stopped machines to new addresses. Every node that starts from now on has them in its settings.
     pub fn change_addresses(&mut self, indexes: &[usize]) {
         for index in indexes {
             let member = &mut self.members[*index];
             let (number, before) = (member.machine.node(), member.host());
-            // A name may stay and stand for the new address, as that of a pod in Kubernetes.
+            // A name may stay and resolve to the new address, like that of a Kubernetes pod.
             if (u64::from(number) + member.boots).is_multiple_of(3) {
                 self.monitor.reached("machines that kept their name at another address");
             } else {
@@ -34,7 +34,7 @@ impl SimCluster {
             let is_uninitialized = !has_cluster(self.members[index].machine.drive());
             let config = &mut self.members[index].config;
             config.initial_cluster.members.iter_mut().for_each(|(name, listed)| listed.clone_from(&addrs[name]));
-            // A first node without a list has to begin the cluster before it can be told of others.
+            // A first node without an initial cluster list must bootstrap before it gets the others' addresses.
             let bootstraps = config.initial_cluster.members.is_empty() && is_uninitialized;
             // The list names only initial members; a node that moves also gets the addresses of the others.
             if rebuilds || !config.join.is_empty() || (indexes.contains(&index) && !bootstraps) {
@@ -46,14 +46,14 @@ impl SimCluster {
         }
     }
 
-    /// A node is started again with the addresses of the others.
+    /// Restarts a node with the addresses of the others.
     pub fn restart_with_peers(&mut self, index: usize) {
         self.members[index].config.join = self.addrs().into_values().flatten().collect();
         self.restart(index);
     }
 
-    /// Whether all members have moved since a node's process started. If the node is no longer a member, no node tells it the new
-    /// addresses, and it asks at the old ones permanently.
+    /// Whether all members have moved since a node's process started. If the node is no longer a member, no peer sends
+    /// it the new addresses, and it retries the old ones forever.
     pub(super) fn all_peers_moved(&self, index: usize) -> bool {
         let others = self.members.iter().zip(&self.members[index].moves_at_start).enumerate();
         let is_member =
@@ -67,19 +67,19 @@ impl SimCluster {
         self.members.iter().map(|m| (m.config.name.clone(), m.config.peer_addrs.clone())).collect()
     }
 
-    /// Whether a node waits to be admitted. No member knows it, so it would ask at the old addresses permanently. A configuration that
-    /// names it and is not committed may be lost with its leader.
+    /// Whether a node awaits admission. No member knows it, so it would retry the old addresses forever. An uncommitted
+    /// configuration that names it may be lost with its leader.
     fn awaits_admission(&self, index: usize) -> bool {
         let (machine, identities) = (&self.members[index].machine, self.fault_model.identities());
         machine.is_running() && (identities.is_non_member(machine.node()) || identities.has_left(machine.node()))
     }
 
-    /// Whether a node that was a member does not serve yet. It may be building its store again. It gets no messages then, and
-    /// would ask at the old addresses permanently.
+    /// Whether a former member does not serve yet. It may be rebuilding its store, in which case it receives no
+    /// messages and would retry the old addresses forever.
     fn is_rebuilding(&self, index: usize) -> bool {
         let member = &self.members[index];
-        let entered = self.fault_model.identities().has_joined(member.machine.node());
-        !self.memory && entered && member.machine.is_running() && member.live().is_none()
+        let has_joined = self.fault_model.identities().has_joined(member.machine.node());
+        !self.memory && has_joined && member.machine.is_running() && member.live().is_none()
     }
 }
 
@@ -92,7 +92,7 @@ impl SimMember {
     }
 }
 
-/// What is at the dead address of a machine: nothing, or another machine that knows no Quorate.
+/// Whether a machine's dead address refuses connections, rather than ignoring them.
 pub(super) fn dead_address_refuses(machine: u32) -> bool {
     machine.is_multiple_of(2)
 }

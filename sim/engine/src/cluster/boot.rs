@@ -1,4 +1,4 @@
-//! One process of a node, and what the witness is told about it.
+//! One process of a node, and its reports to the monitor.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -23,9 +23,9 @@ use crate::trace::{Event, Trace};
 pub(super) struct NodeBoot {
     pub(super) number: u32,
     pub(super) incarnation: u64,
-    /// The end of its log is torn, and has to be cut.
+    /// Whether the log has a torn tail to truncate.
     pub(super) torn: bool,
-    /// Why the process before it ended by itself, if it did.
+    /// Why the previous process exited on its own, if it did.
     pub(super) last_exit: Option<ExitCause>,
     pub(super) machine: Machine,
     pub(super) live: Arc<Mutex<Option<LiveNode>>>,
@@ -104,12 +104,12 @@ impl NodeBoot {
         self.trace.detail(Event { at, node, kind, subject, numbers: [self.incarnation, 0], payload: &[] });
     }
 
-    /// The state machine has panicked.
+    /// Reports a panic of the state machine.
     fn panicked(&self, why: &StopError) {
         self.monitor.report(Violation::new(NO_PANIC, format!("n{}: {why}", self.number), vec![]));
     }
 
-    /// The process has ended by itself.
+    /// Records that the process has exited on its own.
     fn record_exit(&self, explained: Option<ExitCause>, what: impl Fn() -> String) {
         if self.trace.is_recording() {
             self.detail("process over", &what());
@@ -146,7 +146,7 @@ fn recovery_label(exit_cause: ExitCause) -> Option<&'static str> {
     }
 }
 
-/// Reports to the witness everything that a process says about itself, and the log of each new leader.
+/// Reports a process's metrics, and the log of each new leader, to the monitor.
 async fn watch_metrics(
     (number, incarnation): (u32, u64),
     node: Node<SimPlatform>,
@@ -174,7 +174,7 @@ async fn watch_metrics(
     }
 }
 
-/// Reports the log of a leader. A log that cannot be read, or may be damaged, is skipped.
+/// Reports the log of a leader. A log that is unreadable or may be corrupt is skipped.
 async fn report_log(number: u32, term: u64, node: &Node<SimPlatform>, fault_model: &FaultModel, monitor: &RunMonitor) {
     if fault_model.has_corrupt_log(number) {
         return;

@@ -12,27 +12,26 @@ use crate::platform::{Drive, FileClass, Snapshot, global_now};
 use crate::process::LiveNode;
 use crate::property::COPIES_ARE_REJECTED;
 
-/// The largest number of new configurations while a copy of a node's disk runs. Some members may have moved or been replaced before,
-/// and the copy may have taken the node's place. Two nodes that take it from each other in turn make nine a second.
+/// The limit on new configurations while a copy of a node's disk runs. Members may have moved or been replaced before,
+/// and the copy may have displaced the node. Two nodes that displace each other in turn make nine per second.
 const CHANGES_MAX: usize = 10;
 
 /// A snapshot of a node's disk.
 pub(crate) struct NodeSnapshot {
     index: usize,
     snapshot: Snapshot,
-    /// The node: the machine's life, and its id.
-    life: u64,
+    /// The machine's generation, and its node id.
+    generation: u64,
     id: u64,
-    /// How far the node was, at most, when the snapshot was taken.
+    /// An upper bound on the node's progress when the snapshot was taken.
     position: LogReach,
 }
 
-/// A node that others must refuse, or a node and its copy, of which they must refuse one.
+/// A node that its peers must reject, or a node and its copy, of which they must reject one.
 pub(crate) struct DueRejection {
     index: usize,
-    /// The number of its process.
     incarnation: u64,
-    /// The time by which it must be decided, in nanoseconds.
+    /// The deadline for the rejection.
     due_ns: u64,
     kind: RejectionReason,
 }
@@ -40,10 +39,10 @@ pub(crate) struct DueRejection {
 enum RejectionReason {
     /// These processes remember more of the node than its disk has.
     Restored { by: Vec<ProcessId> },
-    /// This foreign machine has a copy of the disk. `changes` configurations existed when it was copied. A node that was not admitted yet serves nothing, and is
-    /// found out only when it reaches a member.
+    /// This foreign machine has a copy of the disk. `changes` configurations existed when it was copied. A node that
+    /// was not admitted yet serves nothing, and is detected only when it reaches a member.
     Copied { foreign: usize, changes: usize, was_admitted: bool },
-    /// It is a clone of the machine with this index.
+    /// The node is a clone of the machine with this index.
     Cloned { from: usize },
 }
 
@@ -53,14 +52,14 @@ impl SimCluster {
         DueRejection { index, incarnation: self.members[index].boots, due_ns, kind }
     }
 
-    /// Whether a process is up and has not stopped by itself.
+    /// Whether a process is up and has not exited.
     fn is_running(&self, index: usize, incarnation: u64) -> bool {
         let member = &self.members[index];
         let has_exited = || member.exited.lock().is_ok_and(|exited| exited.is_some());
         member.boots == incarnation && member.live().is_some() && !has_exited()
     }
 
-    /// Whether all nodes run that should, and no fault of a disk is pending.
+    /// Whether all nodes that should run do, and no disk fault is pending.
     fn is_fault_free(&self) -> bool {
         let mut members = self.members.iter().filter(|member| !self.fault_model.is_retired(member.machine.node()));
         let is_healthy = |drive: &Drive| drive.cut().is_none() && drive.failures().is_empty();
@@ -70,7 +69,7 @@ impl SimCluster {
     fn may_copy(&self, index: usize) -> bool {
         let may = self.is_fault_free() && self.fault_model.may_copy(&self.drives(), self.members[index].machine.node());
         if may {
-            // Faults that are still pending on a disk would break the quiet time.
+            // Pending disk faults would break the quiet period.
             self.members.iter().for_each(|member| member.machine.drive().disarm());
         } else {
             self.monitor.reached("copied disks that were not allowed");
@@ -87,16 +86,22 @@ impl SimCluster {
             let metrics = metrics.borrow_watched();
             (metrics.current_term, metrics.last_log_index)
         };
-        let life = self.fault_model.identities().generation(member.machine.node());
-        Some(NodeSnapshot { index, snapshot: member.machine.drive().snapshot(), life, id: node.node_id().0, position })
+        let generation = self.fault_model.identities().generation(member.machine.node());
+        Some(NodeSnapshot {
+            index,
+            snapshot: member.machine.drive().snapshot(),
+            generation,
+            id: node.node_id().0,
+            position,
+        })
     }
 
-    /// Kills a process, or cuts its power, and starts the machine with an old snapshot of its disk, if another node can notice that.
+    /// Crashes a machine and restarts it from an old snapshot of its disk, if another node can detect that.
     pub(crate) fn restore(&mut self, saved: &NodeSnapshot, power: bool) -> Option<DueRejection> {
         let (index, number) = (saved.index, self.members[saved.index].machine.node());
         let mut by = self.monitor.peers_ahead_of(saved.id, saved.position);
         by.retain(|(node, incarnation)| *node != number && self.is_running(*node as usize - 1, *incarnation));
-        if by.is_empty() || self.fault_model.identities().generation(number) != saved.life {
+        if by.is_empty() || self.fault_model.identities().generation(number) != saved.generation {
             self.monitor.reached("snapshots that nobody would have missed anything in");
             return None;
         }
@@ -110,7 +115,7 @@ impl SimCluster {
         Some(self.due_rejection(index, RejectionReason::Restored { by }))
     }
 
-    /// Copies a node's disk to another machine, and starts that machine. The node goes on, or is started again at the same time.
+    /// Copies a node's disk to another machine, and starts that machine. The node keeps running or restarts with it.
     pub(crate) fn copy(&mut self, index: usize, running: bool) -> Option<DueRejection> {
         if !self.may_copy(index) || (!running && !self.crash(index, false)) {
             return None;
@@ -125,12 +130,12 @@ impl SimCluster {
         Some(self.due_rejection(index, RejectionReason::Copied { foreign, changes, was_admitted }))
     }
 
-    /// A machine of the initial list does not start yet: it will get a copy of another machine's disk.
+    /// Keeps an initial member from starting: it will get a copy of another machine's disk.
     pub(crate) fn hold_back(&mut self, index: usize) {
         self.members[index].is_held_back = true;
     }
 
-    /// The machine that was held back starts with a copy of another machine's disk, which has no cluster yet.
+    /// Starts the held-back machine with a copy of another machine's disk, which has no cluster yet.
     pub(crate) fn start_clone(&mut self, from: usize, index: usize) -> Option<DueRejection> {
         self.members[index].is_held_back = false;
         let original = self.members[from].machine.drive();
@@ -148,15 +153,15 @@ impl SimCluster {
         is_clone.then(|| self.due_rejection(index, RejectionReason::Cloned { from }))
     }
 
-    /// A machine that was refused because it is a clone begins again with an empty disk.
+    /// Restarts a machine that was rejected as a clone with an empty disk.
     pub(crate) fn reset(&mut self, index: usize) {
         self.wipe(index);
         self.fault_model.expect_rejoin(self.members[index].machine.node());
         self.boot(index);
     }
 
-    /// A node has stopped because an initial member that it had accepted began again. All begin again, unless one of them has a cluster:
-    /// then that one tells the others.
+    /// Handles a node that stopped because an initial member that it had accepted was reset. All nodes are reset,
+    /// unless one of them has a cluster: then that node informs the others.
     pub(crate) fn reset_all(&mut self, index: usize) {
         if self.drives().iter().any(has_cluster) {
             self.members[index].machine.kill();
@@ -166,7 +171,7 @@ impl SimCluster {
         (0..self.members.len()).for_each(|index| self.reset(index));
     }
 
-    /// By now it must be decided which node stays.
+    /// Checks that the rejection has happened by its deadline.
     pub(crate) fn check_rejection(&mut self, rejection: &DueRejection) {
         let (index, is_due) = (rejection.index, rejection.due_ns <= global_now());
         let (runs, number) = (self.is_running(index, rejection.incarnation), self.members[index].machine.node());
@@ -175,7 +180,8 @@ impl SimCluster {
                 let remembers = by.iter().find(|(node, incarnation)| self.is_running(*node as usize - 1, *incarnation));
                 remembers.filter(|_| runs && is_due).map(|(node, _)| {
                     format!(
-                        "n{number} runs on an old snapshot of its disk, and n{node}, which remembers newer state of it, has not refused it"
+                        "n{number} runs on an old snapshot of its disk, and n{node}, which remembers newer state of \
+                         it, has not refused it"
                     )
                 })
             }
@@ -203,7 +209,7 @@ impl SimCluster {
         self.wake.wake();
     }
 
-    /// Whether two machines run with one identity; if not, what both say counts again.
+    /// Reports two machines that run with one identity; otherwise trusts both again.
     fn check_clones(&self, from: usize, index: usize) -> Option<String> {
         let id = |index: usize| self.members[index].live().map(|live| live.node.node_id().0);
         let numbers = [from, index].map(|index| self.members[index].machine.node());

@@ -13,13 +13,13 @@ use super::SimCluster;
 use crate::monitor::RunMonitor;
 use crate::platform::{Machine, SimPlatform, SimRuntime, Snapshot, start};
 
-/// How long a machine runs by itself, to get a cluster of its own.
+/// How long a machine runs alone to bootstrap its own cluster.
 const BOOTSTRAP_TIME: Duration = Duration::from_millis(500);
 
 /// A machine that does not belong to the cluster.
 pub(super) struct ForeignMachine {
     machine: Machine,
-    /// Its process has stopped by itself.
+    /// Whether its process has exited on its own.
     exited: Arc<AtomicBool>,
 }
 
@@ -29,9 +29,9 @@ impl ForeignMachine {
     }
 }
 
-/// The process on such a machine.
+/// The process on a foreign machine.
 struct ForeignProcess {
-    /// The settings with which it starts first, if it is to get a cluster of its own.
+    /// The settings of a first start, if the machine is to bootstrap its own cluster.
     own_cluster: Option<NodeConfig>,
     config: NodeConfig,
     machines: [Arc<dyn StateMachine>; 2],
@@ -48,14 +48,14 @@ impl ForeignProcess {
         {
             SimRuntime::sleep(BOOTSTRAP_TIME).await;
             let is_uninitialized = node.cluster().cluster_id == ClusterId::NONE;
-            // It may have failed; then it has no cluster.
+            // If the node has failed, it has no cluster.
             let _ = node.stop().await;
             if is_uninitialized || matches!(self.config.storage, Storage::Memory) {
-                // Its disk was too slow, or it has none: it has no cluster, so it would be allowed to join.
+                // Its disk was too slow, or it has none. Without a cluster it would be allowed to join.
                 return self.exited.store(true, Ordering::Relaxed);
             }
         }
-        // A node that refuses to start counts as stopped.
+        // A node that fails to start counts as stopped.
         if let Ok(node) = start(platform, self.config, then).await {
             if let Some(monitor) = self.monitor {
                 monitor.mark_foreign(node.node_id().0);
@@ -67,7 +67,7 @@ impl ForeignProcess {
 }
 
 impl SimCluster {
-    /// The host name of a foreign machine: of the next one, plus `ahead`.
+    /// The host name of the next foreign machine, plus `ahead`.
     fn host(&self, ahead: usize) -> String {
         format!("x{}", self.foreign_machines.len() + 1 + ahead)
     }
@@ -102,14 +102,14 @@ impl SimCluster {
         self.foreign_machines.len() - 1
     }
 
-    /// Starts a machine with a copy of a member's disk, its name and its list.
+    /// Starts a machine with a copy of a member's disk, name and initial cluster list.
     pub(super) fn start_copy(&mut self, index: usize, snapshot: &Snapshot) -> usize {
         let name = self.members[index].config.name.clone();
         let config = self.settings(index, &name, &self.host(0));
         self.start_foreign(Some(snapshot), None, config)
     }
 
-    /// Starts machines that are to bootstrap a cluster with each other, and whose list also names a member of this one.
+    /// Starts machines that bootstrap their own cluster from a list that also names a member of this one.
     pub(crate) fn start_staging(&mut self, machines: u32, listed: usize, same_token: bool) -> Vec<usize> {
         let hosts: Vec<String> = (0..machines as usize).map(|ahead| self.host(ahead)).collect();
         let mut list = self.foreign_list(same_token);

@@ -1,4 +1,4 @@
-//! The length of a log has a limit, whoever needs its entries.
+//! Checks that a log stays within its size limit, even if a follower still needs its entries.
 
 use openraft::async_runtime::watch::WatchReceiver;
 use quorate::Node;
@@ -8,22 +8,21 @@ use crate::monitor::RunMonitor;
 use crate::platform::{SimPlatform, global_now};
 use crate::property::LOGS_ARE_CUT;
 
-/// The time between two looks, in nanoseconds.
 const CHECK_INTERVAL_NS: u64 = 100_000_000;
-/// After so many looks in a row a log is too long for good: it takes a moment to end what still reads from it.
+/// A log must be too long in this many consecutive checks, since it takes a moment to end its readers.
 const CHECKS_MAX: u32 = 20;
 
-/// Looks at the log of one process.
+/// The log size check of one process.
 #[derive(Default)]
 pub(super) struct LogLengthCheck {
     checked_ns: u64,
-    /// How many of the last looks have found it too long.
+    /// How many consecutive checks have found the log too long.
     too_long: u32,
     has_reported_slow: bool,
 }
 
 impl LogLengthCheck {
-    /// Called when a node reports something. So a node that hangs is not looked at.
+    /// Called when a node's metrics change, so a node that hangs is not checked.
     pub(super) fn check(&mut self, number: u32, node: &Node<SimPlatform>, bytes_max: usize, monitor: &RunMonitor) {
         let now = global_now();
         if now < self.checked_ns + CHECK_INTERVAL_NS {
@@ -34,7 +33,8 @@ impl LogLengthCheck {
             self.has_reported_slow = true;
             monitor.reached("nodes that knew of a follower that could not keep up");
         }
-        // Clients may write that much more before they have to wait, and the receiver of a snapshot is given as much as it was sent.
+        // Clients may write that much more before backpressure applies, and the receiver of a snapshot gets as much
+        // credit as it was sent.
         let excess = node.log().purge_point(2 * bytes_max + node.store().log_credit_bytes() as usize);
         let snapshot = node.raft().metrics().borrow_watched().snapshot.as_ref().map(|last| last.index);
         let is_too_long = excess.is_some() && excess <= snapshot;

@@ -1,4 +1,4 @@
-//! The nodes of a run: machines that boot production's [`Node`](quorate::Node), and boot it again after a crash.
+//! The nodes of a run: machines that boot the production [`Node`](quorate::Node), and reboot it after a crash.
 
 mod addresses;
 mod boot;
@@ -37,43 +37,42 @@ use boot::{NodeBoot, log_entry};
 pub(crate) use copied_disks::{DueRejection, NodeSnapshot};
 use foreign_machines::ForeignMachine;
 
-/// The store that a node uses, one that it has received in part and may still need, and one that it is rewriting into.
+/// The current store, a partly received one that may still be needed, and the target of a rewrite.
 const STORES_MAX: usize = 3;
 
 /// One machine and what runs on it.
 pub struct SimMember {
-    /// Its hardware.
     pub machine: Machine,
     config: NodeConfig,
     live: Arc<Mutex<Option<LiveNode>>>,
     boots: u64,
-    /// Whether the stop that was asked for last has ended.
+    /// Whether the last requested stop has finished.
     stopped: Arc<AtomicBool>,
-    /// The version of the state machine that its program has.
+    /// The state machine version of its binary.
     version: u32,
-    /// Why the current process, or the last one, has ended by itself.
+    /// Why the current or last process exited on its own.
     exited: Arc<Mutex<Option<ExitCause>>>,
-    /// The same for the process before, so that the next process is counted as one that came back.
+    /// Why the previous process did, so that the next one counts as a recovery.
     last_exit: Option<ExitCause>,
     /// The disk's normal speeds.
     disk: DiskProfile,
     /// The factor by which the disk is slower now.
     slowdown: u64,
     capacity_bytes: Option<u64>,
-    /// Its node has noticed that its disk was full, and has not recovered yet.
+    /// Whether the node has detected a full disk and has not recovered yet.
     was_full: bool,
-    /// How often it has got another name with its address.
+    /// How often its host name has changed with its address.
     moves: u32,
     /// The `moves` of every member when this member's process started.
     moves_at_start: Vec<u32>,
-    /// It does not start yet.
+    /// Whether its start is postponed.
     is_held_back: bool,
-    /// Its name has a second address, at which no machine answers.
+    /// Whether its name also resolves to a dead address.
     has_dead_address: bool,
 }
 
 impl SimMember {
-    /// The process that runs, once it has started.
+    /// The running process, once it has started.
     pub fn live(&self) -> Option<LiveNode> {
         self.process().1()
     }
@@ -87,19 +86,19 @@ impl SimMember {
         (machine, Arc::new(process))
     }
 
-    /// Why its process has ended by itself, if it has and this was not taken yet.
+    /// Takes the reason why the process exited on its own, if it did.
     pub fn take_exit_cause(&mut self) -> Option<ExitCause> {
         let exit_cause = self.exited.lock().unwrap_or_else(PoisonError::into_inner).take();
         self.last_exit = exit_cause.or(self.last_exit);
         exit_cause
     }
 
-    /// Whether the process that runs has met a failure of its disk that it must not survive.
+    /// Whether the running process has hit a disk failure that must stop it.
     pub fn must_stop(&self) -> bool {
         self.machine.is_running() && has_fatal_failure(self.machine.drive())
     }
 
-    /// Whether the stop that was asked for last has ended.
+    /// Whether the last requested stop has finished.
     pub fn has_stopped(&self) -> bool {
         self.stopped.load(Ordering::Acquire)
     }
@@ -109,16 +108,15 @@ impl SimMember {
     }
 }
 
-/// Makes the state machine of a process that starts, given how many versions newer than the first one its program is.
+/// Creates the state machine of a starting process, given how many versions its binary is ahead of the first.
 pub type MachineFactory = Box<dyn Fn(u32) -> Arc<dyn StateMachine> + Send>;
 
 /// All machines of a run.
 pub struct SimCluster {
-    /// The simulated world in which they are.
     pub world: World,
     /// In order: node 1 first.
     pub members: Vec<SimMember>,
-    /// Which data may be damaged, and which was.
+    /// Which data may be corrupted, and which was.
     pub fault_model: FaultModel,
     /// Woken when a member or its disk needs attention.
     pub wake: SimWake,
@@ -126,25 +124,25 @@ pub struct SimCluster {
     factory: MachineFactory,
     /// Whether nodes keep everything in memory.
     memory: bool,
-    /// What operators are doing.
+    /// The member removals in progress.
     removals: Vec<MemberRemoval>,
     /// Machines that do not belong to the cluster.
     foreign_machines: Vec<ForeignMachine>,
-    /// A node that starts finds `--force-new-cluster` in its environment.
+    /// Whether nodes start with `--force-new-cluster`.
     has_force_flag: bool,
-    /// A node that starts has a newer program than those before.
+    /// Whether nodes that start later run newer binaries.
     upgrades: bool,
     /// See [`ObservedMachine::tick_interval`].
     tick_interval: Option<Duration>,
     /// See [`ObservedMachine::work_max`].
     work_max: Option<WorkMax>,
     canary: bool,
-    /// Operators only do maintenance.
+    /// Whether this is a maintenance run.
     is_maintenance: bool,
 }
 
 impl SimCluster {
-    /// Makes the machines, all switched off.
+    /// Creates the machines, all switched off.
     pub fn new(
         plan: &Plan,
         machines: MachineFactory,
@@ -165,8 +163,8 @@ impl SimCluster {
         let disk_of = |n: u32| {
             let kib_per_s = plan.setup.disks_kib_per_s.get(n as usize - 1).filter(|rate| **rate > 0);
             let flush_ns_per_kib = disk.flush_ns_per_kib + kib_per_s.map_or(0, |rate| 1_000_000_000 / rate);
-            // The disk is slower by the factor by which the state is smaller. A vote has its normal size: if a disk needs longer
-            // for a vote than an election timeout, no leader can be elected.
+            // The disk's speed is scaled down like the state, but a vote has its normal size: if persisting a vote
+            // takes longer than an election timeout, no leader can be elected.
             let cached_bytes = if kib_per_s.is_some() { 16 << 10 } else { 0 };
             DiskProfile { flush_ns_per_kib, cached_bytes, ..disk.clone() }
         };
@@ -237,7 +235,7 @@ impl SimCluster {
         self.work_max = Some(work_max);
     }
 
-    /// The state machine of the newest program at this time.
+    /// The state machine of the newest binary at this time.
     fn newest_machine(&self) -> Arc<dyn StateMachine> {
         // A new version exists once every member could have been started with the last one.
         let starts: u64 = self.members.iter().map(|member| member.boots).sum();
@@ -250,13 +248,13 @@ impl SimCluster {
         self.members.iter().map(|member| member.machine.drive().clone()).collect()
     }
 
-    /// From now on a disk is this many times slower than normal.
+    /// Makes a disk `times` slower than normal.
     pub fn slow_down(&mut self, index: usize, times: u64) {
         self.members[index].slowdown = times;
         self.set_profile(index);
     }
 
-    /// From now on a disk holds this many bytes; `None` is no limit.
+    /// Sets a disk's capacity; `None` is unlimited.
     pub fn set_capacity(&mut self, index: usize, capacity_bytes: Option<u64>) {
         let member = &mut self.members[index];
         let limited = std::mem::replace(&mut member.capacity_bytes, capacity_bytes).is_some();
@@ -270,7 +268,7 @@ impl SimCluster {
         self.set_profile(index);
     }
 
-    /// Everything has healed, also the disks that were full.
+    /// Counts the nodes that have recovered from a full disk, once everything has healed.
     pub fn record_recovery(&mut self) {
         for member in &mut self.members {
             if std::mem::take(&mut member.was_full) && member.live().is_some() {
@@ -294,17 +292,17 @@ impl SimCluster {
         member.machine.drive().set_profile(profile);
     }
 
-    /// The members of which something may be demanded.
+    /// The members to which the liveness checks apply.
     pub fn healthy(&self) -> impl Iterator<Item = &SimMember> {
         self.members.iter().filter(|member| self.fault_model.is_healthy(member.machine.node()))
     }
 
-    /// Cleans up every process that has ended by itself, and starts it again if that makes sense. Returns whether there was one.
+    /// Cleans up every process that has exited on its own, and restarts it if possible. Returns whether there was one.
     pub fn restart_ended(&mut self) -> bool {
         self.restart_ended_of(|_| true)
     }
 
-    /// The same for some members, chosen by index.
+    /// Like `restart_ended`, for the members with the wanted indexes.
     pub fn restart_ended_of(&mut self, wanted: impl Fn(usize) -> bool) -> bool {
         let mut any = false;
         for index in (0..self.members.len()).filter(|index| wanted(*index)) {
@@ -324,7 +322,7 @@ impl SimCluster {
         any
     }
 
-    /// Whether a node is not admitted because its program is older than what the cluster applies: an operator gives it the new one.
+    /// Whether a node is not admitted because its binary is older than the cluster's version. An operator upgrades it.
     fn is_outdated(&self, index: usize) -> bool {
         let applied = self.members.iter().filter_map(SimMember::live).map(|live| live.node.machine_version()).max();
         let member = &self.members[index];
@@ -338,7 +336,7 @@ impl SimCluster {
         }
     }
 
-    /// Starts a process, unless one is running there or the node is permanently gone.
+    /// Starts a process, unless one is running or the machine is retired.
     pub fn boot(&mut self, index: usize) {
         let (moves, machine) = (self.members.iter().map(|member| member.moves).collect(), self.newest_machine());
         let member = &mut self.members[index];
@@ -392,19 +390,19 @@ impl SimCluster {
         };
         let mut config = member.config.clone();
         if self.upgrades {
-            // The first programs do not know what came later.
+            // The oldest binaries lack the later features.
             config.feature_level = member.version.min(FEATURE_LEVEL);
         }
-        // A node without a cluster refuses the flag: an operator who gives a machine an empty disk starts it without the flag.
+        // A node without a cluster rejects the flag, so an operator starts a wiped machine without it.
         config.force_new_cluster = self.has_force_flag && has_cluster(member.machine.drive());
         if config.force_new_cluster {
-            // This is also how long a node looks for a majority first, by default.
+            // By default this is also how long a node first searches for a majority.
             config.bootstrap_grace = Duration::from_secs(10);
         }
         drop(member.machine.boot(move |platform| boot.run(platform, config, machine)));
     }
 
-    /// Kills the process of a machine, or cuts its power, unless too much would be lost with it. Returns whether it is down.
+    /// Kills a machine's process or cuts its power, unless the fault model forbids it. Returns whether it is down.
     pub fn crash(&mut self, index: usize, power: bool) -> bool {
         let machine = &self.members[index].machine;
         if machine.is_running() && !self.fault_model.may_kill(&self.drives(), machine.node()) {
@@ -424,8 +422,7 @@ impl SimCluster {
         true
     }
 
-    /// Asks a process to stop in good order, unless too much would be lost with it. Returns the number of the process
-    /// if it was asked.
+    /// Requests a graceful stop, unless the fault model forbids it. Returns the process's incarnation if it did.
     pub fn request_stop(&mut self, index: usize) -> Option<u64> {
         let member = &self.members[index];
         let live = member.live().filter(|_| self.fault_model.may_kill(&self.drives(), member.machine.node()))?;
@@ -441,7 +438,7 @@ impl SimCluster {
         Some(incarnation)
     }
 
-    /// The time that a process had to stop is over: it is killed, and another one starts, unless that has happened already.
+    /// Handles the end of a stop's grace period: kills and restarts the process, unless that has happened already.
     pub fn on_stop_timeout(&mut self, index: usize, incarnation: u64) {
         if self.members[index].boots == incarnation {
             if self.is_maintenance && !self.members[index].has_stopped() {
@@ -452,14 +449,14 @@ impl SimCluster {
         }
     }
 
-    /// Kills the process that runs, and starts another. The caller has checked that its data may be lost.
+    /// Kills the running process, and starts another. The caller has checked that its data may be lost.
     fn restart(&mut self, index: usize) {
         self.members[index].machine.resume();
         self.members[index].machine.kill();
         self.boot(index);
     }
 
-    /// A machine loses its disk, and its process ends.
+    /// Wipes a machine's disk, and ends its process.
     pub fn wipe(&mut self, index: usize) {
         let machine = &self.members[index].machine;
         // A paused process must be able to end.
@@ -480,7 +477,7 @@ impl SimCluster {
         self.has_force_flag = true;
     }
 
-    /// Whether every node that starts has `--force-new-cluster` set: it may leave a majority that it cannot reach for long.
+    /// Whether nodes start with `--force-new-cluster`, and so may leave a majority that stays unreachable.
     pub fn has_force_flag(&self) -> bool {
         self.has_force_flag
     }
@@ -510,7 +507,7 @@ impl SimCluster {
             }
             let files = member.machine.drive().files();
             let stores = files.iter().filter(|file| file.extension().is_some_and(|end| end == "db")).count();
-            // Nobody has waited for another node: a deletion may still be in the queue of its disk.
+            // Only healthy nodes have been waited for: on another, a deletion may still be queued on the disk.
             if stores > STORES_MAX && self.fault_model.is_healthy(number) {
                 let text = format!("n{number} has {stores} files of stores");
                 self.monitor.report(Violation::new(DELETES_OLD_STORES, text, []));
@@ -538,13 +535,12 @@ impl SimCluster {
                 }
             });
             if let Some(inspection) = inspection {
-                // A machine that is paused or killed meanwhile does not answer.
+                // A machine that is paused or killed meanwhile does not respond.
                 let _ = SimRuntime::timeout(Duration::from_millis(200), inspection).await;
             }
         }
     }
 
-    /// The record of what happens in the run.
     pub fn monitor(&self) -> &RunMonitor {
         &self.monitor
     }
@@ -587,7 +583,8 @@ fn config(plan: &Plan, number: u32) -> NodeConfig {
         config.compaction.log_bytes_max = (plan.setup.log_kib_max as usize) << 10;
     }
     config.reserve_bytes = 1 << 20;
-    // Fewer than there are clients in many runs, so that some have to wait. No crowd would write beside a slow command then.
+    // Fewer than the clients of many runs, so that some must wait. That would keep a crowd from writing during a slow
+    // command.
     if plan.maintenance() != Some(Maintenance::SlowCommand) {
         config.writes_in_flight_max = 3;
     }
@@ -600,7 +597,7 @@ fn config(plan: &Plan, number: u32) -> NodeConfig {
     config
 }
 
-/// So small that values are split, files are closed and removed, buckets are divided and stores are rewritten in ordinary runs.
+/// Small enough that ordinary runs split values, close and remove files, split buckets and rewrite stores.
 fn store_thresholds(seed: u64) -> Thresholds {
     let one_of = |digit: u32, choices: [u64; 3]| choices[(seed / 3_u64.pow(digit) % 3) as usize];
     Thresholds {

@@ -1,4 +1,4 @@
-//! What operators do to the membership: they remove members, replace machines, and choose a leader.
+//! Operator actions on the membership: removals, replacements and leadership transfers.
 
 use quorate_check::history::Violation;
 use quorate_core::NodeId;
@@ -8,7 +8,7 @@ use crate::operator::MemberRemoval;
 use crate::property::SERVES_WITH_A_QUORUM;
 
 impl SimCluster {
-    /// An operator removes a member; at `rejoin_ns` its machine starts again with an empty disk. Returns whether that is allowed.
+    /// Removes a member; at `rejoin_ns` its machine restarts with an empty disk. Returns whether that is allowed.
     pub fn request_removal(&mut self, index: usize, rejoin_ns: u64) -> bool {
         let member = self.fault_model.identities().current_member(self.members[index].machine.node());
         let Some(member) = member.filter(|_| !self.is_being_removed(index)) else { return false };
@@ -19,7 +19,7 @@ impl SimCluster {
         may
     }
 
-    /// An operator asks another node to remove a member without which there is no quorum.
+    /// Requests, through another node, the removal of a member that the quorum needs.
     pub fn request_unsafe_removal(&self, index: usize) {
         let Some(member) = self.fault_model.identities().current_member(self.members[index].machine.node()) else {
             return;
@@ -37,7 +37,7 @@ impl SimCluster {
         }));
     }
 
-    /// An operator gives a machine without a sound member an empty disk, and the place of its lost member. Returns whether that is allowed.
+    /// Gives an unhealthy machine an empty disk and replaces its lost member. Returns whether that is allowed.
     pub fn request_replacement(&mut self, index: usize) -> bool {
         let number = self.members[index].machine.node();
         if self.fault_model.is_healthy(number) || self.is_being_removed(index) {
@@ -47,7 +47,7 @@ impl SimCluster {
         if member.is_some_and(|member| !self.fault_model.may_remove(&self.drives(), member, Some(number))) {
             return false;
         }
-        // It must not become a member by itself meanwhile.
+        // The machine must not rejoin on its own meanwhile.
         if !self.crash(index, false) {
             self.fault_model.identities().set_leaving(None);
             return false;
@@ -60,7 +60,7 @@ impl SimCluster {
         true
     }
 
-    /// Asks any node that runs to make this node the leader.
+    /// Requests a leadership transfer to `node`, through any running node.
     pub fn request_transfer(&self, node: u32) {
         let via = self.members.iter().find_map(|member| Some((member.machine.clone(), member.live()?)));
         let Some((machine, live)) = via else { return };
@@ -72,7 +72,7 @@ impl SimCluster {
         }));
     }
 
-    /// Machines whose members were removed start again with an empty disk, if it is time.
+    /// Restarts the machines of removed members with an empty disk, once they are due.
     pub fn poll_removals(&mut self, now: u64) {
         let is_due = |removal: &MemberRemoval| removal.is_done() && removal.rejoin_ns <= now;
         while let Some(at) = self.removals.iter().position(is_due) {
@@ -85,7 +85,7 @@ impl SimCluster {
                 self.fault_model.expect_rejoin(number);
                 continue;
             }
-            // A member that an earlier life asked for may have been added meanwhile, without that life.
+            // A join request of an earlier generation may have added a member meanwhile, which has no node.
             let former = self.fault_model.identities().member_at(number).filter(|member| !removal.removes(*member));
             let has_lost_one = former.is_some();
             if let Some(member) =
@@ -95,7 +95,8 @@ impl SimCluster {
                 continue;
             }
             self.wipe(index);
-            // If all initial members were replaced, the new nodes would bootstrap another cluster: none on their list knows this one.
+            // If all initial members were replaced, the new nodes would bootstrap another cluster: no node on their
+            // list knows this one.
             self.members[index].config.join = self.addrs().into_values().flatten().collect();
             // As long as its former member cannot be removed, the cluster does not admit it.
             if !has_lost_one {
@@ -106,12 +107,12 @@ impl SimCluster {
         }
     }
 
-    /// Whether an operator still has something to do.
+    /// Whether a removal is in progress.
     pub fn has_removals(&self) -> bool {
         !self.removals.is_empty()
     }
 
-    /// A machine whose member is still to be removed, or was removed and has not stopped; and which of the two.
+    /// A machine whose member is still to be removed, or was removed and has not stopped, with a text that says which.
     pub fn pending_removal(&self) -> Option<(u32, &'static str)> {
         self.removals.iter().find_map(|removal| {
             let machine = &self.members[removal.index].machine;
@@ -125,7 +126,7 @@ impl SimCluster {
         })
     }
 
-    /// Asks for the removal of a member that may be removed.
+    /// Starts a removal that the fault model allows.
     fn remove(&mut self, index: usize, rejoin_ns: u64, member: u64) {
         let (identities, wake) = (self.fault_model.identities().clone(), self.wake.clone());
         let processes = self.members.iter().map(SimMember::process).collect();

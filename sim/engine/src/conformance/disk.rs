@@ -1,5 +1,5 @@
-//! What every binding of the Disk seam must do. Uses nothing but `quorate_core` and the standard library, so that the
-//! production binding's tests can include this file.
+//! The conformance suite for implementations of [`Disk`]. Uses only `quorate_core` and the standard library, so that
+//! the tests of the production implementation can include this file.
 
 use std::future::poll_fn;
 use std::io::ErrorKind;
@@ -12,7 +12,7 @@ use quorate_core::disk::{Disk, File, OpenMode, Step, Wake, Worker, read_file, re
 /// Runs all cases in `root`, a directory that does not exist yet.
 ///
 /// # Panics
-/// If the binding does not behave as the seam demands.
+/// If the implementation violates the trait's contract.
 pub async fn suite<D: Disk>(disk: D, root: PathBuf) {
     let dir = root.join("a").join("b");
     disk.create_dir_all(&dir).expect("a directory and its parents are created");
@@ -69,7 +69,7 @@ impl<T> ResultSlot<T> {
     }
 }
 
-/// Does one thing and stops.
+/// Runs one action and stops.
 struct OneShotWorker<F, T> {
     action: Option<F>,
     result: ResultSlot<T>,
@@ -102,7 +102,7 @@ async fn run<D: Disk>(disk: &D, dir: &Path, case: fn(&D, &Path)) {
 }
 
 fn kind<T: std::fmt::Debug>(result: std::io::Result<T>) -> ErrorKind {
-    result.expect_err("it is refused").kind()
+    result.expect_err("the operation fails").kind()
 }
 
 fn content<D: Disk>(disk: &D, path: &Path) -> Vec<u8> {

@@ -1,5 +1,5 @@
-//! One test suite for each seam. It uses only the seam, and runs over every binding, so that the simulated binding
-//! cannot drift from production's.
+//! Conformance suites for the platform's traits. Each uses only its trait and runs on every implementation, so that the
+//! simulated one cannot drift from production's.
 
 pub mod disk;
 pub mod net;

@@ -1,5 +1,5 @@
-//! What every binding of the Net seam must do. Uses the seams alone, so that the production binding's tests can
-//! include this file.
+//! The conformance suite for implementations of [`Net`]. Uses only the platform's traits, so that the tests of the
+//! production implementation can include this file.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use quorate::inside::net::{Listener, Net, ReadHalf, WriteHalf};
 /// can listen at, and a host that the client can resolve.
 ///
 /// # Panics
-/// If the binding does not behave as the seam demands.
+/// If the implementation violates the trait's contract.
 pub async fn suite<N: Net, R: AsyncRuntime>(client: N, server: N, server_addr: &str) {
     exchange(&client, &server, server_addr).await;
     order_and_size::<N, R>(&client, &server, server_addr).await;
@@ -47,7 +47,7 @@ async fn read_exactly(read: &mut impl ReadHalf, len: usize) -> BytesMut {
     let mut buf = BytesMut::new();
     while buf.len() < len {
         let before = buf.len();
-        let got = read.read(&mut buf).await.expect("the stream is whole");
+        let got = read.read(&mut buf).await.expect("the stream is intact");
         assert!(got > 0 && buf.len() == before + got, "a read appends what it says");
     }
     assert_eq!(buf.len(), len, "nothing follows");
@@ -90,7 +90,7 @@ async fn one_way_close<N: Net>(client: &N, server: &N, addr: &str) {
     assert_eq!(read_exactly(&mut near_read, 6).await, "answer");
 }
 
-/// A writer waits for a reader that does not read, and goes on when it does.
+/// A writer blocks while the reader does not read, and continues when it does.
 async fn back_pressure<N: Net, R: AsyncRuntime>(client: &N, server: &N, addr: &str) {
     const PIECE: usize = 1 << 20;
     let ((_near_read, mut near_write), (mut far_read, _far_write)) = pair(client, server, addr).await;
@@ -115,7 +115,7 @@ async fn back_pressure<N: Net, R: AsyncRuntime>(client: &N, server: &N, addr: &s
     let mut received = 0;
     loop {
         buf.clear();
-        match far_read.read(&mut buf).await.expect("the stream is whole") {
+        match far_read.read(&mut buf).await.expect("the stream is intact") {
             0 => break,
             got => received += got,
         }
@@ -132,7 +132,7 @@ async fn reads_are_cancel_safe<N: Net, R: AsyncRuntime>(client: &N, server: &N, 
         near_write.write(vec![Bytes::from(vec![number])]).await.expect("sent");
         while buf.len() <= usize::from(number) {
             if let Ok(read) = R::timeout(timeout, far_read.read(&mut buf)).await {
-                assert_eq!(read.expect("the stream is whole"), 1);
+                assert_eq!(read.expect("the stream is intact"), 1);
             }
         }
     }

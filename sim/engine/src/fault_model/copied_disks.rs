@@ -1,11 +1,12 @@
-//! Nodes whose disk is not what others remember: it was restored from a snapshot, or another machine has a copy.
+//! The rules for a disk that contradicts what peers remember: it was restored from a snapshot, or copied.
 //!
-//! 6. A restored disk counts as lost until its member was removed or replaced. A disk is restored only while a process runs
-//!    that remembers newer state of the node, and no other fault happens until the node must have been refused.
-//! 7. Of a node and its copy at most one stays. What either says about itself does not count until that is decided. Neither stays if each was
-//!    refused by somebody who had met the other one first.
-//! 8. A blank machine that is a clone of another begins again with an empty disk once it is refused. A node that had accepted it
-//!    as an initial member stops, and asks the operator to begin again with all nodes: that is done if no node has ever served.
+//! 6. A restored disk counts as lost until its member is removed or replaced. A disk is restored only while a running
+//!    process remembers newer state of the node, and no other fault occurs until the node must have been rejected.
+//! 7. Of a node and its copy at most one stays. The reports of both are untrusted until that is decided. Neither stays
+//!    if each was rejected by a peer that had met the other one first.
+//! 8. An uninitialized clone of another machine restarts with an empty disk once it is rejected. A node that had
+//!    accepted it as an initial member stops, and tells the operator to reset all nodes: that is done if no node has
+//!    ever served.
 
 use quorate::StopError;
 use quorate_core::bootstrap::BootstrapError;
@@ -22,7 +23,7 @@ fn is_stale_disk_error(error: &StopError) -> bool {
 }
 
 impl FaultModel {
-    /// Whether a node may get a disk that lacks some of what it promised, or be refused because another machine has the same disk.
+    /// Whether a node may get a disk that lacks acknowledged data, or be rejected because its disk was copied.
     pub fn may_copy(&self, drives: &[Drive], node: u32) -> bool {
         self.is_cluster_bootstrapped(drives)
             && self.is_healthy(node)
@@ -30,27 +31,27 @@ impl FaultModel {
             && self.tolerates(drives, node)
     }
 
-    /// From now on, what a node says about itself proves nothing.
+    /// From now on, the node's reports about itself are ignored.
     pub fn distrust(&self, node: u32, why: DiskOrigin) {
         self.lock().machine(node).copies = CopyState::Untrusted(why);
     }
 
-    /// Only this node has its disk, and the disk has all that the node promised.
+    /// Records that the node's disk is unique and has everything that the node acknowledged.
     pub fn trust(&self, node: u32) {
         self.lock().machine(node).copies = CopyState::Unique;
     }
 
-    /// The copy of this node's disk has ended, and the node runs.
+    /// Records that the copy of this node's disk has stopped, and the node runs.
     pub fn record_copy_ended(&self, node: u32) {
         self.lock().machine(node).copies = CopyState::CopyEnded;
     }
 
-    /// Whether a node's disk is not what others remember.
+    /// Whether a node's disk contradicts what its peers remember.
     pub fn is_untrusted(&self, node: u32) -> bool {
         self.lock().machine(node).is_untrusted()
     }
 
-    /// What a node's end means if it ended because its disk was copied or restored; `None` if that was not the reason.
+    /// The cause of a node's exit, if its disk was copied or restored; `None` if that was not the reason.
     pub(super) fn explain_rejection(&self, node: u32, error: &StopError, drive: &Drive) -> Option<ExitCause> {
         let has_other_initial_members = matches!(error, StopError::Bootstrap(BootstrapError::Changed(_)));
         if has_other_initial_members && !has_cluster(drive) && self.lock().counts.contains_key(REJECTED_CLONES) {

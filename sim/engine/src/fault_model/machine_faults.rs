@@ -1,71 +1,71 @@
-//! What has happened to one machine.
+//! The faults that one machine has suffered.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-/// All that the rules know of a machine. The default is a machine to which nothing has happened.
+/// The fault model's state of a machine. The default is a machine without faults.
 #[derive(Debug, Default)]
 pub(super) struct MachineFaults {
     pub(super) data: DataState,
     pub(super) copies: CopyState,
-    /// `None` while its log, its identity and its bootstrap record are whole.
+    /// `None` while its log, identity and bootstrap record are intact.
     pub(super) log_corruption: Option<InjectedCorruption>,
-    /// Its store was damaged, or may be at any time from now on.
+    /// Its store is corrupt, or may become so at any time.
     pub(super) has_corrupt_store: bool,
-    /// How many damaged places in its stores are repaired.
+    /// How many corrupt regions of its stores have been repaired.
     pub(super) repaired: usize,
-    /// Its last process has finished its start.
+    /// Its last process has finished starting.
     pub(super) has_started: bool,
-    /// It is not started again with this disk.
+    /// It is never restarted with this disk.
     pub(super) is_retired: bool,
 }
 
-/// Whether a machine has the data with which it began.
+/// Whether a machine still has its original data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum DataState {
     #[default]
     Original,
-    /// It has lost its disk, or was set aside: it may be refused.
+    /// The disk is lost or the machine was retired: the node may be rejected.
     Lost,
-    /// It has a new disk, and its old identity is no member any more: it is to become a member.
+    /// The disk is new and the old identity was removed: the node must become a member.
     Replaced,
 }
 
-/// Whether a disk is the one that others remember.
+/// Whether a disk is the one that peers remember.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum CopyState {
     #[default]
     Unique,
-    /// What its node says about itself proves nothing.
+    /// The node's reports about itself are ignored.
     Untrusted(DiskOrigin),
-    /// Its copy has ended. Others that met the copy first may still refuse it.
+    /// The copy has stopped. Peers that met the copy first may still reject the node.
     CopyEnded,
 }
 
-/// Why a node's disk is not what others remember.
+/// Why a node's disk contradicts what its peers remember.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskOrigin {
-    /// It was restored from a snapshot.
+    /// The disk was restored from a snapshot.
     Restored,
-    /// Another machine has a copy of it.
+    /// Another machine has a copy.
     Copied,
-    /// Another machine has a copy of it, and neither had a cluster when it was copied.
+    /// Another machine has a copy, made before either had a cluster.
     Cloned,
 }
 
-/// Damage to a log, an identity or a bootstrap record. It is permanent.
+/// Corruption of a log, an identity or a bootstrap record. It is permanent.
 #[derive(Debug, Default)]
 pub(super) struct InjectedCorruption {
     /// Where it must be reported: the file, and the offset of the batch.
     pub(super) regions: BTreeSet<(PathBuf, u64)>,
-    /// What these places had before they were first aimed at.
+    /// The content of these regions before the first injection.
     pub(super) intact: BTreeMap<(PathBuf, u64), Option<Vec<u8>>>,
-    /// The node must refuse to start.
+    /// Whether the node must fail to start.
     pub(super) must_detect: bool,
 }
 
 impl MachineFaults {
-    /// All that was wrong with the old disk is gone, and so is the data.
+    /// Clears the old disk's faults, and marks its data as lost.
     pub(super) fn empty_disk(&mut self) {
         *self =
             Self { data: DataState::Lost, repaired: self.repaired, has_started: self.has_started, ..Self::default() };
@@ -75,7 +75,7 @@ impl MachineFaults {
         matches!(self.copies, CopyState::Untrusted(_))
     }
 
-    /// Whether it may never take part again with this disk.
+    /// Whether the machine may be excluded permanently with this disk.
     pub(super) fn may_be_excluded(&self) -> bool {
         self.is_retired || self.log_corruption.is_some() || self.copies != CopyState::Unique
     }

@@ -1,24 +1,25 @@
-//! Which data may be damaged, which data was, and what that explains: so that every reported violation is a bug.
+//! The fault model: which data may be corrupted, which was, and which exits that explains. It ensures that every
+//! reported violation is a bug.
 //!
-//! Damage is checked when it is about to be done:
+//! These rules are checked before each injection:
 //!
-//! 1. At any time, the voters whose durable data is damaged or lost are a minority of every configuration that may be in
-//!    force: the newest committed one and those that came after it. A log stays damaged. A store is whole again once
-//!    it was rebuilt, that is, once no damaged file has a name any more and the node is up. Lost data counts until the lost
-//!    member was removed or replaced, and that configuration is committed.
-//! 2. In a log only sealed data is damaged: batches that have a valid successor on the medium, or whose validity a later
-//!    segment's base confirms. Damage in a batch without a successor cannot be distinguished from a torn flush.
-//! 3. Nothing is damaged before all nodes of the list belong to the cluster.
-//! 4. A node that has lost its disk must stay out, as it lacks everything that it promised, until the others admit it
-//!    under another id. No node relies on its new disk before that.
-//! 5. A node that keeps everything in memory loses it with its process.
+//! 1. At any time, the voters with corrupt or lost durable data are a minority of every configuration that may be in
+//!    force: the newest committed one and all later ones. A log stays corrupt. A store is intact again once it is
+//!    rebuilt, that is, once all corrupt files are unlinked and the node is up. Lost data counts until the removal or
+//!    replacement of the lost member is committed.
+//! 2. In a log only sealed data is corrupted: batches with a valid durable successor, or whose validity a later
+//!    segment's base confirms. Corruption in a batch without a successor is indistinguishable from a torn write.
+//! 3. Nothing is corrupted before all initial members belong to the cluster.
+//! 4. A node that has lost its disk lacks everything that it acknowledged, so it must stay out until the others admit
+//!    it under another id. No node relies on its new disk before that.
+//! 5. An in-memory node loses its data with its process.
 //!
 //! The rules for disks that are restored or copied are in `copied_disks.rs`.
 //!
 //! Crashes, failed writes and full disks are not limited.
 //!
-//! A node that refuses to start, or stops by itself, must have a reason that was injected there: the same node, kind,
-//! file and place. Everything else is a violation, above all a report of damage for data that is whole.
+//! A node that fails to start or exits on its own must name an injected fault: the same node, kind, file and offset.
+//! Anything else is a violation, above all a report of corruption in intact data.
 
 mod copied_disks;
 mod machine_faults;
@@ -44,23 +45,23 @@ pub use machine_faults::DiskOrigin;
 use machine_faults::{DataState, InjectedCorruption, MachineFaults};
 use regions::{FileRegion, corrupt_region, identity_files, sealed, store_files};
 
-/// The folder in which nodes keep their data.
+/// The data directory of every node.
 pub const DATA_DIR: &str = "/data";
 
-/// Why a process ended by itself.
+/// Why a process exited on its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExitCause {
-    /// Its disk failed: it may be started again.
+    /// Its disk failed: it may be restarted.
     DiskFailed,
-    /// Its log, its identity or its bootstrap record is damaged: it never comes back.
+    /// Its log, identity or bootstrap record is corrupt: it never comes back.
     Retired,
-    /// Its store is damaged: the node rebuilds it at its next start.
+    /// Its store is corrupt: the node rebuilds it at its next start.
     StoreCorrupt,
-    /// Its store is damaged, and it does not know who could have the state: an operator names the others.
+    /// Its store is corrupt, and it knows no peer that could have the state: an operator supplies the addresses.
     NoKnownPeers,
     /// It was removed from the cluster.
     Removed,
-    /// It had no cluster yet, and its identity is also that of another machine: it begins again with an empty disk.
+    /// It had no cluster yet, and another machine has the same identity: it restarts with an empty disk.
     Cloned,
     /// It had accepted initial members, and one of them was a clone and has another identity now.
     InitialMemberReset,
@@ -68,14 +69,14 @@ pub enum ExitCause {
 
 #[derive(Debug, Default)]
 struct FaultLedger {
-    /// By the number of the machine.
+    /// By machine number.
     machines: BTreeMap<u32, MachineFaults>,
     /// The cluster was bootstrapped.
     bootstrapped: bool,
     counts: BTreeMap<&'static str, u64>,
 }
 
-/// See the module. Clones share it.
+/// Decides which faults may be injected, and records them. Clones share the state.
 #[derive(Clone, Debug)]
 pub struct FaultModel {
     /// How many nodes bootstrap the cluster.
@@ -87,7 +88,7 @@ pub struct FaultModel {
 }
 
 impl FaultModel {
-    /// Begins with nothing damaged.
+    /// Starts without any corruption.
     pub fn new(initial_members: u32, memory: bool, identities: Identities) -> Self {
         Self { initial_members, memory, identities, ledger: Arc::default() }
     }
@@ -101,10 +102,10 @@ impl FaultModel {
         self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Damages a node's log, identity, bootstrap record or store, if that is allowed.
+    /// Corrupts a node's log, identity, bootstrap record or store, if the rules allow it.
     ///
     /// # Errors
-    /// Why nothing was damaged.
+    /// Why nothing was corrupted.
     pub fn corrupt(&self, drives: &[Drive], node: u32, place: Place, rot: Rot, pick: u64) -> Result<(), &'static str> {
         let suppressed = |why| {
             self.lock().count("damage that was not allowed");
@@ -146,13 +147,13 @@ impl FaultModel {
             ledger.machine(node).has_corrupt_store = true;
             return Ok(());
         }
-        let damage = ledger.machine(node).log_corruption.get_or_insert_default();
-        damage.must_detect |= !hit.is_empty() && place != Place::RunningLog;
-        damage.regions.extend(hit.into_iter().map(|region| (region.path.clone(), region.start)));
+        let injected = ledger.machine(node).log_corruption.get_or_insert_default();
+        injected.must_detect |= !hit.is_empty() && place != Place::RunningLog;
+        injected.regions.extend(hit.into_iter().map(|region| (region.path.clone(), region.start)));
         // A second flip of the same bit undoes the first.
-        let intact = damage.intact.entry(target.clone()).or_insert(intact);
-        if intact.is_some() && *intact == regions[at].bytes(drive) && damage.regions.remove(&target) {
-            damage.must_detect &= !damage.regions.is_empty();
+        let intact = injected.intact.entry(target.clone()).or_insert(intact);
+        if intact.is_some() && *intact == regions[at].bytes(drive) && injected.regions.remove(&target) {
+            injected.must_detect &= !injected.regions.is_empty();
         }
         Ok(())
     }
@@ -180,13 +181,13 @@ impl FaultModel {
         may
     }
 
-    /// A node's disk is emptied: all damage to it is gone, and what the node promised is lost.
+    /// Records a wipe: the disk's corruption is gone, and so is everything that the node acknowledged.
     pub fn record_wipe(&self, node: u32) {
         self.identities.record_loss(node);
         self.lock().machine(node).empty_disk();
     }
 
-    /// A machine takes no part until an operator has it join.
+    /// Keeps a machine out until an operator adds it.
     pub fn retire(&self, node: u32) {
         let mut ledger = self.lock();
         let machine = ledger.machine(node);
@@ -196,7 +197,7 @@ impl FaultModel {
         }
     }
 
-    /// Whether the process of a node may end. If the node keeps everything in memory, that is lost then.
+    /// Whether a node's process may end. An in-memory node loses its data then.
     pub fn may_kill(&self, drives: &[Drive], node: u32) -> bool {
         if !self.memory {
             return true;
@@ -213,8 +214,8 @@ impl FaultModel {
         may
     }
 
-    /// Whether a member may be removed from the membership, and a machine lose its data: the others must have a quorum without
-    /// them, and without the members that are damaged.
+    /// Whether a member may be removed, and a machine lose its data: the others must have a quorum without them and
+    /// without the corrupt members.
     pub fn may_remove(&self, drives: &[Drive], id: u64, loses: Option<u32>) -> bool {
         if self.identities.is_leaving() {
             return false;
@@ -227,12 +228,12 @@ impl FaultModel {
         may
     }
 
-    /// Whether a node has lost its data, and does not vote again yet.
+    /// Whether a node has lost its data, and is not a voter again yet.
     pub fn is_wiped(&self, node: u32) -> bool {
         self.lock().machine(node).data != DataState::Original && !self.identities.is_voter(node)
     }
 
-    /// A node's disk is empty, and nothing prevents it from becoming a member again.
+    /// Records that a node's disk is empty and nothing prevents it from rejoining.
     pub fn expect_rejoin(&self, node: u32) {
         let mut ledger = self.lock();
         let machine = ledger.machine(node);
@@ -241,18 +242,18 @@ impl FaultModel {
         }
     }
 
-    /// Whether a node has lost its disk, and is not allowed to begin again with an empty one.
+    /// Whether a node has lost its disk, and may not rejoin with an empty one.
     fn is_lost(&self, node: u32) -> bool {
         self.lock().machine(node).data == DataState::Lost
     }
 
-    /// Whether something may be demanded of a node: its log is whole, and it is a member or is to become one.
+    /// Whether the liveness checks apply to a node: its log is intact, and it is a member or must become one.
     pub fn is_healthy(&self, node: u32) -> bool {
         let is_excluded = self.is_lost(node) && self.is_wiped(node);
         !is_excluded && !self.lock().machine(node).may_be_excluded()
     }
 
-    /// Whether rule 3 allows damage.
+    /// Whether rule 3 allows corruption.
     pub(crate) fn is_cluster_bootstrapped(&self, drives: &[Drive]) -> bool {
         let is_bootstrapped = |node: u32, drive: &Drive| match self.memory {
             true => self.identities.has_joined(node),
@@ -265,7 +266,7 @@ impl FaultModel {
         bootstrapped
     }
 
-    /// Whether rule 1 would still hold if this node were damaged, too; 0 is no node.
+    /// Whether rule 1 would still hold if this node were corrupt, too; 0 is no node.
     fn tolerates(&self, drives: &[Drive], node: u32) -> bool {
         let mut ledger = self.lock();
         for (number, drive) in (1..).zip(drives) {
@@ -280,8 +281,8 @@ impl FaultModel {
         self.identities.are_a_minority(&faulty).unwrap_or(false)
     }
 
-    /// Whether a node's log, identity or bootstrap record was damaged, or its disk was restored or copied. Nothing may be demanded
-    /// of it then.
+    /// Whether a node's log, identity or bootstrap record is corrupt, or its disk was restored or copied. Nothing is
+    /// required of such a node.
     pub fn has_corrupt_log(&self, node: u32) -> bool {
         self.is_untrusted(node) || self.lock().machine(node).log_corruption.is_some()
     }
@@ -291,25 +292,25 @@ impl FaultModel {
         !self.lock().machine(node).has_corrupt_store
     }
 
-    /// Whether a node has refused its damaged data: it is never started again.
+    /// Whether a node has rejected its corrupt data: it is never restarted.
     pub fn is_retired(&self, node: u32) -> bool {
         self.lock().machine(node).is_retired
     }
 
-    /// A process is about to start.
+    /// Records that a process is about to start.
     pub fn record_boot(&self, node: u32) {
         self.lock().machine(node).has_started = false;
     }
 
-    /// A node has started.
+    /// Records that a node has started.
     ///
     /// # Errors
-    /// The damage that it must have found, and has not.
+    /// The corruption that the node failed to detect.
     pub fn record_start(&self, node: u32, drive: &Drive) -> Result<(), String> {
         let mut ledger = self.lock();
         ledger.machine(node).has_started = true;
-        // A failed write to the store would have ended the start, unless it was a write to a store file that was just built, and
-        // closed before the node opened it.
+        // A failed write to the store would have ended the start, unless it was a write to a store file that was just
+        // built, and closed before the node opened it.
         drive.reopened(FileClass::Store);
         ledger.repair(node, drive, "stores rebuilt");
         match &ledger.machine(node).log_corruption {
@@ -320,8 +321,8 @@ impl FaultModel {
         }
     }
 
-    /// Whether a node may give up its store and build another: it was damaged, or may be. A restored disk has the damage of
-    /// that time.
+    /// Whether a node may rebuild its store: the store is or may be corrupt. A restored disk brings back the corruption
+    /// that it had at the time.
     pub fn may_rebuild(&self, node: u32) -> bool {
         self.is_untrusted(node) || !self.has_intact_store(node)
     }
@@ -341,10 +342,10 @@ impl FaultModel {
                     .is_some_and(|done| done.regions.contains(&(path, damage.offset)))
             }
             StartError::Log(OpenError::Identity { path, .. }) | StartError::Record { path, .. } => is_corrupt(path),
-            // The store was rebuilt, and the new one is damaged again.
+            // The store was rebuilt, and the new one is corrupt again.
             StartError::Store(StoreError::Damaged { file, .. }) => is_corrupt(file) && !self.has_intact_store(node),
             StartError::Consensus(error) => return self.explain_stop(node, error, drive),
-            // Its own records name nobody else, and the log forgets the others with its old entries.
+            // Its own records name no peer, and the log forgets the peers with its old entries.
             StartError::StateLost { .. } if !self.has_intact_store(node) => return Some(ExitCause::NoKnownPeers),
             _ => false,
         };
@@ -357,12 +358,12 @@ impl FaultModel {
         if code != exit_code::DISK_FAILED {
             return None;
         }
-        // There is no reserved space for a store that is built again.
+        // No space is reserved for rebuilding a store.
         let rebuilds = is_full(error) && !self.has_intact_store(node);
         self.explain_disk_failure(drive, rebuilds || (is_full(error) && reserve_is_spent(drive)))
     }
 
-    /// The injected fault that explains why a node stopped by itself; `None` if there is none.
+    /// The injected fault that explains why a node exited; `None` if there is none.
     pub fn explain_stop(&self, node: u32, error: &StopError, drive: &Drive) -> Option<ExitCause> {
         if let Some(cause) = self.explain_rejection(node, error, drive) {
             return Some(cause);
@@ -384,7 +385,7 @@ impl FaultModel {
             StopError::Storage(_) => self.explain_disk_failure(drive, reserve_is_spent(drive)),
             StopError::Bootstrap(_) => self.explain_non_member(node),
             StopError::Removed(_) => {
-                // Only an operator removes a node that runs; an earlier life of its machine must not.
+                // Only an operator may remove a running node; an earlier generation of its machine must not.
                 let explained = self.identities.has_left(node) && self.identities.was_removal_requested(node);
                 explained.then(|| {
                     self.record_exit(node, "removed nodes that stopped");
@@ -395,25 +396,25 @@ impl FaultModel {
         }
     }
 
-    /// The node never comes back with its data.
+    /// Records that the node never comes back with its data.
     fn record_fatal_exit(&self, node: u32, what: &'static str) -> ExitCause {
         self.lock().machine(node).log_corruption.get_or_insert_default();
         self.record_exit(node, what);
         ExitCause::Retired
     }
 
-    /// The node is not a member, and is not started again.
+    /// Records that the node is not a member, and is not restarted.
     fn record_exit(&self, node: u32, what: &'static str) {
         let mut ledger = self.lock();
         let machine = ledger.machine(node);
         machine.is_retired = true;
-        if let Some(damage) = &mut machine.log_corruption {
-            damage.must_detect = false;
+        if let Some(injected) = &mut machine.log_corruption {
+            injected.must_detect = false;
         }
         ledger.count(what);
     }
 
-    /// The node has found out that it is not a member; this is explained if it lost its disk.
+    /// Explains a node that exits as a non-member, if it has lost its disk.
     fn explain_non_member(&self, node: u32) -> Option<ExitCause> {
         (self.is_lost(node) && self.is_wiped(node)).then(|| {
             self.record_exit(node, "wiped nodes that stayed out");
@@ -431,7 +432,7 @@ impl FaultModel {
         Some(ExitCause::DiskFailed)
     }
 
-    /// How often each kind of damage was done or suppressed, for statistics.
+    /// How often each kind of fault was injected or suppressed, for statistics.
     pub fn counts(&self) -> BTreeMap<&'static str, u64> {
         self.lock().counts.clone()
     }
@@ -446,7 +447,7 @@ impl FaultLedger {
         *self.counts.entry(what).or_default() += 1;
     }
 
-    /// Marks the store of a node that runs as whole, if no damaged file is left and no write is about to be lost.
+    /// Marks a running node's store as intact, if no corrupt file is left and no write is about to be lost.
     fn repair(&mut self, node: u32, drive: &Drive, how: &'static str) {
         let corruptions: Vec<CorruptBytes> =
             drive.corruptions().into_iter().filter(|corruption| is_store(corruption.class)).collect();
@@ -494,8 +495,8 @@ fn generation_of(path: &Path) -> Option<u64> {
     path.file_stem()?.to_str()?.split('-').nth(1)?.parse().ok()
 }
 
-/// Whether a write or sync failed after which the process must stop. A file of another generation than the current one is a
-/// snapshot that could not be received, or a rewrite. A node that marks its store as damaged stops anyway.
+/// Whether a write or sync has failed that must stop the process. A file of another generation than the current one is
+/// an incomplete snapshot or a rewrite. A node that marks its store as corrupt stops anyway.
 pub fn has_fatal_failure(drive: &Drive) -> bool {
     let current = current_generation(drive);
     drive.failures().iter().any(|failure| match failure.class {
@@ -510,17 +511,17 @@ fn bootstrap_record(drive: &Drive) -> Option<BootstrapRecord> {
     BootstrapRecord::from_file(&bytes).ok()
 }
 
-/// Whether a node's medium says that its cluster is bootstrapped.
+/// Whether a node's durable data says that its cluster is bootstrapped.
 fn is_bootstrapped(drive: &Drive) -> bool {
     bootstrap_record(drive).is_some_and(|record| record.bootstrapped)
 }
 
-/// Whether a node has left its cluster and made one of its own.
+/// Whether a node has left its cluster and forced a new one.
 pub fn forced_new_cluster(drive: &Drive) -> bool {
     bootstrap_record(drive).is_some_and(|record| record.forced_from().is_some())
 }
 
-/// Whether a node's medium says that it belongs to a cluster.
+/// Whether a node's durable data says that it belongs to a cluster.
 pub fn has_cluster(drive: &Drive) -> bool {
     let path = Path::new(DATA_DIR).join(admission::FILE_NAME);
     let admission = drive.durable_of(FileClass::Bootstrap).into_iter().find(|(found, _)| *found == path);

@@ -1,4 +1,4 @@
-//! The places on a disk that may be damaged, and how that is done.
+//! The regions of a disk that may be corrupted, and the injection of corruption.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -16,9 +16,9 @@ use crate::platform::{Corruption, Drive, FileClass};
 pub(super) struct FileRegion {
     pub(super) path: PathBuf,
     pub(super) start: u64,
-    /// This many bytes, from the start, are covered by a checksum.
+    /// The number of bytes from the start that a checksum covers.
     pub(super) covered: u64,
-    /// The distance to the next part.
+    /// The distance to the next region.
     len: u64,
 }
 
@@ -28,7 +28,7 @@ impl FileRegion {
     }
 }
 
-/// Damages bytes in one of the spots; returns which ones changed.
+/// Corrupts bytes in one of the regions; returns the bytes that changed.
 pub(super) fn corrupt_region(
     drive: &Drive,
     regions: &[FileRegion],
@@ -64,7 +64,7 @@ pub(super) fn corrupt_region(
     }
 }
 
-/// The whole files of the identity, the bootstrap and the admission; not a file that a power loss would replace by an older one.
+/// The identity, bootstrap and admission files, except any that a power loss would replace with an older one.
 pub(super) fn identity_files(drive: &Drive) -> Vec<FileRegion> {
     let names =
         [identity::FILE_NAME, bootstrap::FILE_NAME, admission::FILE_NAME].map(|name| Path::new(DATA_DIR).join(name));
@@ -103,7 +103,7 @@ pub(super) fn store_files(drive: &Drive) -> Vec<FileRegion> {
     regions
 }
 
-/// The data that rule 2 allows to be damaged: sealed on the medium, and still needed as the next process will see it.
+/// The data that rule 2 allows to be corrupted: durably sealed, and still needed by the next process.
 pub(super) fn sealed(drive: &Drive) -> Vec<FileRegion> {
     let seen = drive.files().into_iter().filter(|path| FileClass::of(path) == FileClass::Segment);
     let seen = log_regions(seen.filter_map(|path| drive.content(&path).map(|bytes| (path, bytes))));

@@ -1,41 +1,39 @@
-//! Your state machine in the simulator.
+//! Runs your state machine in the simulator.
 //!
-//! A user of `quorate` has a [`StateMachine`]. Bring it here together with the operations that clients ask for and the
-//! right answers, and it is tested as Quorate's own server is: clusters of production's nodes, their disks
-//! and network, every fault that a plan can draw, and all oracles.
+//! Supply your [`StateMachine`], the clients' operations and a model of the expected responses, and it is tested like
+//! Quorate's own server: in clusters of production nodes with simulated disks and network, under every fault that a
+//! plan can draw, against all oracles.
 //!
 //! The front page of this crate has an example. `tests/engine/bank.rs` is a longer one with planted bugs.
 //!
 //! # What is checked
 //!
-//! - Everything inside the nodes: see [`quorate_check::raft`].
+//! - The invariants inside the nodes: see [`quorate_check::raft`].
 //! - `apply` is a function of the command and the state: each command must have the same response and the same changes
-//!   on every replica. The whole states are compared every thirty-two indexes, at the end, and wherever
-//!   a process applies the log once more.
-//! - What clients saw, by [`quorate_check::log_order`]: the harness puts a serial number in front of every command
-//!   and takes it off before `apply`. This finds phantoms, commands that took effect twice, lost commands and
-//!   an order that contradicts time. Every response and every answer of a read is compared with the
-//!   model's at its place in the log.
-//! - The [time](Context::time) that comes with every command never goes back, and is never fast. Deadlines come.
+//!   on every replica. Whole states are compared every 32 indexes, at the end, and wherever a process replays the log.
+//! - The client history, by [`quorate_check::log_order`]: the harness prefixes every command with a serial number and
+//!   strips it before `apply`. This finds phantom, duplicated and lost commands, and an order that contradicts real
+//!   time. Every response to a write or a read is compared with the model's at its position in the log.
+//! - The [time](Context::time) of each command never goes back and never runs fast. Deadlines fire.
 //! - No command does more work than [`Trial::costs`] allows.
 //! - Nothing panics, nodes start after any crash, and a healed cluster serves.
 //!
 //! # What a failure looks like
 //!
-//! [`check`] panics with the violated property, the operations in conflict, the plan of faults made as small as possible, the events
-//! that led to the violation, when it was decided, and how to run it again: `SIM_SEED=17 cargo test that_test` runs one seed and prints
-//! the end of its trace.
-//! Beside the test's program, in `target/…/sim/`, it leaves two files: the small plan, which `SIM_PLAN=…` runs and a person may
-//! change, and a page that shows that run: which node led, what was sent, applied and answered, and where it went wrong.
+//! [`check`] panics with the violated property, the conflicting operations, the shrunk plan, the events that led to the
+//! violation, the time at which it became inevitable, and how to replay it: `SIM_SEED=17 cargo test that_test` runs one
+//! seed and prints the end of its trace. Two files are left beside the test binary, in `target/…/sim/`: the shrunk
+//! plan, which you can edit and run with `SIM_PLAN=…`, and a page that shows its run: leaders, messages, applied
+//! commands, responses and the violation.
 //!
-//! # What makes a run repeatable, and what does not
+//! # Determinism and its limits
 //!
-//! A run is a function of its seed as far as the simulator reaches, and it reaches into `apply`: the clock
-//! (`std::time`) and the entropy of the operating system (`getrandom`, so `RandomState` and with it the order of a
-//! `HashMap`) are those of the run. An `apply` that uses them differs between replicas in the same way in each replay.
+//! The simulator's control extends into `apply`: the clock (`std::time`) and the operating system's entropy
+//! (`getrandom`, so also `RandomState` and the order of a `HashMap`) come from the run's seed. An `apply` that uses
+//! them makes replicas diverge in the same way in each replay.
 //!
-//! The simulator does not control what outlives a run or is outside of the process: statics, files, the network, addresses of
-//! memory, your own threads. An `apply` that uses those may replay differently. It is found nevertheless when two
+//! The simulator does not control what outlives a run or is outside the process: statics, files, the network, memory
+//! addresses, your own threads. An `apply` that uses those may replay differently. The bug is still found when two
 //! replicas of one run differ.
 
 mod subject;
@@ -58,49 +56,49 @@ use crate::explain::{Effort, Explained, explain};
 use crate::plan::Plan;
 use crate::run::{ReportOf, run};
 
-/// How much the explanation of a failure may cost: some seconds.
+/// The budget for explaining a failure: a few seconds.
 const EFFORT: Effort = Effort { runs: 200, futures: 8, jobs: 2 };
-/// This many of the last events are printed when a plan is run again.
+/// The number of final events that a replay prints.
 const TAIL: usize = 200;
 
-/// What a client asks for.
+/// A client operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TrialOp<Q> {
     /// A command, of at most 65,528 bytes.
     Write(Bytes),
-    /// A query: mostly linearizable, in some plans sometimes stale.
+    /// A query: usually linearizable, in some plans occasionally stale.
     Read(Q),
 }
 
-/// A state machine, the operations that clients ask for, and the right answers. See the [crate] for an example.
+/// A state machine, the clients' operations, and a model of the responses. See the [crate] for an example.
 pub trait Trial: Send + Sync + 'static {
     /// The machine under test.
     type Machine: StateMachine;
-    /// A question about the state.
+    /// A read-only request.
     type Query: Clone + Debug + Send + Sync + 'static;
-    /// The answer to a query.
+    /// The response to a query.
     type Answer: Clone + Debug + PartialEq + Send + Sync + 'static;
-    /// The state of the sequential model; it begins as the default.
+    /// The state of the sequential model; it starts as the default.
     type State: Default;
 
-    /// The machine of a process that starts. Every process gets its own.
+    /// Creates the machine of a starting process. Every process gets its own.
     fn machine(&self) -> Self::Machine;
 
-    /// Draws what a client asks for next. Some of the draws must be writes; they may be equal.
+    /// Draws a client's next operation. Some of the draws must be writes; they may be equal.
     fn draw(&self, rng: &mut SplitMix) -> TrialOp<Self::Query>;
 
-    /// Answers a query from the replicated state, as your program does.
+    /// Executes a query on the replicated state, as your application does.
     fn query(&self, state: &dyn StateRef, query: &Self::Query) -> Self::Answer;
 
-    /// Executes a command on the model and returns the right response.
+    /// Executes a command on the model and returns the expected response.
     fn expect_write(&self, context: &Context, state: &mut Self::State, command: &Bytes) -> Bytes;
 
-    /// Does on the model what [`StateMachine::on_deadline`] does.
+    /// The model's counterpart of [`StateMachine::on_deadline`].
     fn expect_deadline(&self, context: &Context, state: &mut Self::State) {
         let _ = (context, state);
     }
 
-    /// The right answer to a query.
+    /// The expected response to a query.
     fn expect_read(&self, state: &Self::State, query: &Self::Query) -> Self::Answer;
 
     /// The price of work, and its limits.
@@ -108,22 +106,22 @@ pub trait Trial: Send + Sync + 'static {
         Costs::default()
     }
 
-    /// A command in words, for people who read a failure.
+    /// Formats a command for failure reports.
     fn command_in_words(command: &Bytes) -> String {
         format!("{command:?}")
     }
 
-    /// What the machine answered, in words, for the same readers.
+    /// Formats a response for failure reports.
     fn response_in_words(response: &Bytes) -> String {
         format!("{response:?}")
     }
 }
 
-/// Runs the seeds of a range; for a test. With `SIM_SEED` or `SIM_PLAN` set it runs only that seed or plan.
+/// Runs a range of seeds, in a test. With `SIM_SEED` or `SIM_PLAN` set, runs only that seed or plan.
 ///
 /// # Panics
-/// If a property is violated; if no operation of any seed was acknowledged, since such a run shows nothing; if `SIM_SEED` or
-/// `SIM_PLAN` does not name a plan.
+/// If a property is violated; if no operation of any seed was acknowledged, since such a run shows nothing; if
+/// `SIM_SEED` or `SIM_PLAN` does not name a plan.
 pub fn check<T: Trial>(trial: T, seeds: Range<u64>) {
     let subject = TrialSubject::new(trial);
     if let Some((plan, with)) = plan_from_env() {
@@ -150,7 +148,7 @@ pub fn find<T: Trial>(trial: T, seeds: Range<u64>) -> Option<ReportOf<TrialSubje
     seeds.map(|seed| run(&subject, &Plan::draw(seed), 0)).find(|report| report.violation.is_some())
 }
 
-/// The plan that the environment names, and how it does.
+/// The plan that the environment names, and the `NAME=value` that names it.
 fn plan_from_env() -> Option<(Plan, String)> {
     let (name, target) = ["SIM_PLAN", "SIM_SEED"].into_iter().find_map(|name| Some((name, env::var(name).ok()?)))?;
     let plan = Plan::load(&target).unwrap_or_else(|error| panic!("{name}: {error}"));
@@ -171,7 +169,7 @@ fn command(with: &str) -> String {
     format!("{with} cargo test {profile}{test}")
 }
 
-/// The flag that selects the Cargo profile of a test binary, with a trailing space. `None` if the path is not that of a test binary.
+/// The flag that selects the Cargo profile of a test binary, with a trailing space; `None` for any other path.
 #[doc(hidden)]
 pub fn profile_flag(binary: &Path) -> Option<String> {
     let deps = binary.parent().filter(|dir| dir.ends_with("deps"))?;
@@ -182,7 +180,7 @@ pub fn profile_flag(binary: &Path) -> Option<String> {
     })
 }
 
-/// The failing plan, made smaller and explained. Leaves the plan and the page of its run in files that are named after the test.
+/// Shrinks and explains a failing plan. Saves the plan and its timeline in files named after the test.
 fn shrink_and_explain<T: Trial>(subject: &TrialSubject<T>, plan: &Plan) -> String {
     let file = plan_file().map_err(|error| error.to_string());
     let again = file.as_ref().map(|file| command(&format!("SIM_PLAN={}", file.display())));
@@ -201,7 +199,10 @@ fn shrink_and_explain<T: Trial>(subject: &TrialSubject<T>, plan: &Plan) -> Strin
         Ok(format!("run it again:        {}\nsee it in a browser: {}", again.unwrap_or_default(), view.display()))
     });
     let saved = saved.unwrap_or_else(|error| {
-        format!("the plan could not be written to a file ({error}): save the text below as failing.plan, and set SIM_PLAN to its path")
+        format!(
+            "the plan could not be written to a file ({error}): save the text below as failing.plan, \
+             and set SIM_PLAN to its path"
+        )
     });
     format!("\nA smaller run with the same violation:\n\n{text}\n{saved}\n\n{plan}")
 }

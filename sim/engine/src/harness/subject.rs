@@ -1,4 +1,4 @@
-//! A [`Trial`] as a [`Subject`]: its machine is reached through the node's own interface.
+//! Adapts a [`Trial`] to a [`Subject`] whose clients call the node's own API.
 
 use std::fmt;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::plan::Workload;
 use crate::platform::SimPlatform;
 use crate::subject::{Applied, CheckResult, Committed, OpResponse, OpStatus, Serials, Subject};
 
-/// The length of the serial in front of every command.
+/// The length of the serial number that prefixes every command.
 const SERIAL_BYTES: usize = 8;
 
 /// A workload has no writes if none is drawn in this many attempts.
@@ -45,7 +45,7 @@ impl<T> fmt::Debug for TrialSubject<T> {
     }
 }
 
-/// The user's machine: takes off the serial that the harness puts in front of its commands.
+/// The user's machine, behind a layer that strips the serial number from each command.
 struct WithSerial<M>(M);
 
 impl<M: StateMachine> StateMachine for WithSerial<M> {
@@ -97,7 +97,7 @@ fn response<T: Trial>(bytes: Bytes) -> DescribedBytes {
     DescribedBytes { bytes, describe: T::response_in_words }
 }
 
-/// A node, and the trial that answers queries from its state.
+/// A node, and the trial that executes queries on its state.
 pub struct TrialService<T> {
     node: Node<SimPlatform>,
     trial: Arc<T>,
@@ -145,7 +145,7 @@ impl<T: Trial> Subject for TrialSubject<T> {
     fn probe_write(&self, rng: &mut SplitMix, serials: &mut Serials) -> Self::Op {
         let mut draws = (0..DRAWS).map(|_| self.0.draw(rng));
         let write = draws.find(|op| matches!(op, TrialOp::Write(_)));
-        request::<T>(write.expect("the workload draws a write now and then"), Consistency::Linearizable, serials)
+        request::<T>(write.expect("the workload must draw some writes"), Consistency::Linearizable, serials)
     }
 
     fn probe_read(&self, rng: &mut SplitMix, serials: &mut Serials) -> Option<Self::Op> {
@@ -208,7 +208,7 @@ impl<T: Trial> Subject for TrialSubject<T> {
     }
 }
 
-/// A serial that no other operation has.
+/// A serial number that is unique in the run.
 fn serial(serials: &mut Serials) -> u64 {
     serials.client << 32 | serials.take()
 }
@@ -274,14 +274,14 @@ fn place(LogId { term, index }: LogId, time: Duration) -> LogPosition {
     LogPosition { index, term, time }
 }
 
-/// What a trial says is right.
+/// A trial's sequential model.
 struct TrialModel<'a, T> {
     trial: &'a T,
     version: u32,
 }
 
 impl<T> TrialModel<'_, T> {
-    /// What the machine was given there.
+    /// The context that the machine had at this position.
     fn context(&self, LogPosition { index, term, time }: LogPosition) -> Context {
         Context::new(LogId::new(term, index)).as_version(self.version).at(time)
     }

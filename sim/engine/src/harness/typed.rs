@@ -1,4 +1,4 @@
-//! A trial for a state machine whose commands and responses have types.
+//! A trial for a state machine with typed commands and responses.
 
 use std::fmt::Debug;
 
@@ -10,41 +10,40 @@ use super::{Trial, TrialOp};
 use crate::SplitMix;
 use crate::cost::Costs;
 
-/// This many of 1000 operations are reads.
+/// The share of operations that are reads.
 const READS_PER_MILLE: u32 = 250;
 
 type CommandOf<T> = <<T as TypedTrial>::Machine as StateMachine>::Command;
 type ResponseOf<T> = <<T as TypedTrial>::Machine as StateMachine>::Response;
 
-/// A typed machine, the operations that clients ask for, and a simple model that does the same. [`Typed`] makes a [`Trial`] of
-/// it.
+/// A typed machine, the clients' commands, and a simple model of it. [`Typed`] adapts it to a [`Trial`].
 pub trait TypedTrial: Send + Sync + 'static {
     /// The machine under test.
     type Machine: StateMachine<Command: Debug, Response: Debug>;
-    /// The state of the model; it begins as the default.
+    /// The state of the model; it starts as the default.
     type Model: Default;
 
-    /// The machine of a process that starts. Every process gets its own.
+    /// Creates the machine of a starting process. Every process gets its own.
     fn machine(&self) -> Self::Machine;
 
-    /// Draws what a client asks for next.
+    /// Draws a client's next command.
     fn draw(&self, rng: &mut SplitMix) -> CommandOf<Self>;
 
-    /// Executes a command on the model and returns the right response.
+    /// Executes a command on the model and returns the expected response.
     fn expect(&self, context: &Context, model: &mut Self::Model, command: CommandOf<Self>) -> ResponseOf<Self>;
 
-    /// Does on the model what [`StateMachine::on_deadline`] does.
+    /// The model's counterpart of [`StateMachine::on_deadline`].
     fn expect_deadline(&self, context: &Context, model: &mut Self::Model) {
         let _ = (context, model);
     }
 
-    /// What a reader sees of the state, in words.
+    /// What a reader sees of the state, as text.
     fn read(&self, state: &State<'_>) -> String {
         let _ = state;
         String::new()
     }
 
-    /// What a reader has to see, in words.
+    /// What a reader must see, as text.
     fn expect_read(&self, model: &Self::Model) -> String {
         let _ = model;
         String::new()
@@ -56,11 +55,11 @@ pub trait TypedTrial: Send + Sync + 'static {
     }
 }
 
-/// Makes a [`Trial`], whose commands are bytes, of a [`TypedTrial`]: for [`check`](super::check).
+/// Adapts a [`TypedTrial`] to a [`Trial`], whose commands are bytes, for [`check`](super::check).
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Typed<T>(pub T);
 
-/// A value in words, or why its bytes could not be read: both are compared as text.
+/// A value as text, or its decoding error: both are compared as text.
 fn describe<V: Debug>(value: Result<V, String>) -> String {
     value.map_or_else(|why| format!("bytes of another type: {why}"), |value| format!("{value:?}"))
 }
@@ -79,7 +78,7 @@ impl<T: TypedTrial> Trial for Typed<T> {
         if rng.chance(READS_PER_MILLE) {
             return TrialOp::Read(());
         }
-        TrialOp::Write(encode(&self.0.draw(rng)).unwrap_or_else(|why| panic!("a command cannot be written: {why}")))
+        TrialOp::Write(encode(&self.0.draw(rng)).unwrap_or_else(|why| panic!("cannot encode a command: {why}")))
     }
 
     fn query(&self, state: &dyn StateRef, (): &()) -> String {

@@ -1,4 +1,4 @@
-//! What is durable of a node's log, read from the medium without the recovery code of production.
+//! The durable part of a node's log, read from the medium without the production recovery code.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,22 +11,22 @@ use quorate_core::log::recovery::{Found, SegmentFacts, Tail, scan_segment};
 
 use crate::platform::{Drive, FileClass};
 
-/// What a medium holds. See the module.
+/// What a node's medium holds of its log and identity.
 #[derive(Debug, Default)]
 pub(super) struct DurableLog {
     /// The node's id.
     pub identity: Option<u64>,
     /// All votes that are written anywhere in the log.
     pub votes: Vec<Vote>,
-    /// Index → term of the entries that are in the log, or were in it until the installation of a snapshot that covers them began.
+    /// Index → term of the entries in the log, including those truncated for the installation of a covering snapshot.
     pub entries: BTreeMap<u64, u64>,
     /// The same for entries that were truncated and not replaced.
     truncated: BTreeMap<u64, u64>,
-    /// The highest index that the log calls committed.
+    /// The highest index that the log records as committed.
     committed: Option<u64>,
     /// The index up to which entries were purged.
     pub purged: Option<u64>,
-    /// How many segments end in something that is not a valid batch.
+    /// How many segments end in an invalid batch.
     pub torn: u64,
 }
 
@@ -71,9 +71,9 @@ impl DurableLog {
         self.keep_snapshot_entries();
     }
 
-    /// A node gets a snapshot whose last entry conflicts with its own log. It truncates the entries that it does not know to be committed,
-    /// before the snapshot is durable (openraft, `install_full_snapshot`). The snapshot's last entry is on a quorum without this node, and
-    /// so is everything before it.
+    /// A node that receives a snapshot whose last entry conflicts with its log truncates the entries that it does not
+    /// know to be committed, before the snapshot is durable (openraft, `install_full_snapshot`). The snapshot's last
+    /// entry is on a quorum without this node, and so is everything before it.
     fn keep_snapshot_entries(&mut self) {
         let (entries, committed) = (&self.entries, self.committed);
         self.truncated.retain(|index, _| Some(*index) <= committed && !entries.contains_key(index));

@@ -1,4 +1,4 @@
-//! Observes what the nodes of a run do, and passes it to the oracles as it happens.
+//! The monitor: observes the nodes of a run, and feeds the oracles as events happen.
 
 mod durable_log;
 mod observed;
@@ -56,7 +56,7 @@ struct Oracles {
     stays: AppliedStays,
     /// The commands that some replica applied, by index, as the first replica reported them.
     commands: BTreeMap<u64, Committed>,
-    /// The same for ticks.
+    /// The applied ticks, likewise.
     ticks: BTreeMap<u64, (LogId, Duration)>,
     versions: VersionsByIndex,
     /// The first violation, and when it was reported.
@@ -64,13 +64,13 @@ struct Oracles {
     stats: MonitorStats,
     nodes: BTreeMap<u32, Replica>,
     peer_knowledge: PeerKnowledge,
-    /// A leader's process has ended, and no follower's election timeout passes before this time.
+    /// After a leader's crash: no follower's election timeout expires before this time.
     leaderless_until: u64,
-    /// There is no reason for another leader any more.
+    /// Whether a new leader is a violation.
     is_steady: bool,
 }
 
-/// What a run reached, as far as its witness saw: each number is a lower bound.
+/// What a run reached, as far as the monitor saw: each number is a lower bound.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MonitorStats {
     /// The highest term, which counts the elections that were started.
@@ -81,18 +81,18 @@ pub struct MonitorStats {
     pub snapshots: u64,
     /// How often a node's state skipped commands that others applied: it was installed from a snapshot.
     pub installed: u64,
-    /// How often a node's log was purged at its beginning.
+    /// How often the start of a node's log was purged.
     pub purges: u64,
-    /// How often a log ended in something that is not a valid batch when its node booted.
+    /// How often a log ended in an invalid batch when its node booted.
     pub torn_tails: u64,
     /// How often a node's log got shorter: a crash or a new leader removed entries.
     pub truncations: u64,
-    /// Other things that happened, by name.
+    /// Other events, by name.
     pub others: BTreeMap<&'static str, u64>,
 }
 
 impl MonitorStats {
-    /// All numbers, by the names that the figures of a run have.
+    /// All counts, by their names in a run's statistics.
     pub fn counts(&self) -> BTreeMap<&'static str, u64> {
         let mut counts = BTreeMap::from([
             ("terms", self.terms),
@@ -119,10 +119,10 @@ struct Replica {
     unconfirmed: Vec<AppliedEntry>,
 }
 
-/// A command or a tick that a state machine was given, with its response and its changes.
+/// A command or tick that a state machine applied, with its response and its changes.
 #[derive(Debug)]
 pub struct AppliedEntry {
-    /// Its place in the log.
+    /// The position in the log.
     pub at: LogId,
     /// The version of the state machine that applied it.
     pub version: u32,
@@ -132,11 +132,11 @@ pub struct AppliedEntry {
     pub command: Option<Bytes>,
     /// The response of the state machine.
     pub response: Bytes,
-    /// A hash of what it changed, of the version and of the time.
+    /// A hash of the changes, the version and the time.
     pub changes_hash: u64,
     /// A hash of the state after the command, if one was taken.
     pub state_hash: Option<u64>,
-    /// In a run that is recorded: the pairs of which these hashes were taken.
+    /// In a recorded run: the key-value pairs behind these hashes.
     pairs: Vec<(DiffScope, KeyValues)>,
 }
 
@@ -195,7 +195,7 @@ pub struct RunMonitor {
     formatters: Formatters,
 }
 
-/// How many operations of clients are in progress.
+/// The number of client operations in flight.
 pub type InFlightOps = Arc<AtomicU64>;
 
 /// One hash over several slices.
@@ -204,7 +204,7 @@ pub(crate) fn hash(parts: &[&[u8]]) -> u64 {
 }
 
 impl RunMonitor {
-    /// A witness for the machines of `identities`. It also reports to `trace`, with commands and responses in `words`.
+    /// A monitor for the machines of `identities`. It also reports to `trace`, using `formatters`.
     pub fn new(identities: Identities, trace: Trace, formatters: Formatters) -> Self {
         Self { oracles: Arc::default(), in_flight: InFlightOps::default(), identities, trace, formatters }
     }
@@ -213,7 +213,7 @@ impl RunMonitor {
         self.oracles.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Oracles tell nodes apart by their lives: a node that lost its data is another node.
+    /// Oracles distinguish nodes by generation: a node that lost its data is another node.
     fn at(&self, node: u32) -> At {
         At { node: self.identities.generation(node), time_ns: global_now() }
     }
@@ -232,17 +232,17 @@ impl RunMonitor {
         }
     }
 
-    /// A counter that clients increase when they begin an operation, and decrease when it ends.
+    /// A counter that clients increment when an operation starts, and decrement when it ends.
     pub fn in_flight(&self) -> InFlightOps {
         self.in_flight.clone()
     }
 
-    /// Counts something that a sweep should have reached.
+    /// Counts a coverage target.
     pub fn reached(&self, what: &'static str) {
         *self.lock().stats.others.entry(what).or_default() += 1;
     }
 
-    /// The leader's process is about to end. A follower that only waits campaigns no earlier than after this timeout.
+    /// Records that the leader is about to crash. A follower that only waits campaigns no earlier than this timeout.
     pub fn record_leader_crash(&self, election_timeout_ns: u64) {
         self.lock().leaderless_until = global_now() + election_timeout_ns;
     }
@@ -283,8 +283,8 @@ impl RunMonitor {
         self.lock().stats.clone()
     }
 
-    /// A node's state machine was given a command. The response counts once the node says that it has applied the command:
-    /// if the state could not be read meanwhile, the store throws the response away.
+    /// Records a command that a node's state machine executed. It counts once the node reports it as applied: the store
+    /// discards the response if the state could not be read meanwhile.
     pub fn applied(&self, node: u32, applied: AppliedEntry) {
         if self.trace.is_recording() {
             let AppliedEntry { at, time, command, response, .. } = &applied;
@@ -299,22 +299,22 @@ impl RunMonitor {
         }
         let mut oracles = self.lock();
         let unconfirmed = &mut oracles.nodes.entry(node).or_default().unconfirmed;
-        // A start that rebuilds the store applies the log once more.
+        // A start that rebuilds the store replays the log.
         unconfirmed.retain(|earlier| earlier.at.index < applied.at.index);
         unconfirmed.push(applied);
     }
 
-    /// Forgets what a node was given and has not confirmed: the node has thrown it away.
+    /// Forgets a node's unconfirmed entries, which the node has discarded.
     pub fn discard(&self, node: u32) {
         self.lock().nodes.entry(node).or_default().unconfirmed.clear();
     }
 
-    /// A node says, in this term, that it has applied everything up to an index.
+    /// Records that a node reports, in this term, that it has applied everything up to an index.
     pub fn confirmed(&self, node: u32, term: u64, up_to: u64) {
         let (at, under_load) = (self.at(node), self.in_flight.load(Ordering::Relaxed) > 0);
         self.check(|o| {
             let unconfirmed = &mut o.nodes.entry(node).or_default().unconfirmed;
-            // They are in the order of their indexes.
+            // The entries are ordered by index.
             if unconfirmed.first().is_none_or(|first| first.at.index > up_to) {
                 return Ok(());
             }
@@ -325,8 +325,8 @@ impl RunMonitor {
         });
     }
 
-    /// A process has ended with its store at this index. Apply outlasts consensus and its metrics, and the next process does not
-    /// apply again what the store has committed. So this may be the only report of those entries.
+    /// Records that a process ended with its store at this index. Apply outlives consensus and its metrics, and the
+    /// next process does not replay what the store has committed. So this may be the only report of those entries.
     pub(crate) fn ended_at(&self, node: u32, up_to: u64) {
         let at = self.at(node);
         self.check(|o| {
@@ -338,7 +338,7 @@ impl RunMonitor {
         });
     }
 
-    /// A node's metrics changed.
+    /// Checks a node's changed metrics.
     pub fn progress(&self, node: u32, incarnation: u64, metrics: &openraft::RaftMetrics<Types<SimRuntime>>) {
         let index = |id: &Option<quorate::inside::raft::types::raft::LogId>| id.as_ref().map(|id| id.index);
         let progress = Progress {
@@ -346,7 +346,7 @@ impl RunMonitor {
             commit: index(&metrics.local_committed),
             applied: index(&metrics.last_applied),
         };
-        // The last vote whose flush has completed, as storage says: other nodes may have learned of it.
+        // The last vote that storage has reported as flushed: other nodes may have learned of it.
         let vote = quorate::inside::raft::types::vote_from(&metrics.vote);
         let (snapshot, purged) = (index(&metrics.snapshot), index(&metrics.purged));
         let last_log = metrics.last_log_index.unwrap_or(0);
@@ -391,7 +391,7 @@ impl RunMonitor {
                     o.peer_knowledge.record_ack((node, incarnation), id.0, metrics.current_term, last.index);
                 }
             }
-            // If a store was built again from a snapshot of a newer term than the node knows, the snapshot's term counts.
+            // If a store was rebuilt from a snapshot of a newer term than the node knows, the snapshot's term counts.
             let of_snapshot = metrics.snapshot.as_ref().map_or(0, |id| id.committed_leader_id().term);
             let term = metrics.current_term.max(of_snapshot);
             o.matched.observe_log(at, metrics.id.0, term, metrics.last_log_index)?;
@@ -427,18 +427,18 @@ impl RunMonitor {
         });
     }
 
-    /// The processes to which the node with this id has reported a state newer than `reach`.
+    /// The processes to which the node with this id has reported a state newer than `position`.
     pub(crate) fn peers_ahead_of(&self, id: u64, position: LogReach) -> Vec<ProcessId> {
         self.lock().peer_knowledge.peers_ahead_of(id, position)
     }
 
-    /// A machine begins another life, without data.
+    /// Starts a machine's next generation, without data.
     pub fn next_generation(&self, node: u32) {
         self.identities.next_generation(node);
         self.lock().nodes.remove(&node);
     }
 
-    /// The node with this id must not become a member.
+    /// Records that the node with this id must not become a member.
     pub(crate) fn mark_foreign(&self, id: u64) {
         self.identities.mark_foreign(id);
         self.check_foreign_members();
@@ -447,20 +447,21 @@ impl RunMonitor {
     fn check_foreign_members(&self) {
         if let Some(id) = self.identities.foreign_member() {
             let what = format!(
-                "node {id:016x} is a member: it is not on the initial list, no operator added it, and it had no valid token to join"
+                "node {id:016x} is a member: it is not on the initial list, no operator added it, and it had \
+                 no valid token to join"
             );
             self.report(Violation::new(NO_INTRUDERS, what, vec![]));
         }
     }
 
-    /// A node has this id.
+    /// Records a node's id.
     pub fn record_id(&self, node: u32, id: u64) {
         if let Err(what) = self.identities.record_id(node, id) {
             self.report(Violation::new(ONE_IDENTITY, what, vec![]));
         }
     }
 
-    /// For a recording: the node's role, term, id and leader, and its log in numbers.
+    /// Adds the node's role, term, id, leader and log indexes to a recording.
     fn detail_progress(
         &self,
         node: u32,
@@ -484,12 +485,12 @@ impl RunMonitor {
         self.trace.detail(Event { at, node, kind: "raft progress", subject, numbers, payload: &payload });
     }
 
-    /// A node's whole log, as its reader returns it.
+    /// Checks a node's whole log, as its reader returns it.
     pub fn log(&self, node: u32, entries: &[LogEntry]) {
         self.check(|o| o.matching.observe(self.at(node), entries));
     }
 
-    /// The log of a node that leads `term`, or led it: the index up to which it is purged, and its entries.
+    /// Checks the log of the leader of `term`: the index up to which it is purged, and its entries.
     pub fn leader(&self, node: u32, term: u64, purged: Option<u64>, entries: &[LogEntry]) {
         let log = entries.iter().map(|entry| (entry.index, entry.term));
         self.check(|o| {
@@ -498,7 +499,7 @@ impl RunMonitor {
         });
     }
 
-    /// A node's state at its last applied entry, and its hash.
+    /// Checks a node's state and its hash at its last applied entry.
     pub fn state(&self, node: u32, applied: u64, state: &dyn StateRef, state_hash: u64) {
         if self.trace.is_recording() {
             let mut pairs = KeyValues::new();
@@ -513,30 +514,30 @@ impl RunMonitor {
         self.lock().stays.furthest()
     }
 
-    /// The run has come to its end, and a node has applied everything up to an index.
+    /// Checks a node's applied index at the end of the run.
     pub fn check_quiescent(&self, node: u32, applied: Option<u64>) {
         self.check(|o| o.stays.observe_rest(self.at(node), applied));
     }
 
-    /// A node is about to boot from its disk. Returns whether its log ends in something that the node has to cut.
+    /// Checks the disk of a node that is about to boot. Returns whether its log has a torn tail to truncate.
     pub fn record_boot(&self, node: u32, drive: &Drive) -> bool {
         let torn = self.check_durable(node, drive);
         self.lock().stats.torn_tails += torn;
-        // The node will apply it again.
+        // The node will apply those entries again.
         self.discard(node);
         let segments = drive.files().into_iter().rev().filter(|path| FileClass::of(path) == FileClass::Segment);
         let newest = segments.filter_map(|path| durable_log::scan(&path, drive.content(&path)?));
         newest.take(2).find(|(_, facts)| facts.base.is_some()).is_some_and(|(_, facts)| facts.tail == Tail::Torn)
     }
 
-    /// A node has started in this term, as its log says, or in a newer one.
+    /// Records that a node has started in this term, as its log says, or in a newer one.
     pub fn record_start(&self, node: u32, term: Option<u64>) {
         self.check(|o| o.votes.observe_start(self.at(node), term));
     }
 
-    /// Checks what is on a node's medium. It has all votes that other nodes may have learned of, and all entries that the node may
-    /// have acknowledged. What is only in the cache was never reported, and a power loss may take it before the next process
-    /// has made it durable. Returns how many segments end in something that is not a valid batch.
+    /// Checks a node's medium, which must have all votes that peers may have learned of, and all entries that the node
+    /// may have acknowledged. Data that is only in the page cache was never reported, and a power loss may drop it
+    /// before the next process syncs it. Returns how many segments end in an invalid batch.
     pub fn check_durable(&self, node: u32, drive: &Drive) -> u64 {
         let medium = DurableLog::read(drive);
         let at = self.at(node);

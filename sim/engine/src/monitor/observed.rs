@@ -1,4 +1,4 @@
-//! A state machine that reports everything that it does.
+//! A state machine wrapper that reports every command and change to the monitor.
 
 use std::cell::Cell;
 use std::ops::Bound;
@@ -21,19 +21,18 @@ use crate::trace::{fold, fold_bytes};
 /// See [`Subject::work_max`](crate::subject::Subject::work_max).
 pub(crate) type WorkMax = Arc<dyn Fn(&ApplyCall<'_>) -> Work + Send + Sync>;
 
-/// The state machine that production's code runs, observed.
+/// The state machine that the production code runs, with observation.
 pub struct ObservedMachine {
     /// The number of the machine that it runs on.
     pub node: u32,
-    /// The witness that it reports to.
     pub monitor: RunMonitor,
     /// The machine under test.
     pub machine: Arc<dyn StateMachine>,
-    /// Says whose store may be read. Reading another one might meet damage before the node itself does.
+    /// Tells which stores may be read. Reading another might hit corruption before the node itself does.
     pub fault_model: FaultModel,
     /// A planted bug: applies every seventh command twice.
     pub applies_twice: bool,
-    /// Besides what the machine waits for, it waits again and again for so long.
+    /// The interval of a periodic deadline, in addition to the machine's own.
     pub tick_interval: Option<Duration>,
     /// The cluster's time at the last tick, in nanoseconds.
     pub ticked_ns: AtomicU64,
@@ -41,15 +40,14 @@ pub struct ObservedMachine {
     pub work_max: Option<WorkMax>,
 }
 
-/// The state machine of one of several program versions, each newer than the one before. All of them do
-/// the same.
+/// A state machine that claims the version of one binary of an upgrade. All versions behave the same.
 pub(crate) struct VersionedMachine {
     pub(crate) machine: Arc<dyn StateMachine>,
     pub(crate) version: u32,
 }
 
 impl VersionedMachine {
-    /// The version that the members agree on, as far as the machine has it.
+    /// The context with the agreed version capped at the inner machine's.
     fn capped(&self, context: &Context) -> Context {
         context.as_version(context.version.min(self.machine.version()))
     }
@@ -78,11 +76,11 @@ impl StateMachine for VersionedMachine {
     }
 }
 
-/// The whole state is hashed whenever this many indexes were applied: at the same indexes on every replica.
+/// The whole state is hashed at multiples of this index, on every replica.
 const HASHED_EVERY: u64 = 32;
 
 impl ObservedMachine {
-    /// Lets the machine change the state, and reports what it did. A tick has no command.
+    /// Runs `change` on the state, and reports its effects. A tick has no command.
     fn observe(
         &self,
         context: &Context,
@@ -120,7 +118,7 @@ impl ObservedMachine {
         response
     }
 
-    /// The store's count of each counted prefix is the number of its rows.
+    /// Checks that the store's count of each counted prefix is the number of its rows.
     fn check_counts(&self, context: &Context, state: &dyn StateRef) {
         for prefix in self.machine.layout().counted {
             let (from, mut last, mut rows) = (Bound::Included(*prefix), Bytes::copy_from_slice(prefix), 0);
@@ -182,7 +180,7 @@ impl StateMachine for ObservedMachine {
     }
 }
 
-/// Also adds all that it reads to `pairs`.
+/// Hashes the state, and adds all that it reads to `pairs`.
 pub(super) fn state_hash(state: &dyn StateRef, mut pairs: Option<&mut KeyValues>) -> u64 {
     let mut all = 0;
     state.range(Bound::Unbounded, Bound::Unbounded, &mut |key, value| {
@@ -200,7 +198,7 @@ fn work_since(before: Work) -> Work {
     Work { rows: now.rows - before.rows, bytes: now.bytes - before.bytes }
 }
 
-/// Passes changes on, and hashes them.
+/// Forwards changes to the state, and hashes them.
 struct ChangeRecorder<'a> {
     state: &'a mut dyn StateMut,
     /// For each change: a hash of the key, and one of its value.
@@ -211,7 +209,8 @@ struct ChangeRecorder<'a> {
     deleted: Option<Vec<Bytes>>,
     /// The counted prefixes of the machine.
     counted: &'static [&'static [u8]],
-    /// The meter's work before the call, and that of counts within those prefixes: a store of format 1 has to visit their rows.
+    /// The metered work before the call, plus that of counts within those prefixes: a format 1 store must visit their
+    /// rows.
     exempt: Cell<Work>,
 }
 
@@ -229,7 +228,7 @@ impl ChangeRecorder<'_> {
     }
 }
 
-// A method that is left to its default would hide the store's own from every run.
+// A defaulted method would hide the store's own implementation from every run.
 #[deny(clippy::missing_trait_methods)]
 impl StateRef for ChangeRecorder<'_> {
     fn get(&self, key: &[u8]) -> Option<Bytes> {

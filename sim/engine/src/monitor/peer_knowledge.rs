@@ -1,39 +1,39 @@
-//! What processes remember of each other: how far a node was, by what it reported to them.
+//! What processes remember of each other: the progress that each node has reported to them.
 
 use std::collections::BTreeMap;
 
-/// A process: its machine, and its number on that machine.
+/// A process: its machine, and its incarnation on that machine.
 pub(crate) type ProcessId = (u32, u64);
 
-/// How far a node was: its term, and the index of the last entry in its log.
+/// A node's progress: its term, and its last log index.
 pub(crate) type LogReach = (u64, Option<u64>);
 
 #[derive(Debug, Default)]
 struct SeenProgress {
-    /// The newest term in which it voted for itself.
+    /// The newest term in which the node voted for itself.
     vote: u64,
-    /// The newest term in which it acknowledged entries, and up to which index. Within a term a log only gets longer.
+    /// The newest term in which the node acknowledged entries, and up to which index. Within a term a log only grows.
     acknowledged: LogReach,
 }
 
-/// See the module.
+/// The progress of each node, as each process has seen it.
 #[derive(Debug, Default)]
 pub(super) struct PeerKnowledge(BTreeMap<(u64, ProcessId), SeenProgress>);
 
 impl PeerKnowledge {
-    /// A candidate asked a process for its vote in this term, or a leader of this term sent it a request.
+    /// Records that a process got a vote request from a candidate, or a request from a leader, of this term.
     pub(super) fn record_vote(&mut self, process: ProcessId, candidate: u64, term: u64) {
         let seen = self.0.entry((candidate, process)).or_default();
         seen.vote = seen.vote.max(term);
     }
 
-    /// A process leads this term, and a node has acknowledged everything up to an index.
+    /// Records that a node has acknowledged everything up to an index to the process that leads this term.
     pub(super) fn record_ack(&mut self, process: ProcessId, node: u64, term: u64, index: u64) {
         let seen = self.0.entry((node, process)).or_default();
         seen.acknowledged = seen.acknowledged.max((term, Some(index)));
     }
 
-    /// The processes to which a node has reported more than it had when it had got this far.
+    /// The processes that have seen the node beyond the given progress.
     pub(super) fn peers_ahead_of(&self, node: u64, (term, last): LogReach) -> Vec<ProcessId> {
         let more =
             |seen: &SeenProgress| seen.vote > term || (seen.acknowledged.0 >= term && seen.acknowledged.1 > last);

@@ -1,4 +1,4 @@
-//! Names the keys in which replicas differ. The oracles compare only hashes, so a run that is recorded keeps the pairs, too.
+//! Names the keys in which replicas differ. The oracles compare only hashes, so a recorded run also keeps the pairs.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,20 +7,20 @@ use bytes::Bytes;
 
 use crate::abbreviate::{collapse_runs, shorten};
 
-/// The kind of the event that has the first difference of a run: sentences, one in each line.
+/// The kind of the event that describes a run's first difference, one sentence per line.
 pub(crate) const REPLICAS_DIFFER: &str = "replicas differ";
 
 /// At most this many keys are named.
 const KEYS_MAX: usize = 8;
 /// Longer keys and values are shortened.
 const CHARS_MAX: usize = 80;
-/// Of the bytes with which two values begin alike, so many are shown.
+/// How much of the common prefix of two values is shown.
 const PREFIX_BYTES_MAX: usize = 24;
 
 /// Keys and their values; `None` for a key that was deleted.
 pub(crate) type KeyValues = BTreeMap<Bytes, Option<Bytes>>;
 
-/// What some [`KeyValues`] are.
+/// What a set of [`KeyValues`] covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum DiffScope {
     /// What one entry changed.
@@ -29,7 +29,7 @@ pub(super) enum DiffScope {
     State,
 }
 
-/// See the [module](self).
+/// Finds and describes the first difference between replicas.
 #[derive(Debug, Default)]
 pub(super) struct ReplicaDiff {
     /// The first node that was seen at an index, and its pairs.
@@ -52,7 +52,7 @@ impl ReplicaDiff {
         }
     }
 
-    /// The first difference, once.
+    /// Takes the description of the first difference.
     pub(super) fn take_report(&mut self) -> Option<String> {
         self.report.take()
     }
@@ -88,7 +88,7 @@ fn describe(scope: DiffScope, index: u64, (a, of_a): &(u32, KeyValues), (b, of_b
     lines.join("\n")
 }
 
-/// The bytes behind the first `from`, on one line.
+/// The bytes after the first `from`, on one line.
 fn quoted(bytes: &[u8], from: usize) -> String {
     let text = bytes[from..].escape_ascii().to_string().replace("\\\"", "\"");
     format!("“{}{}”", if from == 0 { "" } else { "…" }, shorten(&collapse_runs(&text), CHARS_MAX))

@@ -9,8 +9,8 @@ use crate::platform::global_now;
 use crate::trace::Event;
 
 impl Nemesis<'_> {
-    /// From now on nothing is wrong with the members of `core`, nor with any link except those that an outsider's fault
-    /// closes. The faults of the processes and disks of outsiders do not end. No new faults begin.
+    /// Heals the members of `core`, and all links except those that an outsider's fault closes. The process and disk
+    /// faults of outsiders continue. No new faults start.
     pub fn heal_core(&mut self, cluster: &mut SimCluster, core: &Core) {
         cluster.world.network().heal_all();
         self.end(cluster, FaultEnd::Latency);
@@ -26,10 +26,10 @@ impl Nemesis<'_> {
             | FaultEnd::Latency
             | FaultEnd::LinkSpeed(_) => true,
             FaultEnd::Connect(..) | FaultEnd::Strand(..) | FaultEnd::Deliver(_) => true,
-            // A disk whose journal was cut loses its process or power now.
+            // A disk that has reached a crash point crashes now.
             FaultEnd::CrashPoint(_) => true,
             FaultEnd::Clone(..) | FaultEnd::CheckRejection(_) | FaultEnd::SwitchOff(_) => true,
-            // A host that would go on for a while ends now.
+            // A lingering host process ends now.
             FaultEnd::Crash { index, .. } => inside(*index),
             _ => false,
         };
@@ -71,7 +71,7 @@ fn inject_permanent(cluster: &mut SimCluster, node: u32, fault: PermanentFault) 
         PermanentFault::Walled => firewall(cluster, node),
         PermanentFault::Slow(times) => cluster.slow_down(index, times),
         PermanentFault::Full => {
-            // A node that has not made its first files has no reserved space yet.
+            // A node that has not created its first files has no reserved space yet.
             if has_cluster(machine.drive()) {
                 fill(cluster, index, 0);
             }
@@ -86,17 +86,16 @@ fn others(cluster: &SimCluster, node: u32) -> impl Iterator<Item = u32> + use<> 
     (1..=cluster.members.len() as u32).filter(move |other| *other != node)
 }
 
-/// No other node gets messages of this one. It only closes links: a closed one may be the fault of another outsider.
+/// Blocks a node's outbound traffic. Opens no link: a closed one may belong to another outsider's fault.
 fn block_outbound(cluster: &SimCluster, node: u32) {
     others(cluster, node).for_each(|other| cluster.world.network().block(node, other));
 }
 
-/// A node gets no messages.
 fn block_inbound(cluster: &SimCluster, node: u32) {
     others(cluster, node).for_each(|other| cluster.world.network().block(other, node));
 }
 
-/// No other node can connect to this one, and existing connections break.
+/// Blocks new connections to a node, and resets the existing ones.
 fn firewall(cluster: &SimCluster, node: u32) {
     for other in others(cluster, node) {
         cluster.world.network().refuse(other, node);

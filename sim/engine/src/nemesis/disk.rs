@@ -1,4 +1,4 @@
-//! Faults of disks, and crashes at named points.
+//! Injects disk faults and crashes at crash points.
 
 use std::path::Path;
 use std::time::Duration;
@@ -48,7 +48,7 @@ impl Nemesis<'_> {
                 }
                 None
             }
-            // A node that has not made its first files has no reserved space yet.
+            // A node that has not created its first files has no reserved space yet.
             DiskFault::Full { .. } if !has_cluster(&drive) => None,
             DiskFault::Full { room_kib, restart, .. } => {
                 fill(cluster, index, room_kib << 10);
@@ -73,14 +73,14 @@ impl Nemesis<'_> {
         self.armed.push((index, fault.clone(), for_ms));
     }
 
-    /// Removes and returns the first waiting fault of a node that fits.
+    /// Removes and returns the node's first matching armed fault.
     fn take_armed(&mut self, index: usize, fits: impl Fn(&DiskFault) -> bool) -> Option<(DiskFault, u64)> {
         let at = self.armed.iter().position(|(whose, fault, _)| *whose == index && fits(fault))?;
         let (_, fault, for_ms) = self.armed.remove(at);
         Some((fault, for_ms))
     }
 
-    /// A node has stopped because its disk failed.
+    /// Handles a node that has stopped because its disk failed.
     pub(super) fn disk_failed(&mut self, index: usize) {
         let armed = self.take_armed(index, |fault| matches!(fault, DiskFault::Fail { .. }));
         let (linger, power, for_ms) = match armed {
@@ -90,7 +90,7 @@ impl Nemesis<'_> {
         self.schedule_in(linger, FaultEnd::Crash { index, power, for_ms });
     }
 
-    /// The journal of a disk was cut: now the process is killed or the power fails, at that very instant.
+    /// Kills the process or cuts the power at the instant at which its disk reached a crash point.
     pub(super) fn crash_at_point(&mut self, cluster: &mut SimCluster, index: usize) {
         let Some((at, point)) = cluster.members[index].machine.drive().cut() else { return };
         if at > global_now() && at < self.plan.heal_ms * super::MS {
@@ -112,8 +112,8 @@ impl Nemesis<'_> {
     }
 }
 
-/// Other programs take the space of a disk, except for `room` bytes. Where the node cannot reserve what it needs on a full disk, they
-/// leave that free as well: nothing could keep it going without.
+/// Fills a disk except for `free_bytes`. If reservations have no effect on this disk, the size of the node's reserve
+/// also stays free: the node could not survive without it.
 pub(crate) fn fill(cluster: &mut SimCluster, index: usize, free_bytes: u64) {
     let drive = cluster.members[index].machine.drive().clone();
     let reserve = || drive.content(&Path::new(DATA_DIR).join("reserve")).map_or(0, |content| content.len() as u64);

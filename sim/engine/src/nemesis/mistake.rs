@@ -1,4 +1,4 @@
-//! What operators do by mistake.
+//! Injects operator mistakes.
 
 use super::{FaultEnd, MS, Nemesis};
 use crate::cluster::SimCluster;
@@ -37,7 +37,7 @@ impl Nemesis<'_> {
 
     pub(super) fn end_mistake(&mut self, cluster: &mut SimCluster, ending: FaultEnd) {
         let rejection = match ending {
-            // Too late: a restored disk has to be found before everything heals.
+            // Too late: a restored disk must be detected before everything heals.
             FaultEnd::Restore(..) if global_now() >= self.plan.heal_ms * MS => None,
             FaultEnd::Restore(saved, power) => cluster.restore(&saved, power),
             FaultEnd::Clone(from, to) => cluster.start_clone(from, to),

@@ -1,4 +1,4 @@
-//! Begins and ends the faults of a plan.
+//! The nemesis: injects and ends the faults of a plan.
 
 mod core;
 mod disk;
@@ -19,12 +19,12 @@ pub(crate) use disk::fill;
 
 const MS: u64 = 1_000_000;
 
-/// What has to happen when a fault ends.
+/// The action that ends a fault.
 enum FaultEnd {
     Unblock(Vec<(u32, u32)>),
     Unclog(Vec<(u32, u32)>),
     Latency,
-    /// Names can be looked up quickly.
+    /// DNS is fast again.
     LookUps,
     /// A node is no longer clogged.
     UnclogNode(u32),
@@ -35,21 +35,21 @@ enum FaultEnd {
     /// The sender learns that its connections are broken; this many milliseconds later the bytes on them arrive.
     Strand(StalledConnections, u64),
     Deliver(StalledConnections),
-    /// A clock drifts again as it did at first.
+    /// A clock returns to its initial drift.
     ClockRate(usize),
     Boot(Vec<usize>),
-    /// The time that a process had to stop is over: the machine's index, and the number of the process on it.
+    /// The grace period of a stop is over: the machine's index, and the process's incarnation.
     StopTimeout(usize, u64),
-    /// A machine whose member was removed may come back.
+    /// A machine whose member was removed may rejoin.
     Rejoin,
     Resume(usize),
-    /// The process that hosts a stopped node ends, with the machine's power if the plan says so.
+    /// The host process of a stopped node ends, by a power loss if the plan says so.
     Crash {
         index: usize,
         power: bool,
         for_ms: u64,
     },
-    /// The journal of this machine's disk has been cut.
+    /// This machine's disk has reached a crash point.
     CrashPoint(usize),
     DiskSpace(usize),
     DiskSpeed(usize),
@@ -57,21 +57,21 @@ enum FaultEnd {
     Restore(Box<NodeSnapshot>, bool),
     /// The second of these machines starts, as a clone of the first.
     Clone(usize, usize),
-    /// By now it must be decided which of two nodes with the same disk stays, or an old disk must have been found.
+    /// The deadline for rejecting a restored disk, or one of two nodes with the same disk.
     CheckRejection(DueRejection),
     /// These foreign machines are switched off.
     SwitchOff(Vec<usize>),
 }
 
-/// Makes the faults of a plan happen.
+/// Injects the faults of a plan.
 pub struct Nemesis<'a> {
     plan: &'a Plan,
-    /// When each ending is due: nanoseconds, and a number that keeps the order of those that are due together.
+    /// Keyed by the due time in nanoseconds, and a sequence number that breaks ties.
     schedule: BTreeMap<(u64, u64), FaultEnd>,
     last_number: u64,
-    /// How many faults of each class there were.
+    /// The number of injected faults, by class.
     pub counts: BTreeMap<&'static str, u64>,
-    /// Faults that wait for an event: for nodes whose disk is to fail, and for those whose journal is to be cut.
+    /// Faults that wait for a disk operation: I/O errors and crash points.
     armed: Vec<(usize, DiskFault, u64)>,
     /// Nodes with all links clogged.
     clogged: BTreeSet<u32>,
@@ -94,7 +94,7 @@ impl<'a> Nemesis<'a> {
         nemesis
     }
 
-    /// Starts all nodes, except those that are down from the beginning.
+    /// Starts all nodes, except those that are down from the start.
     pub fn boot(&self, cluster: &mut SimCluster) {
         let down = self
             .schedule
@@ -104,7 +104,7 @@ impl<'a> Nemesis<'a> {
         (0..cluster.members.len()).filter(|index| !down.contains(index)).for_each(|index| cluster.boot(index));
     }
 
-    /// Runs the faults against the cluster, until the time of healing.
+    /// Injects the faults into the cluster, until the healing time.
     pub async fn inject_faults(&mut self, cluster: &mut SimCluster) {
         let plan = self.plan;
         let mut faults = plan.faults.iter().filter(|fault| fault.at_ms > 0).peekable();
@@ -114,7 +114,7 @@ impl<'a> Nemesis<'a> {
             let next_ending = self.schedule.first_key_value().map_or(heal, |((at, _), _)| *at);
             let next = next_fault.min(next_ending).min(heal);
             let wake = cluster.wake.clone();
-            // This ends early if the bell is rung.
+            // A wake-up ends this sleep early.
             let rest = Duration::from_nanos(next.saturating_sub(global_now()));
             let _ = SimRuntime::timeout(rest, wake.wait()).await;
             self.poll(cluster);
@@ -132,7 +132,7 @@ impl<'a> Nemesis<'a> {
         }
     }
 
-    /// Ends everything that is wrong: links open, disks work, machines run.
+    /// Ends all faults: links open, disks work, machines run.
     pub fn heal(&mut self, cluster: &mut SimCluster) {
         let (at, kind) = (global_now(), "fault heal");
         cluster.world.trace().event(Event { at, node: 0, kind, subject: "", numbers: [0, 0], payload: &[] });
@@ -140,7 +140,7 @@ impl<'a> Nemesis<'a> {
         self.end(cluster, FaultEnd::Latency);
         self.end(cluster, FaultEnd::LookUps);
         (0..cluster.members.len()).for_each(|index| self.repair(cluster, index));
-        // Nothing is waited for: a host that would go on for a while ends now, and so does what an ending leads to.
+        // Nothing is awaited: lingering host processes end now, and follow-up actions run at once.
         while !self.schedule.is_empty() {
             for ending in std::mem::take(&mut self.schedule).into_values() {
                 self.end(cluster, ending);
@@ -150,7 +150,7 @@ impl<'a> Nemesis<'a> {
         cluster.boot_all();
     }
 
-    /// Ends everything that is wrong with a machine, and with what runs on it.
+    /// Ends all faults of a machine and its process.
     fn repair(&mut self, cluster: &mut SimCluster, index: usize) {
         self.end(cluster, FaultEnd::Resume(index));
         self.end(cluster, FaultEnd::DiskSpace(index));
@@ -169,7 +169,7 @@ impl<'a> Nemesis<'a> {
         self.schedule_at(global_now() + for_ms * MS, ending);
     }
 
-    /// Handles processes that have ended by themselves, and disks whose journal was cut.
+    /// Handles processes that have exited on their own, and disks that have reached a crash point.
     fn poll(&mut self, cluster: &mut SimCluster) {
         for index in 0..cluster.members.len() {
             let member = &mut cluster.members[index];
@@ -190,7 +190,7 @@ impl<'a> Nemesis<'a> {
         cluster.poll_removals(global_now());
     }
 
-    /// If a disk's journal is cut, or is about to be, its process or power ends at that time.
+    /// Schedules the crash of a disk that has reached a crash point, or is about to.
     fn poll_crash_point(&mut self, cluster: &SimCluster, index: usize) {
         let cut = cluster.members[index].machine.drive().cut().map(|(at, _)| at);
         let known =
@@ -284,7 +284,7 @@ impl Nemesis<'_> {
         FaultEnd::UnclogNode(node)
     }
 
-    /// The state machine of every node is busy for so long with what it applies next.
+    /// Makes the next apply on every node take `for_ms`.
     fn delay_apply(&self, cluster: &SimCluster, for_ms: u64) {
         cluster.drives().iter().for_each(|drive| drive.hold_up("apply", Duration::from_millis(for_ms)));
         if self.plan.maintenance() == Some(Maintenance::SlowCommand) {
@@ -301,7 +301,7 @@ fn victim(cluster: &SimCluster, victim: Victim) -> usize {
     }
 }
 
-/// The nodes that a fault hits at this moment.
+/// The nodes that a fault affects at this moment.
 fn affected(cluster: &SimCluster, kind: &FaultKind) -> Vec<u32> {
     match kind {
         FaultKind::Latency(_)
@@ -426,8 +426,8 @@ fn inject_member(cluster: &mut SimCluster, fault: MemberFault, for_ms: u64) -> O
         }
         MemberFault::Remove(target) => {
             let index = victim(cluster, target);
-            let back_ns = global_now() + for_ms * MS;
-            cluster.request_removal(index, back_ns).then_some(FaultEnd::Rejoin)
+            let rejoin_ns = global_now() + for_ms * MS;
+            cluster.request_removal(index, rejoin_ns).then_some(FaultEnd::Rejoin)
         }
         MemberFault::Replace(node) => {
             cluster.request_replacement(node as usize - 1);
@@ -446,7 +446,7 @@ fn inject_member(cluster: &mut SimCluster, fault: MemberFault, for_ms: u64) -> O
 }
 
 fn change_addresses(cluster: &mut SimCluster, mut indexes: Vec<usize>) -> FaultEnd {
-    // All nodes must have the same initial list: none gets a new address before the cluster is bootstrapped.
+    // All nodes must have the same initial cluster list, so none moves before the bootstrap.
     indexes.retain(|index| cluster.is_bootstrapped() && cluster.crash(*index, false));
     cluster.change_addresses(&indexes);
     FaultEnd::Boot(indexes)

@@ -1,20 +1,19 @@
-//! A node that cannot keep up: clients write more than its links carry. The log is short, so the others cannot keep for long what it
-//! lacks.
+//! A follower that cannot keep up: clients write more than its links carry. The log is short, so the other nodes soon
+//! purge the entries that it lacks.
 
 use super::{Fault, FaultKind, Setup, Workload};
 use crate::SplitMix;
 
-/// The class of this fault.
 pub(super) const CLASS: &str = "slow link";
 
-/// This many of 1000 runs have such a node.
+/// The share of runs with a slow link.
 const PER_MILLE: u32 = 120;
-/// What a connection to it carries in a second, in KiB.
+/// The bandwidth of each connection to the node.
 const KIB_PER_S: (u64, u64) = (80, 600);
-/// The length of the log at which it is cut, in KiB.
+/// The log size limit in such a run.
 const LOG_KIB: (u64, u64) = (256, 700);
 
-/// Drawn after the faults of other concerns, which depend on when clients are busy.
+/// Drawn after the other faults, which depend on the times of the client bursts.
 pub(super) fn draw(
     rng: &mut SplitMix,
     nodes: u32,

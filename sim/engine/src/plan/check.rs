@@ -1,4 +1,4 @@
-//! Which plans can be run: everything that a person may have written into a file is checked first.
+//! Plan validation: a plan file may have been edited, so every field is checked before the run.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use super::{DiskFault, Fault, FaultKind, Mistake, Plan, PlanError, Setup, Workload};
 use crate::platform::{DRIFT_PPM_MAX, OperationKind};
 
-/// More would take too long.
+/// A run with more operations would take too long.
 const OPERATIONS_MAX: u64 = 20_000;
 
 fn field_error(field: &str, what: impl Display) -> PlanError {
@@ -30,10 +30,10 @@ fn drift(field: &str, ppm: i64) -> Result<(), PlanError> {
 }
 
 impl Plan {
-    /// Checks that the plan can be run: what it names exists, and its nodes can do what is demanded of them after the healing.
+    /// Checks that the plan can be run: the nodes that it names exist, and they can pass the liveness checks.
     ///
     /// # Errors
-    /// The first field that is wrong, and the reason.
+    /// The first invalid field, and the reason.
     pub fn check(&self) -> Result<(), PlanError> {
         within("nodes", self.nodes, 1..=9)?;
         within("spares", self.spares, 0..=4)?;
@@ -55,20 +55,20 @@ impl Plan {
 }
 
 impl Setup {
-    /// The limits are such that nodes without faults serve in time.
+    /// Within these limits, fault-free nodes serve in time.
     fn check(&self, nodes: u32) -> Result<(), PlanError> {
         within("setup.snapshot_every_entries", self.snapshot_every_entries, 1..=1_000_000)?;
         within("setup.keep_entries", self.keep_entries, 0..=1_000_000)?;
         if self.log_kib_max > 0 {
-            // The log has to hold some of the largest commands.
+            // The log must hold several commands of the maximum size.
             within("setup.log_kib_max", self.log_kib_max, 256..=1 << 20)?;
         }
-        // A node reserves 1 MiB for the case that its disk is full, and a segment must fit into that.
+        // A segment must fit into the 1 MiB that a node reserves for a full disk.
         within("setup.segment_kib", self.segment_kib, 32..=512)?;
         within("setup.cache_bytes", self.cache_bytes as u64, 0..=1 << 30)?;
         within("setup.store_cache_bytes", self.store_cache_bytes as u64, 0..=1 << 30)?;
         within("setup.heartbeat_ms", self.heartbeat_ms, 50..=300)?;
-        // The answer to a heartbeat has to come within three heartbeats.
+        // A heartbeat's response must arrive within three heartbeat intervals.
         within("setup.latency_us", self.latency_us, 0..=1_000 * self.heartbeat_ms)?;
         within("setup.sync_us_max", self.sync_us_max, 0..=50_000)?;
         within("setup.us_per_kib", self.us_per_kib, 0..=300)?;
@@ -129,7 +129,7 @@ impl Workload {
         within("workload.page_items", self.page_items, 0..=1_000)?;
         within("workload.backup_per_mille", self.backup_per_mille, 0..=1_000)?;
         within("workload.history_s", self.history_s, 0..=3_600)?;
-        // A command holds 64 KiB.
+        // A command is limited to 64 KiB.
         within("workload.padding_bytes", self.padding_bytes as u64, 0..=60_000)
     }
 }
@@ -150,24 +150,22 @@ impl Fault {
             return Err(field_error(field, format_args!("names a node twice ({})", self.kind)));
         }
         match &self.kind {
-            FaultKind::Disk(_) | FaultKind::DiskStall(_) if plan.setup.memory => Err(field_error(
-                field,
-                format_args!("there are no disks where everything is in memory ({})", self.kind),
-            )),
-            FaultKind::Mistake(mistake) if plan.setup.memory && mistake.needs_disks() => Err(field_error(
-                field,
-                format_args!("there are no disks where everything is in memory ({})", self.kind),
-            )),
+            FaultKind::Disk(_) | FaultKind::DiskStall(_) if plan.setup.memory => {
+                Err(field_error(field, format_args!("an in-memory cluster has no disks ({})", self.kind)))
+            }
+            FaultKind::Mistake(mistake) if plan.setup.memory && mistake.needs_disks() => {
+                Err(field_error(field, format_args!("an in-memory cluster has no disks ({})", self.kind)))
+            }
             FaultKind::Mistake(Mistake::Clone { .. }) if self.at_ms > 0 => Err(field_error(
                 field,
-                format_args!("a blank node is cloned at the beginning, at_ms: 0 ({})", self.kind),
+                format_args!("an uninitialized node can only be cloned with at_ms: 0 ({})", self.kind),
             )),
             FaultKind::Mistake(Mistake::Staging { machines, .. }) => {
                 within(&format!("{field}.machines"), *machines, 1..=3)
             }
             FaultKind::Latency(ms) => within(field, *ms, 0..=10_000),
             FaultKind::SlowLookUps(ms) => within(field, *ms, 0..=60_000),
-            // A slower one would be given up, since a command of 64 KiB would take too long.
+            // On a slower link a command of 64 KiB would time out the connection.
             FaultKind::SlowLink(_, kib) => within(field, *kib, 80..=1 << 20),
             FaultKind::ClockStep(_, ms) => within(field, *ms, 0..=10_000_000),
             FaultKind::ClockDrift(_, ppm) => drift(field, *ppm),
@@ -184,7 +182,7 @@ impl DiskFault {
         match self {
             Self::Fail { act, nth, linger_ms, .. } => {
                 if !matches!(act, OperationKind::Write | OperationKind::Sync) {
-                    return Err(field_error(&part("act"), format_args!("{act:?} does not fail: Write or Sync does")));
+                    return Err(field_error(&part("act"), format_args!("{act:?} cannot fail: use Write or Sync")));
                 }
                 within(&part("nth"), *nth, 1..=1_000_000)?;
                 within(&part("linger_ms"), *linger_ms, 0..=10_000)
@@ -215,9 +213,9 @@ mod tests {
     #[test]
     fn every_drawn_plan_can_be_run() {
         for plan in (0..1_000).map(Plan::draw) {
-            plan.check().expect("it was drawn");
+            plan.check().expect("drawn plans are valid");
         }
-        plain().check().expect("it is plain");
+        plain().check().expect("the plain plan is valid");
     }
 
     #[test]

@@ -1,8 +1,7 @@
-//! Clocks that are not exact: offsets, drift, and steps forward.
+//! Clock skew: offsets, drift, and forward steps.
 //!
-//! Local clocks are monotonic: none steps back. The rates of any two nodes differ by no more than production allows
-//! ([`quorate_core::config::CLOCK_DRIFT_PER_MILLE`]). A step forward may be larger: it stands for a machine
-//! that was suspended.
+//! Local clocks are monotonic. The rates of any two nodes differ by no more than production allows
+//! ([`quorate_core::config::CLOCK_DRIFT_PER_MILLE`]). A forward step may be larger: it models a suspended machine.
 
 use quorate_core::config::CLOCK_DRIFT_PER_MILLE;
 use serde::{Deserialize, Serialize};
@@ -11,23 +10,22 @@ use super::choice::in_a_burst;
 use super::{Fault, FaultKind, Victim};
 use crate::SplitMix;
 
-/// A node's clock when its first process starts, and again after a fault of the clock has ended.
+/// A node's clock when its first process starts, and again after a clock fault has ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Clock {
-    /// How far it is ahead at the beginning, in milliseconds.
+    /// The initial offset, in milliseconds.
     pub offset_ms: u64,
-    /// How fast it is, in parts in a million; negative if it is slow.
+    /// The drift in parts per million; negative for a slow clock.
     pub drift_ppm: i64,
 }
 
-/// Every class of clock faults.
 pub(super) const CLASSES: [&str; 2] = ["clock step", "clock drift"];
 
-/// One clock is fast and another is slow by this much: together that is just within what production allows.
+/// One fast and one slow clock with this drift are together just within production's limit.
 const DRIFT_PPM: i64 = CLOCK_DRIFT_PER_MILLE as i64 * 1_000 * 48 / 100;
 
-/// This many of 1000 runs begin with exact clocks, and this many have no clock fault.
+/// The share of runs that start with exact clocks, and the share without a clock fault.
 const EXACT_PER_MILLE: u32 = 400;
 const NONE_PER_MILLE: u32 = 550;
 
@@ -35,7 +33,7 @@ pub(super) fn draw_setup(rng: &mut SplitMix, nodes: u32) -> Vec<Clock> {
     if rng.chance(EXACT_PER_MILLE) {
         return Vec::new();
     }
-    // A good quartz is off by some ten parts in a million; a badly disciplined clock by far more.
+    // A good quartz drifts by tens of ppm, a badly disciplined clock by far more.
     let worst = if rng.chance(500) { 100 } else { DRIFT_PPM };
     let clock = |_| Clock { offset_ms: rng.skewed(0, 86_400_000), drift_ppm: drift(rng, worst) };
     (0..nodes).map(clock).collect()
@@ -45,10 +43,10 @@ fn drift(rng: &mut SplitMix, worst: i64) -> i64 {
     rng.between(0, 2 * worst as u64) as i64 - worst
 }
 
-/// This many of 1000 clusters are suspended as a whole.
+/// The share of runs in which the whole cluster is suspended.
 const SUSPENDED_PER_MILLE: u32 = 60;
 
-/// All machines are suspended at once, and wake up much later.
+/// All machines are suspended at once, and resume much later.
 pub(super) fn draw_suspension(rng: &mut SplitMix, nodes: u32, heal_ms: u64, _: &[u64]) -> Vec<Fault> {
     if !rng.chance(SUSPENDED_PER_MILLE) {
         return Vec::new();

@@ -1,14 +1,14 @@
-//! Faults of connections rather than links: connections are forgotten, hang, or outlive those that replace them. Also clogs
-//! that begin and end in different orders.
+//! Faults of connections rather than links: connections become half-open, hang, or outlive their replacements. Also
+//! swizzled clogs, which start and end in different orders.
 
 use super::choice::{in_a_burst, some_nodes, two_nodes, weighted};
 use super::{Fault, FaultKind};
 use crate::SplitMix;
 
-/// Every class, in the order in which they are drawn.
+/// The fault classes, in drawing order.
 pub(super) const CLASSES: [&str; 4] = ["forgotten connections", "hanging connects", "late bytes", "swizzled clog"];
 
-/// This many of 1000 runs have none of these faults.
+/// The share of runs without these faults.
 const NONE_PER_MILLE: u32 = 400;
 
 pub(super) fn draw(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u64]) -> Vec<Fault> {
@@ -37,7 +37,7 @@ pub(super) fn draw(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u6
     faults
 }
 
-/// Some nodes are clogged one after the other, and later freed in another order.
+/// Clogs some nodes one after the other, and later unclogs them in another order.
 fn swizzle(rng: &mut SplitMix, nodes: u32, begins: u64, heal_ms: u64) -> Vec<Fault> {
     let count = rng.between(2, u64::from(nodes)) as u32;
     let shuffled = |rng: &mut SplitMix| {

@@ -1,7 +1,7 @@
-//! The nodes that must serve alone once the faults are over, and what stays wrong with all others.
+//! The core: the quorum that must serve alone once the faults are over, and the permanent faults of the other nodes.
 //!
 //! From TigerBeetle's VOPR (`src/vopr.zig`, "liveness mode"): a quorum is healed, the faults of the others become
-//! permanent, and the quorum must serve without them. Drawn from its own stream, so it changes nothing else of a plan.
+//! permanent, and the quorum must serve without them. Drawn from its own stream, so the rest of a plan is unaffected.
 
 use std::fmt;
 
@@ -9,42 +9,42 @@ use serde::{Deserialize, Serialize};
 
 use crate::SplitMix;
 
-/// A quorum, and the others.
+/// A quorum, and the nodes outside it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Core {
-    /// The nodes, a majority, that must serve alone; empty if nothing is demanded before everything heals.
+    /// The majority that must serve alone; empty if liveness is only checked after everything heals.
     pub members: Vec<u32>,
-    /// What is wrong with each of the others meanwhile.
+    /// The fault of each other node during that time.
     pub outsiders: Vec<(u32, PermanentFault)>,
 }
 
-/// What is permanently wrong with a node.
+/// The permanent fault of a node outside the core.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PermanentFault {
-    /// Its process and its disk are as they were when the faults ended.
+    /// The process and the disk stay as they were when the faults ended.
     AsItWas,
-    /// Its process was killed.
+    /// The process is killed.
     Dead,
-    /// It has no power.
+    /// The machine is powered off.
     Off,
-    /// Its process is suspended.
+    /// The process is suspended.
     Paused,
-    /// It runs, and nothing gets in or out.
+    /// The node runs, isolated in both directions.
     CutOff,
-    /// It runs. The others get its messages, but it gets none.
+    /// The node can send messages, but receives none.
     Deaf,
-    /// It runs. It gets the messages of the others, but they get none of its.
+    /// The node receives messages, but cannot send any.
     Mute,
-    /// It runs behind a firewall: it can connect to the others, but they cannot connect to it.
+    /// The node is behind a firewall: it can open connections, but not accept them.
     Walled,
-    /// It runs on a disk that is this many times as slow.
+    /// The node's disk is slower by this factor.
     Slow(u64),
-    /// It runs on a disk with no room.
+    /// The node's disk is full.
     Full,
 }
 
-/// This many of 1000 plans have a core.
+/// The share of plans with a core.
 const PER_MILLE: u32 = 500;
 
 impl Core {
@@ -64,7 +64,7 @@ impl Core {
     /// Checks that the core fits a cluster of this many nodes.
     ///
     /// # Errors
-    /// What is wrong with it, in words.
+    /// Why the core is invalid.
     pub(super) fn check(&self, nodes: u32) -> Result<(), String> {
         if self.members.is_empty() && self.outsiders.is_empty() {
             return Ok(());
@@ -77,7 +77,7 @@ impl Core {
             ));
         }
         if self.members.len() as u32 <= nodes / 2 {
-            return Err(format!("{} of {nodes} nodes are no majority", self.members.len()));
+            return Err(format!("{} of {nodes} nodes are not a majority", self.members.len()));
         }
         match self
             .outsiders
@@ -111,7 +111,7 @@ impl PermanentFault {
         }
     }
 
-    /// The name of its class, for statistics.
+    /// The name of the fault's class, for statistics.
     pub fn class(self) -> &'static str {
         match self {
             Self::AsItWas => "outsiders as they were",
@@ -147,7 +147,7 @@ mod tests {
         for seed in 0..500 {
             let nodes = if seed % 2 == 0 { 3 } else { 5 };
             let core = Core::draw(seed, nodes);
-            core.check(nodes).expect("it was drawn");
+            core.check(nodes).expect("drawn cores are valid");
             empty += u32::from(core.is_empty());
             assert!(core.is_empty() || !core.outsiders.is_empty());
             classes.extend(core.outsiders.iter().map(|(_, fault)| fault.class()));
@@ -160,7 +160,7 @@ mod tests {
     fn invalid_core_is_rejected() {
         let deaf = |nodes: &[u32]| nodes.iter().map(|node| (*node, PermanentFault::Deaf)).collect::<Vec<_>>();
         for (members, outsiders, expected) in [
-            (vec![1], deaf(&[2, 3]), "no majority"),
+            (vec![1], deaf(&[2, 3]), "not a majority"),
             (vec![1, 2], deaf(&[]), "each once"),
             (vec![1, 2], deaf(&[2]), "each once"),
             (vec![1, 2, 3], deaf(&[4]), "each once"),

@@ -1,4 +1,4 @@
-//! Faults of disks besides crashes, and the points at which crashes are to happen. Drawn from its own stream, with its own weights.
+//! Disk faults and crash points. Drawn from their own stream, with their own weights.
 
 use std::fmt;
 
@@ -9,75 +9,75 @@ use super::{Fault, FaultKind, Victim};
 use crate::SplitMix;
 use crate::platform::{CRASH_POINTS, CrashPoint, FileClass, OperationKind};
 
-/// A fault of a disk, or a crash at a named point of what a disk does.
+/// A disk fault, or a crash at a named point of the disk's I/O.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum DiskFault {
-    /// The n-th write or sync from now on fails, and the node must stop. It is started again when the fault ends.
+    /// The n-th next write or sync fails, and the node must stop. It restarts when the fault ends.
     Fail {
         /// The node.
         victim: Victim,
         /// [`OperationKind::Write`] or [`OperationKind::Sync`].
         act: OperationKind,
-        /// The class of files; `None` for any.
+        /// The file class; `None` for any.
         #[serde(default)]
         class: Option<FileClass>,
-        /// Which one, from 1.
+        /// Which operation fails, from 1.
         nth: u32,
-        /// How long the process that hosts the node goes on after the node has stopped, in milliseconds.
+        /// How long the host process keeps running after the node has stopped, in milliseconds.
         linger_ms: u64,
-        /// Whether the power fails, too. If not, the next process sees what the cache holds.
+        /// Whether the power fails, too. If not, the next process sees the page cache.
         power: bool,
     },
-    /// The disk has room for only this much more, until the fault ends.
+    /// The disk's free space is limited until the fault ends.
     Full {
         /// The node.
         victim: Victim,
-        /// The room that is left, in KiB.
+        /// The free space, in KiB.
         room_kib: u64,
-        /// Whether the process is killed and started again during the fault.
+        /// Whether the process is killed and restarted during the fault.
         restart: bool,
     },
-    /// Every operation takes this many times as long, until the fault ends.
+    /// Every operation is slower until the fault ends.
     Slow {
         /// The node.
         victim: Victim,
-        /// The factor.
+        /// The slowdown factor.
         factor: u64,
     },
-    /// Every sync of one class of files takes longer, until the fault ends: as if these files were on a device, or a
-    /// part of one, that is slow.
+    /// Every sync of one file class takes longer until the fault ends, as if those files were on a slow device or a
+    /// slow part of one.
     SlowSyncs {
         /// The node.
         victim: Victim,
-        /// The class of files.
+        /// The file class.
         class: FileClass,
-        /// How much longer, in milliseconds.
+        /// The added latency, in milliseconds.
         ms: u64,
     },
-    /// Data that was durable is damaged.
+    /// Durable data is corrupted.
     Rot {
         /// The node.
         victim: Victim,
-        /// Where.
+        /// Which data is corrupted.
         place: Place,
-        /// How.
+        /// The kind of corruption.
         rot: Rot,
-        /// Picks one of the possible places, and an offset in it.
+        /// Selects one of the possible regions, and an offset in it.
         pick: u64,
-        /// For damage while the node is down: whether it goes down by a power loss, rather than a kill.
+        /// For corruption while the node is down: whether it goes down by a power loss rather than a kill.
         power: bool,
     },
-    /// The n-th sync of a store from now on loses a block.
+    /// The n-th next sync of a store loses a block.
     LoseWrite {
         /// The node.
         victim: Victim,
-        /// Whether the block is written to another place instead.
+        /// Whether the write is misdirected to another offset instead.
         elsewhere: bool,
-        /// Which one, from 1.
+        /// Which sync, from 1.
         nth: u32,
     },
-    /// The node loses its disk with everything on it, and starts again with an empty one.
+    /// The node loses its disk, and restarts with an empty one.
     Wipe {
         /// The node.
         victim: Victim,
@@ -86,32 +86,32 @@ pub enum DiskFault {
     CrashPoint {
         /// The node.
         victim: Victim,
-        /// The point; in a file, its name.
+        /// The point; a plan file has its name.
         #[serde(with = "by_name")]
         point: &'static CrashPoint,
-        /// Which time, from 1.
+        /// Which occurrence, from 1.
         nth: u32,
-        /// Whether the power fails, rather than the process is killed.
+        /// Whether the crash is a power loss rather than a kill.
         power: bool,
     },
 }
 
-/// Where data is damaged.
+/// Which data is corrupted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Place {
-    /// In the sealed part of the log, while the node is down.
+    /// The sealed part of the log, while the node is down.
     Log,
-    /// The same while it runs.
+    /// The sealed part of the log, while the node runs.
     RunningLog,
-    /// In the identity or the bootstrap record, while the node is down.
+    /// The identity or the bootstrap record, while the node is down.
     Identity,
-    /// In the current store file, or in the file that names it, while the node is down.
+    /// The current store file or the file that names it, while the node is down.
     Store,
-    /// The same while it runs.
+    /// The same files, while the node runs.
     RunningStore,
 }
 
-/// How data is damaged.
+/// The kind of corruption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Rot {
     /// One bit flips.
@@ -122,14 +122,14 @@ pub enum Rot {
     ZeroSector,
     /// A sector has arbitrary content.
     NoiseSector,
-    /// A whole write is missing: the old content is still there.
+    /// A whole write is lost: the old content is still there.
     LostWrite,
-    /// A block was written over another block of the same file, and is missing in its own place.
+    /// A block overwrote another block of the same file, and is missing at its own offset.
     Misdirected,
 }
 
-/// Every class of disk faults, and its largest weight in a run, in the order of `draw_kind`. This is the only
-/// place that switches classes on and off: 0 is off.
+/// The disk fault classes and their maximum weights in a run, in the order of `draw_kind`. A weight of 0 disables a
+/// class; no other place does.
 pub(super) const CLASSES: [(&str, u64); 13] = [
     ("failed sync", 10),
     ("failed write", 6),
@@ -149,10 +149,10 @@ pub(super) const CLASSES: [(&str, u64); 13] = [
 /// A class that only incidents have.
 pub(super) const SLOW_SYNCS: &str = "slow syncs";
 
-/// This many of 1000 runs have no fault of a disk except crashes at random instants.
+/// The share of runs whose only disk faults are crashes at random times.
 const NONE_PER_MILLE: u32 = 250;
 
-/// Crash points that only a new node passes are placed at the very beginning in this many of 1000 cases.
+/// The share of crash points that are armed at time 0, since only a new node passes some of them.
 const AT_START_PER_MILLE: u32 = 250;
 
 pub(super) fn draw(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u64]) -> Vec<Fault> {
@@ -179,7 +179,7 @@ pub(super) fn draw(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u6
             None => at_ms,
         };
         let for_ms = match kind {
-            // It takes some writes to notice, and a second to recover.
+            // The node needs some writes to detect a full disk, and a second to recover.
             DiskFault::Full { .. } => rng.between(500, 5_000),
             _ => rng.skewed(5, for_ms_max),
         };
@@ -191,8 +191,7 @@ pub(super) fn draw(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u6
     faults
 }
 
-/// This many of 1000 reads return less than there is: none in half of the runs, and mostly few, so that damaged data is not always
-/// read twice.
+/// The share of short reads: 0 in half of the runs, and usually low, so that corrupt data is not always read twice.
 pub(super) fn draw_short_reads(rng: &mut SplitMix) -> u32 {
     if rng.chance(500) { rng.skewed(1, 300) as u32 } else { 0 }
 }
@@ -201,8 +200,8 @@ fn is_install_crash(kind: &DiskFault) -> bool {
     matches!(kind, DiskFault::CrashPoint { point, .. } if point.is_of_an_install())
 }
 
-/// A node installs a snapshot if it was away for so long that the others have purged the entries that it lacks. Without this
-/// function, few nodes would reach the point at which such a fault waits.
+/// Keeps a node offline until the others have purged the entries that it lacks, so that it must install a snapshot.
+/// Otherwise few nodes would reach a crash point of the installation.
 fn force_snapshot(
     rng: &mut SplitMix,
     kind: &mut DiskFault,
@@ -215,7 +214,7 @@ fn force_snapshot(
     }
     let victim = Victim::Node(1 + rng.below(u64::from(nodes)) as u32);
     if let DiskFault::CrashPoint { victim: whose, nth, point, .. } = kind {
-        // The node's start after its absence reaches the point first.
+        // The node's restart reaches the point first.
         (*whose, *nth) = (victim, if point.is_of_every_start() { 2 } else { 1 });
     }
     let begins = bursts_ms[rng.below(bursts_ms.len() as u64) as usize].saturating_sub(rng.below(200));
@@ -261,7 +260,7 @@ fn draw_corruption(rng: &mut SplitMix, victim: Victim, place: Place) -> DiskFaul
     DiskFault::Rot { victim, place, rot, pick: rng.next(), power: rng.chance(500) }
 }
 
-/// A crash point is written to a file by its name.
+/// Serializes a crash point by its name.
 mod by_name {
     use serde::{Deserialize, Deserializer, Serializer};
 
@@ -281,7 +280,7 @@ mod by_name {
 }
 
 impl DiskFault {
-    /// The node that it hits.
+    /// The affected node.
     pub fn victim(&self) -> Victim {
         match self {
             Self::Fail { victim, .. }

@@ -1,16 +1,16 @@
-//! How much the nodes' disks write in a second, and a state that is too large for one of them.
+//! Disk throughput, and a state that is large for one of the disks.
 //!
-//! No run moves gigabytes. What matters is how long a disk needs for the whole state, compared with the deadlines. So in some
-//! runs one disk is slower than in reality by the factor by which the state is smaller.
+//! No run moves gigabytes. What matters is the time that a disk needs for the whole state, relative to the timeouts. So
+//! in some runs one disk's speed is scaled down by the same factor as the state.
 
 use super::{Fault, FaultKind, Setup, Victim, Workload};
 use crate::SplitMix;
 
-/// In this many of 1000 runs the disks have different speeds: from a network volume to a good SSD, in KiB a second.
+/// The share of runs whose disks have different speeds, from a network volume to a good SSD.
 const MIXED_PER_MILLE: u32 = 300;
 const MIXED_KIB_PER_S: (u64, u64) = (10_000, 1_000_000);
 
-/// In this many of 1000 runs a node needs a snapshot that keeps its disk busy for up to some minutes.
+/// The share of runs in which a node needs a snapshot that keeps its disk busy for up to minutes.
 const LARGE_PER_MILLE: u32 = 25;
 const LARGE_KIB_PER_S: (u64, u64) = (15, 100);
 
@@ -33,7 +33,7 @@ pub(super) fn draw(
     setup.disks_kib_per_s[node as usize - 1] = rng.between(LARGE_KIB_PER_S.0, LARGE_KIB_PER_S.1);
     setup.store_cache_bytes = setup.store_cache_bytes.max(64 << 10);
     (setup.snapshot_every_entries, setup.keep_entries) = (rng.between(3, 20), rng.below(2));
-    // It is away while the state grows.
+    // The node is down while the state grows.
     let away = rng.between(600, 1_500);
     let back = rng.between(away + 1_500, heal_ms - 500);
     workload.keys = rng.between(24, 60) as u32;

@@ -1,15 +1,15 @@
-//! Faults of names: look-ups that take seconds, since the first name server is dead, or that fail; and names that
-//! have a second address, before the right one, at which no machine answers.
+//! DNS faults: lookups that fail, lookups that take seconds because the first name server is dead, and names that
+//! resolve to a dead address before the right one.
 
 use super::{Fault, FaultKind};
 use crate::SplitMix;
 
-/// Every class, in the order in which they are drawn.
+/// The fault classes, in drawing order.
 pub(super) const CLASSES: [&str; 2] = ["slow look-ups", "failing look-ups"];
 
-/// This many of 1000 runs have each of them.
+/// The share of runs with each class.
 const EACH_PER_MILLE: u32 = 250;
-/// How long an operating system waits for a dead name server, in milliseconds.
+/// How long an operating system waits for a dead name server.
 pub(super) const DEAD_SERVER_MS: u64 = 5_000;
 
 pub(super) fn draw(rng: &mut SplitMix, _: u32, heal_ms: u64, _: &[u64]) -> Vec<Fault> {

@@ -1,4 +1,4 @@
-//! How a seed becomes a plan.
+//! Draws a plan from a seed.
 
 use super::choice::{in_a_burst, some_nodes, two_nodes, weighted};
 use super::{
@@ -8,7 +8,7 @@ use super::{
 use crate::SplitMix;
 
 impl Plan {
-    /// Draws a plan.
+    /// Draws the plan of a seed.
     pub fn draw(seed: u64) -> Self {
         let mut shape = SplitMix::labelled(seed, "shape");
         let nodes = if shape.chance(600) { 3 } else { 5 };
@@ -54,7 +54,7 @@ impl Plan {
         let members = member::draw(&mut members, nodes, heal_ms, &workload.bursts_ms, &mut setup);
         faults.extend(members.faults);
         if setup.memory {
-            // In memory there are no disks.
+            // An in-memory cluster has no disks.
             faults.retain(|fault| !matches!(fault.kind, FaultKind::Disk(_) | FaultKind::DiskStall(_)));
         }
         let mut bandwidth = SplitMix::labelled(seed, "bandwidth");
@@ -65,8 +65,8 @@ impl Plan {
         workload.bursts_ms.extend(mistake.bursts_ms);
         workload.bursts_ms.sort_unstable();
         faults.sort_by_key(|fault| fault.at_ms);
-        // Drawn last, since it depends on the heartbeat interval.
-        // A client that reads a large state in pages would run out of patience: each page takes some round trips.
+        // Drawn last, since it depends on the heartbeat interval. A client that reads a large state in pages would time
+        // out: each page takes several round trips.
         if workload.keys as usize * workload.padding_bytes < FAR_STATE_BYTES_MAX {
             setup.draw_distance(&mut SplitMix::labelled(seed, "distance"));
         }
@@ -80,7 +80,7 @@ impl Plan {
         slow_command::draw_crowd(&mut SplitMix::labelled(seed, "crowds"), plan)
     }
 
-    /// The same for a single node, which nobody helps when it has lost something.
+    /// Adapts the plan to a single node, which has no peer to recover lost data from.
     fn into_single_node(mut self) -> Self {
         (self.nodes, self.spares, self.core) = (1, 0, Core::default());
         // The last member can be neither removed nor replaced.
@@ -100,31 +100,30 @@ impl Plan {
     }
 }
 
-/// This many of 1000 runs have a single node.
+/// The share of single-node runs.
 const SINGLE_NODE_PER_MILLE: u32 = 50;
 
 /// The number of fault classes that `draw_faults` chooses from.
 const CLASSES: u64 = 18;
 
-/// Draws the faults of one concern, given its stream, the number of nodes, the time of the healing, and the bursts.
+/// Draws one group of faults, given its stream, the number of nodes, the healing time, and the bursts.
 type DrawFaults = fn(&mut SplitMix, u32, u64, &[u64]) -> Vec<Fault>;
 
-/// This many of 1000 runs have a time in which nothing goes wrong, so that the cluster recovers before the next fault
-/// hits it.
+/// The share of runs with a fault-free period, in which the cluster recovers before the next fault.
 const QUIET_PER_MILLE: u32 = 400;
 
-/// This many of 1000 clusters lose their leader once more after they have recovered.
+/// The share of clusters that lose their leader once more after recovery.
 const LOSES_LEADER_PER_MILLE: u32 = 300;
 
-/// In this many of 1000 runs the nodes are in different regions: a round trip takes longer than the time between two heartbeats.
+/// The share of multi-region runs, in which a round trip takes longer than the heartbeat interval.
 const FAR_PER_MILLE: u32 = 50;
-/// The largest state of such a cluster, in bytes.
+/// The largest state of a multi-region cluster.
 const FAR_STATE_BYTES_MAX: usize = 200_000;
 
-/// This many of 1000 runs begin without one of the listed nodes.
+/// The share of runs that start without one of the initial members.
 const ABSENCES_PER_MILLE: u32 = 80;
 
-/// A node of the list is down while the others bootstrap the cluster, or for most of that time.
+/// An initial member is down while the others bootstrap the cluster, or for most of that time.
 fn draw_absence(rng: &mut SplitMix, nodes: u32, heal_ms: u64, _: &[u64]) -> Vec<Fault> {
     if !rng.chance(ABSENCES_PER_MILLE) {
         return Vec::new();
@@ -134,17 +133,17 @@ fn draw_absence(rng: &mut SplitMix, nodes: u32, heal_ms: u64, _: &[u64]) -> Vec<
     vec![Fault { at_ms, for_ms, kind: FaultKind::Kill(Victim::Node(node)) }]
 }
 
-/// In half of the clusters the state machine waits for something.
+/// In half of the clusters the state machine has periodic deadlines.
 fn draw_wait(rng: &mut SplitMix) -> u64 {
     if rng.chance(500) { rng.skewed(100, 3_000) } else { 0 }
 }
 
-/// In some clusters the history is shorter than the run.
+/// In some clusters the history retention is shorter than the run.
 fn draw_history(rng: &mut SplitMix) -> u32 {
     if rng.chance(300) { rng.between(1, 6) as u32 } else { 0 }
 }
 
-/// None of the nodes, in this many of 1000 clusters; some or all in the others.
+/// No nodes with probability `none_per_mille`; otherwise some or all.
 fn draw_nodes(rng: &mut SplitMix, nodes: u32, none_per_mille: u32) -> Vec<u32> {
     if rng.chance(none_per_mille) {
         return Vec::new();
@@ -153,7 +152,7 @@ fn draw_nodes(rng: &mut SplitMix, nodes: u32, none_per_mille: u32) -> Vec<u32> {
     (1..=nodes).filter(|_| all || rng.chance(500)).collect()
 }
 
-/// Removes the faults from one stretch of time; faults that would reach into it end before.
+/// Removes the faults from one period, and ends earlier faults before it.
 pub(super) fn add_quiet_period(rng: &mut SplitMix, faults: &mut Vec<Fault>, heal_ms: u64) {
     if !rng.chance(QUIET_PER_MILLE) {
         return;
@@ -212,7 +211,8 @@ impl Workload {
         }
     }
 
-    /// Less common ways to ask. Like faults they mask each other, so each is left out of most runs, and some runs have no reads, or no deletes.
+    /// Less common requests. Like faults they mask each other, so each is left out of most runs, and some runs have no
+    /// reads or no deletes.
     fn draw_inputs(&mut self, rng: &mut SplitMix) {
         self.odd_names = rng.chance(250);
         self.revalidate_per_mille = if rng.chance(350) { rng.between(100, 1_000) as u32 } else { 0 };
@@ -230,7 +230,7 @@ impl Workload {
         self.conditional_per_mille = if rng.chance(500) { rng.between(50, 900) as u32 } else { 0 };
     }
 
-    /// Some states are larger than one chunk of a snapshot.
+    /// Some states are larger than one snapshot chunk.
     fn draw_bulk(&mut self, rng: &mut SplitMix) {
         if rng.chance(80) {
             self.keys = rng.between(24, 60) as u32;
@@ -244,7 +244,7 @@ impl Workload {
     }
 }
 
-/// Half of the faults come when clients are busy, so that they interrupt work.
+/// Half of the faults start in a burst, so that they interrupt requests.
 fn draw_faults(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u64]) -> Vec<Fault> {
     let mut weights: Vec<u64> = (0..CLASSES).map(|_| if rng.chance(450) { rng.between(1, 10) } else { 0 }).collect();
     if weights.iter().all(|w| *w == 0) {

@@ -1,25 +1,25 @@
-//! Clusters that begin with one node, which has no list; the others join it. Then that first node loses its disk, and the same
-//! settings start it again: it must not begin a second cluster. Drawn from its own stream.
+//! Clusters that start with one node, which has no initial cluster list; the others join it. Then the first node loses
+//! its disk and restarts with the same settings: it must not bootstrap a second cluster. Drawn from its own stream.
 
 use super::{Core, DiskFault, Fault, FaultKind, Plan, Victim, dns};
 use crate::SplitMix;
 
-/// This many of 1000 runs are of this kind, unless something else is wrong with their disks or lists.
+/// The share of runs of this kind, among those with disks and without operator mistakes.
 const PER_MILLE: u32 = 80;
-/// By now all nodes have joined, in most runs, in milliseconds.
+/// In most runs all nodes have joined by this time.
 const JOINED_MS: u64 = 4_500;
-/// Other faults end this long before, so that the nodes that they stopped are back, in milliseconds.
+/// Other faults end this long before the wipe, so that the nodes that they stopped are back.
 const FAULT_FREE_MS: u64 = 1_000;
-/// A node that is expected elsewhere is certain of it after this time, in milliseconds.
+/// How long a node may need to be certain that an existing cluster expects it.
 const CERTAIN_MS: u64 = 9_000;
-/// This many of 1000 such runs have a DNS outage during which all nodes restart, so that none has a cached address.
+/// The share of such runs with a DNS outage during which all nodes restart, so that none has a cached address.
 const OUTAGE_PER_MILLE: u32 = 300;
-/// The outage ends at most this long after the first node starts again, in milliseconds. The node waits 30 s for DNS.
+/// The outage ends at most this long after the first node restarts. The node waits 30 s for DNS.
 const OUTAGE_AFTER_MS_MAX: u64 = 5_000;
 
 /// Turns some plans into ones of this kind.
 ///
-/// From shortly before the loss on, only DNS fails: a first node cannot distinguish other causes of silence from a first start.
+/// From shortly before the wipe, only DNS fails: a first node cannot tell other causes of silence from a first start.
 pub(super) fn draw(rng: &mut SplitMix, mut plan: Plan) -> Plan {
     let is_mistake = |fault: &Fault| matches!(fault.kind, FaultKind::Mistake(_));
     if !rng.chance(PER_MILLE) || plan.setup.memory || plan.nodes < 3 || plan.faults.iter().any(is_mistake) {
@@ -41,7 +41,7 @@ pub(super) fn draw(rng: &mut SplitMix, mut plan: Plan) -> Plan {
     let kind = FaultKind::Disk(DiskFault::Wipe { victim: Victim::Node(1) });
     plan.faults.push(Fault { at_ms, for_ms, kind });
     plan.heal_ms = ends_ms + CERTAIN_MS;
-    // Clients ask the node while it is alone, if it serves.
+    // Clients send requests to the node while it is alone, in case it serves.
     plan.workload.bursts_ms.extend([at_ms + for_ms + 500, at_ms + for_ms + rng.between(1_000, CERTAIN_MS - 1_000)]);
     plan.workload.bursts_ms.sort_unstable();
     plan.setup.others_join = true;
@@ -50,9 +50,9 @@ pub(super) fn draw(rng: &mut SplitMix, mut plan: Plan) -> Plan {
     plan
 }
 
-/// Adds a DNS outage that lasts until `ends_ms`, and a restart of all nodes between its beginning and `calm_ms`.
+/// Adds a DNS outage that lasts until `ends_ms`, and a restart of all nodes between its start and `fault_free_ms`.
 fn add_outage(rng: &mut SplitMix, faults: &mut Vec<Fault>, fault_free_ms: u64, ends_ms: u64) {
-    // The end of another outage would end this one. A member that restarts forgets a removed one, which is a documented limit.
+    // The end of another outage would end this one. A restarted member forgets a removed one: a documented limit.
     faults.retain(|fault| !is_outage(fault) && !matches!(fault.kind, FaultKind::Member(_)));
     let at_ms = fault_free_ms - rng.between(200, 500);
     let kind = if rng.chance(300) {

@@ -1,37 +1,36 @@
-//! Runs in which nothing goes wrong that operators do not do on purpose: nodes are restarted in good order, one after the other or all at once, the
-//! leadership is handed over, or one node has not come yet; or a command takes long. Clients and operators are promised more than safety then:
-//! see [`promises`](crate::promises).
+//! Maintenance runs, whose only faults are planned: graceful restarts (rolling or all at once), leadership transfers,
+//! one missing node, or a slow command. Such runs also check availability: see the `guarantees` module.
 
 use super::{Core, Fault, FaultKind, MemberFault, Mistake, Plan, Setup, Victim, Workload};
 use crate::SplitMix;
 
-/// This many of 1000 runs are of this kind.
+/// The share of maintenance runs.
 const PER_MILLE: u32 = 90;
-/// A node has this much time to stop, in milliseconds.
+/// How long a node may take to stop.
 const STOPS_WITHIN_MS: u64 = 5_000;
-/// By now the next node may be restarted, in milliseconds after the one before was asked to stop.
+/// The interval between the stop requests of a rolling restart.
 const NEXT_MS: u64 = 7_000;
 
-/// So long after a node is missing the others serve, in milliseconds: they have bootstrapped the cluster without it, or have elected another leader.
+/// How long the others need to serve without a missing node: to bootstrap the cluster, or to elect another leader.
 const SERVES_MS: u64 = 6_000;
 
-/// What operators do.
+/// The kind of maintenance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Maintenance {
-    /// They restart one node after the other, and hand the leadership over.
+    /// A rolling restart, with leadership transfers.
     OneByOne,
-    /// They restart all nodes at the same time.
+    /// All nodes restart at the same time.
     AllAtOnce,
-    /// They have not started one of the listed nodes yet, or have lost one.
+    /// One initial member has not been started yet, or is lost.
     OneMissing {
         /// The others serve from this time on, in milliseconds.
         from_ms: u64,
     },
-    /// Nothing. A command takes long to apply, and clients go on writing.
+    /// No operator action: a command is slow to apply while clients keep writing.
     SlowCommand,
 }
 
-/// Turns some plans into ones of maintenance.
+/// Turns some plans into maintenance runs.
 pub(super) fn draw(rng: &mut SplitMix, mut plan: Plan) -> Plan {
     if !rng.chance(PER_MILLE) {
         return plan;
@@ -51,8 +50,8 @@ pub(super) fn draw(rng: &mut SplitMix, mut plan: Plan) -> Plan {
             at_ms += NEXT_MS + 1_000;
         }
         1 => {
-            // It is missing from the beginning, or is lost later. In between, while the cluster is being bootstrapped, the others may need
-            // it: see `quorate_core::bootstrap`.
+            // The node is missing from the start, or is lost later. In between, during the bootstrap, the others may
+            // need it: see `quorate_core::bootstrap`.
             let from_ms = if rng.chance(300) { 0 } else { at_ms };
             bursts_ms.extend((0..4).map(|burst| from_ms + SERVES_MS + 1_000 * burst));
             let is_bootstrapped = from_ms == at_ms;
@@ -83,14 +82,14 @@ pub(super) fn draw(rng: &mut SplitMix, mut plan: Plan) -> Plan {
     Plan { spares: 0, heal_ms: at_ms, setup: fault_free(&plan.setup), faults, core: Core::default(), ..plan }
 }
 
-/// The same settings of the nodes, with good disks, clocks and links.
+/// The same node settings, with fault-free disks, clocks and links.
 fn fault_free(setup: &Setup) -> Setup {
     let Setup { snapshot_every_entries, keep_entries, segment_kib, heartbeat_ms, .. } = *setup;
     Setup { snapshot_every_entries, keep_entries, segment_kib, heartbeat_ms, ..Setup::default() }
 }
 
 impl Plan {
-    /// The kind of maintenance that this is; `None` if anything may go wrong in it.
+    /// The kind of maintenance; `None` if the plan has other faults.
     pub fn maintenance(&self) -> Option<Maintenance> {
         let is_orderly = |fault: &&Fault| match fault.kind {
             FaultKind::Member(MemberFault::Restart(_)) => fault.for_ms >= STOPS_WITHIN_MS,

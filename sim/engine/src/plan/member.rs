@@ -1,4 +1,4 @@
-//! What operators do to nodes and to the membership. Drawn from its own stream, with its own weights.
+//! Operator actions on nodes and on the membership. Drawn from their own stream, with their own weights.
 
 use std::fmt;
 
@@ -8,22 +8,22 @@ use super::choice::{in_a_burst, weighted};
 use super::{DiskFault, Fault, FaultKind, Setup, Victim};
 use crate::SplitMix;
 
-/// Something that an operator does.
+/// An operator action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberFault {
-    /// The process is asked to stop, and started again when the fault ends.
+    /// The process is stopped gracefully, and restarted when the fault ends.
     Restart(Victim),
     /// The member is removed. When the fault ends, its machine joins again with an empty disk.
     Remove(Victim),
-    /// If the node has lost its data, or its data is permanently damaged, or it never took part: its member is removed,
-    /// and its machine joins with an empty disk.
+    /// If the node has lost its data, is permanently corrupt, or never took part: its member is removed, and its
+    /// machine joins with an empty disk.
     Replace(u32),
-    /// The node is asked to become leader.
+    /// The leadership is transferred to the node.
     Transfer(u32),
-    /// The process is killed, and started again under another address when the fault ends. From then on every node that starts
-    /// gets the new address in its settings.
+    /// The process is killed, and restarted under another address when the fault ends. From then on every node that
+    /// starts has the new address in its settings.
     Move(Victim),
-    /// The same for all nodes at once.
+    /// All nodes move at once.
     MoveAll,
 }
 
@@ -31,11 +31,11 @@ pub enum MemberFault {
 pub(super) const CLASSES: [&str; 6] =
     ["orderly restart", "removal", "replacement", "leadership transfer", "new address", "new addresses of all"];
 
-/// In this many of 1000 runs operators do something.
+/// The share of runs with operator actions.
 const PER_MILLE: u32 = 250;
-/// This many of 1000 runs keep everything in memory.
+/// The share of in-memory runs.
 const MEMORY_PER_MILLE: u32 = 100;
-/// In this many of 1000 runs everything that is lost gets replaced at the end.
+/// The share of runs in which all lost nodes are replaced at the end.
 const REPAIRS_PER_MILLE: u32 = 500;
 
 impl MemberFault {
@@ -50,7 +50,7 @@ impl MemberFault {
         }]
     }
 
-    /// The node that it hits, unless it hits all.
+    /// The affected node; `None` if all are affected.
     pub(super) fn victim(self) -> Option<Victim> {
         match self {
             Self::Restart(victim) | Self::Remove(victim) | Self::Move(victim) => Some(victim),
@@ -73,7 +73,7 @@ impl fmt::Display for MemberFault {
     }
 }
 
-/// What is drawn for a run.
+/// The operator actions of a run.
 #[derive(Debug, Default)]
 pub(super) struct DrawnMembers {
     pub(super) faults: Vec<Fault>,
@@ -81,12 +81,12 @@ pub(super) struct DrawnMembers {
     pub(super) spares: u32,
 }
 
-/// Whether the run is to keep everything in memory.
+/// Draws whether the cluster is in-memory.
 pub(super) fn draw_memory(rng: &mut SplitMix) -> bool {
     rng.chance(MEMORY_PER_MILLE)
 }
 
-/// Draws what operators do.
+/// Draws the operator actions.
 pub(super) fn draw(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u64], setup: &mut Setup) -> DrawnMembers {
     setup.repairs = rng.chance(REPAIRS_PER_MILLE);
     if !rng.chance(PER_MILLE) {

@@ -1,8 +1,8 @@
-//! What operators do by mistake to disks, settings and lists. Drawn from its own stream, with its own weights.
+//! Operator mistakes with disks, settings and initial cluster lists. Drawn from their own stream and weights.
 //!
-//! Most of these are found with certainty only while nothing else goes wrong (README, the table of faults): the nodes that
-//! remember what a node had acknowledged must be up and reachable. So each comes with a quiet time, and
-//! other faults come only before and after it.
+//! Most mistakes are detected reliably only without other faults (README, the table of faults): the nodes that remember
+//! what a node acknowledged must be up and reachable. So each mistake comes with a quiet period, and other faults occur
+//! only before and after it.
 
 use std::fmt;
 use std::ops::Range;
@@ -13,46 +13,45 @@ use super::choice::{two_nodes, weighted};
 use super::{Fault, FaultKind, MemberFault, Victim};
 use crate::SplitMix;
 
-/// A node whose disk is older than what others remember is refused and has stopped at most this long after its start, in
-/// milliseconds.
+/// A node whose disk is older than its peers remember is rejected and stops within this time of its start.
 pub const FOUND_WITHIN_MS: u64 = 3_000;
 
-/// Something that an operator does by mistake.
+/// An operator mistake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum Mistake {
-    /// A snapshot of the disk is taken. When the fault ends, the process or the power ends, and the node starts again from
-    /// the snapshot: it lacks everything that it acknowledged since then.
+    /// A snapshot of the disk is taken. When the fault ends, the node crashes and restarts from the snapshot, without
+    /// everything that it has acknowledged since.
     Restore {
         /// The node.
         node: u32,
-        /// Whether the power fails, rather than the process ends.
+        /// Whether the crash is a power loss rather than a kill.
         power: bool,
     },
-    /// The disk is copied to another machine, which starts with the same name and list, and its own address. It is
-    /// switched off when the fault ends.
+    /// The disk is copied to another machine, which starts with the same name and initial cluster list, and its own
+    /// address. The copy is switched off when the fault ends.
     Copy {
         /// The node.
         node: u32,
-        /// Whether the node goes on while its disk is copied. If not, both start at the same time.
+        /// Whether the node keeps running while its disk is copied. If not, both start at the same time.
         running: bool,
     },
-    /// A machine of the list was cloned from another before either had a cluster, so both have one identity. The clone starts when the
-    /// fault ends, the original at the beginning. Possible only at the beginning of a run.
+    /// An initial member was cloned from another before either had a cluster, so both have the same identity. The
+    /// original starts at time 0, the clone when the fault ends. Possible only at the start of a run.
     Clone {
         /// The node that is copied.
         from: u32,
         /// The node that starts late.
         to: u32,
     },
-    /// From now on every node that starts finds `--force-new-cluster` in its environment.
+    /// From now on every node starts with `--force-new-cluster` in its environment.
     ForceFlag,
-    /// Other machines are to bootstrap their own cluster, and their list names a node of this one. They are switched off
-    /// when the fault ends.
+    /// Other machines bootstrap their own cluster, and their initial cluster list names a node of this one. They are
+    /// switched off when the fault ends.
     Staging {
         /// The number of these machines.
         machines: u32,
-        /// The node that their list names, too.
+        /// The node that their list also names.
         listed: u32,
         /// Whether their list has the token of this cluster.
         same_token: bool,
@@ -65,10 +64,10 @@ pub enum Mistake {
         /// Whether it has the token of this cluster.
         same_token: bool,
     },
-    /// A member is to be removed although another one is down, and the cluster would have no quorum without it. This must be refused. Only in runs
-    /// of [`Maintenance`](super::Maintenance).
+    /// An operator removes a member while another is down, which would lose the quorum. The request must be rejected.
+    /// Only in [`Maintenance`](super::Maintenance) runs.
     Remove {
-        /// The node, which runs.
+        /// The node to remove, which is running.
         node: u32,
     },
 }
@@ -83,7 +82,7 @@ pub(super) const CLASSES: [(&str, u64); 6] = [
     ("join of a foreign machine", 3),
 ];
 
-/// In this many of 1000 runs an operator makes a mistake.
+/// The share of runs with a mistake.
 const PER_MILLE: u32 = 250;
 
 impl Mistake {
@@ -100,7 +99,7 @@ impl Mistake {
         .0
     }
 
-    /// The nodes that it hits, unless it hits all.
+    /// The affected nodes; empty if all are affected.
     pub(super) fn nodes(self) -> Vec<u32> {
         match self {
             Self::Restore { node, .. } | Self::Copy { node, .. } | Self::Remove { node } => vec![node],
@@ -110,7 +109,7 @@ impl Mistake {
         }
     }
 
-    /// Whether it is impossible if everything is kept in memory.
+    /// Whether the mistake is impossible in an in-memory cluster.
     pub(super) fn needs_disks(self) -> bool {
         !matches!(self, Self::Staging { .. } | Self::Join { .. } | Self::Remove { .. })
     }
@@ -140,13 +139,13 @@ impl fmt::Display for Mistake {
     }
 }
 
-/// What is drawn for a run.
+/// The mistake of a run.
 #[derive(Debug, Default)]
 pub(super) struct DrawnMistakes {
     pub(super) faults: Vec<Fault>,
-    /// The time in which nothing else may go wrong.
+    /// The period without other faults.
     pub(super) quiet: Range<u64>,
-    /// More times at which clients are to be at work.
+    /// Additional client bursts.
     pub(super) bursts_ms: Vec<u64>,
 }
 
@@ -155,7 +154,7 @@ impl DrawnMistakes {
         self.faults.push(Fault { at_ms: time.start, for_ms: time.end - time.start, kind });
     }
 
-    /// Removes the faults from the quiet time; faults that would reach into it end before.
+    /// Removes the faults from the quiet period, and ends earlier faults before it.
     pub(super) fn clear_quiet_period(&self, faults: &mut Vec<Fault>) {
         faults.retain(|fault| !self.quiet.contains(&fault.at_ms));
         for fault in faults.iter_mut().filter(|fault| fault.at_ms < self.quiet.start) {
@@ -164,9 +163,9 @@ impl DrawnMistakes {
     }
 }
 
-/// Only after this time a leader is certain to exist, in milliseconds.
+/// A leader is certain to exist only after this time.
 const SETTLED_MS: u64 = 1_000;
-/// Other faults end this long before, so that the nodes that they stopped are back, in milliseconds.
+/// Other faults end this long before the mistake, so that the nodes that they stopped are back.
 const FAULT_FREE_MS: u64 = 400;
 
 /// Draws one mistake, or none, for a run of at least 5,000 ms.
@@ -211,8 +210,8 @@ fn draw_one(rng: &mut SplitMix, nodes: u32, heal_ms: u64, memory: bool) -> Drawn
     drawn
 }
 
-/// Another node leads when the snapshot is taken, and clients are at work then. In some runs the node itself leads later, and has told
-/// all others so.
+/// The snapshot is taken under client load, while another node leads. In some runs the node itself leads later, so that
+/// all others have seen its term.
 fn restore(rng: &mut SplitMix, drawn: &mut DrawnMistakes, (node, other): (u32, u32), last: u64) {
     let taken = rng.between(SETTLED_MS + FAULT_FREE_MS, last - 500);
     let back = rng.between(taken + 500, last.min(taken + 5_000));
@@ -223,13 +222,13 @@ fn restore(rng: &mut SplitMix, drawn: &mut DrawnMistakes, (node, other): (u32, u
         let transfer_ms = taken + rng.between(20, 200);
         drawn.add(transfer_ms..transfer_ms, FaultKind::Member(MemberFault::Transfer(node)));
     }
-    // Otherwise the nodes that remember it may have crashed meanwhile.
+    // Otherwise the nodes that remember the newer state may have crashed meanwhile.
     let quiet_from = if rng.chance(700) { taken } else { back };
     drawn.quiet = quiet_from - FAULT_FREE_MS..back + FOUND_WITHIN_MS + 1;
     drawn.bursts_ms = vec![rng.between(taken + 50, back - 200), back + rng.between(50, 2_500)];
 }
 
-/// Restarts of one node after the other, or of all: never for so long that a majority seems to be lost.
+/// Restarts the nodes one by one or all at once, never for so long that a majority seems lost.
 fn force_flag(rng: &mut SplitMix, drawn: &mut DrawnMistakes, nodes: u32, heal_ms: u64) {
     let begins = rng.between(SETTLED_MS + FAULT_FREE_MS, heal_ms - 2_000);
     drawn.add(begins..begins, FaultKind::Mistake(Mistake::ForceFlag));
@@ -253,7 +252,7 @@ fn force_flag(rng: &mut SplitMix, drawn: &mut DrawnMistakes, nodes: u32, heal_ms
     }
 }
 
-/// Machines that do not belong to the cluster stay out, whatever else goes wrong.
+/// Foreign machines must stay out of the cluster under any other faults.
 fn foreign(rng: &mut SplitMix, drawn: &mut DrawnMistakes, heal_ms: u64, mistake: Mistake) {
     let at = if rng.chance(300) { rng.below(300) } else { rng.between(300, heal_ms - 2_000) };
     let end = rng.between(at + 1_500, heal_ms);

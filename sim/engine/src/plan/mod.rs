@@ -1,8 +1,8 @@
-//! What a run does, as data: drawn from a seed or read from a file, printed, then run.
+//! A run as data: its settings, workload and faults, drawn from a seed or read from a file.
 //!
-//! Every concern draws from its own random stream, so a change to one leaves the others as they were. Weights are
-//! drawn too (swarm testing, Groce et al., ISSTA 2012): a class of faults may be absent from a run altogether. This
-//! lets the others reach states that a mixture of everything never would.
+//! Every concern draws from its own random stream, so a change to one leaves the others unchanged. Weights are drawn
+//! too (swarm testing, Groce et al., ISSTA 2012): a fault class may be absent from a run altogether. This lets the
+//! others reach states that a mixture of everything never would.
 
 mod bandwidth;
 mod check;
@@ -34,15 +34,15 @@ pub use member::MemberFault;
 pub use mistake::{FOUND_WITHIN_MS, Mistake};
 pub use text::PlanError;
 
-/// A whole run. [`Plan::to_text`] and [`Plan::parse`] define its form in a file.
+/// A whole run. [`Plan::to_text`] and [`Plan::parse`] define its file format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {
-    /// The seed it was drawn from. Everything that is random during the run comes from it, too.
+    /// The seed of the plan, and of all randomness during the run.
     pub seed: u64,
     /// How many nodes bootstrap the cluster.
     pub nodes: u32,
-    /// How many more machines there are. They take part only if an operator has them join.
+    /// The number of spare machines. They take part only if an operator adds them.
     #[serde(default, skip_serializing_if = "is_none")]
     pub spares: u32,
     /// When the faults end and everything heals, in milliseconds.
@@ -50,13 +50,13 @@ pub struct Plan {
     /// Node 1 applies some commands twice: a planted bug, to check that the simulator finds it. Never drawn.
     #[serde(default, skip_serializing_if = "is_false")]
     pub canary: bool,
-    /// How the nodes are set up.
+    /// The node settings.
     #[serde(default)]
     pub setup: Setup,
-    /// What clients do.
+    /// The client workload.
     #[serde(default)]
     pub workload: Workload,
-    /// What goes wrong, in the order of time.
+    /// The faults, ordered by start time.
     #[serde(default)]
     pub faults: Vec<Fault>,
     /// The nodes that must serve alone before everything heals.
@@ -76,132 +76,132 @@ fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
-/// Settings of the nodes that the simulator varies.
+/// The node settings that the simulator varies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Setup {
     /// A snapshot is taken after this many entries.
     pub snapshot_every_entries: u64,
-    /// This many entries stay in the log below the snapshot.
+    /// The number of entries that the log keeps below the snapshot.
     pub keep_entries: u64,
     /// Segment length, in KiB.
     pub segment_kib: u64,
-    /// A log that is longer is cut, in KiB. 0: at 512 MiB, which no run reaches.
+    /// The log size limit, in KiB; 0 means 512 MiB, which no run reaches.
     #[serde(skip_serializing_if = "is_zero")]
     pub log_kib_max: u64,
-    /// How much of the log stays in memory, in bytes.
+    /// The size of the log cache, in bytes.
     pub cache_bytes: usize,
-    /// The cache of redb, which holds the store, in bytes.
+    /// The size of the store's redb cache, in bytes.
     pub store_cache_bytes: usize,
-    /// A message takes at least this long to cross a link in one direction, in microseconds.
+    /// The minimum one-way latency of a link, in microseconds.
     pub latency_us: u64,
     /// Milliseconds between heartbeats; election timeouts are five to ten times that.
     pub heartbeat_ms: u64,
-    /// A sync takes at most about this, in microseconds.
+    /// The approximate maximum latency of a sync, in microseconds.
     pub sync_us_max: u64,
-    /// The time for each KiB of a write, and of what a sync has to write, in microseconds.
+    /// The time per KiB of a write, and of the data that a sync flushes, in microseconds.
     pub us_per_kib: u64,
-    /// How much each node's disk writes in a second while a sync waits for it, in KiB, from node 1. 0 is no limit, as for a node
-    /// that is not listed. The first 16 KiB of each sync are free.
+    /// The sync throughput of each node's disk in KiB/s, from node 1; 0 or no entry means unlimited. The first 16 KiB
+    /// of each sync are free.
     pub disks_kib_per_s: Vec<u64>,
-    /// How many of 1000 syncs stall, for up to 200 ms.
+    /// The share of syncs that stall, for up to 200 ms.
     pub sync_stall_per_mille: u32,
-    /// How many of 1000 reads of a file return less than there is, or nothing.
+    /// The share of file reads that are short or empty.
     pub short_reads_per_mille: u32,
     /// The nodes' clocks, from node 1; the clock of a node that is not listed is exact.
     pub clocks: Vec<Clock>,
-    /// The nodes whose disks copy on write, as btrfs and ZFS do: to overwrite data takes as much space as to write new data.
+    /// The nodes with a copy-on-write file system, like btrfs and ZFS: an overwrite needs free space.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub copy_on_write: Vec<u32>,
     /// The nodes whose disks accept reservations and reserve nothing, as ZFS does.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub reserves_nothing: Vec<u32>,
-    /// The nodes whose names have a second address, before the right one. No machine answers there, or for even nodes one that refuses
-    /// connections.
+    /// The nodes whose names resolve to a dead address before the right one. Connections to it hang or, for even nodes,
+    /// are refused.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub dead_addresses: Vec<u32>,
-    /// A node that starts later runs a newer version of the state machine, until all do: see
+    /// A rolling upgrade: a node that starts later runs a newer state machine, until all do. See
     /// [`StateMachine::version`](quorate_core::StateMachine::version).
     #[serde(skip_serializing_if = "is_false")]
     pub upgrades: bool,
-    /// The first node begins without a list of initial members, and the others join it.
+    /// The first node starts without an initial cluster list, and the others join it.
     #[serde(skip_serializing_if = "is_false")]
     pub others_join: bool,
-    /// Nodes keep everything in memory: a node loses it all when its process ends.
+    /// Nodes keep everything in memory, and lose it when their process ends.
     pub memory: bool,
-    /// When everything has healed, operators replace the nodes that are lost, and the new ones must serve.
+    /// After the healing, operators replace the lost nodes, and the new ones must serve.
     pub repairs: bool,
-    /// When everything has healed, the leader is lost once more, and the others must serve.
+    /// After the healing, the leader is lost once more, and the others must serve.
     #[serde(skip_serializing_if = "is_false")]
     pub loses_leader: bool,
-    /// The state machine waits again and again for so long, in milliseconds: then the cluster has to call it. 0: it does not.
+    /// The interval of a periodic deadline of the state machine, in milliseconds; 0 for none.
     #[serde(skip_serializing_if = "is_zero")]
     pub waits_for_ms: u64,
 }
 
-/// What clients do.
+/// The client workload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Workload {
-    /// Sequential clients.
+    /// The number of sequential clients.
     pub clients: u32,
-    /// Distinct keys.
+    /// The number of distinct keys.
     pub keys: u32,
-    /// When all clients begin to work, in milliseconds. They rest between these bursts.
+    /// The start times of the bursts, in milliseconds. Clients are idle between bursts.
     pub bursts_ms: Vec<u64>,
-    /// Operations of a client in a burst.
+    /// Operations per client and burst.
     pub burst_ops: u32,
     /// Longest pause between two operations of a burst, in milliseconds.
     pub pause_ms_max: u64,
-    /// This many of 1000 operations are reads.
+    /// The share of operations that are reads.
     pub read_per_mille: u32,
-    /// This many of 1000 reads may be stale.
+    /// The share of reads that may be stale.
     pub stale_per_mille: u32,
-    /// This many of 1000 writes are deletes.
+    /// The share of writes that are deletes.
     pub delete_per_mille: u32,
     /// Bytes that pad each value.
     pub padding_bytes: usize,
-    /// In this many of 1000 operations the client crashes: it never learns the outcome, and another client continues.
+    /// The share of operations whose client crashes: it never learns the outcome, and another client continues.
     pub crash_per_mille: u32,
-    /// This many of 1000 writes of unknown outcome are tried once more, as a new operation with a new value.
+    /// The share of writes of unknown outcome that are retried, as a new operation with a new value.
     pub retry_per_mille: u32,
-    /// This many of 1000 writes depend on what the client last saw of the key.
+    /// The share of writes that are conditional on what the client last saw of the key.
     #[serde(skip_serializing_if = "is_none")]
     pub conditional_per_mille: u32,
     /// Keys have names that are easily confused or mangled, if the subject has keys.
     #[serde(skip_serializing_if = "is_false")]
     pub odd_names: bool,
-    /// In this many of 1000 reads of a key the client has an old copy, and asks whether it still holds.
+    /// The share of key reads that revalidate the client's cached copy.
     #[serde(skip_serializing_if = "is_none")]
     pub revalidate_per_mille: u32,
-    /// Lists are read in pages of at most this many items; 0: as many as the node gives.
+    /// The page size of list requests; 0 leaves it to the node.
     #[serde(skip_serializing_if = "is_none")]
     pub page_items: u32,
-    /// For this many of 1000 lists the client takes a backup, if the subject has backups.
+    /// The share of list requests that become backups, if the subject has backups.
     #[serde(skip_serializing_if = "is_none")]
     pub backup_per_mille: u32,
-    /// Now and then a client lets the store forget what is older than at most so many seconds, if the subject has a history; 0: never.
+    /// Clients occasionally compact the history to at most this many seconds, if the subject has one; 0 for never.
     #[serde(skip_serializing_if = "is_none")]
     pub history_s: u32,
-    /// The interface that clients use, for a program that has several: that is another subject. It is never drawn, and empty for the first one.
+    /// The API that clients use, for a product with one subject per API. Never drawn; empty for the default API.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub api: String,
 }
 
-/// Something that goes wrong.
+/// A fault and its timing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Fault {
-    /// When it begins, in milliseconds.
+    /// The start time, in milliseconds.
     pub at_ms: u64,
-    /// How long it lasts, in milliseconds.
+    /// The duration, in milliseconds.
     #[serde(default)]
     pub for_ms: u64,
-    /// What it is.
+    /// The kind of fault.
     pub kind: FaultKind,
 }
 
-/// The node that a fault hits.
+/// The node that a fault affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Victim {
     /// This node, from 1.
@@ -210,45 +210,44 @@ pub enum Victim {
     Leader,
 }
 
-/// What goes wrong.
+/// A kind of fault.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FaultKind {
     /// These nodes and the others cannot reach each other.
     Partition(Vec<u32>),
-    /// The leader cannot reach the others, nor can they reach it.
+    /// The leader is isolated in both directions.
     IsolateLeader,
-    /// Nothing gets from the first to the second; the other direction works.
+    /// Traffic from the first node to the second is blocked; the other direction works.
     OneWay(u32, u32),
-    /// `true`: nothing gets out of the leader, but it hears the others. `false`: the other way round.
+    /// Blocks the leader's outbound traffic if `true`, its inbound traffic if `false`.
     LeaderHalfDeaf(bool),
-    /// Nothing gets between two nodes.
+    /// Traffic between two nodes is blocked.
     Link(u32, u32),
     /// Bytes between two nodes are held back, and arrive when the fault ends.
     Stall(u32, u32),
-    /// The same between a node and all others. Several of them that begin and end in different orders are FoundationDB's
+    /// A stall between a node and all others. Several that start and end in different orders are FoundationDB's
     /// swizzled clogs (Will Wilson, "Testing Distributed Systems with Deterministic Simulation", Strange Loop 2014).
     Clog(u32),
     /// Every link has a latency of this many milliseconds.
     Latency(u64),
-    /// Each connection to this node carries only this many KiB in a second.
+    /// Each connection to this node is limited to this many KiB/s.
     SlowLink(u32, u64),
     /// The connections between two nodes are reset, possibly in the middle of a frame.
     Reset(u32, u32),
-    /// A firewall forgets the connections between two nodes: they never carry anything again, and neither end is notified. New
-    /// ones work.
+    /// A firewall silently drops the connections between two nodes, which become half-open. New connections work.
     HalfOpen(u32, u32),
     /// New connections between two nodes hang; existing ones work.
     ConnectHang(u32, u32),
-    /// What the first node sends to the second on existing connections is held back. After half of the time the
-    /// first node gets an error on them, and connects again. When the fault ends, the old bytes arrive.
+    /// Bytes from the first node to the second on existing connections are held back. Halfway through, the first node
+    /// gets an error on those connections and reconnects. When the fault ends, the old bytes arrive.
     LateBytes(u32, u32),
-    /// A look-up of a name takes this many milliseconds longer everywhere: the first name server is dead.
+    /// Every DNS lookup takes this many milliseconds longer: the first name server is dead.
     SlowLookUps(u64),
-    /// No name can be looked up anywhere.
+    /// Every DNS lookup fails.
     FailingLookUps,
-    /// `kill -9`; the process starts again when the fault ends.
+    /// `kill -9`; the process restarts when the fault ends.
     Kill(Victim),
-    /// The power fails; unsynced writes are lost in part. The process starts again when the fault ends.
+    /// The power fails, and some unsynced writes are lost. The process restarts when the fault ends.
     PowerLoss(Victim),
     /// The power fails at these nodes, a majority, at one instant.
     PowerLossMajority(Vec<u32>),
@@ -258,27 +257,27 @@ pub enum FaultKind {
     KillAll,
     /// The process is suspended.
     Pause(Victim),
-    /// The disk does nothing.
+    /// The disk completes no operation.
     DiskStall(Victim),
-    /// On every node, the command that is applied next takes until the fault ends.
+    /// On every node, applying the next command takes until the fault ends.
     SlowCommand,
     /// The clock jumps forward by this many milliseconds.
     ClockStep(Victim, u64),
-    /// Until the fault ends, the clock is fast by this many parts in a million, or slow if the number is negative.
+    /// Until the fault ends, the clock drifts by this many parts per million; negative for a slow clock.
     ClockDrift(Victim, i64),
-    /// Another fault of a disk.
+    /// Another disk fault.
     Disk(DiskFault),
-    /// Something that an operator does.
+    /// An operator action.
     Member(MemberFault),
-    /// Something that an operator does by mistake.
+    /// An operator mistake.
     Mistake(Mistake),
-    /// Nothing goes wrong, but from now on everything that is random during the run is drawn again; the number tells such futures of one
-    /// plan apart. Never drawn: [`crate::rewind`] uses it.
+    /// Not a fault: reseeds all randomness of the run from this time on. The number distinguishes such futures of one
+    /// plan. Never drawn: [`crate::rewind`] uses it.
     OtherFuture(u64),
 }
 
 impl FaultKind {
-    /// Its class, for statistics and weights.
+    /// The fault's class, for statistics and weights.
     pub fn class(&self) -> &'static str {
         match self {
             Self::Partition(_) => "partition",
@@ -316,7 +315,7 @@ impl FaultKind {
         }
     }
 
-    /// The nodes that it hits; empty if it hits all.
+    /// The affected nodes; empty if all are affected.
     pub fn victims(&self) -> Vec<Victim> {
         match self {
             Self::Partition(nodes) | Self::PowerLossMajority(nodes) => {
@@ -350,7 +349,7 @@ impl FaultKind {
         }
     }
 
-    /// The nodes that it names.
+    /// The nodes that the fault names by number.
     pub fn nodes(&self) -> Vec<u32> {
         let named = |victim: Victim| match victim {
             Victim::Node(node) => Some(node),
@@ -360,15 +359,15 @@ impl FaultKind {
     }
 }
 
-/// At most about this much waits to be sent on a connection: a window of appends, and one of snapshot chunks.
+/// The approximate maximum in flight on a connection: one window of appends, and one of snapshot chunks.
 const IN_FLIGHT_KIB_MAX: u64 = 1 << 10;
 
-/// Every mistake of operators that occurs in some run.
+/// The classes of operator mistakes that seeds draw.
 pub fn mistakes() -> impl Iterator<Item = &'static str> {
     mistake::CLASSES.into_iter().map(|(class, _)| class)
 }
 
-/// Every other class of faults that occurs in some run.
+/// All other fault classes that seeds draw.
 pub fn fault_classes() -> Vec<&'static str> {
     let mut classes = vec![
         "partition",
@@ -401,18 +400,18 @@ pub fn fault_classes() -> Vec<&'static str> {
 }
 
 impl Plan {
-    /// How many machines there are.
+    /// The number of machines, including spares.
     pub fn machines(&self) -> u32 {
         self.nodes + self.spares
     }
 
-    /// Whether some clock is not exact at some time.
+    /// Whether any clock is skewed at any time.
     pub fn has_clocks(&self) -> bool {
         let is_clocks = |fault: &Fault| matches!(fault.kind, FaultKind::ClockStep(..) | FaultKind::ClockDrift(..));
         !self.setup.clocks.is_empty() || self.faults.iter().any(is_clocks)
     }
 
-    /// How much there is in it, in words.
+    /// A one-line summary of the plan's size.
     pub fn size(&self) -> String {
         let Workload { clients, bursts_ms, burst_ops, .. } = &self.workload;
         let permanent = self.core.outsiders.iter().filter(|(_, fault)| *fault != PermanentFault::AsItWas).count();
@@ -427,9 +426,8 @@ impl Plan {
     pub fn slowest_disk_ms(&self) -> u64 {
         // A store writes whole blocks of 4 KiB, however small a value is.
         let value_kib = 4 * (self.workload.padding_bytes as u64 / 4096 + 1);
-        // The log, and the state twice: its own, and a snapshot that is received at the same time. A store file writes more than it is
-        // given, by a factor of up to three.
-        // A subject with another interface may keep all that was ever written.
+        // The log, and the state twice: the node's own, and a snapshot that it receives at the same time. The store's
+        // write amplification is up to three. A subject with another API may retain every write.
         let operations = self.workload.operations();
         let retained = if self.workload.api.is_empty() { 0 } else { operations };
         let kib = value_kib * (operations + 2 * 3 * (u64::from(self.workload.keys + 1) + retained));
@@ -437,13 +435,13 @@ impl Plan {
         slowest.map_or(0, |rate| kib * 1_000 / rate)
     }
 
-    /// How long the bytes may take that are under way when the slowest link heals, in milliseconds.
+    /// How long the bytes in flight may take when the slowest link heals, in milliseconds.
     pub fn slowest_link_ms(&self) -> u64 {
         let rate = |fault: &Fault| if let FaultKind::SlowLink(_, kib) = fault.kind { Some(kib) } else { None };
         self.faults.iter().filter_map(rate).min().map_or(0, |kib_per_s| IN_FLIGHT_KIB_MAX * 1_000 / kib_per_s)
     }
 
-    /// The longest time before the healing in which nothing is wrong, in milliseconds.
+    /// The longest fault-free period before the healing, in milliseconds.
     pub fn quiet_ms(&self) -> u64 {
         let (mut longest, mut over) = (0, 0);
         for fault in &self.faults {
@@ -454,8 +452,7 @@ impl Plan {
     }
 }
 
-/// The defaults for a file that does not set these fields; shrinking moves a plan towards them. Nothing happens too often, nothing
-/// takes long.
+/// The defaults for fields that a file omits, and the target of shrinking: nothing is frequent or slow.
 impl Default for Setup {
     fn default() -> Self {
         Self {
@@ -513,7 +510,7 @@ impl Default for Workload {
 }
 
 impl Workload {
-    /// The largest number of operations that all clients together may perform.
+    /// The maximum number of operations of all clients together.
     pub fn operations(&self) -> u64 {
         u64::from(self.clients) * u64::from(self.burst_ops) * self.bursts_ms.len() as u64
     }
@@ -589,7 +586,7 @@ mod tests {
         let plans: Vec<Plan> = (0..300).map(Plan::draw).collect();
         let classes: BTreeSet<&str> = plans.iter().flat_map(|p| &p.faults).map(|f| f.kind.class()).collect();
         let known = fault_classes().into_iter().chain(mistakes()).collect();
-        assert_eq!(classes, known, "switched off means absent");
+        assert_eq!(classes, known, "exactly the enabled classes are drawn");
         for class in classes {
             let lacks = |plan: &&Plan| plan.faults.iter().all(|f| f.kind.class() != class);
             assert!(plans.iter().filter(lacks).count() > 20, "{class} is nearly everywhere");
@@ -597,12 +594,12 @@ mod tests {
         for (what, has) in [
             ("clocks that are not exact", (|plan| !plan.setup.clocks.is_empty()) as fn(&Plan) -> bool),
             ("clients that crash", |plan| plan.workload.crash_per_mille > 0),
-            ("clients that try again", |plan| plan.workload.retry_per_mille > 0),
+            ("clients that retry", |plan| plan.workload.retry_per_mille > 0),
             ("conditional writes", |plan| plan.workload.conditional_per_mille > 0),
             ("a quiet second", |plan| plan.quiet_ms() > 1_000),
             ("reads that are short", |plan| plan.setup.short_reads_per_mille > 0),
             ("names with a dead address", |plan| !plan.setup.dead_addresses.is_empty()),
-            ("programs that are replaced", |plan| plan.setup.upgrades),
+            ("upgrades", |plan| plan.setup.upgrades),
         ] {
             let count = plans.iter().filter(|plan| has(plan)).count();
             assert!((50..290).contains(&count), "{what}: {count} of 300");

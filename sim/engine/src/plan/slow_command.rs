@@ -1,16 +1,15 @@
-//! Commands that take long to apply, on every node: among other faults, and in runs in which nothing happens but that many clients
-//! write meanwhile. However long a command takes, no leader is deposed for it.
+//! Commands that are slow to apply on every node: among other faults, or alone while many clients write. A slow command
+//! must never depose the leader.
 
 use super::choice::in_a_burst;
 use super::{Core, Fault, FaultKind, Plan, Setup, Workload};
 use crate::SplitMix;
 
-/// The class of these faults.
 pub(super) const CLASS: &str = "slow command";
 
-/// This many of 1000 runs have one among other faults.
+/// The share of runs with a slow command among other faults.
 const PER_MILLE: u32 = 150;
-/// In this many of 1000 runs there is nothing but a slow command, and a crowd of clients. Each costs as much as ten others.
+/// The share of runs with only a slow command and a crowd of clients. Each costs as much as ten other runs.
 const CROWDS_PER_MILLE: u32 = 10;
 
 pub(super) fn draw(rng: &mut SplitMix, _: u32, heal_ms: u64, bursts_ms: &[u64]) -> Vec<Fault> {
@@ -22,8 +21,8 @@ pub(super) fn draw(rng: &mut SplitMix, _: u32, heal_ms: u64, bursts_ms: &[u64]) 
     vec![Fault { at_ms, for_ms, kind: FaultKind::SlowCommand }]
 }
 
-/// Turns some plans into ones with a crowd. Its clients do not wait for answers, so that more than a thousand writes are committed one
-/// by one while the command is applied.
+/// Turns some plans into ones with a crowd. Its clients do not wait for responses, so that more than a thousand writes
+/// are committed one by one while the command is applied.
 pub(super) fn draw_crowd(rng: &mut SplitMix, plan: Plan) -> Plan {
     if !rng.chance(CROWDS_PER_MILLE) {
         return plan;

@@ -1,8 +1,6 @@
-//! Plans as files: Rust Object Notation, one fault a line, so that a person can delete lines, change them, and add
-//! comments.
+//! Plan files: Rusty Object Notation (RON), one fault per line, so that lines are easy to delete, edit and comment.
 //!
-//! A field that is missing in a file gets its default, so files that are older than the field still work. An unknown
-//! field is refused by its name.
+//! A missing field gets its default, so files that predate the field still load. An unknown field is rejected by name.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -19,11 +17,11 @@ pub enum PlanError {
     /// The text is not a plan.
     #[error("line {line}, column {column}: {what}")]
     Text {
-        /// From 1.
+        /// The line, from 1.
         line: usize,
-        /// From 1.
+        /// The column, from 1.
         column: usize,
-        /// What is wrong there.
+        /// The parser's message.
         what: String,
     },
     /// The plan cannot be run.
@@ -31,31 +29,31 @@ pub enum PlanError {
     Field {
         /// The path of the field: `workload.clients`, `faults[3].kind`.
         field: String,
-        /// What is wrong with it.
+        /// Why the field is invalid.
         what: String,
     },
     /// The target is neither a seed nor a readable file.
-    #[error("{target} is no seed, which is a decimal number, and no plan file that can be read: {error}")]
+    #[error("{target} is neither a seed (a decimal number) nor a readable plan file: {error}")]
     Unreadable {
-        /// What was asked for.
+        /// The seed or path as given.
         target: String,
-        /// Why it is not readable.
+        /// The read error.
         error: io::Error,
     },
     /// The file could not be written.
     #[error("cannot write {}: {error}", file.display())]
     Unwritable {
-        /// Which file.
+        /// The file.
         file: PathBuf,
-        /// Why.
+        /// The write error.
         error: io::Error,
     },
-    /// Something is wrong in a file.
+    /// A file has an invalid plan.
     #[error("{}: {error}", file.display())]
     File {
-        /// Which file.
+        /// The file.
         file: PathBuf,
-        /// What is wrong.
+        /// Why the plan is invalid.
         error: Box<PlanError>,
     },
 }
@@ -78,10 +76,10 @@ impl Plan {
         comment.lines().map(|line| format!("// {line}\n")).collect::<String>() + &self.to_text()
     }
 
-    /// Reads what [`Plan::to_text`] writes, also after a person has changed it. The faults may be in any order.
+    /// Parses the output of [`Plan::to_text`], edited or not. The faults may be in any order.
     ///
     /// # Errors
-    /// What is wrong, and where.
+    /// The position of a syntax error, or the invalid field.
     pub fn parse(text: &str) -> Result<Self, PlanError> {
         let parsed: Result<Self, _> = options().from_str(text);
         let mut plan = parsed.map_err(|error| {
@@ -105,7 +103,7 @@ impl Plan {
     /// The plan of a seed (a decimal number) or of a file (anything else).
     ///
     /// # Errors
-    /// Why it could not be loaded.
+    /// Why the file could not be read, or is invalid.
     pub fn load(target: &str) -> Result<Self, PlanError> {
         if let Ok(seed) = target.parse() {
             return Ok(Self::draw(seed));
@@ -132,9 +130,9 @@ mod tests {
     fn plans_round_trip_through_text() {
         for plan in (0..300).map(Plan::draw) {
             let text = plan.to_text();
-            assert_eq!(Plan::parse(&text).expect("what was written can be read"), plan, "{text}");
+            assert_eq!(Plan::parse(&text).expect("the text parses"), plan, "{text}");
             let lines = text.lines().filter(|line| line.trim_start().starts_with("(at_ms: ")).count();
-            assert_eq!(lines, plan.faults.len(), "one line a fault:\n{text}");
+            assert_eq!(lines, plan.faults.len(), "one line per fault:\n{text}");
         }
     }
 
@@ -160,7 +158,7 @@ mod tests {
                 Fault { at_ms: 900, for_ms: 0, kind: crash },
             ],
         };
-        assert_eq!(Plan::parse(text).expect("it is a plan"), plan);
+        assert_eq!(Plan::parse(text).expect("the text parses"), plan);
     }
 
     /// The error for a plan's text in which the first `from` is replaced.
@@ -201,6 +199,6 @@ mod tests {
     fn a_target_is_a_seed_or_a_file() {
         assert_eq!(Plan::load("12").expect("a seed"), Plan::draw(12));
         let error = Plan::load("there/is/none.plan").expect_err("there is none").to_string();
-        assert!(error.contains("there/is/none.plan is no seed") && error.contains("no plan file"), "{error}");
+        assert!(error.contains("there/is/none.plan is neither a seed") && error.contains("plan file"), "{error}");
     }
 }

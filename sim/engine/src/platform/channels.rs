@@ -1,8 +1,7 @@
-//! Channels that wake tasks in the order of arrival. Channels that hold only the latest value are
-//! production's: [`quorate::inside::watch`].
+//! Channels that wake tasks in FIFO order. Watch channels are the production ones: [`quorate::inside::watch`].
 //!
-//! No user code (a value's destructor, a waker) runs while one of their locks is held: destructors of killed tasks
-//! come back into channels.
+//! No user code (a value's destructor, a waker) runs while a channel's lock is held, because the destructors of killed
+//! tasks re-enter channels.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::poll_fn;
@@ -65,7 +64,7 @@ impl Permits {
         Poll::Pending
     }
 
-    /// Gives a permit back. The returned waker belongs to the waiter that got it.
+    /// Releases a permit. Returns the waker of the waiter that got it.
     #[must_use]
     fn release(&mut self) -> Option<Waker> {
         let Some((ticket, waker)) = self.waiting.pop_first() else {
@@ -76,7 +75,7 @@ impl Permits {
         Some(waker)
     }
 
-    /// A waiter gives up. The returned waker belongs to the waiter that got a permit in its place.
+    /// Cancels a wait. Returns the waker of the waiter that got the permit instead, if any.
     #[must_use]
     fn cancel(&mut self, ticket: u64) -> Option<Waker> {
         if self.granted.remove(&ticket) {
@@ -133,8 +132,8 @@ impl Mpsc for SimMpsc {
     }
 }
 
-/// A waiting sender's place in the queue, given up when the future is dropped. The polling closure must borrow it: a
-/// closure that moves it would copy the ticket, and this value would not learn of it.
+/// A waiting sender's position in the queue, released when the future is dropped. The polling closure must borrow it: a
+/// `move` closure would copy the ticket, and this value would miss the update.
 struct SendTicket<'a, T> {
     channel: &'a sync::Mutex<MpscState<T>>,
     ticket: Option<u64>,
@@ -256,7 +255,7 @@ impl<T> Drop for SimMpscReceiver<T> {
 
 // Oneshot
 
-/// Channels for a single value: those of the `futures` crate, which have one waiter and so no order to keep.
+/// Channels for a single value: those of the `futures` crate, which have one waiter and so no wake-up order.
 #[derive(Debug)]
 pub struct SimOneshot;
 
@@ -283,7 +282,7 @@ impl<T: OptionalSend> OneshotSender<T> for SimOneshotSender<T> {
 
 // Mutex
 
-/// A mutex that is handed over in order of arrival.
+/// A FIFO mutex.
 #[derive(Debug)]
 pub struct SimMutex<T>(sync::Mutex<MutexState<T>>);
 

@@ -24,28 +24,27 @@ fn with_time<T>(read: impl Fn(&TimeHandle) -> T) -> Option<T> {
 }
 
 thread_local! {
-    /// The clock of this thread's only run. Asking madsim for it takes longer than most polls.
+    /// The clock of this thread's only run. Cached, since getting it from madsim takes longer than most polls.
     static CLOCK: OnceCell<TimeHandle> = const { OnceCell::new() };
 
-    /// The clocks of the machines that are not exact. They are few, so a search is cheap.
+    /// The skewed clocks. They are few, so a linear search is cheap.
     static LOCAL: RefCell<Vec<LocalClock>> = const { RefCell::new(Vec::new()) };
 }
 
-/// The most that a clock may run fast or slow, in parts in a million.
+/// The maximum drift of a clock, in parts per million.
 pub const DRIFT_PPM_MAX: i64 = 100_000;
 
-/// A machine's clock: it runs at its own rate from a known point on.
+/// A machine's clock, which runs at its own rate from a reference point.
 #[derive(Debug)]
 struct LocalClock {
     node: NodeId,
     since_global: u64,
-    /// The time that it showed at that point.
+    /// The local time at the reference point.
     since_local: i64,
-    /// How fast it is, in parts in a million.
     drift_ppm: i64,
-    /// The tasks that sleep by this clock: woken when it changes, to look at it again.
+    /// The tasks that sleep on this clock. A change wakes them to recompute their deadlines.
     sleepers: Vec<Weak<TimerWaker>>,
-    /// Above this number, sleepers that are gone are removed from the list.
+    /// At this length, dropped sleepers are pruned from the list.
     sleepers_max: usize,
 }
 
@@ -78,7 +77,7 @@ impl LocalClock {
     }
 }
 
-/// Changes a machine's clock from now on. Tasks that sleep by it look at it again.
+/// Changes a machine's clock from now on, and wakes the tasks that sleep on it.
 pub(super) fn change_clock(node: NodeId, drift_ppm: Option<i64>, step: Duration) {
     let now = global_now();
     let sleepers = LOCAL.with_borrow_mut(|clocks| {
@@ -101,7 +100,7 @@ pub(super) fn change_clock(node: NodeId, drift_ppm: Option<i64>, step: Duration)
     sleepers.iter().filter_map(Weak::upgrade).for_each(|sleeper| sleeper.notify());
 }
 
-/// The run is over: destructors that run later belong to no machine.
+/// Called when the run is over: destructors that run later belong to no machine.
 pub(super) fn forget_clocks() {
     LOCAL.with_borrow_mut(Vec::clear);
 }
@@ -118,14 +117,14 @@ fn with_clock<T>(read: impl FnOnce(Option<&mut LocalClock>) -> T) -> T {
     })
 }
 
-/// From now on this thread's time is that of its current run.
+/// Binds this thread's time to its current run.
 pub(super) fn bind_clock() {
     CLOCK.with(|clock| _ = clock.set(TimeHandle::current()));
 }
 
 /// The nanoseconds in a duration, at most `i64::MAX` (292 years).
 pub(crate) fn nanos(duration: Duration) -> u64 {
-    // In 64 bits, since this is called more often than anything else.
+    // 64-bit arithmetic, since this is the hottest function.
     let whole = duration.as_secs().saturating_mul(1_000_000_000);
     whole.saturating_add(duration.subsec_nanos().into()).min(i64::MAX as u64)
 }
@@ -192,8 +191,8 @@ impl SubAssign<Duration> for SimInstant {
 /// A timer later than this is not set: no run lasts that long.
 const NEVER: u64 = 30 * 365 * 86_400 * 1_000_000_000;
 
-/// A waker that timers can fire. madsim's timers cannot be cancelled, so they hold an alarm instead of the task. A
-/// silenced alarm costs a heap entry until its time, and wakes no task.
+/// A waker that timers can fire. madsim's timers cannot be cancelled, so they hold this instead of the task's waker. A
+/// cancelled one costs a heap entry until its time, and wakes no task.
 #[derive(Debug, Default)]
 pub(crate) struct TimerWaker(Mutex<TimerState>);
 
@@ -211,18 +210,18 @@ impl TimerWaker {
 
     /// Sets the task to wake.
     pub(crate) fn set(&self, waker: &Waker) {
-        let mut armed = self.lock();
-        match &mut armed.waker {
+        let mut state = self.lock();
+        match &mut state.waker {
             Some(old) if old.will_wake(waker) => {}
             slot => {
                 let old = slot.replace(waker.clone());
-                drop(armed);
+                drop(state);
                 drop(old);
             }
         }
     }
 
-    /// No task waits any more.
+    /// Forgets the waiting task.
     pub(crate) fn cancel(&self) {
         let old = self.lock().waker.take();
         drop(old);
@@ -236,8 +235,8 @@ impl TimerWaker {
         }
     }
 
-    /// Rings at a global time. If an earlier timer is set already, no other is set: a task that is woken too early finds
-    /// nothing due, and arms the alarm again.
+    /// Fires at a global time, unless an earlier timer is set: a task that is woken too early finds nothing due, and
+    /// arms the timer again.
     pub(crate) fn arm(self: &Arc<Self>, at: u64) {
         with_time(|time| self.arm_by(time, at));
     }
@@ -248,11 +247,11 @@ impl TimerWaker {
             return;
         }
         {
-            let mut armed = self.lock();
-            if armed.at.is_some_and(|set| set <= at) {
+            let mut state = self.lock();
+            if state.at.is_some_and(|set| set <= at) {
                 return;
             }
-            armed.at = Some(at);
+            state.at = Some(at);
         }
         // madsim's only timer is its sleep, which rounds up to a millisecond unless it is reset.
         let mut sleep = time.sleep(Duration::ZERO);
@@ -265,9 +264,9 @@ impl TimerWaker {
 
     fn fire(&self) {
         let waker = {
-            let mut armed = self.lock();
-            armed.at = None;
-            armed.waker.take()
+            let mut state = self.lock();
+            state.at = None;
+            state.waker.take()
         };
         if let Some(waker) = waker {
             waker.wake();
@@ -292,18 +291,18 @@ enum SleepDeadline {
 #[derive(Debug)]
 pub struct Sleep {
     deadline: SleepDeadline,
-    alarm: Option<Arc<TimerWaker>>,
+    timer: Option<Arc<TimerWaker>>,
 }
 
 impl Sleep {
     /// Until a global time.
     pub(crate) fn until_global(deadline: u64) -> Self {
-        Self { deadline: SleepDeadline::Global(deadline), alarm: None }
+        Self { deadline: SleepDeadline::Global(deadline), timer: None }
     }
 
     /// Until the current machine's clock shows `deadline`; ready at once if it does already.
     pub(crate) fn until(deadline: SimInstant) -> Self {
-        Self { deadline: SleepDeadline::Local(deadline), alarm: None }
+        Self { deadline: SleepDeadline::Local(deadline), timer: None }
     }
 
     /// For `duration` on the current machine's clock. Never ready at once: a loop that sleeps must let time pass.
@@ -324,21 +323,21 @@ impl Future for Sleep {
         if global_now() >= due {
             return Poll::Ready(());
         }
-        let by_local = matches!(self.deadline, SleepDeadline::Local(_)) && self.alarm.is_none();
-        let alarm = self.alarm.get_or_insert_default();
+        let by_local = matches!(self.deadline, SleepDeadline::Local(_)) && self.timer.is_none();
+        let timer = self.timer.get_or_insert_default();
         if by_local {
-            with_clock(|clock| clock.into_iter().for_each(|clock| clock.remember(alarm)));
+            with_clock(|clock| clock.into_iter().for_each(|clock| clock.remember(timer)));
         }
-        alarm.set(cx.waker());
-        alarm.arm(due);
+        timer.set(cx.waker());
+        timer.arm(due);
         Poll::Pending
     }
 }
 
 impl Drop for Sleep {
     fn drop(&mut self) {
-        if let Some(alarm) = &self.alarm {
-            alarm.cancel();
+        if let Some(timer) = &self.timer {
+            timer.cancel();
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Counts the rows that the store reports, and attributes them to the step that is running. The simulator's own checks run outside of any step.
+//! Counts the rows that the store reports, and attributes them to the step that is running. The simulator's own checks
+//! run outside of any step.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -45,7 +46,7 @@ pub(super) struct MeteredStep {
     pub(super) memory: Option<Arc<RequestMemory>>,
     /// What counts against limits.
     pub(super) work: Work,
-    /// How long all of its rows take, in nanoseconds.
+    /// The simulated time of all its rows.
     pub(super) busy_ns: u64,
 }
 
@@ -91,7 +92,7 @@ pub(crate) fn start(costs: Costs, report: impl Fn(Violation) + 'static) {
     IS_ON.set(true);
 }
 
-/// Destructors that run later are not metered.
+/// Stops the meter, so that later destructors are not metered.
 pub(super) fn stop() {
     IS_ON.set(false);
     drop(METER.take());
@@ -136,7 +137,7 @@ pub(super) fn row(key: Option<&[u8]>, value: Option<Bytes>) -> Option<Bytes> {
     })
 }
 
-/// Runs a step, and returns it with its counts. Those of a step inside of it are not included.
+/// Runs a step, and returns it with its counts, which exclude those of nested steps.
 pub(super) fn measure<T>(step: MeteredStep, run: impl FnOnce() -> T) -> (T, MeteredStep) {
     let outer = enter(Some(step));
     let value = run();

@@ -1,4 +1,4 @@
-//! The binding of the three seams to madsim, and the machines of a run.
+//! The simulated platform: runtime, disk and network on madsim, and the machines of a run.
 //!
 //! ```
 //! use quorate_sim::platform::{World, WorldConfig, run};
@@ -56,7 +56,7 @@ pub use runtime::{Elapsed, SimRng, SimRuntime, Timeout, run};
 #[deprecated(note = "use `DiskFailure`")]
 pub type Failure = DiskFailure;
 
-/// More than a run takes from madsim's generator before two futures have nothing in common any more.
+/// More than a run takes from madsim's generator before two futures have fully diverged.
 const SKIPPED_BYTES: usize = 64 << 10;
 
 /// The platform of one process, from its boot to its kill.
@@ -94,7 +94,7 @@ impl quorate::inside::Platform for SimPlatform {
     }
 }
 
-/// Starts production's node on a simulated machine.
+/// Starts a production node on a simulated machine.
 ///
 /// Neither generic nor `async`, so that the code of a node is compiled with this crate, and not again with every test.
 ///
@@ -104,7 +104,7 @@ pub fn start(platform: SimPlatform, config: NodeConfig, machine: Arc<dyn StateMa
     Box::pin(Node::start_on(platform, config, machine))
 }
 
-/// A node that starts.
+/// The future of a node's start.
 pub type Starting = Pin<Box<dyn Future<Output = Result<Node<SimPlatform>, StartError>> + Send>>;
 
 /// The settings of a [`World`].
@@ -155,12 +155,12 @@ impl World {
         Machine(Arc::new(MachineInner { node, drive, network: self.network.clone(), trace, process }))
     }
 
-    /// From now on the run goes another way: what is random in production's code, in scheduling, on links and on the disks of
-    /// `machines` is drawn again. Each number is another future. Clients go on as they would have.
+    /// Reseeds the randomness of the production code, the scheduler, the links and the disks of `machines`. Each number
+    /// gives another future. Clients are unaffected.
     pub fn fork_random<'a>(&self, machines: impl IntoIterator<Item = &'a Machine>, number: u64) {
         self.network.fork_random(number);
         machines.into_iter().for_each(|machine| machine.drive().fork_random(number));
-        // madsim's generator cannot be seeded again, but what is next can be skipped.
+        // madsim's generator cannot be reseeded, but its output can be skipped.
         let mut skipped = [0; SKIPPED_BYTES];
         (0..=number).for_each(|_| madsim::rand::thread_rng().fill_bytes(&mut skipped));
     }
@@ -176,11 +176,11 @@ impl World {
     }
 }
 
-/// A machine: a disk, a place on the network, and at most one process. Clones share it.
+/// A machine: a disk, a network address, and at most one process. Clones share the state.
 ///
-/// Killing takes effect at once for disk and network. The destructors of the process's tasks run a moment later and
-/// have no effect any more. At the end of a run kill every machine and let some time pass: tasks that wait for each
-/// other keep each other alive, and would stay until the program ends.
+/// A kill takes effect at once for disk and network. The destructors of the process's tasks run a moment later and have
+/// no effect. At the end of a run, kill every machine and let some time pass: tasks that wait for each other keep each
+/// other alive, and would leak.
 #[derive(Clone)]
 pub struct Machine(Arc<MachineInner>);
 
@@ -254,7 +254,7 @@ impl Machine {
         process.running.then(|| process.handle.spawn(task))
     }
 
-    /// The same for a client's request, which is metered on the host thread.
+    /// Like `spawn`, for a client's request, which is metered on the host thread.
     pub(crate) fn serve(
         &self,
         request: &dyn fmt::Display,
@@ -290,7 +290,7 @@ impl Machine {
         self.0.drive.wipe();
     }
 
-    /// Suspends the process: its peers see a machine that answers nothing.
+    /// Suspends the process: its peers see a machine that does not respond.
     pub fn pause(&self) {
         let mut process = self.process();
         if process.running {
@@ -314,19 +314,19 @@ impl Machine {
         self.0.trace.event(Event { at, node, kind, subject: "", numbers: [0, 0], payload: &[] });
     }
 
-    /// From now on the machine's clock is fast by this many parts in a million, at most [`DRIFT_PPM_MAX`]; slow if negative.
-    /// New processes keep the same clock. It is exact before the first call to this or
-    /// [`Machine::step_clock`], and that call does not wake tasks that sleep already: make it before the first boot.
+    /// Sets the clock's drift in parts per million, at most [`DRIFT_PPM_MAX`]; negative for a slow clock. New processes
+    /// keep the same clock. It is exact until the first call of this or [`Machine::step_clock`], and that call does not
+    /// wake tasks that are already sleeping: make it before the first boot.
     pub fn set_clock_drift(&self, ppm: i64) {
         clock::change_clock(self.process().handle.id(), Some(ppm), Duration::ZERO);
     }
 
-    /// The machine's clock jumps forward. Timers that are due in between fire at once.
+    /// Steps the machine's clock forward. Timers that are due in between fire at once.
     pub fn step_clock(&self, step: Duration) {
         clock::change_clock(self.process().handle.id(), None, step);
     }
 
-    /// Drops the tasks. Disk and network no longer listen to them already.
+    /// Drops the tasks. The disk and the network have already disconnected from them.
     fn end(&self) {
         let id = {
             let mut process = self.process();

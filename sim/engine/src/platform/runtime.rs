@@ -1,4 +1,4 @@
-//! The Runtime seam on top of madsim.
+//! The simulated async runtime, on top of madsim.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -168,7 +168,8 @@ impl AsyncRuntime for SimRuntime {
         self.0.block_on(future)
     }
 
-    /// Runs inline, when first polled: a separate thread would not be deterministic. In a metered run the result comes when its work is paid for.
+    /// Runs inline, when first polled: a separate thread would not be deterministic. In a metered run the result is
+    /// delayed by the cost of the work.
     async fn spawn_blocking<F, T>(f: F) -> Result<T, io::Error>
     where
         F: FnOnce() -> T + Send + 'static,

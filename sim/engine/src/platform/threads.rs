@@ -1,4 +1,5 @@
-//! The threads of a process in a metered run: see [`crate::cost`]. A step takes effect at once, and its thread is busy afterwards.
+//! The threads of a process in a metered run: see [`crate::cost`]. A step takes effect at once, and its thread is busy
+//! afterwards.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ const GRAIN_NS: u64 = 200_000;
 pub(super) struct OnThread<T> {
     future: Pin<Box<dyn Future<Output = T> + Send>>,
     thread: SimThread,
-    /// The request that it serves, in words.
+    /// A description of the request that it serves.
     request: Option<String>,
     memory: Option<Arc<RequestMemory>>,
     wait: Option<Sleep>,
@@ -119,7 +120,7 @@ mod tests {
     /// When a timer of 10 ms fires on a thread, in milliseconds, while `load` runs on the consensus thread of n1.
     fn timer_beside(load: impl Future<Output = ()> + Send + 'static, thread: SimThread) -> u64 {
         run(1, move || async move {
-            meter::start(Costs::default().with_row_price(Duration::from_millis(1)), |wrong| panic!("{wrong:?}"));
+            meter::start(Costs::default().with_row_price(Duration::from_millis(1)), |violation| panic!("{wrong:?}"));
             let started = global_now();
             drop(SimRuntime::spawn(OnThread::task(SimThread::Consensus(1), load)));
             OnThread::task(thread, SimRuntime::sleep(Duration::from_millis(10))).await;

@@ -15,18 +15,18 @@ use crate::trace::Recorded;
 
 /// Everything the page shows.
 pub(super) fn data<S: Subject>(run: &RecordedRun, report: &ReportOf<S>, commands: &[(&str, String)]) -> Value {
-    let RecordedRun { events, end, lanes, closed, messages, operations, diagnosis: verdict, .. } = run;
+    let RecordedRun { events, end, lanes, closed, messages, operations, diagnosis, .. } = run;
     let faults: Vec<Value> = events.iter().filter(|event| event.kind == "fault").map(fault).collect();
     let healed = events.iter().find(|event| event.kind == "fault heal").map(|event| event.at);
     json!({
         "title": title(report),
         "commands": commands,
         "plan": report.plan.to_string(),
-        "figures": figures(report, events.len()),
+        "figures": statistics(report, events.len()),
         "notes": notes(),
         "end": end,
         "healed": healed,
-        "violation": verdict.as_ref().map(RunDiagnosis::to_json),
+        "violation": diagnosis.as_ref().map(RunDiagnosis::to_json),
         "nodes": (1..).zip(lanes).map(|(number, lane)| to_json(number, lane)).collect::<Vec<_>>(),
         "links": closed.iter().map(|span| {
             let (from, to, clogged) = span.what;
@@ -48,7 +48,7 @@ fn title<O>(report: &Report<O>) -> String {
     }
 }
 
-fn figures<O>(report: &Report<O>, events: usize) -> Value {
+fn statistics<O>(report: &Report<O>, events: usize) -> Value {
     let stats = &report.stats;
     json!([
         ["seed", report.seed.to_string()],
@@ -65,11 +65,9 @@ fn figures<O>(report: &Report<O>, events: usize) -> Value {
 
 fn notes() -> Value {
     json!([
-        format!(
-            "Texts of operations and answers longer than {TEXT_CHARS_MAX} characters are shortened; they say by how much."
-        ),
+        format!("Operations and responses longer than {TEXT_CHARS_MAX} characters are shortened, and say by how much."),
         "The bytes of disk writes and of values in messages are not in this page; their lengths are.",
-        "Reads of a disk and what happens inside a process between two changes of its metrics are not recorded.",
+        "Disk reads, and activity inside a process between two changes of its metrics, are not recorded.",
     ])
 }
 
@@ -90,7 +88,7 @@ fn operation(op_record: &OpRecord) -> Value {
     json!([index, client, node, invoked, completed, op, outcome, response, revision.map_or(json!(-1), |r| json!(r))])
 }
 
-/// A fault: begin, end, text, and the nodes that it hit.
+/// A fault: start, end, text, and the affected nodes.
 fn fault(event: &Recorded) -> Value {
     let for_ns = event.numbers[0] * 1_000_000;
     json!([event.at, event.at + for_ns, event.subject, String::from_utf8_lossy(&event.payload)])

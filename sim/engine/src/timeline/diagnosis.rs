@@ -1,4 +1,4 @@
-//! The verdict in plain words: what was violated, by which operations, and the role of each node then.
+//! Describes a violation: the property, the conflicting operations, and each node's role at the time.
 
 use std::collections::BTreeMap;
 
@@ -12,26 +12,25 @@ use super::wire::NamesById;
 use crate::abbreviate::{collapse_runs, shorten};
 use crate::trace::Recorded;
 
-/// A client's operation, and the node that it asked.
+/// A client operation, and the node that it was sent to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct OpRecord {
     pub(super) client: u64,
-    /// Its place in the history.
+    /// The index in the history.
     pub(super) index: usize,
-    /// The node that it asked.
     pub(super) node: u32,
     pub(super) invoked: u64,
-    /// When the client got an answer, or gave up.
+    /// When the client got a response, or gave up.
     pub(super) completed: Option<u64>,
     pub(super) op: String,
     /// `ok`, `unknown`, `not applied`; `open` if the run ended first.
     pub(super) outcome: &'static str,
     pub(super) response: String,
-    /// The store's revision in the answer, if there is one.
+    /// The store's revision in the response, if there is one.
     pub(super) revision: Option<u64>,
 }
 
-/// All operations, in the order of invocation; `revisions` are those at which they were answered, by their place in the history.
+/// All operations, in the order of invocation; `revisions` has those of their responses, by history index.
 pub(super) fn operations(recorded: &[Recorded], revisions: &[Option<u64>]) -> Vec<OpRecord> {
     let mut all: Vec<OpRecord> = Vec::new();
     for event in recorded {
@@ -58,7 +57,7 @@ pub(super) fn operations(recorded: &[Recorded], revisions: &[Option<u64>]) -> Ve
     all
 }
 
-/// At least this much time is shown around the operations in conflict, in nanoseconds.
+/// The minimum time shown around the conflicting operations, in nanoseconds.
 const MARGIN: u64 = 20_000_000;
 
 /// The responses of replicas when they applied an entry: index and term → node → command and response.
@@ -74,7 +73,7 @@ pub(super) fn applied(recorded: &[Recorded]) -> ReplicaResponses {
     applied
 }
 
-/// The data of a run from which the story is told.
+/// The data of a run that a diagnosis needs.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RunData<'a> {
     pub(super) operations: &'a [OpRecord],
@@ -83,29 +82,29 @@ pub(super) struct RunData<'a> {
     pub(super) names: &'a NamesById,
 }
 
-/// A line of the story, the operations that it mentions, and its time, if it has one.
+/// A line of the narrative, the operations that it mentions, and its time, if it has one.
 type NarrativeLine = (String, Vec<usize>, Option<u64>);
 
-/// What was violated, and what it looked like.
+/// A violation, described for a reader.
 #[derive(Clone, Debug)]
 pub(super) struct RunDiagnosis {
     pub(super) property: PropertyDoc,
-    /// The oracle's words, with names and seconds.
+    /// The oracle's explanation, with node names and seconds.
     pub(super) explanation: String,
-    /// When it was reported.
+    /// When the violation was reported.
     found: u64,
-    /// The time that explains it.
+    /// The time range that explains the violation.
     pub(super) focus: [u64; 2],
-    /// The operations in conflict.
+    /// The conflicting operations.
     pub(super) operations: Vec<usize>,
     pub(super) narrative: Vec<NarrativeLine>,
     /// When an oracle observed which node.
     moments: Vec<(u32, u64)>,
-    /// What each node was at a time.
+    /// A time, and each node's state at that time.
     pub(super) nodes: (u64, Vec<(String, String)>),
 }
 
-/// The verdict in words. `found` is when the violation was reported.
+/// Describes a violation that was reported at `found`.
 pub(super) fn diagnose(violation: &Violation, found: u64, run: &RunData<'_>) -> RunDiagnosis {
     let marked: Vec<&OpRecord> =
         run.operations.iter().filter(|record| violation.operations.contains(&record.index)).collect();
@@ -186,13 +185,11 @@ fn divergence(run: &RunData<'_>) -> Vec<NarrativeLine> {
         nodes.values().any(|response| response.starts_with(&format!("{} →", collapse_runs(&record.op))))
     });
     let (by, record) = match record {
-        Some(record) => {
-            (format!(" It is #{}, which client {} asked for.", record.index, record.client), vec![record.index])
-        }
+        Some(record) => (format!(" It is #{}, which client {} sent.", record.index, record.client), vec![record.index]),
         None => (String::new(), vec![]),
     };
     let text =
-        format!("The first entry that replicas answered differently is {term}.{index}. {}.{by}", responses.join("; "));
+        format!("The first entry that replicas applied differently is {term}.{index}. {}.{by}", responses.join("; "));
     vec![(text, record, None)]
 }
 
@@ -200,17 +197,17 @@ fn sentence(record: &OpRecord, lanes: &[NodeLane]) -> String {
     let OpRecord { client, index, node, invoked, completed, op, response, outcome, .. } = record;
     let op = shorten(&collapse_runs(op), 80);
     let response = match (*outcome, completed) {
-        ("ok", Some(at)) => format!("answered at {}: {}", seconds(*at), shorten(&collapse_runs(response), 200)),
-        ("not applied", Some(at)) => format!("told “not applied” at {}", seconds(*at)),
+        ("ok", Some(at)) => format!("response at {}: {}", seconds(*at), shorten(&collapse_runs(response), 200)),
+        ("not applied", Some(at)) => format!("“not applied” at {}", seconds(*at)),
         ("unknown", Some(at)) => format!("gave up at {}: it may take effect at any time, or never", seconds(*at)),
-        _ => "never answered".to_owned(),
+        _ => "no response".to_owned(),
     };
     let at = completed.unwrap_or(*invoked);
     let who = role_sentence(*node, at, lanes) + &lag_sentence(*node, at, lanes);
-    format!("#{index}: at {} client {client} asked n{node} to “{op}”; {response}.{who}", seconds(*invoked))
+    format!("#{index}: at {} client {client} sent “{op}” to n{node}; {response}.{who}", seconds(*invoked))
 }
 
-/// The role that the node believed to have, and the real leader as far as the other nodes reported it.
+/// The node's own view of its role, and the real leader as far as the other nodes reported it.
 fn role_sentence(node: u32, at: u64, lanes: &[NodeLane]) -> String {
     let Some(own) = lanes.get(node as usize - 1).and_then(|lane| lane.progress_at(at)) else { return String::new() };
     if own.term == 0 {
@@ -257,8 +254,8 @@ fn contradiction(first: &OpRecord, second: &OpRecord) -> Option<String> {
     let (a, b) = (first.index, second.index);
     (new < old).then(|| {
         format!(
-            "#{a} was over {gap:.3} ms before #{b} began, and had been answered at revision {old}. Yet #{b} was \
-             answered at revision {new}: as if #{a} had not happened."
+            "#{a} completed at revision {old}, {gap:.3} ms before #{b} started. Yet #{b} \
+             completed at revision {new}, as if #{a} had not happened."
         )
     })
 }
@@ -282,8 +279,8 @@ fn nodes(at: u64, lanes: &[NodeLane]) -> Vec<(String, String)> {
 /// The characters that may follow a word of an explanation.
 const PUNCTUATION: [char; 5] = [',', ')', ';', ':', '.'];
 
-/// The explanation with `node 0000000000000003 at 4123456789 ns` written as `n3 at 4.123456789 s`, and those moments. Also with
-/// names instead of Raft's ids, and seconds instead of nanoseconds.
+/// The explanation with `node 0000000000000003 at 4123456789 ns` written as `n3 at 4.123456789 s`, and those moments.
+/// Also with names instead of Raft's ids, and seconds instead of nanoseconds.
 fn readable(explanation: &str, names: &NamesById) -> (String, Vec<(u32, u64)>) {
     let words: Vec<&str> = explanation.split(' ').collect();
     let (mut text, mut moments): (Vec<String>, Vec<_>) = (Vec::new(), Vec::new());
@@ -351,8 +348,8 @@ mod tests {
         );
         let narrative: Vec<&str> = diagnosis.narrative.iter().map(|(text, _, _)| text.as_str()).collect();
         assert!(narrative[1].contains("n1 was then leader of term 1, while n2 had been leader of term 2, a newer one"));
-        assert!(narrative[2].starts_with("#3 was over 3.000 ms before #4 began"), "{narrative:?}");
-        assert!(narrative[2].contains("revision 8. Yet #4 was answered at revision 7"), "{narrative:?}");
+        assert!(narrative[2].starts_with("#3 completed at revision 8, 3.000 ms before #4"), "{narrative:?}");
+        assert!(narrative[2].contains("Yet #4 completed at revision 7"), "{narrative:?}");
         assert_eq!(diagnosis.focus, [0, 26_000_000]);
     }
 
@@ -381,8 +378,8 @@ mod tests {
         let all = [op_record(3, 2, (1_000_000, 2_000_000), 8)];
         let narrative =
             divergence(&RunData { operations: &all, lanes: &[], applied: &applied, names: &NamesById::new() });
-        let text = "The first entry that replicas answered differently is 3.5. n2: get k → revision 10; n1: \
-                    get k → revision 9. It is #3, which client 1 asked for.";
+        let text = "The first entry that replicas applied differently is 3.5. n2: get k → revision 10; n1: \
+                    get k → revision 9. It is #3, which client 1 sent.";
         assert_eq!(narrative, [(text.to_owned(), vec![3], None)]);
     }
 

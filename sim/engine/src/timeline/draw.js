@@ -1,21 +1,22 @@
-// Drawing: only what is in view, and only one of the items that share a pixel.
+// Drawing: only what is in view, and only one item per pixel.
 
 const FINE = '11px system-ui, "DejaVu Sans", sans-serif', BOLD = `bold ${FINE}`;
 const LABEL = 172;           // width of the column of names
 const AXIS = 24, FAULT_ROW = 17, FAULT_ROWS_MAX = 5, NODE = 92, CLIENT_ROW = 18, GAP = 8;
 const ARROWS_MAX = 900;      // more messages in view than this are drawn as bars
 // The names of the states of a process; a process that is up shows its role.
-const STATES = { booting: 'booting', down: 'down (killed)', unpowered: 'no power', over: 'stopped by itself', up: 'up' };
+const STATES = { booting: 'booting', down: 'down (killed)', unpowered: 'no power', over: 'exited', up: 'up' };
 const canvas = document.getElementById('canvas'), overview = document.getElementById('overview');
 const pen = canvas.getContext('2d'), small = overview.getContext('2d');
 const view = { from: 0, to: Math.max(data.end, 1) };
 const shown = { drawn: 0, arrows: 0, barred: 0, inView: 0 };
 let colours = {}, layout = null, hits = [], cursor = null, chosen = null, width = 1000;
 
-const clients = [...new Set(items.filter((item) => item.type === 'operation').map((item) => item.client))].sort((a, b) => a % 1000 - b % 1000 || a - b);
-// At most as many rows as there are faults, and one for those that found no room.
+const clients = [...new Set(items.filter((item) => item.type === 'operation').map((item) => item.client))]
+  .sort((a, b) => a % 1000 - b % 1000 || a - b);
+// At most one row per fault, and one for those that do not fit.
 const faultRows = Math.min(items.filter((item) => item.type === 'fault').length || 1, FAULT_ROWS_MAX + 1);
-// The role and term of each node, as stretches of time.
+// The role and term of each node, as time spans.
 const roles = data.nodes.map((node) => {
   const spans = [];
   node.progress.forEach(([at, role, term], index) => {
@@ -28,7 +29,7 @@ const roles = data.nodes.map((node) => {
   return spans;
 });
 
-// Faults that would cover each other get their own rows, as long as there are any; the last row takes the rest.
+// Overlapping faults get their own rows, as long as there are any; the last row takes the rest.
 function stackFaults(faults) {
   const ends = [];
   let crowded = 0;
@@ -48,8 +49,9 @@ function stackFaults(faults) {
 
 function readColours() {
   const style = getComputedStyle(document.documentElement);
-  const names = ['back', 'panel', 'ink', 'soft', 'line', 'faint', 'bad', 'bad-soft', 'accent', 'booting', 'booting-ink', 'down',
-    'down-ink', 'ok', 'unknown', 'not-applied', 'open', 'commit', 'applied', 'last', 'sync', 'write', 'fault', 'fault-ink', 'cut',
+  const names = ['back', 'panel', 'ink', 'soft', 'line', 'faint', 'bad', 'bad-soft', 'accent', 'booting',
+    'booting-ink', 'down', 'down-ink', 'ok', 'unknown', 'not-applied', 'open', 'commit', 'applied', 'last', 'sync',
+    'write', 'fault', 'fault-ink', 'cut',
     'match', ...['leader', 'candidate', 'follower', 'learner'].flatMap((role) => [role, `${role}-ink`]),
     ...data.messageKinds.map((_, kind) => `m${kind}`)];
   colours = Object.fromEntries(names.map((name) => [name, style.getPropertyValue(`--${name}`).trim()]));
@@ -124,7 +126,7 @@ function text(context, what, x, y, colour, font = '12px system-ui, "DejaVu Sans"
   context.fillText(what, x, y);
 }
 
-// Text in a box from x0 to x1: all of it, or a part that still has a meaning.
+// Text in a box from x0 to x1: all of it, or a prefix that is long enough to read.
 function label(what, x0, x1, y, colour, font = FINE) {
   const left = Math.max(x0, LABEL) + 4, room = Math.min(x1, width) - left - 2;
   if (room < 14) return;
@@ -175,11 +177,11 @@ function drawCursor() {
   const x = toX(cursor);
   pen.fillStyle = colours.accent;
   pen.fillRect(x, 0, 1, layout.height);
-  const digits = Math.min(ticks().digits + 2, 9), said = time(cursor, digits);
+  const digits = Math.min(ticks().digits + 2, 9), caption = time(cursor, digits);
   pen.font = BOLD;
-  const wide = pen.measureText(said).width + 8, left = Math.min(x, width - wide);
+  const wide = pen.measureText(caption).width + 8, left = Math.min(x, width - wide);
   pen.fillRect(left, 0, wide, 16);
-  text(pen, said, left + 4, 8, colours.back, BOLD);
+  text(pen, caption, left + 4, 8, colours.back, BOLD);
 }
 
 // The names of the lanes, and the state of each node at the cursor.
@@ -190,7 +192,9 @@ function drawLabels() {
   pen.fillStyle = colours.line;
   pen.fillRect(LABEL - 1, 0, 1, layout.height);
   text(pen, cursor === null ? 'at the right edge:' : 'at the cursor:', 8, 11, colours.soft, FINE);
-  if (filter.groups.has('fault')) text(pen, 'faults', 8, layout.faults + 8, colours.ink, 'bold 12px system-ui, "DejaVu Sans", sans-serif');
+  if (filter.groups.has('fault')) {
+    text(pen, 'faults', 8, layout.faults + 8, colours.ink, 'bold 12px system-ui, "DejaVu Sans", sans-serif');
+  }
   for (const [node, y] of layout.nodes) {
     pen.fillStyle = colours.line;
     pen.fillRect(0, y, LABEL, 1);
@@ -204,7 +208,8 @@ function drawLabels() {
     text(pen, `log ${purged + 1}..${last < 0 ? '–' : last}`, 8, y + 46, colours.soft, FINE);
     text(pen, snapshot >= 0 ? `snapshot ${snapshot}` : 'no snapshot', 90, y + 46, colours.soft, FINE);
     text(pen, 'disk', 8, y + 61, colours.soft, FINE);
-    text(pen, role === 'leader' ? 'follows itself' : leader ? `follows n${leader}` : 'no leader', 90, y + 61, colours.soft, FINE);
+    const follows = role === 'leader' ? 'leads' : leader ? `follows n${leader}` : 'no leader';
+    text(pen, follows, 90, y + 61, colours.soft, FINE);
     text(pen, 'messages', 8, wire(node) - 3, colours.soft, FINE);
   }
   for (const [client, y] of layout.clients) {
@@ -234,7 +239,8 @@ function drawOverview() {
     const wide = Math.max(x(span.to) - x(span.from), 1);
     small.fillStyle = colours.leader;
     small.fillRect(x(span.from), 14, wide, 11);
-    if (wide > 24) text(small, `n${node + 1}`, x(span.from) + 3, 20, colours['leader-ink'], '10px system-ui, "DejaVu Sans", sans-serif');
+    const font = '10px system-ui, "DejaVu Sans", sans-serif';
+    if (wide > 24) text(small, `n${node + 1}`, x(span.from) + 3, 20, colours['leader-ink'], font);
   }));
   for (const item of items) if (item.marked) {
     small.fillStyle = colours.bad;

@@ -1,4 +1,4 @@
-// The content of the lanes: axis, nodes, messages, marks, faults, operations, and what is in conflict.
+// The content of the lanes: axis, nodes, messages, marks, faults, operations, and conflicts.
 
 function drawAxis() {
   const { all, digits } = ticks();
@@ -38,7 +38,8 @@ function drawNode(node) {
     pen.fillStyle = colours[idle ? 'booting' : 'down'];
     pen.fillRect(x0, y + 4, x1 - x0, 20);
     if (!idle) hatch(x0, y + 4, x1 - x0, 20, colours['not-applied']);
-    label(from === 0 && state === 'down' ? 'not started' : STATES[state], x0, x1, y + 14, colours[idle ? 'booting-ink' : 'down-ink']);
+    label(from === 0 && state === 'down' ? 'not started' : STATES[state], x0, x1, y + 14,
+      colours[idle ? 'booting-ink' : 'down-ink']);
     shown.drawn += 1;
   }
   for (const { from, to, role, term } of roles[node - 1]) {
@@ -66,7 +67,7 @@ function drawNode(node) {
   pen.fillRect(LABEL, wire(node), width, 1);
 }
 
-// The log: last entry, committed, applied, as lines; the numbers where they change and there is room.
+// The last, committed and applied index as lines, with numbers where they change and there is room.
 function drawLog(node, y, height) {
   const rows = data.nodes[node - 1].progress;
   const most = data.mostEntries;
@@ -80,7 +81,8 @@ function drawLog(node, y, height) {
       const end = at + 1 < rows.length ? rows[at + 1][0] : data.end;
       if (end < view.from || rows[at][0] > view.to) continue;
       if (!rows[at][1] || rows[at][column] < 0) { drawing = false; continue; }
-      const x0 = Math.max(toX(rows[at][0]), LABEL - 5), x1 = Math.min(toX(end), width + 5), level = scale(rows[at][column]);
+      const x0 = Math.max(toX(rows[at][0]), LABEL - 5), x1 = Math.min(toX(end), width + 5);
+      const level = scale(rows[at][column]);
       if (!drawing) pen.moveTo(x0, level);
       if (drawing && x1 - lastX < 1) continue;
       pen.lineTo(x0, level);
@@ -96,13 +98,14 @@ function drawLog(node, y, height) {
     const end = at + 1 < rows.length ? rows[at + 1][0] : data.end;
     const x0 = Math.max(toX(from), LABEL), x1 = toX(end);
     if (!role || x1 < free || x0 > width || x1 - x0 < 74 || commit < 0) continue;
-    const said = commit === applied ? `commit ${commit}, applied` : `commit ${commit}, applied ${applied < 0 ? 'none' : applied}`;
-    label(said, x0, x1, commit * 2 > most ? y + height - 4 : y + 5, colours.soft, FINE);
+    const caption = commit === applied ? `commit ${commit}, applied`
+      : `commit ${commit}, applied ${applied < 0 ? 'none' : applied}`;
+    label(caption, x0, x1, commit * 2 > most ? y + height - 4 : y + 5, colours.soft, FINE);
     free = x1;
   }
 }
 
-// The nodes with which it cannot exchange messages, in one direction or both.
+// The peers with which the node cannot exchange messages, in one direction or both.
 function drawLinks(node, y) {
   if (!filter.groups.has('net')) return;
   const rows = new Map();
@@ -118,16 +121,18 @@ function drawLinks(node, y) {
     pen.fillStyle = colours.cut;
     pen.fillRect(x0, y + 1, x1 - x0, 3);
     const both = out.filter((name) => back.includes(name));
-    const said = [both.length && `no link with ${both.join(' ')}`,
-      out.length > both.length && `not heard by ${out.filter((name) => !both.includes(name)).join(' ')}`,
-      back.length > both.length && `does not hear ${back.filter((name) => !both.includes(name)).join(' ')}`];
-    const words = `${said.filter(Boolean).join('; ')} (${how})`;
-    box({ type: 'link', t0: from, t1: to, group: 'net', kind: 'link', nodes: [node], text: words }, x0, y - 2, x1, y + 7);
+    const caption = [both.length && `no link with ${both.join(' ')}`,
+      out.length > both.length && `cannot send to ${out.filter((name) => !both.includes(name)).join(' ')}`,
+      back.length > both.length && `cannot receive from ${back.filter((name) => !both.includes(name)).join(' ')}`];
+    const words = `${caption.filter(Boolean).join('; ')} (${how})`;
+    box({ type: 'link', t0: from, t1: to, group: 'net', kind: 'link', nodes: [node], text: words },
+      x0, y - 2, x1, y + 7);
   }
 }
 
 function drawMessages(messages) {
-  const arrows = messages.length <= ARROWS_MAX ? messages : messages.filter((item) => item.weight > 0).slice(0, ARROWS_MAX);
+  const arrows = messages.length <= ARROWS_MAX ? messages
+    : messages.filter((item) => item.weight > 0).slice(0, ARROWS_MAX);
   if (arrows.length < messages.length) {
     shown.barred = messages.length - arrows.length;
     drawTraffic(messages);
@@ -137,7 +142,7 @@ function drawMessages(messages) {
   for (const item of arrows) drawArrow(item, item === chosen ? 1 : faint);
 }
 
-// The number of messages that a node sent, for every four pixels, where arrows would cover each other.
+// The number of messages that a node sent per four pixels, where arrows would overlap.
 function drawTraffic(messages) {
   for (const [node] of layout.nodes) {
     const counts = new Map();
@@ -158,16 +163,16 @@ function drawTraffic(messages) {
 function drawArrow(item, alpha) {
   const x0 = toX(item.t0), y0 = wire(item.from);
   let x1 = toX(item.t1), y1 = wire(item.to);
-  if (item.fate === 'under way') x1 = Math.min(x1, width);
+  if (item.delivery === 'in flight') x1 = Math.min(x1, width);
   if (item.lost) {
-    // A message that does not arrive ends half way, and not far from its beginning.
+    // A message that does not arrive ends halfway, and not far from its start.
     x1 = Math.min(x1, x0 + 40);
     y1 = y0 + (y1 - y0) * 0.45;
   }
   pen.globalAlpha = item.lost ? 1 : alpha;
-  pen.strokeStyle = pen.fillStyle = item.lost && item.fate !== 'under way' ? colours.bad : colours[item.colour];
+  pen.strokeStyle = pen.fillStyle = item.lost && item.delivery !== 'in flight' ? colours.bad : colours[item.colour];
   pen.lineWidth = item === chosen ? 2.5 : item.weight > 0 ? 1.4 : 1;
-  pen.setLineDash(item.fate === 'arrived' ? [] : item.fate === 'late' ? [6, 3] : [2, 3]);
+  pen.setLineDash(item.delivery === 'arrived' ? [] : item.delivery === 'late' ? [6, 3] : [2, 3]);
   pen.beginPath();
   pen.moveTo(x0, y0);
   pen.lineTo(x1, y1);
@@ -221,7 +226,7 @@ function drawMarks(marks) {
   drawSymbols(symbols);
 }
 
-// The most important one of the marks that would cover each other, with a word where there is room.
+// Of overlapping marks only the most important, with a label where there is room.
 function drawSymbols(symbols) {
   const taken = new Map();
   symbols.sort((a, b) => b[0].weight - a[0].weight);
@@ -238,11 +243,12 @@ function drawSymbols(symbols) {
   });
 }
 
-// A turning point gets a diamond.
+// A major event gets a diamond.
 function drawSymbol(item, x, y) {
   const bad = item.group === 'disk' || ['kill', 'power loss', 'over', 'reset', 'log cut back'].includes(item.kind);
   const size = item.weight > 1 ? 5 : 3.5;
-  pen.fillStyle = item.group === 'raft' ? colours.m4 : item.kind === 'boot' || item.kind === 'up' ? colours.ok : bad ? colours.bad : colours.soft;
+  pen.fillStyle = item.group === 'raft' ? colours.m4
+    : item.kind === 'boot' || item.kind === 'up' ? colours.ok : bad ? colours.bad : colours.soft;
   pen.strokeStyle = colours.back;
   pen.lineWidth = 1;
   pen.beginPath();
@@ -261,7 +267,7 @@ function drawFaults(faults) {
     pen.fillRect(x0, y, x1 - x0, FAULT_ROW - 4);
     pen.fillStyle = colours.bad;
     pen.fillRect(x0, y, 2, FAULT_ROW - 4);
-    // Its text may run beyond its end: that row is free there.
+    // The label may extend past the fault's end: the row is free there.
     if (!item.crowded) label(item.label, x0, item.until, y + (FAULT_ROW - 4) / 2, colours['fault-ink']);
     box(item, x0, y, x1, y + FAULT_ROW - 4);
     for (const node of item.nodes) {
@@ -275,7 +281,7 @@ function drawFaults(faults) {
 
 function drawOperations(operations) {
   const last = new Map();
-  // Operations in conflict are drawn above the others.
+  // Conflicting operations are drawn above the others.
   for (const item of [...operations.filter((it) => !it.marked), ...operations.filter((it) => it.marked)]) {
     const y = layout.clients.get(item.client);
     if (y === undefined) continue;
@@ -293,15 +299,15 @@ function drawOperations(operations) {
       hatch(x0, y + 2, x1 - x0, CLIENT_ROW - 5, colours.back, 7);
       pen.globalAlpha = 1;
     }
-    const answered = item.revision >= 0 ? ` → rev ${item.revision}` : ` → ${item.outcome}`;
-    label(`${item.marked ? `#${item.index} ` : ''}${item.op}${answered}`, x0, x1, y + CLIENT_ROW / 2, '#fff');
+    const result = item.revision >= 0 ? ` → rev ${item.revision}` : ` → ${item.outcome}`;
+    label(`${item.marked ? `#${item.index} ` : ''}${item.op}${result}`, x0, x1, y + CLIENT_ROW / 2, '#fff');
     box(item, x0, y, x1, y + CLIENT_ROW);
-    if (item.marked || item === chosen) drawAsking(item, x0, x1, y);
+    if (item.marked || item === chosen) drawRequest(item, x0, x1, y);
   }
 }
 
-// A marked operation: framed, numbered, and connected with the node that it asked.
-function drawAsking(item, x0, x1, y) {
+// A marked operation: framed, numbered, and connected to its node.
+function drawRequest(item, x0, x1, y) {
   const colour = item.marked ? colours.bad : colours.accent;
   pen.strokeStyle = colour;
   pen.lineWidth = 2;

@@ -15,11 +15,11 @@ pub(super) enum ProcessState {
     Down,
     /// There is no process, because the power is off.
     Unpowered,
-    /// It has started and does not serve yet.
+    /// The process has started and does not serve yet.
     Booting,
-    /// It serves.
+    /// The process serves.
     Up,
-    /// Its node has stopped by itself, or refused to start.
+    /// The node has exited on its own, or failed to start.
     Exited,
 }
 
@@ -35,7 +35,7 @@ impl ProcessState {
     }
 }
 
-/// A time during which a state lasted.
+/// A time span with a constant state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct TimeSpan<T> {
     pub(super) from: u64,
@@ -62,12 +62,12 @@ pub(super) struct NodeLane {
     pub(super) states: Vec<TimeSpan<ProcessState>>,
     /// The times at which its process was paused.
     pub(super) pauses: Vec<TimeSpan<()>>,
-    /// In the order of time; each is valid until the next.
+    /// In time order; each is valid until the next.
     pub(super) progress: Vec<RaftSample>,
 }
 
 impl NodeLane {
-    /// What the node reported last before a time, if its process ran then.
+    /// The node's last report before a time, if its process was running then.
     pub(super) fn progress_at(&self, at: u64) -> Option<&RaftSample> {
         self.progress
             .iter()
@@ -168,7 +168,7 @@ fn progress(event: &Recorded, numbers: &BTreeMap<u64, u32>) -> RaftSample {
     RaftSample { at: event.at, role: event.subject.clone(), term: event.numbers[0], leader, indexes }
 }
 
-/// When which links were closed: `(from, to)`, and whether the bytes were held back rather than lost.
+/// The time spans in which links were closed: from, to, and whether the bytes were held back rather than lost.
 pub(super) fn links(recorded: &[Recorded], end: u64) -> Vec<TimeSpan<(u32, u32, bool)>> {
     let mut open: BTreeMap<(u32, u32), (u64, u64)> = BTreeMap::new();
     let mut spans = Vec::new();
@@ -243,7 +243,7 @@ mod tests {
             ]
         );
         assert_eq!(lane.pauses, [TimeSpan { from: 12, to: 20, what: () }]);
-        assert_eq!(lane.progress.len(), 3, "what was said twice is there once, and its end is there");
+        assert_eq!(lane.progress.len(), 3, "a duplicate sample is dropped, and the end is added");
         let at = |at| lane.progress_at(at).map(|progress| (progress.role.as_str(), progress.term, progress.leader));
         assert_eq!([at(5), at(8), at(19), at(20)], [None, Some(("follower", 1, 1)), Some(("leader", 2, 1)), None]);
         assert_eq!(lane.progress[0].indexes, [Some(3), Some(2), Some(5), None, None]);

@@ -1,17 +1,17 @@
-//! Single events in words: for the rows of the page, and for the explanation in a terminal.
+//! Descriptions of single events, for the rows of the page and for the explanation in a terminal.
 
 use super::lanes::NodeLane;
 use crate::abbreviate::{collapse_runs, shorten};
 use crate::fault_model::DATA_DIR;
 use crate::trace::Recorded;
 
-/// Longer texts of events, operations and answers are shortened.
+/// Longer texts of events, operations and responses are shortened.
 pub(super) const TEXT_CHARS_MAX: usize = 400;
 
 /// The levels of log lines, by the number that a recording has for them.
 const LEVELS: [&str; 3] = ["ERROR", "WARN", "INFO"];
 
-/// An event in words.
+/// A described event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct EventMark {
     pub(super) at: u64,
@@ -21,9 +21,9 @@ pub(super) struct EventMark {
     pub(super) group: &'static str,
     pub(super) kind: &'static str,
     pub(super) text: String,
-    /// 2 is a turning point, 1 may be of interest, 0 is normal operation.
+    /// 2 is a major event, 1 may be of interest, 0 is normal operation.
     pub(super) weight: u32,
-    /// The beginning of something that takes time.
+    /// The start time, for an event with a duration.
     pub(super) since: u64,
 }
 
@@ -35,7 +35,7 @@ fn file(subject: &str) -> &str {
     }
 }
 
-/// What an event means to a reader; `None` if it is drawn in another way, or not at all.
+/// Describes an event; `None` if it is drawn in another way, or not at all.
 pub(super) fn mark(event: &Recorded) -> Option<EventMark> {
     let [a, b] = event.numbers;
     let of = file(&event.subject);
@@ -66,7 +66,7 @@ pub(super) fn mark(event: &Recorded) -> Option<EventMark> {
         "disk full" => ("disk", "full", format!("no space for {of}"), 1),
         "disk kill" if a > 0 => ("disk", "undone", format!("{a} unfinished operations are undone"), 1),
         "disk unsynced" => {
-            let text = format!("of what was not synced in {of}, {a} sectors are lost and {b} kept");
+            let text = format!("{a} unsynced sectors of {of} are lost and {b} kept");
             ("disk", "lost", text, if a > 0 { 2 } else { 1 })
         }
         "disk power loss" if event.numbers == [0, 0] => ("disk", "lost", "no unsynced data is lost".to_owned(), 0),
@@ -84,7 +84,7 @@ pub(super) fn mark(event: &Recorded) -> Option<EventMark> {
         "net forget" => ("net", "forgotten", format!("{b} connections with n{a} are forgotten by a firewall"), 1),
         "net detain" => ("net", "held", format!("{b} connections to n{a} are held back"), 1),
         "net strand" => {
-            ("net", "stranded", format!("connection {a} is broken for this node; its bytes are still on the way"), 1)
+            ("net", "stranded", format!("connection {a} is broken for this node; its bytes are still in flight"), 1)
         }
         "net late" => ("net", "late", format!("{b} B of connection {a} arrive late"), 1),
         "net refuse" => {
@@ -128,7 +128,7 @@ pub(super) fn progress_marks(lanes: &[NodeLane]) -> impl Iterator<Item = EventMa
             if !before.role.is_empty() && last < last_before {
                 rows.push(row(
                     "log cut back",
-                    format!("log ends at {last:?}, no more at {last_before:?}").replace("Some(", "").replace(')', ""),
+                    format!("log ends at {last:?}, no longer at {last_before:?}").replace("Some(", "").replace(')', ""),
                     2,
                 ));
             }

@@ -14,15 +14,15 @@ use crate::trace::Recorded;
 /// The outcome of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DeliveryStatus {
-    /// It arrived.
+    /// The message arrived.
     Arrived,
-    /// It arrived, but took long, or a link on its way was closed meanwhile.
+    /// The message arrived, but slowly, or its link was closed meanwhile.
     Late,
     /// Its connection was reset.
     Reset,
     /// The receiving or the sending process ended.
     Died,
-    /// It was still on the way when the run ended.
+    /// The message was still in flight when the run ended.
     InFlight,
 }
 
@@ -34,7 +34,7 @@ impl DeliveryStatus {
             Self::Late => "late",
             Self::Reset => "reset",
             Self::Died => "died",
-            Self::InFlight => "under way",
+            Self::InFlight => "in flight",
         }
     }
 }
@@ -46,7 +46,7 @@ pub(super) struct TracedMessage {
     pub(super) to: u32,
     /// When its last byte was given to the network, in nanoseconds.
     pub(super) sent: u64,
-    /// When it had arrived, or when it was certain that it would not arrive, in nanoseconds.
+    /// When it arrived, or when its loss was certain, in nanoseconds.
     pub(super) ended: u64,
     pub(super) status: DeliveryStatus,
     pub(super) bytes: u64,
@@ -65,7 +65,7 @@ struct FrameStream {
     delivered: u64,
     /// Indexes of messages, each with the number of bytes that must have arrived.
     waiting: VecDeque<(usize, u64)>,
-    /// It carries something that is not a frame: nothing after that can be decoded.
+    /// The stream has bytes that are not a frame: nothing after them can be decoded.
     garbled: bool,
 }
 
@@ -78,7 +78,7 @@ pub(super) type IsLinkClosed<'a> = dyn Fn(u32, u32, u64, u64) -> bool + 'a;
 #[derive(Default)]
 struct MessageAssembler {
     streams: BTreeMap<StreamKey, FrameStream>,
-    /// Connection, direction and stream id → for each append without an answer, whether it was a heartbeat.
+    /// Connection, direction and stream id → for each append without a response, whether it was a heartbeat.
     appends: BTreeMap<(u64, bool, u64), VecDeque<bool>>,
     /// The label of the direction away from the node that connected, for each connection.
     dialled: BTreeMap<u64, String>,
@@ -91,7 +91,7 @@ struct MessageAssembler {
     connections: Vec<u64>,
 }
 
-/// All messages, in the order in which they were sent. `recorded` is in the order of time.
+/// All messages, in the order in which they were sent. `recorded` is in time order.
 pub(super) fn assemble(
     recorded: &[Recorded],
     context: FrameContext<'_>,
@@ -140,7 +140,7 @@ impl MessageAssembler {
         }
     }
 
-    /// Answers on a stream come in the order of its requests, which shows which of them answer heartbeats.
+    /// Responses on a stream come in request order, which shows which of them belong to heartbeats.
     fn summarize(&mut self, (connection, dials): StreamKey, frame: &Frame, context: FrameContext<'_>) -> FrameSummary {
         let is_append = frame.what == 0;
         if frame.kind == FrameKind::StreamReply && is_append {
@@ -187,7 +187,8 @@ impl MessageAssembler {
 }
 
 impl FrameStream {
-    /// The next whole frame, its length, and the number of bytes up to its end. Bytes that are not a frame are taken as one piece.
+    /// The next whole frame, its length, and the number of bytes up to its end. Bytes that are not a frame are taken as
+    /// one piece.
     fn next(&mut self) -> Option<(Option<Frame>, u64, u64)> {
         let before = self.unread.len();
         let frame = match self.garbled {

@@ -1,12 +1,12 @@
-//! A recorded run as one HTML page without any other file, and without the network.
+//! Renders a recorded run as one self-contained HTML page.
 //!
 //! ```text
 //!  run::record(subject, plan) ──► Report, [Recorded] ──data──► JSON ──page──► page.html with page.css, the scripts and
 //!                                                                                     the JSON in it
 //!                       │           lanes     what each node was and did
-//!                       │           marks     single events in words
+//!                       │           marks     descriptions of single events
 //!                       │           messages  frames, assembled from bytes; wire: their content
-//!                       │           story     the verdict in plain words; properties: the meaning of each
+//!                       │           diagnosis the violation, described; properties: the meaning of each
 //!                       └─text──► the verdict and the events that explain it, for a terminal
 //! ```
 //!
@@ -29,14 +29,14 @@ use crate::run::ReportOf;
 use crate::subject::Subject;
 use crate::trace::Recorded;
 
-/// The page of a run that [`run::record`](crate::run::record) recorded. `commands` are what a reader may want to do next:
-/// a description, and the command that does it.
+/// The page of a run that [`run::record`](crate::run::record) recorded. `commands` are suggestions for the reader: each
+/// a description and a command line.
 pub fn page<S: Subject>(report: &ReportOf<S>, recorded: Vec<Recorded>, commands: &[(&str, String)]) -> String {
     draw::<S>(&RecordedRun::new::<S>(report, recorded), report, commands)
 }
 
-/// The verdict on such a run with the events that explain it, for a terminal, and its [page]. `decided` are the moments between which it was
-/// decided, in nanoseconds, if [`rewind`](crate::rewind) found them.
+/// The verdict on a recorded run with the events that explain it, for a terminal, and its [page]. `decided` is the time
+/// range in which the violation became inevitable, in nanoseconds, if [`rewind`](crate::rewind) found one.
 pub fn text_and_page<S: Subject>(
     report: &ReportOf<S>,
     recorded: Vec<Recorded>,
@@ -71,7 +71,7 @@ fn assemble(title: &str, json: &str) -> String {
     page
 }
 
-/// Text as HTML.
+/// Escapes text for HTML.
 fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }

@@ -1,7 +1,7 @@
 'use strict';
 // The data of the page as objects, its filters, and its search. Nothing here draws anything.
 
-// If this page is broken, its reader must see that, and not trust an incomplete picture.
+// If this page is broken, the reader must see that, and not trust an incomplete picture.
 window.addEventListener('error', (event) => {
   const broken = document.getElementById('broken');
   broken.hidden = false;
@@ -30,31 +30,34 @@ const GROUPS = [
   ...data.messageKinds.map((name, kind) => [`m${kind}`, `messages: ${name}`]),
 ];
 
-const FATES = {
-  late: 'arrived late', reset: 'LOST: the connection was reset', died: 'LOST: a process at one end of it ended',
-  'under way': 'had not arrived when the run ended',
+const STATUSES = {
+  late: 'arrived late', reset: 'LOST: the connection was reset', died: 'LOST: the sender or the receiver died',
+  'in flight': 'had not arrived when the run ended',
 };
 
 // Everything that can be drawn, listed, found and pointed at: { t0, t1, nodes, group, kind, text, weight, ... }.
 const items = buildItems();
 
-const filter = { nodes: new Set(data.nodes.map((_, at) => at + 1)), groups: new Set(GROUPS.map(([group]) => group)), text: '' };
+const filter = {
+  nodes: new Set(data.nodes.map((_, at) => at + 1)), groups: new Set(GROUPS.map(([group]) => group)), text: '',
+};
 
 function buildItems() {
   const all = [];
-  for (const [index, client, node, t0, end, op, outcome, answer, revision] of data.operations) {
+  for (const [index, client, node, t0, end, op, outcome, response, revision] of data.operations) {
     const t1 = end < 0 ? data.end : end;
-    const text = `#${index} client ${client} asks n${node}: ${op} → ${outcome}${answer ? `: ${answer}` : ''}`;
-    all.push({ type: 'operation', group: 'client', kind: outcome, t0, t1, nodes: [node], text, index, client, op, outcome,
-      answer, revision, open: end < 0, weight: marked.has(index) ? 3 : 1, marked: marked.has(index) });
+    const text = `#${index} client ${client} to n${node}: ${op} → ${outcome}${response ? `: ${response}` : ''}`;
+    all.push({ type: 'operation', group: 'client', kind: outcome, t0, t1, nodes: [node], text, index, client,
+      op, outcome, response, revision, open: end < 0, weight: marked.has(index) ? 3 : 1, marked: marked.has(index) });
   }
-  for (const [t0, t1, from, to, kind, fate, bytes, said] of data.messages) {
-    const became = fate === 'arrived' ? `, ${duration(t1 - t0)} under way` : `; ${FATES[fate]}, after ${duration(t1 - t0)}`;
-    const text = `n${from} → n${to}: ${said} (${bytes} B${became})`;
+  for (const [t0, t1, from, to, kind, delivery, bytes, caption] of data.messages) {
+    const became = delivery === 'arrived' ? `, ${duration(t1 - t0)} in flight`
+      : `; ${STATUSES[delivery]}, after ${duration(t1 - t0)}`;
+    const text = `n${from} → n${to}: ${caption} (${bytes} B${became})`;
     const rare = kind === VOTE || kind === SNAPSHOT;
-    const lost = fate !== 'arrived' && fate !== 'late';
-    all.push({ type: 'message', group: `m${kind}`, kind: data.messageKinds[kind], t0, t1, nodes: [from, to], text, from, to,
-      fate, lost, colour: `m${kind}`, weight: lost || rare ? 1 : 0 });
+    const lost = delivery !== 'arrived' && delivery !== 'late';
+    all.push({ type: 'message', group: `m${kind}`, kind: data.messageKinds[kind], t0, t1, nodes: [from, to], text,
+      from, to, delivery, lost, colour: `m${kind}`, weight: lost || rare ? 1 : 0 });
   }
   for (const [at, node, group, kind, text, weight, since] of data.marks) {
     all.push({ type: 'mark', group, kind, t0: since, t1: at, at, nodes: node ? [node] : [], text, weight, node });
@@ -64,7 +67,9 @@ function buildItems() {
     const full = nodes.length ? `${text} (hits ${hit})` : text;
     all.push({ type: 'fault', group: 'fault', kind: 'fault', t0, t1, nodes, text: full, label: text, weight: 2 });
   }
-  for (const item of all) item.hay = `${item.kind} ${item.text} ${item.nodes.map((node) => `n${node}`).join(' ')}`.toLowerCase();
+  for (const item of all) {
+    item.hay = `${item.kind} ${item.text} ${item.nodes.map((node) => `n${node}`).join(' ')}`.toLowerCase();
+  }
   // In the order in which they are known: a sync when it is done, a message when it is sent.
   for (const item of all) item.when = item.type === 'mark' ? item.at : item.t0;
   all.sort((a, b) => a.when - b.when);
@@ -72,7 +77,8 @@ function buildItems() {
 }
 
 function passes(item) {
-  return filter.groups.has(item.group) && (item.nodes.length === 0 || item.nodes.some((node) => filter.nodes.has(node)));
+  return filter.groups.has(item.group) &&
+    (item.nodes.length === 0 || item.nodes.some((node) => filter.nodes.has(node)));
 }
 
 // A message is drawn only if both of its nodes are.

@@ -1,4 +1,4 @@
-// The page around the drawing: its texts, and the functions of mouse and keys.
+// The page around the drawing: its texts, and the mouse and keyboard handlers.
 
 const byId = (id) => document.getElementById(id);
 const ROWS_AROUND = 40;
@@ -28,20 +28,23 @@ function writeHead() {
   const verdict = byId('verdict');
   if (broken) {
     verdict.className = 'bad';
-    add(verdict, line('The rule:', broken.demands), line('Broken:', broken.broken), line('Checker:', broken.explanation));
+    add(verdict, line('Property:', broken.demands), line('Violation:', broken.broken),
+      line('Checker:', broken.explanation));
     if (broken.story.length) add(verdict, element('h2', 'What happened (click to zoom there)'), story(broken.story));
     add(verdict, line('Source:', broken.source));
   } else {
-    add(verdict, element('p', 'All properties held: every oracle is satisfied with this run, and the cluster recovered after its faults.'));
+    add(verdict, element('p', 'No property was violated, and the cluster recovered after its faults.'));
   }
   byId('to-violation').hidden = !broken;
   const facts = byId('facts');
   if (broken) {
-    add(facts, element('h2', `What the nodes were at ${time(broken.nodes.at)}`), table(broken.nodes.rows));
+    add(facts, element('h2', `Node states at ${time(broken.nodes.at)}`), table(broken.nodes.rows));
   }
   add(facts, element('h2', 'Commands'));
-  for (const [what, command] of data.commands) add(facts, add(element('div'), element('span', `${what}: `, 'label'), element('code', command)));
-  add(facts, fold('Figures', table(data.figures)), fold('The plan of this run', element('pre', data.plan)));
+  for (const [what, command] of data.commands) {
+    add(facts, add(element('div'), element('span', `${what}: `, 'label'), element('code', command)));
+  }
+  add(facts, fold('Statistics', table(data.figures)), fold('The plan of this run', element('pre', data.plan)));
   const notes = element('ul');
   for (const note of data.notes) add(notes, element('li', note));
   add(facts, fold('What is not on this page', notes));
@@ -49,11 +52,11 @@ function writeHead() {
 
 function story(lines) {
   const list = element('ol');
-  for (const [said, operations, at] of lines) {
+  for (const [caption, operations, at] of lines) {
     const entry = element('li', '', operations.length > 1 ? 'clash' : ''), button = element('button');
     button.type = 'button';
     // The numbers of operations stand out.
-    for (const part of said.split(/(#\d+)/)) add(button, /^#\d+$/.test(part) ? element('span', part, 'op') : part);
+    for (const part of caption.split(/(#\d+)/)) add(button, /^#\d+$/.test(part) ? element('span', part, 'op') : part);
     button.addEventListener('click', () => {
       const meant = items.filter((item) => item.type === 'operation' && operations.includes(item.index));
       if (at !== null) { cursor = at; show(at - 30e6, at + 30e6); }
@@ -112,8 +115,8 @@ function writeLegend() {
   const legend = byId('legend');
   const swatches = [['leader', 'leader'], ['candidate', 'candidate'], ['follower', 'follower'], ['learner', 'learner'],
     ['booting', 'booting'], ['down', 'down'], ['ok', 'operation done'], ['unknown', 'outcome unknown'],
-    ['not-applied', 'not applied'], ['commit', 'commit index'], ['applied', 'applied index'], ['last', 'last entry of the log'],
-    ['sync', 'sync of a disk'], ['write', 'write'], ['fault', 'fault'], ['cut', 'link closed']];
+    ['not-applied', 'not applied'], ['commit', 'commit index'], ['applied', 'applied index'],
+    ['last', 'last log index'], ['sync', 'disk sync'], ['write', 'write'], ['fault', 'fault'], ['cut', 'link closed']];
   const colour = (name, what) => {
     const swatch = element('span', '', 'swatch');
     swatch.style.background = `var(--${name})`;
@@ -122,20 +125,22 @@ function writeLegend() {
   add(legend, ...swatches.map(([name, what]) => colour(name, what)));
   const kinds = element('p', 'Messages: ');
   data.messageKinds.forEach((name, kind) => add(kinds, colour(`m${kind}`, name)));
-  add(legend, kinds, element('p', 'An arrow goes from when a message was sent to when it had arrived. Solid: arrived. Long dashes: ' +
-    'late, or held back by a closed link. Red, short, with a cross: lost. Dotted: under way when the run ended. In node lanes, from the ' +
-    'top: what the process is; its log; its disk (bars are syncs); closed links; the line where messages leave and arrive. Diamonds are ' +
-    'turning points. A red bar on top of a lane: a fault hits this node.'));
-  add(legend, element('p', 'Wheel: zoom. Drag: move. Click: choose an event. Keys: + and - zoom, arrow keys move, 0 whole run, ' +
-    'v violation, / search, n and p next and previous match, Backspace back, Escape choose nothing.'));
+  add(legend, kinds, element('p', 'An arrow goes from the sending of a message to its arrival. Solid: arrived. ' +
+    'Long dashes: late, or held back by a closed link. Red, short, with a cross: lost. Dotted: in flight when the ' +
+    'run ended. In node lanes, from the top: the process state; the log; the disk (bars are syncs); closed links; ' +
+    'the line where messages leave and arrive. Diamonds are major events. ' +
+    'A red bar on top of a lane: a fault affects this node.'));
+  add(legend, element('p', 'Wheel: zoom. Drag: move. Click: select an event. Keys: + and - zoom, arrow keys move, ' +
+    '0 whole run, v violation, / search, n and p next and previous match, Backspace back, Escape deselect.'));
 }
 
-// Moving about
+// Navigation
 
 function show(from, to, remember = true) {
   const least = 20_000, span = Math.min(Math.max(to - from, least), data.end * 1.04 || 1);
   const start = Math.min(Math.max((from + to) / 2 - span / 2, -data.end * 0.02), data.end * 1.02 - span);
-  if (remember && (past.length === 0 || past[past.length - 1][0] !== view.from || past[past.length - 1][1] !== view.to)) {
+  const last = past[past.length - 1];
+  if (remember && (!last || last[0] !== view.from || last[1] !== view.to)) {
     past.push([view.from, view.to]);
     if (past.length > 100) past.shift();
   }
@@ -201,17 +206,23 @@ function find(step) {
   redraw();
 }
 
-// Words below the picture
+// The status line and the event list
 
 function writeStatus() {
   const kinds = GROUPS.length - filter.groups.size, nodes = data.nodes.length - filter.nodes.size;
-  const parts = [`${time(Math.max(view.from, 0), 4)} to ${time(Math.min(view.to, data.end), 4)}: ${shown.inView} of ${items.length} events`];
-  if (shown.barred) parts.push(`${shown.barred} messages are drawn as bars (how many were sent); zoom in or switch kinds off to see them as arrows`);
-  if (shown.crowded) parts.push(`${shown.crowded} faults share the last row of theirs`);
-  if (kinds || nodes) parts.push(`switched off: ${[kinds && `${kinds} kinds`, nodes && `${nodes} nodes`].filter(Boolean).join(', ')}`);
+  const parts = [`${time(Math.max(view.from, 0), 4)} to ${time(Math.min(view.to, data.end), 4)}: ` +
+    `${shown.inView} of ${items.length} events`];
+  if (shown.barred) {
+    parts.push(`${shown.barred} messages are drawn as bars (how many were sent); ` +
+      'zoom in or switch kinds off to see them as arrows');
+  }
+  if (shown.crowded) parts.push(`${shown.crowded} faults share the last fault row`);
+  const hidden = [kinds && `${kinds} kinds`, nodes && `${nodes} nodes`].filter(Boolean);
+  if (hidden.length) parts.push(`switched off: ${hidden.join(', ')}`);
   byId('status').textContent = parts.join(' · ');
-  Object.assign(document.body.dataset, { from: String(Math.round(view.from)), to: String(Math.round(view.to)), items: String(items.length),
-    shown: String(shown.inView), drawn: String(shown.drawn), arrows: String(shown.arrows), barred: String(shown.barred) });
+  Object.assign(document.body.dataset, { from: String(Math.round(view.from)), to: String(Math.round(view.to)),
+    items: String(items.length), shown: String(shown.inView), drawn: String(shown.drawn), arrows: String(shown.arrows),
+    barred: String(shown.barred) });
 }
 
 function writeList() {
@@ -219,13 +230,15 @@ function writeList() {
   const list = filter.text ? found.list : items.filter(passes);
   const middle = firstAt(list, at), start = Math.max(0, middle - ROWS_AROUND / 2);
   const some = list.slice(start, start + ROWS_AROUND);
-  byId('events-title').textContent = `${filter.text ? 'What was found' : 'Events'} around ${time(at, 6)}: ` +
+  byId('events-title').textContent = `${filter.text ? 'Matches' : 'Events'} around ${time(at, 6)}: ` +
     (some.length ? `${start + 1} to ${start + some.length} of ${list.length}` : 'none');
   const rows = some.map((item) => {
     const row = element('tr');
-    const who = item.type === 'operation' ? `c${item.client} → n${item.nodes[0]}` : item.nodes.map((node) => `n${node}`).join(' → ');
+    const who = item.type === 'operation' ? `c${item.client} → n${item.nodes[0]}`
+      : item.nodes.map((node) => `n${node}`).join(' → ');
     const whoFault = item.type === 'fault' ? item.nodes.map((node) => `n${node}`).join(' ') : who;
-    for (const cell of [time(item.when, 6), `${item.when >= at ? '+' : ''}${duration(item.when - at)}`, whoFault, item.kind, item.text]) {
+    const offset = `${item.when >= at ? '+' : ''}${duration(item.when - at)}`;
+    for (const cell of [time(item.when, 6), offset, whoFault, item.kind, item.text]) {
       add(row, element('td', cell));
     }
     row.classList.toggle('here', item === list[middle]);
@@ -307,8 +320,8 @@ function listen() {
   };
   overview.addEventListener('pointerdown', (event) => { overview.setPointerCapture(event.pointerId); travel(event); });
   overview.addEventListener('pointermove', (event) => { if (event.buttons) travel(event); });
-  const buttons = { 'to-violation': showViolation, 'to-all': showAll, 'zoom-in': () => zoom(0.5), 'zoom-out': () => zoom(2),
-    back, next: () => find(1), previous: () => find(-1) };
+  const buttons = { 'to-violation': showViolation, 'to-all': showAll, 'zoom-in': () => zoom(0.5),
+    'zoom-out': () => zoom(2), back, next: () => find(1), previous: () => find(-1) };
   for (const [id, action] of Object.entries(buttons)) byId(id).addEventListener('click', action);
   byId('search').addEventListener('input', () => { found.at = -1; find(0); });
   byId('search').addEventListener('keydown', (event) => {
@@ -323,9 +336,9 @@ function listen() {
 function key(event) {
   if (event.target.tagName === 'INPUT' && event.target.type !== 'checkbox') return;
   if (event.ctrlKey || event.metaKey || event.altKey) return;
-  const keys = { '+': () => zoom(0.5), '=': () => zoom(0.5), '-': () => zoom(2), ArrowLeft: () => move(-0.1), ArrowRight: () => move(0.1),
-    0: showAll, Home: showAll, v: showViolation, n: () => find(1), p: () => find(-1), Backspace: back, '/': () => byId('search').focus(),
-    Escape: () => choose(null) };
+  const keys = { '+': () => zoom(0.5), '=': () => zoom(0.5), '-': () => zoom(2), ArrowLeft: () => move(-0.1),
+    ArrowRight: () => move(0.1), 0: showAll, Home: showAll, v: showViolation, n: () => find(1), p: () => find(-1),
+    Backspace: back, '/': () => byId('search').focus(), Escape: () => choose(null) };
   const action = keys[event.key];
   if (!action) return;
   event.preventDefault();
@@ -340,8 +353,8 @@ listen();
 showViolation();
 past = [];
 // The part of the URL after # may name a time range: #4.1-4.3 are seconds.
-const asked = /^#(\d+(?:\.\d+)?)-(\d+(?:\.\d+)?)$/.exec(location.hash);
-if (asked) show(Number(asked[1]) * 1e9, Number(asked[2]) * 1e9, false);
+const requested = /^#(\d+(?:\.\d+)?)-(\d+(?:\.\d+)?)$/.exec(location.hash);
+if (requested) show(Number(requested[1]) * 1e9, Number(requested[2]) * 1e9, false);
 draw();
 writeStatus();
 writeList();

@@ -1,4 +1,4 @@
-//! What can be read from the events of a run: for the page, and for the explanation in a terminal.
+//! The information derived from a run's events, for the page and for the explanation in a terminal.
 
 use super::diagnosis::{OpRecord, RunData, RunDiagnosis, applied, diagnose, operations};
 use super::lanes::{NodeLane, TimeSpan, lanes, links, names};
@@ -10,20 +10,19 @@ use crate::run::ReportOf;
 use crate::subject::Subject;
 use crate::trace::Recorded;
 
-/// A run that was recorded.
 #[derive(Debug)]
 pub(super) struct RecordedRun {
-    /// In the order of time.
+    /// In time order.
     pub(super) events: Vec<Recorded>,
-    /// When it ended, in nanoseconds.
+    /// When the run ended, in nanoseconds.
     pub(super) end: u64,
     pub(super) lanes: Vec<NodeLane>,
-    /// When which links were closed.
+    /// The time spans in which links were closed.
     pub(super) closed: Vec<TimeSpan<(u32, u32, bool)>>,
     /// In the order in which they were sent.
     pub(super) messages: Vec<TracedMessage>,
     pub(super) operations: Vec<OpRecord>,
-    /// What it violated, if anything.
+    /// The violation, if any.
     pub(super) diagnosis: Option<RunDiagnosis>,
 }
 
@@ -36,7 +35,7 @@ impl RecordedRun {
             end => end,
         };
         let differences = events.iter().find(|event| event.kind == REPLICAS_DIFFER).map(|event| event.subject.clone());
-        // After this time everything is only switched off.
+        // After this time the machines are only shut down.
         events.retain(|event| event.at < end);
         let (names, lanes) = (names(&events), lanes(&events, report.plan.machines(), end));
         let closed = links(&events, end);
@@ -57,7 +56,7 @@ impl RecordedRun {
         Self { events, end, lanes, closed, messages, operations, diagnosis }
     }
 
-    /// Single events in words, in no order.
+    /// The described events, in no order.
     pub(super) fn marks(&self) -> impl Iterator<Item = EventMark> {
         self.events.iter().filter_map(mark).chain(progress_marks(&self.lanes))
     }

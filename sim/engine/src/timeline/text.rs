@@ -17,8 +17,8 @@ const ROW_CHARS_MAX: usize = 150;
 /// Longer explanations are shortened.
 const EXPLANATION_CHARS_MAX: usize = 1_500;
 
-/// The property, what happened, what each node was then, and the events that led to it. `decided` are the moments between which it was
-/// decided, if that is known, in nanoseconds.
+/// The property, what happened, each node's state then, and the events that led to it. `decided` is the time range in
+/// which the violation became inevitable, in nanoseconds, if known.
 pub(super) fn text(run: &RecordedRun, decided: Option<(u64, u64)>) -> String {
     let Some(diagnosis) = &run.diagnosis else { return "nothing was violated\n".to_owned() };
     let mut text = format!(
@@ -48,9 +48,9 @@ pub(super) fn text(run: &RecordedRun, decided: Option<(u64, u64)>) -> String {
     text
 }
 
-/// The events that matter up to the end of the focus, in the order of time, and how many did not fit.
+/// The relevant events up to the end of the focus, in time order, and how many did not fit.
 fn rows(run: &RecordedRun, diagnosis: &RunDiagnosis, decided: Option<(u64, u64)>) -> (Vec<EventMark>, usize) {
-    // Those in conflict, and those that the story mentions.
+    // The conflicting operations, and those that the narrative mentions.
     let marked: Vec<usize> = diagnosis.narrative.iter().flat_map(|(_, operations, _)| operations.clone()).collect();
     let [from, to] = diagnosis.focus;
     let commands: Vec<String> = run
@@ -92,7 +92,7 @@ fn rows(run: &RecordedRun, diagnosis: &RunDiagnosis, decided: Option<(u64, u64)>
             since: message.sent,
         }
     }));
-    // Turning points of the whole run, what the nodes say about it, and everything of interest close to the decision and to the violation.
+    // Keep the major events of the whole run, the log lines, and minor events near the decision or the violation.
     let is_close = |at: u64| at >= from || decided.is_some_and(|(from, to)| from <= at && at <= to);
     rows.retain(|mark| mark.weight > 1 || (mark.weight == 1 && (mark.group == "log" || is_close(mark.at))));
     rows.extend(decided.map(|(_, at)| {

@@ -1,4 +1,4 @@
-//! The content of frames, for people.
+//! Human-readable summaries of the frames between nodes.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ impl FrameContext<'_> {
     }
 }
 
-/// What a message is about, in the order of [`KINDS`].
+/// The category of a message, in the order of [`KINDS`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TrafficKind {
     Append,
@@ -61,12 +61,10 @@ pub(super) const KINDS: [&str; 10] = [
     "ping and stream control",
 ];
 
-/// A frame in words.
+/// The description of a frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct FrameSummary {
-    /// What it is about.
     pub(super) kind: TrafficKind,
-    /// What it says.
     pub(super) text: String,
 }
 
@@ -74,7 +72,7 @@ fn summary(kind: TrafficKind, text: impl Into<String>) -> FrameSummary {
     FrameSummary { kind, text: text.into() }
 }
 
-/// Describes a frame in words. Whether an append's answer is to a heartbeat is known only from the request.
+/// Describes a frame. Only the request shows whether an append's response belongs to a heartbeat.
 pub(super) fn describe(frame: &Frame, context: FrameContext<'_>, is_heartbeat: bool) -> FrameSummary {
     let names = context.names;
     let payload = frame.payload.clone();
@@ -112,11 +110,11 @@ fn item(frame: &Frame, context: FrameContext<'_>) -> Result<FrameSummary, Decode
         return Ok(summary(
             TrafficKind::Snapshot,
             match pull {
-                PullRequest::Begin { at_least, begun: None } => format!("asks for a snapshot, at least {at_least}"),
+                PullRequest::Begin { at_least, begun: None } => format!("requests a snapshot, at least {at_least}"),
                 PullRequest::Begin { begun: Some(started), .. } => {
-                    format!("asks for the rest of a snapshot, after chunk {}", started.point.tally.chunks)
+                    format!("requests the rest of a snapshot, after chunk {}", started.point.tally.chunks)
                 }
-                PullRequest::Next => "asks for the next part of a snapshot".to_owned(),
+                PullRequest::Next => "requests the next part of a snapshot".to_owned(),
             },
         ));
     }
@@ -168,20 +166,19 @@ fn request(request: Request, context: FrameContext<'_>) -> FrameSummary {
     match request {
         Request::Append(request) => append(&request, context),
         Request::Vote(request) => {
-            summary(TrafficKind::Vote, format!("asks for a vote: {}", vote_request(&request, names)))
+            summary(TrafficKind::Vote, format!("requests a vote: {}", vote_request(&request, names)))
         }
-        Request::PreVote(request) => summary(
-            TrafficKind::Vote,
-            format!("asks whether it would get a vote (pre-vote): {}", vote_request(&request, names)),
-        ),
+        Request::PreVote(request) => {
+            summary(TrafficKind::Vote, format!("requests a pre-vote: {}", vote_request(&request, names)))
+        }
         Request::TransferLeader(transfer) => summary(
             TrafficKind::Vote,
-            format!("hands leadership to {}, log up to {}", name(transfer.to, names), id(transfer.last_log_id)),
+            format!("transfers leadership to {}, log up to {}", name(transfer.to, names), id(transfer.last_log_id)),
         ),
         Request::Write(write) => {
             summary(TrafficKind::Forward, format!("forwards {}", context.command(&write.command.bytes)))
         }
-        Request::ReadIndex => summary(TrafficKind::Forward, "asks for the read index"),
+        Request::ReadIndex => summary(TrafficKind::Forward, "requests the read index"),
         Request::Bootstrap(bytes) => summary(TrafficKind::Bootstrap, format!("bootstrap record, {} B", bytes.len())),
         Request::Member(request) => summary(TrafficKind::Forward, format!("membership: {:?}", request.action)),
     }
@@ -202,9 +199,7 @@ fn response(response: Response, names: &NamesById) -> FrameSummary {
         Response::NotLeader(Some(hint)) => {
             summary(TrafficKind::Forward, format!("is not the leader: ask {}", hint.member.name))
         }
-        Response::Bootstrap(bytes) => {
-            summary(TrafficKind::Bootstrap, format!("answer about bootstrap, {} B", bytes.len()))
-        }
+        Response::Bootstrap(bytes) => summary(TrafficKind::Bootstrap, format!("bootstrap response, {} B", bytes.len())),
         Response::Member(Ok(done)) => summary(TrafficKind::Forward, format!("done in membership {}", done.at)),
         Response::Member(Err(error)) => summary(TrafficKind::Forward, format!("membership not changed: {error}")),
     }
@@ -244,13 +239,13 @@ fn append_response(response: &AppendResponse, names: &NamesById, is_heartbeat: b
 }
 
 fn vote_request(request: &VoteRequest, names: &NamesById) -> String {
-    let transfer = if request.leadership_transfer { ", leadership was handed over" } else { "" };
+    let transfer = if request.leadership_transfer { ", after a leadership transfer" } else { "" };
     let (term, who) = (request.vote.term, name(request.vote.node, names));
     format!("{who} for term {term}, log up to {}{transfer}", id(request.last_log_id))
 }
 
 fn vote_response(response: &VoteResponse, names: &NamesById) -> String {
-    let decision = if response.granted { "grants the vote" } else { "refuses the vote" };
+    let decision = if response.granted { "grants the vote" } else { "rejects the vote" };
     format!("{decision}: {}, log up to {}", vote_text(&response.vote, names), id(response.last_log_id))
 }
 

@@ -1,5 +1,6 @@
 //! A user's own state machine in the simulator: a bank whose transfers keep the total, and how planted bugs in it are
-//! found. [`quorate_sim::harness`] explains what is checked; `SIM_SEED=7 cargo test a_bank_keeps_its_total` runs one seed.
+//! found. [`quorate_sim::harness`] explains what is checked; `SIM_SEED=7 cargo test a_bank_keeps_its_total` runs one
+//! seed.
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,7 +27,7 @@ enum Bug {
     Overdraft,
     /// Sometimes a payment is lost.
     LostUpdate,
-    /// Answers with the present time.
+    /// Responds with the current time.
     Clock,
     /// Counts in a static that all replicas share.
     Counter,
@@ -91,12 +92,12 @@ fn now() -> Bytes {
     since.as_nanos().to_string().into()
 }
 
-/// Clients transfer, and look at one account or at the sum of all.
+/// Clients transfer money, and read one account or the sum of all.
 struct BankClients(Bug);
 
 impl Trial for BankClients {
     type Machine = Bank;
-    /// `None` asks for the sum of all accounts.
+    /// `None` reads the sum of all accounts.
     type Query = Option<u64>;
     type Answer = u64;
     type State = BTreeMap<u64, u64>;
@@ -161,7 +162,7 @@ fn found(bug: Bug, seeds: u64) -> (&'static str, u64) {
     (violation.property, report.seed)
 }
 
-/// The model refuses the transfer, or a read differs from what was written.
+/// The model rejects the transfer, or a read differs from what was written.
 #[test]
 fn a_bank_that_loses_money_is_found() {
     for bug in [Bug::Overdraft, Bug::LostUpdate] {

@@ -1,4 +1,4 @@
-//! A user's state machine whose responses are right, and whose work may grow with its state.
+//! A user's state machine whose responses are correct, and whose work may grow with its state.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! A user's state machine with leases: they end by themselves, on all replicas at the same entry, and never early.
+//! A user's state machine with leases: they expire without a request, on all replicas at the same entry, never early.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 enum Command {
-    /// Takes a lease for so many milliseconds, or renews it.
+    /// Takes a lease for `lasts_ms`, or renews it.
     Take { lease: u8, lasts_ms: u64 },
-    /// Answers the leases that have not ended.
+    /// Returns the leases that have not expired.
     List,
 }
 
@@ -23,7 +23,7 @@ const ENDS: Table<(Duration, u8), ()> = Table::new("ends");
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Bug {
     None,
-    /// The deadline of a lease that was renewed stays, and ends it.
+    /// A renewed lease keeps its old deadline, and expires then.
     EndsAtItsFirstDeadline,
 }
 
@@ -63,7 +63,7 @@ impl StateMachine for Leases {
     }
 }
 
-/// The model keeps for each lease when it ends.
+/// The model keeps each lease's expiry time.
 struct LeaseClients(Bug);
 
 impl TypedTrial for LeaseClients {

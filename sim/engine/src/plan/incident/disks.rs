@@ -1,4 +1,4 @@
-//! Incidents around disks, and around the snapshots that a node needs after it was behind.
+//! Incidents that involve disks, and the snapshots that a lagging node needs.
 
 use std::ops::Range;
 
@@ -21,7 +21,7 @@ impl IncidentBuilder<'_> {
         }
     }
 
-    /// The entries that a node lacks have left the caches of the others, and are damaged on their disks before they are read for it.
+    /// The entries that a node lacks have left the others' caches, and are corrupted on disk before they are read.
     pub(super) fn corrupt_catch_up(&mut self, time: Range<u64>) {
         self.setup.snapshot_every_entries = self.rng.between(200, 2_000);
         self.setup.cache_bytes = self.rng.below(300) as usize;
@@ -36,7 +36,7 @@ impl IncidentBuilder<'_> {
         }
     }
 
-    /// A node's disk is full until the entries that it lacks are purged from the logs of the others.
+    /// A node's disk is full until the others have purged the entries that it lacks.
     pub(super) fn full_and_behind(&mut self, time: Range<u64>) {
         self.purges_soon();
         let (victim, room_kib) = (Victim::Node(self.node()), self.rng.skewed(0, 100));
@@ -44,7 +44,7 @@ impl IncidentBuilder<'_> {
         self.add(time, kind);
     }
 
-    /// The quorum depends on a follower whose disk is slow, and which loses its power.
+    /// The quorum depends on a follower with a slow disk, which loses power.
     pub(super) fn slow_follower(&mut self, time: Range<u64>) {
         let (slow, away) = two_nodes(self.rng, self.nodes);
         let victim = Victim::Node(slow);
@@ -62,19 +62,19 @@ impl IncidentBuilder<'_> {
         self.add(down, FaultKind::PowerLoss(victim));
     }
 
-    /// Syncs of a class of a node's files are slow from the beginning of `time` until some time after its end.
+    /// Slows the syncs of one file class on a node, from the start of `time` until some time after its end.
     fn slow_syncs(&mut self, time: &Range<u64>, victim: Victim, class: FileClass, ms: u64) {
         let slow = time.start..time.end + self.rng.between(500, 3_000);
         self.add(slow, FaultKind::Disk(DiskFault::SlowSyncs { victim, class, ms }));
     }
 
-    /// A node whose log is slow was away and needs a snapshot. Its store has the snapshot long before its log has the entries
-    /// before it, or any note of it. The node may crash while it installs the snapshot.
+    /// A node with a slow log was offline and needs a snapshot. Its store has the snapshot long before its log has the
+    /// preceding entries or any record of it. The node may crash during the installation.
     pub(super) fn slow_log_offline(&mut self, time: Range<u64>) {
         self.purges_soon();
         let (node, ms) = (self.node(), self.rng.between(1_000, 2_500));
         let gone = self.slow_and_offline(&time, node, ms);
-        // The log does not have yet what the node gets just before, when the node is back. What it misses comes as a snapshot.
+        // When the node returns, its log still lacks what it received just before. The rest comes as a snapshot.
         let moments = [gone.start - 20, self.within(&gone), gone.end - 100];
         self.busy_at(moments);
         if self.rng.chance(300) {
@@ -82,19 +82,20 @@ impl IncidentBuilder<'_> {
         }
     }
 
-    /// The same for a node that had received little before, so its log has everything there was. Its store is damaged soon
-    /// after it has installed the snapshot, and is built again from the log.
+    /// Like `slow_log_offline`, but the node had received little before, so its log is complete. Its store is corrupted
+    /// soon after it has installed the snapshot, and is rebuilt from the log.
     pub(super) fn slow_log_corrupt(&mut self, time: Range<u64>) {
         let (node, ms) = (self.node(), self.rng.between(300, 2_500));
         let victim = Victim::Node(node);
         let gone = self.slow_and_offline(&time, node, ms);
         self.setup.snapshot_every_entries = self.rng.between(6, 16);
         self.setup.keep_entries = self.rng.below(2);
-        // No node's snapshot has anything from before that.
+        // No node's snapshot has an earlier write.
         self.workload.bursts_ms.retain(|burst| *burst > gone.start);
         let moments = [self.within(&gone), self.within(&gone), self.within(&gone)];
         self.busy_at(moments);
-        // The time at which it has the snapshot is unknown: the leader has to reach the node first, and its log has to store the new vote.
+        // The time of the installation is unknown: first the leader must reach the node, and the node's log must
+        // persist the new vote.
         for _ in 0..self.rng.between(1, 3) {
             let at = gone.end + self.rng.between(20, 1_800);
             let rot = [Rot::NoiseSector, Rot::LostWrite, Rot::LostWrite][self.rng.below(3) as usize];
@@ -104,13 +105,13 @@ impl IncidentBuilder<'_> {
         }
     }
 
-    /// A node's log is slow, and the node is cut off for a part of that time, which is returned.
+    /// Slows a node's log, and cuts the node off for a part of that time, which is returned.
     fn slow_and_offline(&mut self, time: &Range<u64>, node: u32, ms: u64) -> Range<u64> {
         self.setup.heartbeat_ms = 50;
         self.slow_syncs(time, Victim::Node(node), FileClass::Segment, ms);
         let away = time.start + self.rng.skewed(20, 1_000);
         let back = away + self.rng.between(300, 2_000);
-        // What is sent to the node is lost rather than held back: the leader finds out again what the node has.
+        // Messages to the node are lost rather than delayed, so the leader probes the node's log again.
         for other in (1..=self.nodes).filter(|other| *other != node) {
             self.add(away..away, FaultKind::Reset(node, other));
         }
@@ -119,7 +120,7 @@ impl IncidentBuilder<'_> {
         away..back
     }
 
-    /// A leader whose log is slow is cut off, and goes on accepting entries that it cannot commit. When it is back it needs
+    /// A leader with a slow log is cut off, and keeps accepting entries that it cannot commit. When it returns it needs
     /// a snapshot that covers other entries at the same indexes, and may crash while it installs it.
     pub(super) fn slow_log_leader(&mut self, time: Range<u64>) {
         self.purges_soon();
@@ -138,8 +139,8 @@ impl IncidentBuilder<'_> {
         }
     }
 
-    /// A follower whose log is slow answers so late that it is sent snapshots of entries that it already has, or nearly
-    /// has. Then it loses its power.
+    /// A follower with a slow log responds so late that it is sent snapshots of entries that it already has, or nearly
+    /// has. Then it loses power.
     pub(super) fn slow_log_follower(&mut self, time: Range<u64>) {
         self.purges_soon();
         let (victim, ms) = (Victim::Node(self.node()), self.rng.between(100, 1_500));
@@ -153,7 +154,7 @@ impl IncidentBuilder<'_> {
         }
     }
 
-    /// A store commits all the time, slowly, and its node loses its power repeatedly.
+    /// A store commits continuously and slowly, and its node loses power repeatedly.
     pub(super) fn busy_store(&mut self, time: Range<u64>) {
         self.purges_soon();
         let (victim, ms) = (Victim::Node(self.node()), self.rng.between(5, 150));

@@ -1,4 +1,4 @@
-//! Incidents around leaders that are deposed, and elections.
+//! Incidents that involve deposed leaders and elections.
 
 use std::ops::Range;
 
@@ -8,34 +8,34 @@ use crate::plan::{DiskFault, FaultKind, MemberFault, Place, Rot, Victim};
 use crate::platform::FileClass;
 
 impl IncidentBuilder<'_> {
-    /// A leader gets no messages any more, and soon the others get none of its. When it is back, the others have another leader,
-    /// and the answers that it missed arrive.
+    /// A leader stops receiving messages, and soon cannot send any either. When it returns, the others have a new
+    /// leader, and the responses that it missed arrive.
     pub(super) fn deposed_leader(&mut self, time: Range<u64>) {
         if self.rng.chance(600) {
             self.purges_soon();
         }
         self.setup.heartbeat_ms = 50;
         let cut_off = time.start + self.rng.skewed(2, 400);
-        // Soon enough for a client that waits for its answer, and mostly before it gives up its old connections.
+        // Before a waiting client times out, and usually before the leader drops its old connections.
         let end = time.start
             + if self.rng.chance(700) { self.rng.between(1_450, 1_950) } else { self.rng.between(1_200, 2_400) };
         self.add(time.start..end, FaultKind::LeaderHalfDeaf(false));
         self.add(cut_off..end, FaultKind::IsolateLeader);
-        // Before, while it is still heard, and when another node leads and the old leader is about to be back.
+        // Before the fault, while the leader can still send, and just before it returns under a new leader.
         let before = time.start - self.rng.below(20);
         let reachable = time.start + self.rng.below(cut_off - time.start);
         let late = [end - self.rng.between(150, 600), end - self.rng.between(20, 300), end - self.rng.below(100)];
         self.busy_at([before, reachable, late[0], late[1], late[2]]);
         self.workload.read_per_mille = self.rng.between(300, 600) as u32;
         self.exclusive_per_mille = 700;
-        // The old leader has entries of its own by then, perhaps more than the snapshot that it gets covers.
+        // By then the old leader has uncommitted entries, perhaps more than the snapshot that it receives covers.
         if self.rng.chance(300) {
             self.crash_while_installing(Victim::Leader, time.start);
         }
     }
 
-    /// A leader hands over, and soon leads again. Meanwhile a follower whose log is slow cannot be reached. It then answers
-    /// what the leader sent before, on the same connection on which the leader asks again.
+    /// A leader transfers the leadership, and soon leads again. Meanwhile a follower with a slow log is unreachable.
+    /// That follower then responds to the earlier requests, on the connection that also carries the new ones.
     pub(super) fn transfer_and_back(&mut self, time: Range<u64>) {
         self.purges_soon();
         self.setup.heartbeat_ms = 50;
@@ -45,9 +45,9 @@ impl IncidentBuilder<'_> {
         let (victim, class, ms) = (Victim::Node(follower), FileClass::Segment, self.rng.between(30, 150));
         self.add(begins - 100..begins + 2_000, FaultKind::Disk(DiskFault::SlowSyncs { victim, class, ms }));
         self.add(begins..begins, FaultKind::Member(MemberFault::Transfer(other)));
-        // Not before the handover: a leader hands over only when it hears from all.
+        // Not before the transfer, which needs contact with all nodes.
         let stalls = begins + self.rng.between(2, 40);
-        // Not for so long that the connection is given up.
+        // Too short for the connection to time out.
         let for_ms = self.rng.between(400, 1_200);
         self.add(stalls..stalls + for_ms, FaultKind::Stall(leader, follower));
         let back = begins + self.rng.between(100, 300);
@@ -55,7 +55,8 @@ impl IncidentBuilder<'_> {
         self.busy_at([begins - 20, begins + 150, begins + 350]);
     }
 
-    /// Machines on one host are suspended together: the others get no messages of them, and time has passed when they go on.
+    /// Machines on one host are suspended together: they are unreachable, and their clocks have jumped when they
+    /// resume.
     pub(super) fn jumping_clocks(&mut self, time: Range<u64>) {
         let count = self.rng.between(u64::from(self.nodes / 2 + 1), u64::from(self.nodes) - 1) as u32;
         let side = some_nodes(self.rng, self.nodes, count);
@@ -67,8 +68,8 @@ impl IncidentBuilder<'_> {
         self.add(time, FaultKind::Partition(side));
     }
 
-    /// The leader is cut off, and the node that may have won the next election is lost, perhaps permanently.
-    /// Perhaps the others lose their power, too.
+    /// The leader is cut off, and the possible winner of the next election is lost, perhaps permanently. The others may
+    /// lose power, too.
     pub(super) fn lost_election(&mut self, time: Range<u64>) {
         let (begins, beat) = (time.start, self.setup.heartbeat_ms);
         self.add(begins..time.end.max(begins + 40 * beat), FaultKind::IsolateLeader);

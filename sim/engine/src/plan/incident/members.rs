@@ -1,4 +1,4 @@
-//! Incidents in which members come and go while something else is wrong.
+//! Incidents in which the membership changes during another fault.
 
 use std::ops::Range;
 
@@ -7,15 +7,15 @@ use crate::plan::{DiskFault, FaultKind, MemberFault, Victim};
 use crate::platform::FileClass;
 
 impl IncidentBuilder<'_> {
-    /// While a leader is cut off, another node loses its disk and is replaced by the others. The replacement asks
-    /// the former leader, too, which is slow to find out that it was deposed: its log is slow.
+    /// While a leader is cut off, another node loses its disk and is replaced by the others. The replacement also
+    /// contacts the former leader, whose slow log delays learning that it was deposed.
     pub(super) fn replace_in_partition(&mut self, time: Range<u64>) {
         if self.nodes < 5 {
-            // The two that are left of three are no majority.
+            // With three nodes, the others would have no quorum.
             return self.deposed_leader(time);
         }
         self.setup.heartbeat_ms = 50;
-        // A node that asks to be admitted asks the first node first.
+        // A joining node sends its first request to the first node.
         let (leader, node) = (1, self.rng.between(2, u64::from(self.nodes)) as u32);
         let begins = time.start + 400;
         self.add(time.start..time.start, FaultKind::Member(MemberFault::Transfer(leader)));
@@ -35,8 +35,8 @@ impl IncidentBuilder<'_> {
         self.add(replaced..replaced + 10, FaultKind::Member(MemberFault::Replace(node)));
     }
 
-    /// A node that keeps nothing starts repeatedly while its admission, or its promotion to voter, takes long or is impossible.
-    /// Requests from its earlier identities are still on their way when it asks under the new one.
+    /// An in-memory node restarts repeatedly while its admission or promotion is slow or impossible. Requests from its
+    /// earlier identities are still in flight when it joins under the new one.
     pub(super) fn repeated_join(&mut self, time: Range<u64>) {
         self.setup.memory = true;
         let node = self.node();
@@ -55,14 +55,14 @@ impl IncidentBuilder<'_> {
         }
     }
 
-    /// A node that keeps nothing, and that has the addresses of the others, ends soon after it has started, again and again. It reaches
-    /// only one of the others, and the leader does not reach it: each life leaves a request that this other node has forwarded.
+    /// An in-memory node that has the addresses of the others crashes repeatedly, soon after each start. It reaches
+    /// only one peer, and the leader cannot reach it: each generation leaves a request that this peer has forwarded.
     pub(super) fn crash_loop(&mut self, time: Range<u64>) {
         self.setup.memory = true;
         let node = self.rng.between(2, u64::from(self.nodes)) as u32;
         let others: Vec<u32> = (2..=self.nodes).filter(|other| *other != node).collect();
         let leader = others[self.rng.below(others.len() as u64) as usize];
-        // From then on it asks at once to be admitted, and asks the first node first.
+        // From then on the node requests admission at once, starting with the first node.
         let back = time.start + self.rng.skewed(1, 200);
         self.add(time.start..back, FaultKind::Member(MemberFault::Remove(Victim::Node(node))));
         let begins = back + self.rng.between(500, 1_200);

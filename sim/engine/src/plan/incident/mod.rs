@@ -1,8 +1,8 @@
-//! Incidents: faults that come together because one thing went wrong, while clients are at work and with settings for
-//! which it matters. Faults that are drawn one by one seldom meet like this. Examples: a node that was away so long that it needs a
-//! snapshot and then loses its power while it installs it, a majority that loses its power in the middle of an election.
+//! Incidents: correlated faults, under client load and with settings that make them matter. Independently drawn faults
+//! seldom coincide like this. Examples: a node is offline until it needs a snapshot and then loses power while it
+//! installs it; a majority loses power in the middle of an election.
 //!
-//! An incident consists of the ordinary kinds of faults, so a plan describes it fully and `sim shrink` can take it apart.
+//! An incident consists of ordinary faults, so a plan describes it fully and `sim shrink` can take it apart.
 
 mod disks;
 mod leaders;
@@ -15,24 +15,24 @@ use super::{DiskFault, Fault, FaultKind, Setup, Victim, Workload};
 use crate::SplitMix;
 use crate::platform::{CRASH_POINTS, CrashPoint};
 
-/// This many of 1000 runs have an incident.
+/// The share of runs with an incident.
 const PER_MILLE: u32 = 600;
-/// In this many of 1000 incidents nothing else goes wrong in the run, unless the incident says otherwise.
+/// The default share of incidents that are the only faults of their run.
 const EXCLUSIVE_PER_MILLE: u32 = 400;
-/// This many of 1000 bursts are moved to the time of the incident.
+/// The share of bursts that are moved to the time of the incident.
 const MOVED_PER_MILLE: u32 = 650;
 
-/// What is drawn for a run.
+/// The incident of a run.
 #[derive(Debug, Default)]
 pub(super) struct Incident {
     pub(super) faults: Vec<Fault>,
-    /// Some of its faults need disks.
+    /// Whether any of the faults needs disks.
     pub(super) needs_disks: bool,
-    /// Nothing else goes wrong in the run.
+    /// Whether the run has no other faults.
     pub(super) is_exclusive: bool,
 }
 
-/// Draws one incident, at about that time.
+/// Draws one incident, at about the given time.
 type DrawIncident = fn(&mut IncidentBuilder<'_>, Range<u64>);
 
 /// The kinds of incidents, and their weights.
@@ -87,7 +87,6 @@ pub(super) fn draw(
     Incident { faults, needs_disks, is_exclusive: rng.chance(exclusive_per_mille) }
 }
 
-/// An incident that is being drawn.
 struct IncidentBuilder<'a> {
     rng: &'a mut SplitMix,
     nodes: u32,
@@ -106,7 +105,7 @@ impl IncidentBuilder<'_> {
         1 + self.rng.below(u64::from(self.nodes)) as u32
     }
 
-    /// Three different nodes.
+    /// Three distinct nodes.
     fn three_nodes(&mut self) -> [u32; 3] {
         let (one, other) = two_nodes(self.rng, self.nodes);
         let rest: Vec<u32> = (1..=self.nodes).filter(|node| ![one, other].contains(node)).collect();
@@ -117,8 +116,8 @@ impl IncidentBuilder<'_> {
         self.rng.between(time.start, time.end)
     }
 
-    /// Many clients begin to work at these moments, too, with few operations each: a client that waits for an answer takes no part in
-    /// what comes next.
+    /// Adds bursts of many clients with few operations each, since a client that waits for a response takes no part in
+    /// what follows.
     fn busy_at<const N: usize>(&mut self, moments: [u64; N]) {
         self.workload.bursts_ms.extend(moments);
         self.workload.clients = self.workload.clients.max(self.rng.between(5, 10) as u32);
@@ -126,20 +125,20 @@ impl IncidentBuilder<'_> {
         self.workload.pause_ms_max = self.rng.below(10);
     }
 
-    /// Clients that do not wait for long: their requests pile up where no node can finish them.
+    /// Clients give up quickly, so their requests pile up where no node can finish them.
     fn crash_clients_often(&mut self) {
         self.workload.crash_per_mille = self.rng.between(300, 800) as u32;
         self.workload.burst_ops = self.rng.between(2, 8) as u32;
         self.workload.read_per_mille = self.rng.between(0, 300) as u32;
     }
 
-    /// A node that misses a few entries needs a snapshot.
+    /// Makes a node that misses a few entries need a snapshot.
     fn purges_soon(&mut self) {
         self.setup.snapshot_every_entries = self.rng.between(2, 8);
         self.setup.keep_entries = self.rng.below(2);
     }
 
-    /// A node cannot be heard for a while. Returns whether it starts again at the end of that time.
+    /// Makes a node unreachable during `time`. Returns whether it restarts at the end.
     fn take_offline(&mut self, node: u32, time: Range<u64>) -> bool {
         let victim = Victim::Node(node);
         let kind = match self.rng.below(5) {
@@ -159,12 +158,12 @@ impl IncidentBuilder<'_> {
         self.crash_in_an_install(victim, from, false, CrashPoint::is_of_an_install);
     }
 
-    /// The same for a node that starts before it installs the snapshot.
+    /// Like `crash_while_installing`, for a node that restarts before it installs the snapshot.
     fn crash_while_installing_after_start(&mut self, victim: Victim, from: u64) {
         self.crash_in_an_install(victim, from, true, CrashPoint::is_of_an_install);
     }
 
-    /// The same, but after the received store has become the current one.
+    /// A node crashes after the received store has become the current one.
     fn crash_after_installing(&mut self, victim: Victim, from: u64) {
         self.crash_in_an_install(victim, from, false, CrashPoint::is_at_the_end_of_an_install);
     }
@@ -189,9 +188,9 @@ mod tests {
         let (mut incidents, mut exclusive, mut moved) = (0, 0, 0);
         for seed in 0..400 {
             let mut plan = Plan { faults: Vec::new(), ..Plan::draw(seed) };
-            // A single node has none.
+            // Single-node runs have no incidents.
             plan.nodes = plan.nodes.max(3);
-            // The latency between regions is drawn after incidents are.
+            // The latency between regions is drawn after the incident.
             (plan.setup.memory, plan.setup.latency_us) = (false, 100);
             plan.workload.bursts_ms = vec![600; 4];
             let mut rng = SplitMix::new(seed);
@@ -204,12 +203,12 @@ mod tests {
                 plan.faults.retain(|fault| !matches!(fault.kind, FaultKind::Disk(_)));
             }
             plan.faults.sort_by_key(|fault| fault.at_ms);
-            plan.check().expect("it can be run");
+            plan.check().expect("the plan is valid");
         }
         assert!(
             (200..280).contains(&incidents) && moved > incidents / 2,
             "{incidents} incidents, {moved} with clients"
         );
-        assert!((40..incidents / 2).contains(&exclusive), "{exclusive} alone of {incidents}");
+        assert!((40..incidents / 2).contains(&exclusive), "{exclusive} exclusive of {incidents}");
     }
 }

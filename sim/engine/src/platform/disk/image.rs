@@ -1,4 +1,4 @@
-//! The content of a file: the cache that reads see, the medium that survives, and the difference between them.
+//! The content of a file: the page cache that reads see, the medium that survives a power loss, and their difference.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::SplitMix;
 
 const PAGE: u64 = 4096;
 const SECTOR: u64 = 512;
-/// If more than this is in the cache and not on the medium, it is written back without a sync, as a kernel does.
+/// With more dirty bytes than this, they are written back without a sync, as a kernel does.
 const WRITE_BACK_BYTES: usize = 8 << 20;
 
 /// [`PAGE`] bytes. A page that was written whole is a slice of the written buffer, in the cache and on the medium.
@@ -36,7 +36,7 @@ pub(super) enum FileChange {
     SetLen(u64),
 }
 
-/// Splits `offset..offset + len` at the limits of units: (unit, offset of the piece, its length).
+/// Splits `offset..offset + len` at multiples of `unit`: (unit number, offset of the piece, its length).
 fn pieces(offset: u64, len: u64, unit: u64) -> impl Iterator<Item = (u64, u64, u64)> {
     let end = offset + len;
     (offset / unit..end.div_ceil(unit)).filter(move |_| len > 0).map(move |number| {
@@ -156,12 +156,12 @@ pub(super) struct FileContent {
     /// Changes that took effect since the last successful sync, in order: any part of them may be on the medium.
     unsynced: Vec<FileChange>,
     unsynced_bytes: usize,
-    /// Bytes from the start for which space was allocated, as far as the file still reaches.
+    /// The allocated bytes from the start, capped by the file's length.
     reserved: u64,
 }
 
 impl FileContent {
-    /// A separate file with the content of the medium, in its cache, too.
+    /// A separate file with the medium's content, in its cache, too.
     pub(super) fn durable(&self) -> Self {
         let (cache, medium) = (self.medium.clone(), self.medium.clone());
         Self { cache, medium, reserved: self.reserved.min(self.medium.len), ..Self::default() }
@@ -174,12 +174,12 @@ impl FileContent {
         undo
     }
 
-    /// Undoes a change that never took effect; the caller begins with the last change.
+    /// Undoes a change that never took effect; the caller starts with the last change.
     pub(super) fn undo(&mut self, undo: Undo) {
         self.cache.undo(undo);
     }
 
-    /// The change took effect: the operating system has it.
+    /// Records that the change has reached the operating system.
     pub(super) fn take_effect(&mut self, change: FileChange) {
         if let FileChange::Write { data, .. } = &change {
             self.unsynced_bytes += data.len();
@@ -209,7 +209,7 @@ impl FileContent {
     /// Bytes of disk space that the file would take after `change`.
     pub(super) fn space_after(&self, change: Option<&FileChange>) -> u64 {
         let len = if let Some(FileChange::SetLen(len)) = change { *len } else { self.cache.len };
-        // Shortening a file gives back what was allocated.
+        // Truncating a file frees its allocation.
         let from = self.reserved.min(len).div_ceil(PAGE);
         let mut pages = self.cache.pages.range(from..len.div_ceil(PAGE).max(from)).count() as u64;
         if let Some(FileChange::Write { offset, data }) = change {
@@ -254,8 +254,8 @@ impl FileContent {
         changes
     }
 
-    /// Changes bytes on the medium, and in the cache, too, if `seen`. Returns which ones changed. It leaves out bytes for which
-    /// the cache holds newer ones, and those past the end.
+    /// Changes bytes on the medium, and in the cache, too, if `seen`. Returns the changed offsets. Skips bytes that are
+    /// dirty in the cache, and those past the end.
     pub(super) fn corrupt(&mut self, offset: u64, how: Corruption, seen: bool, rng: &mut SplitMix) -> Vec<u64> {
         let len = how.len().min(self.medium.len.min(self.cache.len).saturating_sub(offset));
         let before = self.medium.block(offset, len);
@@ -286,16 +286,15 @@ impl FileContent {
         }
     }
 
-    /// The cache is lost: the file has the content of the medium.
+    /// Drops the cache: the file has the content of the medium.
     pub(super) fn forget_cache(&mut self) {
         self.cache = self.medium.clone();
     }
 
     /// An arbitrary part of the unsynced changes reaches the medium; the rest is lost.
     ///
-    /// Length changes are metadata: a prefix of them survives. Each 512-byte sector of the medium gets its content
-    /// after some number of the writes to it. A write past a cut that is lost went to blocks that no longer belong to
-    /// the file.
+    /// Length changes are metadata: a prefix of them survives. Each 512-byte sector gets its content after some number
+    /// of the writes to it. A write past a lost truncation went to blocks that no longer belong to the file.
     pub(super) fn persist_partially(&mut self, rng: &mut SplitMix, counters: &mut DiskCounters) {
         self.unsynced_bytes = 0;
         let changes = std::mem::take(&mut self.unsynced);
@@ -453,7 +452,7 @@ mod tests {
         assert!(counters.sectors_lost > 0 && counters.sectors_kept > 0);
     }
 
-    /// If a cut is lost, later writes past the cut are lost, too.
+    /// If a truncation is lost, later writes past it are lost, too.
     #[test]
     fn lost_truncation_leaves_old_file() {
         let mut seen = std::collections::BTreeSet::new();

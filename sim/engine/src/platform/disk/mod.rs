@@ -1,4 +1,4 @@
-//! The Disk seam: a disk with a cache, a medium, and operations that take time.
+//! The simulated disk: a page cache, a durable medium, and operations that take time.
 //!
 //! ```text
 //!   Worker::work()           executed          in effect            durable
@@ -8,9 +8,9 @@
 //!                     ◀── kill undoes ──▶      ◀── power loss ──▶
 //! ```
 //!
-//! A step of a worker runs synchronously; each operation is visible at once, and recorded with its undo and with the
-//! virtual time at which it takes effect. No task needs to be awake at those times: operations are settled, in the
-//! order of their times, when the step is over or when a kill cuts it.
+//! A worker's step runs synchronously. Each operation is visible at once, and is journaled with its undo data and the
+//! simulated time at which it takes effect. No task needs to be awake at those times: operations are settled in time
+//! order when the step ends or a kill interrupts it.
 
 mod image;
 mod points;
@@ -39,26 +39,26 @@ use crate::trace::Trace;
 /// How often a worker whose disk is slow checks whether the disk has become faster.
 const POLL_INTERVAL_NS: u64 = 100_000_000;
 
-/// How fast a disk is and how much it holds.
+/// A disk's speed and capacity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiskProfile {
-    /// The least time of any operation, in nanoseconds.
+    /// The minimum latency of any operation, in nanoseconds.
     pub op_ns: u64,
     /// The additional time of a write, in nanoseconds per KiB.
     pub write_ns_per_kib: u64,
-    /// The least time of a sync, in nanoseconds.
+    /// The minimum latency of a sync, in nanoseconds.
     pub sync_ns_min: u64,
-    /// The longest time of a sync, in nanoseconds; most are near the least.
+    /// The maximum latency of a sync, in nanoseconds; most are near the minimum.
     pub sync_ns_max: u64,
     /// The additional time of a sync for each KiB that it has to write, in nanoseconds.
     pub flush_ns_per_kib: u64,
     /// This many bytes of each sync take no additional time: the disk's own cache takes them at once.
     pub cached_bytes: u64,
-    /// How many of 1000 syncs stall.
+    /// The share of syncs that stall.
     pub stall_per_mille: u32,
-    /// The longest time of such a stall, in nanoseconds.
+    /// The maximum duration of such a stall, in nanoseconds.
     pub stall_ns_max: u64,
-    /// How many of 1000 reads return less than there is: a part, nothing, or an error that a signal interrupted them.
+    /// The share of reads that are short, empty, or interrupted by a signal.
     pub short_reads_per_mille: u32,
     /// Space in bytes; `None` is no limit.
     pub capacity_bytes: Option<u64>,
@@ -95,7 +95,7 @@ pub struct DiskCounters {
     pub sectors_kept: u64,
     /// Unsynced writes of a sector that a power loss or a failed sync lost.
     pub sectors_lost: u64,
-    /// Writes in flight that a power loss cut between two bytes.
+    /// Writes in flight that a power loss tore.
     pub torn_writes: u64,
     /// Directory changes that a power loss or a failed sync lost.
     pub entries_lost: u64,
@@ -105,23 +105,23 @@ pub struct DiskCounters {
     pub failed_writes: u64,
     /// Operations that failed because the disk was full.
     pub refused_for_space: u64,
-    /// Reads that returned only a part of what there was.
+    /// Reads that returned only a part of the available bytes.
     pub short_reads: u64,
-    /// Reads that returned nothing although there was something.
+    /// Reads that returned nothing although bytes were available.
     pub empty_reads: u64,
     /// Syncs that stalled, and injected stalls.
     pub stalls: u64,
-    /// Bytes that were damaged.
+    /// Bytes that were corrupted.
     pub damaged_bytes: u64,
     /// Synced writes of which one block never reached the medium.
     pub lost_writes: u64,
-    /// Those among them whose block overwrote another.
+    /// Lost writes whose block overwrote another.
     pub misdirected_writes: u64,
-    /// How often a kill or a power loss cut the journal at each of [`CRASH_POINTS`].
+    /// How often a kill or a power loss happened at each of [`CRASH_POINTS`].
     pub points: BTreeMap<&'static str, u64>,
 }
 
-/// How damage changes bytes.
+/// How a corruption changes bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Corruption {
     /// Flips this bit of one byte.
@@ -153,24 +153,24 @@ impl Corruption {
     }
 }
 
-/// Damage that was done to a file: on the medium, and possibly in the cache.
+/// A corrupted range of a file: on the medium, and possibly in the cache.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CorruptBytes {
-    /// The name under which the file was created or damaged.
+    /// The name under which the file was created or corrupted.
     pub path: PathBuf,
     /// The class of that name.
     pub class: FileClass,
-    /// The number of the file that had the name.
+    /// The file's inode number.
     pub file: u64,
-    /// What was done to it.
+    /// The kind of corruption.
     pub what: &'static str,
-    /// The first byte.
+    /// The offset of the first corrupt byte.
     pub offset: u64,
-    /// The distance from the first damaged byte to the end of the last.
+    /// The distance from the first corrupt byte to the end of the last.
     pub len: u64,
 }
 
-/// A disk as hardware: it survives processes, and the harness injects its faults here. Clones share it.
+/// A disk as hardware: it survives processes, and faults are injected here. Clones share the state.
 #[derive(Clone)]
 pub struct Drive(Arc<Mutex<DiskState>>);
 
@@ -190,20 +190,20 @@ impl Drive {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Draws everything again that is random from now on: see [`World::fork_random`](super::World::fork_random).
+    /// Reseeds the disk's randomness: see [`World::fork_random`](super::World::fork_random).
     pub(super) fn fork_random(&self, number: u64) {
         self.lock().fork_random(number);
     }
 
-    /// A handle for a process that starts now. Ends the process before it, if that still runs.
+    /// A handle for a starting process. Kills the previous process, if it still runs.
     pub fn boot(&self) -> SimDisk {
         let mut state = self.lock();
         state.kill(global_now());
         SimDisk { drive: self.clone(), generation: state.generation }
     }
 
-    /// The process is killed: operations that have not taken effect are undone, its handles return errors and its locks are
-    /// free. What took effect stays in the cache, synced or not.
+    /// Kills the process: operations that have not taken effect are undone, its handles return errors and its locks are
+    /// released. What took effect stays in the cache, synced or not.
     pub fn kill(&self) {
         self.lock().kill(global_now());
     }
@@ -233,32 +233,32 @@ impl Drive {
         self.lock().stall(global_now(), nanos(duration));
     }
 
-    /// From now on, for `duration`, every sync of a file of this class takes `longer`.
+    /// For the next `duration`, adds `longer` to every sync of a file of this class.
     pub fn slow_syncs(&self, class: FileClass, longer: Duration, duration: Duration) {
         self.lock().slow_syncs = Some((class, nanos(longer), global_now() + nanos(duration)));
     }
 
-    /// Whatever the worker of this name does next takes until `duration` has passed.
+    /// Makes the named worker's next step last until `duration` has passed.
     pub fn hold_up(&self, worker: &'static str, duration: Duration) {
         self.lock().delayed = Some((worker, global_now() + nanos(duration)));
     }
 
-    /// Sets how fast the disk is and how much it holds. Current operations continue at the new speed if it is higher.
+    /// Sets the speed and capacity. Operations in flight continue at the new speed if it is higher.
     pub fn set_profile(&self, profile: DiskProfile) {
         self.lock().set_profile(global_now(), profile);
     }
 
-    /// From now on overwriting data takes as much space as writing new data, whatever was reserved, as on btrfs and ZFS.
+    /// Makes an overwrite need as much space as a new write, whatever was reserved, as on btrfs and ZFS.
     pub fn copy_on_write(&self) {
         self.lock().copies_on_write = true;
     }
 
-    /// From now on reserving space takes none, as on ZFS: the disk can be full when it is written to.
+    /// Makes reservations ineffective, as on ZFS: a write to reserved space can find the disk full.
     pub fn reserve_nothing(&self) {
         self.lock().reserves_nothing = true;
     }
 
-    /// Whether reserving space takes none.
+    /// Whether reservations are ineffective.
     pub fn reserves_nothing(&self) -> bool {
         self.lock().reserves_nothing
     }
@@ -279,20 +279,20 @@ impl Drive {
         self.lock().traps.push(trap);
     }
 
-    /// Removes all traps, and the failures that were ordered.
+    /// Removes all traps and pending failures.
     pub fn disarm(&self) {
         let mut state = self.lock();
         state.traps.clear();
         (state.fail_syncs, state.fail_writes) = (0, 0);
     }
 
-    /// The time from which nothing takes effect any more, in nanoseconds, and the crash point, after a [`TrapKind::Cut`] went off. Kill
-    /// the process or cut the power then.
+    /// After a [`TrapKind::Cut`] has fired: the time from which nothing takes effect, in nanoseconds, and the crash
+    /// point. The caller must kill the process or cut the power at that time.
     pub fn cut(&self) -> Option<(u64, &'static CrashPoint)> {
         self.lock().cut.as_ref().map(|cut| (cut.at, cut.point))
     }
 
-    /// Sets the bell that is rung when a trap has gone off.
+    /// Sets the [`SimWake`] that is signalled when a trap fires.
     pub fn set_wake(&self, wake: SimWake) {
         self.lock().wake = wake;
     }
@@ -312,23 +312,23 @@ impl Drive {
             .for_each(|failure| failure.over = true);
     }
 
-    /// All damage that was ever done.
+    /// All corruption ever injected.
     pub fn corruptions(&self) -> Vec<CorruptBytes> {
         self.lock().corruptions.clone()
     }
 
-    /// Whether the loss of a write was ordered and has not happened yet.
+    /// Whether a lost write is armed and has not happened yet.
     pub fn awaits_loss(&self) -> bool {
         self.lock().traps.iter().any(|trap| matches!(trap.kind, TrapKind::Lose { .. }))
     }
 
-    /// Whether a file that was damaged still has a name, in the cache or on the medium.
+    /// Whether a corrupted file is still linked, in the cache or on the medium.
     pub fn has_file(&self, file: u64) -> bool {
         self.lock().has_file(file)
     }
 
-    /// Changes bytes of a file from `offset` on, on the medium, and in the cache, too, if `seen`. Returns which ones changed. Bytes
-    /// that the cache holds and the medium does not are left out, and those past the end.
+    /// Changes a file's bytes from `offset` on the medium, and in the cache, too, if `seen`. Returns the changed
+    /// offsets. Skips bytes that are dirty in the cache, and those past the end.
     pub fn corrupt(&self, path: &Path, offset: u64, how: Corruption, seen: bool) -> Vec<u64> {
         self.lock().corrupt(global_now(), path, offset, how, seen)
     }
@@ -357,8 +357,8 @@ impl Drive {
         state.durable_files().iter().any(|(name, file)| name == path && Arc::ptr_eq(file, &seen))
     }
 
-    /// The files that survive any power loss, and the content that each has then, without the zeros behind the last page that was
-    /// ever written. While operations are in progress this is not what a process would see.
+    /// The files that survive any power loss, and their content then, without the zeros after the last written page.
+    /// While operations are in flight this differs from what a process sees.
     pub fn durable(&self) -> Vec<(PathBuf, Vec<u8>)> {
         self.durable_where(|_| true)
     }
@@ -383,7 +383,7 @@ impl Drive {
         self.lock().files()
     }
 
-    /// What happened so far.
+    /// The counters so far.
     pub fn counters(&self) -> DiskCounters {
         self.lock().counters.clone()
     }
@@ -391,8 +391,9 @@ impl Drive {
 
 /// One process's handle to a [`Drive`]. After a kill every clone of it does nothing and returns errors.
 ///
-/// Everything that changes the disk must happen inside a [`Worker`] step, which gives it a time and an undo: outside
-/// a step it panics. Closing a file that was removed is such a change. [`Disk::create_dir_all`] is an exception: it is durable at once.
+/// Everything that changes the disk must happen inside a [`Worker`] step, which gives it a time and an undo: outside a
+/// step it panics. Closing a file that was removed is such a change. [`Disk::create_dir_all`] is an exception: it is
+/// durable at once.
 #[derive(Clone)]
 pub struct SimDisk {
     drive: Drive,
@@ -418,7 +419,7 @@ impl SimDisk {
         self.drive.lock().settle_step(global_now(), step)
     }
 
-    /// Runs a worker: a step is executed at once, then the time of its operations passes, then it is completed.
+    /// Runs a worker: each step executes at once, and completes when the time of its operations has passed.
     async fn drive<W: Worker>(self, name: String, wake: SimWake, mut worker: W) {
         loop {
             let Ok(step) = self.live().map(|mut state| state.begin_step(global_now())) else { return };

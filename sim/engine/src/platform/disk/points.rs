@@ -1,14 +1,14 @@
-//! Named points in the order of a disk's operations at which a process is killed or the power fails.
+//! Crash points: named positions between a disk's operations at which a process is killed or the power fails.
 //!
-//! The code under test does not name them: they follow from which files are written in which order. A cut is at a point if the
-//! operation before it in its step, and the operation that it prevents, are of the point's kinds.
+//! The code under test does not name them: they follow from which files are written in which order. A crash is at a
+//! point if the preceding operation of its step, and the operation that it prevents, match the point.
 
 use std::path::Path;
 
 use quorate_core::{admission, bootstrap, identity, log};
 use serde::{Deserialize, Serialize};
 
-/// What an operation does.
+/// The kind of a disk operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum OperationKind {
     /// Creates a file.
@@ -27,7 +27,7 @@ pub enum OperationKind {
     SyncDir,
 }
 
-/// What a file is for, by its name. A new file that is to replace another has that file's class.
+/// A file's purpose, by its name. A new file that will replace another has that file's class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum FileClass {
     /// A segment of the log.
@@ -38,11 +38,12 @@ pub enum FileClass {
     Bootstrap,
     /// The file that names the current store file.
     Current,
-    /// A store's index, or one of its value files. Those of a later generation than the current one are being received or rewritten.
+    /// A store's index, or one of its value files. Those of a later generation than the current one are being received
+    /// or rewritten.
     Store,
     /// Not a file: the second copy of a store's header, which matters only for crash points.
     SecondHeader,
-    /// The note that a store was found damaged.
+    /// The marker that a store was found corrupt.
     Marker,
     /// The reserved space.
     Reserve,
@@ -86,15 +87,15 @@ pub struct DiskOperation {
     pub class: FileClass,
 }
 
-/// A named point at which a journal can be cut.
+/// A named position between disk operations at which a crash can be injected.
 #[derive(Debug, PartialEq, Eq)]
 pub struct CrashPoint {
-    /// Its name.
+    /// The name that plans use.
     pub name: &'static str,
     /// The operation before it in the same step; `None` if it may be any, or none.
     after: Option<(OperationKind, FileClass)>,
-    /// The operation that is prevented; `None` if it may be any, or none: the cut is then at the instant
-    /// at which the operation before it has taken effect and the process does not know it yet.
+    /// The operation that is prevented; `None` if it may be any, or none: the crash then happens when the preceding
+    /// operation has taken effect and the process does not know it yet.
     before: Option<(OperationKind, FileClass)>,
 }
 
@@ -117,7 +118,7 @@ const fn between(
 use FileClass::{Bootstrap, Current, Identity, Other, Reserve, SecondHeader, Segment, Store};
 use OperationKind::{Create, Remove, Rename, SetLen, Sync, SyncDir, Write};
 
-/// All crash points. A cut may be at several.
+/// All crash points. One crash may match several.
 pub const CRASH_POINTS: [CrashPoint; 36] = [
     before("before log create", Create, Segment),
     between("after log create, before its allocation", (Create, Segment), (SetLen, Segment)),
@@ -158,7 +159,7 @@ pub const CRASH_POINTS: [CrashPoint; 36] = [
 ];
 
 impl CrashPoint {
-    /// Whether a disk reaches the point when a snapshot is received and installed, which is rare, and otherwise only in a start.
+    /// Whether a disk reaches the point only at startup and in the rare installation of a snapshot.
     pub fn is_of_an_install(&self) -> bool {
         let of = |wanted: Option<(OperationKind, FileClass)>| {
             matches!(wanted, Some((_, Current) | (Remove | Create, Store)))
@@ -179,7 +180,7 @@ impl CrashPoint {
         of(self.after) || matches!(self.before, Some((Remove, Store)))
     }
 
-    /// Whether a cut between these two operations of a step is at this point.
+    /// Whether a crash between these two operations of a step is at this point.
     pub(super) fn matches(&self, previous: Option<DiskOperation>, next: Option<DiskOperation>) -> bool {
         let fits = |wanted: Option<(OperationKind, FileClass)>, found: Option<DiskOperation>| {
             wanted.is_none_or(|(act, class)| found == Some(DiskOperation { act, class }))
@@ -187,7 +188,7 @@ impl CrashPoint {
         fits(self.after, previous) && fits(self.before, next)
     }
 
-    /// Whether the cut is after the operation that is recorded, rather than before it.
+    /// Whether the crash follows the journaled operation, rather than preceding it.
     pub(super) fn is_after(&self) -> bool {
         self.before.is_none()
     }

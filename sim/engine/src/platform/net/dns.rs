@@ -1,4 +1,4 @@
-//! Names and addresses: a name has one or more addresses; a machine answers at its own, and at some no machine does.
+//! Simulated DNS: a name has one or more addresses, some of which may be dead.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -9,20 +9,20 @@ use crate::SplitMix;
 const NETWORK: &str = "10.0.0.";
 /// The machine behind every address that no machine has. It is always off.
 pub(super) const BLACKHOLE: u32 = 0;
-/// The machine behind every address at which a machine answers that refuses all connections.
+/// The machine behind every address that refuses all connections.
 pub(super) const REFUSER: u32 = u32::MAX;
-/// The shortest and the longest time of a look-up, in nanoseconds.
+/// The minimum and maximum latency of a lookup.
 const QUICK_NS: (u64, u64) = (20_000, 3_000_000);
 
-/// How look-ups of names behave.
+/// How DNS lookups behave.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LookUps {
-    /// A name server answers quickly.
+    /// A name server responds quickly.
     #[default]
     Quick,
-    /// The first name server is dead: a look-up takes this many nanoseconds.
+    /// The first name server is dead: a lookup takes this many nanoseconds.
     Slow(u64),
-    /// Every look-up fails.
+    /// Every lookup fails.
     Failing,
 }
 
@@ -43,7 +43,7 @@ impl NameService {
         Self { look_ups: LookUps::Quick, hosts: BTreeMap::new(), owners: BTreeMap::new(), last: 0, rng }
     }
 
-    /// Gives a machine a new address, and this name to only that address.
+    /// Gives a machine a new address, and maps this name to only that address.
     pub(super) fn map(&mut self, host: &str, node: u32) {
         self.unmap(host);
         self.last += 1;
@@ -58,7 +58,7 @@ impl NameService {
         }
     }
 
-    /// Adds an address to this name, before the others. No machine answers there, or one that `refuses` connections.
+    /// Prepends a dead address to this name. Connections to it hang, or are refused if `refuses`.
     pub(super) fn add_dead_address(&mut self, host: &str, refuses: bool) {
         self.last += 1;
         if refuses {
@@ -72,7 +72,7 @@ impl NameService {
         self.hosts.get(host).is_some_and(|addrs| addrs.iter().any(|addr| self.owners.get(addr) == Some(&node)))
     }
 
-    /// How long the next look-up takes, in nanoseconds.
+    /// The latency of the next lookup, in nanoseconds.
     pub(super) fn delay(&mut self) -> u64 {
         let quick = self.rng.skewed(QUICK_NS.0, QUICK_NS.1);
         match self.look_ups {
@@ -94,7 +94,7 @@ impl NameService {
         Ok(addrs.iter().map(|number| format!("{NETWORK}{number}:{port}")).collect())
     }
 
-    /// The machine that answers at an address, and the port. A name may be used as a shorthand for its first address.
+    /// The machine at an address, and the port. A name may be used as a shorthand for its first address.
     pub(super) fn owner(&self, addr: &str) -> io::Result<(u32, u16)> {
         let (host, port) = split(addr)?;
         let number = match host.strip_prefix(NETWORK) {

@@ -1,4 +1,4 @@
-//! The Net seam: byte streams over links that have latency, and are broken in every way that TCP is.
+//! The simulated network: byte streams over links that have latency, and fail in every way that TCP does.
 //!
 //! ```text
 //!   machine a                     link a → b                        machine b
@@ -6,23 +6,22 @@
 //!                 at most a window of bytes; held while the link is closed
 //! ```
 //!
-//! No task carries bytes: a packet gets its time of arrival when it is sent, and the reader sleeps until the first is due. Packets
-//! of one connection arrive in order; those of two connections do not wait for each other, so late bytes of an old
-//! connection can arrive after a new one is up.
+//! No task carries bytes: a packet gets its arrival time when it is sent, and the reader sleeps until the first is due.
+//! Packets of one connection arrive in order; those of two connections do not wait for each other, so late bytes of an
+//! old connection can arrive after a new one is up.
 //!
 //! | a link that is | bytes and ends of streams | resets | connecting |
 //! |---|---|---|---|
 //! | open | arrive | arrive | takes a round trip; refused if no process listens |
-//! | blocked, one way | arrive after it opens | are lost: the connection stays half open until one end sends into it | hangs |
+//! | blocked, one way | arrive after it opens | are lost: the connection is half-open until one end sends | hangs |
 //! | clogged, one way | arrive after it opens | arrive after it opens | hangs |
 //! | refusing | arrive | arrive | hangs |
 //!
-//! Names are looked up. A look-up takes time, may fail, and may return addresses at which no machine answers: a connect to one of
-//! these hangs.
+//! A DNS lookup takes time, may fail, and may return dead addresses, to which a connect hangs.
 //!
-//! Existing connections can be [forgotten](Network::forget_connections), as by a firewall: both ends are half open,
-//! and new connections work. Or their bytes in one direction are [detained](Network::detain) and arrive after newer connections
-//! are up.
+//! Existing connections can be [forgotten](Network::forget_connections), as by a firewall: both ends are half open, and
+//! new connections work. Or their bytes in one direction are [detained](Network::detain) and arrive after newer
+//! connections are up.
 
 mod dns;
 mod state;
@@ -44,21 +43,21 @@ use crate::trace::Trace;
 /// The properties of one direction between two machines.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LinkProfile {
-    /// The least time that a packet takes, in nanoseconds.
+    /// The minimum latency of a packet, in nanoseconds.
     pub latency_ns: u64,
-    /// The most that is added to that, in nanoseconds; mostly it is little.
+    /// The maximum added latency, in nanoseconds; it is usually small.
     pub jitter_ns: u64,
-    /// How many of 1000 packets are delayed further.
+    /// The share of packets with a latency spike.
     pub spike_per_mille: u32,
-    /// The longest such delay, in nanoseconds.
+    /// The maximum spike, in nanoseconds.
     pub spike_ns_max: u64,
-    /// Bytes that a connection carries in a second; not 0.
+    /// The bandwidth of a connection; not 0.
     pub bytes_per_sec: u64,
     /// How many bytes may be sent and not read yet; the write that exceeds this is still accepted.
     pub window_bytes: usize,
-    /// How many of 1000 reads return less than has arrived.
+    /// The share of reads that return less than has arrived.
     pub short_read_per_mille: u32,
-    /// The longest time after a link opens until the first packet is sent again, in nanoseconds.
+    /// The maximum delay from a link's opening to the first retransmission, in nanoseconds.
     pub retransmit_ns_max: u64,
 }
 
@@ -81,9 +80,9 @@ impl Default for LinkProfile {
 /// Counts what happened on the network. A fault that had no effect is not counted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NetCounters {
-    /// Names that were looked up.
+    /// DNS lookups.
     pub look_ups: u64,
-    /// Look-ups that failed.
+    /// Lookups that failed.
     pub look_ups_failed: u64,
     /// Connections that were established.
     pub connects: u64,
@@ -97,17 +96,17 @@ pub struct NetCounters {
     pub bytes_delayed: u64,
     /// Connections broken by a kill or an injected reset.
     pub resets: u64,
-    /// Those among them that delivered only a part of a written piece.
+    /// Resets that delivered only a part of a written buffer.
     pub resets_mid_write: u64,
     /// Connections of which one end died and the other was not notified.
     pub half_open: u64,
-    /// Connections whose sender learned that they are broken while its bytes were still on the way.
+    /// Connections whose sender got an error while its bytes were still in flight.
     pub stranded: u64,
     /// Bytes of such connections that arrived later.
     pub late_bytes: u64,
 }
 
-/// The network between all machines. The harness breaks and heals it. Clones share it.
+/// The network between all machines, where network faults are injected. Clones share the state.
 #[derive(Clone)]
 pub struct Network(Arc<Mutex<NetState>>);
 
@@ -127,12 +126,12 @@ impl Network {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Draws everything again that is random from now on: see [`World::fork_random`](super::World::fork_random).
+    /// Reseeds the links' randomness: see [`World::fork_random`](super::World::fork_random).
     pub(super) fn fork_random(&self, number: u64) {
         self.lock().links.fork_random(number);
     }
 
-    /// Gives a machine its own address, and this name to the address, from the next look-up on.
+    /// Gives a machine its own address, and maps this name to it from the next lookup on.
     pub fn map(&self, host: &str, node: u32) {
         self.lock().names.map(host, node);
     }
@@ -142,18 +141,17 @@ impl Network {
         self.lock().names.unmap(host);
     }
 
-    /// Adds an address to this name, before the others. No machine answers there, or one that `refuses` connections.
+    /// Prepends a dead address to this name. Connections to it hang, or are refused if `refuses`.
     pub fn add_dead_address(&self, host: &str, refuses: bool) {
         self.lock().names.add_dead_address(host, refuses);
     }
 
-    /// Sets how look-ups of names behave, from the next one on.
+    /// Sets how DNS lookups behave, from the next one on.
     pub fn set_look_ups(&self, look_ups: LookUps) {
         self.lock().names.look_ups = look_ups;
     }
 
-    /// Switches a machine on, and returns a handle for its new process. Ends the process before it, if that
-    /// still runs.
+    /// Switches a machine on, and returns a handle for its new process. Kills the previous one, if it still runs.
     pub fn boot(&self, node: u32) -> SimNet {
         let now = global_now();
         let mut state = self.lock();
@@ -165,19 +163,19 @@ impl Network {
         SimNet { network: self.clone(), node, generation }
     }
 
-    /// The machine's process is killed: its listeners are gone, its connections are reset, and its handles return errors.
+    /// Kills the machine's process: its listeners close, its connections are reset, and its handles return errors.
     pub fn kill(&self, node: u32) {
         self.lock().kill(global_now(), node);
     }
 
-    /// The machine is off: its process is gone and its peers are not notified. Connects to it hang until [`Network::boot`].
+    /// Powers the machine off without notifying its peers. Connects to it hang until [`Network::boot`].
     pub fn power_off(&self, node: u32) {
         let mut state = self.lock();
         state.nodes.entry(node).or_default().off = true;
         state.kill(global_now(), node);
     }
 
-    /// Nothing gets from one machine to the other, not even resets. One way only.
+    /// Blocks everything from one machine to the other, even resets. One way only.
     pub fn block(&self, from: u32, to: u32) {
         self.set_link(from, to, |(_, clogged)| (true, clogged));
     }
@@ -187,7 +185,7 @@ impl Network {
         self.set_link(from, to, |(_, clogged)| (false, clogged));
     }
 
-    /// Everything from one machine to the other is held back, and nothing is lost. One way only.
+    /// Holds back everything from one machine to the other, without loss. One way only.
     pub fn clog(&self, from: u32, to: u32) {
         self.set_link(from, to, |(blocked, _)| (blocked, true));
     }
@@ -216,24 +214,23 @@ impl Network {
         self.lock().refuse(global_now(), from, to, false);
     }
 
-    /// The existing connections between two machines never carry anything again, and neither end is
-    /// notified: a firewall has forgotten them. New ones work. Returns how many there were.
+    /// Makes the existing connections between two machines half-open, as if a firewall had dropped their state: they
+    /// carry nothing, and neither end is notified. New ones work. Returns how many there were.
     pub fn forget_connections(&self, a: u32, b: u32) -> usize {
         self.lock().forget_connections(global_now(), a, b)
     }
 
-    /// What one machine sends to the other on the existing connections is held back, until
-    /// [`Network::release`].
+    /// Holds back the bytes from one machine to the other on the existing connections, until [`Network::release`].
     pub fn detain(&self, from: u32, to: u32) -> StalledConnections {
         StalledConnections { from, ids: self.lock().detain(global_now(), from, to) }
     }
 
-    /// The sender of detained connections learns that they are broken, and may make new ones.
+    /// Gives the sender of detained connections an error on them, so that it may reconnect.
     pub fn strand(&self, detained: &StalledConnections) {
         self.lock().strand(global_now(), detained.from, &detained.ids);
     }
 
-    /// What was detained arrives.
+    /// Delivers the detained bytes.
     pub fn release(&self, detained: &StalledConnections) {
         self.lock().release(global_now(), detained.from, &detained.ids);
     }
@@ -255,19 +252,19 @@ impl Network {
         self.lock().links.set_all(profile);
     }
 
-    /// Each connection carries at most this many bytes in a second from one machine to the other, from the next packet on; `None` is
-    /// no limit besides the profile's.
+    /// Limits the bandwidth of each connection from one machine to the other, from the next packet on; `None` leaves
+    /// only the profile's limit.
     pub fn limit_speed(&self, from: u32, to: u32, bytes_per_sec_max: Option<u64>) {
         self.lock().links.get(from, to).bytes_per_sec_max = bytes_per_sec_max;
     }
 
-    /// Breaks all connections between two machines, each after an arbitrary prefix of the bytes under way, whatever
-    /// the state of the links. Returns how many there were.
+    /// Resets all connections between two machines, each after an arbitrary prefix of the bytes in flight, whatever the
+    /// state of the links. Returns how many there were.
     pub fn reset(&self, a: u32, b: u32) -> usize {
         self.lock().reset(global_now(), a, b)
     }
 
-    /// What happened so far.
+    /// The counters so far.
     pub fn counters(&self) -> NetCounters {
         self.lock().counters.clone()
     }
@@ -308,29 +305,30 @@ impl SimNet {
         Ok(state)
     }
 
-    /// Whether a packet of a handshake gets through. A firewall stops the packets of the connecting machine, but not the answers to it.
+    /// Whether a handshake packet gets through. A firewall stops the connecting machine's packets, but not the
+    /// responses.
     fn passes(&self, state: &mut NetState, from: u32, to: u32) -> bool {
         if from == self.node { state.may_connect(from, to) } else { state.is_open(from, to) }
     }
 
     /// Waits until packets get through, and returns how long a packet takes.
     async fn await_route(&self, from: u32, to: u32, hung: &mut bool) -> io::Result<u64> {
-        let mut alarm: Option<Arc<TimerWaker>> = None;
+        let mut timer: Option<Arc<TimerWaker>> = None;
         poll_fn(|cx| {
             let mut state = self.live()?;
             if self.passes(&mut state, from, to) {
                 return Poll::Ready(Ok(state.links.get(from, to).delay()));
             }
             state.counters.connects_hung += u64::from(!std::mem::replace(hung, true));
-            let alarm = alarm.get_or_insert_default();
-            alarm.set(cx.waker());
-            state.await_change(alarm);
+            let timer = timer.get_or_insert_default();
+            timer.set(cx.waker());
+            state.await_change(timer);
             Poll::Pending
         })
         .await
     }
 
-    /// Sends a packet that is repeated until it arrives, and waits until it has.
+    /// Sends a packet, and retransmits it until it arrives.
     async fn send(&self, from: u32, to: u32, hung: &mut bool) -> io::Result<()> {
         loop {
             let delay = self.await_route(from, to, hung).await?;
@@ -371,7 +369,7 @@ impl Net for SimNet {
         let mut hung = false;
         self.send(self.node, peer, &mut hung).await?;
         let accepted = self.live()?.accepted(global_now(), self.node, peer, port);
-        // Made before the answer arrives, so that the connection is closed if the caller gives up meanwhile.
+        // Created before the response arrives, so that the connection is closed if the caller gives up meanwhile.
         let halves = accepted.map(|id| self.halves(id, 0));
         self.send(peer, self.node, &mut hung).await?;
         halves.ok_or_else(|| {

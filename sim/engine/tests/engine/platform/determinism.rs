@@ -46,7 +46,7 @@ impl Worker for Log {
     }
 }
 
-/// A process that writes everything it receives, and answers once that is durable.
+/// A process that writes everything it receives, and responds once that is durable.
 async fn process(platform: SimPlatform, node: u32) {
     let (queue, (durable, watch)) = (Arc::default(), OrderedWatch::channel(0));
     let log = Log { disk: platform.disk().clone(), queue: Arc::clone(&queue), durable };

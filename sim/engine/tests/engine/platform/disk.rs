@@ -1,4 +1,4 @@
-//! The Disk seam, and the faults of disks.
+//! The simulated disk and its faults.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -72,7 +72,7 @@ fn a_step_is_visible_at_once_and_done_later() {
     });
 }
 
-/// Whenever a kill comes, what is left is the state between two operations; and all such states occur.
+/// A kill at any time leaves the state between two operations, and all such states occur.
 #[test]
 fn a_kill_cuts_between_operations() {
     let mut seen = BTreeSet::new();
@@ -174,7 +174,7 @@ fn replacing_a_file_survives_power_loss_at_any_instant() {
     assert_eq!(seen, [vec![1; 700], vec![2; 1300]].into());
 }
 
-/// The careless way, without a sync before the rename, must lose data in some runs.
+/// A rename without a preceding sync must lose data in some runs.
 #[test]
 fn renaming_an_unsynced_file_can_lose_old_and_new_content() {
     let bad = (0..100).any(|seed| {
@@ -227,7 +227,7 @@ fn retried_sync_does_not_persist_lost_writes() {
                 let file = disk.open(Path::new("/f"), OpenMode::Existing).unwrap();
                 file.write_at(0, b"new").unwrap();
                 assert_eq!(file.sync().unwrap_err().raw_os_error(), Some(5));
-                file.sync().expect("it lies");
+                file.sync().expect("the retry reports success");
             })
             .await;
             assert_eq!(drive.content(Path::new("/f")), Some(b"new".to_vec()), "the cache has it");
@@ -400,7 +400,7 @@ fn a_wake_that_comes_early_is_not_lost() {
     });
 }
 
-/// A snapshot has what was synced, and nothing later. The disks that get it do not share anything.
+/// A snapshot has what was synced, and nothing later. Disks restored from it are independent.
 #[test]
 fn disk_snapshot_restores_onto_independent_disks() {
     run(1, || async {

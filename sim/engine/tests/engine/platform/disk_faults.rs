@@ -1,4 +1,4 @@
-//! Faults that wait for an operation, damage, and cuts at named points.
+//! Traps, corruption, and crash points.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -22,7 +22,7 @@ fn trap(drive: &Drive, nth: u32, kind: TrapKind) {
     drive.set_trap(Trap { nth, kind });
 }
 
-/// Waits for the cut, kills the process, and returns what is left of the file.
+/// Waits for the crash point, kills the process, and returns what is left of the file.
 async fn killed_at_cut(drive: &Drive) -> Option<Vec<u8>> {
     let at = loop {
         match drive.cut() {
@@ -31,7 +31,7 @@ async fn killed_at_cut(drive: &Drive) -> Option<Vec<u8>> {
         }
     };
     SimRuntime::sleep(Duration::from_nanos(at.saturating_sub(global_now()))).await;
-    // A cut holds even if the kill comes late.
+    // The crash point holds even if the kill comes late.
     SimRuntime::sleep(Duration::from_millis(100)).await;
     drive.kill();
     assert!(drive.cut().is_none());
@@ -157,8 +157,8 @@ fn injected_failures_match_operation_and_file_class() {
     });
 }
 
-/// If a directory cannot be synced, the journal of the file system has failed: nothing can be written until it is
-/// mounted again, and then the content is that of the medium.
+/// A failed directory sync means that the file system's journal has failed: nothing can be written until a remount, and
+/// then the content is that of the medium.
 #[test]
 fn failed_directory_sync_makes_disk_read_only_until_remount() {
     let mut seen = BTreeSet::new();
@@ -224,8 +224,8 @@ fn eviction_keeps_dirty_pages() {
     });
 }
 
-/// The process sees what it wrote until its pages leave the cache. Then the block has its old content, and a block that was
-/// misdirected has overwritten another.
+/// The process sees what it wrote until its pages leave the cache. Then the block has its old content, and a block that
+/// was misdirected has overwritten another.
 #[test]
 fn lost_write_keeps_old_block_and_misdirected_write_overwrites_another() {
     let mut misdirected = 0;

@@ -1,4 +1,4 @@
-//! The Net seam, and the faults of networks.
+//! The simulated network and its faults.
 
 use std::io::{self, ErrorKind};
 use std::time::Duration;
@@ -91,7 +91,7 @@ fn bytes_take_the_latency_of_their_link() {
 fn a_block_is_one_way_and_delays() {
     run(1, || async {
         let mut pair = pair(1).await;
-        send(&mut pair.near, b"under way ").await.unwrap();
+        send(&mut pair.near, b"in flight ").await.unwrap();
         pair.network.block(1, 2);
         send(&mut pair.near, b"after").await.unwrap();
         send(&mut pair.far, b"other way").await.unwrap();
@@ -99,7 +99,7 @@ fn a_block_is_one_way_and_delays() {
         assert!(receive(&mut pair.far).await.0.is_empty());
         assert_eq!(pair.network.counters().bytes_delayed, 15);
         pair.network.heal_all();
-        assert_eq!(receive(&mut pair.far).await.0, "under way after");
+        assert_eq!(receive(&mut pair.far).await.0, "in flight after");
     });
 }
 
@@ -127,9 +127,9 @@ fn a_kill_behind_a_block_leaves_a_half_open_connection() {
         drop(pair.far);
         assert!(receive(&mut pair.near).await.1.is_none(), "no reset, no end");
         pair.network.heal_all();
-        assert!(receive(&mut pair.near).await.1.is_none(), "a reset is not repeated");
+        assert!(receive(&mut pair.near).await.1.is_none(), "a reset is not retransmitted");
         send(&mut pair.near, b"are you there").await.expect("it cannot know yet");
-        assert!(is_reset(receive(&mut pair.near).await.1), "an answer to what was sent");
+        assert!(is_reset(receive(&mut pair.near).await.1), "the write provokes a reset");
         assert_eq!(pair.network.counters().half_open, 1);
     });
 }
@@ -142,7 +142,7 @@ fn in_flight_reset_is_lost_when_link_blocks() {
         pair.network.block(2, 1);
         assert!(receive(&mut pair.near).await.1.is_none());
         send(&mut pair.near, b"x").await.expect("half open");
-        assert!(receive(&mut pair.near).await.1.is_none(), "the answer is blocked too");
+        assert!(receive(&mut pair.near).await.1.is_none(), "the reset is blocked too");
         pair.network.unblock(2, 1);
         assert!(is_reset(receive(&mut pair.near).await.1));
     });
@@ -302,7 +302,7 @@ fn forgotten_connections_carry_nothing_and_new_ones_work() {
         let mut listener = b.listen("b:1").await.unwrap();
         let (mut near, (read, write, _)) = (a.connect("b:1").await.unwrap(), listener.accept().await.unwrap());
         let mut far = (read, write);
-        send(&mut near, b"under way").await.unwrap();
+        send(&mut near, b"in flight").await.unwrap();
         assert_eq!(network.forget_connections(1, 2), 1);
         assert_eq!(network.forget_connections(2, 1), 0, "they are forgotten already");
         send(&mut near, b"sent in vain").await.unwrap();
@@ -357,7 +357,7 @@ fn detained_bytes_arrive_after_a_new_connection_is_up() {
         send(&mut far, b"other way").await.unwrap();
         assert_eq!(receive(&mut old).await.0, "other way");
         network.strand(&detained);
-        assert!(is_reset(receive(&mut old).await.1), "the sender is told");
+        assert!(is_reset(receive(&mut old).await.1), "the sender gets an error");
         drop(old);
         let mut new = a.connect("b:1").await.unwrap();
         let (read, write, _) = listener.accept().await.unwrap();

@@ -1,4 +1,4 @@
-//! The Runtime seam.
+//! The simulated runtime.
 
 use std::future::pending;
 use std::sync::Arc;

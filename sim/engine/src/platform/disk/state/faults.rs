@@ -14,9 +14,9 @@ use super::{DiskAction, DiskState, EntryChange, Inode, SimDir};
 /// A fault that waits for an operation of some kind.
 #[derive(Clone, Debug)]
 pub struct Trap {
-    /// It goes off at the n-th such operation, from 1.
+    /// The trap fires at the n-th matching operation, from 1.
     pub nth: u32,
-    /// What it waits for and does.
+    /// The trigger and the fault.
     pub kind: TrapKind,
 }
 
@@ -29,20 +29,20 @@ pub enum TrapKind {
     Fail {
         /// [`OperationKind::Write`] or [`OperationKind::Sync`].
         act: OperationKind,
-        /// The class of files; `None` for any file, and for directories.
+        /// The file class; `None` for any file, and for directories.
         class: Option<FileClass>,
     },
-    /// A sync leaves one block on the medium as it was. If `elsewhere`, the new content is written to another place of the same
-    /// file.
+    /// A sync leaves one block on the medium unchanged. If `elsewhere`, the new content goes to another offset of the
+    /// same file.
     Lose {
-        /// The class of files.
+        /// The file class.
         class: FileClass,
         /// Whether the block is misdirected rather than lost.
         elsewhere: bool,
     },
 }
 
-/// Where the journal is cut.
+/// The crash point at which the journal is cut off.
 #[derive(Clone, Debug)]
 pub struct JournalCut {
     /// The time, in nanoseconds.
@@ -62,11 +62,11 @@ pub struct DiskFailure {
     pub class: FileClass,
     /// The name under which the file was created; empty for a directory.
     pub path: PathBuf,
-    /// Its process has opened the file again since.
+    /// Whether the process has reopened the file since.
     pub over: bool,
 }
 
-/// The content of a disk at some time: a snapshot of the volume, which may be put on another disk.
+/// A snapshot of a volume, which may be restored to any disk.
 #[derive(Debug)]
 pub struct Snapshot(BTreeMap<PathBuf, Vec<SnapshotFile>>);
 
@@ -82,7 +82,7 @@ struct SnapshotFile {
 const BLOCK: u64 = 4096;
 
 impl DiskState {
-    /// Counts the operation for the traps that fit it. Removes and returns one that goes off.
+    /// Counts the operation for the matching traps. Removes and returns one that fires.
     fn trigger(&mut self, fits: impl Fn(&TrapKind) -> bool) -> Option<TrapKind> {
         let mut triggered = None;
         self.traps.retain_mut(|trap| {
@@ -98,7 +98,7 @@ impl DiskState {
         triggered
     }
 
-    /// An operation was recorded in the journal: checks whether the journal is to be cut there.
+    /// Checks whether a newly journaled operation reaches an armed crash point.
     pub(super) fn trigger_cut(
         &mut self,
         start: u64,
@@ -122,7 +122,10 @@ impl DiskState {
     }
 
     fn fails(&mut self, wanted: OperationKind, of: FileClass) -> bool {
-        let fits = |kind: &TrapKind| matches!(kind, TrapKind::Fail { act, class } if *act == wanted && class.is_none_or(|c| c == of));
+        let fits = |kind: &TrapKind| match kind {
+            TrapKind::Fail { act, class } => *act == wanted && class.is_none_or(|class| class == of),
+            _ => false,
+        };
         self.trigger(fits).is_some()
     }
 
@@ -145,7 +148,7 @@ impl DiskState {
         fails
     }
 
-    /// Whether an ordered failure hits the sync of a file, or of a directory.
+    /// Whether an injected failure hits the sync of a file, or of a directory.
     pub(super) fn sync_fails(&mut self, inode: Option<&Arc<Inode>>) -> bool {
         let class = inode.map_or(FileClass::Other, |inode| inode.class);
         let counted = self.fail_syncs > 0;
@@ -164,7 +167,7 @@ impl DiskState {
         self.corruptions.push(CorruptBytes { path, class, file: inode.id, what, offset, len });
     }
 
-    /// What a sync does that reports success.
+    /// Performs a sync that reports success.
     pub(super) fn sync_content(&mut self, at: u64, inode: &Arc<Inode>) {
         let fits = |kind: &TrapKind| matches!(kind, TrapKind::Lose { class, .. } if *class == inode.class);
         if self.traps.is_empty() || !inode.content().has_unsynced_writes() {
@@ -190,7 +193,7 @@ impl DiskState {
         self.wake.wake();
     }
 
-    /// Counts the crash points at which a cut at this time is.
+    /// Counts the crash points that a crash at this time matches.
     fn count_points(&mut self, now: u64) {
         let mut steps = BTreeSet::new();
         for op in self.pending.values() {
@@ -305,7 +308,7 @@ impl DiskState {
         Snapshot(dirs.collect())
     }
 
-    /// The disk is replaced by one with this content and without faults.
+    /// Replaces the disk with a fault-free one that has this content.
     pub(in super::super) fn exchange(&mut self, now: u64, snapshot: &Snapshot) {
         self.wipe(now);
         (self.read_only, self.cut) = (false, None);
@@ -328,7 +331,7 @@ impl DiskState {
         let before = std::mem::replace(&mut self.profile, profile).op_ns;
         let after = self.profile.op_ns;
         if after < before {
-            // A disk that is stalled stays so.
+            // A stalled disk stays stalled.
             let from = now.max(self.stalled_until);
             let sooner = |at: u64| at.min(from) + at.saturating_sub(from) * after / before;
             for op in self.pending.values_mut() {
@@ -342,7 +345,7 @@ impl DiskState {
 
     pub(in super::super) fn stall(&mut self, now: u64, duration: u64) {
         self.settle(now);
-        // A disk that is stalled already stays so until the later end: stalls do not add up.
+        // A stalled disk stays stalled until the later end: stalls do not add up.
         let longer = (now + duration).saturating_sub(self.stalled_until.max(now));
         for op in self.pending.values_mut() {
             op.due += longer;
@@ -359,7 +362,7 @@ impl DiskState {
         self.event(now, "disk stall", "", [duration, 0], &[]);
     }
 
-    /// Damages bytes, unnoticed by the process. Returns which ones changed.
+    /// Corrupts bytes without the process noticing. Returns the changed offsets.
     pub(in super::super) fn corrupt(
         &mut self,
         now: u64,

@@ -206,10 +206,9 @@ pub(super) struct DiskState {
     pub(super) cut: Option<JournalCut>,
     pub(super) failures: Vec<DiskFailure>,
     pub(super) corruptions: Vec<CorruptBytes>,
-    /// Rung when the harness has to look at this disk.
+    /// Signalled when the nemesis must poll this disk.
     pub(super) wake: SimWake,
-    /// A directory could not be synced: the journal of the file system has failed, and nothing can be written
-    /// until it is mounted again.
+    /// A directory sync has failed, and with it the file system's journal: nothing can be written until a remount.
     read_only: bool,
     trace: Trace,
     rng: SplitMix,
@@ -224,7 +223,7 @@ pub(super) struct DiskState {
     stalled_until: u64,
 }
 
-/// A step whose journal was cut is looked at again after this many nanoseconds; its process has ended by then.
+/// How long a step waits after a crash point; its process has ended by then.
 const AFTER_CUT_NS: u64 = 1_000_000_000;
 
 fn eio() -> io::Error {
@@ -333,7 +332,7 @@ impl DiskState {
         let mut due: Vec<_> = due.map(|(number, op)| (op.due, *number)).collect();
         due.sort_unstable();
         for (_, number) in due {
-            let op = self.pending.remove(&number).expect("it was there a moment ago");
+            let op = self.pending.remove(&number).expect("the operation is pending");
             self.take_effect(op);
         }
     }
@@ -395,8 +394,8 @@ impl DiskState {
         self.dirs.values().any(|dir| dir.cache.values().chain(dir.durable.values()).any(|inode| inode.id == id))
     }
 
-    /// An open file is closed. If it has no name any more, the disk frees its space now. On a
-    /// real disk that takes tens of milliseconds: no task may wait for it, nor any thread that holds a lock which tasks take.
+    /// Checks the close of a file. Closing an unlinked file frees its space, which takes tens of milliseconds on a real
+    /// disk: no task may wait for that, nor any thread that holds a lock which tasks take.
     pub(super) fn check_close(&self, inode: &Inode) {
         if !self.dirs.values().any(|dir| dir.cache.values().any(|named| named.id == inode.id)) {
             self.check_in_step("closing", &inode.label);
@@ -423,7 +422,7 @@ impl DiskState {
 
     /// Makes a directory change visible and records it in the journal.
     fn change_entry(&mut self, dir: &Path, change: EntryChange) {
-        let entries = self.dirs.get_mut(dir).expect("the caller looked");
+        let entries = self.dirs.get_mut(dir).expect("the caller has found the directory");
         change.apply(&mut entries.cache);
         let duration = self.rng.skewed(self.profile.op_ns, self.profile.op_ns * 4);
         self.record(duration, DiskAction::Entry { dir: dir.to_owned(), change });

@@ -1,10 +1,10 @@
-//! What goes wrong on the network.
+//! Network faults.
 
 use super::{HELD, NetState, SimConnection, StreamEnd};
 use crate::trace::Event;
 
 impl NetState {
-    /// The node's process ends. If the machine is off, its peers do not notice.
+    /// Ends the node's process. If the machine is off, its peers do not notice.
     pub(in super::super) fn kill(&mut self, now: u64, node: u32) {
         let state = self.nodes.entry(node).or_default();
         state.generation += 1;
@@ -54,7 +54,7 @@ impl NetState {
         })
     }
 
-    /// The existing connections between two machines never carry anything again, and neither end is notified.
+    /// Makes the existing connections between two machines half-open.
     pub(in super::super) fn forget_connections(&mut self, now: u64, a: u32, b: u32) -> usize {
         let mut forgotten = 0;
         for (_, connection) in self.between(a, b) {
@@ -74,7 +74,7 @@ impl NetState {
         forgotten
     }
 
-    /// What one machine sends to the other on the existing connections is held back from now on. Returns these connections.
+    /// Holds back the bytes from one machine to the other on the existing connections, which it returns.
     pub(in super::super) fn detain(&mut self, now: u64, from: u32, to: u32) -> Vec<u64> {
         let mut detained = Vec::new();
         for (id, connection) in self.between(from, to) {
@@ -89,7 +89,7 @@ impl NetState {
         detained
     }
 
-    /// The sender of a detained connection learns that it is broken; its bytes stay on the way.
+    /// Gives the sender of detained connections an error on them; their bytes stay in flight.
     pub(in super::super) fn strand(&mut self, now: u64, from: u32, ids: &[u64]) {
         for id in ids {
             let Some(connection) = self.connections.get_mut(id).filter(|found| !found.forgotten) else { continue };
@@ -106,7 +106,7 @@ impl NetState {
         }
     }
 
-    /// The detained bytes continue, and arrive after those of newer connections.
+    /// Releases the detained bytes, which arrive after those of newer connections.
     pub(in super::super) fn release(&mut self, now: u64, from: u32, ids: &[u64]) {
         for id in ids {
             let Some(connection) = self.connections.get_mut(id).filter(|found| !found.forgotten) else { continue };
@@ -135,7 +135,7 @@ impl NetState {
         }
     }
 
-    /// Sets whether a link is blocked or clogged, and holds or releases what is under way.
+    /// Sets whether a link is blocked or clogged, and holds or releases the packets in flight.
     pub(in super::super) fn set_link(&mut self, now: u64, from: u32, to: u32, blocked: bool, clogged: bool) {
         let link = self.links.get(from, to);
         if (link.blocked, link.clogged) == (blocked, clogged) {

@@ -19,7 +19,7 @@ use crate::trace::{Event, Trace};
 const HELD: u64 = u64::MAX;
 /// The largest number of bytes that one read takes.
 const READ_BYTES_MAX: usize = 256 << 10;
-/// The capacity of a new read buffer; a buffer with less room is replaced.
+/// The capacity of a new read buffer, and the free space below which a buffer is replaced.
 const BUFFER_BYTES: usize = 64 << 10;
 const FREE_BYTES_MIN: usize = 4 << 10;
 
@@ -31,7 +31,7 @@ pub(super) struct Link {
     pub(super) clogged: bool,
     /// New connections hang; existing ones work.
     pub(super) refuses: bool,
-    /// Each connection carries only this many bytes in a second, whatever the profile says.
+    /// A bandwidth limit for each connection, in addition to the profile's.
     pub(super) bytes_per_sec_max: Option<u64>,
     rng: SplitMix,
 }
@@ -130,8 +130,8 @@ struct SimPipe {
 }
 
 impl SimPipe {
-    /// Ends the stream at `due` with a reset, after an arbitrary prefix of the bytes under way. Returns whether that cuts a
-    /// packet in two.
+    /// Ends the stream at `due` with a reset, after an arbitrary prefix of the bytes in flight. Returns whether that
+    /// splits a packet.
     fn cut(&mut self, due: u64, rng: &mut SplitMix) -> bool {
         let alive: usize = self.packets.iter().filter(|(due, _)| *due != HELD).map(|(_, data)| data.len()).sum();
         let mut keep = rng.below(alive as u64 + 1) as usize;
@@ -149,7 +149,7 @@ impl SimPipe {
         mid_packet
     }
 
-    /// The link closes: packets that have not arrived are held back. Returns how many bytes that is.
+    /// Holds back the packets that have not arrived, as the link closes. Returns how many bytes that is.
     fn hold(&mut self, now: u64, blocked: bool) -> usize {
         let mut held = 0;
         for (due, data) in self.packets.iter_mut().filter(|(due, _)| *due > now) {
@@ -157,7 +157,7 @@ impl SimPipe {
             held += data.len();
         }
         match &mut self.end {
-            // A reset is never repeated.
+            // A reset is never retransmitted.
             Some((due, StreamEnd::Reset)) if *due > now && blocked => self.end = None,
             Some((due, _)) if *due > now => *due = HELD,
             _ => {}
@@ -227,7 +227,7 @@ pub(super) struct NetState {
     trace: Trace,
     connections: BTreeMap<u64, SimConnection>,
     last_connection: u64,
-    /// Woken when a link opens or a machine continues.
+    /// Woken when a link opens or a machine boots.
     connecting: Vec<Arc<TimerWaker>>,
 }
 
@@ -266,15 +266,15 @@ impl NetState {
         self.is_open(from, to) && !self.links.get(from, to).refuses
     }
 
-    /// Rings the alarm the next time that a link opens or a machine continues.
-    pub(super) fn await_change(&mut self, alarm: &Arc<TimerWaker>) {
-        self.connecting.retain(|waiting| Arc::strong_count(waiting) > 1 && !Arc::ptr_eq(waiting, alarm));
-        self.connecting.push(alarm.clone());
+    /// Wakes `timer` the next time that a link opens or a machine boots.
+    pub(super) fn await_change(&mut self, timer: &Arc<TimerWaker>) {
+        self.connecting.retain(|waiting| Arc::strong_count(waiting) > 1 && !Arc::ptr_eq(waiting, timer));
+        self.connecting.push(timer.clone());
     }
 
     pub(super) fn changed(&mut self) {
-        for alarm in std::mem::take(&mut self.connecting) {
-            alarm.notify();
+        for timer in std::mem::take(&mut self.connecting) {
+            timer.notify();
         }
         let half_open = self.connections.iter().filter(|(_, connection)| {
             (0..2).any(|side| connection.is_gone(1 - side) && connection.pipes[side].in_flight > 0)
@@ -284,7 +284,7 @@ impl NetState {
         }
     }
 
-    /// A connection request has arrived. Returns the connection, or `None` if no process listens.
+    /// Handles a connection request. Returns the connection, or `None` if no process listens.
     pub(super) fn accepted(&mut self, now: u64, from: u32, to: u32, port: u16) -> Option<u64> {
         let listening = self.nodes.get_mut(&to)?.listeners.get_mut(&port)?;
         self.last_connection += 1;
@@ -314,7 +314,7 @@ impl NetState {
         Poll::Pending
     }
 
-    /// The process no longer listens: connections that were not accepted are reset.
+    /// Closes a listener: connections that were not accepted are reset.
     pub(super) fn unlisten(&mut self, now: u64, node: u32, port: u16) {
         let listening = self.nodes.get_mut(&node).and_then(|node| node.listeners.remove(&port));
         for id in listening.into_iter().flat_map(|listening| listening.backlog) {
@@ -432,7 +432,7 @@ impl NetState {
         Poll::Ready(Ok(()))
     }
 
-    /// Bytes were sent to an end that is gone: a reset comes back, if both directions are open.
+    /// Responds with a reset to bytes that were sent to a closed end, if both directions are open.
     fn reset_if_peer_gone(&mut self, now: u64, id: u64) {
         for side in 0..2 {
             let Some(connection) = self.connections.get(&id) else { return };
@@ -452,7 +452,7 @@ impl NetState {
         }
     }
 
-    /// The process closed its sending half: the end of the stream follows its bytes.
+    /// Closes the sending half: the end of the stream follows its bytes.
     pub(super) fn close_write(&mut self, now: u64, id: u64, side: usize) {
         let Some(connection) = self.connections.get_mut(&id).filter(|connection| connection.sides[side].writing) else {
             return;
@@ -478,7 +478,7 @@ impl NetState {
         }
     }
 
-    /// Drops a connection that both sides have closed. Answers bytes that were sent to a side that is gone.
+    /// Drops a connection that both sides have closed. Resets one that has bytes in flight to a closed side.
     fn drop_if_closed(&mut self, now: u64, id: u64, side: usize) {
         match self.connections.get(&id).map(|connection| [connection.is_gone(side), connection.is_gone(1 - side)]) {
             Some([true, true]) => _ = self.connections.remove(&id),
@@ -487,7 +487,7 @@ impl NetState {
         }
     }
 
-    /// The process at one side died: the other side gets a reset, unless no packet arrives there.
+    /// Handles the death of one side's process: the other side gets a reset, unless no packet can reach it.
     fn abandon(&mut self, now: u64, id: u64, side: usize) {
         let Some(connection) = self.connections.get_mut(&id).filter(|connection| !connection.is_gone(side)) else {
             return;
