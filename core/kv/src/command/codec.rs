@@ -62,12 +62,12 @@ impl KvCommand {
         if legacy::is_v0(version, bytes) {
             return legacy::decode_v0(bytes);
         }
-        let message = proto::Command::decode(bytes.clone()).map_err(|_| Malformed("not an action"))?;
+        let decode = if version < UNIFIED { legacy::decode_v1 } else { proto::Command::decode };
+        let message = decode(bytes.clone()).map_err(|_| Malformed("not an action"))?;
         if message.encoded_len() != bytes.len() {
             return Err(UNKNOWN_PARTS);
         }
         let command = match message.kind.ok_or(Malformed("an empty action"))? {
-            proto::Kind::Put(_) | proto::Kind::Delete(_) if version < UNIFIED => return Err(UNKNOWN_PARTS),
             proto::Kind::Put(proto::Put { request, condition, ttl_s, is_document, with_version }) => {
                 Self::Put(PutCommand {
                     request,

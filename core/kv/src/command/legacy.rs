@@ -68,6 +68,11 @@ pub(crate) fn decode_v0(bytes: &Bytes) -> Result<KvCommand, Malformed> {
     })
 }
 
+/// Skips the fields of later versions without parsing them: the error text must be the one that old binaries return.
+pub(super) fn decode_v1(bytes: Bytes) -> Result<proto::Command, prost::DecodeError> {
+    CommandV1::decode(bytes).map(|message| proto::Command { kind: message.kind })
+}
+
 impl TryFrom<PutV2> for PutCommand {
     type Error = Malformed;
 
@@ -145,6 +150,12 @@ struct PutV0 {
     key: Bytes,
     #[prost(bytes = "bytes", tag = "2")]
     value: Bytes,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct CommandV1 {
+    #[prost(oneof = "proto::Kind", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17")]
+    kind: Option<proto::Kind>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

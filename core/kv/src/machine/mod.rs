@@ -86,11 +86,14 @@ fn write(context: &Context, bytes: &Bytes, state: &mut dyn StateMut) -> Bytes {
     let current = if current.is_sweeping { sweep::before_write(state, context.version, current) } else { current };
     let history =
         (context.version >= HISTORY).then(|| limit_history(state, context, current, Trigger::Write)).flatten();
-    let outcome = match KvCommand::decode_in(context.version, bytes) {
-        Ok(command) => apply::apply(context, command, current, history, state),
+    let command = match KvCommand::decode_in(context.version, bytes) {
+        Ok(command) => command,
         Err(malformed) => return legacy::invalid(current.revision, malformed.0),
     };
-    if context.version >= BOUNDED && (current.is_sweeping || history.is_some_and(|history| history.is_compacting())) {
+    let is_single_key = matches!(command, KvCommand::Put(_) | KvCommand::Delete { .. });
+    let has_backlog = current.is_sweeping || history.is_some_and(|history| history.is_compacting());
+    let outcome = apply::apply(context, command, current, history, state);
+    if context.version >= BOUNDED && has_backlog && !is_single_key {
         compaction::keep_pace(state, current);
     }
     let response = KvResponse { revision: revision(state), outcome };

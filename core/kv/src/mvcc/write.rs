@@ -153,7 +153,7 @@ impl<'a> WriteTxn<'a> {
 
 /// Puts a JSON document into a store that keeps no history.
 pub(crate) fn put_without_history(state: &mut dyn StateMut, current: RevisionCounter, request: &PutRequest) -> Record {
-    let (revision, old) = (current.revision + 1, history::stored_record(state, &request.key));
+    let (revision, old) = (current.revision + 1, history::current(state, &request.key));
     let (create_revision, version) = old.map_or((revision, 1), |old| (old.create_revision, old.version + 1));
     let (at, links) = (Revision { main: revision, sub: 0 }, SkipLinks::short(version));
     let record =
@@ -165,7 +165,7 @@ pub(crate) fn put_without_history(state: &mut dyn StateMut, current: RevisionCou
 
 /// Deletes a key from a store that keeps no history. Returns whether it existed.
 pub(crate) fn delete_without_history(state: &mut dyn StateMut, current: RevisionCounter, key: &[u8]) -> bool {
-    let exists = history::stored_record(state, key).is_some();
+    let exists = history::current(state, key).is_some();
     if exists {
         state.delete(&row(RECORD, key));
         RevisionCounter { revision: current.revision + 1, ..RevisionCounter::default() }.write(state);
