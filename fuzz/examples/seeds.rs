@@ -20,7 +20,7 @@ use quorate_core::{
 };
 use quorate_kv::api::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest};
 use quorate_kv::json::{self, Json};
-use quorate_kv::{Command, Condition, Document, Outcome, Response as KvResponse};
+use quorate_kv::{Condition, Document, KvCommand, KvError, KvOutcome, KvResponse, PutCommand, UNIFIED};
 
 const LOG: LogIdentity = LogIdentity { uuid: 0xfeed, node_id: NodeId(7) };
 
@@ -191,21 +191,29 @@ fn commands() {
     let document = |text: &'static str| Document::parse(&Bytes::from_static(text.as_bytes())).expect("it is JSON");
     let text = r#" {"a":[1,-0.5e7,"\u00e9"],"b":null} "#;
     let key = Bytes::from_static(b"key");
-    let put = |condition| Command::Put { key: key.clone(), document: document(text), condition }.encode();
-    let delete = |condition| Command::Delete { key: key.clone(), condition }.encode();
-    write("kv_command", "put", put(None));
-    write("kv_command", "delete", delete(None));
-    write("kv_command", "put-absent", put(Some(Condition::Absent)));
-    write("kv_command", "put-unchanged", put(Some(Condition::ChangedAt(vec![3, 300]))));
-    write("kv_command", "delete-present", delete(Some(Condition::Present)));
-    write("kv_command", "delete-changed", delete(Some(Condition::NotChangedAt(vec![3]))));
-    for (name, outcome) in [
-        ("put-done", Outcome::Put { create_revision: 3, version: 2 }),
-        ("delete-done", Outcome::Delete { deleted: true }),
-        ("missed", Outcome::Missed { mod_revision: Some(7) }),
-        ("invalid", Outcome::Invalid { reason: "no".to_owned() }),
+    let put = |condition| KvCommand::Put(PutCommand::document(key.clone(), document(text), condition));
+    let delete = |condition| KvCommand::Delete { key: key.clone(), condition };
+    for (name, command) in [
+        ("put", put(None)),
+        ("delete", delete(None)),
+        ("put-absent", put(Some(Condition::Absent))),
+        ("put-unchanged", put(Some(Condition::ChangedAt(vec![3, 300])))),
+        ("delete-present", delete(Some(Condition::Present))),
+        ("delete-changed", delete(Some(Condition::NotChangedAt(vec![3])))),
     ] {
-        write("kv_command", name, KvResponse { revision: 9, outcome }.encode());
+        write("kv_command", name, command.encode_for(0));
+        write("kv_command", &format!("{name}-v5"), command.encode_for(UNIFIED));
+    }
+    let created = KvOutcome::Put { create_revision: 3, version: 2, prev_kv: None };
+    // No public function encodes a response of machine version 0.
+    for (name, outcome, v0) in [
+        ("put-done", Ok(created), &b"\x12\x04\x08\x03\x10\x02"[..]),
+        ("delete-done", Ok(KvOutcome::Delete { deleted: true }), b"\x1a\x02\x08\x01"),
+        ("missed", Ok(KvOutcome::ConditionFailed { mod_revision: Some(7) }), b"\x2a\x02\x08\x07"),
+        ("invalid", Err(KvError::InvalidCommand), b"\x22\x04\x0a\x02no"),
+    ] {
+        write("kv_command", &format!("{name}-v5"), KvResponse { revision: 9, outcome }.encode());
+        write("kv_command", name, [&b"\x08\x09"[..], v0].concat());
     }
     write("kv_command", "document", text);
     let put = [&[0, 1, 2][..], b"12k"].concat();

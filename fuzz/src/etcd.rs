@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::{DecodeError, Message};
 use quorate_core::{Context, LogId, StateMachine, Work};
-use quorate_kv::api::{Event, EventType, KeyValue, RangeRequest, Request, TxnRequest};
+use quorate_kv::api::{Event, EventType, KeyValue, PutRequest, RangeRequest, Request, TxnRequest};
 use quorate_kv::{
     self as kv, IdempotentCommand, IdempotentResponse, Kv, KvCommand, KvOutcome, KvResponse, PutCommand, Retention,
     Settings,
@@ -62,7 +62,7 @@ impl Store {
         let id = first.cast_signed();
         match kind % 13 {
             0 => self.txn(single(Request::Range(Message::decode(bytes)?))),
-            1 => self.txn(single(Request::Put(Message::decode(bytes)?))),
+            1 => drop(self.execute(&KvCommand::Put(PutRequest::decode(bytes)?.into()))),
             2 => self.txn(single(Request::DeleteRange(Message::decode(bytes)?))),
             3 => self.txn(Message::decode(bytes)?),
             4 => drop(self.execute(&KvCommand::Compact { revision: id })),
@@ -72,7 +72,7 @@ impl Store {
             8 => drop(self.execute(&KvCommand::SetRetention(Retention { seconds: first, bytes: second }))),
             10 => {
                 let (key, value) = (Bytes::copy_from_slice(numbers.bytes(2)), Bytes::copy_from_slice(bytes));
-                let mut put = PutCommand::from(kv::api::PutRequest { key, value, lease: id, ..Default::default() });
+                let mut put = PutCommand::from(PutRequest { key, value, lease: id, ..Default::default() });
                 put.ttl_s = second.cast_signed();
                 self.execute(&KvCommand::Put(put));
             }

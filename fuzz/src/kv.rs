@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_core::{Context, LogId, StateMachine};
-use quorate_kv::{self as kv, Command, Condition, Document, Kv, Outcome, Response, Scan};
+use quorate_kv::api::KeyValue;
+use quorate_kv::{self as kv, Condition, Document, Kv, KvCommand, KvOutcome, KvResponse, Listing, PutCommand, UNIFIED};
 
 use super::input::Input;
 
@@ -14,11 +15,14 @@ type Map = BTreeMap<Bytes, Bytes>;
 /// panics, what decodes survives encoding, a document is kept to the byte, and revisions count the writes.
 pub fn kv_command(data: &[u8]) {
     let whole = Bytes::copy_from_slice(data);
-    if let Ok(command) = Command::decode(&whole) {
-        assert_eq!(Command::decode(&command.encode()), Ok(command));
+    if let Ok(command) = KvCommand::decode(&whole) {
+        if command.version() == 0 {
+            assert_eq!(KvCommand::decode(&command.encode_for(0)).as_ref(), Ok(&command));
+        }
+        assert_eq!(KvCommand::decode(&command.encode()), Ok(command));
     }
-    if let Ok(response) = Response::decode(&whole) {
-        assert_eq!(Response::decode(&response.encode()), Ok(response));
+    if let Ok(response) = KvResponse::decode(&whole) {
+        assert_eq!(KvResponse::decode(&response.clone().encode()), Ok(response));
     }
     if let Ok(document) = Document::parse(&whole) {
         let bytes = document.bytes();
@@ -31,10 +35,11 @@ pub fn kv_command(data: &[u8]) {
         apply(&mut input, &mut state);
     }
     edits(data);
-    let prefix = &data[..data.len().min(2)];
-    let scan = Scan { prefix, after: data.get(1..3), items_max: 3, bytes_max: 100 };
-    let page = kv::list(&state, scan);
-    assert!(page.items.len() <= 3 && page.items.iter().all(|item| item.key.starts_with(prefix)));
+    let prefix = whole.slice(..data.len().min(2));
+    let after = data.get(1..3).map(Bytes::copy_from_slice);
+    let listing = Listing { prefix, after, items_max: 3, bytes_max: 100, ..Listing::default() };
+    let page = listing.page(&state).expect("the current revision is readable");
+    assert!(page.kvs.len() <= 3 && page.kvs.iter().all(|item| item.key.starts_with(&listing.prefix)));
 }
 
 /// A condition; `None` for most kinds.
@@ -48,61 +53,66 @@ fn condition(kind: u8, input: &mut Input<'_>) -> Option<Condition> {
     }
 }
 
-fn holds(condition: Option<Condition>, mod_revision: Option<u64>) -> bool {
-    condition.is_none_or(|condition| condition.holds(mod_revision))
-}
-
-fn mod_revision(state: &Map, key: &[u8]) -> Option<u64> {
-    kv::get(state, key).map(|item| item.mod_revision)
+fn get(state: &Map, key: &Bytes) -> Option<KeyValue> {
+    kv::stored(state, key, None).expect("the current revision is readable").map(|stored| stored.kv)
 }
 
 fn apply(input: &mut Input<'_>, state: &mut Map) {
     let (kind, key_len, len) = (input.u8(), usize::from(input.u8() % 8), usize::from(input.u8()));
-    let command = match (kind % 4, Document::parse(&Bytes::copy_from_slice(input.bytes(len)))) {
+    let bytes = match (kind % 4, Document::parse(&Bytes::copy_from_slice(input.bytes(len)))) {
         (0, Ok(document)) => {
             let key = Bytes::copy_from_slice(input.bytes(key_len));
-            Command::Put { key, document, condition: condition(kind / 4, input) }.encode()
+            KvCommand::Put(PutCommand::document(key, document, condition(kind / 4, input))).encode_for(0)
         }
         (1, _) => {
             let key = Bytes::copy_from_slice(input.bytes(key_len));
-            Command::Delete { key, condition: condition(kind / 4, input) }.encode()
+            KvCommand::Delete { key, condition: condition(kind / 4, input) }.encode_for(0)
         }
         _ => Bytes::copy_from_slice(input.bytes(len)),
     };
-    let before = state.clone();
-    let mut replica = state.clone();
-    let answer = Kv.apply(&Context::new(LogId::default()), &command, state);
-    assert_eq!(
-        (Kv.apply(&Context::new(LogId::default()), &command, &mut replica), &replica),
-        (answer.clone(), &*state)
-    );
-    let response = Response::decode(&answer).expect("the machine answers with a response");
-    let writes = match (response.outcome, Command::decode(&command)) {
-        (Outcome::Put { create_revision, version }, Ok(Command::Put { key, document, condition })) => {
-            assert!(holds(condition, mod_revision(&before, &key)));
-            let item = kv::get(state, &key).expect("it was put");
-            assert_eq!((item.value, item.mod_revision), (document.into_bytes(), response.revision));
-            assert_eq!((item.create_revision, item.version), (create_revision, version));
+    let (before, mut replica, context) = (state.clone(), state.clone(), Context::new(LogId::default()));
+    let response = Kv.apply(&context, &bytes, state);
+    assert_eq!((Kv.apply(&context, &bytes, &mut replica), &replica), (response.clone(), &*state));
+    let response = KvResponse::decode(&response).expect("a response");
+    assert_eq!(response.revision, kv::revision(state));
+    let Ok(outcome) = &response.outcome else { return assert_eq!(*state, before) };
+
+    let command = KvCommand::decode(&bytes).expect("the command was applied");
+    let writes = check_outcome(&command, outcome, &before, state);
+    assert_eq!(response.revision, kv::revision(&before) + writes);
+
+    // The newest encoding has the same effect.
+    let mut upgraded = before;
+    let unified = Kv.apply(&context.as_version(UNIFIED), &command.encode(), &mut upgraded);
+    assert_eq!((KvResponse::decode_for(&command, &unified), &upgraded), (Ok(response), &*state));
+}
+
+/// Returns the number of revisions that the command must have created.
+fn check_outcome(command: &KvCommand, outcome: &KvOutcome, before: &Map, after: &Map) -> u64 {
+    let (key, condition) = match command {
+        KvCommand::Put(put) => (&put.request.key, &put.condition),
+        KvCommand::Delete { key, condition } => (key, condition),
+        other => panic!("version 0 has applied {other:?}"),
+    };
+    let previous = get(before, key).map(|item| item.mod_revision.unsigned_abs());
+    let holds = condition.as_ref().is_none_or(|condition| condition.holds(previous));
+    match (outcome, command) {
+        (KvOutcome::Put { create_revision, version, prev_kv: None }, KvCommand::Put(put)) if holds => {
+            let item = get(after, key).expect("the key exists");
+            let numbers = [item.create_revision, item.mod_revision, item.version].map(i64::unsigned_abs);
+            assert_eq!((&item.value, numbers), (&put.request.value, [*create_revision, kv::revision(after), *version]));
             1
         }
-        (Outcome::Delete { deleted }, Ok(Command::Delete { key, condition })) => {
-            assert!(holds(condition, mod_revision(&before, &key)));
-            assert!(kv::get(state, &key).is_none() && deleted == kv::get(&before, &key).is_some());
-            u64::from(deleted)
+        (KvOutcome::Delete { deleted }, KvCommand::Delete { .. }) if holds => {
+            assert!(get(after, key).is_none() && *deleted == previous.is_some());
+            u64::from(*deleted)
         }
-        (Outcome::Missed { mod_revision: present }, Ok(command)) => {
-            assert_eq!((&*state, present), (&before, mod_revision(&before, command.key())));
-            assert!(!holds(command.condition().cloned(), present));
+        (KvOutcome::ConditionFailed { mod_revision }, _) if !holds => {
+            assert_eq!((after, *mod_revision), (before, previous));
             0
         }
-        (Outcome::Invalid { .. }, _) => {
-            assert_eq!(*state, before);
-            0
-        }
-        other => panic!("the answer is to another command: {other:?}"),
-    };
-    assert_eq!(response.revision, kv::revision(&before) + writes);
-    assert_eq!(response.revision, kv::revision(state));
+        other => panic!("the outcome does not match the command: {other:?}"),
+    }
 }
 
 /// Signed commands and edits: nothing panics, and what is barred changes nothing.

@@ -23,7 +23,7 @@ use quorate_core::log::recovery::scan_segment;
 use quorate_core::log::writer::{LogOptions, LogWriter, Resume, WriteStep};
 use quorate_core::wire::AppendRequest;
 use quorate_core::{Entry, LogId, NodeId, Payload, Vote};
-use quorate_kv::{self as kv, Command, Document, Kv, Scan};
+use quorate_kv::{self as kv, Document, Kv, KvCommand, Listing, PutCommand};
 use tokio::runtime::Runtime;
 
 type Store = StateMachineStore<TokioPlatform>;
@@ -45,7 +45,8 @@ fn key(number: u64) -> Bytes {
 fn command(number: u64) -> Bytes {
     let value = format!("\"{}\"", "v".repeat(VALUE_BYTES - 2));
     let document = Document::parse(&value.into()).expect("a JSON string");
-    Command::Put { key: key(number), document, condition: None }.encode()
+    // The store of these benchmarks stays at machine version 0.
+    KvCommand::Put(PutCommand::document(key(number), document, None)).encode_for(0)
 }
 
 fn entries(from: u64, count: u64) -> Vec<Entry> {
@@ -66,7 +67,7 @@ fn request() -> AppendRequest {
 #[divan::bench]
 fn command_decode(bencher: Bencher<'_, '_>) {
     let bytes = command(1);
-    bencher.bench_local(|| Command::decode(divan::black_box(&bytes)));
+    bencher.bench_local(|| KvCommand::decode(divan::black_box(&bytes)));
 }
 
 #[divan::bench]
@@ -170,13 +171,13 @@ fn get(bencher: Bencher<'_, '_>) {
     let runtime = Runtime::new().expect("a runtime");
     let (store, _) = filled(&runtime);
     let key = key(77);
-    bencher.bench_local(|| kv::get(&store.view(), divan::black_box(&key)));
+    bencher.bench_local(|| kv::stored(&store.view(), divan::black_box(&key), None));
 }
 
 #[divan::bench]
 fn list_100_keys(bencher: Bencher<'_, '_>) {
     let runtime = Runtime::new().expect("a runtime");
     let (store, _) = filled(&runtime);
-    let scan = Scan { prefix: b"", after: Some(b"0"), items_max: 100, bytes_max: 1 << 20 };
-    bencher.counter(ItemsCount::new(100_u32)).bench_local(|| kv::list(&store.view(), scan).items.len());
+    let listing = Listing { after: Some("0".into()), items_max: 100, bytes_max: 1 << 20, ..Listing::default() };
+    bencher.counter(ItemsCount::new(100_u32)).bench_local(|| listing.page(&store.view()).map(|page| page.kvs.len()));
 }

@@ -27,8 +27,8 @@ const QUOTED_BYTES: usize = 80;
 /// let mut state = import.store();
 /// let kv = KeyValue { key: "a".into(), value: "1".into(), create_revision: 5, mod_revision: 80, version: 3, lease: 0 };
 /// state.extend(import.key(&kv)?);
-/// assert_eq!(quorate_kv::get(&state, b"a").map(|kv| kv.mod_revision), Some(80));
-/// # Ok::<(), quorate_kv::NotImported>(())
+/// assert_eq!(quorate_kv::stored(&state, &kv.key, None)?.map(|stored| stored.kv), Some(kv));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Copy, Debug)]
 pub struct Import {
@@ -135,7 +135,7 @@ mod tests {
         for (now_ms, is_there, revision) in [(9_999, true, 90), (10_000, false, 91)] {
             let context = Context::new(LogId::default()).at(Duration::from_millis(now_ms));
             expiry::expire(&mut state, &context, quorate_core::Work::UNLIMITED);
-            assert_eq!((crate::get(&state, b"a").is_some(), crate::revision(&state)), (is_there, revision));
+            assert_eq!((crate::value_len(&state, b"a").is_some(), crate::revision(&state)), (is_there, revision));
         }
     }
 

@@ -1,23 +1,38 @@
-//! Compares the machine with a simple model.
+//! Tests a store without a history against a simple model, in the oldest and the newest encoding.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use quorate_core::{Context, LogId, StateMachine};
 
-use quorate_core::{Context, LogId};
-
-use super::*;
+use crate::api::{KeyValue, PutRequest};
+use crate::command::legacy;
+use crate::{
+    BOUNDED, Condition, Document, KEY_BYTES_MAX, Kv, KvCommand, KvError, KvOutcome, KvResponse, Listing, PutCommand,
+    UNIFIED, keeps_history, revision, stored,
+};
 
 type Map = BTreeMap<Bytes, Bytes>;
 
-fn document(text: &str) -> Document {
-    Document::parse(&Bytes::copy_from_slice(text.as_bytes())).expect("a JSON document")
+const VERSIONS: [u32; 3] = [0, BOUNDED, UNIFIED];
+
+fn put(key: &[u8], json: &str, condition: Option<Condition>) -> KvCommand {
+    let document = Document::parse(&json.to_owned().into()).expect("a JSON document");
+    KvCommand::Put(PutCommand::document(key.to_vec().into(), document, condition))
 }
 
-fn apply(state: &mut Map, command: &Bytes) -> Response {
-    Response::decode(&Kv.apply(&Context::new(LogId::default()), command, state))
-        .expect("the machine answers with a response")
+fn delete(key: &[u8], condition: Option<Condition>) -> KvCommand {
+    KvCommand::Delete { key: key.to_vec().into(), condition }
+}
+
+fn apply(state: &mut Map, version: u32, command: &Bytes) -> KvResponse {
+    let response = Kv.apply(&Context::new(LogId::default()).as_version(version), command, state);
+    KvResponse::decode(&response).expect("a response")
+}
+
+fn execute(state: &mut Map, version: u32, command: &KvCommand) -> KvResponse {
+    apply(state, version, &command.encode_for(version))
 }
 
 /// Keys made of few different bytes, so that they collide, are prefixes of each other, and touch both ends of the byte range.
@@ -59,107 +74,99 @@ struct Model {
 }
 
 impl Model {
-    fn apply(&mut self, op: &Op) -> Outcome {
+    fn apply(&mut self, op: &Op) -> Result<KvOutcome, KvError> {
         if let Op::Put(key, _, Some(condition)) | Op::Delete(key, Some(condition)) = op {
-            let mod_revision = self.keys.get(key).map(|kv| kv.mod_revision);
+            let mod_revision = self.keys.get(key).map(|kv| kv.mod_revision.unsigned_abs());
             if !condition.holds(mod_revision) {
-                return Outcome::Missed { mod_revision };
+                return Ok(KvOutcome::ConditionFailed { mod_revision });
             }
         }
         match op {
             Op::Put(key, n, _) => {
                 self.revision += 1;
-                let kv = self.keys.entry(key.clone()).or_insert_with(|| KeyValue {
-                    key: key.clone().into(),
-                    value: Bytes::new(),
-                    create_revision: self.revision,
-                    mod_revision: 0,
-                    version: 0,
-                });
-                kv.value = n.to_string().into();
-                kv.mod_revision = self.revision;
-                kv.version += 1;
-                Outcome::Put { create_revision: kv.create_revision, version: kv.version }
+                let now = self.revision.cast_signed();
+                let new = KeyValue { key: key.clone().into(), create_revision: now, ..KeyValue::default() };
+                let kv = self.keys.entry(key.clone()).or_insert(new);
+                (kv.value, kv.mod_revision, kv.version) = (n.to_string().into(), now, kv.version + 1);
+                let [create_revision, version] = [kv.create_revision, kv.version].map(i64::unsigned_abs);
+                Ok(KvOutcome::Put { create_revision, version, prev_kv: None })
             }
             Op::Delete(key, _) => {
                 let deleted = self.keys.remove(key).is_some();
                 self.revision += u64::from(deleted);
-                Outcome::Delete { deleted }
+                Ok(KvOutcome::Delete { deleted })
             }
-            Op::Garbage(_) => Outcome::Invalid { reason: String::new() },
+            Op::Garbage(_) => Err(KvError::InvalidCommand),
         }
     }
 }
 
 proptest! {
     #[test]
-    fn commands_match_the_model(ops in ops(), prefix in prop_oneof![Just(vec![]), keys()],
-                            after in prop::option::of(keys()), items_max in 1usize..6) {
+    fn commands_match_the_model(
+        (ops, version) in (ops(), prop::sample::select(&VERSIONS[..])),
+        (prefix, after, items_max) in (prop_oneof![Just(vec![]), keys()], prop::option::of(keys()), 1usize..6),
+    ) {
         let (mut state, mut model) = (Map::default(), Model::default());
         for op in &ops {
             let before = state.clone();
-            let bytes = match op {
-                Op::Put(key, n, condition) => {
-                    let (key, condition) = (key.clone().into(), condition.clone());
-                    Command::Put { key, document: document(&n.to_string()), condition }.encode()
-                }
-                Op::Delete(key, condition) => {
-                    Command::Delete { key: key.clone().into(), condition: condition.clone() }.encode()
-                }
-                Op::Garbage(bytes) => bytes.clone().into(),
+            let response = match op {
+                Op::Put(key, n, when) => execute(&mut state, version, &put(key, &n.to_string(), when.clone())),
+                Op::Delete(key, when) => execute(&mut state, version, &delete(key, when.clone())),
+                // Idempotent, signed and auth commands have other responses.
+                Op::Garbage(bytes) if version > 0 && matches!(bytes[..], [0x7a | 0xa2 | 0xaa, ..]) => continue,
+                Op::Garbage(bytes) if KvCommand::decode_in(version, &bytes.clone().into()).is_ok() => continue,
+                Op::Garbage(bytes) => apply(&mut state, version, &bytes.clone().into()),
             };
-            if matches!(op, Op::Garbage(_)) && Command::decode(&bytes).is_ok() {
-                continue;
+            let outcome = model.apply(op);
+            if matches!(outcome, Err(_) | Ok(KvOutcome::ConditionFailed { .. })) {
+                prop_assert_eq!(&state, &before);
             }
-            let response = apply(&mut state, &bytes);
-            let expected = model.apply(op);
-            prop_assert_eq!(response.revision, model.revision);
-            match (&response.outcome, &expected) {
-                (Outcome::Invalid { .. }, Outcome::Invalid { .. }) => prop_assert_eq!(&state, &before),
-                (got, expected) => {
-                    prop_assert_eq!(got, expected);
-                    let missed = matches!(got, Outcome::Missed { .. });
-                    prop_assert!(!missed || state == before);
-                }
-            }
+            prop_assert_eq!(response, KvResponse { revision: model.revision, outcome });
             prop_assert_eq!(revision(&state), model.revision);
         }
-        for (key, expected) in &model.keys {
-            prop_assert_eq!(get(&state, key), Some(expected.clone()));
+        prop_assert!(!keeps_history(&state));
+        for expected in model.keys.values() {
+            let found = stored(&state, &expected.key, None).expect("a read").expect("the key exists");
+            prop_assert_eq!((&found.kv, found.is_document), (expected, true));
         }
-        let expected: Vec<_> = model.keys.values()
-            .filter(|kv| kv.key.starts_with(&prefix) && after.as_ref().is_none_or(|after| kv.key[..] > after[..]))
-            .cloned().collect();
-        let page = list(&state, Scan { prefix: &prefix, after: after.as_deref(), items_max, bytes_max: usize::MAX });
-        prop_assert_eq!(page.more, expected.len() > items_max);
-        prop_assert_eq!(&page.items[..], &expected[..expected.len().min(items_max)]);
+        let is_listed = |kv: &&KeyValue| kv.key.starts_with(&prefix) && Some(&kv.key[..]) > after.as_deref();
+        let expected: Vec<_> = model.keys.values().filter(is_listed).cloned().collect();
+        let (prefix, after) = (prefix.into(), after.map(Bytes::from));
+        let listing = Listing { prefix, after, items_max, bytes_max: usize::MAX, ..Listing::default() };
+        let page = listing.page(&state).expect("a page");
+        prop_assert_eq!(page.next.is_some(), expected.len() > items_max);
+        prop_assert_eq!(&page.kvs[..], &expected[..expected.len().min(items_max)]);
     }
 
     #[test]
-    fn commands_and_responses_round_trip(key in keys(), n in any::<i64>(), revision in any::<u64>(),
-                                                     condition in conditions(),
-                                                     mod_revision in any::<Option<u64>>(),
-                                                     create_revision in any::<u64>(), version in any::<u64>(),
-                                                     deleted in any::<bool>(), reason in any::<String>()) {
-        let document = document(&n.to_string());
-        let put = Command::Put { key: key.clone().into(), document, condition: condition.clone() };
-        for command in [put, Command::Delete { key: key.into(), condition }] {
-            prop_assert_eq!(Command::decode(&command.encode()), Ok(command));
+    fn commands_and_responses_round_trip(
+        (key, n, condition) in (keys(), any::<i64>(), conditions()),
+        (revision, mod_revision, create_revision, version) in any::<(u64, Option<u64>, u64, u64)>(),
+        (deleted, reason) in any::<(bool, String)>(),
+    ) {
+        for command in [put(&key, &n.to_string(), condition.clone()), delete(&key, condition)] {
+            for version in VERSIONS {
+                prop_assert_eq!(KvCommand::decode(&command.encode_for(version)), Ok(command.clone()));
+            }
         }
-        let put = Outcome::Put { create_revision, version };
-        let missed = Outcome::Missed { mod_revision };
-        for outcome in [put, Outcome::Delete { deleted }, missed, Outcome::Invalid { reason }] {
-            let response = Response { revision, outcome };
-            prop_assert_eq!(Response::decode(&response.encode()), Ok(response));
+        let put = KvOutcome::Put { create_revision, version, prev_kv: None };
+        let outcomes = [put, KvOutcome::Delete { deleted }, KvOutcome::ConditionFailed { mod_revision }];
+        for outcome in outcomes.map(Ok).into_iter().chain([Err(KvError::NoSpace), Err(KvError::Corrupt)]) {
+            let response = KvResponse { revision, outcome };
+            for bytes in [response.clone().encode(), legacy::encode_response(response.clone())] {
+                prop_assert_eq!(KvResponse::decode(&bytes), Ok(response.clone()));
+            }
         }
+        prop_assert_eq!(legacy::decode_response_v0(&legacy::invalid(revision, &reason)), Ok((revision, Err(reason))));
     }
 
     #[test]
     fn decoding_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         let bytes = Bytes::from(bytes);
-        let _ = Response::decode(&bytes);
-        if let Ok(command) = Command::decode(&bytes) {
-            prop_assert_eq!(command.encode().len(), bytes.len());
+        let _ = (KvResponse::decode(&bytes), KvCommand::decode(&bytes));
+        if let Ok(command) = KvCommand::decode_in(0, &bytes) {
+            prop_assert_eq!(command.encode_for(0).len(), bytes.len());
         }
     }
 }
@@ -167,24 +174,23 @@ proptest! {
 /// Released tags and layouts do not change.
 #[test]
 fn encodings_are_fixed() {
-    let put = Command::Put { key: Bytes::from_static(b"k"), document: document("1"), condition: None };
-    assert_eq!(&put.encode()[..], b"\x0a\x06\x0a\x01k\x12\x011");
-    assert_eq!(&Command::Delete { key: Bytes::from_static(b"k"), condition: None }.encode()[..], b"\x12\x03\x0a\x01k");
+    let put = put(b"k", "1", None).encode_for(0);
+    assert_eq!(&put[..], b"\x0a\x06\x0a\x01k\x12\x011");
+    assert_eq!(&delete(b"k", None).encode_for(0)[..], b"\x12\x03\x0a\x01k");
     for (condition, encoded) in [
         (Condition::Present, &b"\x0a\x00"[..]),
         (Condition::Absent, b"\x12\x00"),
         (Condition::ChangedAt(vec![1, 200]), b"\x1a\x05\x0a\x03\x01\xc8\x01"),
         (Condition::NotChangedAt(vec![1]), b"\x22\x03\x0a\x01\x01"),
     ] {
-        let delete = Command::Delete { key: Bytes::from_static(b"k"), condition: Some(condition) }.encode();
         let len = u8::try_from(encoded.len()).expect("short");
-        assert_eq!(delete, [&b"\x12\x03\x0a\x01k\x1a"[..], &[len], encoded].concat());
+        assert_eq!(
+            delete(b"k", Some(condition)).encode_for(0),
+            [&b"\x12\x03\x0a\x01k\x1a"[..], &[len], encoded].concat()
+        );
     }
     let mut state = Map::default();
-    assert_eq!(
-        &Kv.apply(&Context::new(LogId::default()), &put.encode(), &mut state)[..],
-        b"\x08\x01\x12\x04\x08\x01\x10\x01"
-    );
+    assert_eq!(&Kv.apply(&Context::new(LogId::default()), &put, &mut state)[..], b"\x08\x01\x12\x04\x08\x01\x10\x01");
     let record = [&1u64.to_le_bytes()[..], &1u64.to_le_bytes(), &1u64.to_le_bytes(), b"1"].concat();
     let expected = BTreeMap::from([
         (Bytes::from_static(b"kk"), Bytes::from(record)),
@@ -195,68 +201,68 @@ fn encodings_are_fixed() {
 
 #[test]
 fn an_invalid_command_changes_nothing() {
-    let mut state = Map::default();
-    let put = Command::Put { key: Bytes::from_static(b"a"), document: document("1"), condition: None };
-    apply(&mut state, &put.encode());
-    let before = state.clone();
-    let with_unknown_field = [&put.encode()[..], b"\x78\x01"].concat();
-    let twice = [&put.encode()[..], &put.encode()[..]].concat();
-    let empty_condition = [&put.encode()[..], b"\x1a\x00"].concat();
-    let unknown_condition = [&put.encode()[..], b"\x1a\x02\x2a\x00"].concat();
-    let long_key = Command::Delete { key: vec![b'a'; KEY_BYTES_MAX + 1].into(), condition: None }.encode();
-    let empty_key = Command::Put { key: Bytes::new(), document: document("1"), condition: None }.encode();
-    let not_canonical = [with_unknown_field, twice, empty_condition, unknown_condition, b"\xff".to_vec()];
-    for bytes in not_canonical.map(Bytes::from).into_iter().chain([Bytes::new(), long_key, empty_key]) {
-        let response = apply(&mut state, &bytes);
-        assert_eq!(response.revision, 1);
-        assert!(matches!(response.outcome, Outcome::Invalid { .. }), "{response:?}");
+    for version in VERSIONS {
+        let (mut state, valid) = (Map::default(), put(b"a", "1", None).encode_for(version));
+        apply(&mut state, version, &valid);
+        let before = state.clone();
+        // An unknown field, a duplicate, an empty condition, an unknown condition.
+        let suffixes = [&b"\x78\x01"[..], &valid, b"\x1a\x00", b"\x1a\x02\x2a\x00"];
+        let malformed = suffixes.map(|suffix| Bytes::from([&valid[..], suffix].concat()));
+        for bytes in malformed.into_iter().chain([Bytes::from_static(b"\xff"), Bytes::new()]) {
+            let expected = KvResponse { revision: 1, outcome: Err(KvError::InvalidCommand) };
+            assert_eq!(apply(&mut state, version, &bytes), expected, "{bytes:?}");
+        }
+        let too_long = delete(&[b'a'; KEY_BYTES_MAX + 1], None);
+        for (command, error) in [(too_long, KvError::KeyTooLong), (put(b"", "1", None), KvError::EmptyKey)] {
+            let outcome = Err(if version < UNIFIED { KvError::InvalidCommand } else { error });
+            assert_eq!(execute(&mut state, version, &command), KvResponse { revision: 1, outcome });
+        }
         assert_eq!(state, before);
     }
 }
 
 #[test]
 fn a_key_of_the_maximum_length_is_accepted() {
-    let mut state = Map::default();
-    let key = Bytes::from(vec![0xff; KEY_BYTES_MAX]);
-    apply(&mut state, &Command::Put { key: key.clone(), document: document("1"), condition: None }.encode());
-    assert!(get(&state, &key).is_some());
-    let scan = Scan { prefix: &key, after: None, items_max: 1, bytes_max: 0 };
-    assert_eq!(list(&state, scan).items.len(), 1);
+    for version in VERSIONS {
+        let (mut state, key) = (Map::default(), Bytes::from(vec![0xff; KEY_BYTES_MAX]));
+        execute(&mut state, version, &put(&key, "1", None));
+        assert!(stored(&state, &key, None).expect("a read").is_some());
+        let listing = Listing { prefix: key, items_max: 1, ..Listing::default() };
+        assert_eq!(listing.page(&state).expect("a page").kvs.len(), 1);
+    }
 }
 
 #[test]
 fn a_corrupt_revision_counter_rejects_writes() {
-    let mut state = Map::default();
-    state.put(Bytes::from_static(b"mrevision"), Bytes::from_static(b"short"));
-    let before = state.clone();
-    let put = Command::Put { key: Bytes::from_static(b"a"), document: document("1"), condition: None };
-    assert!(matches!(apply(&mut state, &put.encode()).outcome, Outcome::Invalid { .. }));
-    assert_eq!(state, before);
+    let before = Map::from([("mrevision".into(), "short".into())]);
+    for version in VERSIONS {
+        let mut state = before.clone();
+        assert_eq!(execute(&mut state, version, &put(b"a", "1", None)).outcome, Err(KvError::InvalidCommand));
+        assert_eq!(state, before);
+    }
 }
 
 #[test]
 fn a_page_ends_at_the_byte_limit() {
     let mut state = Map::default();
-    for key in ["a", "b", "c"] {
-        let put = Command::Put { key: key.into(), document: document("\"0123456789\""), condition: None };
-        apply(&mut state, &put.encode());
+    for key in [b"a", b"b", b"c"] {
+        execute(&mut state, UNIFIED, &put(key, "\"0123456789\"", None));
     }
-    let scan = Scan { prefix: b"", after: None, items_max: 10, bytes_max: 40 };
-    let page = list(&state, scan);
-    assert_eq!((page.items.len(), page.more), (2, true));
-    let rest = list(&state, Scan { after: Some(b"b"), ..scan });
-    assert_eq!((rest.items.len(), rest.more), (1, false));
+    let listing = Listing { items_max: 10, bytes_max: 40, ..Listing::default() };
+    let page = listing.page(&state).expect("a page");
+    assert_eq!((page.kvs.len(), page.next.as_deref()), (2, Some(&b"b"[..])));
+    let rest = Listing { after: page.next, ..listing }.page(&state).expect("a page");
+    assert_eq!((rest.kvs.len(), rest.next), (1, None));
 }
 
 #[test]
 fn values_that_are_not_json_are_read_as_base64_documents() {
     let mut state = Map::default();
-    for (value, shown) in
-        [(&b"{\"a\": 1}"[..], "{\"a\": 1}"), (b" 1", r#"{"base64":"IDE="}"#), (b"k8s\0", r#"{"base64":"azhzAA=="}"#)]
+    for (value, json) in
+        [("{\"a\": 1}", "{\"a\": 1}"), (" 1", r#"{"base64":"IDE="}"#), ("k8s\0", r#"{"base64":"azhzAA=="}"#)]
     {
-        let put = api::PutRequest { key: "a".into(), value: Bytes::copy_from_slice(value), ..Default::default() };
-        let txn = api::TxnRequest { success: vec![api::Request::Put(put).into()], ..Default::default() };
-        Kv.apply(&Context::new(LogId::default()).as_version(1), &KvCommand::Txn(txn).encode(), &mut state);
-        assert_eq!(get(&state, b"a").expect("it was put").value, shown);
+        let request = PutRequest { key: "a".into(), value: value.into(), ..PutRequest::default() };
+        execute(&mut state, UNIFIED, &KvCommand::Put(request.into()));
+        assert_eq!(stored(&state, &"a".into(), None).expect("a read").expect("the key exists").into_json(), json);
     }
 }

@@ -1,5 +1,6 @@
 //! The formats of commands, responses and the state, to the byte: see `core/tests/golden`.
 
+#![allow(deprecated, reason = "the released bytes are checked through the released types")]
 #![expect(clippy::disallowed_methods, reason = "a test may read its files; what it tests may not")]
 
 #[path = "../../tests/golden/files.rs"]
@@ -10,13 +11,11 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use files::golden;
 use quorate_core::{Context, LogId, StateMachine};
+use quorate_kv::access::{Barred, Caller, Edit, Edited, Pair, Password, Permission, Proof, RolePermission};
 use quorate_kv::api::{DeleteRangeRequest, PutRequest, Request, RequestOp, TxnRequest};
-use quorate_kv::auth::{
-    AuthCommand, AuthResponse, Caller, Password, Permission, PermissionError, Proof, RolePermission, UserRole,
-};
 use quorate_kv::{
-    Action, Alarm, Answer, Command, Condition, Document, IdempotentCommand, IdempotentResponse, Kv, LastBackup,
-    MemberRegistry, MemberSlot, Outcome, Put, Response, Settings,
+    Action, Alarm, Answer, Command, Condition, Document, KeyValue, Kv, LastBackup, Once, Outcome, Page, Put, Reply,
+    Response, Roll, Scan, Seat, Settings,
 };
 
 /// All pairs, each with the lengths of its key and its value.
@@ -83,7 +82,7 @@ fn key_value_machine_with_a_history() {
 #[test]
 fn key_value_machine_with_settings_and_a_member_registry() {
     let (peer_urls, seen_at) = (vec!["http://a:1".to_owned()], vec!["a:1".to_owned()]);
-    let slot = MemberSlot {
+    let slot = Seat {
         id: 1,
         peer_urls,
         is_learner: true,
@@ -98,10 +97,7 @@ fn key_value_machine_with_settings_and_a_member_registry() {
         ("compact", Action::Compact { revision: 1 }),
         ("configure", Action::Configure(Settings::new(1 << 30, 256))),
         ("txn", Action::Txn(TxnRequest { success: vec![put.into()], ..TxnRequest::default() })),
-        (
-            "enrol",
-            Action::Enrol(MemberRegistry { edition: 1, seats: vec![slot], alarms: vec![Alarm { member: 1, kind: 1 }] }),
-        ),
+        ("enrol", Action::Enrol(Roll { edition: 1, seats: vec![slot], alarms: vec![Alarm { member: 1, kind: 1 }] })),
     ];
     let mut state = BTreeMap::new();
     for (name, action) in actions {
@@ -136,22 +132,19 @@ fn key_value_machine_with_idempotency_records() {
     let put = Put { key: "a".into(), value: "\0".into(), condition: Some(Condition::Absent), lease: 7, ttl_s: 60 };
     let write = golden("kv-action-put-v2", &Action::Put(put.clone()).encode());
     assert_eq!(Action::decode(&write), Ok(Action::Put(put)));
-    let first = IdempotentCommand { key: "name".into(), fingerprint: "one".into(), choice: 7, write };
-    assert_eq!(
-        IdempotentCommand::from_command(&golden("kv-once-v2", &first.clone().into_command())).as_ref(),
-        Ok(&first)
-    );
+    let first = Once { key: "name".into(), fingerprint: "one".into(), choice: 7, write };
+    assert_eq!(Once::from_command(&golden("kv-once-v2", &first.clone().into_command())).as_ref(), Ok(&first));
     let copies = [
         ("first", first.clone()),
-        ("repeated", IdempotentCommand { choice: 8, ..first.clone() }),
-        ("reused", IdempotentCommand { fingerprint: "two".into(), ..first.clone() }),
-        ("missed", IdempotentCommand { key: "other".into(), ..first }),
+        ("repeated", Once { choice: 8, ..first.clone() }),
+        ("reused", Once { fingerprint: "two".into(), ..first.clone() }),
+        ("missed", Once { key: "other".into(), ..first }),
     ];
     let mut state = BTreeMap::new();
     let context = Context::new(LogId::new(1, 1)).as_version(2).at(std::time::Duration::from_secs(1));
     for (name, request) in copies {
         let reply = Kv.apply(&context, &request.into_command(), &mut state);
-        IdempotentResponse::from_response(&golden(&format!("kv-reply-{name}-v2"), &reply)).expect("whole");
+        Reply::from_response(&golden(&format!("kv-reply-{name}-v2"), &reply)).expect("whole");
     }
     golden("kv-state-with-receipts-v2", &dump(&state));
 }
@@ -160,37 +153,78 @@ fn key_value_machine_with_idempotency_records() {
 #[test]
 fn key_value_machine_with_users() {
     let password = |name: &str| Password { name: name.to_owned(), hash: "h".to_owned(), secret: "s".into() };
-    let pair = |role: &str| UserRole { user: "ann".to_owned(), role: role.to_owned() };
+    let pair = |role: &str| Pair { user: "ann".to_owned(), role: role.to_owned() };
     let permission = |key: &'static str| RolePermission {
         role: "app".to_owned(),
         permission: Some(Permission { access: 2, key: key.into(), range_end: "z".into() }),
     };
     let root = |proof| Caller::User { name: "root".to_owned(), proof };
     let edits = [
-        (Caller::Anonymous, AuthCommand::BeginWithRoot(password("root"))),
-        (Caller::Anonymous, AuthCommand::Require(false)),
-        (root(Proof::Token(1)), AuthCommand::AddUser(password("ann"))),
-        (root(Proof::Password(1)), AuthCommand::AddRole("app".to_owned())),
-        (root(Proof::Certificate(())), AuthCommand::GrantRole(pair("app"))),
-        (Caller::Node, AuthCommand::GrantPermission(permission("a"))),
-        (Caller::Node, AuthCommand::RevokePermission(permission("b"))),
-        (Caller::Node, AuthCommand::RevokeRole(pair("other"))),
-        (Caller::Node, AuthCommand::DeleteRole("other".to_owned())),
-        (Caller::Node, AuthCommand::DeleteUser("root".to_owned())),
-        (Caller::Node, AuthCommand::SetPassword(password("ann"))),
-        (Caller::Node, AuthCommand::EndTokens(password("ann"))),
-        (Caller::Node, AuthCommand::ResetRoot(password("root"))),
-        (root(Proof::Token(1)), AuthCommand::Nothing(())),
+        (Caller::Anonymous, Edit::BeginWithRoot(password("root"))),
+        (Caller::Anonymous, Edit::Require(false)),
+        (root(Proof::Token(1)), Edit::AddUser(password("ann"))),
+        (root(Proof::Password(1)), Edit::AddRole("app".to_owned())),
+        (root(Proof::Certificate(())), Edit::GrantRole(pair("app"))),
+        (Caller::Node, Edit::GrantPermission(permission("a"))),
+        (Caller::Node, Edit::RevokePermission(permission("b"))),
+        (Caller::Node, Edit::RevokeRole(pair("other"))),
+        (Caller::Node, Edit::DeleteRole("other".to_owned())),
+        (Caller::Node, Edit::DeleteUser("root".to_owned())),
+        (Caller::Node, Edit::SetPassword(password("ann"))),
+        (Caller::Node, Edit::EndTokens(password("ann"))),
+        (Caller::Node, Edit::ResetRoot(password("root"))),
+        (root(Proof::Token(1)), Edit::Nothing(())),
     ];
     let (mut state, mut commands, mut responses) = (BTreeMap::new(), Vec::new(), Vec::new());
     for (caller, edit) in edits {
         let command = caller.sign(edit.into_command());
         let response = Kv.apply(&Context::new(LogId::new(1, 1)).as_version(3), &command, &mut state);
-        assert_ne!(PermissionError::from_response(&response).is_some(), AuthResponse::from_response(&response).is_ok());
+        assert_ne!(Barred::from_response(&response).is_some(), Edited::from_response(&response).is_ok());
         commands.extend(command);
         responses.extend(response);
     }
     golden("kv-edits-v3", &commands);
     golden("kv-edited-v3", &responses);
     golden("kv-state-with-users-v3", &dump(&state));
+}
+
+#[test]
+fn released_get_and_list_return_json_documents_in_pages() {
+    let (mut state, context) = (BTreeMap::new(), Context::new(LogId::new(1, 1)).as_version(2));
+    for key in ["a", "b/1", "b/1", "b/2"] {
+        let document = Document::parse(&" [1] ".into()).expect("JSON");
+        Kv.apply(&context, &Command::Put { key: key.into(), document, condition: None }.encode(), &mut state);
+    }
+    let binary = Put { key: "b/3".into(), value: "\0".into(), condition: None, lease: 0, ttl_s: 0 };
+    Kv.apply(&context, &Action::Put(binary).encode(), &mut state);
+
+    let item = |key: &'static str, value: &'static str, create_revision, mod_revision, version| KeyValue {
+        key: key.into(),
+        value: value.into(),
+        create_revision,
+        mod_revision,
+        version,
+    };
+    let items =
+        [item("b/1", "[1]", 2, 3, 2), item("b/2", "[1]", 4, 4, 1), item("b/3", r#"{"base64":"AA=="}"#, 5, 5, 1)];
+    for item in &items {
+        assert_eq!(quorate_kv::get(&state, &item.key).as_ref(), Some(item));
+    }
+    assert_eq!([&b"b"[..], b""].map(|key| quorate_kv::get(&state, key)), [None, None]);
+
+    let all = Scan { prefix: b"b/", after: None, items_max: 3, bytes_max: usize::MAX };
+    for (scan, expected, more) in [
+        (all, 0..3, false),
+        (Scan { after: Some(b"0"), ..all }, 0..3, false),
+        (Scan { after: Some(b"b/1"), ..all }, 1..3, false),
+        (Scan { after: Some(b"c"), ..all }, 0..0, false),
+        (Scan { items_max: 2, ..all }, 0..2, true),
+        (Scan { items_max: 0, ..all }, 0..0, true),
+        (Scan { items_max: 0, prefix: b"c", ..all }, 0..0, false),
+        // An item counts as its key, its value and 25 bytes.
+        (Scan { bytes_max: 30, ..all }, 0..1, true),
+        (Scan { bytes_max: 31, ..all }, 0..2, true),
+    ] {
+        assert_eq!(quorate_kv::list(&state, scan), Page { items: items[expected].to_vec(), more }, "{scan:?}");
+    }
 }

@@ -6,7 +6,7 @@ use quorate_core::{Context, LogId, StateMachine};
 
 use super::*;
 use crate::api::{Compare, DeleteRangeRequest, PutRequest, RangeRequest, Request, TxnRequest};
-use crate::{Command, Condition, IdempotentCommand, KeyRange, Kv, KvCommand};
+use crate::{Condition, IdempotentCommand, KeyRange, Kv, KvCommand};
 
 /// A store that requires a login, with the user `ann` and her role `app`.
 struct Rig(BTreeMap<Bytes, Bytes>);
@@ -83,7 +83,7 @@ fn each_write_requires_its_permissions() {
         compare: vec![Compare { key: key.into(), ..Compare::default() }],
         ..txn(vec![], vec![])
     };
-    let delete = |key: &'static str, condition| Command::Delete { key: key.into(), condition }.encode();
+    let delete = |key: &'static str, condition| KvCommand::Delete { key: key.into(), condition }.encode_for(VERSION);
     let act = |txn| KvCommand::Txn(txn).encode();
     let cases = [
         (true, act(txn(vec![put("w", 0), get("r")], vec![take("rw")]))),

@@ -6,8 +6,8 @@ use proptest::prelude::*;
 use quorate_core::Work;
 use quorate_kv::api::{DeleteRangeRequest, PutRequest, RangeRequest, Request, Response};
 use quorate_kv::{
-    BOUNDED, Contents, KvCommand, KvError, KvOutcome, Listing, Scan, attached, compacted, events, first_event_revision,
-    hash, last_change, list, pending_deletes, range, stored, usage, versions,
+    BOUNDED, Contents, KvCommand, KvError, KvOutcome, Listing, attached, compacted, events, first_event_revision, hash,
+    last_change, pending_deletes, range, stored, usage, versions,
 };
 
 use crate::store::{Store, bytes, delete, get, key, put, puts, txn};
@@ -95,13 +95,16 @@ fn readings(store: &Store) -> Vec<String> {
     }
     let is_kept = |change: &quorate_kv::LastChange| change.revision >= compacted(state);
     all.extend(
-        keys().map(|key| format!("{:?} {:?}", quorate_kv::get(state, &key), last_change(state, &key).filter(is_kept))),
+        keys().map(|key| {
+            format!("{:?} {:?}", quorate_kv::value_len(state, &key), last_change(state, &key).filter(is_kept))
+        }),
     );
     all.extend((1..=LEASES).map(|id| format!("{:?}", attached(state, id))));
     let mut contents = Contents::default();
     state.iter().for_each(|(row, value)| contents.add(row, value));
-    let scan = Scan { prefix: b"k", after: Some(b"k0001"), items_max: 9, bytes_max: usize::MAX };
-    all.push(format!("{:?} {} {}", list(state, scan), contents.keys, first_event_revision(state)));
+    let (prefix, after) = (bytes("k"), Some(bytes("k0001")));
+    let listing = Listing { prefix, after, items_max: 9, bytes_max: usize::MAX, ..Listing::default() };
+    all.push(format!("{:?} {} {}", listing.page(state), contents.keys, first_event_revision(state)));
     all
 }
 

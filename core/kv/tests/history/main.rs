@@ -12,12 +12,12 @@ mod pages;
 mod quota;
 mod retention;
 mod store;
+mod unified;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::Model;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use quorate_core::{Context, LogId, StateMachine};
@@ -25,17 +25,18 @@ use quorate_kv::api::{
     Compare, DeleteRangeRequest, Event, Operand, PutRequest, RangeRequest, Request, RequestOp, TxnRequest,
 };
 use quorate_kv::{
-    BOUNDED, CachedResponse, Command, Condition, Document, IdempotentCommand, IdempotentResponse, KeyRange, Kv,
-    KvCommand, KvError, KvOutcome, KvResponse, Put, SKIPPED_BY_NEW_CLUSTER, attached, events, events_in, lease, range,
-    revision,
+    BOUNDED, CachedResponse, Condition, Document, IdempotentCommand, IdempotentResponse, KeyRange, Kv, KvCommand,
+    KvError, KvOutcome, KvResponse, PutCommand, SKIPPED_BY_NEW_CLUSTER, UNIFIED, attached, events, events_in, lease,
+    range, revision,
 };
+
+use self::model::Model;
+use self::store::put_document;
 
 type State = BTreeMap<Bytes, Bytes>;
 
 #[derive(Clone, Debug)]
 enum Step {
-    PutDocument(Bytes, u8),
-    DeleteDocument(Bytes),
     Act(KvCommand),
     Read(RangeRequest),
     /// So many milliseconds pass, and the machine is called if it wants to be.
@@ -77,12 +78,12 @@ fn ranges() -> impl Strategy<Value = RangeRequest> {
     )
 }
 
-fn puts() -> impl Strategy<Value = Request> {
+fn puts() -> impl Strategy<Value = PutRequest> {
     let flags = (any::<bool>(), prop::bool::weighted(0.2), prop::bool::weighted(0.2));
     (keys(), values(), 0i64..4, flags).prop_map(|(key, value, lease, (prev_kv, ignore_value, ignore_lease))| {
         let value = if ignore_value { Bytes::new() } else { value };
         let lease = if ignore_lease { 0 } else { lease };
-        Request::Put(PutRequest { key, value, lease, prev_kv, ignore_value, ignore_lease })
+        PutRequest { key, value, lease, prev_kv, ignore_value, ignore_lease }
     })
 }
 
@@ -104,7 +105,8 @@ fn compares() -> impl Strategy<Value = Compare> {
 }
 
 fn txns() -> impl Strategy<Value = TxnRequest> {
-    let op = prop_oneof![2 => ranges().prop_map(Request::Range), 4 => puts(), 1 => deletes()].prop_map(RequestOp::from);
+    let op = prop_oneof![2 => ranges().prop_map(Request::Range), 4 => puts().prop_map(Request::Put), 1 => deletes()];
+    let op = op.prop_map(RequestOp::from);
     let txn = |op: BoxedStrategy<RequestOp>| {
         (vec(compares(), 0..3), vec(op.clone(), 0..4), vec(op, 0..3))
             .prop_map(|(compare, success, failure)| TxnRequest { compare, success, failure })
@@ -113,16 +115,45 @@ fn txns() -> impl Strategy<Value = TxnRequest> {
     txn(prop_oneof![5 => op, 1 => inner].boxed())
 }
 
+fn conditions() -> impl Strategy<Value = Option<Condition>> {
+    prop_oneof![
+        4 => Just(None),
+        1 => Just(Some(Condition::Present)),
+        1 => Just(Some(Condition::Absent)),
+        1 => vec(0u64..15, 0..6).prop_map(|revisions| Some(Condition::ChangedAt(revisions))),
+        1 => vec(0u64..15, 0..6).prop_map(|revisions| Some(Condition::NotChangedAt(revisions))),
+    ]
+}
+
+/// Puts with every combination of options.
 fn single_puts() -> impl Strategy<Value = KvCommand> {
-    let condition = prop::option::of(prop::sample::select(vec![Condition::Present, Condition::Absent]));
-    (keys(), values(), condition, 0i64..4, 0i64..2)
-        .prop_map(|(key, value, condition, lease, ttl_s)| KvCommand::Put(Put { key, value, condition, lease, ttl_s }))
+    let options = (conditions(), prop::bool::weighted(0.3), any::<bool>(), any::<bool>());
+    (puts(), options).prop_map(|(request, (condition, has_ttl, is_document, with_version))| {
+        let mut put = PutCommand::from(request);
+        (put.condition, put.ttl_s) = (condition, has_ttl.into());
+        (put.is_document, put.with_version) = (is_document, with_version);
+        if is_document {
+            put.request.value = put.request.value.iter().map(|digit| b'0' + digit).collect();
+        }
+        KvCommand::Put(put)
+    })
+}
+
+/// The commands that need no history: puts of documents, and deletes of single keys.
+fn documents() -> impl Strategy<Value = KvCommand> {
+    (keys(), prop::option::weighted(0.75, 0u8..10), conditions()).prop_map(|(key, number, condition)| match number {
+        Some(number) => {
+            let document = Document::parse(&number.to_string().into()).expect("JSON");
+            KvCommand::Put(PutCommand::document(key, document, condition))
+        }
+        None => KvCommand::Delete { key, condition },
+    })
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let act = prop_oneof![
         1 => Just(KvCommand::Init { cluster: 7 }),
-        4 => single_puts(),
+        10 => single_puts(),
         12 => txns().prop_map(KvCommand::Txn),
         2 => (0i64..30).prop_map(|revision| KvCommand::Compact { revision }),
         3 => (0i64..4, -1i64..4).prop_map(|(id, ttl_s)| KvCommand::LeaseGrant { id, ttl_s }),
@@ -131,9 +162,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     ];
     vec(
         prop_oneof![
-            4 => (keys(), 0u8..10).prop_map(|(key, n)| Step::PutDocument(key, n)),
-            1 => keys().prop_map(Step::DeleteDocument),
-            12 => act.prop_map(Step::Act),
+            6 => documents().prop_map(Step::Act),
+            14 => act.prop_map(Step::Act),
             4 => ranges().prop_map(Step::Read),
             2 => (0u64..3_000).prop_map(Step::Pass),
         ],
@@ -163,25 +193,14 @@ impl Fixture {
     fn step(&mut self, step: &Step, version: u32) -> Result<(), TestCaseError> {
         let context = self.context(version);
         match step {
-            Step::PutDocument(key, n) => {
-                let document = Document::parse(&n.to_string().into()).expect("a number");
-                let value = document.bytes();
-                Kv.apply(
-                    &context,
-                    &Command::Put { key: key.clone(), document, condition: None }.encode(),
-                    &mut self.state,
-                );
-                self.model.put_document(key.clone(), value);
-            }
-            Step::DeleteDocument(key) => {
-                Kv.apply(&context, &Command::Delete { key: key.clone(), condition: None }.encode(), &mut self.state);
-                self.model.delete_document(key.clone());
-            }
-            Step::Act(action) => {
-                let bytes = action.encode();
-                prop_assert_eq!(KvCommand::decode(&bytes), Ok(action.clone()));
-                let response = Kv.apply(&context.as_version(version.max(action.version())), &bytes, &mut self.state);
-                prop_assert_eq!(KvResponse::decode(&response), Ok(self.model.apply(action, self.time)), "{:?}", action);
+            // No node proposes these before the upgrade.
+            Step::Act(command) if version < UNIFIED && command.version() == UNIFIED => {}
+            Step::Act(command) => {
+                let version = version.max(command.version());
+                prop_assert_eq!(KvCommand::decode(&command.encode()), Ok(command.clone()));
+                let response = Kv.apply(&context.as_version(version), &command.encode_for(version), &mut self.state);
+                let expected = self.model.apply(command, self.time);
+                prop_assert_eq!(KvResponse::decode_for(command, &response), Ok(expected), "{:?}", command);
             }
             Step::Read(request) => {
                 prop_assert_eq!(range(&self.state, request), self.model.range(None, request), "{:?}", request);
@@ -271,11 +290,10 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 512, ..ProptestConfig::default() })]
 
     #[test]
-    fn store_matches_the_model(before in vec((keys(), prop::option::of(0u8..10)), 0..10), steps in steps()) {
+    fn store_matches_the_model(before in vec(documents(), 0..10), steps in steps()) {
         let mut fixture = Fixture::default();
-        for (key, n) in before {
-            let step = n.map_or_else(|| Step::DeleteDocument(key.clone()), |n| Step::PutDocument(key.clone(), n));
-            fixture.step(&step, 0)?;
+        for command in before {
+            fixture.step(&Step::Act(command), 0)?;
         }
         for step in &steps {
             fixture.step(step, 1)?;
@@ -289,14 +307,28 @@ proptest! {
 
     #[test]
     fn version_4_matches_the_model_for_any_upgrade_point(steps in steps(), upgrade in 0..20_usize) {
-        let mut fixture = Fixture::default();
-        // The model refuses these compactions, as version 1 does.
-        let steps = steps.iter().filter(|step| !matches!(step, Step::Act(KvCommand::Compact { revision: ..=1 })));
-        for (at, step) in steps.enumerate() {
-            fixture.step(step, BOUNDED - u32::from(at < upgrade))?;
-        }
-        fixture.compare()?;
+        run_with_upgrade(&steps, upgrade, BOUNDED)?;
     }
+
+    #[test]
+    fn version_5_matches_the_model_for_any_upgrade_point(
+        before in vec(documents().prop_map(Step::Act), 0..10),
+        steps in steps(),
+        upgrade in 0..20_usize,
+    ) {
+        run_with_upgrade(&[before, steps].concat(), upgrade, UNIFIED)?;
+    }
+}
+
+/// Runs the first `upgrade` steps under the machine version before `version`.
+fn run_with_upgrade(steps: &[Step], upgrade: usize, version: u32) -> Result<(), TestCaseError> {
+    let mut fixture = Fixture::default();
+    // The model rejects these compactions, as version 1 does.
+    let steps = steps.iter().filter(|step| !matches!(step, Step::Act(KvCommand::Compact { revision: ..=1 })));
+    for (at, step) in steps.enumerate() {
+        fixture.step(step, version - u32::from(at < upgrade))?;
+    }
+    fixture.compare()
 }
 
 /// Old values of a key that changes often are found by its trail, through deletions and compactions.
@@ -306,11 +338,11 @@ fn a_long_history_of_one_key_is_readable_at_every_revision() {
     fixture.step(&Step::Act(KvCommand::Init { cluster: 7 }), 1).expect("as the model");
     let key = Bytes::from_static(b"a");
     for n in 0..5_000 {
-        let step = match n % 7 {
-            6 => Step::DeleteDocument(key.clone()),
-            _ => Step::PutDocument(key.clone(), (n % 10) as u8),
+        let command = match n % 7 {
+            6 => KvCommand::Delete { key: key.clone(), condition: None },
+            _ => put_document(key.clone(), &(n % 10).to_string()),
         };
-        fixture.step(&step, 1).expect("as the model");
+        fixture.step(&Step::Act(command), 1).expect("as the model");
         if n == 1_500 {
             fixture.step(&Step::Act(KvCommand::Compact { revision: 1_000 }), 1).expect("as the model");
         }

@@ -10,7 +10,7 @@ use quorate_kv::api::{
     PutResponse, RangeRequest, RangeResponse, Request, RequestOp, Response, ResponseHeader, SortOrder, SortTarget,
     TxnRequest, TxnResponse,
 };
-use quorate_kv::{KeyRange, KvCommand, KvError, KvOutcome, KvResponse, Put, TTL_S_MIN};
+use quorate_kv::{Condition, KeyRange, KvCommand, KvError, KvOutcome, KvResponse, PutCommand, TTL_S_MIN};
 
 type Keys = BTreeMap<Bytes, KeyValue>;
 
@@ -77,26 +77,19 @@ impl Model {
         gone
     }
 
-    /// A write of a client that knows no revisions of others: what REST does.
-    pub fn put_document(&mut self, key: Bytes, value: Bytes) {
-        let (mut keys, mut events) = (self.now(), Vec::new());
-        self.put(&mut keys, &mut events, &PutRequest { key, value, ..PutRequest::default() });
-        self.commit(keys, events);
-    }
-
-    pub fn delete_document(&mut self, key: Bytes) {
-        let (mut keys, mut events) = (self.now(), Vec::new());
-        self.delete(&mut keys, &mut events, &KeyRange::Key(key));
-        self.commit(keys, events);
-    }
-
     pub fn apply(&mut self, action: &KvCommand, time: Duration) -> KvResponse {
         let outcome = self.execute(action, time);
         KvResponse { revision: self.revision.unsigned_abs(), outcome }
     }
 
     fn execute(&mut self, action: &KvCommand, time: Duration) -> Result<KvOutcome, KvError> {
-        if self.compacted.is_none() {
+        let needs_history = match action {
+            KvCommand::Put(PutCommand { request, ttl_s: 0, is_document: true, with_version: true, .. }) => {
+                request.lease != 0 || request.prev_kv || request.ignore_value || request.ignore_lease
+            }
+            command => !matches!(command, KvCommand::Delete { .. }),
+        };
+        if needs_history && self.compacted.is_none() {
             let keys = self.now();
             self.revision = self.revision.max(1);
             self.keys.insert(self.revision, keys);
@@ -132,29 +125,45 @@ impl Model {
                 self.revoke(*id);
                 Ok(KvOutcome::Empty)
             }
-            KvCommand::Put(put) => self.put_if(put.clone(), time),
-            _ => unreachable!("the test makes no other"),
+            KvCommand::Put(put) => {
+                self.failed(&put.request.key, put.condition.as_ref()).map_or_else(|| self.put_one(put, time), Ok)
+            }
+            KvCommand::Delete { key, condition } => {
+                Ok(self.failed(key, condition.as_ref()).unwrap_or_else(|| self.delete_one(key)))
+            }
+            _ => unreachable!("the tests generate no other command"),
         }
     }
 
-    fn put_if(
-        &mut self,
-        Put { key, value, condition, lease, ttl_s }: Put,
-        time: Duration,
-    ) -> Result<KvOutcome, KvError> {
-        let (mut keys, mut events) = (self.now(), Vec::new());
-        let mod_revision = keys.get(&key).map(|kv| kv.mod_revision.unsigned_abs());
-        if condition.is_some_and(|condition| !condition.holds(mod_revision)) {
-            return Ok(KvOutcome::ConditionFailed { mod_revision });
+    /// The outcome of a write whose precondition fails.
+    fn failed(&self, key: &Bytes, condition: Option<&Condition>) -> Option<KvOutcome> {
+        let mod_revision = self.now().get(key).map(|kv| kv.mod_revision.unsigned_abs());
+        (!condition?.holds(mod_revision)).then_some(KvOutcome::ConditionFailed { mod_revision })
+    }
+
+    fn put_one(&mut self, put: &PutCommand, time: Duration) -> Result<KvOutcome, KvError> {
+        let (request, mut keys, mut events) = (&put.request, self.now(), Vec::new());
+        if put.ttl_s == 0 && request.lease != 0 && !self.leases.contains_key(&request.lease) {
+            return Err(KvError::LeaseNotFound);
         }
-        if ttl_s != 0 {
-            self.execute(&KvCommand::LeaseGrant { id: lease, ttl_s }, time)?;
+        if (request.ignore_value || request.ignore_lease) && !keys.contains_key(&request.key) {
+            return Err(KvError::KeyNotFound);
         }
-        (lease == 0 || self.leases.contains_key(&lease)).then_some(()).ok_or(KvError::LeaseNotFound)?;
-        self.put(&mut keys, &mut events, &PutRequest { key: key.clone(), value, lease, ..PutRequest::default() });
-        let (create_revision, version) = (keys[&key].create_revision.unsigned_abs(), keys[&key].version.unsigned_abs());
+        if put.ttl_s != 0 {
+            self.execute(&KvCommand::LeaseGrant { id: request.lease, ttl_s: put.ttl_s }, time)?;
+        }
+        let prev_kv = self.put(&mut keys, &mut events, request).filter(|_| request.prev_kv);
+        let new = if put.with_version { keys[&request.key].clone() } else { KeyValue::default() };
         self.commit(keys, events);
-        Ok(KvOutcome::Put { create_revision, version })
+        let [create_revision, version] = [new.create_revision, new.version].map(i64::unsigned_abs);
+        Ok(KvOutcome::Put { create_revision, version, prev_kv })
+    }
+
+    fn delete_one(&mut self, key: &Bytes) -> KvOutcome {
+        let (mut keys, mut events) = (self.now(), Vec::new());
+        let deleted = !self.delete(&mut keys, &mut events, &KeyRange::Key(key.clone())).is_empty();
+        self.commit(keys, events);
+        KvOutcome::Delete { deleted }
     }
 
     fn revoke(&mut self, id: i64) {

@@ -6,7 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_core::{Context, LogId, StateMachine};
-use quorate_kv::{BOUNDED, Command, Document, Kv, KvCommand, Retention, compacted, revision};
+use quorate_kv::{BOUNDED, Kv, KvCommand, Retention, UNIFIED, compacted, revision};
+
+use crate::store::put_document;
 
 type State = BTreeMap<Bytes, Bytes>;
 
@@ -39,8 +41,7 @@ impl Store {
     }
 
     fn put(&mut self, bytes: usize) {
-        let document = Document::parse(&format!("\"{}\"", "x".repeat(bytes)).into()).expect("JSON");
-        self.apply(&Command::Put { key: "key".into(), document, condition: None }.encode());
+        self.apply(&put_document("key".into(), &format!("\"{}\"", "x".repeat(bytes))).encode_for(self.version));
     }
 
     fn pass(&mut self, time: Duration) {
@@ -75,7 +76,7 @@ proptest! {
     fn the_history_stays_within_its_limits(
         limits in limits(),
         steps in prop::collection::vec((0u64..9_000, 0usize..200), 1..200),
-        version in prop::sample::select(vec![1, BOUNDED]),
+        version in prop::sample::select(vec![1, BOUNDED, UNIFIED]),
     ) {
         let mut store = Store::new(limits, version);
         for (ms, bytes) in steps {
@@ -120,13 +121,13 @@ fn retention_defaults_to_one_hour_and_is_configurable() {
 mod of_version_4 {
     use quorate_kv::{BOUNDED, KvCommand, Retention, Settings, compacted, compacted_for_size};
 
-    use crate::store::{CountingState, Store, put};
+    use crate::store::{Store, put};
 
     const GIB: u64 = 1 << 30;
 
     #[test]
     fn default_size_limit_follows_volume_and_quota_until_it_is_set() {
-        let mut store = Store { state: CountingState::default(), version: BOUNDED, now: Default::default() };
+        let mut store = Store::empty(BOUNDED);
         for (action, bytes) in [
             (KvCommand::SetVolumeSize { bytes: 80 * GIB }, 10 * GIB),
             (KvCommand::SetVolumeSize { bytes: 8 * GIB }, 10 * GIB),
@@ -142,7 +143,7 @@ mod of_version_4 {
 
     #[test]
     fn an_existing_history_keeps_its_limit() {
-        let mut store = Store { state: CountingState::default(), version: BOUNDED, now: Default::default() };
+        let mut store = Store::empty(BOUNDED);
         store.write([put("a", 1)]);
         store.execute(KvCommand::SetVolumeSize { bytes: 80 * GIB }).expect("it is applied");
         assert_eq!(Retention::read(&store.state.rows), Retention::default());

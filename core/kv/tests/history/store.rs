@@ -11,7 +11,7 @@ use quorate_kv::api::{DeleteRangeRequest, PutRequest, RangeRequest, Request, Txn
 use quorate_kv::auth::{
     AuthCommand, AuthResponse, Caller, Password, Permission, PermissionError, Proof, RolePermission, UserRole,
 };
-use quorate_kv::{Kv, KvCommand, KvError, KvOutcome, KvResponse, Retention, Settings, revision};
+use quorate_kv::{Document, Kv, KvCommand, KvError, KvOutcome, KvResponse, PutCommand, Retention, Settings, revision};
 
 /// As in a node, a scan also passes over the rows that were removed.
 #[derive(Clone, Default)]
@@ -91,8 +91,13 @@ impl Store {
         store
     }
 
+    /// At revision 0, without a history.
+    pub fn empty(version: u32) -> Self {
+        Self { state: CountingState::default(), version, now: Duration::ZERO }
+    }
+
     pub fn without_settings(version: u32) -> Self {
-        let mut store = Self { state: CountingState::default(), version, now: Duration::ZERO };
+        let mut store = Self::empty(version);
         store.execute(KvCommand::SetRetention(Retention::UNLIMITED)).expect("a retention");
         store
     }
@@ -102,9 +107,14 @@ impl Store {
         PermissionError::from_response(&response).map_or(Ok(response), Err)
     }
 
-    pub fn execute(&mut self, action: KvCommand) -> Result<KvOutcome, KvError> {
-        let response = self.apply(&Caller::Node, action.encode()).expect("a node has all permissions");
-        KvResponse::decode(&response).expect("a response").outcome
+    pub fn execute(&mut self, command: KvCommand) -> Result<KvOutcome, KvError> {
+        self.propose(&command, self.version).outcome
+    }
+
+    /// Applies a command in the encoding of a machine version.
+    pub fn propose(&mut self, command: &KvCommand, encoding: u32) -> KvResponse {
+        let response = self.apply(&Caller::Node, command.encode_for(encoding)).expect("a node has all permissions");
+        KvResponse::decode_for(command, &response).expect("a response")
     }
 
     pub fn write(&mut self, requests: impl IntoIterator<Item = Request>) {
@@ -177,6 +187,10 @@ pub fn key(number: usize) -> String {
 
 pub fn put(key: &str, len: usize) -> Request {
     Request::Put(PutRequest { key: bytes(key), value: vec![b'v'; len].into(), ..PutRequest::default() })
+}
+
+pub fn put_document(key: Bytes, json: &str) -> KvCommand {
+    KvCommand::Put(PutCommand::document(key, Document::parse(&bytes(json)).expect("JSON"), None))
 }
 
 pub fn puts(numbers: Range<usize>, len: usize) -> impl Iterator<Item = Request> {

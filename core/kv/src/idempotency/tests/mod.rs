@@ -8,7 +8,7 @@ use quorate_core::{Context, LogId, StateMachine};
 
 use super::*;
 use crate::api::{PutRequest, RangeRequest, Request, TxnRequest};
-use crate::{Command, Condition, Document, Kv, Settings};
+use crate::{Condition, Document, Kv, KvCommand, PutCommand, Settings};
 
 type State = BTreeMap<Bytes, Bytes>;
 
@@ -26,7 +26,7 @@ fn context(now: Duration) -> Context {
 
 fn put(condition: Option<Condition>) -> Bytes {
     let document = Document::parse(&"1".into()).expect("JSON");
-    Command::Put { key: "a".into(), document, condition }.encode()
+    KvCommand::Put(PutCommand::document("a".into(), document, condition)).encode_for(IdempotentCommand::VERSION)
 }
 
 /// Puts a value of this length, and reads it.
