@@ -49,14 +49,8 @@ impl CallInfo {
         if request.method() != Method::POST {
             let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
             let watch = (is_read && request.uri().path() == "/watch").then(|| WatchFormat::of(request.headers()));
-            return Self {
-                api: ApiKind::Rest,
-                is_long_lived: watch.is_some(),
-                is_duplex: false,
-                is_keep_alive: false,
-                is_read,
-                watch,
-            };
+            let (api, is_long_lived) = (ApiKind::Rest, watch.is_some());
+            return Self { api, is_long_lived, is_duplex: false, is_keep_alive: false, is_read, watch };
         }
         let (path, headers) = (request.uri().path(), request.headers());
         let method = path.strip_prefix("/v3/").or_else(|| path.strip_prefix("/v3beta/"));

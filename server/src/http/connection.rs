@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicUsize, Ordering::Relaxed};
 use std::task::{Context, Poll, Waker, ready};
@@ -16,7 +16,7 @@ use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 
 use super::memory_budget::{GlobalBudget, MemoryBudget};
 use super::per_ip::IpState;
-use super::socket::ClientSocket;
+use super::socket::{ClientSocket, IoPoll};
 use crate::observability::request_log::ConnectionCounters;
 
 /// Memory that a request and its answer may use without the budget: about as much as the buffers of each connection.
@@ -287,15 +287,11 @@ impl ConnState {
         self.close_mode() == CloseMode::Graceful && self.phase() == ConnPhase::Idle
     }
 
-    /// The result of `work`, which comes before the first request; `None` if the connection is to end first.
-    pub(super) async fn unless_closed<T>(&self, work: impl Future<Output = T>) -> Option<T> {
-        let mut work = pin!(work);
+    /// Runs `work`; `None` if the close mode reaches `mode` first. Each change of the close mode polls `work` again.
+    pub(super) async fn unless<F: Future + Unpin>(&self, mode: CloseMode, mut work: F) -> Option<F::Output> {
         let polled = poll_fn(|cx| {
             self.register(cx.waker());
-            if self.close_mode() >= CloseMode::Graceful {
-                return Poll::Ready(None);
-            }
-            work.as_mut().poll(cx).map(Some)
+            if self.close_mode() >= mode { Poll::Ready(None) } else { Pin::new(&mut work).poll(cx).map(Some) }
         });
         polled.await
     }
@@ -326,7 +322,7 @@ impl ConnState {
             || matches!(self.close_mode(), CloseMode::Drain | CloseMode::Reject)
     }
 
-    fn sent(&self, polled: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+    fn sent(&self, polled: IoPoll<usize>) -> IoPoll<usize> {
         self.blocked.store(polled.is_pending(), Relaxed);
         if let Poll::Ready(Ok(bytes)) = polled {
             self.transferred.fetch_add(bytes, Relaxed);
@@ -344,7 +340,6 @@ impl ConnState {
 }
 
 /// A client's socket, which reports to its [`ConnState`] what is transferred.
-#[derive(Debug)]
 pub(super) struct TrackedSocket {
     socket: ClientSocket,
     connection: Arc<ConnState>,
@@ -359,7 +354,7 @@ impl TrackedSocket {
         Self { socket, connection, stats, has_keepalive: false, is_suppressing: false }
     }
 
-    fn sent(&self, polled: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+    fn sent(&self, polled: IoPoll<usize>) -> IoPoll<usize> {
         if let Poll::Ready(Ok(bytes)) = polled {
             self.stats.record_bytes(bytes);
         }
@@ -367,7 +362,7 @@ impl TrackedSocket {
     }
 
     /// Sends what TLS still has.
-    fn poll_flush_tls(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_flush_tls(&mut self, cx: &mut Context<'_>) -> IoPoll<()> {
         let polled = Pin::new(&mut self.socket).poll_flush(cx);
         self.connection.blocked.store(polled.is_pending(), Relaxed);
         polled
@@ -403,7 +398,8 @@ impl TrackedSocket {
             // The end would be behind bytes that are not read yet.
             Poll::Ready(Ok(_)) => {
                 self.connection.needs_wake.store(true, Relaxed);
-                matches!(self.socket.tcp().ready(Interest::READABLE).now_or_never(), Some(Ok(ready)) if ready.is_read_closed())
+                let readiness = self.socket.tcp().ready(Interest::READABLE).now_or_never();
+                matches!(readiness, Some(Ok(ready)) if ready.is_read_closed())
             }
         }
     }
@@ -419,7 +415,7 @@ impl Drop for TrackedSocket {
 }
 
 impl AsyncRead for TrackedSocket {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> IoPoll<()> {
         if !self.connection.may_receive() {
             return Poll::Ready(Err(io::ErrorKind::OutOfMemory.into()));
         }
@@ -433,16 +429,12 @@ impl AsyncRead for TrackedSocket {
 }
 
 impl AsyncWrite for TrackedSocket {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> IoPoll<usize> {
         let polled = Pin::new(&mut self.socket).poll_write(cx, buf);
         self.sent(polled)
     }
 
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bufs: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
+    fn poll_write_vectored(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bufs: &[IoSlice<'_>]) -> IoPoll<usize> {
         if let [only] = bufs
             && self.suppress(only)
         {
@@ -456,7 +448,7 @@ impl AsyncWrite for TrackedSocket {
         self.socket.is_write_vectored()
     }
 
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> IoPoll<()> {
         let flushed = self.poll_flush_tls(cx)?;
         if flushed.is_ready() {
             self.connection.flushed();
@@ -469,7 +461,7 @@ impl AsyncWrite for TrackedSocket {
     }
 
     /// Shuts down the sending side. If the client is still sending, reads until it has finished, so that it gets its answer.
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> IoPoll<()> {
         if self.is_suppressing {
             return Poll::Ready(Ok(()));
         }

@@ -10,9 +10,10 @@
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use quorate::inside::lock;
 use quorate::inside::tls::{Certificate, ServerTls};
 use rustls::server::Acceptor;
 use tokio::io::{AsyncWriteExt, copy, sink};
@@ -67,14 +68,8 @@ struct FailureLog {
     unlogged: u64,
 }
 
-/// A client after its handshake.
-pub(super) struct AcceptedSocket {
-    pub(super) socket: ClientSocket,
-    pub(super) certificate_name: Option<Arc<str>>,
-}
-
 /// Why a handshake has failed, and the socket if the client may still read that.
-struct HandshakeFailure(String, Option<TcpStream>);
+struct TlsFailure(String, Option<TcpStream>);
 
 impl HandshakeLimiter {
     pub(super) fn new() -> Self {
@@ -89,24 +84,22 @@ impl HandshakeLimiter {
         tcp: TcpStream,
         from: SocketAddr,
         per_ip: &IpState,
-    ) -> Option<AcceptedSocket> {
+    ) -> Option<ClientSocket> {
         let (start, mut first) = (Instant::now(), [0]);
         // Checks of load balancers only connect. That is no failure.
         timeout(HANDSHAKE_TIMEOUT, tcp.peek(&mut first)).await.ok()?.ok().filter(|len| *len > 0)?;
         let result = match first {
             // In a box, so that a client that waits, or has got through, needs no memory for it.
             [HANDSHAKE_RECORD] => {
-                timeout(HANDSHAKE_TIMEOUT.saturating_sub(start.elapsed()), Box::pin(self.handshake(tls, tcp, per_ip)))
-                    .await
+                let left = HANDSHAKE_TIMEOUT.saturating_sub(start.elapsed());
+                timeout(left, Box::pin(self.handshake(tls, tcp, per_ip))).await
             }
             _ => Ok(Err(reject_plaintext(tcp).await)),
         };
-        let late = |_| {
-            Err(HandshakeFailure(format!("the handshake has not ended within {} s", HANDSHAKE_TIMEOUT.as_secs()), None))
-        };
-        let HandshakeFailure(why, tcp) = match result.unwrap_or_else(late) {
-            Ok(accepted) => return Some(accepted),
-            Err(failure) => failure,
+        let TlsFailure(why, tcp) = match result {
+            Ok(Ok(socket)) => return Some(socket),
+            Ok(Err(failure)) => failure,
+            Err(_) => TlsFailure(format!("the handshake has not ended within {} s", HANDSHAKE_TIMEOUT.as_secs()), None),
         };
         self.log(from, why);
         let mut tcp = tcp?;
@@ -116,12 +109,7 @@ impl HandshakeLimiter {
         None
     }
 
-    async fn handshake(
-        &self,
-        tls: &AcceptorTls,
-        tcp: TcpStream,
-        per_ip: &IpState,
-    ) -> Result<AcceptedSocket, HandshakeFailure> {
+    async fn handshake(&self, tls: &AcceptorTls, tcp: TcpStream, per_ip: &IpState) -> Result<ClientSocket, TlsFailure> {
         // No semaphore is ever closed.
         let _permit = tokio::select! {
             biased;
@@ -135,22 +123,20 @@ impl HandshakeLimiter {
             _ => tls.files.explain(&error),
         };
         let hello = LazyConfigAcceptor::new(Acceptor::default(), tcp).await;
-        let hello = hello.map_err(|error| HandshakeFailure(explain(error), None))?;
+        let hello = hello.map_err(|error| TlsFailure(explain(error), None))?;
         let rest = {
             let _cpu_permits = (per_ip.cpu_permits.acquire().await, self.cpu_permits.acquire().await);
             tokio::task::yield_now().await;
             // This exchanges the keys, and signs.
             hello.into_stream_with(tls.files.config(), |session| session.set_buffer_limit(Some(UNSENT_BYTES_MAX)))
         };
-        let stream = rest.into_fallible().await.map_err(|(error, tcp)| HandshakeFailure(explain(error), Some(tcp)))?;
-        match tls.client_name(&stream) {
-            Ok(certificate_name) => Ok(AcceptedSocket { socket: ClientSocket::tls(stream), certificate_name }),
-            Err(why) => Err(HandshakeFailure(why, None)),
-        }
+        let stream = rest.into_fallible().await.map_err(|(error, tcp)| TlsFailure(explain(error), Some(tcp)))?;
+        let certificate_name = tls.client_name(&stream).map_err(|why| TlsFailure(why, None))?;
+        Ok(ClientSocket::tls(stream, certificate_name))
     }
 
     fn log(&self, client: SocketAddr, why: String) {
-        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failures = lock(&self.failures);
         if failures.since.elapsed() >= LOG_INTERVAL {
             (failures.since, failures.reasons) = (Instant::now(), BTreeSet::new());
         }
@@ -177,12 +163,12 @@ impl AcceptorTls {
     }
 }
 
-async fn reject_plaintext(mut tcp: TcpStream) -> HandshakeFailure {
+async fn reject_plaintext(mut tcp: TcpStream) -> TlsFailure {
     let length = TLS_REQUIRED.len();
     let response = format!(
         "HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-type: text/plain\r\ncontent-length: {length}\r\n\r\n{TLS_REQUIRED}"
     );
     // It fits into the empty socket.
     let sent = tcp.write_all(response.as_bytes()).await;
-    HandshakeFailure("the client does not speak TLS; let it use https://".to_owned(), sent.ok().map(|()| tcp))
+    TlsFailure("the client does not speak TLS; let it use https://".to_owned(), sent.ok().map(|()| tcp))
 }

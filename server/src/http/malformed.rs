@@ -19,23 +19,14 @@ pub(super) const BUFFER_BYTES_MAX: usize = 64 << 10;
 
 /// A word in hyper's error, which has no kinds to match, and what to tell the client. The first row that fits counts.
 const CAUSES: [(&str, &str); 6] = [
-    (
-        "method",
-        "the request does not begin with a method such as GET; if the client speaks TLS, this port is without TLS: use http://",
-    ),
+    ("method", "the request does not start with a method such as GET; this port is without TLS, so use http:// URLs"),
     (
         "URI",
-        "the path or the query has a character that a URL cannot have; percent-encode it, as in %3C for < and %20 for a space",
+        "the path or query has a character that is invalid in a URL; percent-encode it: %3C for <, %20 for a space",
     ),
-    (
-        "version",
-        "the first line of the request does not end with HTTP/1.1 or HTTP/1.0; if the path has a space, write %20 for it",
-    ),
+    ("version", "the request line does not end with HTTP/1.1 or HTTP/1.0; if the path has a space, write %20 for it"),
     ("content-length", "Content-Length is not one number; send it once, with the number of bytes in the body"),
-    (
-        "transfer-encoding",
-        "Transfer-Encoding must end with chunked, and needs HTTP/1.1; or send Content-Length in its place",
-    ),
+    ("transfer-encoding", "Transfer-Encoding must end with chunked, and needs HTTP/1.1; or send Content-Length"),
     ("header", "a header is malformed; write each on one line as Name: value, with no space before the colon"),
 ];
 

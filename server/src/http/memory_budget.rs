@@ -44,12 +44,8 @@ impl GlobalBudget {
     const HTTP1_BYTES_MIN: usize = 8 << 20;
 
     pub(super) fn new(shares: MemoryShares) -> Self {
-        let parts = [
-            shares.streams / 2,
-            shares.requests / 2,
-            shares.responses / 3,
-            (shares.http1 / 2).max(Self::HTTP1_BYTES_MIN),
-        ];
+        let http1 = (shares.http1 / 2).max(Self::HTTP1_BYTES_MIN);
+        let parts = [shares.streams / 2, shares.requests / 2, shares.responses / 3, http1];
         Self { used: UsedBytes::default(), bytes_max: std::array::from_fn(|at| parts[at].min(Self::BYTES_MAX[at])) }
     }
 

@@ -1,7 +1,7 @@
 //! The body of a request whose messages count in an [`MemoryBudget`], and must arrive in time.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use axum::BoxError;
 use axum::body::HttpBody;
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
+use quorate::inside::lock;
 use tokio::time::{Sleep, sleep};
 use tonic::Status;
 
@@ -53,7 +54,7 @@ impl<B: HttpBody> MeteredBody<B> {
             (self.received, self.deadline) = (0, None);
         }
         if self.framing.longest() > self.allowed {
-            let mut charged = self.charged.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut charged = lock(&self.charged);
             *charged = None;
             let charge = self.budget.try_charge(BudgetKind::Requests, self.framing.longest());
             *charged = Some(charge.ok_or_else(|| self.call.body_error(BodyReadError::Overloaded))?);

@@ -38,7 +38,6 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use axum::Router;
@@ -56,7 +55,7 @@ pub(crate) use self::call::CallInfo;
 use self::connection::{CloseMode, ConnState, TrackedSocket};
 use self::connection_limit::{ConnectionLimit, ConnectionPermit};
 pub(crate) use self::handshake::AcceptorTls;
-use self::handshake::{AcceptedSocket, HandshakeLimiter};
+use self::handshake::HandshakeLimiter;
 pub(crate) use self::hosts::{AuthRequired, HostPolicy};
 use self::malformed::BUFFER_BYTES_MAX;
 use self::memory_budget::GlobalBudget;
@@ -85,7 +84,6 @@ const DRAIN_READ_TIMEOUT: Duration = Duration::from_secs(8);
 const DRAIN_TICK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// All connected clients, at all addresses.
-#[derive(Debug)]
 pub(crate) struct HttpServer {
     limit: Arc<ConnectionLimit>,
     handshakes: HandshakeLimiter,
@@ -105,12 +103,12 @@ impl HttpServer {
             let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(attainable), maximum: limit.maximum });
         }
         let files = getrlimit(Resource::Nofile).current.unwrap_or(wanted);
-        let slots = (connections_for_fds(files) as usize).min(memory.connections / CONNECTION_BYTES);
-        Self::with_limit(ConnectionLimit::new(slots, GlobalBudget::new(memory)), hosts, request_log)
+        let capacity = (connections_for_fds(files) as usize).min(memory.connections / CONNECTION_BYTES);
+        Self::with_limit(ConnectionLimit::new(capacity, GlobalBudget::new(memory)), hosts, request_log)
     }
 
-    fn with_limit(slots: Arc<ConnectionLimit>, hosts: HostPolicy, request_log: Arc<RequestLog>) -> Arc<Self> {
-        Arc::new(Self { limit: slots, handshakes: HandshakeLimiter::new(), hosts, request_log })
+    fn with_limit(limit: Arc<ConnectionLimit>, hosts: HostPolicy, request_log: Arc<RequestLog>) -> Arc<Self> {
+        Arc::new(Self { limit, handshakes: HandshakeLimiter::new(), hosts, request_log })
     }
 
     /// Checks all connections, again and again. Time in which the process itself does not run is not counted.
@@ -157,19 +155,13 @@ impl HttpServer {
         drop(listener);
         while !tasks.is_empty() && start.elapsed() < DRAIN_TIMEOUT {
             let is_late = start.elapsed() >= DRAIN_READ_TIMEOUT;
-            self.limit
-                .connections()
-                .range((number, 0)..=(number, u64::MAX))
-                .for_each(|(_, one)| one.drain_tick(is_late));
+            let own = (number, 0)..=(number, u64::MAX);
+            self.limit.connections().range(own).for_each(|(_, connection)| connection.drain_tick(is_late));
             let _ = timeout(DRAIN_TICK_INTERVAL, async { while tasks.join_next().await.is_some() {} }).await;
         }
         if !tasks.is_empty() {
             let (connections, seconds) = (tasks.len(), DRAIN_TIMEOUT.as_secs());
-            tracing::warn!(
-                connections,
-                seconds,
-                "requests were still under way when this node had to stop: they are aborted"
-            );
+            tracing::warn!(connections, seconds, "aborting requests that are still in flight at shutdown");
             tasks.shutdown().await;
         }
     }
@@ -185,24 +177,23 @@ impl HttpServer {
     ) {
         let connection = &permit.connection;
         let start = async {
-            let mut accepted = match &tls {
+            let mut socket = match &tls {
                 Some(tls) => self.handshakes.accept(tls, tcp, permit.address, connection.per_ip()).await?,
-                None => AcceptedSocket { socket: ClientSocket::plain(tcp), certificate_name: None },
+                None => ClientSocket::plain(tcp),
             };
-            let is_http2 = accepted.socket.starts_with(http2::PREFACE_PREFIX).await.ok()?;
-            Some((accepted, is_http2))
+            let is_http2 = socket.starts_with(http2::PREFACE_PREFIX).await.ok()?;
+            Some((socket, is_http2))
         };
-        let visit = self.request_log.track_connection(permit.address);
-        let Some((AcceptedSocket { socket, certificate_name }, is_http2)) =
-            connection.unless_closed(start).await.flatten()
-        else {
+        let tracked = self.request_log.track_connection(permit.address);
+        let Some((mut socket, is_http2)) = connection.unless(CloseMode::Graceful, pin!(start)).await.flatten() else {
             return;
         };
+        let certificate_name = socket.certificate_name.take();
         let origin = ClientOrigin { address: Some(permit.address.ip().to_canonical()), certificate_name };
         // In boxes, so that a connection needs no memory for them while it says nothing.
         match is_http2 {
-            true => Box::pin(http2::serve(socket, connection, &hosts, &visit, &origin, routes)).await,
-            false => Box::pin(serve_http1(socket, connection, &hosts, &visit, &origin, routes)).await,
+            true => Box::pin(http2::serve(socket, connection, &hosts, &tracked, &origin, routes)).await,
+            false => Box::pin(serve_http1(socket, connection, &hosts, &tracked, &origin, routes)).await,
         }
     }
 }
@@ -257,17 +248,17 @@ async fn serve_http1(
     stream: ClientSocket,
     connection: &Arc<ConnState>,
     hosts: &HostPolicy,
-    visit: &TrackedConnection,
+    tracked: &TrackedConnection,
     origin: &ClientOrigin,
     routes: impl Fn() -> Router,
 ) {
     let service = service_fn(|mut request: Request<Incoming>| {
         request.extensions_mut().insert(origin.clone());
         let call = CallInfo::of(&request);
-        let trace = visit.start_request(&request, !request.body().is_end_stream(), call.is_long_lived);
+        let trace = tracked.start_request(&request, !request.body().is_end_stream(), call.is_long_lived);
         trace.scope(respond::respond(connection, hosts, routes(), call, request))
     });
-    let io = TokioIo::new(TrackedSocket::new(stream, connection.clone(), visit.counters()));
+    let io = TokioIo::new(TrackedSocket::new(stream, connection.clone(), tracked.counters()));
     let mut http = http1::Builder::new();
     // A client that has shut down its sending side may still wait for the answer, above all to a write.
     http.max_buf_size(BUFFER_BYTES_MAX).half_close(true);
@@ -284,20 +275,8 @@ async fn serve_http1(
         Pin::new(&mut serving).poll(cx)
     });
     // Errors of the connection are not logged: only its client needs to know them.
-    if let Some(Err(error)) = unless_aborted(connection, served).await {
+    if let Some(Err(error)) = connection.unless(CloseMode::Abort, served).await {
         let http1::Parts { mut io, read_buf, .. } = serving.into_parts();
-        unless_aborted(connection, Box::pin(malformed::respond(io.inner_mut(), &error, &read_buf))).await;
+        connection.unless(CloseMode::Abort, Box::pin(malformed::respond(io.inner_mut(), &error, &read_buf))).await;
     }
-}
-
-/// The result of `work`; `None` if the connection is cut before. Each new instruction polls it.
-async fn unless_aborted<T>(connection: &ConnState, mut work: impl Future<Output = T> + Unpin) -> Option<T> {
-    let polled = poll_fn(|cx| {
-        connection.register(cx.waker());
-        if connection.close_mode() == CloseMode::Abort {
-            return Poll::Ready(None);
-        }
-        Pin::new(&mut work).poll(cx).map(Some)
-    });
-    polled.await
 }

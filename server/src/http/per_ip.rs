@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use quorate::inside::lock;
 use tokio::sync::Semaphore;
 
 use super::memory_budget::UsedBytes;
@@ -27,12 +28,8 @@ pub(super) struct IpState {
 
 impl Default for IpState {
     fn default() -> Self {
-        Self {
-            connections: AtomicUsize::default(),
-            used: Arc::default(),
-            handshakes: Semaphore::new(HANDSHAKES_PER_IP),
-            cpu_permits: Semaphore::new(CPU_PERMITS_PER_IP),
-        }
+        let (handshakes, cpu_permits) = (Semaphore::new(HANDSHAKES_PER_IP), Semaphore::new(CPU_PERMITS_PER_IP));
+        Self { connections: AtomicUsize::default(), used: Arc::default(), handshakes, cpu_permits }
     }
 }
 
@@ -49,21 +46,17 @@ pub(super) struct IpTable(Mutex<BTreeMap<IpAddr, Arc<IpState>>>);
 impl IpTable {
     /// Counts a connection, until [`IpTable::remove`].
     pub(super) fn add(&self, address: IpAddr) -> Arc<IpState> {
-        let mut all = self.all();
-        let source = all.entry(network_of(address)).or_default();
-        source.connections.fetch_add(1, Relaxed);
-        source.clone()
+        let mut all = lock(&self.0);
+        let state = all.entry(network_of(address)).or_default();
+        state.connections.fetch_add(1, Relaxed);
+        state.clone()
     }
 
     pub(super) fn remove(&self, address: IpAddr) {
-        let (mut all, network) = (self.all(), network_of(address));
-        if all.get(&network).is_some_and(|source| source.connections.fetch_sub(1, Relaxed) == 1) {
+        let (mut all, network) = (lock(&self.0), network_of(address));
+        if all.get(&network).is_some_and(|state| state.connections.fetch_sub(1, Relaxed) == 1) {
             all.remove(&network);
         }
-    }
-
-    fn all(&self) -> MutexGuard<'_, BTreeMap<IpAddr, Arc<IpState>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -78,6 +71,6 @@ mod tests {
         let addresses = addresses.map(|address| address.parse().expect(address));
         assert_eq!(addresses.map(|address| sources.add(address).connections()), [1, 2, 1, 1, 2, 1]);
         addresses.into_iter().for_each(|address| sources.remove(address));
-        assert!(sources.all().is_empty());
+        assert!(lock(&sources.0).is_empty());
     }
 }

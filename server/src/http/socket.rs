@@ -2,11 +2,14 @@
 
 use std::io::{self, ErrorKind, IoSlice};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
+
+pub(super) type IoPoll<T> = Poll<io::Result<T>>;
 
 /// See the [module](self). What is written may wait in it until it is flushed.
 #[derive(Debug)]
@@ -14,6 +17,8 @@ pub(super) struct ClientSocket {
     layer: SocketLayer,
     /// Bytes that were looked at, and are still to be read.
     peeked: Vec<u8>,
+    /// The user that the client's certificate names.
+    pub(super) certificate_name: Option<Arc<str>>,
 }
 
 #[derive(Debug)]
@@ -24,11 +29,11 @@ enum SocketLayer {
 
 impl ClientSocket {
     pub(super) fn plain(stream: TcpStream) -> Self {
-        Self { layer: SocketLayer::Plain(stream), peeked: Vec::new() }
+        Self { layer: SocketLayer::Plain(stream), peeked: Vec::new(), certificate_name: None }
     }
 
-    pub(super) fn tls(stream: TlsStream<TcpStream>) -> Self {
-        Self { layer: SocketLayer::Tls(Box::new(stream)), peeked: Vec::new() }
+    pub(super) fn tls(stream: TlsStream<TcpStream>, certificate_name: Option<Arc<str>>) -> Self {
+        Self { layer: SocketLayer::Tls(Box::new(stream)), peeked: Vec::new(), certificate_name }
     }
 
     /// What is below TLS.
@@ -61,7 +66,7 @@ impl ClientSocket {
 }
 
 impl AsyncRead for ClientSocket {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> IoPoll<()> {
         let ahead = self.peeked.len().min(buf.remaining());
         if ahead > 0 {
             buf.put_slice(self.peeked.drain(..ahead).as_slice());
@@ -83,15 +88,11 @@ impl AsyncRead for ClientSocket {
 }
 
 impl AsyncWrite for ClientSocket {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> IoPoll<usize> {
         self.writer().poll_write(cx, buf)
     }
 
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bufs: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
+    fn poll_write_vectored(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bufs: &[IoSlice<'_>]) -> IoPoll<usize> {
         self.writer().poll_write_vectored(cx, bufs)
     }
 
@@ -99,14 +100,14 @@ impl AsyncWrite for ClientSocket {
         true
     }
 
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> IoPoll<()> {
         match &self.layer {
             SocketLayer::Tls(stream) if stream.get_ref().1.wants_write() => self.writer().poll_flush(cx),
             _ => Poll::Ready(Ok(())),
         }
     }
 
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> IoPoll<()> {
         ready!(self.as_mut().poll_flush(cx))?;
         match self.writer().poll_shutdown(cx) {
             // Only the last word of TLS has no room. It is not worth waiting for a client that does not read.

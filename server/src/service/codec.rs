@@ -8,7 +8,7 @@ use quorate::inside::Platform;
 use quorate::{Bytes, Reason};
 
 use super::memory::{PoolPressure, Reserved};
-use super::{Error, Store};
+use super::{Error, Result, Store};
 
 /// A request that takes no more than this when it is decoded needs no reservation: the price of its stream includes that.
 const UNRESERVED_BYTES: usize = 8 << 10;
@@ -31,7 +31,7 @@ impl<P: Platform> Store<P> {
         &self,
         bytes: usize,
         decode: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<Reserved<T>, Error> {
+    ) -> Result<Reserved<T>> {
         if bytes <= UNRESERVED_BYTES {
             return Ok(decode().into());
         }
@@ -51,8 +51,8 @@ impl<P: Platform> Store<P> {
 /// An encoded response.
 pub(crate) struct EncodedResponse {
     pub(crate) bytes: Bytes,
-    /// `None` if no memory is reserved for it.
-    demand: Option<PoolPressure>,
+    /// `None` if no memory is reserved for the response.
+    pressure: Option<PoolPressure>,
 }
 
 impl EncodedResponse {
@@ -61,19 +61,20 @@ impl EncodedResponse {
         Reserved { value, memory }: Reserved<T>,
         len: impl FnOnce(&T) -> usize,
         encode: impl FnOnce(&T, Vec<u8>) -> Vec<u8> + Send + 'static,
-    ) -> Result<Self, Error> {
-        let is_inline = memory
-            .as_ref()
-            .map_or_else(|| len(&value) <= UNRESERVED_INLINE_BYTES, |memory| memory.bytes() <= INLINE_BYTES);
+    ) -> Result<Self> {
+        let is_inline = match &memory {
+            Some(memory) => memory.bytes() <= INLINE_BYTES,
+            None => len(&value) <= UNRESERVED_INLINE_BYTES,
+        };
         let encode = move || match memory {
-            None => Self { bytes: encode(&value, Vec::new()).into(), demand: None },
+            None => Self { bytes: encode(&value, Vec::new()).into(), pressure: None },
             Some(mut memory) => {
                 // A buffer that grows would be in memory twice. What is not written of this one takes none.
                 let bytes = encode(&value, Vec::with_capacity(memory.bytes() / 5 * 3));
                 drop(value);
                 memory.shrink(bytes.len());
-                let demand = Some(memory.pressure());
-                Self { bytes: Bytes::from_owner(Reserved { value: bytes, memory: Some(memory) }), demand }
+                let pressure = Some(memory.pressure());
+                Self { bytes: Bytes::from_owner(Reserved { value: bytes, memory: Some(memory) }), pressure }
             }
         };
         if is_inline {
@@ -86,8 +87,8 @@ impl EncodedResponse {
     /// The response that `respond` makes of the bytes.
     pub(crate) fn respond(self, respond: impl FnOnce(Bytes) -> Response) -> Response {
         let mut response = respond(self.bytes);
-        if let Some(demand) = self.demand {
-            response.extensions_mut().insert(demand);
+        if let Some(pressure) = self.pressure {
+            response.extensions_mut().insert(pressure);
         }
         response
     }

@@ -4,6 +4,9 @@ use quorate::{MemberError, ReadError, Reason, WriteError};
 use quorate_kv::auth::{AuthAdminError, PermissionError};
 use quorate_kv::{KvError, Malformed};
 
+/// The result of a service operation.
+pub(super) type Result<T, E = Error> = std::result::Result<T, E>;
+
 /// See the module.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Error {

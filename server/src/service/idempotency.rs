@@ -8,7 +8,7 @@ use quorate_kv::auth::Caller;
 use quorate_kv::{CachedResponse, IdempotentResponse, KvOutcome, KvResponse};
 use sha2::{Digest, Sha256};
 
-use super::error::{Error, IdempotencyError};
+use super::error::{Error, IdempotencyError, Result};
 
 /// So much of a hash is kept.
 const HASH_BYTES: usize = 16;
@@ -30,11 +30,8 @@ impl Idempotency {
 
     /// Two requests with one `key` are the same if all of their `parts` are.
     pub(crate) fn new<'a>(key: &[u8], parts: impl IntoIterator<Item = &'a [u8]>) -> Self {
-        Self(Some(Arc::new(IdempotencyKey {
-            key: hash([key]),
-            fingerprint: hash(parts),
-            is_replayed: AtomicBool::new(false),
-        })))
+        let (key, fingerprint) = (hash([key]), hash(parts));
+        Self(Some(Arc::new(IdempotencyKey { key, fingerprint, is_replayed: AtomicBool::new(false) })))
     }
 
     /// A number that is the same for all repeats of the request, and differs from that of any other.
@@ -65,7 +62,7 @@ impl Idempotency {
     }
 
     /// The answer and the choice of the first copy, from the machine's response to this one.
-    pub(super) fn unwrap_reply(&self, response: Bytes, choice: i64) -> Result<(Bytes, i64), Error> {
+    pub(super) fn unwrap_reply(&self, response: Bytes, choice: i64) -> Result<(Bytes, i64)> {
         let Some(inner) = &self.0 else { return Ok((response, choice)) };
         match IdempotentResponse::from_response(&response)? {
             IdempotentResponse::First(response) => Ok((response, choice)),

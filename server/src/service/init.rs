@@ -8,14 +8,14 @@ use quorate::inside::Platform;
 use quorate::{Consistency, Reason, View};
 use quorate_kv::{KvCommand, Retention, Settings};
 
-use super::{Error, Idempotency, InitialSettings, MemberTable, RequestPhase, ServiceError, Store};
+use super::{Error, Idempotency, InitialSettings, MemberTable, RequestPhase, Result, ServiceError, Store};
 
 /// So long a stale read waits for a write that this node has answered.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl<P: Platform> Store<P> {
     /// The state, once its history is that of this cluster. So it has a revision: 0 means "now" to clients.
-    pub(crate) async fn view(&self, consistency: Consistency) -> Result<View, Error> {
+    pub(crate) async fn view(&self, consistency: Consistency) -> Result<View> {
         let responded = self.last_write_index.load(Ordering::Acquire);
         let mut view = self.read_timed(consistency).await?;
         if view.applied().is_some_and(|applied| applied.index < responded) {
@@ -32,7 +32,7 @@ impl<P: Platform> Store<P> {
 
     /// A follower passes on the leader's answer before it has applied the write. A member of etcd has applied it, and clients rely on that: a new
     /// watch must not tell them of their last write. A node that was cut off in between goes on without it.
-    pub(super) async fn wait_for_own_write(&self, index: u64) -> Result<(), Error> {
+    pub(super) async fn wait_for_own_write(&self, index: u64) -> Result<()> {
         let _timer = self.timer(RequestPhase::ReadIndex);
         let mut applied = self.node.applied();
         let reached = async {
@@ -46,7 +46,7 @@ impl<P: Platform> Store<P> {
     }
 
     /// Refuses a request if this node is a learner in etcd's sense. Clients then ask another one.
-    pub(crate) async fn check_not_learner(&self) -> Result<(), Error> {
+    pub(crate) async fn check_not_learner(&self) -> Result<()> {
         if !self.is_initialized() || self.is_etcd_learner.load(Ordering::Acquire) {
             self.load_identity(&Box::pin(self.view(Consistency::Stale)).await?)?;
         }
@@ -55,7 +55,7 @@ impl<P: Platform> Store<P> {
 
     /// Before something is written that is no [`KvCommand`]: a history that was that of another cluster becomes one of this cluster. So its revisions go on
     /// above all that clients can remember.
-    pub(crate) async fn adopt_history(&self) -> Result<(), Error> {
+    pub(super) async fn adopt_history(&self) -> Result<()> {
         if self.is_history_adopted.load(Ordering::Acquire) {
             return Ok(());
         }
@@ -76,7 +76,7 @@ impl<P: Platform> Store<P> {
     }
 
     /// Says whose store this is, if it does not know that yet: after a restore it is that of another cluster.
-    pub(super) async fn initialize(&self) -> Result<(), Error> {
+    pub(super) async fn initialize(&self) -> Result<()> {
         let view = self.read_timed(Consistency::Linearizable).await?;
         if self.load_identity(&view)? {
             return Ok(());
@@ -92,7 +92,7 @@ impl<P: Platform> Store<P> {
     }
 
     /// A history that is about to begin gets a limit that fits the volume, unless flags give it one.
-    async fn volume_action(&self, view: &View) -> Result<Option<KvCommand>, Error> {
+    async fn volume_action(&self, view: &View) -> Result<Option<KvCommand>> {
         let is_new = !view.query(|state| quorate_kv::keeps_history(state))? && self.options.initial.is_none();
         if !is_new || self.host().is_none() || view.membership().machine_version() < quorate_kv::BOUNDED {
             return Ok(None);
@@ -100,13 +100,12 @@ impl<P: Platform> Store<P> {
         let store = self.clone();
         let space = P::Runtime::spawn_blocking(move || store.host()?.disk_space()).await.ok().flatten();
         // Others may have filled most of a shared volume.
-        Ok(space.map(|space| KvCommand::SetVolumeSize {
-            bytes: space.total_bytes.min(2 * (space.free_bytes + space.data_bytes)),
-        }))
+        let usable = space.map(|space| space.total_bytes.min(2 * (space.free_bytes + space.data_bytes)));
+        Ok(usable.map(|bytes| KvCommand::SetVolumeSize { bytes }))
     }
 
     /// Takes this node's id and role from a state, if that is complete. Returns whether it is.
-    pub(super) fn load_identity(&self, view: &View) -> Result<bool, Error> {
+    pub(super) fn load_identity(&self, view: &View) -> Result<bool> {
         let own = self.node.node_id();
         if !view.membership().members.contains_key(&own) || !self.init_actions(view)?.is_empty() {
             return Ok(false);
@@ -119,13 +118,13 @@ impl<P: Platform> Store<P> {
         Ok(true)
     }
 
-    fn is_own_cluster(&self, view: &View) -> Result<bool, Error> {
+    fn is_own_cluster(&self, view: &View) -> Result<bool> {
         let cluster = self.node.cluster_id().0;
         Ok(view.query(|state| quorate_kv::cluster(state) == Some(cluster))?)
     }
 
     /// What has to be proposed.
-    fn init_actions(&self, view: &View) -> Result<Vec<KvCommand>, Error> {
+    fn init_actions(&self, view: &View) -> Result<Vec<KvCommand>> {
         let mut actions = Vec::new();
         if !self.is_own_cluster(view)? {
             actions.push(KvCommand::Init { cluster: self.node.cluster_id().0 });
@@ -142,7 +141,7 @@ impl<P: Platform> Store<P> {
     }
 
     /// With etcd, a restart with another flag changes these.
-    fn warn_if_flags_differ(&self, view: &View) -> Result<(), Error> {
+    fn warn_if_flags_differ(&self, view: &View) -> Result<()> {
         if let (Some(first), (Some(settings), retention)) = (self.options.initial, stored_settings(view)?)
             && (settings, retention) != (first.settings().with_work_max(settings.work_max), first.retention)
         {
@@ -164,6 +163,6 @@ impl InitialSettings {
     }
 }
 
-fn stored_settings(view: &View) -> Result<(Option<Settings>, Retention), Error> {
+fn stored_settings(view: &View) -> Result<(Option<Settings>, Retention)> {
     Ok(view.query(|state| (quorate_kv::usage(state).settings, Retention::read(state)))?)
 }

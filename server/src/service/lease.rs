@@ -10,9 +10,9 @@ use quorate_kv::api::ResponseHeader;
 use quorate_kv::{KvCommand, KvOutcome, Lease, Reserve};
 use rand::Rng;
 
-use super::kv::scans::ScanConsumer;
+use super::kv::ScanConsumer;
 use super::memory::Reserved;
-use super::{Error, Executed, Idempotency, Store};
+use super::{Error, Executed, Idempotency, Result, Store};
 
 /// What an id or a key in a list takes in memory, beside the key's bytes.
 const ITEM_BYTES: usize = 64;
@@ -32,9 +32,14 @@ pub(crate) struct LeaseDetails {
     pub(crate) keys: Vec<Bytes>,
 }
 
+/// Formats a lease id as the REST API and the diagnostics show it.
+pub(crate) fn lease_text(id: i64) -> String {
+    format!("{id:016x}")
+}
+
 impl<P: Platform> Store<P> {
     /// Makes a lease with this id, or with a new one if it is 0. Returns the revision, its id and its TTL.
-    pub(crate) async fn grant(&self, id: i64, ttl_s: i64, idempotency: &Idempotency) -> Result<(u64, i64, i64), Error> {
+    pub(crate) async fn grant(&self, id: i64, ttl_s: i64, idempotency: &Idempotency) -> Result<(u64, i64, i64)> {
         let id = if id == 0 { Self::new_lease_id() } else { id };
         let Executed { revision, outcome, lease } =
             self.execute(&KvCommand::LeaseGrant { id, ttl_s }, idempotency).await?;
@@ -48,7 +53,7 @@ impl<P: Platform> Store<P> {
     }
 
     /// Renews leases, and returns the time to live of each; 0 if there is no such lease.
-    pub(crate) async fn renew(&self, ids: Vec<i64>, idempotency: &Idempotency) -> Result<(u64, Vec<i64>), Error> {
+    pub(crate) async fn renew(&self, ids: Vec<i64>, idempotency: &Idempotency) -> Result<(u64, Vec<i64>)> {
         if self.auth_enabled_hint() && self.node.machine_version() < quorate_kv::BOUNDED {
             Box::pin(self.check_renewal(ids.clone())).await?;
         }
@@ -58,18 +63,18 @@ impl<P: Platform> Store<P> {
     }
 
     /// Returns the revision.
-    pub(crate) async fn revoke(&self, id: i64, idempotency: &Idempotency) -> Result<u64, Error> {
+    pub(crate) async fn revoke(&self, id: i64, idempotency: &Idempotency) -> Result<u64> {
         Ok(self.execute(&KvCommand::LeaseRevoke { id }, idempotency).await?.revision)
     }
 
     /// Earlier versions of the machine let every user renew every lease.
-    async fn check_renewal(&self, ids: Vec<i64>) -> Result<(), Error> {
+    async fn check_renewal(&self, ids: Vec<i64>) -> Result<()> {
         let view = self.view(Consistency::Linearizable).await?;
         let (permissions, ids) = (self.permissions(&view)?, BTreeSet::from_iter(ids));
         Ok(self.query(&view, move |state| ids.iter().try_for_each(|id| permissions.write_lease(state, *id))).await??)
     }
 
-    pub(crate) async fn time_to_live(&self, id: i64, with_keys: bool) -> Result<Reserved<LeaseDetails>, Error> {
+    pub(crate) async fn time_to_live(&self, id: i64, with_keys: bool) -> Result<Reserved<LeaseDetails>> {
         let view = self.view(Consistency::Linearizable).await?;
         let (now, permissions, header) = (view.now(), self.permissions(&view)?, self.header_of(&view)?);
         let read = move |state: &dyn StateRef, reserve: Reserve<'_>| {
@@ -90,7 +95,7 @@ impl<P: Platform> Store<P> {
     }
 
     /// All leases. As in etcd, the caller must be permitted to read the keys of all.
-    pub(crate) async fn leases(&self) -> Result<Reserved<(ResponseHeader, Vec<i64>)>, Error> {
+    pub(crate) async fn leases(&self) -> Result<Reserved<(ResponseHeader, Vec<i64>)>> {
         let view = self.view(Consistency::Linearizable).await?;
         let (permissions, header) = (self.permissions(&view)?, self.header_of(&view)?);
         let read = move |state: &dyn StateRef, reserve: Reserve<'_>| {
@@ -106,18 +111,16 @@ impl<P: Platform> Store<P> {
     }
 
     /// The first leases after an id, which is compared without a sign, of those whose keys the caller may read. Also whether there are more.
-    pub(crate) async fn leases_after(&self, after: i64, limit: usize) -> Result<(Vec<LeaseSummary>, bool), Error> {
+    pub(crate) async fn leases_after(&self, after: i64, limit: usize) -> Result<(Vec<LeaseSummary>, bool)> {
         let view = self.view(Consistency::Linearizable).await?;
         let (now, permissions) = (view.now(), self.permissions(&view)?);
         let read = move |state: &dyn StateRef| {
             let mut leases = Vec::new();
             quorate_kv::each_lease(state, after, &mut |id| {
-                let lease = permissions.read_lease(state, id).ok().and_then(|()| quorate_kv::lease(state, id));
-                leases.extend(lease.map(|lease| LeaseSummary {
-                    id,
-                    ttl_s: lease.ttl_s,
-                    remaining: lease.expires.saturating_sub(now),
-                }));
+                if let Some(lease) = permissions.read_lease(state, id).ok().and_then(|()| quorate_kv::lease(state, id))
+                {
+                    leases.push(LeaseSummary { id, ttl_s: lease.ttl_s, remaining: lease.expires.saturating_sub(now) });
+                }
                 leases.len() <= limit
             });
             let more = leases.len() > limit;

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
-use quorate::inside::Platform;
+use quorate::inside::{Platform, lock};
 
 /// Who waits also looks by itself: the one that was woken may be a watch that is not polled, because its client takes nothing.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -38,15 +38,11 @@ impl WorkLimiter {
     }
 
     fn enqueue(&self) -> WorkPermit {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         let is_held = state.running < state.running_max;
         state.running += usize::from(is_held);
         state.last_ticket += 1;
         WorkPermit { limiter: self.clone(), ticket: state.last_ticket, is_held }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, LimiterState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -59,7 +55,7 @@ pub(super) struct WorkPermit {
 
 impl WorkPermit {
     fn poll_acquire(&mut self, cx: &Context<'_>) -> Poll<()> {
-        let mut state = self.limiter.lock();
+        let mut state = lock(&self.limiter.0);
         if state.running >= state.running_max {
             state.waiting.insert(self.ticket, cx.waker().clone());
             return Poll::Pending;
@@ -73,7 +69,7 @@ impl WorkPermit {
 
 impl Drop for WorkPermit {
     fn drop(&mut self) {
-        let mut state = self.limiter.lock();
+        let mut state = lock(&self.limiter.0);
         state.waiting.remove(&self.ticket);
         state.running -= usize::from(self.is_held);
         if state.running < state.running_max
@@ -102,9 +98,9 @@ mod tests {
         );
         let [first, mut second, mut third] = waiting;
         drop((running.pop(), first));
-        assert_eq!(Vec::from_iter(limiter.lock().waiting.keys()), [&third.ticket], "the others were woken");
+        assert_eq!(Vec::from_iter(lock(&limiter.0).waiting.keys()), [&third.ticket], "the others were woken");
         assert!(second.poll_acquire(&cx).is_ready() && third.poll_acquire(&cx).is_pending());
         drop((running, second, third));
-        assert_eq!(limiter.lock().running, 0);
+        assert_eq!(lock(&limiter.0).running, 0);
     }
 }

@@ -7,7 +7,7 @@
 //! ```
 
 mod auth;
-pub(crate) mod cluster;
+mod cluster;
 mod codec;
 mod diagnostics;
 mod error;
@@ -15,13 +15,14 @@ mod health;
 mod host;
 mod idempotency;
 mod init;
-pub(crate) mod kv;
+mod kv;
 mod lease;
 mod limiter;
 mod lock;
 pub(crate) mod memory;
 mod options;
 pub(crate) mod origin;
+mod quota;
 mod uncancellable;
 mod watch;
 mod write;
@@ -31,15 +32,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use quorate::inside::Platform;
-use quorate::{Consistency, DefragmentError, Node, View};
-use quorate_core::StateRef;
+use quorate::{Consistency, Node, View};
 use quorate_kv::api::ResponseHeader;
-use quorate_kv::{KvCommand, Settings, Usage};
 use tokio::sync::Semaphore;
 
 pub(crate) use self::auth::{AuditEvent, Auditor, Authz, Credentials, NewPassword, RootCheck, RootPassword};
-pub(crate) use self::cluster::members::{MemberInfo, MemberTable};
-pub(crate) use self::cluster::sizes::StoreSizes;
+pub(crate) use self::cluster::{MemberInfo, MemberTable};
 pub(crate) use self::codec::{EncodedResponse, json_structure_bytes};
 pub(crate) use self::diagnostics::{
     CLIENTS_WINDOW, ClientRates, PhaseTime, RequestObserver, RequestPhase, RevisionWriter, SlowRequest, UnknownWriter,
@@ -49,23 +47,21 @@ pub(crate) use self::error::{Error, IdempotencyError, ServiceError};
 pub(crate) use self::health::{BackupStatus, ClusterHealth, HealthStatus, MemberHealth, Safety};
 pub(crate) use self::host::{CertValidity, HostInfo, VolumeSpace};
 pub(crate) use self::idempotency::Idempotency;
-pub(crate) use self::kv::history::HistoryStatus;
-pub(crate) use self::kv::range::RangeOutput;
-pub(crate) use self::lease::{LeaseDetails, LeaseSummary};
-pub(crate) use self::lock::queue::{ElectionObserver, LOCK_TTL_S, LockKey};
-pub(crate) use self::lock::{LockLease, LockOutcome, LockRequest};
+pub(crate) use self::kv::{HistoryStatus, RangeOutput};
+pub(crate) use self::lease::{LeaseDetails, LeaseSummary, lease_text};
+pub(crate) use self::lock::{ElectionObserver, LOCK_TTL_S, LockKey, LockLease, LockOutcome, LockRequest};
 pub use self::options::Budgets;
 pub(crate) use self::options::{InitialSettings, StoreOptions};
+pub(crate) use self::quota::StoreSizes;
 pub(crate) use self::watch::{
     EventFeed, EventFilter, FeedCursor, WatchSpec, WatchStats, WatchStream, WatchSync, WatchUpdate, WatchWakeup,
 };
 pub(crate) use self::write::Executed;
 
 use self::auth::{Authenticator, CallerContext};
-use self::diagnostics::Diagnostics;
-use self::kv::page_counts::PageCounts;
-use self::kv::range;
-use self::kv::scans::ScanLimits;
+use self::diagnostics::RevisionSamples;
+use self::error::Result;
+use self::kv::{PINNED_VIEWS_MAX, PageCounts, ScanLimits};
 use self::limiter::WorkLimiter;
 use self::memory::{MemoryPool, MemoryShares};
 use self::watch::WatchHub;
@@ -89,7 +85,8 @@ pub(crate) struct SharedStore<P: Platform> {
     /// The memory for requests that are decoded.
     decoding: MemoryPool,
     heavy_txns: WorkLimiter,
-    diagnostics: Diagnostics<P>,
+    observer: OnceLock<Arc<dyn RequestObserver>>,
+    revision_samples: RevisionSamples<P>,
     /// This node's; 0 until its state is known to be that of this cluster.
     public_id: AtomicU64,
     /// Whether this node was a learner in etcd's sense at the last look.
@@ -129,10 +126,11 @@ impl<P: Platform> Store<P> {
             hub: WatchHub::new(memory.watches),
             scans: ScanLimits::new(memory.reads),
             page_counts: PageCounts::default(),
-            pinned_views: Arc::new(Semaphore::new(range::PINNED_VIEWS_MAX)),
+            pinned_views: Arc::new(Semaphore::new(PINNED_VIEWS_MAX)),
             decoding: MemoryPool::new(memory.decoding),
             heavy_txns: WorkLimiter::new(1),
-            diagnostics: Diagnostics::default(),
+            observer: OnceLock::new(),
+            revision_samples: RevisionSamples::new(),
             public_id: AtomicU64::default(),
             is_etcd_learner: AtomicBool::default(),
             is_history_adopted: AtomicBool::default(),
@@ -150,10 +148,6 @@ impl<P: Platform> Store<P> {
         &self.node
     }
 
-    fn hub(&self) -> &WatchHub {
-        &self.hub
-    }
-
     /// Who answers, at a revision.
     pub(crate) fn header(&self, revision: u64) -> ResponseHeader {
         let (cluster_id, member_id) = (self.node.cluster_id().0, self.public_id.load(Ordering::Acquire));
@@ -161,53 +155,12 @@ impl<P: Platform> Store<P> {
         ResponseHeader { cluster_id, member_id, revision: revision.cast_signed(), raft_term }
     }
 
-    pub(crate) fn header_of(&self, view: &View) -> Result<ResponseHeader, Error> {
+    pub(crate) fn header_of(&self, view: &View) -> Result<ResponseHeader> {
         Ok(self.header(view.query(|state| quorate_kv::revision(state))?))
     }
 
     /// Who answers, at the revision of this node's state.
-    pub(crate) async fn current_header(&self) -> Result<ResponseHeader, Error> {
+    pub(crate) async fn current_header(&self) -> Result<ResponseHeader> {
         self.header_of(&self.view(Consistency::Stale).await?)
-    }
-
-    /// Returns this node's unused disk space to the file system.
-    pub(crate) async fn defragment(&self) -> Result<(), Error> {
-        // Scripts compact, defragment, and then expect the space.
-        self.wait_until_compacted().await;
-        self.node.defragment().await.map_err(|error| match error {
-            DefragmentError::Commit(error) => error.into(),
-            other => Error::NotReady(other.to_string()),
-        })
-    }
-
-    /// The hash of this node's state at a revision, and the revision of the last compaction.
-    pub(crate) async fn hash(&self, revision: i64) -> Result<(ResponseHeader, u32, i64), Error> {
-        let view = self.freshest_view().await?;
-        self.permissions(&view)?.root()?;
-        let read = move |state: &dyn StateRef| (quorate_kv::hash(state, revision), quorate_kv::last_compaction(state));
-        let (hash, compacted) = self.full_scan(&view, read).await?;
-        Ok((self.header_of(&view)?, hash?, compacted))
-    }
-
-    pub(crate) async fn usage(&self) -> Result<Usage, Error> {
-        Ok(self.node.read(Consistency::Linearizable).await?.query(|state| quorate_kv::usage(state))?)
-    }
-
-    pub(crate) async fn configure(&self, settings: Settings) -> Result<(), Error> {
-        self.execute(&KvCommand::SetLimits(settings), Idempotency::NONE).await?;
-        self.count_usage(Consistency::Linearizable).await.map_err(Error::after_write)
-    }
-
-    /// Counts what a large store had before its first settings, if that is still to be done. The quota holds from then on.
-    async fn count_usage(&self, consistency: Consistency) -> Result<(), Error> {
-        let view = self.node.read(consistency).await?;
-        let usage = view.query(|state| quorate_kv::usage(state))?;
-        if usage.settings.is_some()
-            && usage.used_bytes.is_none()
-            && let Some(bytes) = self.full_scan(&view, |state| quorate_kv::uncounted_bytes(state)).await?
-        {
-            self.execute(&KvCommand::AddUsage { bytes }, Idempotency::NONE).await?;
-        }
-        Ok(())
     }
 }

@@ -60,7 +60,7 @@ impl Budgets {
     }
 
     /// A response of etcd's `Range` with more bytes is sent as it is read.
-    pub(crate) fn unchunked_range_bytes(self) -> usize {
+    pub(super) fn unchunked_range_bytes(self) -> usize {
         2 * self.short_scan().bytes as usize
     }
 

@@ -15,7 +15,7 @@ use quorate_kv::{IdempotentCommand, KvCommand, KvOutcome, KvResponse};
 
 use super::memory::Reserved;
 use super::uncancellable::uncancellable;
-use super::{Error, Idempotency, IdempotencyError, Store};
+use super::{Error, Idempotency, IdempotencyError, Result, Store};
 
 /// How long a heavy write waits for those before it.
 const HEAVY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -32,7 +32,7 @@ pub(crate) struct Executed {
 
 impl<P: Platform> Store<P> {
     /// Commits and applies a command.
-    pub(crate) async fn execute(&self, command: &KvCommand, idempotency: &Idempotency) -> Result<Executed, Error> {
+    pub(crate) async fn execute(&self, command: &KvCommand, idempotency: &Idempotency) -> Result<Executed> {
         if !command.starts_history() {
             self.adopt_history().await?;
         } else if !self.is_initialized() {
@@ -42,7 +42,7 @@ impl<P: Platform> Store<P> {
     }
 
     /// As [`execute`](Self::execute), without initializing the store first.
-    pub(super) async fn propose(&self, command: &KvCommand, idempotency: &Idempotency) -> Result<Executed, Error> {
+    pub(super) async fn propose(&self, command: &KvCommand, idempotency: &Idempotency) -> Result<Executed> {
         let key_version = if idempotency.has_key() { IdempotentCommand::VERSION } else { 0 };
         self.check_version(command.version().max(key_version)).await?;
         let bytes = command.encode_for(self.node.machine_version());
@@ -75,7 +75,7 @@ impl<P: Platform> Store<P> {
         &self,
         command: KvCommand,
         idempotency: &Idempotency,
-    ) -> Result<Reserved<Executed>, Error> {
+    ) -> Result<Reserved<Executed>> {
         let permit = P::Runtime::timeout(HEAVY_TIMEOUT, self.heavy_txns.acquire::<P>()).await;
         let permit = permit.map_err(|_| Error::NotApplied(Reason::Overloaded))?;
         let (store, idempotency) = (self.clone(), idempotency.clone());
@@ -105,7 +105,7 @@ impl<P: Platform> Store<P> {
     }
 
     /// Fails unless all members have this machine version.
-    pub(super) async fn check_version(&self, version: u32) -> Result<(), Error> {
+    pub(super) async fn check_version(&self, version: u32) -> Result<()> {
         if self.node.machine_version() < version {
             // A node that has just started may not know its cluster's version.
             let view = Box::pin(self.node.read(Consistency::Linearizable)).await?;

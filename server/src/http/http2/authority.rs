@@ -7,8 +7,8 @@
 use bytes::{Buf, BytesMut};
 use tokio::io::ReadBuf;
 
-const PREFACE_BYTES: usize = 24;
-const FRAME_HEAD_BYTES: usize = 9;
+use super::frames::{HEADER_BYTES, PREFACE_BYTES};
+
 /// `h2` refuses a longer frame.
 const PAYLOAD_BYTES_MAX: usize = 16 << 10;
 const HEADERS: u8 = 1;
@@ -62,7 +62,7 @@ impl AuthorityRewriter {
 
     /// Mends the next frame, and returns its length; `None` if too little of it has arrived.
     fn next_frame(&mut self) -> Option<usize> {
-        let (head, rest) = self.bytes.get_mut(self.cleared..)?.split_first_chunk_mut::<FRAME_HEAD_BYTES>()?;
+        let (head, rest) = self.bytes.get_mut(self.cleared..)?.split_first_chunk_mut::<HEADER_BYTES>()?;
         let [high, middle, low, kind, flags, ..] = *head;
         let len = u32::from_be_bytes([0, high, middle, low]) as usize;
         if kind == HEADERS && len <= PAYLOAD_BYTES_MAX {
@@ -70,7 +70,7 @@ impl AuthorityRewriter {
             let is_rewritten = flags & PADDED_OR_PRIORITY == 0 && rewrite(rest.get_mut(..len)?).is_some();
             self.is_needed.get_or_insert(is_rewritten);
         }
-        Some(FRAME_HEAD_BYTES + len)
+        Some(HEADER_BYTES + len)
     }
 }
 

@@ -2,17 +2,18 @@
 //!
 //! By itself, `h2` reads as long as there is something before it shows the first request, and makes a system call for nearly every answer.
 
-use std::io::{self, ErrorKind, IoSlice};
+use std::io::{ErrorKind, IoSlice};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
+use quorate::inside::lock;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::authority::AuthorityRewriter;
 use super::frames::FrameScanner;
-use crate::http::socket::ClientSocket;
+use crate::http::socket::{ClientSocket, IoPoll};
 use crate::observability::request_log::ConnectionCounters;
 
 /// After so many bytes or frames, nothing more is read in a turn. `h2` keeps room for as many frames as ever waited in it.
@@ -26,10 +27,8 @@ const CREDIT_FRAMES_MAX: usize = 512;
 const WRITE_BUFFER_BYTES: usize = 48 << 10;
 
 /// Only the task of the connection takes the lock, itself and through `h2`.
-#[derive(Debug)]
 pub(super) struct BatchedIo(Mutex<BatchedIoState>);
 
-#[derive(Debug)]
 struct BatchedIoState {
     socket: ClientSocket,
     stats: Arc<ConnectionCounters>,
@@ -63,17 +62,17 @@ impl BatchedIo {
     }
 
     pub(super) fn start_batch(&self) {
-        let mut state = self.state();
+        let mut state = lock(&self.0);
         (state.read, state.frames_left) = (0, READ_FRAMES_MAX);
     }
 
     pub(super) fn frames_in_batch(&self) -> usize {
-        READ_FRAMES_MAX - self.state().frames_left
+        READ_FRAMES_MAX - lock(&self.0).frames_left
     }
 
     /// Writes what was gathered.
-    pub(super) fn poll_send(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut state = self.state();
+    pub(super) fn poll_send(&self, cx: &mut Context<'_>) -> IoPoll<()> {
+        let mut state = lock(&self.0);
         let was_full = state.write_buf.len() >= WRITE_BUFFER_BYTES;
         let sent = state.poll_write_below(1, cx);
         if was_full && state.write_buf.len() < WRITE_BUFFER_BYTES {
@@ -85,21 +84,17 @@ impl BatchedIo {
     }
 
     pub(super) fn has_buffered(&self) -> bool {
-        !self.state().write_buf.is_empty()
+        !lock(&self.0).write_buf.is_empty()
     }
 
     /// Whether the client has sent anything since the last call.
     pub(super) fn take_received(&self) -> bool {
-        std::mem::take(&mut self.state().has_received)
-    }
-
-    fn state(&self) -> MutexGuard<'_, BatchedIoState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        std::mem::take(&mut lock(&self.0).has_received)
     }
 }
 
 impl BatchedIoState {
-    fn poll_receive(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_receive(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> IoPoll<()> {
         self.rewriter.take_if(|rewriter| rewriter.is_done());
         let Some(rewriter) = &mut self.rewriter else { return Pin::new(&mut self.socket).poll_read(cx, buf) };
         while !rewriter.read_into(buf) {
@@ -115,12 +110,7 @@ impl BatchedIoState {
     }
 
     /// Reads up to the start of the first frame that is not `allowed`, which must be one at least.
-    fn poll_frames(
-        &mut self,
-        cx: &mut Context<'_>,
-        buf: &mut ReadBuf<'_>,
-        allowed: &mut usize,
-    ) -> Poll<io::Result<()>> {
+    fn poll_frames(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>, allowed: &mut usize) -> IoPoll<()> {
         if !self.read_ahead.is_empty() {
             let passed = self.frames.scan(&self.read_ahead[..self.read_ahead.len().min(buf.remaining())], allowed);
             buf.put_slice(&self.read_ahead[..passed]);
@@ -136,7 +126,7 @@ impl BatchedIoState {
     }
 
     /// Writes until fewer than so many bytes are left.
-    fn poll_write_below(&mut self, bytes: usize, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_write_below(&mut self, bytes: usize, cx: &mut Context<'_>) -> IoPoll<()> {
         while self.write_buf.len() >= bytes {
             match ready!(Pin::new(&mut self.socket).poll_write(cx, &self.write_buf))? {
                 0 => return Poll::Ready(Err(ErrorKind::WriteZero.into())),
@@ -151,8 +141,8 @@ impl BatchedIoState {
 }
 
 impl AsyncRead for &BatchedIo {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let mut state = self.state();
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> IoPoll<()> {
+        let mut state = lock(&self.0);
         let is_blocked = state.poll_write_below(WRITE_BUFFER_BYTES, cx)?.is_pending();
         if state.read >= READ_BYTES_MAX || state.frames_left == 0 {
             cx.waker().wake_by_ref();
@@ -175,16 +165,12 @@ impl AsyncRead for &BatchedIo {
 }
 
 impl AsyncWrite for &BatchedIo {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> IoPoll<usize> {
         self.poll_write_vectored(cx, &[IoSlice::new(buf)])
     }
 
-    fn poll_write_vectored(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bufs: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        let mut state = self.state();
+    fn poll_write_vectored(self: Pin<&mut Self>, cx: &mut Context<'_>, bufs: &[IoSlice<'_>]) -> IoPoll<usize> {
+        let mut state = lock(&self.0);
         ready!(state.poll_write_below(WRITE_BUFFER_BYTES, cx))?;
         let before = state.write_buf.len();
         for buf in bufs {
@@ -199,12 +185,12 @@ impl AsyncWrite for &BatchedIo {
     }
 
     /// The end of the turn does it.
-    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> IoPoll<()> {
         Poll::Ready(Ok(()))
     }
 
-    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> IoPoll<()> {
         ready!(self.poll_send(cx))?;
-        Pin::new(&mut self.state().socket).poll_shutdown(cx)
+        Pin::new(&mut lock(&self.0).socket).poll_shutdown(cx)
     }
 }

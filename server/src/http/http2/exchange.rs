@@ -224,13 +224,9 @@ impl ResponseSender {
 async fn next_frame(stream: &H2Stream, body: &mut Body) -> Option<Result<Frame<Bytes>, axum::Error>> {
     loop {
         let frame = poll_fn(|cx| {
-            match stream.call.is_long_lived
-                && !stream.call.is_keep_alive
-                && !stream.conn.budget.has_capacity(BudgetKind::Responses, 0)
-            {
-                true => Poll::Ready(None),
-                false => Pin::new(&mut *body).poll_frame(cx).map(Some),
-            }
+            let may_wait = stream.call.is_long_lived && !stream.call.is_keep_alive;
+            let must_wait = may_wait && !stream.conn.budget.has_capacity(BudgetKind::Responses, 0);
+            if must_wait { Poll::Ready(None) } else { Pin::new(&mut *body).poll_frame(cx).map(Some) }
         });
         match frame.await {
             Some(frame) => return frame,

@@ -1,9 +1,9 @@
 //! Finds where the frames of a client begin, without keeping any.
 
 /// What a client sends before its first frame.
-const PREFACE_BYTES: usize = 24;
+pub(super) const PREFACE_BYTES: usize = 24;
 /// The header of a frame, and the length of its payload at the start of that.
-const HEADER_BYTES: usize = 9;
+pub(super) const HEADER_BYTES: usize = 9;
 const LENGTH_BYTES: usize = 3;
 
 /// A place in the bytes of a client.

@@ -14,13 +14,14 @@ mod recv_body;
 mod stream;
 
 use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use axum::Router;
 use axum::http::Request;
-use h2::server::{Builder, SendResponse};
+use h2::server::{Builder, Connection, SendResponse};
 use h2::{Ping, PingPong, Reason, RecvStream};
 use tokio::time::{sleep, timeout};
 
@@ -56,13 +57,13 @@ pub(super) async fn serve(
     socket: ClientSocket,
     connection: &ConnState,
     hosts: &HostPolicy,
-    visit: &TrackedConnection,
+    tracked: &TrackedConnection,
     origin: &ClientOrigin,
     routes: impl Fn() -> Router,
 ) {
-    let wire = BatchedIo::new(socket, visit.counters());
+    let io = BatchedIo::new(socket, tracked.counters());
     let streams = ConnStreams::new(connection.budget().clone());
-    let Some(mut http) = handshake(&wire, connection).await else { return };
+    let Some(mut http) = handshake(&io, connection).await else { return };
     connection.start_request(false);
     connection.set_long_lived(true);
     let pings = http.ping_pong().expect("it is taken once");
@@ -76,35 +77,32 @@ pub(super) async fn serve(
         if connection.close_mode() != CloseMode::KeepOpen && streams.closing.set(()).is_ok() {
             http.graceful_shutdown();
         }
-        wire.start_batch();
+        io.start_batch();
         while let Poll::Ready(accepted) = http.poll_accept(cx) {
             let Some(Ok((mut request, respond))) = accepted else { return Poll::Ready(()) };
             request.extensions_mut().insert(origin.clone());
-            spawn_stream(&streams, hosts, visit, routes(), request, respond, &mut collectors);
+            spawn_stream(&streams, hosts, tracked, routes(), request, respond, &mut collectors);
         }
-        collectors.count(wire.frames_in_batch());
+        collectors.count(io.frames_in_batch());
         // Answers become ready in groups, after one commit. The first one lets the tasks of the others run.
-        has_yielded = !has_yielded && streams.count() > 1 && wire.has_buffered();
+        has_yielded = !has_yielded && streams.count() > 1 && io.has_buffered();
         if has_yielded {
             cx.waker().wake_by_ref();
-        } else if let Poll::Ready(Err(_)) = wire.poll_send(cx) {
+        } else if let Poll::Ready(Err(_)) = io.poll_send(cx) {
             return Poll::Ready(());
         }
         Poll::Pending
     });
     tokio::select! {
         biased;
-        () = keepalive_expired(&wire, pings) => {}
+        () = keepalive_expired(&io, pings) => {}
         () = drained(&streams) => {}
         () = io_loop => {}
     }
 }
 
 /// Reads the rest of the client's preface; `None` if it is wrong or does not come.
-async fn handshake<'a>(
-    wire: &'a BatchedIo,
-    connection: &ConnState,
-) -> Option<h2::server::Connection<&'a BatchedIo, SendChunk>> {
+async fn handshake<'a>(io: &'a BatchedIo, connection: &ConnState) -> Option<Connection<&'a BatchedIo, SendChunk>> {
     let opened = Builder::new()
         .max_concurrent_streams(STREAMS_MAX)
         .max_header_list_size(BUFFER_BYTES_MAX as u32)
@@ -114,15 +112,15 @@ async fn handshake<'a>(
         .max_concurrent_reset_streams(RESET_STREAMS_MAX)
         // A client may take back any number of requests. No more of them wait than are read in one turn.
         .max_pending_accept_reset_streams(STREAMS_MAX as usize)
-        .handshake(wire);
-    connection.unless_closed(timeout(KEEPALIVE_TIMEOUT, opened)).await?.ok()?.ok()
+        .handshake(io);
+    connection.unless(CloseMode::Graceful, pin!(timeout(KEEPALIVE_TIMEOUT, opened))).await?.ok()?.ok()
 }
 
 /// Starts the task of a request, if its client still wants it, and there is room.
 fn spawn_stream(
     streams: &Arc<ConnStreams>,
     hosts: &HostPolicy,
-    visit: &TrackedConnection,
+    tracked: &TrackedConnection,
     router: Router,
     request: Request<RecvStream>,
     mut respond: SendResponse<SendChunk>,
@@ -132,7 +130,7 @@ fn spawn_stream(
         return;
     }
     let call = CallInfo::of(&request);
-    let trace = visit.start_request(&request, !request.body().is_end_stream(), call.is_long_lived);
+    let trace = tracked.start_request(&request, !request.body().is_end_stream(), call.is_long_lived);
     let Some(stream) = streams.open(call, &request) else {
         // Neither has a body, which would have to wait for the client.
         return match call.api {
@@ -147,10 +145,10 @@ fn spawn_stream(
 }
 
 /// Ends when the client says nothing although it was asked.
-async fn keepalive_expired(wire: &BatchedIo, mut pings: PingPong) {
+async fn keepalive_expired(io: &BatchedIo, mut pings: PingPong) {
     loop {
         sleep(KEEPALIVE_TIMEOUT).await;
-        if wire.take_received() {
+        if io.take_received() {
             continue;
         }
         // Any byte counts as an answer. But `h2` sends no ping until the answer to the last one is taken.
@@ -159,7 +157,7 @@ async fn keepalive_expired(wire: &BatchedIo, mut pings: PingPong) {
         sleep(KEEPALIVE_TIMEOUT).await;
         // If this process was paused, the answer has not been read yet.
         sleep(FLUSH_GRACE).await;
-        if !wire.take_received() {
+        if !io.take_received() {
             return;
         }
     }

@@ -4,7 +4,7 @@
 //! which counts in the account.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll, Waker, ready};
 
 use axum::BoxError;
@@ -12,6 +12,7 @@ use axum::body::HttpBody;
 use bytes::Bytes;
 use h2::RecvStream;
 use hyper::body::{Frame, SizeHint};
+use quorate::inside::lock;
 
 use crate::api::problem::BodyReadError;
 use crate::http::call::CallInfo;
@@ -170,8 +171,4 @@ impl HttpBody for RecvBody {
     fn size_hint(&self) -> SizeHint {
         self.missing.map_or_else(SizeHint::default, SizeHint::with_exact)
     }
-}
-
-fn lock(state: &Mutex<RecvState>) -> MutexGuard<'_, RecvState> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -38,17 +38,11 @@ impl ConnStreams {
         let headers = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len() + ENTRY_BYTES);
         let path = request.uri().path_and_query().map_or(0, |path| path.as_str().len());
         let host = request.uri().authority().map_or(0, |host| host.as_str().len());
-        let charge =
-            self.budget.try_charge(BudgetKind::Streams, STREAM_BYTES + host + path + headers.sum::<usize>())?;
+        let bytes = STREAM_BYTES + host + path + headers.sum::<usize>();
+        let charge = self.budget.try_charge(BudgetKind::Streams, bytes)?;
         self.counter(call).fetch_add(1, SeqCst);
-        Some(Arc::new(H2Stream {
-            conn: self.clone(),
-            call,
-            unsent: 0.into(),
-            sent: 0.into(),
-            task: AtomicWaker::new(),
-            _charge: charge,
-        }))
+        let (unsent, sent, task) = Default::default();
+        Some(Arc::new(H2Stream { conn: self.clone(), call, unsent, sent, task, _charge: charge }))
     }
 
     pub(super) fn count(&self) -> usize {

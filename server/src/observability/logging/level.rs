@@ -1,7 +1,8 @@
 //! The level of the log, which can change while the process runs.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
+use quorate::inside::lock;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::{Registry, reload};
 
@@ -14,26 +15,21 @@ type FilterHandle = reload::Handle<Targets, Registry>;
 
 /// The level; `None` if the program has a log of its own, or none.
 pub(crate) fn level() -> Option<LogLevel> {
-    lock().as_ref().map(|(level, _)| *level)
+    lock(&LEVEL).as_ref().map(|(level, _)| *level)
 }
 
 /// Changes the level, and returns the one before; `None` as for [`level`].
 pub(crate) fn set_level(new: LogLevel) -> Option<LogLevel> {
-    let mut current = lock();
+    let mut current = lock(&LEVEL);
     let (level, filter) = current.as_mut()?;
-    let log_change = |from: LogLevel| {
-        tracing::warn!(
-            from = name_of(from),
-            to = name_of(new),
-            "the level of this log is changed, until the next start"
-        )
-    };
+    let (from, to) = (name_of(*level), name_of(new));
+    let log_change = || tracing::warn!(from, to, "the level of this log is changed, until the next start");
     // At `error` the line would not be shown.
     if new == LogLevel::Error {
-        log_change(*level);
+        log_change();
     }
     filter.reload(targets(new)).ok()?;
-    log_change(*level);
+    log_change();
     Some(std::mem::replace(level, new))
 }
 
@@ -44,11 +40,7 @@ pub(crate) fn name_of(level: LogLevel) -> String {
 
 /// This filter is that of the process.
 pub(super) fn register(level: LogLevel, filter: FilterHandle) {
-    *lock() = Some((level, filter));
-}
-
-fn lock() -> MutexGuard<'static, Option<(LogLevel, FilterHandle)>> {
-    LEVEL.lock().unwrap_or_else(PoisonError::into_inner)
+    *lock(&LEVEL) = Some((level, filter));
 }
 
 pub(super) fn targets(level: LogLevel) -> Targets {

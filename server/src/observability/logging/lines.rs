@@ -5,10 +5,11 @@
 //! counted. When the pipe is read again, the log says how many lines were lost.
 
 use std::io::{self, Write};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
+use quorate::inside::lock;
 use tracing_subscriber::fmt::MakeWriter;
 
 /// Most bytes that wait to be written. As many again may be in the write that is under way.
@@ -45,7 +46,7 @@ impl Lines {
 
     /// Adds a line, or drops it if the queue is full. Never waits.
     pub fn add(&self, line: &[u8]) {
-        let mut queue = self.queue();
+        let mut queue = lock(&self.0.queue);
         if queue.bytes.len() + line.len() > BYTES_MAX {
             queue.lost += 1;
         } else {
@@ -56,36 +57,32 @@ impl Lines {
 
     /// Adds the line that says why the process ends. It is added even if the queue is full.
     pub fn add_last(&self, line: &[u8]) {
-        self.queue().bytes.extend_from_slice(line);
+        lock(&self.0.queue).bytes.extend_from_slice(line);
         self.0.changed.notify_all();
     }
 
     /// Waits until all that was added is written, but not for longer than `within`.
     pub fn flush(&self, timeout: Duration) {
         let is_busy = |queue: &mut LineQueue| queue.is_writing || !queue.bytes.is_empty();
-        drop(self.0.changed.wait_timeout_while(self.queue(), timeout, is_busy));
-    }
-
-    fn queue(&self) -> MutexGuard<'_, LineQueue> {
-        self.0.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        drop(self.0.changed.wait_timeout_while(lock(&self.0.queue), timeout, is_busy));
     }
 
     fn write_all(&self, mut out: impl Write, on_lost: fn(u64)) {
         loop {
             let bytes = {
                 let is_idle = |queue: &mut LineQueue| queue.bytes.is_empty();
-                let queue = self.0.changed.wait_while(self.queue(), is_idle);
+                let queue = self.0.changed.wait_while(lock(&self.0.queue), is_idle);
                 let mut queue = queue.unwrap_or_else(PoisonError::into_inner);
                 queue.is_writing = true;
                 std::mem::take(&mut queue.bytes)
             };
             // If this fails, there is no other place to report it.
             let _ = out.write_all(&bytes).and_then(|()| out.flush());
-            let lost = std::mem::take(&mut self.queue().lost);
+            let lost = std::mem::take(&mut lock(&self.0.queue).lost);
             if lost > 0 {
                 on_lost(lost);
             }
-            self.queue().is_writing = false;
+            lock(&self.0.queue).is_writing = false;
             self.0.changed.notify_all();
         }
     }
@@ -150,11 +147,11 @@ mod tests {
         lines.add(&line);
         lines.flush(Duration::from_millis(50));
         // The first is being written permanently; the queue takes 1024 more, and none of the other ten.
-        while !lines.queue().is_writing {
+        while !lock(&lines.0.queue).is_writing {
             thread::yield_now();
         }
         (0..1034).for_each(|_| lines.add(&line));
-        assert_eq!(lines.queue().lost, 10);
+        assert_eq!(lock(&lines.0.queue).lost, 10);
         assert_eq!(LOST.load(Ordering::Relaxed), 0);
 
         (0..2).for_each(|_| reader.send(()).expect("the thread runs"));

@@ -29,11 +29,8 @@ use crate::util::terminal;
 /// Sends every event of the process, and the messages of panics, to stderr. Returns the queue, which is to be flushed before
 /// the process ends. Only the first call of a process has an effect on events.
 pub fn init(level: LogLevel, format: LogFormat) -> Lines {
-    start(
-        level,
-        LogStyle { format, has_colours: terminal::has_colours(&std::io::stderr()), is_etcd: false },
-        std::io::stderr(),
-    )
+    let has_colours = terminal::has_colours(&std::io::stderr());
+    start(level, LogStyle { format, has_colours, is_etcd: false }, std::io::stderr())
 }
 
 /// As [`init`], with the level, the format and the outputs of `config`.

@@ -33,10 +33,10 @@ fn open(output: &LogOutput) -> Result<Box<dyn Write + Send>, ConfigError> {
     Ok(match output {
         LogOutput::Stderr => Box::new(io::stderr()),
         LogOutput::Stdout => Box::new(io::stdout()),
-        LogOutput::File(path) => Box::new(File::options().create(true).append(true).open(path).map_err(|error| {
-            ConfigError::Usage(format!(
-                "--log-outputs {path:?}: {error}; name a file that this user may write, or stderr"
-            ))
-        })?),
+        LogOutput::File(path) => {
+            let usage =
+                |error| format!("--log-outputs {path:?}: {error}; name a file that this user may write, or stderr");
+            Box::new(File::options().create(true).append(true).open(path).map_err(usage).map_err(ConfigError::Usage)?)
+        }
     })
 }

@@ -37,10 +37,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>, N: for<'a> FormatFields<'a> + 'stat
 impl ZapLine {
     fn add(&mut self, field: &Field, value: Value) {
         let name = match field.name() {
-            "message" => {
-                self.msg = value;
-                return;
-            }
+            "message" => return self.msg = value,
             taken @ ("level" | "ts" | "caller" | "msg") => format!("{taken}_"),
             name => name.to_owned(),
         };

@@ -3,11 +3,11 @@
 //! A small store is counted for each scrape. A large one is counted in the background, seldom, and scrapes show the last result.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, Instant};
-use quorate::inside::{Moment, Platform};
+use quorate::inside::{Moment, Platform, lock};
 use quorate::{Consistency, LogId, Node, StateRef, View};
 use quorate_kv::api::RangeRequest;
 
@@ -52,7 +52,7 @@ impl<P: Platform> KeyCounter<P> {
     pub(super) async fn refresh(&self) {
         let Ok(view) = self.node.read(Consistency::Stale).await else { return };
         let may_be_small = {
-            let mut state = self.lock();
+            let mut state = lock(&self.state);
             if state.is_counting || state.last.is_some_and(|(last, at)| !last.is_stale(view.applied(), at.elapsed())) {
                 return;
             }
@@ -67,7 +67,7 @@ impl<P: Platform> KeyCounter<P> {
     }
 
     pub(super) fn write(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
-        let Some((last, _)) = self.lock().last else { return Ok(()) };
+        let Some((last, _)) = lock(&self.state).last else { return Ok(()) };
         page.gauge(&["quorate_keys", "etcd_debugging_mvcc_keys_total"], "Keys, when last counted.", last.keys)?;
         page.gauge(&["quorate_leases"], "Leases, when last counted.", last.leases)
     }
@@ -75,16 +75,12 @@ impl<P: Platform> KeyCounter<P> {
     async fn count(self, view: View) {
         let applied = view.applied();
         let sample = self.node.query(&view, move |state| CountSample::measure::<P>(state, applied)).await;
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         state.is_counting = false;
         // A node that cannot read its state stops, and says why.
         if let Ok(Some(sample)) = sample {
             state.last = Some((sample, Moment::<P>::now()));
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, KeyCounterState<P>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

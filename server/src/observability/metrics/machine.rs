@@ -55,11 +55,8 @@ impl CountingKv {
         page.counter(&["quorate_puts_total", "etcd_mvcc_put_total"], "Puts applied.", puts)?;
         page.counter(&["quorate_deletes_total", "etcd_mvcc_delete_total"], "Deletes applied.", deletes)?;
         page.counter(&["quorate_ranges_total", "etcd_mvcc_range_total"], "Reads of a key or a range.", ranges + reads)?;
-        page.counter(
-            &["quorate_txns_total", "etcd_mvcc_txn_total"],
-            "Applied transactions of several operations.",
-            txns,
-        )
+        let names = ["quorate_txns_total", "etcd_mvcc_txn_total"];
+        page.counter(&names, "Applied transactions of several operations.", txns)
     }
 
     fn count(&self, command: &Bytes, response: &Bytes) {

@@ -23,7 +23,7 @@ pub(super) fn write<P: Platform>(page: &mut MetricsPage<'_>, node: &Node<P>) -> 
     entries(page, &metrics)?;
     storage(page, &metrics)?;
     members(page, &cluster)?;
-    PeerSeries { metrics: &metrics, cluster: &cluster, roster: &table }.write(page)
+    PeerSeries { metrics: &metrics, cluster: &cluster, table: &table }.write(page)
 }
 
 fn identity(page: &mut MetricsPage<'_>, id: &str) -> fmt::Result {
@@ -99,25 +99,19 @@ fn labels(member: &MemberStatus) -> Labels {
 struct PeerSeries<'a> {
     metrics: &'a Metrics,
     cluster: &'a ClusterStatus,
-    roster: &'a MemberTable,
+    table: &'a MemberTable,
 }
 
 impl PeerSeries<'_> {
     fn write(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
         let names = ["quorate_peer_sent_bytes_total", "etcd_network_peer_sent_bytes_total"];
-        self.write_both_names(page, names, "To", "Bytes sent to a peer.", |peer| ConstCounter::new(peer.sent_bytes))?;
+        self.family(page, names, "To", "Bytes sent to a peer.", |it| ConstCounter::new(it.sent_bytes))?;
         let names = ["quorate_peer_received_bytes_total", "etcd_network_peer_received_bytes_total"];
-        self.write_both_names(page, names, "From", "Bytes received from a peer.", |peer| {
-            ConstCounter::new(peer.received_bytes)
-        })?;
+        self.family(page, names, "From", "Bytes received from a peer.", |it| ConstCounter::new(it.received_bytes))?;
         let names = ["quorate_peer_failures_total", "etcd_network_peer_sent_failures_total"];
-        self.write_both_names(page, names, "To", "Requests that a peer did not answer.", |peer| {
-            ConstCounter::new(peer.failures)
-        })?;
+        self.family(page, names, "To", "Requests that a peer did not answer.", |it| ConstCounter::new(it.failures))?;
         let names = ["quorate_peer_round_trip_seconds", "etcd_network_peer_round_trip_time_seconds"];
-        self.write_both_names(page, names, "To", "From a ping to its answer.", |peer| {
-            SecondsHistogram(peer.round_trips.clone())
-        })?;
+        self.family(page, names, "To", "From a ping to its answer.", |it| SecondsHistogram(it.round_trips.clone()))?;
         let sent = self.all().map(|(member, peer)| (labels(member), ConstCounter::new(peer.snapshots_sent)));
         page.family(&["quorate_peer_snapshots_sent_total"], "Snapshots sent to a follower.", sent)?;
         let matched = self.all().filter_map(|(it, peer)| Some((labels(it), ConstGauge::new(peer.matched_index?))));
@@ -125,7 +119,7 @@ impl PeerSeries<'_> {
     }
 
     /// A metric of each peer under our name and labels, and under etcd's.
-    fn write_both_names<M: EncodeMetric>(
+    fn family<M: EncodeMetric>(
         &self,
         page: &mut MetricsPage<'_>,
         [ours, etcds]: [&str; 2],
@@ -135,7 +129,7 @@ impl PeerSeries<'_> {
     ) -> fmt::Result {
         page.family(&[ours], help, self.all().map(|(member, peer)| (labels(member), metric(peer))))?;
         let series =
-            self.all().map(|(member, peer)| (vec![(etcd_label, etcd_id(self.roster, member.id))], metric(peer)));
+            self.all().map(|(member, peer)| (vec![(etcd_label, etcd_id(self.table, member.id))], metric(peer)));
         page.family(&[etcds], help, series)
     }
 

@@ -4,10 +4,11 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use axum::http::{HeaderValue, Request, header};
+use quorate::inside::lock;
 
 use super::identity::ClientIdentity;
 use super::slow::SlowLog;
@@ -69,9 +70,9 @@ impl TrackedConnection {
     pub(super) fn new(stats: &Arc<ClientStats>, address: SocketAddr, slow: Arc<SlowLog>) -> Self {
         let address = SocketAddr::new(address.ip().to_canonical(), address.port());
         let counters = Arc::new(ConnectionCounters { address, bytes: 0.into(), caller: Mutex::default() });
-        let number = stats.next_id.fetch_add(1, Relaxed);
-        lock(&stats.connections).insert(number, counters.clone());
-        Self { id: number, counters, slow, stats: stats.clone() }
+        let id = stats.next_id.fetch_add(1, Relaxed);
+        lock(&stats.connections).insert(id, counters.clone());
+        Self { id, counters, slow, stats: stats.clone() }
     }
 
     pub(crate) fn counters(&self) -> Arc<ConnectionCounters> {
@@ -84,11 +85,10 @@ impl TrackedConnection {
         let known = lock(&self.counters.caller).as_ref().filter(|caller| caller.has_agent(agent)).cloned();
         let caller = known.unwrap_or_else(|| {
             self.stats.collect_from(&self.counters);
-            lock(&self.counters.caller)
-                .insert(ClientIdentity::new(self.counters.address, agent, self.slow.clone()))
-                .clone()
+            let caller = ClientIdentity::new(self.counters.address, agent, self.slow.clone());
+            lock(&self.counters.caller).insert(caller).clone()
         });
-        caller.count_request();
+        caller.requests.fetch_add(1, Relaxed);
         RequestTrace::new(caller, (!is_stream).then(|| (request.method().clone(), request.uri().clone())), has_body)
     }
 }
@@ -108,12 +108,6 @@ impl ConnectionCounters {
 
     fn caller(&self) -> Option<Arc<ClientIdentity>> {
         lock(&self.caller).clone()
-    }
-}
-
-impl std::fmt::Debug for ConnectionCounters {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Visitor({})", self.address)
     }
 }
 
@@ -167,8 +161,9 @@ impl ClientStats {
 
     fn collect_from(&self, counters: &ConnectionCounters) {
         let Some(caller) = counters.caller() else { return };
-        let bytes = counters.bytes.swap(0, Relaxed);
-        let counts = ClientCounts { requests: caller.take_requests(), bytes, writes: caller.take_writes() };
+        let [bytes, requests, writes] =
+            [&counters.bytes, &caller.requests, &caller.writes].map(|it| it.swap(0, Relaxed));
+        let counts = ClientCounts { requests, bytes, writes };
         if counts != ClientCounts::default() {
             let name = key_of(&caller);
             lock(&self.table).add(name, counts, self.started.elapsed());
@@ -219,10 +214,6 @@ fn sum(all: impl IntoIterator<Item = ClientCounts>) -> ClientCounts {
         bytes: a.bytes + b.bytes,
         writes: a.writes + b.writes,
     })
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
 
 use super::slow::SlowLog;
 use super::text::printable;
@@ -17,8 +17,8 @@ pub(super) struct ClientIdentity {
     /// Here, so that a request need not touch a counter of references that all connections share.
     pub(super) slow: Arc<SlowLog>,
     /// Since they were taken.
-    requests: AtomicU64,
-    writes: AtomicU64,
+    pub(super) requests: AtomicU64,
+    pub(super) writes: AtomicU64,
 }
 
 impl ClientIdentity {
@@ -32,22 +32,6 @@ impl ClientIdentity {
 
     pub(super) fn agent(&self) -> String {
         printable(&self.agent)
-    }
-
-    pub(super) fn count_request(&self) {
-        self.requests.fetch_add(1, Relaxed);
-    }
-
-    pub(super) fn count_write(&self) {
-        self.writes.fetch_add(1, Relaxed);
-    }
-
-    pub(super) fn take_requests(&self) -> u64 {
-        self.requests.swap(0, Relaxed)
-    }
-
-    pub(super) fn take_writes(&self) -> u64 {
-        self.writes.swap(0, Relaxed)
     }
 }
 

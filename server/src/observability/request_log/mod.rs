@@ -19,6 +19,7 @@ mod writers;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 pub(crate) use self::clients::{ConnectionCounters, TrackedConnection};
@@ -62,24 +63,24 @@ impl RequestObserver for RequestLog {
     }
 
     fn record_phase(&self, phase: RequestPhase, time: Duration) {
-        RequestTrace::current(|trace| trace.record_phase(phase, time));
+        RequestTrace::current(|trace| trace.times.add(phase, time));
     }
 
     fn record_forwarded(&self, log_index: u64) {
-        RequestTrace::current(|trace| trace.record_forwarded(log_index));
+        RequestTrace::current(|trace| trace.times.log_index.set(Some(log_index)));
     }
 
     fn record_write(&self, change: Option<WriteEffect<'_>>) {
         RequestTrace::current(|trace| {
-            trace.caller().count_write();
+            trace.caller.writes.fetch_add(1, Relaxed);
             if let Some(change) = change {
-                self.writers.record(change, trace.caller());
+                self.writers.record(change, &trace.caller);
             }
         });
     }
 
     fn slow_threshold(&self) -> Duration {
-        self.slow.threshold()
+        self.slow.threshold
     }
 
     fn slow_requests(&self) -> Vec<SlowRequest> {
@@ -92,11 +93,5 @@ impl RequestObserver for RequestLog {
 
     fn writers(&self, revisions: &[u64]) -> Vec<RevisionWriter> {
         self.writers.of(revisions, &self.node)
-    }
-}
-
-impl std::fmt::Debug for RequestLog {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Recorder({})", self.node)
     }
 }

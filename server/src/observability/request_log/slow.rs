@@ -2,14 +2,14 @@
 
 use std::cell::Cell;
 use std::collections::VecDeque;
-use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant, SystemTime};
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
 
-use super::text::timestamp;
+use quorate::inside::lock;
+
 use crate::service::{PhaseTime, RequestPhase, SlowRequest};
 
-const REQUESTS_MAX: usize = 200;
+pub(super) const REQUESTS_MAX: usize = 200;
 /// The log has at most one line in this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -29,32 +29,20 @@ impl PhaseTimes {
 
     /// What no part has of this `total` counts for this one.
     pub(super) fn add_rest(&self, phase: RequestPhase, total: Duration) {
-        self.add(
-            phase,
-            total.saturating_sub(Duration::from_micros(self.us.iter().map(|us| u64::from(us.get())).sum())),
-        );
+        let counted = Duration::from_micros(self.us.iter().map(|us| u64::from(us.get())).sum());
+        self.add(phase, total.saturating_sub(counted));
     }
 
-    fn of(&self, phase: RequestPhase) -> Duration {
-        Duration::from_micros(self.us[phase as usize].get().into())
+    pub(super) fn list(&self) -> Vec<PhaseTime> {
+        let time = |phase| Duration::from_micros(self.us[phase as usize].get().into());
+        PhaseTime::list(RequestPhase::ALL.map(|phase| (phase, time(phase))))
     }
-}
-
-/// A slow request that has just ended.
-pub(super) struct FinishedRequest<'a> {
-    pub(super) request: String,
-    pub(super) key: Option<String>,
-    pub(super) client: SocketAddr,
-    pub(super) agent: String,
-    pub(super) has_response: bool,
-    pub(super) total: Duration,
-    pub(super) times: &'a PhaseTimes,
 }
 
 /// See the [module](self).
 pub(super) struct SlowLog {
-    node: String,
-    threshold: Duration,
+    pub(super) node: String,
+    pub(super) threshold: Duration,
     state: Mutex<SlowLogState>,
 }
 
@@ -72,13 +60,8 @@ impl SlowLog {
         Self { node: node.to_owned(), threshold, state: Mutex::default() }
     }
 
-    pub(super) fn threshold(&self) -> Duration {
-        self.threshold
-    }
-
-    pub(super) fn add(&self, ended: FinishedRequest<'_>) {
-        let slow = self.explain(ended);
-        let mut state = self.state();
+    pub(super) fn add(&self, slow: SlowRequest) {
+        let mut state = lock(&self.state);
         if let Some(not_logged) = state.try_log_at(Instant::now()) {
             let SlowRequest { request, key, client, agent, total_ms, why, .. } = &slow;
             let parts = PhaseTime::text(&slow.parts);
@@ -89,35 +72,7 @@ impl SlowLog {
     }
 
     pub(super) fn requests(&self) -> Vec<SlowRequest> {
-        self.state().requests.iter().cloned().collect()
-    }
-
-    fn explain(&self, ended: FinishedRequest<'_>) -> SlowRequest {
-        let (parts, total_ms) = (
-            PhaseTime::list(RequestPhase::ALL.map(|phase| (phase, ended.times.of(phase)))),
-            PhaseTime::ms(ended.total),
-        );
-        let waited =
-            |longest: &PhaseTime| format!("it waited {:.0} of {total_ms:.0} ms {}", longest.ms, longest.description());
-        let end = if ended.has_response { "" } else { "; then its client gave up" };
-        SlowRequest {
-            time: timestamp(SystemTime::now()),
-            node: self.node.clone(),
-            request: ended.request,
-            key: ended.key,
-            client: ended.client.to_string(),
-            agent: ended.agent,
-            abandoned: !ended.has_response,
-            total_ms,
-            why: parts.first().map(waited).unwrap_or_default() + end,
-            parts,
-            log_index: ended.times.log_index.get(),
-            at_leader: None,
-        }
-    }
-
-    fn state(&self) -> MutexGuard<'_, SlowLogState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state).requests.iter().cloned().collect()
     }
 }
 
@@ -136,32 +91,6 @@ impl SlowLogState {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn slow_log_blames_the_longest_phase_and_keeps_the_latest_requests() {
-        let (log, times, total) =
-            (SlowLog::new("n1", LOG_INTERVAL), PhaseTimes::default(), Duration::from_millis(1000));
-        times.add(RequestPhase::Quorum, Duration::from_millis(100));
-        times.add(RequestPhase::LogSync, Duration::from_millis(850));
-        times.add_rest(RequestPhase::Other, total);
-        for number in 0..=REQUESTS_MAX {
-            let (request, client) = (format!("PUT /kv/{number}"), ([10, 0, 0, 7], 4000).into());
-            log.add(FinishedRequest {
-                request,
-                key: None,
-                client,
-                agent: String::new(),
-                has_response: true,
-                total,
-                times: &times,
-            });
-        }
-        let all = log.requests();
-        assert_eq!((all.len(), &*all[0].request), (REQUESTS_MAX, "PUT /kv/200"));
-        assert_eq!(all[0].why, "it waited 850 of 1000 ms for the disk to sync the log");
-        let parts = Vec::from_iter(all[0].parts.iter().map(|phase| (&*phase.name, phase.ms)));
-        assert_eq!(parts, [("log_sync", 850.0), ("quorum", 100.0), ("other", 50.0)]);
-    }
 
     #[test]
     fn log_line_counts_suppressed_requests() {

@@ -2,15 +2,15 @@
 
 use std::cell::{Cell, OnceCell};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use axum::http::{Method, Uri};
 use futures_util::FutureExt;
 
 use super::identity::ClientIdentity;
-use super::slow::{FinishedRequest, PhaseTimes};
-use super::text::printable;
-use crate::service::RequestPhase;
+use super::slow::PhaseTimes;
+use super::text::{printable, timestamp};
+use crate::service::{PhaseTime, RequestPhase, SlowRequest};
 use crate::util::percent;
 
 /// So much of a key is kept.
@@ -36,11 +36,11 @@ tokio::task_local! {
 
 /// See the [module](self). It ends when it is dropped.
 pub(crate) struct RequestTrace {
-    caller: Arc<ClientIdentity>,
+    pub(super) caller: Arc<ClientIdentity>,
     /// `None` if it lasts as long as its client wants.
     target: Option<(Method, Uri)>,
     started: Instant,
-    times: PhaseTimes,
+    pub(super) times: PhaseTimes,
     /// Its first bytes, and its length.
     key: OnceCell<([u8; KEY_BYTES_MAX], usize)>,
     awaits_body: Cell<bool>,
@@ -72,18 +72,6 @@ impl RequestTrace {
         let _ = TRACE.try_with(with);
     }
 
-    pub(super) fn caller(&self) -> &Arc<ClientIdentity> {
-        &self.caller
-    }
-
-    pub(super) fn record_phase(&self, phase: RequestPhase, time: Duration) {
-        self.times.add(phase, time);
-    }
-
-    pub(super) fn record_forwarded(&self, log_index: u64) {
-        self.times.log_index.set(Some(log_index));
-    }
-
     pub(super) fn record_key(&self, key: &[u8]) {
         self.key.get_or_init(|| {
             let (mut first, len) = ([0; KEY_BYTES_MAX], key.len().min(KEY_BYTES_MAX));
@@ -99,27 +87,59 @@ impl RequestTrace {
         }
         self.times.add_rest(if self.awaits_body.get() { RequestPhase::Body } else { RequestPhase::Other }, total);
         let target = uri.path_and_query().map_or("", |target| target.as_str());
-        self.caller.slow.add(FinishedRequest {
+        let (parts, total_ms, abandoned) = (self.times.list(), PhaseTime::ms(total), !self.has_response.get());
+        let waited = |it: &PhaseTime| format!("it waited {:.0} of {total_ms:.0} ms {}", it.ms, it.description());
+        let end = if abandoned { "; then its client gave up" } else { "" };
+        self.caller.slow.add(SlowRequest {
+            time: timestamp(SystemTime::now()),
+            node: self.caller.slow.node.clone(),
             request: printable(format!("{method} {target}").as_bytes()),
             key: self.key.get().map(|(first, len)| match first.get(..*len) {
                 Some(whole) => percent::encode(whole),
                 None => percent::encode(first) + "...",
             }),
-            client: self.caller.address,
+            client: self.caller.address.to_string(),
             agent: self.caller.agent(),
-            has_response: self.has_response.get(),
-            total,
-            times: &self.times,
+            abandoned,
+            total_ms,
+            why: parts.first().map(waited).unwrap_or_default() + end,
+            parts,
+            log_index: self.times.log_index.get(),
+            at_leader: None,
         });
     }
 }
 
 impl Drop for RequestTrace {
     fn drop(&mut self) {
-        let (Some((method, uri)), threshold) = (&self.target, self.caller.slow.threshold()) else { return };
+        let (Some((method, uri)), threshold) = (&self.target, self.caller.slow.threshold) else { return };
         let total = self.started.elapsed();
         if total >= threshold && !threshold.is_zero() {
             self.report(method, uri, total);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::observability::request_log::slow::{REQUESTS_MAX, SlowLog};
+
+    #[test]
+    fn slow_log_blames_the_longest_phase_and_keeps_the_latest_requests() {
+        let total = Duration::from_millis(1000);
+        let log = Arc::new(SlowLog::new("n1", total));
+        let trace = RequestTrace::new(ClientIdentity::new(([10, 0, 0, 7], 4000).into(), b"", log.clone()), None, false);
+        trace.times.add(RequestPhase::Quorum, Duration::from_millis(100));
+        trace.times.add(RequestPhase::LogSync, Duration::from_millis(850));
+        trace.has_response.set(true);
+        for number in 0..=REQUESTS_MAX {
+            trace.report(&Method::PUT, &format!("/kv/{number}").parse().expect("a path"), total);
+        }
+        let all = log.requests();
+        assert_eq!((all.len(), &*all[0].request), (REQUESTS_MAX, "PUT /kv/200"));
+        assert_eq!(all[0].why, "it waited 850 of 1000 ms for the disk to sync the log");
+        let parts = Vec::from_iter(all[0].parts.iter().map(|phase| (&*phase.name, phase.ms)));
+        assert_eq!(parts, [("log_sync", 850.0), ("quorum", 100.0), ("other", 50.0)]);
     }
 }

@@ -5,12 +5,14 @@
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::SystemTime;
+
+use quorate::inside::lock;
 
 use super::identity::ClientIdentity;
 use super::text::timestamp;
-use crate::service::{RevisionWriter, WRITERS_MAX, WriteEffect};
+use crate::service::{RevisionWriter, WRITERS_MAX, WriteEffect, lease_text};
 
 /// See the [module](self).
 #[derive(Default)]
@@ -54,7 +56,7 @@ impl WriterTable {
             revisions.iter().map(|revision| (*revision, slots[slot_index(*revision)].of(*revision))).collect();
         if found.values().any(Option::is_none) {
             for slot in &slots[WRITERS_MAX..] {
-                if let Some(record) = &*slot.lock()
+                if let Some(record) = &*lock(&slot.0)
                     && let Some(wanted) = found.get_mut(&record.revision)
                 {
                     *wanted = Some(record.clone());
@@ -67,7 +69,7 @@ impl WriterTable {
             node: node.to_owned(),
             client: record.caller.address.to_string(),
             agent: record.caller.agent(),
-            revoked: (record.revoked != 0).then(|| format!("{:016x}", record.revoked)),
+            revoked: (record.revoked != 0).then(|| lease_text(record.revoked)),
         };
         found.into_values().flatten().map(writer).collect()
     }
@@ -81,18 +83,14 @@ impl WriterSlot {
     /// Answers come in any order. The revocation of a lease without keys has the revision of another write, and gives way to that.
     fn put(&self, new: WriterRecord) {
         let rank = |record: &WriterRecord| (record.revision, record.revoked == 0);
-        let mut slot = self.lock();
+        let mut slot = lock(&self.0);
         if slot.as_ref().is_none_or(|old| rank(old) < rank(&new)) {
             *slot = Some(new);
         }
     }
 
     fn of(&self, revision: u64) -> Option<WriterRecord> {
-        self.lock().clone().filter(|record| record.revision == revision)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<WriterRecord>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0).clone().filter(|record| record.revision == revision)
     }
 }
 

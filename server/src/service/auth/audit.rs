@@ -6,7 +6,7 @@ use quorate::inside::Platform;
 use quorate_kv::auth::{Caller, NAME_BYTES_MAX};
 use serde::Serialize;
 
-use crate::service::{Error, Store};
+use crate::service::{Result, Store};
 
 const SUBJECT_BYTES_MAX: usize = 1024;
 
@@ -76,7 +76,7 @@ impl<P: Platform> PendingAudit<P> {
     }
 
     /// Ends with the result of `work`.
-    pub(crate) async fn finish_with<T>(self, work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    pub(crate) async fn finish_with<T>(self, work: impl Future<Output = Result<T>>) -> Result<T> {
         let result = work.await;
         self.finish(result.as_ref().err().map(ToString::to_string));
         result

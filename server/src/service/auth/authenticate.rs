@@ -12,7 +12,7 @@ use quorate_kv::auth::{AuthStatus, Caller, PermissionError, Proof, User};
 
 use super::AuthView;
 use super::token::AuthToken;
-use crate::service::{Error, ServiceError, Store};
+use crate::service::{Error, Result, ServiceError, Store};
 
 /// What a request brings to show who sends it. It has no `Debug`.
 pub(crate) enum Credentials {
@@ -43,7 +43,7 @@ impl Credentials {
 
 impl<P: Platform> Store<P> {
     /// A token for the user who has this password.
-    pub(crate) async fn login(&self, name: &str, password: &str) -> Result<String, Error> {
+    pub(crate) async fn login(&self, name: &str, password: &str) -> Result<String> {
         let AuthView { view, is_confirmed } = self.auth_view().await?;
         if !is_auth_enabled(&view)? {
             return Err(if is_confirmed { ServiceError::AuthNotEnabled.into() } else { unconfirmed_error() });
@@ -61,7 +61,7 @@ impl<P: Platform> Store<P> {
     }
 
     /// A store that requires no login ignores what is wrong: a proxy may pass on credentials of its own.
-    pub(super) async fn authenticate(&mut self, credentials: Credentials) -> Result<Option<Arc<Caller>>, Error> {
+    pub(super) async fn authenticate(&mut self, credentials: Credentials) -> Result<Option<Arc<Caller>>> {
         let (name, password) = match credentials {
             Credentials::Token(text) => return self.by_token(&text).await,
             Credentials::Password { name, password } => (name, password),
@@ -86,7 +86,7 @@ impl<P: Platform> Store<P> {
         None
     }
 
-    async fn by_token(&mut self, text: &str) -> Result<Option<Arc<Caller>>, Error> {
+    async fn by_token(&mut self, text: &str) -> Result<Option<Arc<Caller>>> {
         let key = self.auth.sessions.key(&[text]);
         if let Some(caller) = self.auth.sessions.find(&key) {
             return Ok(Some(caller));
@@ -114,7 +114,7 @@ impl<P: Platform> Store<P> {
     }
 
     /// A password that was right at this node before is not hashed again, if the user still has it in `view`.
-    async fn verify_password(&self, name: &str, password: &str, view: View) -> Result<VerifiedUser, Error> {
+    async fn verify_password(&self, name: &str, password: &str, view: View) -> Result<VerifiedUser> {
         let (sessions, throttle, address) = (&self.auth.sessions, &self.auth.throttle, self.context.origin.address);
         let key = sessions.key(&[name, password]);
         let verified = |view: &View, user| VerifiedUser { user, now: view.now() };
@@ -166,7 +166,7 @@ fn user_caller(name: &str, proof: Proof) -> Arc<Caller> {
     Arc::new(Caller::User { name: name.to_owned(), proof })
 }
 
-fn is_auth_enabled(view: &View) -> Result<bool, Error> {
+fn is_auth_enabled(view: &View) -> Result<bool> {
     Ok(view.query(|state| AuthStatus::read(state).is_required)?)
 }
 

@@ -12,7 +12,7 @@ use super::CallerContext;
 use super::authenticate::Credentials;
 use super::token::AuthToken;
 use crate::service::origin::ClientOrigin;
-use crate::service::{Error, Store};
+use crate::service::{Error, Result, Store};
 
 /// So long a request waits for the first user.
 const ROOT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -50,7 +50,7 @@ impl<P: Platform> Store<P> {
         name: &str,
         credentials: Option<Credentials>,
         origin: ClientOrigin,
-    ) -> Result<Self, Error> {
+    ) -> Result<Self> {
         let mut store = self.with_context(CallerContext { origin, ..CallerContext::default() });
         if authz == Authz::Public {
             return Ok(store);
@@ -75,7 +75,7 @@ impl<P: Platform> Store<P> {
         Ok(store)
     }
 
-    async fn check_authz(&self, authz: Authz, auth_enabled: bool) -> Result<(), Error> {
+    async fn check_authz(&self, authz: Authz, auth_enabled: bool) -> Result<()> {
         let check = |view: &View| match self.permissions(view)? {
             permissions if matches!(authz, Authz::Root(_)) => Ok(permissions.root()?),
             _ => Ok(()),
@@ -98,12 +98,12 @@ impl<P: Platform> Store<P> {
     }
 
     /// Fails while this node is still to give root a password.
-    pub(crate) fn check_has_root(&self) -> Result<(), Error> {
+    pub(crate) fn check_has_root(&self) -> Result<()> {
         let why = "this node has --root-password-file, and serves nobody until a quorum has given root that password; its log says more";
         if self.auth.awaits_root.load(Ordering::Acquire) { Err(Error::NotReady(why.to_owned())) } else { Ok(()) }
     }
 
-    async fn wait_for_root(&self) -> Result<(), Error> {
+    async fn wait_for_root(&self) -> Result<()> {
         let made = async {
             while self.check_has_root().is_err() {
                 P::Runtime::sleep(POLL_INTERVAL).await;

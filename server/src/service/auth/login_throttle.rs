@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, Instant};
-use quorate::inside::{Moment, Platform};
+use quorate::inside::{Moment, Platform, lock};
 use quorate_kv::auth::NAME_BYTES_MAX;
 
 use crate::service::ServiceError;
@@ -46,16 +46,14 @@ struct ThrottleEntry<P: Platform> {
 /// See the [module](self).
 pub(super) struct LoginThrottle<P: Platform>(Mutex<BTreeMap<ThrottleKey, ThrottleEntry<P>>>);
 
-impl<P: Platform> Default for LoginThrottle<P> {
-    fn default() -> Self {
+impl<P: Platform> LoginThrottle<P> {
+    pub(super) fn new() -> Self {
         Self(Mutex::default())
     }
-}
 
-impl<P: Platform> LoginThrottle<P> {
     /// Whether an attempt would not have to wait.
     pub(super) fn is_free(&self, address: Option<IpAddr>, name: &str) -> bool {
-        let all = self.lock();
+        let all = lock(&self.0);
         all.is_empty() || all.get(&ThrottleKey::of(address, name)).is_none_or(ThrottleEntry::is_free)
     }
 
@@ -76,7 +74,7 @@ impl<P: Platform> LoginThrottle<P> {
     }
 
     fn enqueue(&self, key: ThrottleKey) -> Result<LoginPermit<'_, P>, ServiceError> {
-        let (now, mut all) = (Moment::<P>::now(), self.lock());
+        let (now, mut all) = (Moment::<P>::now(), lock(&self.0));
         if all.len() >= ENTRIES_MAX {
             // Those of names go first: one address can make many.
             all.retain(|key, entry| entry.attempts > 0 || (key.name.is_none() && now < entry.open_at + FAILURE_TTL));
@@ -92,10 +90,6 @@ impl<P: Platform> LoginThrottle<P> {
         }
         Ok(LoginPermit { throttle: self, key, is_held: false, has_succeeded: false })
     }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<ThrottleKey, ThrottleEntry<P>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl ThrottleKey {
@@ -105,9 +99,8 @@ impl ThrottleKey {
 
     fn backoff(&self, failures: u32) -> Duration {
         let free = if self.name.is_some() { FREE_FAILURES_PER_NAME } else { FREE_FAILURES_PER_IP };
-        failures
-            .checked_sub(free + 1)
-            .map_or(Duration::ZERO, |more| (BACKOFF_MIN * (1 << more.min(8))).min(BACKOFF_MAX))
+        let Some(doublings) = failures.checked_sub(free + 1) else { return Duration::ZERO };
+        (BACKOFF_MIN * (1 << doublings.min(8))).min(BACKOFF_MAX)
     }
 }
 
@@ -141,7 +134,7 @@ impl<P: Platform> LoginAttempt<'_, P> {
         let (throttle, permits) = (self.by_name.throttle, self.by_address.iter().chain([&self.by_name]));
         let keys: Vec<_> = permits.map(|permit| permit.key.clone()).collect();
         drop(self);
-        let open_at = keys.iter().filter_map(|key| Some(throttle.lock().get(key)?.open_at)).max();
+        let open_at = keys.iter().filter_map(|key| Some(lock(&throttle.0).get(key)?.open_at)).max();
         if let Some(open_at) = open_at.filter(|open_at| *open_at > Moment::<P>::now()) {
             P::Runtime::sleep_until(open_at + POLL_INTERVAL * 2).await;
         }
@@ -158,7 +151,7 @@ struct LoginPermit<'a, P: Platform> {
 
 impl<P: Platform> LoginPermit<'_, P> {
     fn try_acquire(&mut self) -> bool {
-        if let Some(entry) = self.throttle.lock().get_mut(&self.key).filter(|entry| entry.is_free()) {
+        if let Some(entry) = lock(&self.throttle.0).get_mut(&self.key).filter(|entry| entry.is_free()) {
             (entry.is_held, self.is_held) = (true, true);
         }
         self.is_held
@@ -167,7 +160,7 @@ impl<P: Platform> LoginPermit<'_, P> {
 
 impl<P: Platform> Drop for LoginPermit<'_, P> {
     fn drop(&mut self) {
-        let mut all = self.throttle.lock();
+        let mut all = lock(&self.throttle.0);
         let Some(entry) = all.get_mut(&self.key) else { return };
         entry.attempts -= 1;
         entry.is_held &= !self.is_held;
@@ -197,7 +190,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn failed_logins_back_off_per_address_and_expire() {
-        let (throttle, mut waits_ms) = (LoginThrottle::default(), Vec::new());
+        let (throttle, mut waits_ms) = (LoginThrottle::new(), Vec::new());
         for _ in 0..8 {
             waits_ms.push(guess(&throttle, 1, "root").await);
         }

@@ -38,7 +38,7 @@ use self::login_throttle::LoginThrottle;
 use self::password::PasswordPool;
 use self::sessions::SessionCache;
 use super::origin::ClientOrigin;
-use super::{Error, Store};
+use super::{Error, Result, Store};
 
 /// So long a node waits for the leader's word on the rights, before it goes by its own.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
@@ -57,8 +57,9 @@ pub(super) struct Authenticator<P: Platform> {
 
 impl<P: Platform> Authenticator<P> {
     pub(super) fn new(token_ttl: Duration) -> Self {
-        let (is_enabled, awaits_root, throttle, hasher, auditor) = Default::default();
-        Self { is_enabled, awaits_root, sessions: SessionCache::new(token_ttl), throttle, hasher, auditor }
+        let (is_enabled, awaits_root, auditor) = Default::default();
+        let (sessions, throttle, hasher) = (SessionCache::new(token_ttl), LoginThrottle::new(), PasswordPool::new());
+        Self { is_enabled, awaits_root, sessions, throttle, hasher, auditor }
     }
 }
 
@@ -80,7 +81,7 @@ struct AuthView {
 
 impl<P: Platform> Store<P> {
     /// The same store, for what this node does by itself.
-    pub(crate) fn as_node(&self) -> Self {
+    pub(super) fn as_node(&self) -> Self {
         self.with_context(CallerContext { caller: Some(Arc::new(Caller::Node)), ..CallerContext::default() })
     }
 
@@ -94,7 +95,7 @@ impl<P: Platform> Store<P> {
     }
 
     /// What the caller may do in this state.
-    pub(crate) fn permissions(&self, view: &View) -> Result<Permissions, Error> {
+    pub(crate) fn permissions(&self, view: &View) -> Result<Permissions> {
         let permissions = view.query(|state| Permissions::of(state, self.caller()))?;
         self.set_auth_hint(permissions.as_ref().map_or(true, Permissions::is_auth_enabled));
         permissions.map_err(|why| self.permission_error(why))
@@ -106,14 +107,14 @@ impl<P: Platform> Store<P> {
     }
 
     /// A state in which the caller may read these keys. It may have no history.
-    pub(crate) async fn read_keys(&self, consistency: Consistency, range: &KeyRange) -> Result<View, Error> {
+    pub(crate) async fn read_keys(&self, consistency: Consistency, range: &KeyRange) -> Result<View> {
         let view = self.read_timed(consistency).await?;
         self.permissions(&view)?.read(range)?;
         Ok(view)
     }
 
     /// A state in which the caller is root.
-    pub(super) async fn read_as_root(&self, consistency: Consistency) -> Result<View, Error> {
+    pub(super) async fn read_as_root(&self, consistency: Consistency) -> Result<View> {
         let view = self.node.read(consistency).await?;
         self.permissions(&view)?.root()?;
         Ok(view)
@@ -125,11 +126,11 @@ impl<P: Platform> Store<P> {
     }
 
     /// Has a command committed in the name of the caller. It is signed only if the store asks: older programs know no signature.
-    pub(super) async fn write(&self, command: Bytes) -> Result<Written, Error> {
+    pub(super) async fn write(&self, command: Bytes) -> Result<Written> {
         let mut signs = self.auth_enabled_hint();
         loop {
-            let written =
-                self.write_timed(if signs { self.caller().sign(command.clone()) } else { command.clone() }).await?;
+            let proposal = if signs { self.caller().sign(command.clone()) } else { command.clone() };
+            let written = self.write_timed(proposal).await?;
             let Some(error) = PermissionError::from_response(&written.response) else { return Ok(written) };
             self.set_auth_hint(true);
             if signs || *self.caller() == Caller::Anonymous {
@@ -162,7 +163,7 @@ impl<P: Platform> Store<P> {
         &self,
         view: &View,
         check: impl Fn(Permissions) -> Result<(), PermissionError>,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let check_in = |view: &View| Ok(check(self.permissions(view)?)?);
         match check_in(view) {
             Err(Error::Permission(_)) => check_in(&Box::pin(self.auth_view()).await?.view),
@@ -171,7 +172,7 @@ impl<P: Platform> Store<P> {
     }
 
     /// An operator must get in when there is no quorum.
-    async fn auth_view(&self) -> Result<AuthView, Error> {
+    async fn auth_view(&self) -> Result<AuthView> {
         if self.node.has_leader()
             && let Ok(Ok(view)) = P::Runtime::timeout(CONFIRM_TIMEOUT, self.read_timed(Consistency::Linearizable)).await
         {

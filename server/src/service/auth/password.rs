@@ -8,7 +8,7 @@ use quorate::inside::Platform;
 use rand::Rng;
 
 use crate::service::limiter::WorkLimiter;
-use crate::service::{Error, ServiceError};
+use crate::service::{Error, Result, ServiceError};
 
 /// Each hash takes a thread, and 19 MiB.
 const RUNNING_MAX: usize = 2;
@@ -29,15 +29,13 @@ pub(crate) enum NewPassword {
 /// Lets few hashes run at a time.
 pub(super) struct PasswordPool(WorkLimiter);
 
-impl Default for PasswordPool {
-    fn default() -> Self {
+impl PasswordPool {
+    pub(super) fn new() -> Self {
         Self(WorkLimiter::new(RUNNING_MAX))
     }
-}
 
-impl PasswordPool {
     /// What is stored.
-    pub(super) async fn hash<P: Platform>(&self, password: NewPassword) -> Result<String, Error> {
+    pub(super) async fn hash<P: Platform>(&self, password: NewPassword) -> Result<String> {
         let plain = match password {
             NewPassword::None => return Ok(String::new()),
             NewPassword::Hashed(hash) if is_within_limits(&hash) => return Ok(hash),
@@ -50,7 +48,7 @@ impl PasswordPool {
     }
 
     /// Without a hash it takes as long: so the time does not tell which users there are.
-    pub(super) async fn verify<P: Platform>(&self, password: &str, stored: &str) -> Result<bool, Error> {
+    pub(super) async fn verify<P: Platform>(&self, password: &str, stored: &str) -> Result<bool> {
         let (password, stored) = (password.to_owned(), stored.to_owned());
         self.run::<P, _>(move || match PasswordHash::new(&stored) {
             Ok(stored) => Argon2::default().verify_password(password.as_bytes(), &stored).is_ok(),
@@ -62,7 +60,7 @@ impl PasswordPool {
         .await
     }
 
-    async fn run<P: Platform, T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
+    async fn run<P: Platform, T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
         let permit = self.0.acquire::<P>().await;
         let done = P::Runtime::spawn_blocking(move || (work(), permit)).await;
         done.map(|(result, _)| result).map_err(|error| Error::Internal(format!("a hash ended by itself: {error}")))

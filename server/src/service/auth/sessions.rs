@@ -1,11 +1,11 @@
 //! The tokens and passwords that this node has checked, by their hashes. So a request needs no argon2, and a token lives while it is used.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, Instant};
-use quorate::inside::{Moment, Platform};
+use quorate::inside::{Moment, Platform, lock};
 use quorate_kv::auth::Caller;
 use rand::Rng;
 use sha2::{Digest, Sha256};
@@ -45,7 +45,7 @@ impl<P: Platform> SessionCache<P> {
 
     /// This counts as a use.
     pub(super) fn find(&self, key: &SessionKey) -> Option<Arc<Caller>> {
-        let (now, mut all) = (Moment::<P>::now(), self.lock());
+        let (now, mut all) = (Moment::<P>::now(), lock(&self.all));
         let session = all.get_mut(key).filter(|session| now < session.last_used + self.idle_max)?;
         session.last_used = now;
         Some(session.caller.clone())
@@ -53,23 +53,19 @@ impl<P: Platform> SessionCache<P> {
 
     /// If there are too many, the user who has most loses his older half: he cannot push out those of others.
     pub(super) fn add(&self, key: SessionKey, caller: Arc<Caller>) {
-        let (now, mut all) = (Moment::<P>::now(), self.lock());
+        let (now, mut all) = (Moment::<P>::now(), lock(&self.all));
         if all.len() >= SESSIONS_MAX {
             all.retain(|_, session| now < session.last_used + self.idle_max);
         }
         if all.len() >= SESSIONS_MAX {
             let mut by_user: BTreeMap<_, Vec<_>> = BTreeMap::new();
-            all.iter().for_each(|(key, session)| {
-                by_user.entry(session.caller.name()).or_default().push((session.last_used, *key))
-            });
+            for (key, session) in all.iter() {
+                by_user.entry(session.caller.name()).or_default().push((session.last_used, *key));
+            }
             let mut most = by_user.into_values().max_by_key(Vec::len).unwrap_or_default();
             most.sort_unstable();
             most.iter().take(most.len().div_ceil(2)).for_each(|(_, key)| drop(all.remove(key)));
         }
         all.insert(key, AuthSession { caller, last_used: now });
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<SessionKey, AuthSession<P>>> {
-        self.all.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -29,18 +29,14 @@ impl AuthToken {
     pub(super) fn parse(text: &str) -> Option<Self> {
         let mut parts = text.strip_prefix("q1.")?.split('.');
         let name = String::from_utf8(BASE64.decode(parts.next()?).ok()?).ok()?;
-        Some(Self {
-            name,
-            revision: parts.next()?.parse().ok()?,
-            issued: Duration::from_millis(parts.next()?.parse().ok()?),
-        })
+        let (revision, issued_ms) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+        Some(Self { name, revision, issued: Duration::from_millis(issued_ms) })
     }
 
     pub(super) fn verify(text: &str, secret: &[u8], cluster: ClusterId) -> bool {
         let Some((claim, signature)) = text.rsplit_once('.').filter(|_| !secret.is_empty()) else { return false };
-        BASE64
-            .decode(signature)
-            .is_ok_and(|signature| hmac::verify(&key(secret), &message(cluster, claim), &signature).is_ok())
+        let Ok(signature) = BASE64.decode(signature) else { return false };
+        hmac::verify(&key(secret), &message(cluster, claim), &signature).is_ok()
     }
 }
 

@@ -15,7 +15,7 @@ use quorate_kv::auth::{
 };
 
 use super::password::{NewPassword, random};
-use crate::service::{Error, ServiceError, Store};
+use crate::service::{Error, Result, ServiceError, Store};
 use crate::util::percent;
 
 const SECRET_BYTES: usize = 32;
@@ -31,47 +31,38 @@ pub(crate) struct RootPassword {
 
 impl<P: Platform> Store<P> {
     /// Whether a login is required. Everybody may know that.
-    pub(crate) async fn auth_status(&self) -> Result<(ResponseHeader, AuthStatus), Error> {
+    pub(crate) async fn auth_status(&self) -> Result<(ResponseHeader, AuthStatus)> {
         let view = self.auth_view().await?.view;
         Ok((self.header_of(&view)?, view.query(|state| AuthStatus::read(state))?))
     }
 
-    pub(crate) async fn users(&self) -> Result<(ResponseHeader, Vec<(String, User)>), Error> {
+    pub(crate) async fn users(&self) -> Result<(ResponseHeader, Vec<(String, User)>)> {
         self.list_as_root(|state| User::all(state)).await
     }
 
-    pub(crate) async fn user(&self, name: &str) -> Result<(ResponseHeader, User), Error> {
-        self.read_checked(
-            |permissions| permissions.user(name),
-            |state| User::read(state, name).ok_or(AuthAdminError::UserNotFound),
-        )
-        .await
+    pub(crate) async fn user(&self, name: &str) -> Result<(ResponseHeader, User)> {
+        let read = |state: &dyn StateRef| User::read(state, name).ok_or(AuthAdminError::UserNotFound);
+        self.read_checked(|permissions| permissions.user(name), read).await
     }
 
     /// The caller, as far as this node knows; `None` if no login is required.
-    pub(crate) async fn current_user(&self) -> Result<Option<(&str, User)>, Error> {
+    pub(crate) async fn current_user(&self) -> Result<Option<(&str, User)>> {
         let view = self.auth_view().await?.view;
         let is_enabled = self.permissions(&view)?.is_auth_enabled();
         let Some(name) = self.caller().name().filter(|_| is_enabled) else { return Ok(None) };
         Ok(view.query(|state| User::read(state, name))?.map(|user| (name, user)))
     }
 
-    pub(crate) async fn roles(&self) -> Result<(ResponseHeader, Vec<(String, Role)>), Error> {
+    pub(crate) async fn roles(&self) -> Result<(ResponseHeader, Vec<(String, Role)>)> {
         self.list_as_root(|state| Role::all(state)).await
     }
 
-    pub(crate) async fn role(&self, name: &str) -> Result<(ResponseHeader, Role), Error> {
-        self.read_checked(
-            |permissions| permissions.role(name),
-            |state| Role::read(state, name).ok_or(AuthAdminError::RoleNotFound),
-        )
-        .await
+    pub(crate) async fn role(&self, name: &str) -> Result<(ResponseHeader, Role)> {
+        let read = |state: &dyn StateRef| Role::read(state, name).ok_or(AuthAdminError::RoleNotFound);
+        self.read_checked(|permissions| permissions.role(name), read).await
     }
 
-    async fn list_as_root<T: Send + 'static>(
-        &self,
-        read: fn(&dyn StateRef) -> T,
-    ) -> Result<(ResponseHeader, T), Error> {
+    async fn list_as_root<T: Send + 'static>(&self, read: fn(&dyn StateRef) -> T) -> Result<(ResponseHeader, T)> {
         let view = self.read_timed(Consistency::Linearizable).await?;
         self.permissions(&view)?.root()?;
         Ok((self.header_of(&view)?, self.query(&view, read).await?))
@@ -81,14 +72,14 @@ impl<P: Platform> Store<P> {
         &self,
         check: impl FnOnce(&Permissions) -> Result<(), PermissionError>,
         read: impl FnOnce(&dyn StateRef) -> Result<T, AuthAdminError>,
-    ) -> Result<(ResponseHeader, T), Error> {
+    ) -> Result<(ResponseHeader, T)> {
         let view = self.read_timed(Consistency::Linearizable).await?;
         check(&self.permissions(&view)?)?;
         Ok((self.header_of(&view)?, view.query(read)??))
     }
 
     /// Switches the login on or off. It is not switched on if root could not get in afterwards.
-    pub(crate) async fn set_auth_enabled(&self, is_required: bool) -> Result<(ResponseHeader, AuthStatus), Error> {
+    pub(crate) async fn set_auth_enabled(&self, is_required: bool) -> Result<(ResponseHeader, AuthStatus)> {
         let read = |state: &dyn StateRef| Ok((AuthStatus::read(state), User::read(state, ROOT)));
         let (header, (login, root)) = self.read_checked(Permissions::root, read).await?;
         if login.is_required == is_required {
@@ -102,12 +93,12 @@ impl<P: Platform> Store<P> {
         Ok((self.header(edited.revision), edited.login))
     }
 
-    pub(crate) async fn add_user(&self, name: String, password: NewPassword) -> Result<ResponseHeader, Error> {
+    pub(crate) async fn add_user(&self, name: String, password: NewPassword) -> Result<ResponseHeader> {
         self.check_early("user add", &name, Permissions::root).await?;
         self.edit_auth(AuthCommand::AddUser(self.secrets(name, password).await?)).await
     }
 
-    pub(crate) async fn set_password(&self, name: String, password: NewPassword) -> Result<ResponseHeader, Error> {
+    pub(crate) async fn set_password(&self, name: String, password: NewPassword) -> Result<ResponseHeader> {
         self.check_early("user passwd", &name, |permissions| permissions.password_of(&name)).await?;
         self.edit_auth(AuthCommand::SetPassword(self.secrets(name, password).await?)).await
     }
@@ -118,7 +109,7 @@ impl<P: Platform> Store<P> {
         action: &str,
         name: &str,
         check: impl FnOnce(&Permissions) -> Result<(), PermissionError>,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let checked = self.read_checked(check, |_| Ok(())).await;
         if let Err(error @ Error::Permission(PermissionError::NotPermitted)) = &checked {
             self.audit(self.caller().name(), action, name, Some(&error.to_string()));
@@ -126,12 +117,12 @@ impl<P: Platform> Store<P> {
         checked.map(drop)
     }
 
-    pub(crate) async fn revoke_tokens(&self, name: String) -> Result<ResponseHeader, Error> {
+    pub(crate) async fn revoke_tokens(&self, name: String) -> Result<ResponseHeader> {
         self.edit_auth(AuthCommand::EndTokens(self.secrets(name, NewPassword::None).await?)).await
     }
 
     /// For the edits that have no function of their own.
-    pub(crate) async fn edit_auth(&self, edit: AuthCommand) -> Result<ResponseHeader, Error> {
+    pub(crate) async fn edit_auth(&self, edit: AuthCommand) -> Result<ResponseHeader> {
         Ok(self.header(self.commit_edit(edit).await?.revision))
     }
 
@@ -156,7 +147,7 @@ impl<P: Platform> Store<P> {
         self.auth.awaits_root.store(false, Ordering::Release);
     }
 
-    async fn set_up_root(&self, RootPassword { password, resets }: &RootPassword) -> Result<(), Error> {
+    async fn set_up_root(&self, RootPassword { password, resets }: &RootPassword) -> Result<()> {
         let mut login = self.node.read(Consistency::Stale).await?.query(|state| AuthStatus::read(state))?;
         if *resets || login.revision == 0 {
             login = self.node.read(Consistency::Linearizable).await?.query(|state| AuthStatus::read(state))?;
@@ -164,13 +155,8 @@ impl<P: Platform> Store<P> {
         if *resets || login.revision == 0 {
             self.check_version(auth::VERSION).await?;
             let secrets = self.secrets(ROOT.to_owned(), NewPassword::Plain(password.clone())).await?;
-            let edited = self
-                .commit_edit(if *resets {
-                    AuthCommand::ResetRoot(secrets)
-                } else {
-                    AuthCommand::BeginWithRoot(secrets)
-                })
-                .await?;
+            let edit = if *resets { AuthCommand::ResetRoot(secrets) } else { AuthCommand::BeginWithRoot(secrets) };
+            let edited = self.commit_edit(edit).await?;
             if edited.has_changed {
                 tracing::info!("root has the password of --root-password-file, and clients must log in");
             }
@@ -186,12 +172,12 @@ impl<P: Platform> Store<P> {
         Ok(())
     }
 
-    async fn secrets(&self, name: String, password: NewPassword) -> Result<Password, Error> {
+    async fn secrets(&self, name: String, password: NewPassword) -> Result<Password> {
         let hash = self.auth.hasher.hash::<P>(password).await?;
         Ok(Password { name, hash, secret: Bytes::copy_from_slice(&random::<P, SECRET_BYTES>()) })
     }
 
-    async fn commit_edit(&self, edit: AuthCommand) -> Result<AuthResponse, Error> {
+    async fn commit_edit(&self, edit: AuthCommand) -> Result<AuthResponse> {
         let (action, subject) = describe(&edit);
         let edited = async {
             self.check_version(auth::VERSION).await?;

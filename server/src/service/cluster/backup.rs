@@ -8,7 +8,7 @@ use quorate::inside::Platform;
 use quorate::{Consistency, SnapshotParts};
 use quorate_kv::{KvCommand, LastBackup};
 
-use crate::service::{Error, Idempotency, Store};
+use crate::service::{Idempotency, Result, Store};
 
 /// So long the end of a backup waits for its note, so that the next command of the client sees it.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(1);
@@ -22,7 +22,7 @@ pub(crate) struct BackupRecorder<P: Platform> {
 
 impl<P: Platform> Store<P> {
     /// See [`Node::backup`](quorate::Node::backup).
-    pub(crate) async fn backup(&self, consistency: Consistency) -> Result<(SnapshotParts, BackupRecorder<P>), Error> {
+    pub(crate) async fn backup(&self, consistency: Consistency) -> Result<(SnapshotParts, BackupRecorder<P>)> {
         let mut backup = None;
         if let Some(host) = self.host() {
             let revision = self.node.read(consistency).await?.query(|state| quorate_kv::revision(state))?;

@@ -17,6 +17,22 @@ use crate::service::Store;
 /// How long a member may take. A member that hangs delays whoever asks by this much.
 const FANOUT_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// A kind of fanout query.
+#[derive(Clone, Copy)]
+pub(crate) struct FanoutTopic {
+    pub(crate) name: &'static str,
+    /// Whether only root gets a response. Each member authorizes the caller against its own state, because the
+    /// querying node may not know yet that authentication is enabled.
+    pub(crate) needs_root: bool,
+}
+
+/// The combined responses of all members.
+pub(crate) struct FanoutResult<T> {
+    pub(crate) items: Vec<T>,
+    /// The names of the members that did not respond.
+    pub(crate) missing: Vec<String>,
+}
+
 /// What one member has said.
 pub(crate) struct MemberResponse<A> {
     pub(crate) id: NodeId,
@@ -27,40 +43,16 @@ pub(crate) struct MemberResponse<A> {
 impl<P: Platform> Store<P> {
     /// From now on `handler` answers the questions of this topic at this node, as long as this store is in use. It must not hold a clone of the
     /// store or of the node: they would never be dropped.
-    pub(crate) fn register_query<Q, A, F>(&self, topic: &str, handler: impl Fn(Self, Q) -> F + Send + Sync + 'static)
-    where
-        Q: DeserializeOwned,
-        A: Serialize,
-        F: Future<Output = A> + Send + 'static,
-    {
-        self.register_handler(topic, false, handler);
-    }
-
-    /// The same for what only root may know. Each member judges the caller by its own state: the one that asks may not have heard of the login.
-    pub(crate) fn register_root_query<Q, A, F>(
+    pub(crate) fn register_query<Q, F>(
         &self,
-        topic: &str,
+        topic: FanoutTopic,
         handler: impl Fn(Self, Q) -> F + Send + Sync + 'static,
     ) where
         Q: DeserializeOwned,
-        A: Serialize,
-        F: Future<Output = A> + Send + 'static,
-    {
-        self.register_handler(topic, true, handler);
-    }
-
-    fn register_handler<Q, A, F>(
-        &self,
-        topic: &str,
-        needs_root: bool,
-        handler: impl Fn(Self, Q) -> F + Send + Sync + 'static,
-    ) where
-        Q: DeserializeOwned,
-        A: Serialize,
-        F: Future<Output = A> + Send + 'static,
+        F: Future<Output: Serialize> + Send + 'static,
     {
         let store = Arc::downgrade(&self.shared);
-        self.node.register_fanout(topic, move |query| {
+        self.node.register_fanout(topic.name, move |query| {
             let store = store.upgrade().map(|shared| Self { shared, context: Default::default() });
             let started = store.ok_or_else(|| "it is stopping".to_owned()).and_then(|store| {
                 let (caller, query) = Caller::of(&query).map_err(|error| error.to_string())?;
@@ -69,7 +61,7 @@ impl<P: Platform> Store<P> {
             async move {
                 let (response, store, caller) = started?;
                 let response = encode(&response.await);
-                if needs_root {
+                if topic.needs_root {
                     let view = store.node.read(Consistency::Stale).await.map_err(|error| error.to_string())?;
                     let authorized = view.query(|state| Permissions::of(state, &caller)?.root());
                     authorized.map_err(|error| error.to_string())?.map_err(|why| why.to_string())?;
@@ -82,28 +74,38 @@ impl<P: Platform> Store<P> {
     /// Asks every member, and this node also if it is none. The result is in the order of their names.
     pub(crate) async fn fan_out<A: DeserializeOwned>(
         &self,
-        topic: &str,
+        topic: FanoutTopic,
         query: impl Serialize,
     ) -> Vec<MemberResponse<A>> {
         let query = encode(&query).expect("a question has no map whose keys are not text");
-        let responses = self.node.fanout_query(topic, self.signed(query), FANOUT_TIMEOUT).await;
+        let responses = self.node.fanout_query(topic.name, self.signed(query), FANOUT_TIMEOUT).await;
         let members = self.node.cluster().nodes;
         let results = responses.into_iter().map(|(id, response)| {
-            let member = members.iter().find(|member| member.id == id);
-            let name = match member {
+            let name = match members.iter().find(|member| member.id == id) {
                 Some(member) => member.member.name.clone(),
                 None if id == self.node.node_id() => self.node.name().to_owned(),
                 None => id.to_string(),
             };
-            MemberResponse {
-                id,
-                name,
-                result: response.and_then(|response| decode(&response).map_err(FanoutError::Rejected)),
-            }
+            let result = response.and_then(|response| decode(&response).map_err(FanoutError::Rejected));
+            MemberResponse { id, name, result }
         });
         let mut results: Vec<_> = results.collect();
         results.sort_by(|a, b| a.name.cmp(&b.name));
         results
+    }
+}
+
+impl<A> FanoutResult<(String, A)> {
+    /// Pairs each response with its member's name, and lists the other members as missing.
+    pub(crate) fn of(responses: Vec<MemberResponse<A>>) -> Self {
+        let mut all = Self { items: Vec::new(), missing: Vec::new() };
+        for MemberResponse { name, result, .. } in responses {
+            match result {
+                Ok(response) => all.items.push((name, response)),
+                Err(_) => all.missing.push(name),
+            }
+        }
+        all
     }
 }
 

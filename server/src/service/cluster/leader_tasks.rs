@@ -10,7 +10,7 @@ use quorate::Consistency;
 use quorate::inside::{Moment, Platform};
 use quorate_kv::auth::AuthCommand;
 
-use crate::service::{Error, MemberTable, Store};
+use crate::service::{MemberTable, Result, Store};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// As etcd has it.
@@ -48,7 +48,7 @@ impl<P: Platform> Store<P> {
     }
 
     /// Returns why nodes that answer were not admitted.
-    async fn fill_slots(&self) -> Result<BTreeSet<String>, Error> {
+    async fn fill_slots(&self) -> Result<BTreeSet<String>> {
         // Not `view`: a store that only gets REST requests keeps no history.
         let view = self.node.read(Consistency::Stale).await?;
         if self.options.initial.is_some() && !self.load_identity(&view)? {

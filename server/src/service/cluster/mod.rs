@@ -1,8 +1,11 @@
-//! The cluster.
+//! Operations on the cluster as a whole: membership changes, maintenance (alarms, defragmentation, hashing), backups,
+//! queries that fan out to all members, and the leader's background tasks.
 
-pub(crate) mod alarms;
-pub(crate) mod backup;
-pub(crate) mod fanout;
-pub(crate) mod leader_tasks;
-pub(crate) mod members;
-pub(crate) mod sizes;
+mod backup;
+mod fanout;
+mod leader_tasks;
+mod maintenance;
+mod members;
+
+pub(super) use self::fanout::{FanoutResult, FanoutTopic, MemberResponse};
+pub(crate) use self::members::{MemberInfo, MemberTable};

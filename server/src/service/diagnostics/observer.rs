@@ -69,13 +69,6 @@ pub(crate) struct LeaderPhases {
     pub(crate) parts: Vec<PhaseTime>,
 }
 
-/// What the members have said.
-pub(crate) struct FanoutResult<T> {
-    pub(crate) items: Vec<T>,
-    /// The names of those that have not answered.
-    pub(crate) missing: Vec<String>,
-}
-
 /// What one program on one host asks of one node.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct ClientRates {

@@ -83,10 +83,8 @@ impl PhaseTime {
     pub(crate) fn list(times: impl IntoIterator<Item = (RequestPhase, Duration)>) -> Vec<Self> {
         let mut times = Vec::from_iter(times.into_iter().filter(|(_, time)| *time >= REPORTED_MIN));
         times.sort_by_key(|(_, time)| Reverse(*time));
-        times
-            .into_iter()
-            .map(|(phase, time)| Self { name: phase.describe().0.to_owned(), ms: Self::ms(time) })
-            .collect()
+        let entry = |(phase, time): (RequestPhase, _)| Self { name: phase.describe().0.to_owned(), ms: Self::ms(time) };
+        times.into_iter().map(entry).collect()
     }
 
     /// To a tenth.
@@ -101,10 +99,7 @@ impl PhaseTime {
 
     /// The words after "it waited". A newer program may have parts that this one does not know.
     pub(crate) fn description(&self) -> &str {
-        RequestPhase::ALL
-            .iter()
-            .map(|phase| phase.describe())
-            .find(|(name, _)| *name == self.name)
-            .map_or(&self.name, |words| words.1)
+        let known = RequestPhase::ALL.map(RequestPhase::describe).into_iter().find(|(name, _)| *name == self.name);
+        known.map_or(&self.name, |(_, description)| description)
     }
 }

@@ -6,11 +6,12 @@ use std::time::Duration;
 use quorate::inside::Platform;
 use serde::{Deserialize, Serialize};
 
-use super::observer::{FanoutResult, LeaderPhases, RequestObserver, SlowRequest};
+use super::observer::{LeaderPhases, RequestObserver, SlowRequest};
 use super::phase::{PhaseTime, RequestPhase};
 use crate::service::Store;
+use crate::service::cluster::{FanoutResult, FanoutTopic};
 
-const SLOW_TOPIC: &str = "slow";
+const SLOW_TOPIC: FanoutTopic = FanoutTopic { name: "slow", needs_root: true };
 
 /// What one member knows.
 #[derive(Deserialize, Serialize)]
@@ -22,14 +23,11 @@ struct MemberSlowLog {
 
 impl<P: Platform> Store<P> {
     pub(super) fn register_slow_log(&self) {
-        self.register_root_query(SLOW_TOPIC, |store: Self, (): ()| async move {
-            let forwarded = store.node.slow_forwarded().writes().into_iter();
-            MemberSlowLog {
-                requests: store.observer().map(RequestObserver::slow_requests).unwrap_or_default(),
-                forwarded: forwarded
-                    .map(|(index, times)| (index, PhaseTime::list(RequestPhase::of_write(times))))
-                    .collect(),
-            }
+        self.register_query(SLOW_TOPIC, |store: Self, (): ()| async move {
+            let writes = store.node.slow_forwarded().writes().into_iter();
+            let forwarded = writes.map(|(index, times)| (index, PhaseTime::list(RequestPhase::of_write(times))));
+            let requests = store.observer().map(RequestObserver::slow_requests).unwrap_or_default();
+            MemberSlowLog { requests, forwarded: forwarded.collect() }
         });
     }
 
@@ -40,24 +38,21 @@ impl<P: Platform> Store<P> {
 
     /// The newest first.
     pub(crate) async fn slow_requests(&self) -> FanoutResult<SlowRequest> {
-        let (mut all, mut forwarded) = (FanoutResult { items: Vec::new(), missing: Vec::new() }, BTreeMap::new());
-        for member in self.fan_out::<MemberSlowLog>(SLOW_TOPIC, ()).await {
-            let Ok(slow) = member.result else {
-                all.missing.push(member.name);
-                continue;
-            };
-            all.items.extend(slow.requests);
-            let at_leader = |(index, parts)| (index, LeaderPhases { node: member.name.clone(), parts });
-            forwarded.extend(slow.forwarded.into_iter().map(at_leader));
+        let logs = FanoutResult::of(self.fan_out::<MemberSlowLog>(SLOW_TOPIC, ()).await);
+        let (mut items, mut forwarded) = (Vec::new(), BTreeMap::new());
+        for (node, log) in logs.items {
+            items.extend(log.requests);
+            let at_leader = |(index, parts)| (index, LeaderPhases { node: node.clone(), parts });
+            forwarded.extend(log.forwarded.into_iter().map(at_leader));
         }
-        for slow in &mut all.items {
+        for slow in &mut items {
             slow.at_leader = slow.log_index.and_then(|index| forwarded.remove(&index));
             if let Some(more) = slow.at_leader.as_ref().and_then(|leader| leader.explain(slow.total_ms)) {
                 slow.why = format!("{}; {more}", slow.why);
             }
         }
-        all.items.sort_by(|a, b| b.time.cmp(&a.time));
-        all
+        items.sort_by(|a, b| b.time.cmp(&a.time));
+        FanoutResult { items, missing: logs.missing }
     }
 }
 

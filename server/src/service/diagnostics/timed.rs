@@ -58,19 +58,14 @@ impl<P: Platform> Store<P> {
     /// Says what a command has done. The store was at `revision` after it.
     pub(crate) fn record_command(&self, command: &KvCommand, revision: u64, outcome: Option<&KvOutcome>) {
         let Some(observer) = self.observer() else { return };
+        let modified = |key| WriteEffect::Modified { revision, key };
         observer.record_write(match (command, outcome) {
-            (KvCommand::Txn(request), Some(KvOutcome::Txn(response))) => {
-                first_changed(request, response).map(|key| WriteEffect::Modified { revision, key })
+            (KvCommand::Txn(txn), Some(KvOutcome::Txn(response))) => first_changed(txn, response).map(modified),
+            (KvCommand::Txn(txn), Some(KvOutcome::ResponseTooLarge { succeeded })) => {
+                certainly_changed(txn, *succeeded).map(modified)
             }
-            (KvCommand::Txn(request), Some(KvOutcome::ResponseTooLarge { succeeded })) => {
-                certainly_changed(request, *succeeded).map(|key| WriteEffect::Modified { revision, key })
-            }
-            (KvCommand::Put(put), Some(KvOutcome::Put { .. })) => {
-                Some(WriteEffect::Modified { revision, key: &put.request.key })
-            }
-            (KvCommand::Delete { key, .. }, Some(KvOutcome::Delete { deleted: true })) => {
-                Some(WriteEffect::Modified { revision, key })
-            }
+            (KvCommand::Put(put), Some(KvOutcome::Put { .. })) => Some(modified(&put.request.key[..])),
+            (KvCommand::Delete { key, .. }, Some(KvOutcome::Delete { deleted: true })) => Some(modified(&key[..])),
             (KvCommand::LeaseRevoke { id }, Some(_)) => Some(WriteEffect::Revoked { revision, lease: *id }),
             _ => None,
         });

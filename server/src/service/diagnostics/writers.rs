@@ -6,9 +6,10 @@ use quorate_kv::LastChange;
 use serde::{Deserialize, Serialize};
 
 use super::observer::{RevisionWriter, WRITERS_MAX};
-use crate::service::{Error, Store};
+use crate::service::cluster::{FanoutResult, FanoutTopic};
+use crate::service::{Result, Store, lease_text};
 
-const WRITERS_TOPIC: &str = "writers";
+const WRITERS_TOPIC: FanoutTopic = FanoutTopic { name: "writers", needs_root: true };
 
 /// The answer for some revisions. Each of them is in `writers` or in `unknown`.
 #[derive(Default, Serialize)]
@@ -33,45 +34,34 @@ struct MemberWriters {
     writers: Vec<RevisionWriter>,
 }
 
-/// What all members know.
-#[derive(Default)]
-struct ClusterWriters {
-    responses: Vec<(String, MemberWriters)>,
-    missing: Vec<String>,
-}
+/// The responses of all members, with their names.
+type ClusterWriters = FanoutResult<(String, MemberWriters)>;
 
 impl<P: Platform> Store<P> {
     pub(super) fn register_writers(&self) {
-        self.register_root_query(WRITERS_TOPIC, |store: Self, revisions: Vec<u64>| async move {
-            let begins_after = store.observer().map(|_| store.diagnostics.samples.first().unwrap_or(u64::MAX));
+        self.register_query(WRITERS_TOPIC, |store: Self, revisions: Vec<u64>| async move {
+            let begins_after = store.observer().map(|_| store.revision_samples.first().unwrap_or(u64::MAX));
             let writers = store.observer().map(|observer| observer.writers(&revisions)).unwrap_or_default();
             MemberWriters { begins_after, writers }
         });
     }
 
     /// `None` if the key is not there, and the history does not have its deletion.
-    pub(crate) async fn last_change(&self, key: &[u8], read: Consistency) -> Result<Option<LastChange>, Error> {
+    pub(crate) async fn last_change(&self, key: &[u8], read: Consistency) -> Result<Option<LastChange>> {
         Ok(self.read_as_root(read).await?.query(|state| quorate_kv::last_change(state, key))?)
     }
 
-    pub(crate) async fn writers(&self, revisions: &[u64], read: Consistency) -> Result<WritersResponse, Error> {
+    pub(crate) async fn writers(&self, revisions: &[u64], read: Consistency) -> Result<WritersResponse> {
         let requested = revisions.to_vec();
         let (current, leases) =
             self.query(&self.read_as_root(read).await?, move |state| leases_deleted(state, &requested)).await?;
-        let mut cluster = ClusterWriters::default();
-        for member in self.fan_out::<MemberWriters>(WRITERS_TOPIC, revisions).await {
-            match member.result {
-                Ok(known) => cluster.responses.push((member.name, known)),
-                Err(_) => cluster.missing.push(member.name),
-            }
-        }
+        let cluster = ClusterWriters::of(self.fan_out(WRITERS_TOPIC, revisions).await);
         let mut found = WritersResponse::default();
-        for (&revision, lease) in revisions.iter().zip(&leases) {
-            match cluster.writer(revision, lease.as_deref()) {
+        for (&revision, lease) in revisions.iter().zip(leases.iter().map(Option::as_deref)) {
+            let why = || cluster.why_unknown(revision, current, lease);
+            match cluster.writer(revision, lease) {
                 Some(writer) => found.writers.push(writer.clone()),
-                None => found
-                    .unknown
-                    .push(UnknownWriter { revision, why: cluster.why_unknown(revision, current, lease.as_deref()) }),
+                None => found.unknown.push(UnknownWriter { revision, why: why() }),
             }
         }
         Ok(WritersResponse { missing: cluster.missing, ..found })
@@ -80,7 +70,7 @@ impl<P: Platform> Store<P> {
 
 /// The current revision, and for each of these the lease whose end may have made it.
 fn leases_deleted(state: &dyn StateRef, revisions: &[u64]) -> (u64, Vec<Option<String>>) {
-    let lease = |revision: &u64| quorate_kv::lease_deleted_at(state, *revision).map(|id| format!("{id:016x}"));
+    let lease = |revision: &u64| quorate_kv::lease_deleted_at(state, *revision).map(lease_text);
     (quorate_kv::revision(state), revisions.iter().map(lease).collect())
 }
 
@@ -88,11 +78,9 @@ impl ClusterWriters {
     /// A revocation counts only if the revision has deleted a key of that lease. A repeated request is answered with the revision of the
     /// first one, so the earliest counts.
     fn writer(&self, revision: u64, lease: Option<&str>) -> Option<&RevisionWriter> {
-        let all = self.responses.iter().flat_map(|(_, known)| &known.writers);
-        all.filter(|writer| {
-            writer.revision == revision && (writer.revoked.is_none() || writer.revoked.as_deref() == lease)
-        })
-        .min_by_key(|writer| (writer.revoked.is_some(), &writer.time))
+        let all = self.items.iter().flat_map(|(_, known)| &known.writers).filter(|writer| writer.revision == revision);
+        let candidates = all.filter(|writer| writer.revoked.is_none() || writer.revoked.as_deref() == lease);
+        candidates.min_by_key(|writer| (writer.revoked.is_some(), &writer.time))
     }
 
     fn why_unknown(&self, revision: u64, current: u64, lease: Option<&str>) -> String {
@@ -100,7 +88,7 @@ impl ClusterWriters {
             return format!("the store has no such revision: it is at {current}");
         }
         let names = |is: &dyn Fn(Option<u64>) -> bool| -> Vec<String> {
-            self.responses.iter().filter(|(_, known)| is(known.begins_after)).map(|(name, _)| name.clone()).collect()
+            self.items.iter().filter(|(_, known)| is(known.begins_after)).map(|(name, _)| name.clone()).collect()
         };
         let gaps = [
             (self.missing.clone(), "does not answer"),

@@ -10,6 +10,8 @@ const DAY_S: u64 = 86_400;
 /// one of so many parts of its life.
 const EXPIRY_THRESHOLDS: [(HealthStatus, u64, u64); 2] =
     [(HealthStatus::AtRisk, 3 * DAY_S, 20), (HealthStatus::Degraded, 14 * DAY_S, 5)];
+const REPLACE_CA: &str = "Add a new CA to its file, and issue new certificates";
+const RENEW: &str = "Renew it (`quorate tls renew`), and replace its files";
 
 /// The first to expire first.
 pub(super) fn statuses(facts: &ClusterFacts) -> Vec<CertificateStatus> {
@@ -33,22 +35,14 @@ fn all(facts: &ClusterFacts) -> impl Iterator<Item = (&str, &CertValidity)> {
     facts.members.iter().flat_map(|member| member.certificates.iter().map(|one| (member.name.as_str(), one)))
 }
 
-fn finding(
-    node: &str,
-    CertValidity { kind, from_s, until_s, problem, .. }: &CertValidity,
-    now_s: u64,
-) -> Option<HealthFinding> {
+fn finding(node: &str, certificate: &CertValidity, now_s: u64) -> Option<HealthFinding> {
+    let CertValidity { kind, from_s, until_s, problem, .. } = certificate;
     let (left_s, life_s) = (until_s.saturating_sub(now_s), until_s.saturating_sub(*from_s));
     let threshold =
         EXPIRY_THRESHOLDS.into_iter().find(|(_, before_s, parts)| left_s <= (life_s / parts).min(*before_s));
     let (what, step) = match kind.strip_suffix("-ca") {
-        Some(kind) => {
-            (format!("The CA that {node} trusts for {kind}s"), "Add a new CA to its file, and issue new certificates")
-        }
-        None => (
-            format!("The certificate that {node} shows to {kind}s"),
-            "Renew it (`quorate tls renew`), and replace its files",
-        ),
+        Some(kind) => (format!("The CA that {node} trusts for {kind}s"), REPLACE_CA),
+        None => (format!("The certificate that {node} shows to {kind}s"), RENEW),
     };
     let (verdict, reason) = match (threshold, problem) {
         (Some((verdict, ..)), _) if left_s == 0 => (verdict, format!("{what} expired on {}.", date(*until_s))),
@@ -58,9 +52,6 @@ fn finding(
         }
         (None, None) => return None,
     };
-    Some(HealthFinding {
-        verdict,
-        reason,
-        next_step: format!("{step}. No restart is needed. Check with `quorate status`."),
-    })
+    let next_step = format!("{step}. No restart is needed. Check with `quorate status`.");
+    Some(HealthFinding { verdict, reason, next_step })
 }

@@ -110,18 +110,15 @@ impl ClusterFacts {
 
     /// The members that are up, and that this one does not reach.
     pub(super) fn unreachable_from(&self, member: &MemberFacts) -> Vec<&MemberFacts> {
-        self.members
-            .iter()
-            .filter(|other| other.is_reachable() && member.unreachable_peers.contains(&other.id))
-            .collect()
+        let is_cut_off = |other: &&MemberFacts| other.is_reachable() && member.unreachable_peers.contains(&other.id);
+        self.members.iter().filter(is_cut_off).collect()
     }
 
     /// Whether one of the other voters could lead: it and the fit ones that it has contact with are a quorum.
     pub(super) fn survives_without(&self, gone: &MemberFacts) -> bool {
         let is_left = |member: &MemberFacts| member.id != gone.id && member.is_healthy();
-        let are_linked = |a: &MemberFacts, b: &MemberFacts| {
-            !a.unreachable_peers.contains(&b.id) && !b.unreachable_peers.contains(&a.id)
-        };
+        let reaches = |from: &MemberFacts, to: &MemberFacts| !from.unreachable_peers.contains(&to.id);
+        let are_linked = |a: &MemberFacts, b: &MemberFacts| reaches(a, b) && reaches(b, a);
         self.voters(is_left).into_iter().any(|next| self.has_quorum(|other| is_left(other) && are_linked(next, other)))
     }
 

@@ -211,11 +211,8 @@ fn hints(facts: &ClusterFacts) -> Vec<HealthFinding> {
     if facts.has_quorum(|member| facts.is_in_memory(member)) {
         let in_memory = names(&facts.voters(|member| facts.is_in_memory(member)));
         let reason = format!("Writes may be only in the memory of {in_memory}: a stop loses them.");
-        hints.push(finding(
-            Healthy,
-            reason,
-            "To keep them, run `quorate backup FILE`, and restore it on nodes without --store memory.",
-        ));
+        let step = "To keep them, run `quorate backup FILE`, and restore it on nodes without --store memory.";
+        hints.push(finding(Healthy, reason, step));
     }
     let older = facts.outdated();
     if !older.is_empty() {
@@ -225,11 +222,8 @@ fn hints(facts: &ClusterFacts) -> Vec<HealthFinding> {
     }
     for peer in facts.missing.iter().filter(|peer| !is_in_other_cluster(peer)) {
         let reason = format!("The flags of {} name {}, which is no member ({}).", facts.node, peer.name, peer.why);
-        hints.push(finding(
-            Healthy,
-            reason,
-            "Start it, or correct --initial-cluster or --join. `quorate member list` shows the members.",
-        ));
+        let step = "Start it, or correct --initial-cluster or --join. `quorate member list` shows the members.";
+        hints.push(finding(Healthy, reason, step));
     }
     if facts.last_backup.is_none() && facts.has_leader {
         hints.push(finding(Healthy, "No backup is known.", "Run `quorate backup FILE` regularly."));

@@ -12,10 +12,10 @@ use serde::{Deserialize, Serialize};
 
 use super::facts::{ClusterFacts, MemberFacts, OLDER_VERSION};
 use crate::service::Store;
-use crate::service::cluster::fanout::MemberResponse;
+use crate::service::cluster::{FanoutTopic, MemberResponse};
 use crate::service::host::{CertValidity, VolumeSpace};
 
-pub(super) const TOPIC: &str = "health";
+pub(super) const TOPIC: FanoutTopic = FanoutTopic { name: "health", needs_root: false };
 /// So long a member waits for its read and for its disk. It is less than the time that it has for its answer.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(600);
 /// A member that reports nothing is behind if the leader says that it lacks more: so many writes are never under way.
@@ -91,7 +91,7 @@ impl<P: Platform> Store<P> {
     /// Of a member that was not asked, the facts are those that pings have brought.
     pub(super) fn cluster_facts(&self, responses: Vec<MemberResponse<MemberReport>>) -> ClusterFacts {
         let (cluster, membership) = (self.node.cluster(), self.node.membership());
-        let reports = MemberReports(responses.into_iter().map(|responses| (responses.id, responses.result)).collect());
+        let reports = MemberReports(responses.into_iter().map(|response| (response.id, response.result)).collect());
         let observed = cluster.nodes.iter().map(|member| {
             let reachable = reports.why_unreachable(member, &cluster).is_none();
             (member.id, Observation { reachable, candidate: member.status == NodeStatus::Candidate })
@@ -100,13 +100,12 @@ impl<P: Platform> Store<P> {
         let has_leader = reports.newest().is_some();
         // This node compares the others with itself. If most of them differ, it is the one that differs.
         let is_outlier = membership.has_quorum(|id| cluster.differ.contains(&id)) && !cluster.differ.is_empty();
-        let members =
-            classify(&membership, leader.filter(|_| has_leader), &observed.collect()).into_iter().map(|member| {
-                let has_diverged =
-                    if is_outlier { member.id == cluster.node_id } else { cluster.differ.contains(&member.id) };
-                MemberFacts { has_diverged, ..reports.member(member, &cluster) }
-            });
-        let mut members: Vec<_> = members.collect();
+        let mut members = Vec::new();
+        for member in classify(&membership, leader.filter(|_| has_leader), &observed.collect()) {
+            let id = member.id;
+            let has_diverged = if is_outlier { id == cluster.node_id } else { cluster.differ.contains(&id) };
+            members.push(MemberFacts { has_diverged, ..reports.member(member, &cluster) });
+        }
         members.sort_by(|a, b| a.name.cmp(&b.name));
         let not_member = (!membership.members.contains_key(&cluster.node_id))
             .then(|| self.node.health().ready.err().unwrap_or_else(|| "it waits to be admitted".to_owned()));

@@ -43,6 +43,7 @@ pub(super) fn if_lost(facts: &ClusterFacts, member: &MemberFacts) -> Safety {
         |other: &MemberFacts| is_left(other) && (facts.has_quorum(is_left) || facts.has_leader && other.is_healthy());
     let copies = facts.voters(is_needed);
     let memory = if copies.iter().all(|copy| facts.is_in_memory(copy)) { ", but only in memory" } else { "" };
+    let holders = names(&copies);
     if !facts.is_voter(member) {
         safe("It does not vote: the voters have every write.")
     } else if facts.members.len() == 1 && facts.last_backup.is_some() {
@@ -54,12 +55,9 @@ pub(super) fn if_lost(facts: &ClusterFacts, member: &MemberFacts) -> Safety {
     } else if copies.is_empty() {
         not_safe("No other voter that answers is known to have all writes.")
     } else if facts.has_quorum(is_left) {
-        safe(format!("Every write stays on {}{memory}.", names(&copies)))
+        safe(format!("Every write stays on {holders}{memory}."))
     } else {
-        safe(format!(
-            "Every write stays on {}{memory}. That is no quorum: it may need --force-new-cluster.",
-            names(&copies)
-        ))
+        safe(format!("Every write stays on {holders}{memory}. That is no quorum: it may need --force-new-cluster."))
     }
 }
 
@@ -67,7 +65,7 @@ pub(super) fn if_lost(facts: &ClusterFacts, member: &MemberFacts) -> Safety {
 pub(super) fn upgrade(facts: &ClusterFacts) -> Safety {
     let unhealthy: Vec<_> = facts.members.iter().filter(|member| !member.is_healthy()).collect();
     let needed = facts.voters(|member| !if_stopped(facts, member).safe);
-    let older = facts.outdated();
+    let (needed_names, older) = (names(&needed), facts.outdated());
     if !facts.has_leader || facts.not_member.is_some() {
         not_safe("There is no leader.")
     } else if !unhealthy.is_empty() {
@@ -75,14 +73,10 @@ pub(super) fn upgrade(facts: &ClusterFacts) -> Safety {
     } else if facts.membership.is_joint() {
         not_safe("Wait until the change of the voters has ended.")
     } else if needed.iter().any(|member| facts.is_in_memory(member)) {
-        not_safe(format!(
-            "A restart of {} loses data that is in memory. Make a backup, and restore it.",
-            names(&needed)
-        ))
+        not_safe(format!("A restart of {needed_names} loses data that is in memory. Make a backup, and restore it."))
     } else if !needed.is_empty() {
         not_safe(format!(
-            "Writes stop during a restart of {}. If you accept that, make a backup and go on.",
-            names(&needed)
+            "Writes stop during a restart of {needed_names}. If you accept that, make a backup and go on."
         ))
     } else if !older.is_empty() {
         safe(format!("Go on with {}, one node at a time.", names(&older)))

@@ -9,7 +9,7 @@ use quorate::inside::Platform;
 use quorate_kv::api::ResponseHeader;
 use quorate_kv::{KvCommand, KvError, Retention};
 
-use crate::service::{Error, Idempotency, Store};
+use crate::service::{Error, Idempotency, Result, Store};
 
 /// Between two checks whether a compaction is complete.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -23,7 +23,7 @@ pub(crate) struct HistoryStatus {
 }
 
 impl<P: Platform> Store<P> {
-    pub(crate) async fn history(&self) -> Result<HistoryStatus, Error> {
+    pub(crate) async fn history(&self) -> Result<HistoryStatus> {
         let view = self.node.read(Consistency::Linearizable).await?;
         Ok(view.query(|state| HistoryStatus {
             revision: quorate_kv::revision(state),
@@ -32,11 +32,11 @@ impl<P: Platform> Store<P> {
         })?)
     }
 
-    pub(crate) async fn set_retention(&self, retention: Retention) -> Result<(), Error> {
+    pub(crate) async fn set_retention(&self, retention: Retention) -> Result<()> {
         self.execute(&KvCommand::SetRetention(retention), Idempotency::NONE).await.map(drop)
     }
 
-    pub(crate) async fn compact(&self, revision: i64) -> Result<ResponseHeader, Error> {
+    pub(crate) async fn compact(&self, revision: i64) -> Result<ResponseHeader> {
         let compacted = self.execute(&KvCommand::Compact { revision }, Idempotency::NONE).await;
         if matches!(compacted, Err(Error::Kv(KvError::Compacted))) {
             self.warn_if_size_compacted(revision).await;

@@ -6,11 +6,11 @@ use quorate_core::StateRef;
 use quorate_kv::api::{DeleteRangeRequest, DeleteRangeResponse, Request, Response, TxnRequest, TxnResponse};
 use quorate_kv::{KeyRange, KvCommand, KvError, ListPage, Listing, PutCommand};
 
-use crate::service::{Error, Executed, Idempotency, Store};
+use crate::service::{Error, Executed, Idempotency, Result, Store};
 
 impl<P: Platform> Store<P> {
     /// Puts one key. A new lease gets its id here.
-    pub(crate) async fn put(&self, mut put: PutCommand, idempotency: &Idempotency) -> Result<Executed, Error> {
+    pub(crate) async fn put(&self, mut put: PutCommand, idempotency: &Idempotency) -> Result<Executed> {
         put.request.check()?;
         self.record_key(&put.request.key);
         if put.ttl_s != 0 {
@@ -27,7 +27,7 @@ impl<P: Platform> Store<P> {
         &self,
         request: DeleteRangeRequest,
         idempotency: &Idempotency,
-    ) -> Result<DeleteRangeResponse, Error> {
+    ) -> Result<DeleteRangeResponse> {
         let txn = TxnRequest { success: vec![Request::DeleteRange(request).into()], ..TxnRequest::default() };
         let TxnResponse { header, mut responses, .. } = self.short_txn(txn, idempotency).await?.value;
         match responses.pop().and_then(|op| op.response) {
@@ -42,7 +42,7 @@ impl<P: Platform> Store<P> {
         consistency: Consistency,
         range: &KeyRange,
         read: impl Fn(&dyn StateRef) -> Result<T, KvError> + Send + Sync + 'static,
-    ) -> Result<(u64, T), Error> {
+    ) -> Result<(u64, T)> {
         let view = self.view(consistency).await?;
         self.permissions(&view)?.read(range)?;
         self.scan(&view, move |state| quorate_kv::check_readable(state).and_then(|()| read(state))).await
@@ -50,11 +50,12 @@ impl<P: Platform> Store<P> {
 
     /// Reads a further page at a revision that this node has applied. It runs on a thread: in the caller's task, pages that follow each other
     /// without a wait would delay other requests.
-    pub(crate) async fn continue_listing(&self, range: &KeyRange, listing: Listing) -> Result<ListPage, Error> {
+    pub(crate) async fn continue_listing(&self, range: &KeyRange, listing: Listing) -> Result<ListPage> {
         let view = self.view(Consistency::Stale).await?;
         self.permissions(&view)?.read(range)?;
         let read = move |state: &dyn StateRef| quorate_kv::check_readable(state).and_then(|()| listing.page(state));
-        Ok(self.query_charged(self.options.budgets.skip_inline(), &view, read).await??)
+        let found = self.query_within(self.options.budgets.skip_inline(), u64::MAX, &view, read).await?;
+        Ok(found.expect("the number of tombstones is not limited").0?)
     }
 
     /// Reads a state, on another thread if that takes long. Returns its revision, too.
@@ -62,7 +63,7 @@ impl<P: Platform> Store<P> {
         &self,
         view: &View,
         read: impl Fn(&dyn StateRef) -> Result<T, KvError> + Send + Sync + 'static,
-    ) -> Result<(u64, T), Error> {
+    ) -> Result<(u64, T)> {
         let read = move |state: &dyn StateRef| match read(state) {
             Ok(found) => Ok((quorate_kv::revision(state), found)),
             Err(KvError::Compacted) => Err(Error::Compacted { oldest: quorate_kv::compacted(state) }),

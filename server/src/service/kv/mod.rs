@@ -1,8 +1,17 @@
-//! Keys.
+//! The key-value operations: puts, deletes, ranges, transactions, and compaction of the MVCC history.
+//!
+//! Writes go through [`Store::execute`](super::Store::execute). Reads of unknown size go through [`scans`], which
+//! bounds their time and memory.
 
-pub(crate) mod history;
-pub(crate) mod keys;
-pub(crate) mod page_counts;
-pub(crate) mod range;
-pub(crate) mod scans;
-pub(crate) mod txn;
+mod history;
+mod keys;
+mod page_counts;
+mod range;
+mod scans;
+mod txn;
+
+pub(crate) use self::history::HistoryStatus;
+pub(super) use self::page_counts::PageCounts;
+pub(super) use self::range::PINNED_VIEWS_MAX;
+pub(crate) use self::range::RangeOutput;
+pub(super) use self::scans::{ScanConsumer, ScanLimits};

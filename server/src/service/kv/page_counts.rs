@@ -2,8 +2,9 @@
 //! takes no work.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
+use quorate::inside::lock;
 use quorate_kv::RemainingCount;
 use quorate_kv::api::RangeRequest;
 
@@ -16,23 +17,19 @@ pub(crate) struct PageCounts(Mutex<VecDeque<RemainingCount>>);
 
 impl PageCounts {
     /// Removes and returns what the nearest earlier page of the same list has left.
-    pub(crate) fn take(&self, request: &RangeRequest) -> Option<RemainingCount> {
-        let mut lists = self.lock();
+    pub(super) fn take(&self, request: &RangeRequest) -> Option<RemainingCount> {
+        let mut lists = lock(&self.0);
         let earlier = lists.iter().enumerate().filter(|(_, remaining)| remaining.applies_to(request));
         let (nearest, _) = earlier.max_by_key(|(_, remaining)| remaining.next_key())?;
         lists.remove(nearest)
     }
 
     /// Remembers what a page has left, unless it is the last one.
-    pub(crate) fn insert(&self, remaining: Option<RemainingCount>) {
+    pub(super) fn insert(&self, remaining: Option<RemainingCount>) {
         if let Some(remaining) = remaining {
-            let mut lists = self.lock();
+            let mut lists = lock(&self.0);
             lists.truncate(LISTS_MAX - 1);
             lists.push_front(remaining);
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, VecDeque<RemainingCount>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

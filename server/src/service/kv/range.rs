@@ -11,7 +11,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::scans::ScanConsumer;
 use crate::service::memory::{PoolPressure, Reserved};
-use crate::service::{Error, Store};
+use crate::service::{Error, Result, Store};
 
 pub(crate) const PINNED_VIEWS_MAX: usize = 2;
 
@@ -22,7 +22,7 @@ pub(crate) enum RangeOutput {
     Chunked {
         head: RangeResponse,
         chunks_bytes: u64,
-        chunks: BoxStream<'static, Result<Bytes, Error>>,
+        chunks: BoxStream<'static, Result<Bytes>>,
         /// Of the memory in which each chunk has its reservation.
         demand: PoolPressure,
     },
@@ -42,23 +42,19 @@ enum RangeScan {
 }
 
 impl<P: Platform> Store<P> {
-    pub(crate) fn range(&self, request: RangeRequest) -> impl Future<Output = Result<Reserved<RangeResponse>, Error>> {
+    pub(crate) fn range(&self, request: RangeRequest) -> impl Future<Output = Result<Reserved<RangeResponse>>> {
         self.range_for(ScanConsumer::Request, request)
     }
 
-    pub(crate) async fn range_for(
-        &self,
-        reader: ScanConsumer,
-        request: RangeRequest,
-    ) -> Result<Reserved<RangeResponse>, Error> {
-        match self.read_range(reader, request, usize::MAX).await? {
+    pub(crate) async fn range_for(&self, reader: ScanConsumer, range: RangeRequest) -> Result<Reserved<RangeResponse>> {
+        match self.read_range(reader, range, usize::MAX).await? {
             RangeOutput::Whole(response) => Ok(response),
             RangeOutput::Chunked { .. } => Err(Error::unexpected_response()),
         }
     }
 
     /// For a caller that can send a response in parts. A large one then takes no more memory than a small one, unless it is sorted or filtered.
-    pub(crate) async fn range_chunked(&self, request: RangeRequest) -> Result<RangeOutput, Error> {
+    pub(crate) async fn range_chunked(&self, request: RangeRequest) -> Result<RangeOutput> {
         self.read_range(ScanConsumer::Request, request, self.options.budgets.unchunked_range_bytes()).await
     }
 
@@ -67,7 +63,7 @@ impl<P: Platform> Store<P> {
         reader: ScanConsumer,
         mut request: RangeRequest,
         whole_bytes_max: usize,
-    ) -> Result<RangeOutput, Error> {
+    ) -> Result<RangeOutput> {
         let (key_range, consistency) = self.prepare_range(&mut request)?;
         let view = self.view(consistency).await?;
         self.permissions(&view)?.read(&key_range)?;
@@ -124,19 +120,15 @@ impl<P: Platform> Store<P> {
     pub(crate) fn range_stream(
         self,
         mut request: RangeRequest,
-    ) -> Result<impl Stream<Item = Result<Reserved<RangeResponse>, Error>> + Send, Error> {
+    ) -> Result<impl Stream<Item = Result<Reserved<RangeResponse>>> + Send> {
         let (key_range, consistency) = self.prepare_range(&mut request)?;
         let unsupported =
             Error::Unsupported("RangeStream does not support custom sort orders or revision filters: use Range");
-        Ok(self.chunks(
-            RangeStream::new(request).ok_or(unsupported)?,
-            key_range,
-            ChunkSource::Newest(consistency),
-            |chunk| chunk,
-        ))
+        let range = RangeStream::new(request).ok_or(unsupported)?;
+        Ok(self.chunks(range, key_range, ChunkSource::Newest(consistency), |chunk| chunk))
     }
 
-    fn prepare_range(&self, request: &mut RangeRequest) -> Result<(KeyRange, Consistency), Error> {
+    fn prepare_range(&self, request: &mut RangeRequest) -> Result<(KeyRange, Consistency)> {
         request.normalize();
         request.check()?;
         self.record_key(&request.key);
@@ -150,7 +142,7 @@ impl<P: Platform> Store<P> {
         key_range: KeyRange,
         source: ChunkSource,
         finish: fn(RangeResponse) -> T,
-    ) -> impl Stream<Item = Result<Reserved<T>, Error>> + Send {
+    ) -> impl Stream<Item = Result<Reserved<T>>> + Send {
         let budgets = self.options.budgets;
         let (skip_inline, bytes_max) = (budgets.skip_inline(), budgets.batch().bytes as usize);
         stream::try_unfold(Some((range, source)), move |next| {

@@ -19,7 +19,7 @@ use quorate_kv::Reserve;
 
 use crate::service::limiter::WorkLimiter;
 use crate::service::memory::{MemoryPool, PoolPressure, Reservation, Reserved};
-use crate::service::{Error, RequestPhase, Store};
+use crate::service::{Error, RequestPhase, Result, Store};
 
 /// So long a large read waits for memory, and the large response to a write.
 const MEMORY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -45,7 +45,7 @@ impl ScanLimits {
     }
 
     /// Tells whether reads wait for memory.
-    pub(crate) fn demand(&self) -> PoolPressure {
+    pub(super) fn demand(&self) -> PoolPressure {
         self.memory.empty().pressure()
     }
 }
@@ -77,22 +77,12 @@ impl<P: Platform> Store<P> {
         view: &View,
         read: impl Fn(&dyn StateRef) -> T + Send + Sync + 'static,
     ) -> Result<T, ReadError> {
-        self.query_charged(Work::default(), view, read).await
-    }
-
-    /// The same for a read that is also charged for `other` work.
-    pub(crate) async fn query_charged<T: Send + 'static>(
-        &self,
-        other: Work,
-        view: &View,
-        read: impl Fn(&dyn StateRef) -> T + Send + Sync + 'static,
-    ) -> Result<T, ReadError> {
-        let found = self.query_within(other, u64::MAX, view, read).await?;
-        Ok(found.expect("no state has so many removed rows").0)
+        let found = self.query_within(Work::default(), u64::MAX, view, read).await?;
+        Ok(found.expect("the number of tombstones is not limited").0)
     }
 
     /// The same, with whether it was a long read. `None` if it passes over more removed rows than so many.
-    pub(crate) async fn query_within<T: Send + 'static>(
+    pub(super) async fn query_within<T: Send + 'static>(
         &self,
         other: Work,
         removed_max: u64,
@@ -101,10 +91,8 @@ impl<P: Platform> Store<P> {
     ) -> Result<Option<(T, bool)>, ReadError> {
         let read = Arc::new(read);
         let first = read.clone();
-        let first = move |state: &dyn StateRef, _: Reserve<'_>| first(state);
-        if let Some(found) =
-            self.try_short_scan(ScanConsumer::Stream, other, removed_max, view, Arc::new(first)).await?
-        {
+        let first = Arc::new(move |state: &dyn StateRef, _: Reserve<'_>| first(state));
+        if let Some(found) = self.try_short_scan(ScanConsumer::Stream, other, removed_max, view, first).await? {
             return Ok(Some((found, false)));
         }
         let long = move |view: &View| view.query_bounded(removed_max, &*read);
@@ -117,8 +105,8 @@ impl<P: Platform> Store<P> {
         consumer: ScanConsumer,
         other: Work,
         view: &View,
-        read: impl Fn(&dyn StateRef, Reserve<'_>) -> Result<T, Error> + Send + Sync + 'static,
-    ) -> Result<Reserved<T>, Error> {
+        read: impl Fn(&dyn StateRef, Reserve<'_>) -> Result<T> + Send + Sync + 'static,
+    ) -> Result<Reserved<T>> {
         let read = Arc::new(read);
         if let Some(found) = self.try_short_scan(consumer, other, u64::MAX, view, read.clone()).await? {
             return found.map(Reserved::from);
@@ -131,23 +119,22 @@ impl<P: Platform> Store<P> {
                 let (mut needed, mut fits) = (0, true);
                 let found = read(state, &mut |bytes| {
                     needed = needed.max(with_encoding(bytes));
-                    fits = fits
-                        && (needed <= memory.bytes()
-                            || memory.try_grow(needed + needed / 16)
-                            || memory.try_grow(needed));
+                    let held = memory.bytes();
+                    let mut grow = || memory.try_grow(needed + needed / 16) || memory.try_grow(needed);
+                    fits = fits && (needed <= held || grow());
                     fits
                 });
                 memory.shrink(needed);
                 if fits { Ok(found.map(|value| Reserved { value, memory: Some(memory) })) } else { Err(needed) }
             };
-            let needed =
-                match self.on_thread(&self.scans.long, ScanConsumer::Stream, view, |view| view.query(attempt)).await? {
-                    Ok(found) => return found,
-                    Err(needed) if needed > pool.bytes() => {
-                        return Err(Error::ResponseTooLarge { bytes_max: pool.bytes() / 5 * 2 });
-                    }
-                    Err(needed) => needed,
-                };
+            let scan = self.on_thread(&self.scans.long, ScanConsumer::Stream, view, |view| view.query(attempt));
+            let needed = match scan.await? {
+                Ok(found) => return found,
+                Err(needed) => needed,
+            };
+            if needed > pool.bytes() {
+                return Err(Error::ResponseTooLarge { bytes_max: pool.bytes() / 5 * 2 });
+            }
             let reserved = pool.reserve(next_reservation(needed.max(least), pool.bytes()));
             let reserved = P::Runtime::timeout(MEMORY_TIMEOUT, reserved).await;
             memory = reserved.map_err(|_| Error::NotApplied(Reason::Overloaded))?;
@@ -180,21 +167,17 @@ impl<P: Platform> Store<P> {
         let within = move |view: &View, limit: Work| {
             let found = view.query_bounded(limit.rows.min(removed_max), |state| {
                 let metered = MeteredState::new(state, limit);
-                metered
-                    .charge(other)
-                    .then(|| read(&metered, &mut |_| !metered.is_exhausted()))
-                    .filter(|_| !metered.is_exhausted())
+                let found = metered.charge(other).then(|| read(&metered, &mut |_| !metered.is_exhausted()));
+                found.filter(|_| !metered.is_exhausted())
             });
             found.map(Option::flatten)
         };
         let budgets = self.options.budgets;
-        match within(view, budgets.step)? {
-            Some(found) => Ok(Some(found)),
-            None => {
-                let read = move |view: &View| within(view, budgets.short_scan());
-                Box::pin(self.on_thread(&self.scans.short, consumer, view, read)).await
-            }
+        if let Some(found) = within(view, budgets.step)? {
+            return Ok(Some(found));
         }
+        let read = move |view: &View| within(view, budgets.short_scan());
+        Box::pin(self.on_thread(&self.scans.short, consumer, view, read)).await
     }
 
     /// The turn lasts at least until the read ends, also if its caller has gone.
@@ -214,8 +197,13 @@ impl<P: Platform> Store<P> {
     }
 }
 
-#[test]
-fn a_read_waits_for_the_whole_pool_only_if_it_needs_most_of_it() {
-    let reservations = std::iter::successors(Some(2), |got| (*got < 240).then(|| next_reservation(got + 1, 240)));
-    assert_eq!(Vec::from_iter(reservations), [2, 12, 52, 146, 193, 240]);
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_read_waits_for_the_whole_pool_only_if_it_needs_most_of_it() {
+        let reservations = std::iter::successors(Some(2), |got| (*got < 240).then(|| next_reservation(got + 1, 240)));
+        assert_eq!(Vec::from_iter(reservations), [2, 12, 52, 146, 193, 240]);
+    }
 }

@@ -10,7 +10,7 @@ use quorate_kv::{KvCommand, KvError, KvOutcome, Reserve};
 
 use super::scans::ScanConsumer;
 use crate::service::memory::Reserved;
-use crate::service::{Error, Executed, Idempotency, Store};
+use crate::service::{Error, Executed, Idempotency, Result, Store};
 
 /// A scan also passes over rows that were removed since the store's last commit. They differ between replicas, so only the node can count them: it
 /// allows so many times the rows of the budget.
@@ -21,23 +21,19 @@ type TxnReadFn = fn(&dyn StateRef, &TxnRequest, Reserve<'_>) -> Result<TxnRespon
 
 impl<P: Platform> Store<P> {
     /// A transaction of etcd's API.
-    pub(crate) async fn txn_reserved(&self, request: TxnRequest) -> Result<Reserved<TxnResponse>, Error> {
+    pub(crate) async fn txn_reserved(&self, request: TxnRequest) -> Result<Reserved<TxnResponse>> {
         self.run_txn(request, Idempotency::NONE, |state, txn, reserve| quorate_kv::read_txn_within(state, txn, reserve))
             .await
     }
 
     /// A transaction that may read no more than one that writes, even if it only reads.
-    pub(crate) async fn short_txn(
-        &self,
-        request: TxnRequest,
-        idempotency: &Idempotency,
-    ) -> Result<Reserved<TxnResponse>, Error> {
-        self.run_txn(request, idempotency, |state, txn, reserve| quorate_kv::read_short_txn_within(state, txn, reserve))
+    pub(crate) async fn short_txn(&self, txn: TxnRequest, idempotency: &Idempotency) -> Result<Reserved<TxnResponse>> {
+        self.run_txn(txn, idempotency, |state, txn, reserve| quorate_kv::read_short_txn_within(state, txn, reserve))
             .await
     }
 
     /// A transaction whose response is small.
-    pub(crate) async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Error> {
+    pub(crate) async fn txn(&self, request: TxnRequest) -> Result<TxnResponse> {
         Ok(self.txn_reserved(request).await?.value)
     }
 
@@ -46,7 +42,7 @@ impl<P: Platform> Store<P> {
         mut request: TxnRequest,
         idempotency: &Idempotency,
         read: TxnReadFn,
-    ) -> Result<Reserved<TxnResponse>, Error> {
+    ) -> Result<Reserved<TxnResponse>> {
         request.normalize();
         // A large one is checked on a thread. The store may allow more operations than the default.
         if request.is_small() || !request.size().exceeds(self.options.budgets.step) {
@@ -69,7 +65,7 @@ impl<P: Platform> Store<P> {
         Ok(Reserved { value: TxnResponse { header: Some(self.header(revision)), ..response }, memory })
     }
 
-    async fn read_txn(&self, request: TxnRequest, read: TxnReadFn) -> Result<Reserved<TxnResponse>, Error> {
+    async fn read_txn(&self, request: TxnRequest, read: TxnReadFn) -> Result<Reserved<TxnResponse>> {
         let is_stale = |op: &RequestOp| matches!(&op.request, Some(Request::Range(range)) if range.serializable);
         let all_stale = !request.success.is_empty() && request.success.iter().chain(&request.failure).all(is_stale);
         let view = self.view(if all_stale { Consistency::Stale } else { Consistency::Linearizable }).await?;
@@ -83,7 +79,7 @@ impl<P: Platform> Store<P> {
 
     /// Refuses a transaction that exceeds the work budget, also in a cluster whose machine does not do that yet.
     /// Returns whether it is heavy.
-    async fn measure(&self, request: TxnRequest, idempotency: &Idempotency) -> Result<(bool, TxnRequest), Error> {
+    async fn measure(&self, request: TxnRequest, idempotency: &Idempotency) -> Result<(bool, TxnRequest)> {
         let request = Arc::new(request);
         let is_heavy = match self.is_heavy(&request, idempotency, Consistency::Stale).await {
             // Limits, keys or permissions may have changed at another node a moment ago.
@@ -96,17 +92,12 @@ impl<P: Platform> Store<P> {
     }
 
     /// Returns whether a transaction is heavy. Fails if it exceeds the work budget or lacks a permission.
-    async fn is_heavy(
-        &self,
-        request: &Arc<TxnRequest>,
-        idempotency: &Idempotency,
-        consistency: Consistency,
-    ) -> Result<bool, Error> {
-        let view = self.view(consistency).await?;
+    async fn is_heavy(&self, txn: &Arc<TxnRequest>, idempotency: &Idempotency, read: Consistency) -> Result<bool> {
+        let view = self.view(read).await?;
         let (permissions, request, record_key) =
-            (self.permissions(&view)?, request.clone(), idempotency.key(self.caller()));
+            (self.permissions(&view)?, txn.clone(), idempotency.key(self.caller()));
         let size = request.size();
-        let measure = move |state: &dyn StateRef| -> Result<Work, Error> {
+        let measure = move |state: &dyn StateRef| -> Result<Work> {
             permissions.txn(state, &request)?;
             // A retry of a transaction that was applied gets its response, whatever it would cost now.
             match record_key.as_ref().is_some_and(|key| quorate_kv::IdempotentCommand::has_record(state, key)) {

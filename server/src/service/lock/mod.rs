@@ -4,7 +4,7 @@
 //! Several requests can be about one place: a repeat may arrive before the first node notices that its client has left. So each request writes the
 //! key, and removes it only if it was the last one to write it and no other can have been told that it holds the lock.
 
-pub(crate) mod queue;
+mod queue;
 mod state;
 
 use std::time::Duration;
@@ -17,11 +17,11 @@ use quorate_core::StateRef;
 use quorate_kv::KvError;
 use quorate_kv::api::{Compare, CompareTarget, KeyValue, Operand, PutRequest, Request, TxnResponse};
 
-pub(crate) use self::state::LockState;
-
-use self::queue::{LockKey, first_key_range, range_results, txn};
+pub(crate) use self::queue::{ElectionObserver, LOCK_TTL_S, LockKey};
+use self::queue::{first_key_range, range_results, txn};
+use self::state::LockState;
 use super::uncancellable::uncancellable;
-use super::{Error, Idempotency, Store};
+use super::{Error, Idempotency, Result, Store};
 
 /// So long a place is kept for a client that has left, if it can come back with a repeat.
 const RETRY_GRACE: Duration = Duration::from_secs(3);
@@ -66,7 +66,7 @@ pub(crate) enum LockOutcome {
 
 impl<P: Platform> Store<P> {
     /// Waits for a lock. If the caller stops waiting, the place is given up.
-    pub(crate) async fn lock(&self, request: LockRequest, idempotency: &Idempotency) -> Result<LockOutcome, Error> {
+    pub(crate) async fn lock(&self, request: LockRequest, idempotency: &Idempotency) -> Result<LockOutcome> {
         let request_id = idempotency.request_id(self.caller());
         if request_id.is_some() {
             // It changes nothing, and is refused if the key is that of another request. The queue says what a repeat gets: the first answer would
@@ -90,19 +90,14 @@ impl<P: Platform> Store<P> {
     }
 
     /// The queue of a lock now, as the place with this token sees it.
-    pub(crate) async fn lock_state(&self, name: &Bytes, token: i64) -> Result<LockState, Error> {
+    pub(crate) async fn lock_state(&self, name: &Bytes, token: i64) -> Result<LockState> {
         let (view, name) = (self.view(Consistency::Linearizable).await?, name.clone());
         self.permissions(&view)?.read(&first_key_range(&name).key_range())?;
         Ok(self.query(&view, move |state: &dyn StateRef| LockState::read(state, &name, token)).await?)
     }
 
     /// Releases a lock. The transaction succeeds if the holder has this token.
-    pub(crate) async fn unlock(
-        &self,
-        name: Bytes,
-        token: i64,
-        idempotency: &Idempotency,
-    ) -> Result<TxnResponse, Error> {
+    pub(crate) async fn unlock(&self, name: Bytes, token: i64, idempotency: &Idempotency) -> Result<TxnResponse> {
         let holder = self.lock_state(&name, 0).await?.holder.filter(|holder| holder.create_revision == token);
         // No key has a negative revision.
         let (key, revision) =
@@ -128,7 +123,7 @@ async fn serve<P: Platform>(
     store: Store<P>,
     request: LockRequest,
     request_id: Option<u64>,
-    mut client: oneshot::Sender<Result<LockOutcome, Error>>,
+    mut client: oneshot::Sender<Result<LockOutcome>>,
 ) {
     let mut waiter = match LockWaiter::enqueue(&store, &request, request_id).await {
         Ok(waiter) => waiter,
@@ -140,10 +135,9 @@ async fn serve<P: Platform>(
         Select3::First(()) | Select3::Third(()) => None,
     };
     match outcome {
-        Some(Ok(over @ (LockOutcome::TimedOut(_) | LockOutcome::Lost))) => {
-            let left = waiter.dequeue(matches!(over, LockOutcome::Lost)).await;
-            match left {
-                Ok(()) => return drop(client.send(Ok(over))),
+        Some(Ok(failed @ (LockOutcome::TimedOut(_) | LockOutcome::Lost))) => {
+            match waiter.dequeue(matches!(failed, LockOutcome::Lost)).await {
+                Ok(()) => return drop(client.send(Ok(failed))),
                 Err(error) => drop(client.send(Err(error.after_write()))),
             }
         }
@@ -158,11 +152,9 @@ async fn serve<P: Platform>(
         P::Runtime::sleep(RETRY_GRACE).await;
     }
     for _ in 0..DEQUEUE_ATTEMPTS {
-        if matches!(
-            waiter.dequeue(false).await,
-            Ok(()) | Err(Error::NotApplied(Reason::Stopping) | Error::Permission(_))
-        ) {
-            return;
+        match waiter.dequeue(false).await {
+            Ok(()) | Err(Error::NotApplied(Reason::Stopping) | Error::Permission(_)) => return,
+            Err(_) => {}
         }
         P::Runtime::sleep(DEQUEUE_BACKOFF).await;
     }
@@ -200,7 +192,7 @@ struct LockWaiter<'a, P: Platform> {
 
 impl<'a, P: Platform> LockWaiter<'a, P> {
     /// Goes to the end of the queue, or takes over the place that is there, with its lease.
-    async fn enqueue(store: &'a Store<P>, request: &LockRequest, request_id: Option<u64>) -> Result<Self, Error> {
+    async fn enqueue(store: &'a Store<P>, request: &LockRequest, request_id: Option<u64>) -> Result<Self> {
         let (lease, ttl_s, owns_lease) = match request.lease {
             LockLease::Existing(id) => {
                 (id, store.time_to_live(id, false).await?.value.lease.ok_or(KvError::LeaseNotFound)?.0.ttl_s, false)
@@ -212,14 +204,11 @@ impl<'a, P: Platform> LockWaiter<'a, P> {
         };
         let mut lock_key = LockKey::new(request.name.clone(), lease);
         lock_key.key = request.key(request_id).unwrap_or(lock_key.key);
-        let holder = request.holder.clone();
+        let (key, holder) = (lock_key.key.clone(), request.holder.clone());
         let again = match owns_lease {
-            true => Request::Put(PutRequest {
-                key: lock_key.key.clone(),
-                value: holder.clone(),
-                ignore_lease: true,
-                ..PutRequest::default()
-            }),
+            true => {
+                Request::Put(PutRequest { key, value: holder.clone(), ignore_lease: true, ..PutRequest::default() })
+            }
             false => lock_key.put(holder.clone()),
         };
         let enter =
@@ -248,7 +237,7 @@ impl<'a, P: Platform> LockWaiter<'a, P> {
         self.written != self.lock_key.revision
     }
 
-    async fn wait(&mut self, limit: Option<Duration>) -> Result<LockOutcome, Error> {
+    async fn wait(&mut self, limit: Option<Duration>) -> Result<LockOutcome> {
         let started = Moment::<P>::now();
         let (store, is_retry) = (self.store, self.is_retry());
         let mut is_fresh = !is_retry;
@@ -273,7 +262,7 @@ impl<'a, P: Platform> LockWaiter<'a, P> {
     }
 
     /// Makes sure that no other request removes the place, and that the client has all of its time. Returns whether the place is still there.
-    async fn confirm(&mut self, own: &KeyValue, is_fresh: bool) -> Result<bool, Error> {
+    async fn confirm(&mut self, own: &KeyValue, is_fresh: bool) -> Result<bool> {
         let (store, lock_key) = (self.store, &self.lock_key);
         if own.mod_revision != self.written {
             self.may_dequeue = false;
@@ -288,7 +277,7 @@ impl<'a, P: Platform> LockWaiter<'a, P> {
     }
 
     /// If this fails, or the client has lost its permission, the key stays until its lease ends.
-    async fn dequeue(&self, is_lost: bool) -> Result<(), Error> {
+    async fn dequeue(&self, is_lost: bool) -> Result<()> {
         let (target, operand) = (CompareTarget::Mod.into(), Some(Operand::ModRevision(self.written)));
         let leave = txn(Compare { target, operand, ..self.lock_key.exists() }, vec![self.lock_key.delete()], vec![]);
         let store = self.store;

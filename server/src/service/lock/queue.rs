@@ -12,9 +12,9 @@ use quorate_kv::api::{
 };
 use quorate_kv::{KeyRange, KvError};
 
-use crate::service::kv::scans::ScanConsumer;
+use crate::service::kv::ScanConsumer;
 use crate::service::{
-    Error, EventFilter, Idempotency, ServiceError, Store, WatchSpec, WatchStream, WatchUpdate, WatchWakeup,
+    Error, EventFilter, Idempotency, Result, ServiceError, Store, WatchSpec, WatchStream, WatchUpdate, WatchWakeup,
 };
 
 /// The time to live of the lease that a client gets who brings none.
@@ -37,7 +37,7 @@ impl<P: Platform> Store<P> {
         name: Bytes,
         lease: i64,
         value: Bytes,
-    ) -> Result<Option<(ResponseHeader, LockKey)>, Error> {
+    ) -> Result<Option<(ResponseHeader, LockKey)>> {
         let lease = if lease == 0 { self.grant(0, LOCK_TTL_S, Idempotency::NONE).await?.1 } else { lease };
         let mut lock_key = LockKey::new(name, lease);
         let (get, first) = (lock_key.get(), Request::Range(first_key_range(&lock_key.name)));
@@ -57,7 +57,7 @@ impl<P: Platform> Store<P> {
         Ok(acquired.map(|header| (header, lock_key)))
     }
 
-    async fn wait_until_first(&self, lock_key: &LockKey) -> Result<Option<ResponseHeader>, Error> {
+    async fn wait_until_first(&self, lock_key: &LockKey) -> Result<Option<ResponseHeader>> {
         let before = RangeRequest {
             sort_order: SortOrder::Descend.into(),
             max_create_revision: lock_key.revision - 1,
@@ -75,7 +75,7 @@ impl<P: Platform> Store<P> {
     }
 
     /// Waits until one of these keys may have been deleted after the revision in the header.
-    pub(crate) async fn wait_for_deletion(&self, header: ResponseHeader, keys: [&Bytes; 2]) -> Result<(), Error> {
+    pub(super) async fn wait_for_deletion(&self, header: ResponseHeader, keys: [&Bytes; 2]) -> Result<()> {
         let mut watch = WatchStream::new(self.clone());
         for key in keys {
             let filter = EventFilter { puts: false, ..EventFilter::ALL_EVENTS };
@@ -85,17 +85,17 @@ impl<P: Platform> Store<P> {
     }
 
     /// Gives the key of a ticket another value.
-    pub(crate) async fn proclaim(&self, lock_key: &LockKey, value: Bytes) -> Result<ResponseHeader, Error> {
+    pub(crate) async fn proclaim(&self, lock_key: &LockKey, value: Bytes) -> Result<ResponseHeader> {
         let done = self.txn(txn(lock_key.exists(), vec![lock_key.put(value)], vec![])).await?;
         Ok(done.header.filter(|_| done.succeeded).ok_or(ServiceError::ElectionNotLeader)?)
     }
 
-    pub(crate) async fn resign(&self, lock_key: &LockKey) -> Result<ResponseHeader, Error> {
+    pub(crate) async fn resign(&self, lock_key: &LockKey) -> Result<ResponseHeader> {
         Ok(self.txn(txn(lock_key.exists(), vec![lock_key.delete()], vec![])).await?.header.unwrap_or_default())
     }
 
     /// The first of a queue now.
-    pub(crate) async fn holder(&self, name: &[u8]) -> Result<(ResponseHeader, Option<KeyValue>), Error> {
+    pub(crate) async fn holder(&self, name: &[u8]) -> Result<(ResponseHeader, Option<KeyValue>)> {
         let mut first = self.range_for(ScanConsumer::Stream, first_key_range(name)).await?.value;
         Ok((first.header.unwrap_or_default(), first.kvs.pop()))
     }
@@ -103,13 +103,13 @@ impl<P: Platform> Store<P> {
 
 impl LockKey {
     /// The place of a lease, before it is taken.
-    pub(crate) fn new(name: Bytes, lease: i64) -> Self {
+    pub(super) fn new(name: Bytes, lease: i64) -> Self {
         let suffix = format!("/{}{:x}", if lease < 0 { "-" } else { "" }, lease.unsigned_abs());
         let key = Bytes::from([&name, suffix.as_bytes()].concat());
         Self { name, key, revision: 0, lease }
     }
 
-    pub(crate) fn exists(&self) -> Compare {
+    pub(super) fn exists(&self) -> Compare {
         let (target, operand) = (CompareTarget::Create.into(), Some(Operand::CreateRevision(self.revision)));
         Compare { key: self.key.clone(), target, operand, ..Compare::default() }
     }
@@ -120,15 +120,15 @@ impl LockKey {
         Compare { key, range_end, result: CompareResult::Greater.into(), operand, ..self.exists() }
     }
 
-    pub(crate) fn get(&self) -> Request {
+    pub(super) fn get(&self) -> Request {
         Request::Range(RangeRequest { key: self.key.clone(), ..RangeRequest::default() })
     }
 
-    pub(crate) fn put(&self, value: Bytes) -> Request {
+    pub(super) fn put(&self, value: Bytes) -> Request {
         Request::Put(PutRequest { key: self.key.clone(), value, lease: self.lease, ..PutRequest::default() })
     }
 
-    pub(crate) fn delete(&self) -> Request {
+    pub(super) fn delete(&self) -> Request {
         Request::DeleteRange(DeleteRangeRequest { key: self.key.clone(), ..DeleteRangeRequest::default() })
     }
 }
@@ -162,7 +162,7 @@ impl<P: Platform> ElectionObserver<P> {
         Self { store, name, watch: None, events: VecDeque::new(), holder: None }
     }
 
-    pub(crate) async fn next(&mut self) -> Result<(ResponseHeader, KeyValue), Error> {
+    pub(crate) async fn next(&mut self) -> Result<(ResponseHeader, KeyValue)> {
         loop {
             match self.next_holder().await {
                 Ok((_, holder)) if holder == self.holder => {}
@@ -175,13 +175,11 @@ impl<P: Platform> ElectionObserver<P> {
     }
 
     /// The holder at the next revision at which it may have changed.
-    async fn next_holder(&mut self) -> Result<(ResponseHeader, Option<KeyValue>), Error> {
+    async fn next_holder(&mut self) -> Result<(ResponseHeader, Option<KeyValue>)> {
         let Some(watch) = &mut self.watch else {
             let (header, holder) = self.store.holder(&self.name).await?;
-            self.watch
-                .insert(WatchStream::new(self.store.clone()))
-                .add(None, watcher_after(header, first_key_range(&self.name).key_range()))
-                .await?;
+            let watcher = watcher_after(header, first_key_range(&self.name).key_range());
+            self.watch.insert(WatchStream::new(self.store.clone())).add(None, watcher).await?;
             return Ok((header, holder));
         };
         loop {
@@ -201,7 +199,7 @@ impl<P: Platform> ElectionObserver<P> {
 }
 
 /// Waits for events; `None` if some were compacted. A node without a leader would not hear of them, so its client has to ask another one.
-async fn next_events<P: Platform>(watch: &mut WatchStream<P>) -> Result<Option<Vec<Event>>, Error> {
+async fn next_events<P: Platform>(watch: &mut WatchStream<P>) -> Result<Option<Vec<Event>>> {
     loop {
         match watch.wait(true).await {
             WatchWakeup::Events => {}
@@ -217,28 +215,24 @@ async fn next_events<P: Platform>(watch: &mut WatchStream<P>) -> Result<Option<V
     }
 }
 
-fn watcher_after(header: ResponseHeader, key_range: KeyRange) -> WatchSpec {
-    WatchSpec {
-        range: key_range,
-        next: header.revision.unsigned_abs() + 1,
-        filter: EventFilter::ALL_EVENTS,
-        takes_fragments: true,
-    }
+fn watcher_after(header: ResponseHeader, range: KeyRange) -> WatchSpec {
+    let next = header.revision.unsigned_abs() + 1;
+    WatchSpec { range, next, filter: EventFilter::ALL_EVENTS, takes_fragments: true }
 }
 
-pub(crate) fn first_key_range(name: &[u8]) -> RangeRequest {
+pub(super) fn first_key_range(name: &[u8]) -> RangeRequest {
     // '0' is the byte after '/'.
     let (key, range_end) = ([name, b"/"].concat().into(), [name, b"0"].concat().into());
     RangeRequest { key, range_end, limit: 1, sort_target: SortTarget::Create.into(), ..RangeRequest::default() }
 }
 
-pub(crate) fn txn(compare: Compare, success: Vec<Request>, failure: Vec<Request>) -> TxnRequest {
+pub(super) fn txn(compare: Compare, success: Vec<Request>, failure: Vec<Request>) -> TxnRequest {
     let ops = |requests: Vec<Request>| requests.into_iter().map(Into::into).collect();
     TxnRequest { compare: vec![compare], success: ops(success), failure: ops(failure) }
 }
 
 /// What each range of a transaction found.
-pub(crate) fn range_results<const N: usize>(done: TxnResponse) -> (ResponseHeader, [Option<KeyValue>; N]) {
+pub(super) fn range_results<const N: usize>(done: TxnResponse) -> (ResponseHeader, [Option<KeyValue>; N]) {
     let mut ranges = done.responses.into_iter().filter_map(|op| match op.response {
         Some(Response::Range(mut range)) => Some(range.kvs.pop()),
         _ => None,

@@ -11,6 +11,8 @@ use super::batch::{EventBatch, size};
 use super::mailbox::ChangeRun;
 use super::subscription::WatchSpec;
 
+pub(super) type CachedEvent = (Revision, Event);
+
 /// See the module.
 pub(super) struct EventCache {
     bytes_max: usize,
@@ -19,7 +21,7 @@ pub(super) struct EventCache {
 
 #[derive(Default)]
 struct EventCacheState {
-    events: VecDeque<(Revision, Event)>,
+    events: VecDeque<CachedEvent>,
     bytes: usize,
     /// Earlier events are forgotten.
     start: Revision,
@@ -34,7 +36,7 @@ impl EventCache {
         self.state.read().unwrap_or_else(PoisonError::into_inner).start
     }
 
-    pub(super) fn add(&self, events: Vec<(Revision, Event)>) {
+    pub(super) fn add(&self, events: Vec<CachedEvent>) {
         let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
         state.bytes += events.iter().map(|(_, event)| size(event)).sum::<usize>();
         state.events.extend(events);

@@ -5,18 +5,18 @@
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
-use quorate::inside::Platform;
+use quorate::inside::{Platform, lock};
 use quorate::{Consistency, MeteredState, StateRef, View, Work};
 use quorate_kv::Revision;
 
 use super::mailbox::ChangeRun;
 use super::matcher::Matcher;
 use super::subscription::{Subscription, WatchSpec, WatcherKey};
-use crate::service::{Error, Store};
+use crate::service::{Result, Store};
 
 /// So long a pass waits while the state cannot be read.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -25,22 +25,15 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 type CatchUp = (Arc<Subscription>, RangeInclusive<u64>);
 
 /// The watchers that the task of the passes has not taken yet; `None` while there is no such task.
-#[derive(Default)]
-pub(super) struct CatchUpQueue(Mutex<Option<Vec<CatchUp>>>);
-
-impl CatchUpQueue {
-    fn lock(&self) -> MutexGuard<'_, Option<Vec<CatchUp>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
+pub(super) type CatchUpQueue = Mutex<Option<Vec<CatchUp>>>;
 
 impl<P: Platform> Store<P> {
     /// The runs of a watcher from its first revision to that of the view, if they are quick to find.
-    pub(super) async fn find_history(&self, view: &View, watcher: WatchSpec) -> Result<Option<Vec<ChangeRun>>, Error> {
+    pub(super) async fn find_history(&self, view: &View, watcher: WatchSpec) -> Result<Option<Vec<ChangeRun>>> {
         let budgets = self.options.budgets;
         let brief = Work { rows: budgets.step.rows / 3, bytes: budgets.step.bytes / 3 };
         // To join a pass costs next to nothing.
-        let limit = if self.hub().catch_up.lock().is_some() { brief } else { budgets.batch() };
+        let limit = if lock(&self.hub.catch_up).is_some() { brief } else { budgets.batch() };
         let find = move |state: &dyn StateRef| {
             short_history(state, watcher.next, brief).or_else(|| history_of_keys(state, &watcher, limit))
         };
@@ -52,7 +45,7 @@ impl<P: Platform> Store<P> {
 
     /// Has a pass deliver the past of a watcher.
     pub(super) fn start_catch_up(&self, subscription: Arc<Subscription>, revisions: RangeInclusive<u64>) {
-        let mut arrived = self.hub().catch_up.lock();
+        let mut arrived = lock(&self.hub.catch_up);
         let starts = arrived.is_none();
         arrived.get_or_insert_default().push((subscription, revisions));
         drop(arrived);
@@ -80,10 +73,10 @@ fn history_of_keys(state: &dyn StateRef, watcher: &WatchSpec, limit: Work) -> Op
 
 /// The task of the passes. It makes one step at a time, on a thread.
 async fn run<P: Platform>(store: Store<P>) {
-    let (hub, limit, mut scan) = (store.hub(), store.options().budgets.batch(), CatchUpScan::default());
+    let (hub, limit, mut scan) = (&store.hub, store.options().budgets.batch(), CatchUpScan::default());
     while !hub.is_stopped() {
         let arrived = {
-            let mut arrived = hub.catch_up.lock();
+            let mut arrived = lock(&hub.catch_up);
             if scan.is_idle() && arrived.as_ref().is_none_or(Vec::is_empty) {
                 return *arrived = None;
             }
@@ -98,7 +91,7 @@ async fn run<P: Platform>(store: Store<P>) {
         scan = stepped;
         if has_read { P::yield_now().await } else { P::Runtime::sleep(RETRY_INTERVAL).await }
     }
-    *hub.catch_up.lock() = None;
+    *lock(&hub.catch_up) = None;
 }
 
 #[derive(Default)]

@@ -11,7 +11,7 @@ use quorate_kv::{KeyRange, KvError};
 
 use super::batch::revision_of;
 use super::{EventFilter, WatchSpec, WatchStream, WatchSync, WatchUpdate, WatchWakeup};
-use crate::service::{Error, Store};
+use crate::service::{Error, Result, Store};
 
 /// A client hears something at least this often, so that it can tell a quiet store from a dead connection.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
@@ -43,7 +43,7 @@ impl<P: Platform> EventFeed<P> {
         range: KeyRange,
         after: Option<FeedCursor>,
         prev_kv: bool,
-    ) -> Result<(Self, u64), Error> {
+    ) -> Result<(Self, u64)> {
         // A node that is behind would take a position from another node for one of the future.
         let view = store.view(Consistency::Linearizable).await?;
         store.permissions(&view)?.read(&range)?;
@@ -55,18 +55,8 @@ impl<P: Platform> EventFeed<P> {
         let next = position.revision + 1;
         store.check_history(&view, next).await?;
         drop(view);
-        let mut watch = WatchStream::new(store.clone());
-        watch
-            .add(
-                None,
-                WatchSpec {
-                    range,
-                    next,
-                    filter: EventFilter { prev_kv, ..EventFilter::ALL_EVENTS },
-                    takes_fragments: true,
-                },
-            )
-            .await?;
+        let (mut watch, filter) = (WatchStream::new(store.clone()), EventFilter { prev_kv, ..EventFilter::ALL_EVENTS });
+        watch.add(None, WatchSpec { range, next, filter, takes_fragments: true }).await?;
         Ok((Self { watch, events: VecDeque::new(), is_fragment: false, position, seen: position }, current))
     }
 
@@ -88,7 +78,7 @@ impl<P: Platform> EventFeed<P> {
     }
 
     /// Waits until there is an event to take, or until it is time to tell the position.
-    pub(crate) async fn wait(&mut self) -> Result<(), Error> {
+    pub(crate) async fn wait(&mut self) -> Result<()> {
         let until = Moment::<P>::now() + PROGRESS_INTERVAL;
         while !self.has_event() {
             // A large batch must not leave its memory with an idle watcher.
@@ -108,7 +98,7 @@ impl<P: Platform> EventFeed<P> {
         self.events.len() > usize::from(self.is_fragment)
     }
 
-    async fn read(&mut self) -> Result<(), Error> {
+    async fn read(&mut self) -> Result<()> {
         match self.watch.next().await? {
             Some(WatchUpdate::Events { events, is_fragment, .. }) => {
                 self.is_fragment = is_fragment;
@@ -125,7 +115,7 @@ impl<P: Platform> EventFeed<P> {
         Ok(())
     }
 
-    async fn update_progress(&mut self) -> Result<(), Error> {
+    async fn update_progress(&mut self) -> Result<()> {
         self.watch.reset_progress();
         if let WatchSync::All(header) = self.watch.progress().await?
             && header.revision.unsigned_abs() > self.position.revision

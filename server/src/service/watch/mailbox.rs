@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::task::Waker;
 
+use quorate::inside::lock;
 use quorate_kv::Revision;
 
 use crate::service::memory::Reservation;
@@ -91,31 +92,20 @@ struct RunQueue {
 
 impl Mailbox {
     pub(super) fn new(memory: Reservation) -> Self {
-        let (slots, ready, parked, waker) = Default::default();
-        Self(Mutex::new(MailboxState {
-            slots,
-            ready,
-            parked,
-            served: 0,
-            resuming: 0,
-            runs: 0,
-            memory,
-            is_notified: false,
-            waker,
-        }))
+        let (slots, ready, parked, served, resuming, runs, is_notified, waker) = Default::default();
+        Self(Mutex::new(MailboxState { slots, ready, parked, served, resuming, runs, memory, is_notified, waker }))
     }
 
     /// Adds a watcher. One that `resumes` gets nothing new until its past is [complete](Self::finish_catch_up).
     pub(super) fn open(&self, serial: u64, id: i64, resumes: bool) {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         state.resuming += usize::from(resumes);
-        state
-            .slots
-            .insert(serial, WatcherSlot { id, queue: RunQueue::default(), deferred: resumes.then(RunQueue::default) });
+        let deferred = resumes.then(RunQueue::default);
+        state.slots.insert(serial, WatcherSlot { id, queue: RunQueue::default(), deferred });
     }
 
     pub(super) fn close(&self, serial: u64) {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         let Some(WatcherSlot { queue, deferred, .. }) = state.slots.remove(&serial) else { return };
         state.ready.remove(&serial);
         state.parked.remove(&serial);
@@ -124,25 +114,19 @@ impl Mailbox {
     }
 
     pub(super) fn close_all(&self) {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         (state.slots, state.ready, state.parked, state.resuming) = Default::default();
         let runs = state.runs;
         state.release(runs);
     }
 
     pub(super) fn is_open(&self, serial: u64) -> bool {
-        self.lock().slots.contains_key(&serial)
+        lock(&self.0).slots.contains_key(&serial)
     }
 
     /// Adds the runs of a watcher up to a revision: new ones, or those of its past.
-    pub(super) fn deliver(
-        &self,
-        serial: u64,
-        runs: impl IntoIterator<Item = ChangeRun>,
-        up_to: u64,
-        is_catch_up: bool,
-    ) {
-        let mut guard = self.lock();
+    pub(super) fn deliver(&self, serial: u64, runs: impl Iterator<Item = ChangeRun>, up_to: u64, is_catch_up: bool) {
+        let mut guard = lock(&self.0);
         let state = &mut *guard;
         let free = RUNS_FREE * state.slots.len();
         let Some(slot) = state.slots.get_mut(&serial) else { return };
@@ -166,7 +150,7 @@ impl Mailbox {
 
     /// A watcher has got the runs of its whole past, which ends with this revision.
     pub(super) fn finish_catch_up(&self, serial: u64, up_to: u64) {
-        let mut guard = self.lock();
+        let mut guard = lock(&self.0);
         let state = &mut *guard;
         let Some(slot) = state.slots.get_mut(&serial) else { return };
         let Some(mut deferred) = slot.deferred.take() else { return };
@@ -181,14 +165,14 @@ impl Mailbox {
 
     /// A watcher takes none of its runs until it is [unparked](Self::unpark).
     pub(super) fn park(&self, serial: u64) {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         if state.ready.remove(&serial) {
             state.parked.insert(serial);
         }
     }
 
     pub(super) fn unpark(&self, serial: u64) {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         if state.parked.remove(&serial) {
             state.ready.insert(serial);
             wake(state);
@@ -197,14 +181,14 @@ impl Mailbox {
 
     /// Has the client look at the hub.
     pub(super) fn notify(&self) {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         state.is_notified = true;
         wake(state);
     }
 
     /// Whether there is something for the client. Otherwise its task is woken when there is.
     pub(super) fn poll(&self, waker: &Waker) -> bool {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         let is_ready = state.is_notified || !state.ready.is_empty();
         if !is_ready {
             state.waker = Some(waker.clone());
@@ -214,7 +198,7 @@ impl Mailbox {
 
     /// The id and the runs of a watcher that has some: this one, or else the next in turn. They stay until they are [consumed](Self::consume).
     pub(super) fn peek(&self, serial: Option<u64>) -> Option<(i64, Vec<ChangeRun>)> {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         state.is_notified = false;
         let in_turn = || state.ready.range((Excluded(state.served), Unbounded)).next().or(state.ready.first()).copied();
         state.served = serial.or_else(in_turn)?;
@@ -223,7 +207,7 @@ impl Mailbox {
 
     /// A watcher has its events before this place. Returns the last revision of which it has all.
     pub(super) fn consume(&self, serial: u64, next: Revision) -> u64 {
-        let mut guard = self.lock();
+        let mut guard = lock(&self.0);
         let state = &mut *guard;
         let Some(WatcherSlot { queue, .. }) = state.slots.get_mut(&serial) else { return 0 };
         let consumed = queue.runs.partition_point(|run| run.last < next);
@@ -245,21 +229,17 @@ impl Mailbox {
 
     /// Whether all watchers have taken all that was delivered, and none waits for its past.
     pub(super) fn is_idle(&self) -> bool {
-        let state = self.lock();
+        let state = lock(&self.0);
         state.ready.is_empty() && state.parked.is_empty() && state.resuming == 0
     }
 
     /// How many watchers have to read the history, if the cache begins at this place.
     pub(super) fn slow(&self, cache_start: Revision) -> usize {
-        let state = self.lock();
+        let state = lock(&self.0);
         let ready =
             state.ready.iter().filter_map(|serial| state.slots.get(serial)).filter(|slot| slot.deferred.is_none());
         let firsts = ready.filter_map(|slot| slot.queue.runs.front());
         state.resuming + state.parked.len() + firsts.filter(|run| !run.is_cached || run.first < cache_start).count()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, MailboxState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

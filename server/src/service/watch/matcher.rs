@@ -10,9 +10,10 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use quorate::{MeteredState, StateRef, Work};
-use quorate_kv::api::{Event, EventType};
+use quorate_kv::api::EventType;
 use quorate_kv::{KeyRange, PendingDelete, Revision, UnreadEvent};
 
+use super::cache::CachedEvent;
 use super::index::WatcherIndex;
 use super::mailbox::ChangeRun;
 use super::subscription::{EventFilter, Subscription, WatcherKey};
@@ -23,6 +24,8 @@ const GAP_MAX: u64 = 8;
 const RUNS_MAX: usize = 64;
 /// To note a change for so many groups takes about as long as to read a row.
 const MATCHES_PER_ROW: u64 = 4;
+
+type Meter<'a, 'state> = MeteredState<'a, dyn StateRef + 'state>;
 
 /// See the module.
 #[derive(Default)]
@@ -114,21 +117,13 @@ impl Matcher {
 
     /// A watcher of this client.
     pub(super) fn any_of(&self, client: u64) -> Option<WatcherKey> {
-        self.group_of
-            .range(WatcherKey { client, serial: 0 }..)
-            .next()
-            .map(|(key, _)| *key)
-            .filter(|key| key.client == client)
+        let (key, _) = self.group_of.range(WatcherKey { client, serial: 0 }..).next()?;
+        (key.client == client).then_some(*key)
     }
 
     /// Looks at the next changes until it has done about so much work. If there is a `cache`, the events that somebody wants are added to it.
     /// Returns whether it has looked at all that the state has.
-    pub(super) fn advance(
-        &mut self,
-        state: &dyn StateRef,
-        limit: Work,
-        cache: Option<&mut Vec<(Revision, Event)>>,
-    ) -> bool {
+    pub(super) fn advance(&mut self, state: &dyn StateRef, limit: Work, cache: Option<&mut Vec<CachedEvent>>) -> bool {
         let (start, end) = (self.position, Revision { main: quorate_kv::revision(state) + 1, sub: 0 });
         self.skip_to(end.main);
         if self.position >= end {
@@ -169,13 +164,7 @@ impl Matcher {
     }
 
     /// Adds a run to the groups that want such changes of these keys. Returns whether one of them wants previous values; `None` if there is none.
-    fn record(
-        &mut self,
-        meter: &MeteredState<'_, dyn StateRef + '_>,
-        keys: &KeyRange,
-        kind: EventType,
-        run: ChangeRun,
-    ) -> Option<bool> {
+    fn record(&mut self, meter: &Meter<'_, '_>, keys: &KeyRange, kind: EventType, run: ChangeRun) -> Option<bool> {
         self.changes += 1;
         let (mut matches, mut prev_kv) = (0, None);
         self.index.each(keys, |name| {
@@ -190,7 +179,7 @@ impl Matcher {
         prev_kv
     }
 
-    fn record_pending(&mut self, meter: &MeteredState<'_, dyn StateRef + '_>, delete: &PendingDelete) {
+    fn record_pending(&mut self, meter: &Meter<'_, '_>, delete: &PendingDelete) {
         let [first, last] = [0, u32::MAX].map(|sub| Revision { main: delete.revision, sub });
         let rest = ChangeRun { first: first.max(self.position), last, is_cached: false };
         self.record(meter, &delete.range, EventType::Delete, rest);

@@ -35,15 +35,16 @@ use quorate_kv::Reserve;
 use quorate_kv::api::{Event, ResponseHeader};
 
 pub(crate) use self::feed::{EventFeed, FeedCursor};
-pub(crate) use self::hub::{WatchHub, WatchStats};
+pub(super) use self::hub::WatchHub;
+pub(crate) use self::hub::WatchStats;
 pub(crate) use self::subscription::{EventFilter, WatchSpec};
 
 use self::batch::{EventBatch, revision_of};
 use self::mailbox::{ChangeRun, Mailbox, until};
 use self::subscription::{Subscription, WatcherKey};
-use super::kv::scans::ScanConsumer;
+use super::kv::ScanConsumer;
 use super::memory::{Reservation, Reserved};
-use super::{Error, ServiceError, Store};
+use super::{Error, Result, ServiceError, Store};
 
 /// So many watchers a client gets even if the memory for watchers is used up: the price of its stream includes them.
 const WATCHERS_FREE: usize = 2;
@@ -114,27 +115,23 @@ pub(crate) struct WatchStream<P: Platform> {
 impl<P: Platform> Store<P> {
     /// How many watch at this node.
     pub(crate) fn watch_stats(&self) -> WatchStats {
-        self.hub().stats()
+        self.hub.stats()
     }
 
     /// Fails if events from this revision on are missing in the history.
-    async fn check_history(&self, view: &View, from: u64) -> Result<(), Error> {
+    async fn check_history(&self, view: &View, from: u64) -> Result<()> {
         let compacted = view.query(|state| quorate_kv::compacted(state))?;
         if from > compacted {
             return Ok(());
         }
         let store = self.clone();
         // Another watcher may find it out while this one waits for its turn.
-        let known = move || store.hub().first_event_revision.get().copied().filter(|_| compacted == 1);
-        let oldest = match known() {
-            Some(oldest) => oldest,
-            None => {
-                self.query(view, move |state| known().unwrap_or_else(|| quorate_kv::first_event_revision(state)))
-                    .await?
-            }
-        };
+        let known = move || store.hub.first_event_revision.get().copied().filter(|_| compacted == 1);
+        let find = known.clone();
+        let find = move |state: &dyn StateRef| find().unwrap_or_else(|| quorate_kv::first_event_revision(state));
+        let oldest = if let Some(oldest) = known() { oldest } else { self.query(view, find).await? };
         if compacted == 1 {
-            self.hub().first_event_revision.get_or_init(|| oldest);
+            self.hub.first_event_revision.get_or_init(|| oldest);
         }
         if from < oldest { Err(Error::Compacted { oldest }) } else { Ok(()) }
     }
@@ -142,7 +139,7 @@ impl<P: Platform> Store<P> {
 
 impl<P: Platform> WatchStream<P> {
     pub(crate) fn new(store: Store<P>) -> Self {
-        let (client, mailbox) = store.hub().register();
+        let (client, mailbox) = store.hub.register();
         Self {
             last: WatcherKey { client, serial: 0 },
             mailbox,
@@ -154,33 +151,29 @@ impl<P: Platform> WatchStream<P> {
             unfinished: None,
             sent_revision: 0,
             is_synced: false,
-            auth_revision: store.hub().auth_revision(),
+            auth_revision: store.hub.auth_revision(),
             next_id: 0,
             store,
         }
     }
 
     /// Who answers, at the revision of this node's state.
-    pub(crate) async fn current_header(&self) -> Result<ResponseHeader, Error> {
+    pub(crate) async fn current_header(&self) -> Result<ResponseHeader> {
         self.store.current_header().await
     }
 
     /// Adds a watcher, by default with a new id. Returns its id, and a revision after which it will see everything.
-    pub(crate) async fn add(
-        &mut self,
-        id: Option<i64>,
-        mut watcher: WatchSpec,
-    ) -> Result<(i64, ResponseHeader), Error> {
-        let bytes = watcher.detach()?;
-        self.store.hub().wait_for_capacity(self.store.options().budgets.step).await;
+    pub(crate) async fn add(&mut self, id: Option<i64>, mut spec: WatchSpec) -> Result<(i64, ResponseHeader)> {
+        let bytes = spec.detach()?;
+        self.store.hub.wait_for_capacity(self.store.options().budgets.step).await;
         let view = self.store.view(Consistency::Stale).await?;
-        self.store.check_permission(&view, |permissions| permissions.read(&watcher.range)).await?;
+        self.store.check_permission(&view, |permissions| permissions.read(&spec.range)).await?;
         let (memory, now) = (self.reserve(bytes)?, self.store.header_of(&view)?);
-        let (revision, from) = (now.revision.unsigned_abs(), watcher.next);
+        let (revision, from) = (now.revision.unsigned_abs(), spec.next);
         let resumes = (1..=revision).contains(&from);
         let history = match resumes {
             true => match self.store.check_history(&view, from).await {
-                Ok(()) => Ok(self.store.find_history(&view, watcher.clone()).await?),
+                Ok(()) => Ok(self.store.find_history(&view, spec.clone()).await?),
                 Err(Error::Compacted { oldest }) => Err(oldest),
                 Err(error) => return Err(error),
             },
@@ -190,8 +183,8 @@ impl<P: Platform> WatchStream<P> {
         let id = id.unwrap_or_else(|| self.new_id());
         self.last.serial += 1;
         self.bytes += memory.bytes();
-        let (key, hub) = (self.last, self.store.hub());
-        let subscription = Arc::new(Subscription { key, watcher, mailbox: self.mailbox.clone(), memory });
+        let (key, hub) = (self.last, &self.store.hub);
+        let subscription = Arc::new(Subscription { key, watcher: spec, mailbox: self.mailbox.clone(), memory });
         self.mailbox.open(key.serial, id, matches!(history, Ok(None)));
         match &history {
             Ok(Some(runs)) => self.mailbox.deliver(key.serial, runs.iter().copied(), revision, true),
@@ -211,7 +204,7 @@ impl<P: Platform> WatchStream<P> {
 
     /// A client gets half of what the others leave.
     fn reserve(&self, bytes: usize) -> Result<Reservation, ServiceError> {
-        let pool = &self.store.hub().watchers_memory;
+        let pool = &self.store.hub.watchers_memory;
         let mut memory = pool.empty();
         let is_free = self.watchers.len() + self.canceled.len() < WATCHERS_FREE;
         let fits = is_free || (self.bytes < pool.free_bytes() && memory.try_grow(bytes));
@@ -237,8 +230,8 @@ impl<P: Platform> WatchStream<P> {
         self.starts.remove(&id);
         self.unfinished.take_if(|(serial, _)| *serial == subscription.key.serial);
         self.mailbox.close(subscription.key.serial);
-        self.store.hub().remove(subscription.key);
-        self.store.hub().watchers.fetch_sub(1, SeqCst);
+        self.store.hub.remove(subscription.key);
+        self.store.hub.watchers.fetch_sub(1, SeqCst);
         Some(subscription)
     }
 
@@ -258,7 +251,7 @@ impl<P: Platform> WatchStream<P> {
 
     /// Who answers, at the revision up to which this node has told its clients of changes.
     pub(crate) fn header(&self) -> ResponseHeader {
-        self.store.header(self.store.hub().up_to().max(self.sent_revision))
+        self.store.header(self.store.hub.up_to().max(self.sent_revision))
     }
 
     /// Whether what is [next](Self::next) must come before anything else: the rest of a revision, or the end of a watcher.
@@ -268,7 +261,7 @@ impl<P: Platform> WatchStream<P> {
 
     /// Waits until there is something for this client.
     pub(crate) async fn wait(&self, needs_leader: bool) -> WatchWakeup {
-        let hub = self.store.hub();
+        let hub = &self.store.hub;
         poll_fn(|cx| {
             let is_ready = self.mailbox.poll(cx.waker()) || self.is_urgent();
             match () {
@@ -282,24 +275,23 @@ impl<P: Platform> WatchStream<P> {
     }
 
     /// The next response, if there is one. The watchers take turns.
-    pub(crate) async fn next(&mut self) -> Result<Option<WatchUpdate>, Error> {
+    pub(crate) async fn next(&mut self) -> Result<Option<WatchUpdate>> {
         if self.unfinished.is_none() && !self.cancellations.is_empty() {
             return Ok(self.cancellations.pop_front());
         }
-        let mut events = match self.mailbox.peek(self.unfinished.map(|(serial, _)| serial)) {
+        let mut update = match self.mailbox.peek(self.unfinished.map(|(serial, _)| serial)) {
             Some((id, runs)) => self.read(id, runs).await?,
             None => None,
         };
-        // After the events are taken: they may be later than the change of the permissions.
-        if self.store.hub().auth_revision() > self.auth_revision {
+        // After the events are taken: they may be newer than the permission change.
+        if self.store.hub.auth_revision() > self.auth_revision {
             self.check_permissions().await?;
-            events
-                .take_if(|events| matches!(events, WatchUpdate::Events { id, .. } if !self.watchers.contains_key(id)));
+            update.take_if(|it| matches!(it, WatchUpdate::Events { id, .. } if !self.watchers.contains_key(id)));
         }
-        Ok(events)
+        Ok(update)
     }
 
-    async fn read(&mut self, id: i64, runs: Vec<ChangeRun>) -> Result<Option<WatchUpdate>, Error> {
+    async fn read(&mut self, id: i64, runs: Vec<ChangeRun>) -> Result<Option<WatchUpdate>> {
         let Some(subscription) = self.watchers.get(&id).cloned() else { return Ok(None) };
         let (batch, fragment_of) = match self.read_revisions(&subscription, runs).await {
             Ok(read) => read,
@@ -312,7 +304,7 @@ impl<P: Platform> WatchStream<P> {
             Err(error) => return Err(error),
         };
         if let Some(revision) = batch.value.waits_for {
-            self.store.hub().park(&subscription, revision);
+            self.store.hub.park(&subscription, revision);
             return Ok(None);
         }
         let (serial, is_fragment) = (subscription.key.serial, fragment_of.is_some() && batch.value.is_truncated);
@@ -324,12 +316,8 @@ impl<P: Platform> WatchStream<P> {
         }
         let revision = fragment_of.unwrap_or_else(|| batch.value.events.last().map_or(0, revision_of).max(up_to));
         self.sent_revision = self.sent_revision.max(revision);
-        Ok(Some(WatchUpdate::Events {
-            id,
-            header: self.store.header(revision),
-            events: batch.map(|batch| batch.events),
-            is_fragment,
-        }))
+        let header = self.store.header(revision);
+        Ok(Some(WatchUpdate::Events { id, header, events: batch.map(|batch| batch.events), is_fragment }))
     }
 
     /// Before the notices of other watchers, since this one may have got a fragment.
@@ -343,7 +331,7 @@ impl<P: Platform> WatchStream<P> {
         &self,
         subscription: &Arc<Subscription>,
         runs: Vec<ChangeRun>,
-    ) -> Result<(Reserved<EventBatch>, Option<u64>), Error> {
+    ) -> Result<(Reserved<EventBatch>, Option<u64>)> {
         let limit = self.store.options().budgets.batch();
         if let Some((_, revision)) = self.unfinished {
             return Ok((self.read_runs(subscription, until(runs, revision), Some(limit)).await?, Some(revision)));
@@ -364,8 +352,8 @@ impl<P: Platform> WatchStream<P> {
         subscription: &Arc<Subscription>,
         runs: Vec<ChangeRun>,
         limit: Option<Work>,
-    ) -> Result<Reserved<EventBatch>, Error> {
-        let cached = limit.and_then(|limit| self.store.hub().cache.read(&subscription.watcher, &runs, limit));
+    ) -> Result<Reserved<EventBatch>> {
+        let cached = limit.and_then(|limit| self.store.hub.cache.read(&subscription.watcher, &runs, limit));
         if let Some(batch) = cached {
             if batch.is_truncated {
                 P::yield_now().await;
@@ -384,31 +372,27 @@ impl<P: Platform> WatchStream<P> {
     }
 
     /// Ends the watchers whose keys the caller may not read any more.
-    async fn check_permissions(&mut self) -> Result<(), Error> {
-        self.auth_revision = self.store.hub().auth_revision();
+    async fn check_permissions(&mut self) -> Result<()> {
+        self.auth_revision = self.store.hub.auth_revision();
         let permissions = match self.store.permissions(&self.store.node().read(Consistency::Stale).await?) {
             Err(Error::Permission(why)) => Err(why),
             permissions => Ok(permissions?),
         };
-        let error = |subscription: &Subscription| {
-            permissions
-                .as_ref()
-                .map_err(|why| *why)
-                .and_then(|permissions| permissions.read(&subscription.watcher.range))
-                .err()
+        let error = |subscription: &Subscription| match &permissions {
+            Ok(permissions) => permissions.read(&subscription.watcher.range).err(),
+            Err(why) => Some(*why),
         };
-        let denied: Vec<_> =
-            self.watchers.iter().filter_map(|(id, subscription)| Some((*id, error(subscription)?))).collect();
+        let denied = Vec::from_iter(self.watchers.iter().filter_map(|(id, watcher)| Some((*id, error(watcher)?))));
         denied.into_iter().for_each(|(id, why)| self.cancel(id, WatchUpdate::Canceled { id, why: why.into() }));
         Ok(())
     }
 
     /// See [`WatchSync`]. Everything counts that this node had applied when it was first asked.
-    pub(crate) async fn progress(&mut self) -> Result<WatchSync, Error> {
+    pub(crate) async fn progress(&mut self) -> Result<WatchSync> {
         if self.watchers.is_empty() {
             return Ok(WatchSync::None);
         }
-        let hub = self.store.hub();
+        let hub = &self.store.hub;
         if !self.is_synced || hub.up_to() < self.sent_revision {
             let applied =
                 self.store.node().read(Consistency::Stale).await?.query(|state| quorate_kv::revision(state))?;
@@ -439,8 +423,8 @@ impl<P: Platform> WatchStream<P> {
 
 impl<P: Platform> Drop for WatchStream<P> {
     fn drop(&mut self) {
-        self.store.hub().watchers.fetch_sub(self.watchers.len(), SeqCst);
+        self.store.hub.watchers.fetch_sub(self.watchers.len(), SeqCst);
         self.mailbox.close_all();
-        self.store.hub().unregister(self.last.client);
+        self.store.hub.unregister(self.last.client);
     }
 }

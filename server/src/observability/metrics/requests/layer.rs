@@ -90,7 +90,12 @@ impl<R: AsyncRuntime, S: Service<Request, Response = Response, Future: Unpin>> S
             SeriesHandle { series: requests.find(request.method().as_str(), path), requests: requests.clone() };
         handle.counts().started.fetch_add(1, Relaxed);
         if !request.body().is_end_stream() {
-            observe(request.body_mut(), ReceivedBytes(handle.clone()));
+            let handle = handle.clone();
+            observe(request.body_mut(), move |frame| {
+                if let Some(data) = frame.and_then(Frame::data_ref) {
+                    handle.counts().received_bytes.fetch_add(data.len() as u64, Relaxed);
+                }
+            });
         }
         let call = Some(TrackedRequest { handle, started: Some(R::Instant::now()) });
         CountFuture { call, inner: self.inner.call(request) }
@@ -147,7 +152,16 @@ impl<R: AsyncRuntime> TrackedRequest<R> {
         match response.body().size_hint().exact() {
             // Nothing is left to learn from the body, which saves a box.
             Some(bytes) if self.started.is_none() => self.sent(bytes),
-            _ => observe(response.body_mut(), self),
+            _ => observe(response.body_mut(), move |frame| self.on_frame(frame)),
+        }
+    }
+
+    fn on_frame(&mut self, frame: Option<&Frame<Bytes>>) {
+        let Some(frame) = frame else { return self.end(Code::Internal as usize) };
+        if let Some(data) = frame.data_ref() {
+            self.sent(data.len() as u64);
+        } else if let Some(trailers) = frame.trailers_ref() {
+            self.end_by(trailers);
         }
     }
 
@@ -179,50 +193,23 @@ impl<R: AsyncRuntime> Drop for TrackedRequest<R> {
     }
 }
 
-/// Looks at what a body yields.
-trait BodyObserver: Send + Unpin + 'static {
-    /// `None`: the body has ended, or failed.
-    fn on_frame(&mut self, frame: Option<&Frame<Bytes>>);
+/// Passes each frame of `body` to `on_frame`, and `None` when the body ends or fails.
+fn observe(body: &mut Body, on_frame: impl FnMut(Option<&Frame<Bytes>>) + Send + Unpin + 'static) {
+    *body = Body::new(ObservedBody { body: std::mem::take(body), on_frame });
 }
 
-impl<R: AsyncRuntime> BodyObserver for TrackedRequest<R> {
-    fn on_frame(&mut self, frame: Option<&Frame<Bytes>>) {
-        let Some(frame) = frame else { return self.end(Code::Internal as usize) };
-        if let Some(data) = frame.data_ref() {
-            self.sent(data.len() as u64);
-        } else if let Some(trailers) = frame.trailers_ref() {
-            self.end_by(trailers);
-        }
-    }
-}
-
-/// Counts the bytes of a request.
-struct ReceivedBytes(SeriesHandle);
-
-impl BodyObserver for ReceivedBytes {
-    fn on_frame(&mut self, frame: Option<&Frame<Bytes>>) {
-        if let Some(data) = frame.and_then(Frame::data_ref) {
-            self.0.counts().received_bytes.fetch_add(data.len() as u64, Relaxed);
-        }
-    }
-}
-
-fn observe(body: &mut Body, observer: impl BodyObserver) {
-    *body = Body::new(ObservedBody { body: std::mem::take(body), observer });
-}
-
-struct ObservedBody<O> {
+struct ObservedBody<F> {
     body: Body,
-    observer: O,
+    on_frame: F,
 }
 
-impl<O: BodyObserver> HttpBody for ObservedBody<O> {
+impl<F: FnMut(Option<&Frame<Bytes>>) + Unpin> HttpBody for ObservedBody<F> {
     type Data = Bytes;
     type Error = BoxError;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
-        self.observer.on_frame(frame.as_ref().and_then(|frame| frame.as_ref().ok()));
+        (self.on_frame)(frame.as_ref().and_then(|frame| frame.as_ref().ok()));
         // `Body` wraps the error again, and handlers look for its cause one level down.
         Poll::Ready(frame.map(|frame| frame.map_err(axum::Error::into_inner)))
     }

@@ -90,29 +90,19 @@ pub(super) fn grpc_type(service: &str, method: &str) -> &'static str {
 
 /// What all paths of a route have in common, and no other path has: keys and names are left out, and so is the version of the gateway.
 pub(super) fn pattern(path: &str) -> &str {
-    if path.starts_with("/kv/") {
-        return KEY;
+    match path {
+        _ if path.starts_with("/kv/") => KEY,
+        _ if path.starts_with("/history/") => HISTORY,
+        _ if path.starts_with("/locks/") => LOCK,
+        _ if path.strip_prefix("/leases/").is_some_and(|rest| rest.ends_with("/renew")) => RENEW,
+        _ if path.starts_with("/leases/") => LEASE,
+        _ if path.strip_prefix("/cluster/nodes/").is_some_and(|rest| rest.ends_with("/promote")) => PROMOTE,
+        _ if path.starts_with("/cluster/nodes/") => MEMBER,
+        _ if path.starts_with("/auth/users/") => USER,
+        _ if path.starts_with("/auth/roles/") => ROLE,
+        _ if path.starts_with("/livez/") => "/livez",
+        _ if path.starts_with("/readyz/") => "/readyz",
+        _ if path.starts_with("/ui/") => "/ui",
+        _ => path.strip_prefix("/v3/").or_else(|| path.strip_prefix("/v3beta/")).unwrap_or(path),
     }
-    if path.starts_with("/history/") {
-        return HISTORY;
-    }
-    if path.starts_with("/locks/") {
-        return LOCK;
-    }
-    if let Some(rest) = path.strip_prefix("/leases/") {
-        return if rest.ends_with("/renew") { RENEW } else { LEASE };
-    }
-    if let Some(rest) = path.strip_prefix("/cluster/nodes/") {
-        return if rest.ends_with("/promote") { PROMOTE } else { MEMBER };
-    }
-    if path.starts_with("/auth/users/") {
-        return USER;
-    }
-    if path.starts_with("/auth/roles/") {
-        return ROLE;
-    }
-    if let Some(probe) = ["/livez/", "/readyz/", "/ui/"].into_iter().find(|probe| path.starts_with(probe)) {
-        return probe.trim_end_matches('/');
-    }
-    path.strip_prefix("/v3/").or_else(|| path.strip_prefix("/v3beta/")).unwrap_or(path)
 }

@@ -9,30 +9,30 @@ use quorate_kv::{KvCommand, KvError, MemberRegistry, MemberSlot};
 use rand::Rng;
 
 pub(crate) use self::table::{MemberInfo, MemberTable};
-use crate::service::{Error, Idempotency, ServiceError, Store};
+use crate::service::{Error, Idempotency, Result, ServiceError, Store};
 
 /// So often a change of the roll is tried while others change it, too.
 const ATTEMPTS_MAX: usize = 16;
 
 impl MemberTable {
-    pub(crate) fn of(view: &View) -> Result<Self, Error> {
+    pub(crate) fn of(view: &View) -> Result<Self> {
         Ok(Self { membership: view.membership().clone(), registry: view.query(|state| MemberRegistry::read(state))? })
     }
 }
 
 impl<P: Platform> Store<P> {
-    pub(crate) async fn member_table(&self, consistency: Consistency) -> Result<MemberTable, Error> {
+    pub(crate) async fn member_table(&self, consistency: Consistency) -> Result<MemberTable> {
         self.member_table_in(&self.view(consistency).await?)
     }
 
     /// The newest roster, if the caller may change it.
-    async fn member_table_as_root(&self) -> Result<MemberTable, Error> {
+    async fn member_table_as_root(&self) -> Result<MemberTable> {
         let view = self.view(Consistency::Linearizable).await?;
         self.permissions(&view)?.root()?;
         self.member_table_in(&view)
     }
 
-    fn member_table_in(&self, view: &View) -> Result<MemberTable, Error> {
+    fn member_table_in(&self, view: &View) -> Result<MemberTable> {
         // A node that joined by itself while its seat was reserved may have got that since.
         self.load_identity(view)?;
         let mut table = MemberTable::of(view)?;
@@ -52,10 +52,10 @@ impl<P: Platform> Store<P> {
     }
 
     /// Changes the newest roll. Returns what `change` says, once this node has applied it.
-    pub(crate) async fn set_members<T>(
+    pub(super) async fn set_members<T>(
         &self,
         change: impl Fn(&mut MemberTable) -> Result<T, ServiceError>,
-    ) -> Result<T, Error> {
+    ) -> Result<T> {
         for _ in 0..ATTEMPTS_MAX {
             let mut table = self.member_table_as_root().await?;
             let before = table.registry.clone();
@@ -64,13 +64,8 @@ impl<P: Platform> Store<P> {
             if table.registry == before {
                 return Ok(result);
             }
-            match self
-                .execute(
-                    &KvCommand::SetMembers(MemberRegistry { edition: before.edition + 1, ..table.registry }),
-                    Idempotency::NONE,
-                )
-                .await
-            {
+            let command = KvCommand::SetMembers(MemberRegistry { edition: before.edition + 1, ..table.registry });
+            match self.execute(&command, Idempotency::NONE).await {
                 Err(Error::Kv(KvError::Outdated)) => {}
                 Err(error) => return Err(error),
                 Ok(_) => {
@@ -88,17 +83,17 @@ impl<P: Platform> Store<P> {
     }
 
     /// Reserves an id for the node that will be at these URLs. Returns it, and all members.
-    pub(crate) async fn add_member(&self, urls: &[String], is_learner: bool) -> Result<(u64, Vec<MemberInfo>), Error> {
+    pub(crate) async fn add_member(&self, urls: &[String], is_learner: bool) -> Result<(u64, Vec<MemberInfo>)> {
         let id = P::Runtime::thread_rng().next_u64().max(1);
         let learners_max = self.options.learners_max;
         self.set_members(|table| table.reserve(id, urls, is_learner, learners_max).map(|()| (id, table.list()))).await
     }
 
-    pub(crate) async fn update_member(&self, id: u64, urls: &[String]) -> Result<Vec<MemberInfo>, Error> {
+    pub(crate) async fn update_member(&self, id: u64, urls: &[String]) -> Result<Vec<MemberInfo>> {
         self.set_members(|table| table.update(id, urls).map(|()| table.list())).await
     }
 
-    pub(crate) async fn remove_member(&self, id: u64) -> Result<Vec<MemberInfo>, Error> {
+    pub(crate) async fn remove_member(&self, id: u64) -> Result<Vec<MemberInfo>> {
         let cancel = |table: &mut MemberTable| {
             let node = table.find(id)?.node;
             if node.is_none() {
@@ -119,7 +114,7 @@ impl<P: Platform> Store<P> {
         Ok(others)
     }
 
-    pub(crate) async fn promote_member(&self, id: u64) -> Result<Vec<MemberInfo>, Error> {
+    pub(crate) async fn promote_member(&self, id: u64) -> Result<Vec<MemberInfo>> {
         let table = self.member_table_as_root().await?;
         let learner = Some(table.find(id)?).filter(|info| info.is_learner).ok_or(ServiceError::NotLearner)?;
         match self.node.promote_member(&learner.node.ok_or(ServiceError::LearnerNotReady)?.to_string()).await {
@@ -134,7 +129,7 @@ impl<P: Platform> Store<P> {
     }
 
     /// Only the leader does it, as with etcd: scripts find the leader that way.
-    pub(crate) async fn move_leader(&self, id: u64) -> Result<(), Error> {
+    pub(crate) async fn move_leader(&self, id: u64) -> Result<()> {
         let table = self.member_table_as_root().await?;
         if !self.node.leadership().current().is_local {
             return Err(ServiceError::NotLeader.into());
@@ -149,7 +144,7 @@ impl<P: Platform> Store<P> {
 
     /// Adds the node that waits at the URLs of a reserved seat, if there is one. The seat names it first: so it has its id from the entry on
     /// that makes it a member.
-    pub(crate) async fn admit_node(&self, slot: &MemberSlot) -> Result<(), Error> {
+    pub(super) async fn admit_node(&self, slot: &MemberSlot) -> Result<()> {
         let peer_addrs = table::addrs(&slot.peer_urls)?;
         let (node, name) = match self.node.newcomer_at(&peer_addrs).await {
             Err(MemberError::Unreachable(_)) => return Ok(()),

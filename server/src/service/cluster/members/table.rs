@@ -96,7 +96,7 @@ impl MemberTable {
         }
     }
 
-    pub(crate) fn reserve(
+    pub(super) fn reserve(
         &mut self,
         id: u64,
         urls: &[String],
@@ -107,18 +107,13 @@ impl MemberTable {
         if is_learner && self.list().iter().filter(|info| info.is_learner).count() >= learners_max {
             return Err(ServiceError::TooManyLearners);
         }
-        self.registry.seats.push(MemberSlot {
-            id,
-            peer_urls,
-            is_learner,
-            not_for: self.nodes(),
-            ..MemberSlot::default()
-        });
+        let not_for = self.nodes();
+        self.registry.seats.push(MemberSlot { id, peer_urls, is_learner, not_for, ..MemberSlot::default() });
         Ok(())
     }
 
     /// Lets a seat name the node that waits at its URLs. Returns whether both were still free.
-    pub(crate) fn assign(&mut self, slot: &MemberSlot, node: NodeId) -> bool {
+    pub(super) fn assign(&mut self, slot: &MemberSlot, node: NodeId) -> bool {
         let is_open = self.reserved().any(|now| now.id == slot.id && now.peer_urls == slot.peer_urls);
         let has_other = self.reserved().any(|other| other.id != slot.id && other.node == node.0);
         if !is_open || has_other || self.membership.members.contains_key(&node) {
@@ -129,7 +124,7 @@ impl MemberTable {
     }
 
     /// Gives up a reserved seat.
-    pub(crate) fn cancel(&mut self, id: u64) {
+    pub(super) fn cancel(&mut self, id: u64) {
         match self.slot_mut(id) {
             Some(slot) if slot.node != 0 => slot.is_cancelled = true,
             _ => self.registry.seats.retain(|slot| slot.id != id),
@@ -137,7 +132,7 @@ impl MemberTable {
     }
 
     /// Sets the URLs that are shown. Peers reach a node that runs where it says it is.
-    pub(crate) fn update(&mut self, id: u64, urls: &[String]) -> Result<(), ServiceError> {
+    pub(super) fn update(&mut self, id: u64, urls: &[String]) -> Result<(), ServiceError> {
         addrs(urls)?;
         let info = self.find(id)?;
         let peer_urls = self.check_urls(urls, id)?;
@@ -147,14 +142,8 @@ impl MemberTable {
             Some(slot) => (slot.peer_urls, slot.seen_at) = (peer_urls, seen_at),
             None => {
                 let node = info.node.unwrap_or_default().0;
-                self.registry.seats.push(MemberSlot {
-                    id,
-                    peer_urls,
-                    node,
-                    is_taken: true,
-                    seen_at,
-                    ..MemberSlot::default()
-                });
+                let slot = MemberSlot { id, peer_urls, node, is_taken: true, seen_at, ..MemberSlot::default() };
+                self.registry.seats.push(slot);
             }
         }
         Ok(())
@@ -210,7 +199,7 @@ impl MemberTable {
 }
 
 /// The `host:port` of each URL.
-pub(crate) fn addrs(urls: &[String]) -> Result<Vec<String>, ServiceError> {
+pub(super) fn addrs(urls: &[String]) -> Result<Vec<String>, ServiceError> {
     let addr = |url: &String| {
         let (scheme, rest) = url.trim().split_once("://")?;
         let is_plain = matches!(scheme, "http" | "https") && !rest.contains('/');

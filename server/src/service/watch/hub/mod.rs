@@ -5,13 +5,13 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use futures_channel::oneshot;
 use openraft_rt::{AsyncRuntime, Instant, Select3};
-use quorate::inside::{Moment, Platform};
+use quorate::inside::{Moment, Platform, lock};
 use quorate::{Consistency, ReadError, StateRef, View, Work};
 use quorate_kv::auth::AuthStatus;
 
@@ -100,49 +100,49 @@ impl WatchHub {
 
     /// A client begins. It has to [leave](Self::unregister).
     pub(super) fn register(&self) -> (u64, Arc<Mailbox>) {
-        let (mailbox, mut inner) = (Arc::new(Mailbox::new(self.runs_memory.empty())), self.state());
-        inner.last_client += 1;
-        let client = inner.last_client;
-        inner.clients.insert(client, mailbox.clone());
+        let (mailbox, mut state) = (Arc::new(Mailbox::new(self.runs_memory.empty())), lock(&self.state));
+        state.last_client += 1;
+        let client = state.last_client;
+        state.clients.insert(client, mailbox.clone());
         (client, mailbox)
     }
 
     pub(super) fn unregister(&self, client: u64) {
-        let mut inner = self.state();
-        inner.clients.remove(&client);
-        send(inner, HubCommand::Unregister(client));
+        let mut state = lock(&self.state);
+        state.clients.remove(&client);
+        send(state, HubCommand::Unregister(client));
     }
 
     /// Delivers the changes from a revision on to a watcher.
     pub(super) fn add<P: Platform>(&self, store: &Store<P>, subscription: Arc<Subscription>, from: u64) {
-        let mut inner = self.state();
-        let starts = !std::mem::replace(&mut inner.is_running, true);
-        send(inner, HubCommand::Add(subscription, from));
+        let mut state = lock(&self.state);
+        let starts = !std::mem::replace(&mut state.is_running, true);
+        send(state, HubCommand::Add(subscription, from));
         if starts {
             drop(P::Runtime::spawn(run(store.clone())));
         }
     }
 
     pub(super) fn remove(&self, key: WatcherKey) {
-        send(self.state(), HubCommand::Remove(key));
+        send(lock(&self.state), HubCommand::Remove(key));
     }
 
     /// Holds the runs of a watcher back until the pending delete of a revision is swept.
     pub(super) fn park(&self, subscription: &Arc<Subscription>, revision: u64) {
         subscription.mailbox.park(subscription.key.serial);
-        send(self.state(), HubCommand::Unpark(Arc::downgrade(subscription), revision));
+        send(lock(&self.state), HubCommand::Unpark(Arc::downgrade(subscription), revision));
     }
 
     /// Waits until all watchers that were added have their runs up to a revision, but for those of their past. `false`: the node has stopped.
     pub(super) async fn sync(&self, revision: u64) -> bool {
         let (sender, synced) = oneshot::channel();
-        send(self.state(), HubCommand::Sync(revision, sender));
+        send(lock(&self.state), HubCommand::Sync(revision, sender));
         synced.await.is_ok()
     }
 
     /// Waits if the task has more commands than it carries out in a step. Otherwise clients that add and remove watchers could outrun it.
     pub(super) async fn wait_for_capacity(&self, step: Work) {
-        if self.state().commands.len() as u64 > step.rows {
+        if lock(&self.state).commands.len() as u64 > step.rows {
             self.sync(0).await;
         }
     }
@@ -171,7 +171,7 @@ impl WatchHub {
     }
 
     fn mailboxes(&self) -> Vec<Arc<Mailbox>> {
-        self.state().clients.values().cloned().collect()
+        lock(&self.state).clients.values().cloned().collect()
     }
 
     fn notify_all(&self) {
@@ -180,51 +180,47 @@ impl WatchHub {
 
     async fn wait_for_command(&self) {
         poll_fn(|cx| {
-            let mut inner = self.state();
-            inner.task = Some(cx.waker().clone());
-            if inner.commands.is_empty() { Poll::Pending } else { Poll::Ready(()) }
+            let mut state = lock(&self.state);
+            state.task = Some(cx.waker().clone());
+            if state.commands.is_empty() { Poll::Pending } else { Poll::Ready(()) }
         })
         .await;
     }
 
     /// Whether nobody watches any more. The next watcher starts another task then.
     fn stop_if_idle(&self) -> bool {
-        let mut inner = self.state();
-        if !inner.clients.is_empty() {
+        let mut state = lock(&self.state);
+        if !state.clients.is_empty() {
             return false;
         }
         self.cache.clear();
         self.is_leaderless.store(false, SeqCst);
-        *inner = HubState { last_client: inner.last_client, ..HubState::default() };
+        *state = HubState { last_client: state.last_client, ..HubState::default() };
         true
     }
 
     fn stop(&self) {
         self.is_stopped.store(true, SeqCst);
-        let mut inner = self.state();
-        (inner.is_running, inner.commands) = (false, VecDeque::new());
-        drop(inner);
+        let mut state = lock(&self.state);
+        (state.is_running, state.commands) = (false, VecDeque::new());
+        drop(state);
         self.notify_all();
-    }
-
-    fn state(&self) -> MutexGuard<'_, HubState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Without a task there is nothing to do for it.
-fn send(mut inner: MutexGuard<'_, HubState>, command: HubCommand) {
-    if inner.is_running {
-        inner.commands.push_back(command);
-        let task = inner.task.take();
-        drop(inner);
+fn send(mut state: MutexGuard<'_, HubState>, command: HubCommand) {
+    if state.is_running {
+        state.commands.push_back(command);
+        let task = state.task.take();
+        drop(state);
         task.into_iter().for_each(Waker::wake);
     }
 }
 
 /// The task, from the first watcher until there is no client.
 async fn run<P: Platform>(store: Store<P>) {
-    let (hub, mut dispatcher, mut applied) = (store.hub(), Dispatcher::default(), store.node().applied());
+    let (hub, mut dispatcher, mut applied) = (&store.hub, Dispatcher::default(), store.node().applied());
     let (mut leaderless, mut poll_at) = (0, Moment::<P>::now() + LEADER_POLL_INTERVAL);
     loop {
         // What cannot be read now is read with the next change, and a node whose store is damaged stops.
@@ -238,15 +234,15 @@ async fn run<P: Platform>(store: Store<P>) {
         }
         let has_command =
             async { if stepped.is_ok() { hub.wait_for_command().await } else { std::future::pending().await } };
-        let has_leader =
-            match P::Runtime::select3(applied.changed(), has_command, P::Runtime::sleep_until(poll_at)).await {
-                Select3::First(None) => return hub.stop(),
-                Select3::First(Some(_)) => true,
-                Select3::Second(()) if Moment::<P>::now() < poll_at => continue,
-                Select3::Second(()) | Select3::Third(()) => store.node().has_leader(),
-            };
-        (leaderless, poll_at) =
-            (if has_leader { 0 } else { leaderless + 1 }, Moment::<P>::now() + LEADER_POLL_INTERVAL);
+        let timer = P::Runtime::sleep_until(poll_at);
+        let has_leader = match P::Runtime::select3(applied.changed(), has_command, timer).await {
+            Select3::First(None) => return hub.stop(),
+            Select3::First(Some(_)) => true,
+            Select3::Second(()) if Moment::<P>::now() < poll_at => continue,
+            Select3::Second(()) | Select3::Third(()) => store.node().has_leader(),
+        };
+        leaderless = if has_leader { 0 } else { leaderless + 1 };
+        poll_at = Moment::<P>::now() + LEADER_POLL_INTERVAL;
         hub.is_leaderless.store(leaderless >= LEADERLESS_MAX, SeqCst);
         if leaderless == LEADERLESS_MAX {
             hub.notify_all();
@@ -269,16 +265,14 @@ struct Dispatcher {
 impl Dispatcher {
     /// Does a bounded amount of work. Returns whether that was all.
     async fn step<P: Platform>(&mut self, store: &Store<P>) -> Result<bool, ReadError> {
-        let (hub, step) = (store.hub(), store.options().budgets.step);
+        let (hub, step) = (&store.hub, store.options().budgets.step);
         let view = self.view_to_read(store.node().read(Consistency::Stale).await?)?;
         let mut events = Vec::new();
         let (is_done, auth_revision) = view.query(|state| {
             let is_drained = self.run_commands(hub, quorate_kv::revision(state), step);
             self.unpark(state);
-            (
-                self.matcher.advance(state, store.options().budgets.matching(), Some(&mut events)) && is_drained,
-                AuthStatus::read(state).revision,
-            )
+            let is_matched = self.matcher.advance(state, store.options().budgets.matching(), Some(&mut events));
+            (is_matched && is_drained, AuthStatus::read(state).revision)
         })?;
         if hub.auth_revision.fetch_max(auth_revision, SeqCst) < auth_revision {
             hub.notify_all();
@@ -319,7 +313,7 @@ impl Dispatcher {
     /// Carries out commands, each of which counts as a row. Returns whether there are no more.
     fn run_commands(&mut self, hub: &WatchHub, revision: u64, limit: Work) -> bool {
         for _ in 0..limit.rows {
-            let Some(command) = hub.state().commands.pop_front() else { return true };
+            let Some(command) = lock(&hub.state).commands.pop_front() else { return true };
             match command {
                 HubCommand::Add(subscription, from) => {
                     self.matcher.skip_to(from.min(revision + 1));
@@ -328,13 +322,11 @@ impl Dispatcher {
                 HubCommand::Remove(key) => drop(self.matcher.remove(key)),
                 HubCommand::Unregister(client) => {
                     if self.matcher.any_of(client).and_then(|key| self.matcher.remove(key)).is_some() {
-                        hub.state().commands.push_back(HubCommand::Unregister(client));
+                        lock(&hub.state).commands.push_back(HubCommand::Unregister(client));
                     }
                 }
                 HubCommand::Sync(revision, sender) => self.syncs.push((revision, sender)),
-                HubCommand::Unpark(subscription, revision) => {
-                    self.parked.entry(revision).or_default().push(subscription)
-                }
+                HubCommand::Unpark(watcher, revision) => self.parked.entry(revision).or_default().push(watcher),
             }
         }
         false

@@ -24,7 +24,7 @@ impl Fixture {
         let node = Node::start(NodeConfig::in_memory("n1"), Kv).await.expect("it starts");
         node.ready().await.expect("it leads");
         let store = Store::with_options(node, StoreOptions::default());
-        let mut fixture = Self { mailbox: store.hub().register().1, store, dispatcher: Dispatcher::default() };
+        let mut fixture = Self { mailbox: store.hub.register().1, store, dispatcher: Dispatcher::default() };
         fixture.put("first", 1).await;
         fixture.dispatcher.matcher.skip_to(3);
         fixture
@@ -33,7 +33,7 @@ impl Fixture {
     fn watch(&mut self, serial: u64, key: &'static str, from: u64) {
         let range = KeyRange::Between(key.into(), format!("{key}~").into());
         let watcher = WatchSpec { range, next: from, filter: EventFilter::ALL_EVENTS, takes_fragments: true };
-        let (mailbox, memory) = (self.mailbox.clone(), self.store.hub().watchers_memory.empty());
+        let (mailbox, memory) = (self.mailbox.clone(), self.store.hub.watchers_memory.empty());
         mailbox.open(serial, 0, false);
         let subscription = Subscription { key: WatcherKey { client: 1, serial }, watcher, mailbox, memory };
         self.dispatcher.matcher.add(Arc::new(subscription), from..=u64::MAX);
@@ -94,8 +94,8 @@ async fn compactions_that_overtake_the_hub_do_not_end_the_watcher_of_a_quiet_key
 async fn full_hub_command_queue_applies_backpressure() {
     let mut fixture = Fixture::new().await;
     let store = fixture.store.clone();
-    let (hub, step) = (store.hub(), store.options().budgets.step);
-    hub.state().is_running = true;
+    let (hub, step) = (&store.hub, store.options().budgets.step);
+    lock(&hub.state).is_running = true;
     (0..step.rows).for_each(|serial| hub.remove(WatcherKey { client: 1, serial }));
     assert!(hub.wait_for_capacity(step).now_or_never().is_some());
     hub.remove(WatcherKey { client: 1, serial: step.rows });

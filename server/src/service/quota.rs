@@ -1,8 +1,10 @@
-//! How large the store is.
+//! The storage quota: the store's size, and its replicated limits. The state machine enforces the quota.
 
+use quorate::Consistency;
 use quorate::inside::Platform;
+use quorate_kv::{KvCommand, Settings, Usage};
 
-use crate::service::Store;
+use super::{Error, Idempotency, Result, Store};
 
 /// The sizes of this node's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,5 +35,28 @@ impl<P: Platform> Store<P> {
         };
         let quota_bytes = usage.settings.unwrap_or_default().quota_bytes;
         StoreSizes { file_bytes, total_bytes: file_bytes.max(in_use_bytes), in_use_bytes, used_bytes, quota_bytes }
+    }
+
+    pub(crate) async fn usage(&self) -> Result<Usage> {
+        Ok(self.node.read(Consistency::Linearizable).await?.query(|state| quorate_kv::usage(state))?)
+    }
+
+    /// Sets the quota and the other replicated limits.
+    pub(crate) async fn configure(&self, settings: Settings) -> Result<()> {
+        self.execute(&KvCommand::SetLimits(settings), Idempotency::NONE).await?;
+        self.count_usage(Consistency::Linearizable).await.map_err(Error::after_write)
+    }
+
+    /// Counts the data that a large store held before its first settings, if still needed. The quota applies from then on.
+    pub(super) async fn count_usage(&self, consistency: Consistency) -> Result<()> {
+        let view = self.node.read(consistency).await?;
+        let usage = view.query(|state| quorate_kv::usage(state))?;
+        if usage.settings.is_some()
+            && usage.used_bytes.is_none()
+            && let Some(bytes) = self.full_scan(&view, |state| quorate_kv::uncounted_bytes(state)).await?
+        {
+            self.execute(&KvCommand::AddUsage { bytes }, Idempotency::NONE).await?;
+        }
+        Ok(())
     }
 }

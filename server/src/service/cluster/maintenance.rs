@@ -1,0 +1,73 @@
+//! etcd's Maintenance operations: alarms, defragmentation and the hash of the state.
+//!
+//! A manually raised alarm stays until it is disarmed. Other alarms last as long as their cause.
+
+use std::collections::BTreeSet;
+
+use quorate::inside::Platform;
+use quorate::{Consistency, DefragmentError, StateRef, View};
+use quorate_kv::Alarm;
+use quorate_kv::api::ResponseHeader;
+
+use crate::service::{Error, MemberTable, Result, Store};
+
+impl<P: Platform> Store<P> {
+    /// All that this node knows of.
+    pub(crate) fn alarms(&self, view: &View) -> Result<BTreeSet<Alarm>> {
+        let (table, cluster) = (MemberTable::of(view)?, self.node.cluster());
+        let mut full = cluster.disk_full;
+        if view.query(|state| quorate_kv::usage(state).is_over_quota)? {
+            full.extend(table.membership.members.keys());
+        }
+        let full = full.into_iter().map(|node| Alarm { member: table.public_id(node), kind: Alarm::NO_SPACE });
+        Ok(full.chain(table.registry.alarms.iter().copied()).collect())
+    }
+
+    /// Returns the alarm, if there is such a kind.
+    pub(crate) async fn raise_alarm(&self, alarm: Alarm) -> Result<Option<Alarm>> {
+        if !matches!(alarm.kind, Alarm::NO_SPACE | Alarm::CORRUPT) {
+            return Ok(None);
+        }
+        let raise = |MemberTable { registry, .. }: &mut MemberTable| {
+            if !registry.alarms.contains(&alarm) {
+                registry.alarms.push(alarm);
+            }
+            Ok(Some(alarm))
+        };
+        self.set_members(raise).await
+    }
+
+    /// Returns the alarm, if it was raised by hand.
+    pub(crate) async fn disarm_alarm(&self, alarm: Alarm) -> Result<Option<Alarm>> {
+        self.set_members(|table| Ok(table.registry.alarms.extract_if(.., |raised| *raised == alarm).last())).await
+    }
+
+    /// Returns this node's unused disk space to the file system.
+    pub(crate) async fn defragment(&self) -> Result<()> {
+        // Scripts compact, defragment, and then expect the space to be free.
+        self.wait_until_compacted().await;
+        self.node.defragment().await.map_err(|error| match error {
+            DefragmentError::Commit(error) => error.into(),
+            other => Error::NotReady(other.to_string()),
+        })
+    }
+
+    /// Returns the hash of this node's state at `revision`, and the revision of the last compaction.
+    pub(crate) async fn hash(&self, revision: i64) -> Result<(ResponseHeader, u32, i64)> {
+        let view = self.freshest_view().await?;
+        self.permissions(&view)?.root()?;
+        let read = move |state: &dyn StateRef| (quorate_kv::hash(state, revision), quorate_kv::last_compaction(state));
+        let (hash, compacted) = self.full_scan(&view, read).await?;
+        Ok((self.header_of(&view)?, hash?, compacted))
+    }
+
+    /// The state of this node, with all changes so far if a leader can say which these are. Operators ask for alarms when there is trouble.
+    pub(crate) async fn freshest_view(&self) -> Result<View> {
+        if self.node.health().ready.is_ok()
+            && let Ok(view) = self.view(Consistency::Linearizable).await
+        {
+            return Ok(view);
+        }
+        self.view(Consistency::Stale).await
+    }
+}
