@@ -1,4 +1,4 @@
-//! What the head of a request says about how long it may last, and about the errors that its client understands.
+//! Classifies a request by its head: whether it is long-lived, and which error format its client understands.
 
 use std::panic::AssertUnwindSafe;
 
@@ -19,7 +19,7 @@ use crate::api::watch_format::WatchFormat;
 const RESPONSE_DROPPED: &str = "etcdserver: the node is busy: the request was carried out, but there is no memory for its answer; \
                       read again later, or at another node";
 
-/// The interface that a request is for.
+/// The API that a request is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ApiKind {
     Rest,
@@ -28,19 +28,19 @@ pub(super) enum ApiKind {
     Gateway,
 }
 
-/// See the [module](self).
+/// The classification of a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CallInfo {
     pub(super) api: ApiKind,
-    /// Whether it lasts as long as its client wants. A server that stops does not wait for it.
+    /// Whether the request lasts as long as its client wants. Shutdown does not wait for it.
     pub(super) is_long_lived: bool,
-    /// Whether its body is a series of messages, which may stay open while answers flow.
+    /// Whether the body is a stream of messages, which may stay open while responses flow.
     pub(super) is_duplex: bool,
-    /// Whether it renews leases. It must go on while memory for responses is short.
+    /// Whether the request renews leases. It must continue while the response budget is exhausted.
     pub(super) is_keep_alive: bool,
-    /// Whether its method says that it changes nothing.
+    /// Whether the HTTP method is read-only.
     pub(super) is_read: bool,
-    /// For a watch of the REST API: how its answer is written.
+    /// The response format of a REST watch.
     pub(super) watch: Option<WatchFormat>,
 }
 
@@ -60,7 +60,7 @@ impl CallInfo {
             _ => ApiKind::Rest,
         };
         let (is_long_lived, is_duplex) = match method.unwrap_or(path) {
-            // These renewals are all that will come.
+            // With a known length, no further renewals follow.
             "lease/keepalive" if headers.contains_key(header::CONTENT_LENGTH) => (false, true),
             "watch" | "/etcdserverpb.Watch/Watch" => (true, true),
             "lease/keepalive" | "/etcdserverpb.Lease/LeaseKeepAlive" => (true, true),
@@ -74,7 +74,7 @@ impl CallInfo {
         Self { api, is_long_lived, is_duplex, is_keep_alive, is_read: false, watch: None }
     }
 
-    /// The answer after which a client of etcd tries again, or at another node; `None` for other clients.
+    /// The response that makes an etcd client retry, perhaps at another node; `None` for other clients.
     pub(crate) fn unavailable(self, message: &str) -> Option<Response> {
         match self.api {
             ApiKind::Rest => None,
@@ -83,7 +83,7 @@ impl CallInfo {
         }
     }
 
-    /// The router's response. If a handler panics, the client gets an error: it would take a reset for a request that never arrived, and retry.
+    /// Calls the router. A panic becomes an error response: after a reset, the client would assume it can retry.
     pub(super) fn route(self, router: &mut Router, request: Request<Body>) -> impl Future<Output = Response> + use<> {
         AssertUnwindSafe(router.call(request)).catch_unwind().map(move |response| match (response, self.api) {
             (Ok(Ok(response)), _) => response,
@@ -96,16 +96,16 @@ impl CallInfo {
         })
     }
 
-    /// An answer in the place of the router's.
+    /// A response that replaces the router's.
     pub(super) fn reject(self, why: BodyReadError) -> Response {
         self.unavailable(message(why)).unwrap_or_else(|| match self.is_long_lived && !self.is_read {
-            // A request for a lock may have its place in the queue.
+            // A lock request may already be in the queue.
             true => Problem::from(why).with_outcome(Outcome::Unknown).into_response(),
             false => self.problem(why.into()),
         })
     }
 
-    /// An answer in the place of one for which there is no room.
+    /// Replaces a response that exceeds the memory budget.
     pub(super) fn response_dropped(self) -> Response {
         self.unavailable(RESPONSE_DROPPED).unwrap_or_else(|| match self.is_read {
             true => self.problem(BodyReadError::Overloaded.into()),
@@ -116,12 +116,12 @@ impl CallInfo {
         })
     }
 
-    /// The answer of the REST API to a request that has changed nothing.
+    /// The REST response to a request that has changed nothing.
     pub(super) fn problem(self, problem: Problem) -> Response {
         if self.is_read { problem } else { problem.with_outcome(Outcome::NotApplied) }.into_response()
     }
 
-    /// The end of an answer that has begun and cannot go on; `None` if the interface cannot say that.
+    /// The last frame of a response that has started and cannot continue; `None` if the API cannot express that.
     pub(super) fn last_frame(self, why: BodyReadError) -> Option<Frame<Bytes>> {
         let status =
             Status::unavailable(if matches!(why, BodyReadError::Overloaded) { RESPONSE_DROPPED } else { message(why) });
@@ -136,7 +136,7 @@ impl CallInfo {
         }
     }
 
-    /// The error of a body, in the form that its reader passes on to the client.
+    /// A body error, in the form that the body's reader passes on to the client.
     pub(super) fn body_error(self, why: BodyReadError) -> BoxError {
         match self.api {
             ApiKind::Grpc | ApiKind::Gateway => Status::unavailable(message(why)).into(),

@@ -1,4 +1,4 @@
-//! The state of a connection, and the stream that keeps it up to date.
+//! A connection's state and timeouts, and the socket wrapper that keeps the state up to date.
 
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
@@ -19,37 +19,37 @@ use super::per_ip::IpState;
 use super::socket::{ClientSocket, IoPoll};
 use crate::observability::request_log::ConnectionCounters;
 
-/// Memory that a request and its answer may use without the budget: about as much as the buffers of each connection.
+/// The memory that a request and its response may use without a charge: about the size of the connection's buffers.
 const UNMETERED_BYTES: usize = 16 << 10;
-/// At least this much is taken from the budget at once, so that a body that arrives in small pieces takes from it rarely.
+/// The minimum reservation, so that a body that arrives in small pieces rarely touches the budget.
 const RESERVE_STEP_BYTES: usize = 64 << 10;
-/// A client that has kept the node waiting for this many seconds in the middle of a request may lose its place to others.
+/// A client that has stalled for this many seconds in the middle of a request may be evicted.
 const STALL_TIMEOUT_S: u32 = 5;
-/// For how many [last looks](ConnState::drain_tick) a connection stays open without a request, or after its last answer. A client
-/// that is busy sends its next request within this time.
+/// For how many [drain ticks](ConnState::drain_tick) a connection stays open without a request, or after its last
+/// response. A busy client sends its next request within this time.
 const DRAIN_TICKS_MAX: u32 = 50;
-/// The same if the client had been quiet for more than a second: long enough for a request that is on its way.
+/// The same for a client that was idle for more than a second: long enough for a request in flight.
 const DRAIN_TICKS_IDLE: u32 = 5;
-/// While a request lasts, the system asks so often whether the host of a silent client is still there.
+/// The TCP keepalive interval during a long-lived request.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
-/// What happens on a connection.
+/// The phase of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ConnPhase {
     /// Nothing of the next request has arrived.
     Idle,
     /// A request is arriving.
     Receiving,
-    /// The request has arrived, and the answer is not ready.
+    /// The request has arrived, and the response is not ready.
     Processing,
-    /// An answer that is complete in memory is being sent.
+    /// A response that is complete in memory is being sent.
     Responding,
-    /// An answer is generated while it is sent: a snapshot, for which the store keeps its old state.
+    /// A response is generated while it is sent: a snapshot, which pins an old state of the store.
     Streaming,
-    /// An answer has no end, and may be silent for hours: a watch.
+    /// The response is endless, and may be silent for hours: a watch.
     Watching,
-    /// The answer is sent. What the client still sends is discarded. If the node closed the socket now, the client's system could
-    /// discard the answer.
+    /// The response is sent, and further input is discarded. If the node closed the socket now, the client's kernel
+    /// could discard the response.
     Lingering,
 }
 
@@ -64,7 +64,7 @@ impl ConnPhase {
         Self::Lingering,
     ];
 
-    /// How many seconds the node waits for the client. After this many bytes were transferred, it waits as long again.
+    /// The timeout in seconds, and how many transferred bytes restart it.
     const fn timeout(self) -> (u32, usize) {
         match self {
             Self::Idle => (120, usize::MAX),
@@ -77,15 +77,15 @@ impl ConnPhase {
     }
 }
 
-/// What the server wants a connection to do. Each instruction goes further than the one before, and none is taken back.
+/// How the server wants a connection to close. Each mode is stricter than the previous one, and none is revoked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum CloseMode {
     KeepOpen,
-    /// Close after the next answer, which says so.
+    /// Close after the next response, which announces that.
     Drain,
-    /// The same, and wait no longer for the body of a request.
+    /// Like `Drain`, and stop waiting for request bodies.
     Reject,
-    /// Close after the answer to the request under way, or now if there is none.
+    /// Close after the response to the request in flight, or now if there is none.
     Graceful,
     /// Close now.
     Abort,
@@ -95,28 +95,28 @@ impl CloseMode {
     const ALL: [Self; 5] = [Self::KeepOpen, Self::Drain, Self::Reject, Self::Graceful, Self::Abort];
 }
 
-/// The state of a connection, for the task that checks all of them. The connection's own task writes nearly all of it. The
-/// numbers need not be exact or consistent with each other, so they are independent and relaxed.
+/// A connection's state, for the task that checks all connections. The connection's own task writes nearly all of it.
+/// The values need not be exact or consistent with each other, so they are independent, relaxed atomics.
 #[derive(Debug)]
 pub(super) struct ConnState {
     phase: AtomicU8,
     /// How many seconds the node has waited for the client in this phase.
     waited_s: AtomicU32,
-    /// Bytes that were transferred in this time.
+    /// Bytes transferred in that time.
     transferred: AtomicUsize,
-    /// How many last looks there were in this phase.
+    /// The drain ticks in this phase.
     drain_ticks: AtomicU32,
-    /// Whether the client does not read what is written.
+    /// Whether writes are blocked because the client does not read.
     blocked: AtomicBool,
-    /// Whether there was a request on this connection.
+    /// Whether the connection has had a request.
     used: AtomicBool,
-    /// Whether the head of a request is arriving.
+    /// Whether a request head is arriving.
     is_in_head: AtomicBool,
-    /// Whether the request was answered without its whole body.
+    /// Whether the response was sent before the whole body was read.
     unread: AtomicBool,
-    /// Whether the request lasts until its client goes.
+    /// Whether the request lasts until its client disconnects.
     is_long_lived: AtomicBool,
-    /// Whether the socket will not wake the task when that client goes.
+    /// Whether the socket will not wake the task when that client disconnects.
     needs_wake: AtomicBool,
     budget: Arc<MemoryBudget>,
     per_ip: Arc<IpState>,
@@ -156,7 +156,7 @@ impl ConnState {
         self.is_long_lived.store(is_long_lived, Relaxed);
     }
 
-    /// Whether only the client's going would end what the node does for it.
+    /// Whether only a disconnect would end the node's work for the client.
     fn is_long_lived(&self) -> bool {
         self.is_long_lived.load(Relaxed) && matches!(self.phase(), ConnPhase::Processing | ConnPhase::Watching)
     }
@@ -173,7 +173,7 @@ impl ConnState {
         self.blocked.store(false, Relaxed);
     }
 
-    /// The head of a request has arrived.
+    /// Called when a request head has arrived.
     pub(super) fn start_request(&self, has_body: bool) {
         self.used.store(true, Relaxed);
         self.is_in_head.store(false, Relaxed);
@@ -187,7 +187,7 @@ impl ConnState {
         self.end_request_body();
     }
 
-    /// No more of the request is waited for. Its answer may have begun before.
+    /// Stops waiting for the request body. The response may already have started.
     pub(super) fn end_request_body(&self) {
         if self.phase() == ConnPhase::Receiving {
             self.enter(ConnPhase::Processing);
@@ -198,7 +198,7 @@ impl ConnState {
         self.unread.load(Relaxed)
     }
 
-    /// Whether the node may hold this many bytes for this connection. They are reserved until [`ConnState::release`].
+    /// Reserves a total of `bytes` for this connection until [`ConnState::release`]. Returns whether they fit.
     pub(super) fn reserve(&self, bytes: usize) -> bool {
         let held = self.budget.reserved();
         bytes <= held.max(UNMETERED_BYTES) || self.budget.reserve((bytes - held).saturating_add(RESERVE_STEP_BYTES))
@@ -208,7 +208,7 @@ impl ConnState {
         self.budget.release();
     }
 
-    /// Called once a second: ends the connection if the node has waited too long for its client.
+    /// Called once a second: closes the connection if its client has timed out.
     pub(super) fn tick(&self) {
         if self.needs_wake.swap(false, Relaxed) {
             self.task.wake();
@@ -224,19 +224,19 @@ impl ConnState {
             ConnPhase::Processing => false,
             ConnPhase::Responding | ConnPhase::Streaming | ConnPhase::Watching => self.blocked.load(Relaxed),
         };
-        // If the connection was asked to finish, other clients wait for its end.
+        // Other clients are waiting for a connection that is being closed.
         let seconds = if self.close_mode() == CloseMode::KeepOpen { seconds } else { seconds.min(STALL_TIMEOUT_S) };
         if waits && self.waited_s.fetch_add(1, Relaxed) >= seconds {
             match self.close_mode() {
-                // The client gets an answer first.
+                // The client gets a response first.
                 CloseMode::Drain if phase == ConnPhase::Receiving => self.close(CloseMode::Reject),
                 _ => self.evict(),
             }
         }
     }
 
-    /// Called every few milliseconds while the server stops. Each client gets the answers to what it has sent and to what it is
-    /// about to send. If `check_overdue`, requests that are still arriving are refused.
+    /// Called every few milliseconds during shutdown. Each client gets responses to what it has sent or is about to
+    /// send. If `is_late`, requests that are still arriving are rejected.
     pub(super) fn drain_tick(&self, is_late: bool) {
         self.close(if is_late { CloseMode::Reject } else { CloseMode::Drain });
         let ticks_max = match self.phase() {
@@ -250,21 +250,20 @@ impl ConnState {
         }
     }
 
-    /// The connection with the highest value loses its place first: the one whose client has kept the node waiting longest. If
-    /// there is none, one that never had a request, and then one whose request has arrived, since the answer will say that the
-    /// connection closes.
+    /// The eviction rank, highest first: the connection whose client has kept the node waiting longest, then one that
+    /// never had a request, then one whose request has arrived, because its response will announce the close.
     pub(super) fn idleness(&self) -> (u32, bool, bool) {
         (self.waited_s.load(Relaxed), !self.used.load(Relaxed), self.phase() == ConnPhase::Processing)
     }
 
-    /// Closes the connection: at once if its client has stalled, else between two requests.
+    /// Closes the connection: at once if its client has stalled, otherwise between two requests.
     pub(super) fn evict(&self) {
         let is_busy = self.phase() != ConnPhase::Idle || self.blocked.load(Relaxed);
         let stalled = is_busy && self.waited_s.load(Relaxed) >= STALL_TIMEOUT_S;
         self.close(if stalled { CloseMode::Abort } else { CloseMode::Graceful });
     }
 
-    /// Others wait for the place of a connection that was asked to finish: closes it, unless the node is about to answer.
+    /// Aborts an evicted connection whose permit is needed, unless the node is about to respond.
     pub(super) fn force_evict(&self) {
         if self.close_mode() == CloseMode::Graceful && (self.phase() != ConnPhase::Processing || self.is_long_lived()) {
             self.close(CloseMode::Abort);
@@ -273,7 +272,7 @@ impl ConnState {
 
     pub(super) fn close(&self, mode: CloseMode) {
         if self.close_mode.fetch_max(mode as u8, Relaxed) < mode as u8 {
-            // The wake-up orders the store before all that the task does next.
+            // The wake-up orders the store before everything that the task does next.
             self.task.wake();
         }
     }
@@ -282,7 +281,7 @@ impl ConnState {
         CloseMode::ALL[usize::from(self.close_mode.load(Relaxed))]
     }
 
-    /// Whether to close now: no request is under way, and none is waited for.
+    /// Whether to close now: no request is in flight or expected.
     pub(super) fn should_close(&self) -> bool {
         self.close_mode() == CloseMode::Graceful && self.phase() == ConnPhase::Idle
     }
@@ -301,7 +300,7 @@ impl ConnState {
         self.task.register(task);
     }
 
-    /// Whether more may be read. A long head needs room in the budget, as a body does.
+    /// Whether more may be read. A long head is charged to the budget, like a body.
     fn may_receive(&self) -> bool {
         !self.is_in_head.load(Relaxed) || self.reserve(self.transferred.load(Relaxed))
     }
@@ -314,8 +313,8 @@ impl ConnState {
         self.transferred.fetch_add(bytes, Relaxed);
     }
 
-    /// Whether to discard what the client still sends after the last answer. If the node closed the socket at once, the client's
-    /// system could discard the answer. A client that did not know that the connection ends may have sent more requests.
+    /// Whether to discard further input after the last response. If the node closed the socket at once, the client's
+    /// kernel could discard the response. A client unaware of the close may have sent more requests.
     fn should_linger(&self) -> bool {
         self.is_unread()
             || self.phase() == ConnPhase::Receiving
@@ -330,7 +329,7 @@ impl ConnState {
         polled
     }
 
-    /// Everything is written.
+    /// Called when all output is written.
     fn flushed(&self) {
         if self.phase() == ConnPhase::Responding {
             self.release();
@@ -339,13 +338,13 @@ impl ConnState {
     }
 }
 
-/// A client's socket, which reports to its [`ConnState`] what is transferred.
+/// A client's socket that reports its traffic to a [`ConnState`].
 pub(super) struct TrackedSocket {
     socket: ClientSocket,
     connection: Arc<ConnState>,
     stats: Arc<ConnectionCounters>,
     has_keepalive: bool,
-    /// Whether hyper has written an answer of its own, which was not sent.
+    /// Whether hyper has written a response of its own, which was withheld.
     is_suppressing: bool,
 }
 
@@ -361,14 +360,14 @@ impl TrackedSocket {
         self.connection.sent(polled)
     }
 
-    /// Sends what TLS still has.
+    /// Flushes the data that TLS has buffered.
     fn poll_flush_tls(&mut self, cx: &mut Context<'_>) -> IoPoll<()> {
         let polled = Pin::new(&mut self.socket).poll_flush(cx);
         self.connection.blocked.store(polled.is_pending(), Relaxed);
         polled
     }
 
-    /// Whether an answer was withheld. If so, the caller sends another one, while the client may still be sending.
+    /// Whether a response was withheld. If so, the caller sends a replacement, while the client may still be sending.
     pub(super) fn take_suppressed(&mut self) -> bool {
         if self.is_suppressing {
             self.connection.leave_unread();
@@ -377,7 +376,7 @@ impl TrackedSocket {
         std::mem::take(&mut self.is_suppressing)
     }
 
-    /// Whether these bytes are hyper's answer to a head that it cannot parse. Every error of the router has a body.
+    /// Whether `bytes` is hyper's response to an unparsable head. Every error from the router has a body.
     fn suppress(&mut self, bytes: &[u8]) -> bool {
         self.is_suppressing = matches!(self.connection.phase(), ConnPhase::Idle | ConnPhase::Receiving)
             && matches!(bytes, [b'H', b'T', b'T', b'P', b'/', _, _, _, b' ', b'4', .., b'\r', b'\n', b'\r', b'\n'])
@@ -385,17 +384,17 @@ impl TrackedSocket {
         self.is_suppressing
     }
 
-    /// Whether the client has closed its side; if not, the task is woken when it does. hyper does not read while it answers.
+    /// Whether the client has closed its side; if not, registers for a wake-up. hyper does not read while it responds.
     fn is_peer_closed(&mut self, cx: &mut Context<'_>) -> bool {
         if !std::mem::replace(&mut self.has_keepalive, true) {
             let probes = TcpKeepalive::new().with_time(KEEPALIVE_INTERVAL).with_interval(KEEPALIVE_INTERVAL);
-            // If this fails, a host that has vanished is noticed at the next write.
+            // If this fails, a vanished host is noticed at the next write.
             let _ = SockRef::from(&*self.socket.tcp()).set_tcp_keepalive(&probes);
         }
         match self.socket.tcp().poll_peek(cx, &mut ReadBuf::new(&mut [0])) {
             Poll::Pending => false,
             Poll::Ready(Ok(0) | Err(_)) => true,
-            // The end would be behind bytes that are not read yet.
+            // The EOF would be behind unread bytes.
             Poll::Ready(Ok(_)) => {
                 self.connection.needs_wake.store(true, Relaxed);
                 let readiness = self.socket.tcp().ready(Interest::READABLE).now_or_never();
@@ -408,7 +407,7 @@ impl TrackedSocket {
 impl Drop for TrackedSocket {
     fn drop(&mut self) {
         if self.connection.close_mode() == CloseMode::Abort {
-            // Otherwise the system would keep trying to send what the client does not read. An error is harmless.
+            // Otherwise the kernel would keep trying to send what the client does not read. An error is harmless.
             let _ = self.socket.tcp().set_zero_linger();
         }
     }
@@ -460,7 +459,7 @@ impl AsyncWrite for TrackedSocket {
         flushed.map(Ok)
     }
 
-    /// Shuts down the sending side. If the client is still sending, reads until it has finished, so that it gets its answer.
+    /// Shuts down the sending side, then drains a client that is still sending, so that it receives its response.
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> IoPoll<()> {
         if self.is_suppressing {
             return Poll::Ready(Ok(()));

@@ -1,8 +1,8 @@
-//! The places for connections, and who loses one when there are too few.
+//! The connection limit, and eviction when it is reached.
 //!
-//! An address may have all places that nobody else needs. When they are taken, each newcomer displaces a connection of the address that
-//! has most. It does not wait for that one to leave, but takes a spare place: otherwise the system's queue would fill with the connections
-//! of one address, and keep out all others.
+//! One address may use all idle capacity. At the limit, each new connection evicts one from the address that has the
+//! most. It takes a spare permit instead of waiting for the eviction: otherwise the listen backlog would fill with one
+//! address's connections, and lock out all others.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -19,26 +19,25 @@ use super::connection::{CloseMode, ConnState};
 use super::memory_budget::GlobalBudget;
 use super::per_ip::IpTable;
 
-/// Most places for connections that were asked to leave, and have not yet.
+/// The most spare permits, for evicted connections that have not closed yet.
 const SPARE_MAX: usize = 64;
-/// How long they may take if those places are taken, too.
+/// How long an evicted connection may take to close once the spare permits are exhausted.
 const EVICTION_TIMEOUT: Duration = Duration::from_millis(20);
-/// One search through all connections finds this part of them to displace.
+/// One search through all connections selects this fraction of them for eviction.
 const EVICTION_BATCH_DIVISOR: usize = 128;
 
-/// The number of the listener, and the number of the connection, which grows.
+/// The listener's id, and the connection's increasing id.
 type ConnKey = (u64, u64);
 
-/// See the [module](self).
 #[derive(Debug)]
 pub(super) struct ConnectionLimit {
     capacity: usize,
-    /// The spare ones, too.
+    /// Includes the spare permits.
     free: Arc<Semaphore>,
-    /// The sum of all accounts.
+    /// The sum of all connections' memory budgets.
     pub(super) budget: Arc<GlobalBudget>,
     connections: Mutex<BTreeMap<ConnKey, Arc<ConnState>>>,
-    /// Those that the last search has found, the next one last.
+    /// The candidates from the last search; the next one is last.
     eviction_queue: Mutex<Vec<ConnKey>>,
     per_ip: IpTable,
     last_id: AtomicU64,
@@ -57,7 +56,7 @@ impl ConnectionLimit {
         })
     }
 
-    /// A place for a connection. Only requests that the node itself is working on can delay it, so a probe always gets one.
+    /// Gets a permit. Only requests that the node is processing can delay this, so a probe always gets through.
     pub(super) async fn acquire(self: &Arc<Self>, listener: u64, address: SocketAddr) -> ConnectionPermit {
         if self.connections().len() >= self.capacity {
             self.evict_one();
@@ -89,7 +88,7 @@ impl ConnectionLimit {
         lock(&self.connections)
     }
 
-    /// Asks one connection to leave: of the address that has most, the one that is most [idle](ConnState::idleness).
+    /// Evicts the most [idle](ConnState::idleness) connection of the address that has the most connections.
     fn evict_one(&self) {
         let (connections, mut next) = (self.connections(), lock(&self.eviction_queue));
         let stays = |connection: &ConnState| connection.close_mode() < CloseMode::Graceful;
@@ -112,7 +111,7 @@ impl ConnectionLimit {
     }
 }
 
-/// The place of a connection, as long as the connection lasts.
+/// Held for the lifetime of a connection.
 #[derive(Debug)]
 pub(super) struct ConnectionPermit {
     limit: Arc<ConnectionLimit>,

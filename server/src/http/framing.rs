@@ -1,17 +1,16 @@
-//! Finds where the messages of a body end, without keeping any. Its reader holds one message at a time.
+//! Finds the message boundaries in a body without buffering. The body's reader holds one message at a time.
 
 use quorate_kv::json::Nesting;
 
 use super::call::{ApiKind, CallInfo};
 
-/// Before a message of gRPC: whether it is compressed, and its length.
+/// The prefix of a gRPC message: the compression flag, and the length.
 const PREFIX_BYTES: usize = 5;
 
-/// See the [module](self).
 #[derive(Debug)]
 pub(super) struct MessageFraming {
     syntax: Syntax,
-    /// Bytes of the message that is not complete yet.
+    /// The received bytes of the incomplete message.
     partial_bytes: usize,
     longest: usize,
 }
@@ -59,7 +58,7 @@ impl MessageFraming {
         self.partial_bytes == 0 || matches!(&self.syntax, Syntax::Json(nesting) if nesting.is_outside())
     }
 
-    /// How many of the `available` bytes to pass, and whether a message ends with them.
+    /// How many of the `available` bytes to consume, and whether they end a message.
     fn step(&mut self, first: u8, available: usize) -> (usize, bool) {
         match &mut self.syntax {
             Syntax::Whole => (available, false),

@@ -1,11 +1,11 @@
-//! The handshakes of TLS, each in the task of its connection.
+//! TLS handshakes and their concurrency limits. Each runs in its connection's task.
 //!
 //! ```text
-//! first byte ─► room for a handshake ─► the client's hello ─► a turn to compute ─► the rest
+//! first byte ─► handshake permit ─► ClientHello ─► CPU permit ─► the rest
 //! ```
 //!
-//! Nothing is read before there is room, and rustls takes no message of more than 64 KiB. The addresses take turns to compute, and all
-//! other tasks run in between. So a flood of handshakes delays requests, and the handshakes of others, by only a few of them.
+//! Nothing is read without a permit, and rustls accepts no message above 64 KiB. Addresses take turns on the CPU, and
+//! other tasks run in between. So a flood delays requests and other handshakes by only a few handshakes.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -26,34 +26,34 @@ use tokio_rustls::server::TlsStream;
 use super::per_ip::IpState;
 use super::socket::ClientSocket;
 
-/// Most handshakes under way, beside those that each address is granted.
+/// The most handshakes in flight, beyond those guaranteed to each address.
 const HANDSHAKES_MAX: usize = 1024;
-/// Most handshakes that are computed before other tasks run.
+/// The most handshakes that are computed before other tasks run.
 const CPU_PERMITS: usize = 4;
-/// From the accept on.
+/// Measured from the accept.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a client that is refused may go on sending. If the node closed the socket at once, the client might not learn the reason.
+/// How long a rejected client may keep sending. After an immediate close, it might not learn the reason.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
-/// Most encrypted bytes that wait for a client, beside those in its socket.
+/// The most encrypted bytes buffered for a client, in addition to those in its socket.
 const UNSENT_BYTES_MAX: usize = 32 << 10;
-/// The first byte of every client of TLS.
+/// The first byte from every TLS client.
 const HANDSHAKE_RECORD: u8 = 0x16;
 const TLS_REQUIRED: &str = "this port speaks TLS: use https://\n";
-/// In this time each reason for a failure is logged once, and no more than [`REASONS_MAX`] of them.
+/// Per interval, each failure reason is logged once, up to [`REASONS_MAX`] reasons.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 const REASONS_MAX: usize = 10;
 
-/// The TLS of a listener.
+/// The TLS configuration of a listener.
 #[derive(Clone, Debug)]
 pub(crate) struct AcceptorTls {
     pub(crate) files: ServerTls,
-    /// If there are any, a client's certificate must be valid for one of them.
+    /// If not empty, a client's certificate must be valid for one of these hosts.
     pub(crate) allowed_hosts: Arc<[String]>,
     /// Whether the common name of a client's certificate is its user.
     pub(crate) cn_is_user: bool,
 }
 
-/// The handshakes of all listeners.
+/// Limits the handshakes of all listeners.
 #[derive(Debug)]
 pub(super) struct HandshakeLimiter {
     pub(super) permits: Semaphore,
@@ -68,7 +68,7 @@ struct FailureLog {
     unlogged: u64,
 }
 
-/// Why a handshake has failed, and the socket if the client may still read that.
+/// Why a handshake failed, and the socket if the client may still read the reason.
 struct TlsFailure(String, Option<TcpStream>);
 
 impl HandshakeLimiter {
@@ -86,10 +86,10 @@ impl HandshakeLimiter {
         per_ip: &IpState,
     ) -> Option<ClientSocket> {
         let (start, mut first) = (Instant::now(), [0]);
-        // Checks of load balancers only connect. That is no failure.
+        // Load balancers' health checks only connect, which is not a failure.
         timeout(HANDSHAKE_TIMEOUT, tcp.peek(&mut first)).await.ok()?.ok().filter(|len| *len > 0)?;
         let result = match first {
-            // In a box, so that a client that waits, or has got through, needs no memory for it.
+            // Boxed, so that a waiting or established connection needs no memory for this future.
             [HANDSHAKE_RECORD] => {
                 let left = HANDSHAKE_TIMEOUT.saturating_sub(start.elapsed());
                 timeout(left, Box::pin(self.handshake(tls, tcp, per_ip))).await
@@ -104,7 +104,7 @@ impl HandshakeLimiter {
         self.log(from, why);
         let mut tcp = tcp?;
         tcp.shutdown().await.ok()?;
-        // Whatever happens, the connection ends.
+        // The connection closes regardless of the result.
         let _ = timeout(LINGER_TIMEOUT, copy(&mut tcp, &mut sink())).await;
         None
     }
@@ -127,7 +127,7 @@ impl HandshakeLimiter {
         let rest = {
             let _cpu_permits = (per_ip.cpu_permits.acquire().await, self.cpu_permits.acquire().await);
             tokio::task::yield_now().await;
-            // This exchanges the keys, and signs.
+            // This performs the key exchange and the signature.
             hello.into_stream_with(tls.files.config(), |session| session.set_buffer_limit(Some(UNSENT_BYTES_MAX)))
         };
         let stream = rest.into_fallible().await.map_err(|(error, tcp)| TlsFailure(explain(error), Some(tcp)))?;
@@ -168,7 +168,7 @@ async fn reject_plaintext(mut tcp: TcpStream) -> TlsFailure {
     let response = format!(
         "HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-type: text/plain\r\ncontent-length: {length}\r\n\r\n{TLS_REQUIRED}"
     );
-    // It fits into the empty socket.
+    // The response fits into the empty socket buffer.
     let sent = tcp.write_all(response.as_bytes()).await;
     TlsFailure("the client does not speak TLS; let it use https://".to_owned(), sent.ok().map(|()| tcp))
 }

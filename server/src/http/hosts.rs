@@ -1,12 +1,12 @@
-//! Refuses requests that a web page may have made a browser send.
+//! Protection against CSRF and DNS rebinding: rejects requests that a web page may have made a browser send.
 //!
-//! Without authentication, a client that can reach a node may do everything, and any page that the user visits can make a browser
-//! send requests. So a page of another origin may not change anything, and a browser may use only known host names for the node: the
-//! owner of `evil.example` could point that name to the node, and a page of that host could then read from it (DNS rebinding).
+//! Without authentication, a client that can reach a node may do everything, and any page that the user visits can make
+//! a browser send requests. So a page of another origin may not change anything, and a browser may use only known host
+//! names: the owner of `evil.example` could point that name to the node, and its pages could then read from it.
 //!
-//! A page can suppress every header that identifies a browser. So where loopback is the only protection, the host is checked for all
-//! clients but those of gRPC. Elsewhere it is checked only for recognisable browsers, and the names of services, load balancers and
-//! proxies need not be listed.
+//! A page can suppress every header that identifies a browser. So where loopback is the only protection, the host is
+//! checked for all clients except gRPC clients. Elsewhere it is checked only for recognisable browsers, and the names
+//! of services, load balancers and proxies need not be listed.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -34,7 +34,7 @@ pub(crate) struct HostPolicy {
     tls: Option<ServerTls>,
 }
 
-/// Tells whether the store requires authentication. It does not until it has a source. Clones share the source.
+/// Reports whether the store requires authentication; `false` until a source is set. Clones share the source.
 #[derive(Clone, Default)]
 pub(crate) struct AuthRequired(Arc<OnceLock<Box<dyn Fn() -> bool + Send + Sync>>>);
 
@@ -59,13 +59,13 @@ impl HostPolicy {
         Self { own, allowed, auth, is_loopback: false, tls: None }
     }
 
-    /// The rules for one listener. One for monitoring never requires authentication.
+    /// The policy for one listener. A monitoring listener never requires authentication.
     pub(super) fn for_listener(&self, is_loopback: bool, tls: Option<ServerTls>, is_monitoring: bool) -> Self {
         let auth = if is_monitoring { AuthRequired::default() } else { self.auth.clone() };
         Self { auth, is_loopback, tls, ..self.clone() }
     }
 
-    /// Returns an error for a request that another site may have made a browser send, or whose host is not clear.
+    /// Rejects a request that another site may have made a browser send, or whose host is ambiguous.
     pub(crate) fn check<B>(&self, request: &Request<B>) -> Result<(), Problem> {
         check_host(request)?;
         let headers = request.headers();
@@ -136,12 +136,12 @@ fn is_safe<B>(request: &Request<B>) -> bool {
     matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS)
 }
 
-/// The responses to probes have no secrets, and some monitors that send them call themselves Mozilla.
+/// Probe responses contain no secrets, and some monitors identify as Mozilla.
 fn is_probe<B>(request: &Request<B>) -> bool {
     is_safe(request) && matches!(request.uri().path(), "/livez" | "/readyz" | "/healthz" | "/health")
 }
 
-/// A page can set the content type. But browsers speak HTTP/2 only over TLS, and send `ClientOrigin` with every `POST`.
+/// A page can set the content type. But browsers speak HTTP/2 only over TLS, and send `Origin` with every `POST`.
 fn is_grpc<B>(request: &Request<B>) -> bool {
     let content_type = request.headers().get(header::CONTENT_TYPE);
     let rest = content_type.and_then(|value| value.as_bytes().strip_prefix(b"application/grpc"));
@@ -150,7 +150,7 @@ fn is_grpc<B>(request: &Request<B>) -> bool {
         && rest.is_some_and(|rest| matches!(rest.first(), None | Some(b'+' | b';')))
 }
 
-/// Whether a request has headers that only browsers send. PowerShell calls itself Mozilla, too, and is no browser.
+/// Whether a request has headers that only browsers send. PowerShell identifies as Mozilla, but is not a browser.
 fn is_browser(headers: &HeaderMap) -> bool {
     let agent = headers.get(header::USER_AGENT).map_or(&b""[..], |agent| agent.as_bytes());
     let is_shell = || agent.windows(10).any(|word| word == b"PowerShell");
@@ -300,7 +300,7 @@ mod tests {
             for method in ["PUT", "POST", "DELETE", "PATCH"] {
                 assert_eq!(check(method, "localhost:8080", &[BROWSER, (name, value)]), may, "{method} {name}: {value}");
             }
-            // Reads are allowed: a browser shows the answer to no page of another origin.
+            // Reads are allowed: a browser does not show the response to a page of another origin.
             assert!(check("GET", "localhost:8080", &[BROWSER, (name, value)]));
         }
     }

@@ -1,7 +1,7 @@
-//! Requests that are not valid HTTP/1.1.
+//! Error responses for requests that are not valid HTTP/1.1.
 //!
-//! hyper answers a head that it cannot parse by itself, without a body, and has no hook for that. So the [`TrackedSocket`] withholds that
-//! answer. When hyper has ended with its error, a problem that names the cause is sent in its place.
+//! hyper responds to an unparsable head by itself, without a body, and has no hook for that. So [`TrackedSocket`]
+//! withholds that response. Once hyper has returned its error, a problem that names the cause is sent instead.
 
 use std::io;
 use std::time::SystemTime;
@@ -14,10 +14,10 @@ use tokio::io::AsyncWriteExt;
 use super::connection::TrackedSocket;
 use crate::api::problem::{Outcome, Problem, ProblemType};
 
-/// Longest head of a request, and most bytes of a body that are read at once.
+/// The maximum size of a request head, and the most body bytes read at once.
 pub(super) const BUFFER_BYTES_MAX: usize = 64 << 10;
 
-/// A word in hyper's error, which has no kinds to match, and what to tell the client. The first row that fits counts.
+/// A word in hyper's error, which has no kinds to match, and the detail for the client. The first match wins.
 const CAUSES: [(&str, &str); 6] = [
     ("method", "the request does not start with a method such as GET; this port is without TLS, so use http:// URLs"),
     (
@@ -30,7 +30,7 @@ const CAUSES: [(&str, &str); 6] = [
     ("header", "a header is malformed; write each on one line as Name: value, with no space before the colon"),
 ];
 
-/// Refuses a request that does not name exactly one host (RFC 9112 §3.2): a proxy and the node could take it for different requests.
+/// Rejects a request without exactly one host (RFC 9112 §3.2): a proxy and the node could interpret it differently.
 pub(super) fn check_host<B>(request: &Request<B>) -> Result<(), Problem> {
     let mut hosts = request.headers().get_all(header::HOST).into_iter();
     let detail = match (hosts.next(), hosts.next()) {
@@ -42,19 +42,19 @@ pub(super) fn check_host<B>(request: &Request<B>) -> Result<(), Problem> {
     Err(Problem::invalid(detail))
 }
 
-/// Probes of load balancers are often written by hand, and a node must not count as dead for that.
+/// Load balancers' probes are often written by hand, and must not make a node appear dead.
 fn is_probe<B>(request: &Request<B>) -> bool {
     let first = request.uri().path().split('/').nth(1);
     matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS)
         && matches!(first, Some("" | "livez" | "readyz" | "healthz" | "health"))
 }
 
-/// Answers in the place of hyper, which has ended with `error`, and has left `unread` in its buffer. Then closes the connection.
+/// Responds in place of hyper, which failed with `error` and left `unread` in its buffer. Then closes the connection.
 pub(super) async fn respond(stream: &mut TrackedSocket, error: &hyper::Error, unread: &[u8]) -> io::Result<()> {
     if !stream.take_suppressed() {
         return Ok(());
     }
-    // The method is not known any more.
+    // The method is no longer known.
     let (head, body) = problem(error, unread).with_outcome(Outcome::NotApplied).into_response().into_parts();
     let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
     let (status, date, length) = (head.status, httpdate::fmt_http_date(SystemTime::now()), body.len());

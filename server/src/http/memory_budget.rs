@@ -1,19 +1,19 @@
-//! The memory of clients: for each connection, for each address, and for all.
+//! Memory budgets for clients: per connection, per IP address, and global.
 //!
-//! Each [`BudgetKind`] has its own limit, so that long listings make no write fail. An address gets two thirds of what the others leave: one that
-//! is alone gets the limit, and there is always something left for the next. One connection gets half of the limit at most, and a little even
-//! beyond that, until its address or all together have much more: a modest client is served whatever a few others do.
+//! Each [`BudgetKind`] has its own limit, so that long listings make no write fail. An address may hold `limit - 2/3 *
+//! others`: alone it gets the whole limit, and something is always left for the next. A connection gets at most half of
+//! the limit, and a small guaranteed amount until its address or the total is far above the limit.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use crate::service::memory::MemoryShares;
 
-/// A message of this size is not counted: the price of its stream includes it.
+/// A message up to this size is not charged: the charge for its stream covers it.
 pub(super) const SMALL_BYTES: usize = 4 << 10;
-/// What a connection may hold for each use even if the node has nothing left.
+/// What a connection may hold of each kind even if the budget is exhausted.
 const GUARANTEED_BYTES: usize = 128 << 10;
-/// A larger message counts as this much, and as no more than one connection gets. Otherwise it would exclude all others while it is read.
+/// The cap on one charge, as is half the limit. A larger message would exclude all others while it is read.
 const CHARGE_BYTES_MAX: usize = 32 << 20;
 
 /// What memory is held for.
@@ -21,11 +21,11 @@ const CHARGE_BYTES_MAX: usize = 32 << 20;
 pub(super) enum BudgetKind {
     /// Open streams, with their heads.
     Streams,
-    /// Messages that arrive, or are worked on.
+    /// Messages that are arriving or being processed.
     Requests,
-    /// Messages that the client has not taken yet.
+    /// Messages that the client has not read yet.
     Responses,
-    /// Heads, bodies and answers of HTTP/1.1, where a connection holds one at a time.
+    /// HTTP/1.1 heads, bodies and responses, of which a connection holds one at a time.
     Http1,
 }
 
@@ -33,7 +33,7 @@ pub(super) enum BudgetKind {
 #[derive(Debug)]
 pub(super) struct GlobalBudget {
     pub(super) used: UsedBytes,
-    /// For one address, by use. All together may have twice as much; for answers, three times.
+    /// Per address, by kind. The total may be twice as much; for responses, three times.
     bytes_max: [usize; 4],
 }
 
@@ -61,10 +61,11 @@ impl Default for GlobalBudget {
     }
 }
 
-/// An address that holds no more than this for [`BudgetKind::Http1`] has twice the limit. So it takes about fifty others to keep it out, not five.
+/// An address that holds at most this for [`BudgetKind::Http1`] gets twice the limit, so locking it out takes about
+/// fifty other addresses instead of five.
 const GUARANTEED_PER_IP_BYTES: usize = 2 << 20;
 
-/// Bytes for each use. Threads that claim at the same moment may each pass a limit by one claim.
+/// Bytes by kind. Concurrent threads may each exceed a limit by one charge.
 #[derive(Debug, Default)]
 pub(super) struct UsedBytes([AtomicUsize; 4]);
 
@@ -87,22 +88,22 @@ impl MemoryBudget {
         Arc::new(Self { own: UsedBytes::default(), per_ip, global })
     }
 
-    /// Whether the connection may hold this much more.
+    /// Whether the connection may hold `bytes` more.
     pub(super) fn has_capacity(&self, kind: BudgetKind, bytes: usize) -> bool {
         self.is_within(kind, bytes, self.global.bytes_max(kind))
     }
 
-    /// `None` if there is no room.
+    /// `None` if the budget is exhausted.
     pub(super) fn try_charge(self: &Arc<Self>, kind: BudgetKind, bytes: usize) -> Option<Charge> {
         self.has_capacity(kind, bytes).then(|| self.charge(kind, bytes))
     }
 
-    /// For a piece of an endless stream, which a refusal would end: twice the usual limits hold.
+    /// For a piece of an endless stream, which a rejection would end: twice the usual limits apply.
     pub(super) fn overcommit(self: &Arc<Self>, kind: BudgetKind, bytes: usize) -> Option<Charge> {
         self.is_within(kind, bytes, 2 * self.global.bytes_max(kind)).then(|| self.charge(kind, bytes))
     }
 
-    /// Takes so many more bytes for [`BudgetKind::Http1`], if all of them fit. They count until [`MemoryBudget::release`].
+    /// Reserves `bytes` more for [`BudgetKind::Http1`], if they all fit, until [`MemoryBudget::release`].
     pub(super) fn reserve(&self, bytes: usize) -> bool {
         let is_modest = self.per_ip.bytes(BudgetKind::Http1).saturating_add(bytes) <= GUARANTEED_PER_IP_BYTES;
         let bytes_max = self.global.bytes_max(BudgetKind::Http1) * if is_modest { 2 } else { 1 };
@@ -118,13 +119,13 @@ impl MemoryBudget {
     }
 
     pub(super) fn release(&self) {
-        // It is nearly always 0.
+        // The reservation is nearly always 0.
         if let bytes @ 1.. = self.reserved() {
             self.subtract(BudgetKind::Http1, bytes);
         }
     }
 
-    /// What counts against the limit for this address: its own bytes, and two thirds of those of the others.
+    /// What counts against this address's limit: its own bytes, and two thirds of the others'.
     fn load(&self, kind: BudgetKind) -> usize {
         (self.per_ip.bytes(kind) + 2 * self.global.used.bytes(kind)) / 3
     }
@@ -158,7 +159,7 @@ impl MemoryBudget {
     }
 }
 
-/// Bytes that count until this is dropped.
+/// Bytes that are charged until this is dropped.
 #[derive(Debug)]
 pub(super) struct Charge {
     budget: Arc<MemoryBudget>,

@@ -1,4 +1,4 @@
-//! The body of a request whose messages count in an [`MemoryBudget`], and must arrive in time.
+//! A request body whose messages are charged to a [`MemoryBudget`], and must arrive in time.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
@@ -18,26 +18,25 @@ use super::framing::MessageFraming;
 use super::memory_budget::{BudgetKind, Charge, MemoryBudget, SMALL_BYTES};
 use crate::api::problem::BodyReadError;
 
-/// In this time a message must be complete, or [`PROGRESS_BYTES`] more of it must arrive.
+/// Within this time a message must be complete, or [`PROGRESS_BYTES`] more of it must arrive.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 const PROGRESS_BYTES: usize = 512 << 10;
 const TOO_SLOW: &str = "the rest of the request has not arrived within 30 s; send it again";
 
-/// What a body has claimed. It may be kept longer than the body, as the message is.
+/// A body's charge. Like the message, it may outlive the body.
 pub(super) type SharedCharge = Arc<Mutex<Option<Charge>>>;
 
-/// See the [module](self).
 pub(super) struct MeteredBody<B> {
     body: B,
     call: CallInfo,
     framing: MessageFraming,
     budget: Arc<MemoryBudget>,
     charged: SharedCharge,
-    /// Messages up to this length need no further claim.
+    /// Messages up to this length need no further charge.
     allowed: usize,
     /// Only a request that the node has to wait for gets a timer.
     deadline: Option<Pin<Box<Sleep>>>,
-    /// Bytes that have arrived since the deadline was last put off.
+    /// Bytes received since the deadline was last extended.
     received: usize,
 }
 

@@ -1,21 +1,21 @@
-//! The HTTP server. It limits the number of clients, the memory that they use, and the time that they keep the node waiting.
+//! The HTTP server. It limits the number of clients, their memory, and how long they keep the node waiting.
 //!
 //! ```text
-//! accept ─► a place, perhaps that of another client ─► TLS ─► hyper over a TrackedSocket ─► answer ─► Router
-//!           (places.rs)                      (handshake.rs)   (connection.rs)        (answer.rs)
+//! accept ─► permit, perhaps by eviction ─► TLS ─────────► hyper over a TrackedSocket ─► respond ─► Router
+//!           connection_limit.rs            handshake.rs   connection.rs                 respond.rs
 //! ```
 //!
-//! Every connection keeps its state in a few atomic numbers ([`ConnState`]). Once a second all connections are checked: one
-//! whose client neither sends nor reads when it should is closed. No request has a timer of its own.
+//! Each connection keeps its state in a few atomics ([`ConnState`]). All connections are checked once a second, and one
+//! whose client neither sends nor reads when it should is closed. No request has its own timer.
 //!
-//! A node that can open no more files cannot write its log, and stops. So some files are kept from clients. Memory is limited,
-//! too: requests that are not complete yet, and answers that are not read yet, count in [accounts](account). Places, handshakes and
-//! memory are shared so that one [address](source) may use what nobody else needs, and cannot take what others do.
+//! A node that runs out of file descriptors cannot write its WAL, and stops, so some are withheld from clients.
+//! Incomplete requests and unread responses are charged to a [memory budget](memory_budget). Connections, handshakes
+//! and memory are shared so that one [IP address](per_ip) may use what is idle, but cannot starve others.
 //!
-//! Watches and locks [last](CallInfo) as long as their clients want. They end when the client goes, and at once when the server stops.
+//! Watches and locks are [long-lived](CallInfo). They end when the client disconnects, and at once on shutdown.
 //!
-//! A server that stops answers every client that believes to be connected. Each answer says that the connection closes then. A
-//! connection without a request stays open for a moment: its client may be sending one.
+//! On graceful shutdown, every connected client gets a response, which announces that the connection closes. An idle
+//! connection stays open briefly, because its client may be sending a request.
 
 mod call;
 mod connection;
@@ -64,26 +64,26 @@ use crate::observability::request_log::{RequestLog, TrackedConnection};
 use crate::service::memory::MemoryShares;
 use crate::service::origin::ClientOrigin;
 
-/// Most clients at a time, even if the process may open more files.
+/// The most concurrent clients, even if the process may open more files.
 const CONNECTIONS_MAX: u64 = 10_000;
-/// What the buffers of a connection count against the memory limit.
+/// What a connection's buffers count against the memory limit.
 const CONNECTION_BYTES: usize = 48 << 10;
-/// Open files that are not for clients: segments of the log, stores, peers.
+/// File descriptors withheld from clients: for WAL segments, stores and peers.
 const RESERVED_FDS: u64 = 512;
-/// Time between two checks of all connections. [`ConnState`] counts these checks as seconds.
+/// The interval between checks of all connections. [`ConnState`] counts these checks as seconds.
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
-/// How long to wait after an accept that failed. The usual reason is a lack of files or memory.
+/// The delay after a failed accept. The usual cause is a lack of file descriptors or memory.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_secs(1);
-/// How long a server that stops accepts clients that come faster than it can serve them.
+/// How long a stopping server keeps accepting from a backlog that does not run empty.
 const BACKLOG_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long requests under way may take when the server stops.
+/// How long requests in flight may take during shutdown.
 pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// After this part of [`DRAIN_TIMEOUT`], requests that are still arriving are refused, so that there is time for the answer.
+/// After this part of [`DRAIN_TIMEOUT`], requests still arriving are rejected, to leave time for the response.
 const DRAIN_READ_TIMEOUT: Duration = Duration::from_secs(8);
-/// Time between two checks of the connections of a server that stops.
+/// The interval between checks of the connections during shutdown.
 const DRAIN_TICK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// All connected clients, at all addresses.
+/// The connections of all listeners.
 pub(crate) struct HttpServer {
     limit: Arc<ConnectionLimit>,
     handshakes: HandshakeLimiter,
@@ -92,14 +92,14 @@ pub(crate) struct HttpServer {
 }
 
 impl HttpServer {
-    /// Asks for as many open files as [`CONNECTIONS_MAX`] clients need, and makes room for as many clients as it gets files
-    /// and memory for.
+    /// Raises the file descriptor limit for [`CONNECTIONS_MAX`] clients, and admits as many as the descriptors and the
+    /// memory allow.
     pub(crate) fn new(hosts: HostPolicy, request_log: Arc<RequestLog>, memory: MemoryShares) -> Arc<Self> {
         let wanted = CONNECTIONS_MAX + RESERVED_FDS;
         let limit = getrlimit(Resource::Nofile);
         let attainable = limit.maximum.unwrap_or(wanted).min(wanted);
         if limit.current.is_some_and(|current| current < attainable) {
-            // If this fails, there are fewer places.
+            // If this fails, the connection limit is lower.
             let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(attainable), maximum: limit.maximum });
         }
         let files = getrlimit(Resource::Nofile).current.unwrap_or(wanted);
@@ -111,7 +111,7 @@ impl HttpServer {
         Arc::new(Self { limit, handshakes: HandshakeLimiter::new(), hosts, request_log })
     }
 
-    /// Checks all connections, again and again. Time in which the process itself does not run is not counted.
+    /// Checks all connections periodically. Time during which the process is paused does not count.
     pub(crate) async fn run_ticker(self: Arc<Self>) {
         loop {
             sleep(TICK_INTERVAL).await;
@@ -120,8 +120,8 @@ impl HttpServer {
         }
     }
 
-    /// Accepts clients until `stopping` ends, and returns when the connected clients have their answers, after [`DRAIN_TIMEOUT`] at the
-    /// latest. Each request goes to the router that `routes` returns then.
+    /// Accepts clients until `stopping` completes, then drains them for at most [`DRAIN_TIMEOUT`]. Each request goes to
+    /// the router that `routes` returns at that time.
     pub(crate) async fn serve(
         self: Arc<Self>,
         listener: TcpListener,
@@ -166,7 +166,7 @@ impl HttpServer {
         }
     }
 
-    /// The task of a connection. The first bytes tell its protocol, also if ALPN has named one.
+    /// The task of a connection. The first bytes determine the protocol, even if ALPN has named one.
     async fn serve_connection(
         self: Arc<Self>,
         tcp: TcpStream,
@@ -190,7 +190,7 @@ impl HttpServer {
         };
         let certificate_name = socket.certificate_name.take();
         let origin = ClientOrigin { address: Some(permit.address.ip().to_canonical()), certificate_name };
-        // In boxes, so that a connection needs no memory for them while it says nothing.
+        // Boxed, so that a connection needs no memory for these futures before it sends anything.
         match is_http2 {
             true => Box::pin(http2::serve(socket, connection, &hosts, &tracked, &origin, routes)).await,
             false => Box::pin(serve_http1(socket, connection, &hosts, &tracked, &origin, routes)).await,
@@ -198,7 +198,7 @@ impl HttpServer {
     }
 }
 
-/// How many clients there may be if the process may open `files` files.
+/// The connection limit for a process that may open `files` files.
 fn connections_for_fds(files: u64) -> u64 {
     files.saturating_sub(RESERVED_FDS).max(files / 4).clamp(1, CONNECTIONS_MAX)
 }
@@ -220,14 +220,14 @@ async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
     }
 }
 
-/// Whether an accept failed because the client had closed the connection before.
+/// Whether an accept failed because the client had already closed the connection.
 fn is_client_error(error: &io::Error) -> bool {
     use ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset};
     matches!(error.kind(), ConnectionAborted | ConnectionRefused | ConnectionReset)
 }
 
-/// The next connection that the system has accepted. If there is none, closes the listener: nothing comes between the two, so that
-/// hardly any client is cut off that believes to be connected.
+/// The next connection in the backlog. If there is none, closes the listener immediately, so that almost no client that
+/// considers itself connected is cut off.
 fn next_or_close(listener: &mut Option<std::net::TcpListener>) -> Option<(TcpStream, SocketAddr)> {
     loop {
         let served = |(stream, address): (std::net::TcpStream, _)| {
@@ -238,7 +238,7 @@ fn next_or_close(listener: &mut Option<std::net::TcpListener>) -> Option<(TcpStr
         match listener.as_ref()?.accept().and_then(served) {
             Ok(accepted) => return Some(accepted),
             Err(error) if is_client_error(&error) => {}
-            // There are no more of them, or no more files.
+            // The backlog is empty, or the file descriptors are exhausted.
             Err(_) => *listener = None,
         }
     }
@@ -260,12 +260,12 @@ async fn serve_http1(
     });
     let io = TokioIo::new(TrackedSocket::new(stream, connection.clone(), tracked.counters()));
     let mut http = http1::Builder::new();
-    // A client that has shut down its sending side may still wait for the answer, above all to a write.
+    // A client that has half-closed may still wait for the response, especially to a write.
     http.max_buf_size(BUFFER_BYTES_MAX).half_close(true);
     let mut serving = http.serve_connection(io, service);
     let mut finishing = false;
     let served = poll_fn(|cx| {
-        // This comes first: a request that has arrived is answered.
+        // Poll first, so that a request that has arrived gets its response.
         let served = Pin::new(&mut serving).poll(cx);
         if served.is_ready() || finishing || !connection.should_close() {
             return served;
@@ -274,7 +274,7 @@ async fn serve_http1(
         Pin::new(&mut serving).graceful_shutdown();
         Pin::new(&mut serving).poll(cx)
     });
-    // Errors of the connection are not logged: only its client needs to know them.
+    // Connection errors are not logged: they concern only the client.
     if let Some(Err(error)) = connection.unless(CloseMode::Abort, served).await {
         let http1::Parts { mut io, read_buf, .. } = serving.into_parts();
         connection.unless(CloseMode::Abort, Box::pin(malformed::respond(io.inner_mut(), &error, &read_buf))).await;

@@ -1,4 +1,4 @@
-//! What all connections from one address have in common.
+//! The state that all connections from one IP address share, for per-IP limits.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -11,16 +11,15 @@ use tokio::sync::Semaphore;
 use super::memory_budget::UsedBytes;
 use crate::service::origin::network_of;
 
-/// So many handshakes of an address may be under way whatever the others do.
+/// The concurrent handshakes guaranteed to each address.
 const HANDSHAKES_PER_IP: usize = 8;
-/// So many of them may stand in the common queue for the processor.
+/// How many of an address's handshakes may be in the shared queue for the CPU.
 const CPU_PERMITS_PER_IP: usize = 2;
 
-/// See the [module](self).
 #[derive(Debug)]
 pub(super) struct IpState {
     connections: AtomicUsize,
-    /// The sum of their accounts.
+    /// The sum of the connections' memory budgets.
     pub(super) used: Arc<UsedBytes>,
     pub(super) handshakes: Semaphore,
     pub(super) cpu_permits: Semaphore,

@@ -1,4 +1,4 @@
-//! One request and its answer: checks that the request is allowed, and limits the memory for both.
+//! Handles one HTTP/1.1 request: checks the host policy, and limits the memory of the request and the response.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -23,7 +23,7 @@ use crate::api::problem::BodyReadError;
 use crate::observability::request_log::body_arrived;
 use crate::service::memory::PoolPressure;
 
-/// Returns the answer of the router, or an error if a browser may not send the request, or if too much memory is in use.
+/// Returns the router's response, or an error if the host policy rejects the request or memory is exhausted.
 pub(super) async fn respond(
     connection: &Arc<ConnState>,
     hosts: &HostPolicy,
@@ -37,7 +37,7 @@ pub(super) async fn respond(
     let request = request.map(|body| request_body(connection, call, body));
     let response = match hosts.check(&request) {
         Ok(()) if call.is_long_lived => {
-            // A new instruction wakes this task.
+            // A change of the close mode wakes this task.
             let interrupted =
                 poll_fn(|_| if is_interrupted(connection, call) { Poll::Ready(()) } else { Poll::Pending });
             tokio::select! {
@@ -55,12 +55,12 @@ pub(super) async fn respond(
     connection.release();
     let (mut response, phase) = charge_response(connection, call, response);
     if connection.is_unread() {
-        // hyper sees now that the body is not read. It reads the rest if that has arrived, and else says in the answer that
-        // it will close the connection.
+        // Let hyper notice the unread body. It drains the rest if that has arrived, and otherwise announces in the
+        // response that it will close the connection.
         tokio::task::yield_now().await;
     }
     if connection.close_mode() != CloseMode::KeepOpen {
-        // hyper closes the connection after this answer. An HTTP/1.0 client would otherwise be told to keep it, too.
+        // hyper closes the connection after this response. An HTTP/1.0 client would otherwise be sent keep-alive.
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         *response.version_mut() = version;
     }
@@ -68,7 +68,7 @@ pub(super) async fn respond(
     Ok(response)
 }
 
-/// Whether a request that has no end of its own must go on elsewhere.
+/// Whether a long-lived request must continue on another connection.
 fn is_interrupted(connection: &ConnState, call: CallInfo) -> bool {
     call.is_long_lived && connection.close_mode() != CloseMode::KeepOpen
 }
@@ -84,7 +84,7 @@ fn request_body(connection: &Arc<ConnState>, call: CallInfo, body: Incoming) -> 
     }
 }
 
-/// Counts the memory of an answer, and says how it is sent.
+/// Charges a response's memory, and returns the phase in which it is sent.
 fn charge_response(connection: &Arc<ConnState>, call: CallInfo, response: Response) -> (Response, ConnPhase) {
     let Some(Ok(bytes)) = response.body().size_hint().exact().map(usize::try_from) else {
         let response =
@@ -107,7 +107,7 @@ fn charge_response(connection: &Arc<ConnState>, call: CallInfo, response: Respon
     (counted.unwrap_or_else(|| call.response_dropped()), ConnPhase::Responding)
 }
 
-/// Bytes that count until hyper has written them.
+/// Bytes that are charged until hyper has written them.
 struct ChargedBytes {
     bytes: Bytes,
     _charge: Arc<Charge>,
@@ -125,7 +125,7 @@ impl AsRef<[u8]> for ChargedBytes {
     }
 }
 
-/// The body of a request. It is read only when the budget has room for it.
+/// A request body that is read only while the budget has capacity for it.
 struct RequestBody {
     body: Incoming,
     connection: Arc<ConnState>,
@@ -144,7 +144,7 @@ impl HttpBody for RequestBody {
             return Poll::Ready(Some(Err(self.call.body_error(BodyReadError::Stopping))));
         }
         let announced = usize::try_from(self.body.size_hint().lower()).unwrap_or(usize::MAX);
-        // A series of messages is metered instead.
+        // A stream of messages is metered instead.
         if !self.call.is_duplex && !self.connection.reserve(self.bytes.saturating_add(announced)) {
             return Poll::Ready(Some(Err(self.call.body_error(BodyReadError::Overloaded))));
         }
@@ -177,9 +177,9 @@ impl Drop for RequestBody {
     }
 }
 
-/// An answer that is generated while the client reads it.
+/// A response that is generated while the client reads it.
 struct StreamingBody {
-    /// `None` when it was broken off.
+    /// `None` once aborted.
     body: Option<Body>,
     connection: Arc<ConnState>,
     call: CallInfo,

@@ -1,4 +1,4 @@
-//! The bytes of a client, with TLS or without.
+//! A client's byte stream, with or without TLS.
 
 use std::io::{self, ErrorKind, IoSlice};
 use std::pin::Pin;
@@ -11,11 +11,11 @@ use tokio_rustls::server::TlsStream;
 
 pub(super) type IoPoll<T> = Poll<io::Result<T>>;
 
-/// See the [module](self). What is written may wait in it until it is flushed.
+/// Written data may stay buffered until it is flushed.
 #[derive(Debug)]
 pub(super) struct ClientSocket {
     layer: SocketLayer,
-    /// Bytes that were looked at, and are still to be read.
+    /// Bytes that were peeked at, and are still to be read.
     peeked: Vec<u8>,
     /// The user that the client's certificate names.
     pub(super) certificate_name: Option<Arc<str>>,
@@ -36,7 +36,7 @@ impl ClientSocket {
         Self { layer: SocketLayer::Tls(Box::new(stream)), peeked: Vec::new(), certificate_name }
     }
 
-    /// What is below TLS.
+    /// The underlying TCP stream.
     pub(super) fn tcp(&mut self) -> &mut TcpStream {
         match &mut self.layer {
             SocketLayer::Plain(stream) => stream,
@@ -44,7 +44,7 @@ impl ClientSocket {
         }
     }
 
-    /// Whether the client begins with these bytes. It waits only as long as that is open, and what it reads is read again.
+    /// Whether the stream starts with `bytes`. Waits only while that is undecided, and consumes nothing.
     pub(super) async fn starts_with<const N: usize>(&mut self, bytes: &[u8; N]) -> io::Result<bool> {
         let (mut first, mut len) = ([0; N], 0);
         while len < N && bytes.starts_with(&first[..len]) {
@@ -80,7 +80,7 @@ impl AsyncRead for ClientSocket {
         };
         match polled {
             Poll::Pending if ahead > 0 => Poll::Ready(Ok(())),
-            // Many clients close their side without telling TLS, and wait for the answer. HTTP itself shows whether a request is whole.
+            // Many clients half-close without `close_notify`, and await the response. HTTP detects truncation itself.
             Poll::Ready(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
             polled => polled,
         }
@@ -110,7 +110,7 @@ impl AsyncWrite for ClientSocket {
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> IoPoll<()> {
         ready!(self.as_mut().poll_flush(cx))?;
         match self.writer().poll_shutdown(cx) {
-            // Only the last word of TLS has no room. It is not worth waiting for a client that does not read.
+            // Only `close_notify` is blocked. It is not worth waiting for a client that does not read.
             Poll::Pending => Pin::new(self.tcp()).poll_shutdown(cx),
             ended => ended,
         }

@@ -1,4 +1,4 @@
-//! Decodes large requests and encodes large responses: on a thread, and in memory that is reserved for that.
+//! Decodes large requests and encodes large responses on a blocking thread, within reserved memory.
 
 use std::time::Duration;
 
@@ -10,23 +10,23 @@ use quorate::{Bytes, Reason};
 use super::memory::{PoolPressure, Reserved};
 use super::{Error, Result, Store};
 
-/// A request that takes no more than this when it is decoded needs no reservation: the price of its stream includes that.
+/// A decoded request up to this size needs no reservation: the charge for its stream covers it.
 const UNRESERVED_BYTES: usize = 8 << 10;
-/// A request that takes more is decoded on a thread, and a response with a larger reservation is encoded on one.
+/// A larger request is decoded on a thread, and a response with a larger reservation is encoded on one.
 const INLINE_BYTES: usize = 1 << 20;
-/// The result of a short scan has no reservation. It is encoded at once: while it waited for a thread, nothing would count its memory.
+/// A short scan's result has no reservation. It is encoded inline: waiting for a thread, its memory would be uncounted.
 const UNRESERVED_INLINE_BYTES: usize = 8 << 20;
-/// So long a request waits for memory.
+/// How long a request waits for memory.
 const MEMORY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// About the memory that the objects and lists of a JSON text take when it is parsed, beside its strings.
+/// Estimates the memory that the objects and arrays of a JSON text take once parsed, excluding strings.
 pub(crate) fn json_structure_bytes(text: &[u8]) -> usize {
     let count = |mark: u8| text.iter().filter(|byte| **byte == mark).count();
     768 * count(b'{') + 160 * count(b'[') + 96 * count(b',')
 }
 
 impl<P: Platform> Store<P> {
-    /// Decodes a request that takes about so many bytes then.
+    /// Decodes a request whose decoded size is about `bytes`.
     pub(crate) async fn decode<T: Send + 'static>(
         &self,
         bytes: usize,
@@ -48,7 +48,6 @@ impl<P: Platform> Store<P> {
     }
 }
 
-/// An encoded response.
 pub(crate) struct EncodedResponse {
     pub(crate) bytes: Bytes,
     /// `None` if no memory is reserved for the response.
@@ -69,7 +68,7 @@ impl EncodedResponse {
         let encode = move || match memory {
             None => Self { bytes: encode(&value, Vec::new()).into(), pressure: None },
             Some(mut memory) => {
-                // A buffer that grows would be in memory twice. What is not written of this one takes none.
+                // A growing buffer would be in memory twice. Unwritten capacity uses no resident memory.
                 let bytes = encode(&value, Vec::with_capacity(memory.bytes() / 5 * 3));
                 drop(value);
                 memory.shrink(bytes.len());
@@ -84,7 +83,7 @@ impl EncodedResponse {
         encoded.map_err(|error| Error::Internal(format!("the response could not be encoded: {error}")))
     }
 
-    /// The response that `respond` makes of the bytes.
+    /// Builds the HTTP response from the encoded bytes.
     pub(crate) fn respond(self, respond: impl FnOnce(Bytes) -> Response) -> Response {
         let mut response = respond(self.bytes);
         if let Some(pressure) = self.pressure {

@@ -1,4 +1,4 @@
-//! Why an operation failed.
+//! The service's errors. The REST API maps them to problem types, and etcd's API to gRPC statuses.
 
 use quorate::{MemberError, ReadError, Reason, WriteError};
 use quorate_kv::auth::{AuthAdminError, PermissionError};
@@ -7,59 +7,59 @@ use quorate_kv::{KvError, Malformed};
 /// The result of a service operation.
 pub(super) type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// See the module.
+/// Why an operation failed, and whether it may have been applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Error {
-    /// The store refused it. Nothing was changed, and nothing would be the next time.
+    /// The state machine rejected the request. Nothing changed, and a retry would fail too.
     #[error(transparent)]
     Kv(#[from] KvError),
-    /// The history does not go back to the revision of a read.
+    /// The revision of a read is older than the MVCC history.
     #[error("{}", KvError::Compacted)]
     Compacted { oldest: u64 },
-    /// Its idempotency key is that of another write, or it was applied and its response is too large. A retry is of no use.
+    /// The idempotency key belongs to another write, or the write's response was dropped. A retry does not help.
     #[error(transparent)]
     Idempotency(#[from] IdempotencyError),
-    /// The caller may not do it. Nothing was changed.
+    /// The caller lacks a permission. Nothing changed.
     #[error(transparent)]
     Permission(#[from] PermissionError),
-    /// The users or roles are not as it needs them. Nothing was changed.
+    /// The request conflicts with the existing users or roles. Nothing changed.
     #[error(transparent)]
     AuthAdmin(#[from] AuthAdminError),
-    /// The service refused it.
+    /// The service rejected the request.
     #[error(transparent)]
     Service(#[from] ServiceError),
-    /// The response to a read does not fit into the memory for reads.
+    /// The response to a read exceeds the memory pool for reads.
     #[error("the response exceeds {} MiB, the most that this node's memory limit allows; read in pages, or raise --memory-limit-mib", bytes_max >> 20)]
     ResponseTooLarge { bytes_max: usize },
-    /// A request does not fit into the memory for decoding. Nothing was changed.
+    /// The request exceeds the memory pool for decoding. Nothing changed.
     #[error(
         "request not applied: decoding it takes {} MiB, and this node's memory limit allows {} MiB; send fewer operations at once, or raise --memory-limit-mib",
         bytes.div_ceil(1 << 20), bytes_max >> 20
     )]
     RequestTooComplex { bytes: usize, bytes_max: usize },
-    /// It was not carried out: trying again is safe.
+    /// The request was not applied: a retry is safe.
     #[error("{0}")]
     NotApplied(Reason),
-    /// It may have been carried out.
+    /// The request may have been applied.
     #[error("{0}")]
     Unknown(Reason),
-    /// The cluster or this node cannot do it yet. It was not carried out.
+    /// The cluster or this node cannot serve the request yet. It was not applied.
     #[error("{0}")]
     NotReady(String),
-    /// This program does not do that.
+    /// This binary does not support the request.
     #[error("{0}")]
     Unsupported(&'static str),
-    /// An answer makes no sense.
+    /// An internal failure, such as a response of the wrong type.
     #[error("{0}")]
     Internal(String),
 }
 
-/// See [`Error::Repeat`].
+/// See [`Error::Idempotency`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum IdempotencyError {
     #[error("this Idempotency-Key was used for another method, URL, condition or body; give each request a new key")]
     KeyReused,
-    /// Also without an idempotency key, if the response of a transaction exceeds its limit.
+    /// Also occurs without an idempotency key, if a transaction's response exceeds its limit.
     #[error(
         "the write was applied at revision {revision}{}, but its response is too large; do not retry it, read the keys at that revision",
         branch(*succeeded)
@@ -67,12 +67,12 @@ pub(crate) enum IdempotencyError {
     ResponseDropped { revision: u64, succeeded: Option<bool> },
 }
 
-/// An error of gRPC has only its text to say this.
+/// A gRPC error can report the branch only in its text.
 fn branch(succeeded: Option<bool>) -> &'static str {
     if succeeded == Some(false) { " (a comparison failed, so the other branch ran)" } else { "" }
 }
 
-/// Why the service refuses a request, in the words that etcd's clients compare.
+/// Why the service rejects a request. etcd's clients compare most of these texts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ServiceError {
     #[error("etcdserver: given member URLs are invalid")]
@@ -126,12 +126,12 @@ pub(crate) enum ServiceError {
 }
 
 impl Error {
-    /// The error of a request, from that of a write that had to come before it.
+    /// Converts the error of a preparatory write: the request itself was not applied.
     pub(super) fn before_write(self) -> Self {
         if let Self::Unknown(reason) = self { Self::NotApplied(reason) } else { self }
     }
 
-    /// The error of a later step of a request that has written something.
+    /// Converts the error of a step that follows a write: the request may have been applied.
     pub(crate) fn after_write(self) -> Self {
         if let Self::NotApplied(reason) = self { Self::Unknown(reason) } else { self }
     }

@@ -1,4 +1,4 @@
-//! What only a real process can tell: the date, the space on its disk, and its certificates. A store without a host says nothing of them.
+//! Facts that only a real process has: wall-clock time, disk space and certificates. A store without a host omits them.
 
 use quorate::inside::Platform;
 use serde::{Deserialize, Serialize};
@@ -7,28 +7,28 @@ use super::Store;
 
 /// The machine on which a node runs.
 pub(crate) trait HostInfo: Send + Sync {
-    /// Seconds since 1970.
+    /// Unix time in seconds.
     fn now_s(&self) -> u64;
 
-    /// `None` without a data directory, or if the system does not tell. It waits for the disk.
+    /// `None` without a data directory, or if the system does not report it. Blocks on disk I/O.
     fn disk_space(&self) -> Option<VolumeSpace>;
 
-    /// None without TLS. It waits for the disk.
+    /// Empty without TLS. Blocks on disk I/O.
     fn certificates(&self) -> Vec<CertValidity>;
 
-    /// Whether the node reaches its peers by TLS.
+    /// Whether the node connects to its peers over TLS.
     fn has_peer_tls(&self) -> bool;
 }
 
-/// How long a certificate is valid, in seconds since 1970.
+/// The validity period of a certificate, in Unix seconds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CertValidity {
-    /// `client` or `peer` for what the node shows to them; with `-ca` for a CA that it trusts.
+    /// `client` or `peer` for the certificate presented to them; suffixed with `-ca` for a trusted CA.
     pub(crate) kind: String,
     pub(crate) subject: String,
     pub(crate) from_s: u64,
     pub(crate) until_s: u64,
-    /// What is wrong with its files now.
+    /// The current problem with its files, if any.
     pub(crate) problem: Option<String>,
 }
 
@@ -37,12 +37,12 @@ pub(crate) struct CertValidity {
 pub(crate) struct VolumeSpace {
     pub(crate) free_bytes: u64,
     pub(crate) total_bytes: u64,
-    /// What the directory takes, with its reserve.
+    /// The size of the directory, including its reserve.
     pub(crate) data_bytes: u64,
 }
 
 impl<P: Platform> Store<P> {
-    /// A store keeps its first host.
+    /// Only the first call has an effect.
     pub(crate) fn set_host(&self, host: impl HostInfo + 'static) {
         self.host.get_or_init(|| Box::new(host));
     }

@@ -1,4 +1,4 @@
-//! Writes that a client may send again. See [`quorate_kv::Once`].
+//! Idempotency keys, which make retries of a write safe. See [`quorate_kv::IdempotentCommand`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,10 +10,10 @@ use sha2::{Digest, Sha256};
 
 use super::error::{Error, IdempotencyError, Result};
 
-/// So much of a hash is kept.
+/// Hashes are truncated to this length.
 const HASH_BYTES: usize = 16;
 
-/// The name that a client gave its request, if it gave one. It covers one write of the store. Cheap to clone.
+/// A request's idempotency key, if it has one. It covers one write to the store. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Idempotency(Option<Arc<IdempotencyKey>>);
 
@@ -28,19 +28,19 @@ impl Idempotency {
     /// For a request without an idempotency key.
     pub(crate) const NONE: &Self = &Self(None);
 
-    /// Two requests with one `key` are the same if all of their `parts` are.
+    /// Two requests with the same `key` are identical if all their `parts` are.
     pub(crate) fn new<'a>(key: &[u8], parts: impl IntoIterator<Item = &'a [u8]>) -> Self {
         let (key, fingerprint) = (hash([key]), hash(parts));
         Self(Some(Arc::new(IdempotencyKey { key, fingerprint, is_replayed: AtomicBool::new(false) })))
     }
 
-    /// A number that is the same for all repeats of the request, and differs from that of any other.
+    /// An id that all retries of the request share, and no other request has.
     pub(super) fn request_id(&self, caller: &Caller) -> Option<u64> {
         let inner = self.0.as_ref()?;
         hash([&inner.key_of(caller)[..], &inner.fingerprint]).first_chunk().copied().map(u64::from_be_bytes)
     }
 
-    /// The key of its receipt.
+    /// The key of the request's idempotency record.
     pub(super) fn key(&self, caller: &Caller) -> Option<Bytes> {
         self.0.as_ref().map(|inner| inner.key_of(caller))
     }
@@ -49,19 +49,19 @@ impl Idempotency {
         self.0.is_some()
     }
 
-    /// Whether the write got the answer of an earlier copy.
+    /// Whether the write got the cached response of an earlier attempt.
     pub(crate) fn is_replayed(&self) -> bool {
         self.0.as_ref().is_some_and(|inner| inner.is_replayed.load(Ordering::Relaxed))
     }
 
-    /// What to propose for a command or an action.
+    /// Wraps an encoded command for proposal.
     pub(super) fn wrap(&self, write: Bytes, choice: i64, caller: &Caller) -> Bytes {
         let Some(inner) = &self.0 else { return write };
         let key = inner.key_of(caller);
         quorate_kv::IdempotentCommand { key, fingerprint: inner.fingerprint.clone(), choice, write }.into_command()
     }
 
-    /// The answer and the choice of the first copy, from the machine's response to this one.
+    /// Extracts the response and the choice of the first attempt from the state machine's response.
     pub(super) fn unwrap_reply(&self, response: Bytes, choice: i64) -> Result<(Bytes, i64)> {
         let Some(inner) = &self.0 else { return Ok((response, choice)) };
         match IdempotentResponse::from_response(&response)? {
@@ -82,7 +82,7 @@ impl Idempotency {
 }
 
 impl IdempotencyKey {
-    /// Each user has names of his own.
+    /// Idempotency keys are scoped to the user.
     fn key_of(&self, caller: &Caller) -> Bytes {
         caller.name().map_or_else(|| self.key.clone(), |user| hash([&self.key, user.as_bytes()]))
     }

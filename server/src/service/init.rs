@@ -1,4 +1,4 @@
-//! What comes before the first answer of a process: the store is that of this cluster, has its first settings, and this node knows its public id.
+//! Lazy initialization: binds the store to this cluster, proposes its initial settings, and loads the member id.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -10,11 +10,11 @@ use quorate_kv::{KvCommand, Retention, Settings};
 
 use super::{Error, Idempotency, InitialSettings, MemberTable, RequestPhase, Result, ServiceError, Store};
 
-/// So long a stale read waits for a write that this node has answered.
+/// How long a stale read waits for a write that this node has acknowledged.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl<P: Platform> Store<P> {
-    /// The state, once its history is that of this cluster. So it has a revision: 0 means "now" to clients.
+    /// Reads a state whose history belongs to this cluster. Its revision is never 0, which means "now" to clients.
     pub(crate) async fn view(&self, consistency: Consistency) -> Result<View> {
         let responded = self.last_write_index.load(Ordering::Acquire);
         let mut view = self.read_timed(consistency).await?;
@@ -30,8 +30,8 @@ impl<P: Platform> Store<P> {
         Ok(self.read_timed(consistency).await?)
     }
 
-    /// A follower passes on the leader's answer before it has applied the write. A member of etcd has applied it, and clients rely on that: a new
-    /// watch must not tell them of their last write. A node that was cut off in between goes on without it.
+    /// Waits until an acknowledged write is applied here; a follower relays the leader's response earlier. etcd's
+    /// clients expect that a new watch does not report their last write. A partitioned node stops waiting.
     pub(super) async fn wait_for_own_write(&self, index: u64) -> Result<()> {
         let _timer = self.timer(RequestPhase::ReadIndex);
         let mut applied = self.node.applied();
@@ -45,7 +45,7 @@ impl<P: Platform> Store<P> {
         })
     }
 
-    /// Refuses a request if this node is a learner in etcd's sense. Clients then ask another one.
+    /// Rejects a request if this node is a learner in etcd's sense. Clients then try another member.
     pub(crate) async fn check_not_learner(&self) -> Result<()> {
         if !self.is_initialized() || self.is_etcd_learner.load(Ordering::Acquire) {
             self.load_identity(&Box::pin(self.view(Consistency::Stale)).await?)?;
@@ -53,8 +53,8 @@ impl<P: Platform> Store<P> {
         if self.is_etcd_learner.load(Ordering::Acquire) { Err(ServiceError::Learner.into()) } else { Ok(()) }
     }
 
-    /// Before something is written that is no [`KvCommand`]: a history that was that of another cluster becomes one of this cluster. So its revisions go on
-    /// above all that clients can remember.
+    /// Takes over a history restored from another cluster, before a write that does not start a history. Revisions then
+    /// continue above any that clients remember.
     pub(super) async fn adopt_history(&self) -> Result<()> {
         if self.is_history_adopted.load(Ordering::Acquire) {
             return Ok(());
@@ -63,7 +63,7 @@ impl<P: Platform> Store<P> {
         if view.applied().is_none() {
             view = self.read_timed(Consistency::Linearizable).await?;
         }
-        // A history that begins later is one of this cluster.
+        // A history that starts later belongs to this cluster.
         if view.query(|state| quorate_kv::keeps_history(state))? && !self.is_own_cluster(&view)? {
             Box::pin(self.initialize()).await?;
         }
@@ -75,14 +75,14 @@ impl<P: Platform> Store<P> {
         self.public_id.load(Ordering::Acquire) != 0
     }
 
-    /// Says whose store this is, if it does not know that yet: after a restore it is that of another cluster.
+    /// Binds the store to this cluster, if necessary: after a restore it belongs to another one.
     pub(super) async fn initialize(&self) -> Result<()> {
         let view = self.read_timed(Consistency::Linearizable).await?;
         if self.load_identity(&view)? {
             return Ok(());
         }
         for action in self.volume_action(&view).await?.into_iter().chain(self.init_actions(&view)?) {
-            // The client's own request is not applied, whatever becomes of this one.
+            // The client's own request is not applied, whatever the outcome of this command.
             self.as_node().propose(&action, Idempotency::NONE).await.map_err(Error::before_write)?;
         }
         match self.load_identity(&self.read_timed(Consistency::Linearizable).await?)? {
@@ -91,7 +91,7 @@ impl<P: Platform> Store<P> {
         }
     }
 
-    /// A history that is about to begin gets a limit that fits the volume, unless flags give it one.
+    /// Gives a history that is about to start a size limit that fits the volume, unless flags set one.
     async fn volume_action(&self, view: &View) -> Result<Option<KvCommand>> {
         let is_new = !view.query(|state| quorate_kv::keeps_history(state))? && self.options.initial.is_none();
         if !is_new || self.host().is_none() || view.membership().machine_version() < quorate_kv::BOUNDED {
@@ -99,12 +99,12 @@ impl<P: Platform> Store<P> {
         }
         let store = self.clone();
         let space = P::Runtime::spawn_blocking(move || store.host()?.disk_space()).await.ok().flatten();
-        // Others may have filled most of a shared volume.
+        // Other processes may have filled most of a shared volume.
         let usable = space.map(|space| space.total_bytes.min(2 * (space.free_bytes + space.data_bytes)));
         Ok(usable.map(|bytes| KvCommand::SetVolumeSize { bytes }))
     }
 
-    /// Takes this node's id and role from a state, if that is complete. Returns whether it is.
+    /// Loads this node's member id and role from an initialized state. Returns whether the state is initialized.
     pub(super) fn load_identity(&self, view: &View) -> Result<bool> {
         let own = self.node.node_id();
         if !view.membership().members.contains_key(&own) || !self.init_actions(view)?.is_empty() {
@@ -123,7 +123,7 @@ impl<P: Platform> Store<P> {
         Ok(view.query(|state| quorate_kv::cluster(state) == Some(cluster))?)
     }
 
-    /// What has to be proposed.
+    /// The commands that initialization still has to propose.
     fn init_actions(&self, view: &View) -> Result<Vec<KvCommand>> {
         let mut actions = Vec::new();
         if !self.is_own_cluster(view)? {
@@ -140,7 +140,7 @@ impl<P: Platform> Store<P> {
         Ok(actions)
     }
 
-    /// With etcd, a restart with another flag changes these.
+    /// In etcd, a restart with different flags changes these settings.
     fn warn_if_flags_differ(&self, view: &View) -> Result<()> {
         if let (Some(first), (Some(settings), retention)) = (self.options.initial, stored_settings(view)?)
             && (settings, retention) != (first.settings().with_work_max(settings.work_max), first.retention)

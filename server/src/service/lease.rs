@@ -1,4 +1,4 @@
-//! Leases.
+//! Leases: grant, renewal, revocation and listing. The state machine expires them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use super::kv::ScanConsumer;
 use super::memory::Reserved;
 use super::{Error, Executed, Idempotency, Result, Store};
 
-/// What an id or a key in a list takes in memory, beside the key's bytes.
+/// The memory of a listed id or key, excluding the key's bytes.
 const ITEM_BYTES: usize = 64;
 
 /// A lease in a list.
@@ -27,7 +27,7 @@ pub(crate) struct LeaseSummary {
 /// A lease as clients see it.
 pub(crate) struct LeaseDetails {
     pub(crate) header: ResponseHeader,
-    /// The lease, and how long it still lives; `None` if there is no such lease.
+    /// The lease and its remaining time; `None` if it does not exist.
     pub(crate) lease: Option<(Lease, Duration)>,
     pub(crate) keys: Vec<Bytes>,
 }
@@ -38,7 +38,7 @@ pub(crate) fn lease_text(id: i64) -> String {
 }
 
 impl<P: Platform> Store<P> {
-    /// Makes a lease with this id, or with a new one if it is 0. Returns the revision, its id and its TTL.
+    /// Grants a lease with this id, or with a new one if `id` is 0. Returns the revision, the id and the TTL.
     pub(crate) async fn grant(&self, id: i64, ttl_s: i64, idempotency: &Idempotency) -> Result<(u64, i64, i64)> {
         let id = if id == 0 { Self::new_lease_id() } else { id };
         let Executed { revision, outcome, lease } =
@@ -47,12 +47,12 @@ impl<P: Platform> Store<P> {
         Ok((revision, lease, ttls.first().copied().unwrap_or_default()))
     }
 
-    /// Two leases get the same id once in a very long time: then the second one is refused, and nothing else happens.
+    /// A collision is very rare, and only causes the second grant to be rejected.
     pub(super) fn new_lease_id() -> i64 {
         (P::Runtime::thread_rng().next_u64() >> 1).max(1).cast_signed()
     }
 
-    /// Renews leases, and returns the time to live of each; 0 if there is no such lease.
+    /// Renews leases. Returns the revision and the TTL of each; 0 for an unknown lease.
     pub(crate) async fn renew(&self, ids: Vec<i64>, idempotency: &Idempotency) -> Result<(u64, Vec<i64>)> {
         if self.auth_enabled_hint() && self.node.machine_version() < quorate_kv::BOUNDED {
             Box::pin(self.check_renewal(ids.clone())).await?;
@@ -67,7 +67,7 @@ impl<P: Platform> Store<P> {
         Ok(self.execute(&KvCommand::LeaseRevoke { id }, idempotency).await?.revision)
     }
 
-    /// Earlier versions of the machine let every user renew every lease.
+    /// Older versions of the state machine let any user renew any lease.
     async fn check_renewal(&self, ids: Vec<i64>) -> Result<()> {
         let view = self.view(Consistency::Linearizable).await?;
         let (permissions, ids) = (self.permissions(&view)?, BTreeSet::from_iter(ids));
@@ -82,7 +82,7 @@ impl<P: Platform> Store<P> {
             if with_keys {
                 permissions.read_lease(state, id)?;
                 quorate_kv::each_attached(state, id, &[], &mut |key| {
-                    // REST may write three characters for a byte.
+                    // REST may percent-encode a byte as three characters.
                     bytes += ITEM_BYTES + 2 * key.len();
                     keys.push(key);
                     reserve(bytes)
@@ -94,7 +94,7 @@ impl<P: Platform> Store<P> {
         self.query_reserving(ScanConsumer::Request, Work::default(), &view, read).await
     }
 
-    /// All leases. As in etcd, the caller must be permitted to read the keys of all.
+    /// Lists all leases. As in etcd, the caller needs read permission for the keys of all of them.
     pub(crate) async fn leases(&self) -> Result<Reserved<(ResponseHeader, Vec<i64>)>> {
         let view = self.view(Consistency::Linearizable).await?;
         let (permissions, header) = (self.permissions(&view)?, self.header_of(&view)?);
@@ -110,7 +110,7 @@ impl<P: Platform> Store<P> {
         self.query_reserving(ScanConsumer::Request, Work::default(), &view, read).await
     }
 
-    /// The first leases after an id, which is compared without a sign, of those whose keys the caller may read. Also whether there are more.
+    /// Lists the leases after an id (compared unsigned) whose keys the caller may read, and whether more follow.
     pub(crate) async fn leases_after(&self, after: i64, limit: usize) -> Result<(Vec<LeaseSummary>, bool)> {
         let view = self.view(Consistency::Linearizable).await?;
         let (now, permissions) = (view.now(), self.permissions(&view)?);

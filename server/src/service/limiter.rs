@@ -1,4 +1,4 @@
-//! A limit for how many requests do one kind of work at a time. The others wait in line.
+//! A concurrency limit for one kind of work. Excess requests wait in a FIFO queue.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -9,10 +9,10 @@ use std::time::Duration;
 use openraft_rt::AsyncRuntime;
 use quorate::inside::{Platform, lock};
 
-/// Who waits also looks by itself: the one that was woken may be a watch that is not polled, because its client takes nothing.
+/// Waiters also poll: the woken one may be a watch that is not polled, because its client does not read.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// See the module. Cheap to clone.
+/// A semaphore that a stalled waiter cannot block. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct WorkLimiter(Arc<Mutex<LimiterState>>);
 
@@ -46,7 +46,7 @@ impl WorkLimiter {
     }
 }
 
-/// A place in the line, and then the turn.
+/// A position in the queue, and then the permit.
 pub(super) struct WorkPermit {
     limiter: WorkLimiter,
     ticket: u64,

@@ -1,9 +1,9 @@
-//! Every operation of the store, once, for all interfaces. It knows no protocol, and runs on any platform.
+//! The service layer, like etcd's `etcdserver`: [`Store`] implements each operation once for all APIs, on any platform.
 //!
 //! ```text
-//! gRPC ─┐
-//!       ├─► Store: checks ─► Node::write(KvCommand) / Node::read ─► answer with etcd's messages
-//! …    ─┘          watch  ─► events of this node's state
+//! gRPC ─┐                           ┌─► writes:  Node::write(KvCommand)
+//!       ├─► Store: auth, validation ┼─► reads:   Node::read
+//! REST ─┘                           └─► watches: events of this node's state
 //! ```
 
 mod auth;
@@ -66,7 +66,7 @@ use self::limiter::WorkLimiter;
 use self::memory::{MemoryPool, MemoryShares};
 use self::watch::WatchHub;
 
-/// The store of a node, for one caller: see [`auth`]. Every request clones it.
+/// A node's store, bound to one caller: see [`auth`]. Every request clones it.
 #[derive(Clone)]
 pub(crate) struct Store<P: Platform> {
     shared: Arc<SharedStore<P>>,
@@ -82,20 +82,20 @@ pub(crate) struct SharedStore<P: Platform> {
     scans: ScanLimits,
     page_counts: PageCounts,
     pinned_views: Arc<Semaphore>,
-    /// The memory for requests that are decoded.
+    /// The memory pool for decoded requests.
     decoding: MemoryPool,
     heavy_txns: WorkLimiter,
     observer: OnceLock<Arc<dyn RequestObserver>>,
     revision_samples: RevisionSamples<P>,
-    /// This node's; 0 until its state is known to be that of this cluster.
+    /// This node's member id; 0 until its state is known to belong to this cluster.
     public_id: AtomicU64,
-    /// Whether this node was a learner in etcd's sense at the last look.
+    /// Whether this node was a learner in etcd's sense at the last check.
     is_etcd_learner: AtomicBool,
-    /// Whether the history, if there is one, is known to be that of this cluster.
+    /// Whether the MVCC history, if any, is known to belong to this cluster.
     is_history_adopted: AtomicBool,
-    /// The index in the log of the last write that was answered here.
+    /// The log index of the last write that this node acknowledged.
     last_write_index: AtomicU64,
-    /// The history had outgrown its limit up to this revision when the log last warned of that.
+    /// The revision of the last size-triggered compaction that was logged as a warning.
     warned_compaction: AtomicU64,
 }
 
@@ -148,7 +148,7 @@ impl<P: Platform> Store<P> {
         &self.node
     }
 
-    /// Who answers, at a revision.
+    /// The response header for `revision`.
     pub(crate) fn header(&self, revision: u64) -> ResponseHeader {
         let (cluster_id, member_id) = (self.node.cluster_id().0, self.public_id.load(Ordering::Acquire));
         let raft_term = self.node.leadership().current().term;
@@ -159,7 +159,7 @@ impl<P: Platform> Store<P> {
         Ok(self.header(view.query(|state| quorate_kv::revision(state))?))
     }
 
-    /// Who answers, at the revision of this node's state.
+    /// The response header for this node's current revision.
     pub(crate) async fn current_header(&self) -> Result<ResponseHeader> {
         self.header_of(&self.view(Consistency::Stale).await?)
     }

@@ -1,38 +1,38 @@
-//! What flags set about the store.
+//! The store's options, which come from flags.
 
 use std::time::Duration;
 
 use quorate::Work;
 use quorate_kv::Retention;
 
-/// The settings of one node. Nodes of a cluster may have different ones.
+/// The settings of one node. They may differ between the nodes of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StoreOptions {
-    /// The longest write.
+    /// The maximum size of a write.
     pub(crate) request_bytes_max: usize,
-    /// A watcher that asks for it is told after so long that nothing has happened.
+    /// How often an idle watcher gets a progress notification, if it requested them.
     pub(crate) progress_interval: Duration,
     /// How many learners `MemberAdd` allows.
     pub(crate) learners_max: usize,
-    /// Whether changes of the members are refused that endanger the quorum.
+    /// Whether membership changes that endanger the quorum are rejected.
     pub(crate) strict_reconfig: bool,
-    /// While this node leads, it compacts all but so many revisions, every five minutes.
+    /// While leading, this node compacts all but this many revisions every five minutes.
     pub(crate) revision_retention: Option<u64>,
-    /// A token ends at a node that has not seen it for so long, once it is as old.
+    /// A token expires at a node once it is this old and has not been used there for this long.
     pub(crate) token_ttl: Duration,
-    /// What a cluster gets that has no such settings yet.
+    /// The settings for a cluster that has none yet.
     pub(crate) initial: Option<InitialSettings>,
     pub(crate) budgets: Budgets,
 }
 
-/// What a node's requests may take. The simulator makes them so small that small states exceed them.
+/// Resource budgets for a node's requests. The simulator lowers them so that small states exceed them.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Budgets {
     /// The node's memory limit.
     pub memory_bytes: u64,
-    /// What a task reads before it lets other tasks run.
+    /// How much a task reads before it yields.
     pub step: Work,
 }
 
@@ -43,28 +43,28 @@ impl Default for Budgets {
 }
 
 impl Budgets {
-    /// A read that is charged this much makes no attempt in its caller's task.
+    /// A read charged with this much work skips the attempt in its caller's task.
     pub(super) fn skip_inline(self) -> Work {
         Work::rows(self.step.rows + 1)
     }
 
-    /// What is read for one response of a watch. A transaction with more work is a heavy one.
+    /// The work for one watch response. A transaction with more work is heavy.
     pub(super) fn batch(self) -> Work {
         Work { rows: 8 * self.step.rows, bytes: 4 * self.step.bytes }
     }
 
-    /// What the watch hub reads before it lets other tasks run. It gets one turn while hundreds of writes get theirs, and must match all of them.
+    /// How much the watch hub reads before it yields. It runs once per hundreds of writes, and must match all of them.
     /// An event takes three rows. Most of the bytes are in memory, and are not copied.
     pub(super) fn matching(self) -> Work {
         Work { rows: 3 * self.step.rows, bytes: 32 * self.step.bytes }
     }
 
-    /// A response of etcd's `Range` with more bytes is sent as it is read.
+    /// A larger response to etcd's `Range` is sent while it is read.
     pub(super) fn unchunked_range_bytes(self) -> usize {
         2 * self.short_scan().bytes as usize
     }
 
-    /// What a read may take without waiting for long ones, and without reserving memory.
+    /// The work that a read may do without queueing behind long reads, and without reserving memory.
     pub(super) fn short_scan(self) -> Work {
         Work { rows: 32 * self.step.rows, bytes: 16 * self.step.bytes }
     }
@@ -74,13 +74,13 @@ impl Budgets {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct InitialSettings {
     pub(crate) retention: Retention,
-    /// 0: no quota.
+    /// 0 means no quota.
     pub(crate) quota_bytes: u64,
     pub(crate) txn_ops_max: u32,
 }
 
 impl Default for StoreOptions {
-    /// As etcd has them.
+    /// etcd's defaults.
     fn default() -> Self {
         Self {
             request_bytes_max: 1536 << 10,

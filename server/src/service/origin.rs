@@ -1,9 +1,9 @@
-//! Where a request comes from. The HTTP server puts this into the extensions of every request; a router that is called in another way has none.
+//! The origin of a request, for authentication, rate limits and the audit log.
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
-/// See the [module](self).
+/// An extension that the HTTP server adds to every request. It is absent if the router is called in another way.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClientOrigin {
     pub(crate) address: Option<IpAddr>,
@@ -11,11 +11,11 @@ pub(crate) struct ClientOrigin {
     pub(crate) certificate_name: Option<Arc<str>>,
 }
 
-/// In the extensions of a request that has come to an address with only metrics and probes. It needs no login.
+/// An extension of requests to a listener that serves only metrics and probes. They need no authentication.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MetricsListener;
 
-/// What counts as one address for limits: a host may use all addresses of a /64 of IPv6.
+/// The address that per-IP limits use: an IPv6 host may use a whole /64.
 pub(crate) fn network_of(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),

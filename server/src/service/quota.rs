@@ -9,25 +9,25 @@ use super::{Error, Idempotency, Result, Store};
 /// The sizes of this node's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StoreSizes {
-    /// The length of its files, as of the last commit; 0 in memory mode.
+    /// The size of the store's files at the last commit; 0 in memory mode.
     pub(crate) file_bytes: u64,
-    /// etcd's `dbSize`: the length of the files. It is never less than what is in use, so alerts see a quota coming.
+    /// etcd's `dbSize`: the size of the files, but at least `in_use_bytes`, so that alerts see the quota approaching.
     pub(crate) total_bytes: u64,
-    /// etcd's `dbSizeInUse`: about what a defragmentation would leave, and at least what counts against the quota.
+    /// etcd's `dbSizeInUse`: about what defragmentation would leave, and at least what counts against the quota.
     pub(crate) in_use_bytes: u64,
-    /// What counts against the quota. A store without settings does not count: then the file, or the log if that is longer.
+    /// What counts against the quota. Without settings nothing is counted: then the larger of the file and the log.
     pub(crate) used_bytes: u64,
-    /// What it may use; 0 if there is no limit.
+    /// 0 means no quota.
     pub(crate) quota_bytes: u64,
 }
 
 impl<P: Platform> Store<P> {
-    /// It needs no leader.
+    /// Needs no leader.
     pub(crate) fn sizes(&self) -> StoreSizes {
         let file_bytes = self.node().store().file_bytes();
         let usage = quorate_kv::usage(&self.node().store().view());
         let used_bytes = usage.used_bytes.unwrap_or_else(|| file_bytes.max(self.node().log().bytes() as u64));
-        // Clients and alerts divide by it.
+        // Clients and alerts divide by this value.
         let used_bytes = used_bytes.max(1);
         let in_use_bytes = match file_bytes {
             0 => used_bytes,

@@ -1,4 +1,4 @@
-//! Work that must end even if its caller has gone.
+//! Cancellation safety: work that must finish even if its client disconnects.
 
 use std::marker::PhantomData;
 
@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Platform;
 
-/// Runs `work` in the task of the request, where the node knows who writes. If this future is dropped, it goes on in a task of its own.
+/// Runs `work` in the request's task, which identifies the writer. If dropped, the work continues in a new task.
 pub(super) async fn uncancellable<P: Platform, T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
     let mut guard = SpawnOnDrop::<P, T>(None, PhantomData);
     let done = guard.0.insert(Box::pin(work)).await;
@@ -18,7 +18,7 @@ struct SpawnOnDrop<P: Platform, T: Send + 'static>(Option<BoxFuture<'static, T>>
 
 impl<P: Platform, T: Send + 'static> Drop for SpawnOnDrop<P, T> {
     fn drop(&mut self) {
-        // Work that has panicked cannot go on.
+        // Work that has panicked cannot continue.
         if let Some(work) = self.0.take().filter(|_| !std::thread::panicking()) {
             drop(P::Runtime::spawn(work));
         }

@@ -1,29 +1,29 @@
-//! Replaces an `:authority` that is no host, before `h2` refuses it. etcd's Go client 3.4 sends `http://host:port` with its calls of
-//! `Maintenance`, and 3.5.0 sends `#initially=[…]` with all.
+//! Replaces an invalid `:authority` before `h2` rejects it. etcd's Go client 3.4 sends `http://host:port` with its
+//! `Maintenance` calls, and 3.5.0 sends `#initially=[…]` with all calls.
 //!
-//! The value is overwritten where it stands in the header block (RFC 7541). It gets no longer, so the server's table of headers forgets nothing
-//! that the client's still has. A connection whose first request needs no change is not looked at again.
+//! The value is overwritten in place in the HPACK block (RFC 7541). It does not grow, so the server's header table
+//! evicts nothing that the client's still has. A connection whose first request is valid is not inspected again.
 
 use bytes::{Buf, BytesMut};
 use tokio::io::ReadBuf;
 
 use super::frames::{HEADER_BYTES, PREFACE_BYTES};
 
-/// `h2` refuses a longer frame.
+/// `h2` rejects a longer frame.
 const PAYLOAD_BYTES_MAX: usize = 16 << 10;
 const HEADERS: u8 = 1;
 const PADDED_OR_PRIORITY: u8 = 0x28;
-/// Its index in the static table.
+/// The index of `:authority` in the static table.
 const AUTHORITY: usize = 1;
-/// How the wrong values begin, and the letter `X`: as they are, and in Huffman's code.
+/// The prefixes of the invalid values, and the letter `X`: plain and Huffman-coded.
 const PLAIN: ([&[u8]; 2], u8) = ([b"http://", b"#i"], b'X');
 const HUFFMAN: ([&[u8]; 2], u8) = ([b"\x9d\x29\xae\xe3\x0c", b"\xff\xa3"], 0xfc);
 
-/// Stands between the socket and `h2`.
+/// Sits between the socket and `h2`.
 #[derive(Debug)]
 pub(super) struct AuthorityRewriter {
     bytes: BytesMut,
-    /// So many bytes may pass. Some of them may not have arrived yet.
+    /// How many bytes may pass. Some of them may not have arrived yet.
     cleared: usize,
     /// `None` before the first request.
     is_needed: Option<bool>,
@@ -50,7 +50,7 @@ impl AuthorityRewriter {
         }
     }
 
-    /// Gives out bytes, and returns whether there were any.
+    /// Copies cleared bytes to `out`, and returns whether there were any.
     pub(super) fn read_into(&mut self, out: &mut ReadBuf<'_>) -> bool {
         let ready = self.cleared.min(self.bytes.len());
         let len = ready.min(out.remaining());
@@ -60,7 +60,7 @@ impl AuthorityRewriter {
         ready > 0
     }
 
-    /// Mends the next frame, and returns its length; `None` if too little of it has arrived.
+    /// Rewrites the next frame, and returns its length; `None` if too little of it has arrived.
     fn next_frame(&mut self) -> Option<usize> {
         let (head, rest) = self.bytes.get_mut(self.cleared..)?.split_first_chunk_mut::<HEADER_BYTES>()?;
         let [high, middle, low, kind, flags, ..] = *head;
@@ -74,7 +74,7 @@ impl AuthorityRewriter {
     }
 }
 
-/// `None` if the block has no wrong authority.
+/// `None` if the block has no invalid authority.
 fn rewrite(block: &mut [u8]) -> Option<()> {
     let mut at = 0;
     loop {
@@ -88,7 +88,7 @@ fn rewrite(block: &mut [u8]) -> Option<()> {
         if !has_value {
             continue;
         }
-        // A name that no table has: the pseudo-headers are over.
+        // A literal name: the pseudo-headers are over.
         let is_huffman = block.get(at).filter(|_| name != 0)? & 0x80 != 0;
         let len = integer(block, &mut at, 7)?;
         let value = block.get_mut(at..at + len)?;
@@ -100,7 +100,7 @@ fn rewrite(block: &mut [u8]) -> Option<()> {
     }
 }
 
-/// Reads an integer that begins in the last `bits` of a byte.
+/// Reads an HPACK integer with a prefix of `bits` bits.
 fn integer(block: &[u8], at: &mut usize, bits: u32) -> Option<usize> {
     let mut bytes = block.get(*at..)?.iter().map(|byte| usize::from(*byte)).inspect(|_| *at += 1);
     let all = (1 << bits) - 1;

@@ -1,6 +1,6 @@
-//! The socket as `h2` sees it. A connection works in turns: it reads a limited amount, and writes all that is ready at once.
+//! The socket as `h2` sees it. A connection works in batches: it reads a limited amount, then writes all ready output.
 //!
-//! By itself, `h2` reads as long as there is something before it shows the first request, and makes a system call for nearly every answer.
+//! By itself, `h2` reads all available input before it yields a request, and makes a system call for most responses.
 
 use std::io::{ErrorKind, IoSlice};
 use std::pin::Pin;
@@ -16,17 +16,17 @@ use super::frames::FrameScanner;
 use crate::http::socket::{ClientSocket, IoPoll};
 use crate::observability::request_log::ConnectionCounters;
 
-/// After so many bytes or frames, nothing more is read in a turn. `h2` keeps room for as many frames as ever waited in it.
+/// The most bytes or frames read in a batch. `h2` retains capacity for as many frames as ever waited in it.
 const READ_BYTES_MAX: usize = 32 << 10;
 const READ_FRAMES_MAX: usize = 128;
-/// While responses wait for the client, it earns a frame with every so many bytes that it takes, and can save so many. So renewals, pings and
-/// cancellations are read, and a client that takes nothing causes no more responses: even refusals need memory.
+/// While writes are blocked, a client earns one frame of credit per this many bytes read, up to a maximum. So renewals,
+/// pings and cancellations get through, but a client that reads nothing causes no more responses or rejections.
 const BYTES_PER_FRAME: usize = 256;
 const CREDIT_FRAMES_MAX: usize = 512;
-/// So many bytes are written without waiting for the end of the turn.
+/// This many bytes are written without waiting for the end of the batch.
 const WRITE_BUFFER_BYTES: usize = 48 << 10;
 
-/// Only the task of the connection takes the lock, itself and through `h2`.
+/// Only the connection's task takes the lock, directly and through `h2`.
 pub(super) struct BatchedIo(Mutex<BatchedIoState>);
 
 struct BatchedIoState {
@@ -35,12 +35,12 @@ struct BatchedIoState {
     /// `None` once the client is known not to need it.
     rewriter: Option<AuthorityRewriter>,
     write_buf: Vec<u8>,
-    /// Bytes that were read in this turn, and the frames that still may be.
+    /// The bytes read in this batch, and how many frames may still be read.
     read: usize,
     frames_left: usize,
     credit_bytes: usize,
     frames: FrameScanner,
-    /// What has arrived behind the last frame that could be read.
+    /// Input received after the last frame that was allowed.
     read_ahead: Bytes,
     has_received: bool,
 }
@@ -70,13 +70,13 @@ impl BatchedIo {
         READ_FRAMES_MAX - lock(&self.0).frames_left
     }
 
-    /// Writes what was gathered.
+    /// Writes the buffered output.
     pub(super) fn poll_send(&self, cx: &mut Context<'_>) -> IoPoll<()> {
         let mut state = lock(&self.0);
         let was_full = state.write_buf.len() >= WRITE_BUFFER_BYTES;
         let sent = state.poll_write_below(1, cx);
         if was_full && state.write_buf.len() < WRITE_BUFFER_BYTES {
-            // `h2` may be waiting for this room.
+            // `h2` may be waiting for this capacity.
             cx.waker().wake_by_ref();
         }
         ready!(sent)?;
@@ -109,7 +109,7 @@ impl BatchedIoState {
         Poll::Ready(Ok(()))
     }
 
-    /// Reads up to the start of the first frame that is not `allowed`, which must be one at least.
+    /// Reads up to the start of the first frame beyond `allowed`, which must be at least 1.
     fn poll_frames(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>, allowed: &mut usize) -> IoPoll<()> {
         if !self.read_ahead.is_empty() {
             let passed = self.frames.scan(&self.read_ahead[..self.read_ahead.len().min(buf.remaining())], allowed);
@@ -125,7 +125,7 @@ impl BatchedIoState {
         Poll::Ready(Ok(()))
     }
 
-    /// Writes until fewer than so many bytes are left.
+    /// Writes until fewer than `bytes` are buffered.
     fn poll_write_below(&mut self, bytes: usize, cx: &mut Context<'_>) -> IoPoll<()> {
         while self.write_buf.len() >= bytes {
             match ready!(Pin::new(&mut self.socket).poll_write(cx, &self.write_buf))? {
@@ -184,7 +184,7 @@ impl AsyncWrite for &BatchedIo {
         true
     }
 
-    /// The end of the turn does it.
+    /// The end of the batch flushes.
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> IoPoll<()> {
         Poll::Ready(Ok(()))
     }

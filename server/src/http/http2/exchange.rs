@@ -1,4 +1,4 @@
-//! The task of one stream: it brings the request to the router, and the answer back as fast as the client takes it.
+//! The task of one HTTP/2 stream: passes the request to the router, and sends the response at the client's pace.
 
 use std::future::{pending, poll_fn};
 use std::pin::Pin;
@@ -25,20 +25,20 @@ use crate::http::metered::{MeteredBody, SharedCharge};
 use crate::observability::request_log::RequestTrace;
 use crate::service::memory::PoolPressure;
 
-/// A client that takes less than [`PROGRESS_BYTES`] of an answer in this time has stalled. The stream is reset if memory is short, or
-/// if the connection is to end.
+/// A client that reads less than [`PROGRESS_BYTES`] of a response in this time has stalled. The stream is reset if
+/// memory is short, or if the connection is closing.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 const PROGRESS_BYTES: usize = 64 << 10;
-/// Otherwise that happens after so many of these times in a row; to a watch only if it holds more than so many bytes.
+/// Otherwise it is reset after this many consecutive stalls; a watch only if it holds more than the bytes below.
 const STALLS_MAX: u32 = 6;
 const STALLED_WATCH_BYTES_MAX: usize = 4 << 20;
-/// `h2` gets so much of a response at a time. It gives a stream as much of the connection's window as that has bytes for, and the short responses of
-/// other streams would wait for seconds.
+/// How much of a response `h2` gets at a time. It assigns a stream as much of the connection's window as the stream has
+/// data for, so short responses on other streams would wait for seconds.
 const SLICE_BYTES: usize = 128 << 10;
-/// Between two looks of an endless answer for room.
+/// How often an endless response checks for free budget.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Answers a request. It is dropped as soon as its client takes it back.
+/// Handles a request. The handler is dropped as soon as the client cancels it.
 pub(super) fn exchange(
     stream: Arc<H2Stream>,
     router: Router,
@@ -100,7 +100,6 @@ async fn handle(
     send(stream, response, respond).await;
 }
 
-/// Sends an answer.
 pub(super) async fn send(stream: Arc<H2Stream>, response: Response, mut respond: SendResponse<SendChunk>) {
     let (mut head, body) = response.into_parts();
     if stream.call.api != ApiKind::Grpc
@@ -117,7 +116,7 @@ pub(super) async fn send(stream: Arc<H2Stream>, response: Response, mut respond:
     }
 }
 
-/// Ends when a request that has no end of its own must go on at another node.
+/// Returns when a long-lived request must continue at another node.
 async fn interrupted(stream: &H2Stream) {
     if !stream.call.is_long_lived {
         return pending().await;
@@ -125,11 +124,11 @@ async fn interrupted(stream: &H2Stream) {
     stream.conn.closing.wait().await;
 }
 
-/// The body of an answer on its way. Its methods return `None` if the stream is broken.
+/// Sends a response body. The methods return `None` if the stream is broken.
 struct ResponseSender {
     stream: Arc<H2Stream>,
     out: SendStream<SendChunk>,
-    /// If its memory is reserved, it does not count in the account.
+    /// A response with reserved memory is not charged to the budget.
     reserved: Option<PoolPressure>,
 }
 
@@ -163,12 +162,12 @@ impl ResponseSender {
         }
     }
 
-    /// Counts a frame in the account, if it has to and there is room.
+    /// Charges a frame to the budget, if required.
     fn charge(&self, frame: &Frame<Bytes>) -> Result<Option<Arc<Charge>>, BodyReadError> {
         let (budget, call) = (&self.stream.conn.budget, self.stream.call);
         let charge = match frame.data_ref().map_or(0, Bytes::len) {
             len if len <= SMALL_BYTES || call.is_keep_alive || self.reserved.is_some() => return Ok(None),
-            // Only gRPC can refuse a request after the head of its answer.
+            // Only gRPC can reject a request after the response head.
             len if call.api == ApiKind::Grpc && !call.is_long_lived => budget.try_charge(BudgetKind::Responses, len),
             len => budget.overcommit(BudgetKind::Responses, len),
         };
@@ -193,16 +192,16 @@ impl ResponseSender {
     }
 
     fn abort(&mut self, why: BodyReadError) -> Option<()> {
-        // The last word would wait behind what the client does not take.
+        // The last frame would queue behind data that the client does not read.
         self.send_frame(self.stream.call.last_frame(why).filter(|_| self.stream.is_drained())?, None, true)
     }
 
-    /// Waits until the client has taken nearly all that `h2` has. That is of a frame of this length, all of which is in memory until then.
+    /// Waits until the client has read nearly all that `h2` buffers. The whole frame of `len` bytes is held until then.
     async fn drained(&mut self, len: usize) -> Option<()> {
         let (stream, mut stalls) = (&self.stream, 0);
         while !stream.is_drained() {
             stream.take_sent();
-            // A reset, and the end of the connection, drop the pieces.
+            // A reset or the end of the connection drops the chunks.
             if timeout(STALL_TIMEOUT, poll_fn(|cx| stream.poll_drained(cx))).await.is_ok() {
                 break;
             }
@@ -220,7 +219,7 @@ impl ResponseSender {
     }
 }
 
-/// An endless answer produces nothing while there is no room: one large event for thousands of watchers is sent to some at a time.
+/// An endless response pauses while the budget is exhausted, so a large event reaches many watchers a few at a time.
 async fn next_frame(stream: &H2Stream, body: &mut Body) -> Option<Result<Frame<Bytes>, axum::Error>> {
     loop {
         let frame = poll_fn(|cx| {

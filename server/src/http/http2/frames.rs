@@ -1,17 +1,17 @@
-//! Finds where the frames of a client begin, without keeping any.
+//! Finds the boundaries of a client's frames without buffering.
 
 /// What a client sends before its first frame.
 pub(super) const PREFACE_BYTES: usize = 24;
-/// The header of a frame, and the length of its payload at the start of that.
+/// The size of a frame header, and of the payload length at its start.
 pub(super) const HEADER_BYTES: usize = 9;
 const LENGTH_BYTES: usize = 3;
 
-/// A place in the bytes of a client.
+/// A position in a client's byte stream.
 #[derive(Debug)]
 pub(super) struct FrameScanner {
-    /// What is left of a frame whose length is known.
+    /// The remaining bytes of a frame whose length is known.
     rest: usize,
-    /// The part of the next length that has come, and how many bytes that is.
+    /// The received part of the next length field, and its size in bytes.
     length: usize,
     length_bytes: usize,
 }
@@ -21,7 +21,7 @@ impl FrameScanner {
         Self { rest: PREFACE_BYTES, length: 0, length_bytes: 0 }
     }
 
-    /// Passes bytes until more than `allowed` frames would have begun, and lowers that by those that have. Returns how many bytes it has passed.
+    /// Consumes bytes until more than `allowed` frames would start, and counts those off. Returns the bytes consumed.
     pub(super) fn scan(&mut self, bytes: &[u8], allowed: &mut usize) -> usize {
         let mut passed = 0;
         while let Some(byte) = bytes.get(passed) {

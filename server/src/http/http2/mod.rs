@@ -1,10 +1,10 @@
-//! HTTP/2, which clients of gRPC speak, on the same port as HTTP/1.1.
+//! HTTP/2 for gRPC clients, on the same port as HTTP/1.1.
 //!
-//! A connection has many requests at once, and some of them last as long as their clients want: a watch may say nothing for hours. So the server
-//! does not measure the time between two requests. It asks silent clients whether they are still there.
+//! A connection carries many requests at once, and some are long-lived: a watch may be silent for hours. So the server
+//! has no idle timeout here. It sends keepalive pings to silent clients instead.
 //!
-//! This uses `h2` without hyper, which can neither tell when an answer is written nor reset a stream that is not read, and which ends a
-//! connection when two thousand small messages wait.
+//! This uses `h2` without hyper, which can neither report when a response is written nor reset an unread stream, and
+//! which closes a connection when two thousand small messages are waiting.
 
 mod authority;
 mod batched_io;
@@ -37,19 +37,19 @@ use crate::api::problem::BodyReadError;
 use crate::observability::request_log::TrackedConnection;
 use crate::service::origin::ClientOrigin;
 
-/// What clients are told. Memory sets a lower limit, at which a client gets an error; at this one it would wait without a word.
+/// The advertised limit. Memory sets a lower one, where a client gets an error; at this one it would wait silently.
 const STREAMS_MAX: u32 = 20_000;
-/// What a client may send ahead. A stream gets half, so that one that is not read does not stop the others.
+/// The connection's flow-control window. A stream gets half, so that an unread one does not block the others.
 const WINDOW_BYTES: u32 = 1 << 20;
-/// `h2` counts 256 bytes for each small frame that waits to be [collected](received).
+/// `h2` counts 256 bytes for each small frame that waits to be [collected](recv_body).
 const SMALL_FRAMES_BYTES: usize = 4 * COLLECT_INTERVAL_FRAMES * 256;
-/// So many streams that the server has ended are remembered, since more of their requests may be on the way.
+/// How many streams reset by the server are remembered, because more of their frames may be in flight.
 const RESET_STREAMS_MAX: usize = 4_096;
-/// How a connection begins; no method of HTTP/1.1 is called like this.
+/// The start of the connection preface; no HTTP/1.1 method has this name.
 pub(super) const PREFACE_PREFIX: &[u8; 4] = b"PRI ";
-/// A client that is silent for so long is asked whether it is there, and has as long again to answer.
+/// A client that is silent for this long is pinged, and has as long again to respond.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// When the server stops, answers that are complete have so much time to be sent.
+/// How long complete responses have to be flushed during shutdown.
 const FLUSH_GRACE: Duration = Duration::from_millis(100);
 
 /// Serves the requests of a connection until its client closes it, or the server stops.
@@ -68,7 +68,7 @@ pub(super) async fn serve(
     connection.set_long_lived(true);
     let pings = http.ping_pong().expect("it is taken once");
     let (mut has_yielded, mut collectors) = (false, BodyCollectors::default());
-    // Errors of the connection are ignored: only its client needs to know them.
+    // Connection errors are ignored: they concern only the client.
     let io_loop = poll_fn(|cx| {
         connection.register(cx.waker());
         if connection.close_mode() == CloseMode::Abort {
@@ -84,7 +84,7 @@ pub(super) async fn serve(
             spawn_stream(&streams, hosts, tracked, routes(), request, respond, &mut collectors);
         }
         collectors.count(io.frames_in_batch());
-        // Answers become ready in groups, after one commit. The first one lets the tasks of the others run.
+        // Responses become ready in groups, after one commit. Yield once, so that they are written together.
         has_yielded = !has_yielded && streams.count() > 1 && io.has_buffered();
         if has_yielded {
             cx.waker().wake_by_ref();
@@ -101,7 +101,7 @@ pub(super) async fn serve(
     }
 }
 
-/// Reads the rest of the client's preface; `None` if it is wrong or does not come.
+/// Reads the rest of the client's preface; `None` if it is invalid or times out.
 async fn handshake<'a>(io: &'a BatchedIo, connection: &ConnState) -> Option<Connection<&'a BatchedIo, SendChunk>> {
     let opened = Builder::new()
         .max_concurrent_streams(STREAMS_MAX)
@@ -110,13 +110,13 @@ async fn handshake<'a>(io: &'a BatchedIo, connection: &ConnState) -> Option<Conn
         .initial_window_size(WINDOW_BYTES / 2)
         .data_frame_budget(SMALL_FRAMES_BYTES)
         .max_concurrent_reset_streams(RESET_STREAMS_MAX)
-        // A client may take back any number of requests. No more of them wait than are read in one turn.
+        // A client may cancel any number of requests. No more of them wait than are read in one batch.
         .max_pending_accept_reset_streams(STREAMS_MAX as usize)
         .handshake(io);
     connection.unless(CloseMode::Graceful, pin!(timeout(KEEPALIVE_TIMEOUT, opened))).await?.ok()?.ok()
 }
 
-/// Starts the task of a request, if its client still wants it, and there is room.
+/// Spawns the task of a request, unless it is already cancelled or the budget is exhausted.
 fn spawn_stream(
     streams: &Arc<ConnStreams>,
     hosts: &HostPolicy,
@@ -132,7 +132,7 @@ fn spawn_stream(
     let call = CallInfo::of(&request);
     let trace = tracked.start_request(&request, !request.body().is_end_stream(), call.is_long_lived);
     let Some(stream) = streams.open(call, &request) else {
-        // Neither has a body, which would have to wait for the client.
+        // Neither rejection has a body, which would have to wait for the client.
         return match call.api {
             ApiKind::Grpc => drop(respond.send_response(call.reject(BodyReadError::Overloaded).map(drop), true)),
             ApiKind::Rest | ApiKind::Gateway => respond.send_reset(Reason::REFUSED_STREAM),
@@ -144,18 +144,18 @@ fn spawn_stream(
     };
 }
 
-/// Ends when the client says nothing although it was asked.
+/// Returns when the client stays silent after a ping.
 async fn keepalive_expired(io: &BatchedIo, mut pings: PingPong) {
     loop {
         sleep(KEEPALIVE_TIMEOUT).await;
         if io.take_received() {
             continue;
         }
-        // Any byte counts as an answer. But `h2` sends no ping until the answer to the last one is taken.
+        // Any byte counts as a reply. But `h2` sends no ping until the previous pong is taken.
         let _ = pings.poll_pong(&mut Context::from_waker(Waker::noop()));
         let _ = pings.send_ping(Ping::opaque());
         sleep(KEEPALIVE_TIMEOUT).await;
-        // If this process was paused, the answer has not been read yet.
+        // If this process was paused, the reply has not been read yet.
         sleep(FLUSH_GRACE).await;
         if !io.take_received() {
             return;
@@ -163,18 +163,18 @@ async fn keepalive_expired(io: &BatchedIo, mut pings: PingPong) {
     }
 }
 
-/// Ends when the connection is to end, and has sent its answers. A client need not close it.
+/// Returns when a closing connection has sent its responses. The client need not close it.
 async fn drained(streams: &ConnStreams) {
     streams.closing.wait().await;
     let is_busy = || !streams.is_finished();
     let responded = async {
         let mut was_busy = true;
-        // Requests that were on their way may still come.
+        // Requests that were in flight may still arrive.
         while was_busy || is_busy() {
             was_busy = is_busy();
             sleep(FLUSH_GRACE).await;
         }
     };
-    // A connection that has lost its place ends in the same time as at a stop.
+    // An evicted connection gets the same timeout as during shutdown.
     let _ = timeout(DRAIN_TIMEOUT, responded).await;
 }

@@ -1,7 +1,7 @@
-//! The body of a request. The client may send as much again as is read.
+//! An HTTP/2 request body. The flow-control window is released as the body is read.
 //!
-//! A frame that waits in `h2` takes hundreds of bytes, however short it is. So what the handler does not read yet is collected in one buffer,
-//! which counts in the account.
+//! A frame waiting in `h2` takes hundreds of bytes, however short it is. So data that the handler has not read yet is
+//! collected in one buffer, which is charged to the memory budget.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, Weak};
@@ -19,22 +19,21 @@ use crate::http::call::CallInfo;
 use crate::http::memory_budget::{BudgetKind, Charge, MemoryBudget, SMALL_BYTES};
 use crate::observability::request_log::body_arrived;
 
-/// `h2` ends a connection on which four times as many small frames wait.
+/// `h2` closes a connection on which four times as many small frames wait.
 pub(super) const COLLECT_INTERVAL_FRAMES: usize = 2_048;
 
-/// See the [module](self).
 pub(super) struct RecvBody {
     state: Arc<Mutex<RecvState>>,
-    /// What is left of its `content-length`.
+    /// The remainder of the `content-length`.
     missing: Option<u64>,
 }
 
-/// Collects for a body, as long as that is not dropped.
+/// Collects frames for a body, until the body is dropped.
 #[derive(Clone)]
 pub(super) struct BodyCollector(Weak<Mutex<RecvState>>);
 
-/// The collectors of the streams of a connection that carry many messages. Their tasks may not run while the connection goes on reading on another
-/// worker, so the connection collects for them at intervals.
+/// The collectors of a connection's duplex streams. Their tasks may not run while the connection keeps reading on
+/// another worker, so the connection collects for them at intervals.
 #[derive(Default)]
 pub(super) struct BodyCollectors {
     all: Vec<BodyCollector>,
@@ -46,7 +45,7 @@ struct RecvState {
     collected: Vec<u8>,
     charge: Option<Charge>,
     failure: Option<BoxError>,
-    /// The task of the stream, and whether its handler waits for the next piece.
+    /// The stream's task, and whether its handler waits for the next chunk.
     task: Waker,
     is_awaited: bool,
     call: CallInfo,
@@ -66,7 +65,7 @@ impl RecvBody {
 }
 
 impl BodyCollector {
-    /// Takes all frames that have arrived. The task is woken when there are more.
+    /// Collects all frames that have arrived. The task is woken when there are more.
     pub(super) fn collect(&self, cx: &Context<'_>) {
         let Some(state) = self.0.upgrade() else { return };
         let mut state = lock(&state);
@@ -84,7 +83,7 @@ impl BodyCollectors {
         self.all.push(collector);
     }
 
-    /// The connection has read so many more frames.
+    /// Counts frames that the connection has read, and collects when due.
     pub(super) fn count(&mut self, frames: usize) {
         self.frames += frames;
         if self.frames >= COLLECT_INTERVAL_FRAMES {
@@ -113,7 +112,7 @@ impl RecvState {
             self.collected.reserve(chunk.len());
             if self.collected.capacity() > SMALL_BYTES {
                 self.charge = None;
-                // Uploads must not end the renewals beside them.
+                // Uploads must not make concurrent lease renewals fail.
                 let charge = if self.call.is_keep_alive { MemoryBudget::overcommit } else { MemoryBudget::try_charge };
                 self.charge = charge(&self.budget, BudgetKind::Requests, self.collected.capacity());
                 self.failure = self.charge.is_none().then(|| self.call.body_error(BodyReadError::Overloaded));
@@ -122,7 +121,7 @@ impl RecvState {
         if self.failure.is_none() {
             return self.collected.extend_from_slice(chunk);
         }
-        // The other streams of the connection need its window. If this fails, the stream is gone.
+        // The connection's other streams need its window. If this fails, the stream is gone.
         let _ = self.body.flow_control().release_capacity(std::mem::take(&mut self.collected).len() + chunk.len());
     }
 

@@ -1,4 +1,4 @@
-//! What a stream holds, until `h2` has written the last of its answer. That may be long after its task has ended.
+//! The resources that a stream holds until `h2` has written its whole response, possibly long after its task ended.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -12,18 +12,18 @@ use tokio::sync::SetOnce;
 use crate::http::call::CallInfo;
 use crate::http::memory_budget::{BudgetKind, Charge, MemoryBudget, SMALL_BYTES};
 
-/// The price of a stream without its head: a task, and buffers for both directions.
+/// The charge for a stream, excluding its head: a task, and buffers for both directions.
 const STREAM_BYTES: usize = 16 << 10;
-/// What a header or a piece of an answer needs beside its bytes.
+/// The overhead of a header or a response chunk.
 const ENTRY_BYTES: usize = 128;
 
 /// What the streams of a connection share.
 #[derive(Debug)]
 pub(super) struct ConnStreams {
     pub(super) budget: Arc<MemoryBudget>,
-    /// Set when the connection is to end.
+    /// Set when the connection starts closing.
     pub(super) closing: SetOnce<()>,
-    /// How many there are that end by themselves.
+    /// The number of streams that end by themselves.
     short_lived: AtomicUsize,
     long_lived: AtomicUsize,
 }
@@ -33,7 +33,7 @@ impl ConnStreams {
         Arc::new(Self { budget, closing: SetOnce::new(), short_lived: 0.into(), long_lived: 0.into() })
     }
 
-    /// `None` if there is no room for another one.
+    /// `None` if the budget for streams is exhausted.
     pub(super) fn open<B>(self: &Arc<Self>, call: CallInfo, request: &Request<B>) -> Option<Arc<H2Stream>> {
         let headers = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len() + ENTRY_BYTES);
         let path = request.uri().path_and_query().map_or(0, |path| path.as_str().len());
@@ -49,7 +49,7 @@ impl ConnStreams {
         self.short_lived.load(SeqCst) + self.long_lived.load(SeqCst)
     }
 
-    /// Whether all that end by themselves have ended.
+    /// Whether all short-lived streams have ended.
     pub(super) fn is_finished(&self) -> bool {
         self.short_lived.load(SeqCst) == 0
     }
@@ -59,12 +59,11 @@ impl ConnStreams {
     }
 }
 
-/// See the [module](self).
 #[derive(Debug)]
 pub(super) struct H2Stream {
     pub(super) conn: Arc<ConnStreams>,
     pub(super) call: CallInfo,
-    /// The weight of its pieces.
+    /// The weight of the unsent chunks.
     unsent: AtomicUsize,
     sent: AtomicUsize,
     task: AtomicWaker,
@@ -78,7 +77,7 @@ impl H2Stream {
         SendChunk { bytes, weight, stream: self.clone(), _charge: charge }
     }
 
-    /// How much of the answer was written since the last call.
+    /// How many response bytes were written since the last call.
     pub(super) fn take_sent(&self) -> usize {
         self.sent.swap(0, SeqCst)
     }
@@ -99,7 +98,7 @@ impl Drop for H2Stream {
     }
 }
 
-/// A part of an answer, while `h2` has it. It is in memory as a whole until its last byte is written.
+/// A response chunk owned by `h2`. All of it stays in memory until its last byte is written.
 #[derive(Debug)]
 pub(super) struct SendChunk {
     bytes: Bytes,

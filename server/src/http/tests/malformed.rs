@@ -1,10 +1,10 @@
-//! Requests that are not valid HTTP/1.1 are told why.
+//! Requests that are not valid HTTP/1.1 get a response that names the cause.
 
 use serde_json::Value;
 
 use super::*;
 
-/// All that the server says to these bytes.
+/// Everything that the server sends in response to `request`.
 async fn response_to(server: &TestServer, request: &str) -> String {
     let mut client = server.connect().await;
     client.write_all(request.as_bytes()).await.expect("the server reads what it refuses");
@@ -46,7 +46,7 @@ async fn a_head_that_cannot_be_parsed_gets_a_problem_that_names_the_cause() {
         (get("/", &"X: 1\r\n".repeat(100)), 431, "headers-too-large", "100 headers"),
     ] {
         assert_problem(&response_to(&server, &request).await, status, name, cause);
-        // The answer to the request before it is not touched.
+        // The response to the preceding request is unaffected.
         let both = response_to(&server, &(get("/", "") + &request)).await;
         assert_problem(both.split_once("\r\n\r\nhere").expect("the first answer").1, status, name, cause);
     }

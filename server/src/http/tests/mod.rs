@@ -93,7 +93,7 @@ impl TestServer {
     }
 }
 
-/// Waits for a state, for so many seconds of the test's clock.
+/// Waits for a condition, for at most `seconds` on the test's clock.
 async fn wait_until(seconds: u64, what: &str, holds: impl Fn() -> bool) {
     let start = Instant::now();
     while !holds() {
@@ -102,7 +102,7 @@ async fn wait_until(seconds: u64, what: &str, holds: impl Fn() -> bool) {
     }
 }
 
-/// Routes that behave like etcd's: they wait, follow, answer each message, or say much.
+/// Routes that behave like etcd's: they block, stream, echo each message, or send large responses.
 async fn serving_like_etcd() -> TestServer {
     let piece = |bytes| Ok::<_, io::Error>(vec![b'x'; bytes]);
     let waits = post(async |_: Bytes| std::future::pending::<()>().await);
@@ -223,7 +223,7 @@ fn each_phase_has_its_timeout() {
         (ConnPhase::Idle, Some(121)),
         (ConnPhase::Receiving, Some(31)),
         (ConnPhase::Processing, None),
-        // Nothing that is written waits for the client.
+        // No write is blocked on the client.
         (ConnPhase::Responding, None),
         (ConnPhase::Streaming, None),
         (ConnPhase::Watching, None),
@@ -239,7 +239,7 @@ fn each_phase_has_its_timeout() {
         let mode = if phase == ConnPhase::Idle { CloseMode::Graceful } else { CloseMode::Abort };
         assert!(seconds.is_none() || connection.close_mode() == mode, "{phase:?}");
     }
-    // A connection that was asked to finish is closed earlier.
+    // An evicted connection is closed earlier.
     let connection = ConnState::new(Arc::default(), Arc::default());
     connection.enter(ConnPhase::Receiving);
     connection.close(CloseMode::Graceful);
@@ -271,7 +271,7 @@ async fn shutdown_responds_to_connected_clients() {
     sleep(Duration::from_secs(5)).await;
     server.get(&mut busy).await;
     server.get(&mut pipelining).await;
-    // The server has not run since: only the system has accepted this one.
+    // The server has not run since: only the kernel has accepted this connection.
     let waiting = std::net::TcpStream::connect(server.address).expect("it listens");
     waiting.set_nonblocking(true).expect("it is a socket");
     let mut waiting = TcpStream::from_std(waiting).expect("it is a socket");
@@ -293,8 +293,8 @@ async fn shutdown_responds_to_connected_clients() {
     server.serving.await.expect("it does not panic");
 }
 
-/// How many milliseconds a server takes to stop after a client has sent this and has then been quiet for some seconds. The client
-/// then sends `more`, again and again. Returns the answer, too.
+/// How many milliseconds a shutdown takes after a client has sent `sent` and been idle for `quiet` seconds. The client
+/// then keeps sending `more`. Also returns the response.
 async fn shutdown_with_client(sent: &[u8], quiet: u64, more: &[u8]) -> (u128, String) {
     let server = serving(1).await;
     let mut client = server.connect().await;
@@ -309,7 +309,7 @@ async fn shutdown_with_client(sent: &[u8], quiet: u64, more: &[u8]) -> (u128, St
     }
     let took = start.elapsed().as_millis();
     let mut response = Vec::new();
-    // The server may have cut it off.
+    // The server may have reset the connection.
     let _ = client.read_to_end(&mut response).await;
     (took, String::from_utf8_lossy(&response).into_owned())
 }

@@ -1,4 +1,4 @@
-//! What the router learns of a client, and what the head of a request may take.
+//! The client origin that the router sees, and the memory charge for request heads.
 
 use axum::Extension;
 

@@ -1,4 +1,4 @@
-//! Handlers that panic, and streams of HTTP/2 that are not read.
+//! Handlers that panic, and unread HTTP/2 streams.
 
 use axum::routing::any;
 use serde_json::Value;
@@ -13,7 +13,7 @@ async fn panics() -> &'static str {
     panic!("a bug in a handler")
 }
 
-/// Requests, and what the JSON of their error has beside the status 500.
+/// Requests, and a field of their JSON error with status 500.
 const PANICKING: [(&str, &str, &str, &str); 3] = [
     ("PUT", "/kv/a", "outcome", "\"unknown\""),
     ("GET", "/kv/a", "outcome", "null"),
@@ -128,7 +128,7 @@ async fn keep_alives_are_buffered_while_request_budget_is_exhausted() {
 
 #[tokio::test]
 async fn unread_tiny_frames_are_charged_by_payload_size() {
-    // More than `h2` lets wait.
+    // More than `h2` buffers.
     const FRAMES: usize = 20_000;
     let may_read = Arc::new(Notify::new());
     let gate = may_read.clone();

@@ -1,11 +1,11 @@
-//! Watches, locks and large answers of the REST API over HTTP/1.1.
+//! Watches, locks and large responses of the REST API over HTTP/1.1.
 
 use super::*;
 
 const WATCH: &str = "GET /watch?key=a HTTP/1.1\r\nHost: a\r\nAccept: text/event-stream\r\n\r\n";
 const LOCK: &str = "POST /locks/a/b HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\n{}";
 
-/// Its watch sends pieces of so many bytes; if that is 0, nothing.
+/// A server whose watch sends chunks of `bytes` bytes; nothing if that is 0.
 async fn serving_rest(bytes: usize) -> TestServer {
     let pieces = move || stream::repeat(bytes).take_while(|bytes| std::future::ready(*bytes > 0));
     let body = move || pieces().map(|bytes| Ok::<_, io::Error>(vec![b'x'; bytes])).chain(stream::pending());

@@ -1,4 +1,4 @@
-//! The times and the error codes of HTTP/2. `tests/tests/hostile_grpc.rs` has crowds of streams, and measures memory.
+//! HTTP/2 timeouts and error codes. `tests/tests/hostile_grpc.rs` tests many streams at once, and measures memory.
 
 use h2::client::{ResponseFuture, SendRequest};
 use h2::{Reason, SendStream};
@@ -13,7 +13,7 @@ pub(super) async fn connect(server: &TestServer) -> SendRequest<Bytes> {
     let handshake = h2::client::Builder::new().initial_connection_window_size(1 << 30).handshake(socket);
     let (client, connection) = handshake.await.expect("it speaks HTTP/2");
     tokio::spawn(connection);
-    // A paused clock jumps to the next timer while bytes are on their way.
+    // A paused clock jumps to the next timer while bytes are in flight.
     tokio::spawn(wait_until(u64::MAX, "the test ends", || false));
     client
 }
@@ -32,7 +32,7 @@ pub(super) async fn call(
     (response, out)
 }
 
-/// Reads an answer. Returns the length of its body and gRPC's code, or why it was reset.
+/// Reads a response. Returns the length of its body and the gRPC code, or the reason for its reset.
 pub(super) async fn read(response: ResponseFuture) -> Result<(usize, Option<tonic::Code>), Option<Reason>> {
     let (head, mut body) = response.await.map_err(|error| error.reason())?.into_parts();
     let mut bytes = 0;

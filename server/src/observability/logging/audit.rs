@@ -1,4 +1,4 @@
-//! The audit log: one line of JSON for each event. As with the other log, the node never waits for it.
+//! The audit log: one JSON line per event. As with the main log, the node never blocks on it.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -11,10 +11,10 @@ use serde::Serialize;
 use super::lines::Lines;
 use crate::service::{AuditEvent, Auditor};
 
-/// How long a node that stops waits for the last lines.
+/// How long a stopping node waits for the last lines.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// See the [module](self). When it is dropped, it waits for a moment until all lines are written.
+/// On drop, waits briefly until all lines are written.
 #[derive(Debug)]
 pub(crate) struct AuditLog(Lines);
 
@@ -57,7 +57,7 @@ impl Auditor for Lines {
     }
 }
 
-/// A file that is opened for each write, so that it can be moved away at any time.
+/// A file that is reopened for each write, so that it can be rotated at any time.
 struct ReopeningFile(PathBuf);
 
 impl Write for ReopeningFile {

@@ -1,4 +1,4 @@
-//! The level of the log, which can change while the process runs.
+//! The log level, which can be changed at run time.
 
 use std::sync::Mutex;
 
@@ -8,23 +8,23 @@ use tracing_subscriber::{Registry, reload};
 
 use crate::config::LogLevel;
 
-/// A process has one subscriber. `None` unless that is ours.
+/// A process has one subscriber. `None` unless it is ours.
 static LEVEL: Mutex<Option<(LogLevel, FilterHandle)>> = Mutex::new(None);
 
 type FilterHandle = reload::Handle<Targets, Registry>;
 
-/// The level; `None` if the program has a log of its own, or none.
+/// The current level; `None` if the application has its own subscriber, or none.
 pub(crate) fn level() -> Option<LogLevel> {
     lock(&LEVEL).as_ref().map(|(level, _)| *level)
 }
 
-/// Changes the level, and returns the one before; `None` as for [`level`].
+/// Changes the level, and returns the previous one; `None` as for [`level`].
 pub(crate) fn set_level(new: LogLevel) -> Option<LogLevel> {
     let mut current = lock(&LEVEL);
     let (level, filter) = current.as_mut()?;
     let (from, to) = (name_of(*level), name_of(new));
     let log_change = || tracing::warn!(from, to, "the level of this log is changed, until the next start");
-    // At `error` the line would not be shown.
+    // At `error`, the line would not be shown after the change.
     if new == LogLevel::Error {
         log_change();
     }
@@ -33,12 +33,12 @@ pub(crate) fn set_level(new: LogLevel) -> Option<LogLevel> {
     Some(std::mem::replace(level, new))
 }
 
-/// As flags and the API spell it.
+/// The level's name in flags and in the API.
 pub(crate) fn name_of(level: LogLevel) -> String {
     format!("{level:?}").to_lowercase()
 }
 
-/// This filter is that of the process.
+/// Registers the filter of the process's subscriber.
 pub(super) fn register(level: LogLevel, filter: FilterHandle) {
     *lock(&LEVEL) = Some((level, filter));
 }
@@ -51,7 +51,7 @@ pub(super) fn targets(level: LogLevel) -> Targets {
         LogLevel::Debug => (LevelFilter::DEBUG, LevelFilter::DEBUG),
         LogLevel::Trace => (LevelFilter::TRACE, LevelFilter::TRACE),
     };
-    // This target logs every refused change of members as an error, above all "the leader is busy". The caller gets the error, too.
+    // This target logs each rejected membership change as an error (mostly "leader is busy"), which callers also get.
     let calls = if openraft == LevelFilter::ERROR { LevelFilter::OFF } else { openraft };
     Targets::new()
         .with_default(ours)

@@ -1,8 +1,8 @@
-//! Log lines for a reader that may be slow.
+//! A non-blocking log writer.
 //!
-//! stderr is often a pipe. If its reader is slow or has stopped, a write waits, perhaps permanently.
-//! So lines are put into a queue of bounded size, and a separate thread writes them. Lines that do not fit are lost and
-//! counted. When the pipe is read again, the log says how many lines were lost.
+//! stderr is often a pipe, and a write blocks, perhaps forever, if its reader is slow or stopped. So lines go into a
+//! bounded queue that a separate thread writes out. Lines that do not fit are dropped and counted. When the pipe is
+//! read again, the log reports how many were lost.
 
 use std::io::{self, Write};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
@@ -12,7 +12,7 @@ use std::time::Duration;
 use quorate::inside::lock;
 use tracing_subscriber::fmt::MakeWriter;
 
-/// Most bytes that wait to be written. As many again may be in the write that is under way.
+/// The most bytes in the queue. As many again may be in the write in flight.
 const BYTES_MAX: usize = 1 << 20;
 
 /// A handle to the queue and its thread, which ends with the process.
@@ -28,23 +28,23 @@ struct SharedLineQueue {
 #[derive(Debug, Default)]
 struct LineQueue {
     bytes: Vec<u8>,
-    /// The thread has taken lines, and has not written all of them yet.
+    /// The thread has taken lines that it has not finished writing.
     is_writing: bool,
     lost: u64,
 }
 
 impl Lines {
-    /// Starts the thread, which writes to `out`. When there is room again after lines were lost, the thread calls `tell` with
-    /// their number. `tell` may add lines.
+    /// Starts the thread that writes to `out`. When the queue has capacity again after lines were lost, the thread
+    /// calls `on_lost` with their number. `on_lost` may add lines.
     pub(crate) fn start(out: impl Write + Send + 'static, on_lost: fn(u64)) -> Self {
         let lines = Self(Arc::default());
         let writer = lines.clone();
-        // If there is no thread, the node runs without a log.
+        // If the thread cannot start, the node runs without a log.
         let _ = thread::Builder::new().name("log lines".to_owned()).spawn(move || writer.write_all(out, on_lost));
         lines
     }
 
-    /// Adds a line, or drops it if the queue is full. Never waits.
+    /// Adds a line, or drops it if the queue is full. Never blocks.
     pub fn add(&self, line: &[u8]) {
         let mut queue = lock(&self.0.queue);
         if queue.bytes.len() + line.len() > BYTES_MAX {
@@ -55,13 +55,13 @@ impl Lines {
         }
     }
 
-    /// Adds the line that says why the process ends. It is added even if the queue is full.
+    /// Adds the line that says why the process exits, even if the queue is full.
     pub fn add_last(&self, line: &[u8]) {
         lock(&self.0.queue).bytes.extend_from_slice(line);
         self.0.changed.notify_all();
     }
 
-    /// Waits until all that was added is written, but not for longer than `within`.
+    /// Waits until all lines are written, for at most `timeout`.
     pub fn flush(&self, timeout: Duration) {
         let is_busy = |queue: &mut LineQueue| queue.is_writing || !queue.bytes.is_empty();
         drop(self.0.changed.wait_timeout_while(lock(&self.0.queue), timeout, is_busy));
@@ -76,7 +76,7 @@ impl Lines {
                 queue.is_writing = true;
                 std::mem::take(&mut queue.bytes)
             };
-            // If this fails, there is no other place to report it.
+            // There is nowhere to report a failure.
             let _ = out.write_all(&bytes).and_then(|()| out.flush());
             let lost = std::mem::take(&mut lock(&self.0.queue).lost);
             if lost > 0 {
@@ -88,7 +88,7 @@ impl Lines {
     }
 }
 
-/// Takes one line with each write: `tracing_subscriber` writes them this way.
+/// Treats each write as one line, which is how `tracing_subscriber` writes.
 #[derive(Debug)]
 pub struct QueueWriter<'a>(&'a Lines);
 
@@ -118,7 +118,7 @@ mod tests {
 
     use super::*;
 
-    /// A pipe whose writes wait until it is read.
+    /// A pipe whose writes block until it is read.
     struct Pipe {
         written: Sender<Vec<u8>>,
         reads: Receiver<()>,
@@ -146,7 +146,7 @@ mod tests {
         let line = [b'x'; 1024];
         lines.add(&line);
         lines.flush(Duration::from_millis(50));
-        // The first is being written permanently; the queue takes 1024 more, and none of the other ten.
+        // The write of the first line blocks. The queue takes 1024 more, and drops the other ten.
         while !lock(&lines.0.queue).is_writing {
             thread::yield_now();
         }

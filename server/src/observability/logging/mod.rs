@@ -1,10 +1,9 @@
-//! Log lines on stderr, unless etcd's `--log-outputs` names other places.
+//! Logging: to stderr, unless etcd's `--log-outputs` names other destinations.
 //!
-//! openraft's events are in the same stream, under targets that begin with `openraft`. Below `debug` only its
-//! errors are shown: while a peer is away, openraft warns several times a second, and the node itself reports it once. At
-//! `debug` and `trace` all events of openraft are shown.
+//! openraft's events are in the same stream, under targets that start with `openraft`. Below `debug` only its errors
+//! are shown: while a peer is down, openraft warns several times a second, whereas the node reports it once.
 //!
-//! The process never waits for the reader of its log: see [`Lines`].
+//! The process never blocks on the reader of its log: see [`Lines`].
 
 mod audit;
 mod level;
@@ -26,8 +25,8 @@ use self::outputs::LogSinks;
 use crate::config::{ConfigError, LogFormat, LogLevel, LogOutput, ServerConfig};
 use crate::util::terminal;
 
-/// Sends every event of the process, and the messages of panics, to stderr. Returns the queue, which is to be flushed before
-/// the process ends. Only the first call of a process has an effect on events.
+/// Sends all events and panic messages of the process to stderr. Returns the queue, which must be flushed before the
+/// process exits. Only the first call in a process affects events.
 pub fn init(level: LogLevel, format: LogFormat) -> Lines {
     let has_colours = terminal::has_colours(&std::io::stderr());
     start(level, LogStyle { format, has_colours, is_etcd: false }, std::io::stderr())
@@ -43,7 +42,6 @@ pub fn init_for(config: &ServerConfig) -> Result<Lines, ConfigError> {
     Ok(start(config.log_level, style, LogSinks::open(&config.log_outputs)?))
 }
 
-/// How a line looks.
 struct LogStyle {
     format: LogFormat,
     has_colours: bool,
@@ -61,10 +59,10 @@ fn start(level: LogLevel, style: LogStyle, out: impl Write + Send + 'static) -> 
         LogFormat::Text => lines.with_ansi(style.has_colours).boxed(),
     };
     let (filter, handle) = reload::Layer::new(level::targets(level));
-    // An embedding program that has set a subscriber of its own keeps it.
+    // An embedding application keeps its own subscriber.
     if tracing_subscriber::registry().with(lines.with_filter(filter)).try_init().is_ok() {
         level::register(level, handle);
-        // The default hook writes to stderr itself, and would wait for a slow reader.
+        // The default hook writes directly to stderr, and would block on a slow reader.
         std::panic::set_hook(Box::new(|panic| {
             let backtrace = Backtrace::capture();
             match backtrace.status() {

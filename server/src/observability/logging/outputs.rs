@@ -1,4 +1,4 @@
-//! The streams and files that the log goes to.
+//! The streams and files that the log is written to.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -6,7 +6,7 @@ use std::io::{self, Write};
 
 use crate::config::{ConfigError, LogOutput};
 
-/// Writes the same to each of them.
+/// Writes the same bytes to every output.
 pub(super) struct LogSinks(Vec<Box<dyn Write + Send>>);
 
 impl LogSinks {

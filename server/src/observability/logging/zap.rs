@@ -1,4 +1,4 @@
-//! JSON lines with the fields that etcd's have, for the programs that collect its log.
+//! JSON lines with the same fields as etcd's, for existing log collectors.
 
 use std::fmt;
 

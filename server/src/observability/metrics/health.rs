@@ -1,4 +1,4 @@
-//! The verdict, the disk, the certificates and the last backup. No other member is asked.
+//! Metrics for the health status, the disk, the certificates and the last backup. No other member is queried.
 
 use std::fmt;
 

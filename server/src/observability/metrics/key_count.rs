@@ -1,6 +1,6 @@
-//! How many keys and leases there are. Counting leases takes a pass over them, and so does counting keys in store format 1.
+//! The number of keys and leases. Counting leases takes a scan, and so does counting keys in store format 1.
 //!
-//! A small store is counted for each scrape. A large one is counted in the background, seldom, and scrapes show the last result.
+//! A small store is counted on each scrape. A large one is counted rarely, in the background; scrapes show the result.
 
 use std::fmt;
 use std::sync::{Arc, Mutex};
@@ -13,15 +13,15 @@ use quorate_kv::api::RangeRequest;
 
 use super::page::MetricsPage;
 
-/// A store is small if a pass takes no longer than this; or if it has no more keys and leases than that, however busy the machine was.
+/// A store is small if a scan takes at most this long, or if it has at most this many keys and leases.
 const SMALL_DURATION_MAX: Duration = Duration::from_millis(5);
 const SMALL_COUNT_MAX: u64 = 100;
-/// After a pass over a large store there is none for so many times as long as it took: counting gets 0.2% of a core.
+/// After a large scan, the next one waits for this multiple of its duration: counting uses 0.2% of a core.
 const COOLDOWN_FACTOR: u32 = 500;
-/// So long a scrape waits for the pass over a store that is not known to be large.
+/// How long a scrape waits for the scan of a store that is not known to be large.
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// See the [module](self). Clones are the same.
+/// Clones share the counts.
 #[derive(Clone)]
 pub(super) struct KeyCounter<P: Platform> {
     node: Node<P>,
@@ -29,7 +29,7 @@ pub(super) struct KeyCounter<P: Platform> {
 }
 
 struct KeyCounterState<P: Platform> {
-    /// The last pass, and when it ended.
+    /// The last scan, and when it ended.
     last: Option<(CountSample, Moment<P>)>,
     is_counting: bool,
 }
@@ -38,7 +38,7 @@ struct KeyCounterState<P: Platform> {
 struct CountSample {
     keys: u64,
     leases: u64,
-    /// The last entry of the state that was counted.
+    /// The last applied entry of the counted state.
     applied: Option<LogId>,
     took: Duration,
 }
@@ -48,7 +48,7 @@ impl<P: Platform> KeyCounter<P> {
         Self { node, state: Arc::new(Mutex::new(KeyCounterState { last: None, is_counting: false })) }
     }
 
-    /// Begins a pass if one is due, and waits for a short one.
+    /// Starts a scan if one is due, and waits for a short one.
     pub(super) async fn refresh(&self) {
         let Ok(view) = self.node.read(Consistency::Stale).await else { return };
         let may_be_small = {
@@ -59,7 +59,7 @@ impl<P: Platform> KeyCounter<P> {
             state.is_counting = true;
             state.last.is_none_or(|(last, _)| last.is_small())
         };
-        // In a task, so that it ends also if the client goes away.
+        // In a task, so that the scan finishes even if the client disconnects.
         let counting = P::Runtime::spawn(self.clone().count(view));
         if may_be_small {
             drop(P::Runtime::timeout(SCRAPE_TIMEOUT, counting).await);
@@ -77,7 +77,7 @@ impl<P: Platform> KeyCounter<P> {
         let sample = self.node.query(&view, move |state| CountSample::measure::<P>(state, applied)).await;
         let mut state = lock(&self.state);
         state.is_counting = false;
-        // A node that cannot read its state stops, and says why.
+        // A node that cannot read its state stops, and logs why.
         if let Ok(Some(sample)) = sample {
             state.last = Some((sample, Moment::<P>::now()));
         }
@@ -102,7 +102,7 @@ impl CountSample {
         self.took <= SMALL_DURATION_MAX || self.keys + self.leases <= SMALL_COUNT_MAX
     }
 
-    /// Whether a state that has `applied` this entry is counted again, at this `age` of the pass.
+    /// Whether to recount a state that has `applied` this entry, when the sample has this `age`.
     fn is_stale(&self, applied: Option<LogId>, age: Duration) -> bool {
         applied != self.applied && (self.is_small() || age >= self.took.saturating_mul(COOLDOWN_FACTOR))
     }

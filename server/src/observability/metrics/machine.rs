@@ -1,4 +1,4 @@
-//! Counts operations where etcd does: when they are applied, so on every member, and each one of a transaction.
+//! Counts operations where etcd does: on apply, and so on every member, including each operation of a transaction.
 
 use std::fmt;
 use std::sync::atomic::AtomicU64;
@@ -12,7 +12,7 @@ use quorate_kv::{IdempotentCommand, Kv, KvCommand, KvOutcome, KvResponse};
 
 use super::page::MetricsPage;
 
-/// [`Kv`], and how many operations its answers tell of. Nothing in the state depends on the counts.
+/// [`Kv`] with counters for the operations in its responses. The state does not depend on the counts.
 #[derive(Debug, Default)]
 pub(crate) struct CountingKv {
     puts: AtomicU64,
@@ -21,7 +21,7 @@ pub(crate) struct CountingKv {
     txns: AtomicU64,
 }
 
-// A method that is left to its default would make this another machine than `Kv`.
+// A method left at its default would make this machine behave differently from `Kv`.
 #[deny(clippy::missing_trait_methods)]
 impl StateMachine for CountingKv {
     fn apply(&self, context: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
@@ -48,7 +48,7 @@ impl StateMachine for CountingKv {
 }
 
 impl CountingKv {
-    /// `reads` are those that did not go through the log.
+    /// `reads` counts the reads that did not go through the log.
     pub(super) fn write(&self, page: &mut MetricsPage<'_>, reads: u64) -> fmt::Result {
         let [puts, deletes, ranges, txns] =
             [&self.puts, &self.deletes, &self.ranges, &self.txns].map(|count| count.load(Relaxed));
@@ -74,7 +74,7 @@ impl CountingKv {
         }
     }
 
-    /// Counts the operations of a transaction, and returns how many they are.
+    /// Counts the operations of a transaction, and returns their number.
     fn count_each(&self, txn: &TxnResponse) -> usize {
         let count = |response: &Response| {
             let counter = match response {
@@ -89,7 +89,7 @@ impl CountingKv {
         txn.responses.iter().filter_map(|op| op.response.as_ref()).map(count).sum()
     }
 
-    /// The same from the command, for a transaction whose response was too large. That does not tell which branch a nested one took.
+    /// Counts from the command, if the response was too large. The branch that a nested transaction took is unknown.
     fn count_requested(&self, command: &Bytes, succeeded: bool) -> Option<usize> {
         let (_, command) = Caller::of(command).ok()?;
         let write = IdempotentCommand::from_command(&command).map_or(command, |idempotency| idempotency.write);

@@ -1,13 +1,13 @@
-//! The page `/metrics`, in the text format of Prometheus: our own names, and those that etcd's boards and alerts use.
+//! `/metrics` in Prometheus's text format, with our own names and those that etcd's dashboards and alerts use.
 //!
 //! ```text
 //! requests ─► layer ─► atomics ──┐
-//! entries ─► machine ─► atomics ─┼─► at a scrape: one collector ─► prometheus-client ─► text
-//! node, store, census, /proc ────┘
+//! entries ─► machine ─► atomics ─┼─► on scrape: one collector ─► prometheus-client ─► text
+//! node, store, key_count, /proc ─┘
 //! ```
 //!
-//! What is counted often is a plain atomic: the families and histograms of prometheus-client take a lock each time. All else is read when
-//! somebody asks. A scrape needs no leader and writes nothing. `docs/src/operations/monitoring.md` lists the names.
+//! Hot counters are plain atomics, because prometheus-client's families and histograms lock on every update. The rest
+//! is read on scrape, which needs no leader and writes nothing. `docs/src/operations/monitoring.md` lists the names.
 
 mod health;
 mod key_count;
@@ -38,7 +38,7 @@ use self::page::MetricsPage;
 use self::requests::RequestMetrics;
 use crate::service::Store;
 
-/// The metrics of a node, for all its listeners. Clones are the same.
+/// A node's metrics, for all its listeners. Clones share them.
 #[derive(Clone)]
 pub(crate) struct MetricsExporter<P: Platform> {
     sources: Arc<MetricSources<P>>,
@@ -53,7 +53,7 @@ struct MetricSources<P: Platform> {
 }
 
 impl<P: Platform> MetricsExporter<P> {
-    /// `machine` is that of the store's node. Without it, the page does not say how many operations were applied.
+    /// `machine` is the state machine of the store's node. Without it, the counts of applied operations are omitted.
     pub(crate) fn new(store: Store<P>, machine: Option<Arc<CountingKv>>) -> Self {
         let key_counter = KeyCounter::new(store.node().clone());
         let sources =
@@ -72,11 +72,11 @@ impl<P: Platform> MetricsExporter<P> {
         CountLayer::new(self.sources.requests.clone(), paths)
     }
 
-    /// The page as it is now.
+    /// Renders the current metrics.
     pub(crate) async fn scrape(&self) -> io::Result<String> {
         self.sources.key_counter.refresh().await;
         let registry = self.registry.clone();
-        // It reads files: the state, and a folder with an entry for each connection.
+        // Encoding reads files: the state, and a directory with an entry for each connection.
         P::Runtime::spawn_blocking(move || {
             let mut text = String::new();
             prometheus_text::encode(&mut text, &registry).map_err(io::Error::other)?;

@@ -1,4 +1,4 @@
-//! What the library knows of its node: consensus, log, state, members.
+//! The Raft library's metrics: consensus, WAL, state store and members.
 
 use std::fmt;
 
@@ -40,7 +40,7 @@ fn etcd_id(table: &MemberTable, id: NodeId) -> String {
 }
 
 fn leadership<P: Platform>(page: &mut MetricsPage<'_>, node: &Node<P>, metrics: &Metrics) -> fmt::Result {
-    // A node that is cut off goes on naming its last leader, which may be itself.
+    // A partitioned node keeps naming its last leader, which may be itself.
     let (now, has_contact) = (node.leadership().current(), node.has_leader());
     let (has_leader, leads) = (has_contact && now.leader.is_some(), has_contact && now.is_local);
     page.gauge(&["quorate_ready"], "1 if this node can serve.", node.health().ready.is_ok())?;
@@ -77,7 +77,7 @@ fn storage(page: &mut MetricsPage<'_>, metrics: &Metrics) -> fmt::Result {
     page.counter(&["quorate_snapshots_installed_total"], "Snapshots taken from a leader.", metrics.snapshots_installed)
 }
 
-/// The marks that `/cluster/nodes` shows.
+/// The flags that `/cluster/nodes` shows.
 fn members(page: &mut MetricsPage<'_>, cluster: &ClusterStatus) -> fmt::Result {
     let mut mark = |name: &str, help: &str, has: &dyn Fn(&MemberStatus) -> bool| {
         let series = cluster.nodes.iter().map(|member| (labels(member), ConstGauge::new(u64::from(has(member)))));
@@ -90,12 +90,12 @@ fn members(page: &mut MetricsPage<'_>, cluster: &ClusterStatus) -> fmt::Result {
     mark("quorate_member_state_differs", "1 if its state is not this node's.", &|it| cluster.differ.contains(&it.id))
 }
 
-/// With the id, since a member may have the name of the one that it is about to replace.
+/// Includes the id, because a member may have the same name as the one that it replaces.
 fn labels(member: &MemberStatus) -> Labels {
     vec![("member", member.member.name.clone()), ("member_id", member.id.to_string())]
 }
 
-/// The other members.
+/// The series for the other members.
 struct PeerSeries<'a> {
     metrics: &'a Metrics,
     cluster: &'a ClusterStatus,
@@ -118,7 +118,7 @@ impl PeerSeries<'_> {
         page.family(&["quorate_peer_matched_index"], "The last entry that a follower of this node has.", matched)
     }
 
-    /// A metric of each peer under our name and labels, and under etcd's.
+    /// Writes a per-peer metric under our name and labels, and under etcd's.
     fn family<M: EncodeMetric>(
         &self,
         page: &mut MetricsPage<'_>,

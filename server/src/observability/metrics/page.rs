@@ -1,4 +1,4 @@
-//! Hands numbers to the encoder of prometheus-client. A number may have two names: ours and etcd's.
+//! Passes values to prometheus-client's encoder. A value may have two names: ours and etcd's.
 
 use std::fmt;
 
@@ -8,10 +8,10 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use quorate::Timings;
 
-/// Names and values, ordered by name as etcd has them: scripts search for whole lines.
+/// Label names and values, sorted by name as in etcd: scripts search for whole lines.
 pub(super) type Labels = Vec<(&'static str, String)>;
 
-/// The page of one scrape.
+/// The output of one scrape.
 pub(super) struct MetricsPage<'a>(DescriptorEncoder<'a>);
 
 impl<'a> MetricsPage<'a> {
@@ -31,7 +31,7 @@ impl<'a> MetricsPage<'a> {
         self.one(names, help, SecondsHistogram(timings.clone()))
     }
 
-    /// A text, as the label of a gauge that is 1.
+    /// An info metric: a gauge of 1 with `text` as a label.
     pub(super) fn text(&mut self, name: &str, help: &str, label: &'static str, text: &str) -> fmt::Result {
         self.family(&[name], help, [(vec![(label, text.to_owned())], ConstGauge::new(1))])
     }
@@ -41,7 +41,7 @@ impl<'a> MetricsPage<'a> {
         self.family(names, help, [(Labels::new(), metric)])
     }
 
-    /// Series that differ in their labels. If there is none, nothing is written.
+    /// Series that differ in their labels. Writes nothing if there are none.
     pub(super) fn family<M: EncodeMetric>(
         &mut self,
         names: &[&str],
@@ -51,7 +51,7 @@ impl<'a> MetricsPage<'a> {
         let series: Vec<_> = series.into_iter().collect();
         let Some(kind) = series.first().map(|(_, metric)| metric.metric_type()) else { return Ok(()) };
         for name in names {
-            // The encoder adds it to the name of a counter.
+            // The encoder appends this suffix to a counter's name.
             let name = if kind == MetricType::Counter { name.trim_end_matches("_total") } else { name };
             let mut family = self.0.encode_descriptor(name, help, None, kind)?;
             for (labels, metric) in &series {
@@ -68,7 +68,7 @@ pub(super) struct SecondsHistogram(pub(super) Timings);
 
 impl EncodeMetric for SecondsHistogram {
     fn encode(&self, mut encoder: MetricEncoder<'_>) -> fmt::Result {
-        // One division gives the number that prints as 1.024; adding seconds and their fraction may not.
+        // One division yields the number that prints as 1.024; adding seconds and their fraction may not.
         let seconds = |time: std::time::Duration| time.as_micros() as f64 / 1e6;
         let buckets: Vec<_> =
             self.0.buckets().map(|(bound, count)| (bound.map_or(f64::INFINITY, seconds), count)).collect();

@@ -1,4 +1,4 @@
-//! The process, under the names that all clients of Prometheus use. What the system does not tell is left out: most needs Linux's `/proc`.
+//! Prometheus's standard process metrics. Those that the system does not report are omitted: most need Linux's `/proc`.
 
 use std::fmt;
 use std::fs;
@@ -8,7 +8,7 @@ use rustix::process::{Resource, getrlimit};
 
 use super::page::MetricsPage;
 
-/// The unit of times in `/proc` (`USER_HZ`), whatever the kernel uses inside.
+/// The time unit in `/proc` (`USER_HZ`), regardless of the kernel's internal tick rate.
 const TICKS_PER_SECOND: u64 = 100;
 
 pub(super) fn write(page: &mut MetricsPage<'_>) -> fmt::Result {
@@ -35,7 +35,7 @@ pub(super) fn write(page: &mut MetricsPage<'_>) -> fmt::Result {
     page.one(&["process_cpu_seconds_total"], "User and system time.", ConstCounter::new(seconds))
 }
 
-/// The first number in the line that begins with `name`.
+/// The first number in the line that starts with `name`.
 fn field_value(text: &str, name: &str) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
 }
@@ -43,12 +43,12 @@ fn field_value(text: &str, name: &str) -> Option<u64> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct ProcessTimes {
     cpu_ticks: u64,
-    /// Since the system has started.
+    /// Since boot.
     start_ticks: u64,
 }
 
 impl ProcessTimes {
-    /// The fields have the numbers of proc_pid_stat(5). The second is the program's name, which may have spaces and brackets.
+    /// Fields are numbered as in proc_pid_stat(5). The second is the process name, which may have spaces and brackets.
     fn parse(stat: &str) -> Option<Self> {
         let (_, from_third) = stat.rsplit_once(')')?;
         let field = |number: usize| from_third.split_whitespace().nth(number - 3)?.parse::<u64>().ok();

@@ -1,4 +1,4 @@
-//! What the store knows without a pass over its keys: revisions, sizes, watchers.
+//! The store's metrics that need no scan: revisions, sizes and watchers.
 
 use std::fmt;
 
@@ -15,11 +15,11 @@ pub(super) fn write<P: Platform>(page: &mut MetricsPage<'_>, store: &Store<P>) -
 }
 
 fn revisions<P: Platform>(page: &mut MetricsPage<'_>, store: &Store<P>) -> fmt::Result {
-    // Not `Store::view`, which begins the history.
+    // Not `Store::view`, which starts the history.
     let state = store.node().store().view();
     let (revision, compacted) = (quorate_kv::revision(&state), quorate_kv::compacted(&state));
     if state.check().is_err() {
-        // The node stops and says why. The rest of the page is still true.
+        // The node stops and logs why. The other metrics are still valid.
         return Ok(());
     }
     page.gauge(&["quorate_revision", "etcd_debugging_mvcc_current_revision"], "The store's revision.", revision)?;
@@ -36,7 +36,7 @@ fn sizes(page: &mut MetricsPage<'_>, sizes: StoreSizes) -> fmt::Result {
     let names = ["quorate_store_quota_bytes", "etcd_server_quota_backend_bytes"];
     let help = "What the state may use.";
     match quota_bytes {
-        // Alerts divide the size by it: with 0 they would always fire.
+        // Alerts divide the size by the quota: with 0 they would always fire.
         0 => page.one(&names, help, ConstGauge::new(f64::INFINITY)),
         bytes => page.gauge(&names, help, bytes),
     }

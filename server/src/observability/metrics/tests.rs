@@ -1,4 +1,4 @@
-//! The page of one node, without a socket.
+//! Tests of one node's metrics, without a socket.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -45,7 +45,7 @@ impl Server {
         self.app.clone().oneshot(request).await.expect("an answer")
     }
 
-    /// Returns the bytes of the request and of the answer.
+    /// Returns the sizes of the request and the response.
     async fn call(&self, method: &str, message: impl Message) -> (usize, usize) {
         let length = u32::try_from(message.encoded_len()).expect("short").to_be_bytes();
         let frame = [&[0][..], &length, &message.encode_to_vec()].concat();
@@ -188,7 +188,7 @@ async fn a_watcher_is_slow_while_it_needs_the_history() {
     while watch.next().await.expect("events").is_some() {}
     watch.remove(1);
     server.assert_lines(&["quorate_watchers 1", "quorate_slow_watchers 0"]).await;
-    // More than the node keeps of recent events, while the client reads nothing.
+    // More than the event cache holds, while the client reads nothing.
     for _ in 0..20 {
         server.call("Put", put("a", 1 << 20)).await;
     }

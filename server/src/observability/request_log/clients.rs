@@ -1,4 +1,4 @@
-//! How loud each client is. A connection counts for itself, and its counts are collected once a second and at its end.
+//! Per-client request rates. Each connection has its own counters, collected once a second and when it closes.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -15,15 +15,14 @@ use super::slow::SlowLog;
 use super::trace::RequestTrace;
 use crate::service::{CLIENTS_WINDOW, ClientRates};
 
-/// The window moves in so many steps.
+/// The number of buckets in the sliding window.
 const BUCKETS: u64 = 6;
 const BUCKET_S: u64 = CLIENTS_WINDOW.as_secs() / BUCKETS;
-/// When the table has so many clients, the quieter half is added to one row of [`OTHERS`].
+/// When the table has this many clients, the less busy half is merged into one row, [`OTHERS`].
 const CLIENTS_MAX: usize = 2048;
 const REPORTED_MAX: usize = 200;
 const OTHERS: &str = "others";
 
-/// See the [module](self).
 pub(super) struct ClientStats {
     started: Instant,
     next_id: AtomicU64,
@@ -31,7 +30,7 @@ pub(super) struct ClientStats {
     table: Mutex<RateTable>,
 }
 
-/// A connection, until this is dropped.
+/// Tracks a connection until it is dropped.
 pub(crate) struct TrackedConnection {
     id: u64,
     counters: Arc<ConnectionCounters>,
@@ -39,12 +38,11 @@ pub(crate) struct TrackedConnection {
     stats: Arc<ClientStats>,
 }
 
-/// The counts of a connection.
 pub(crate) struct ConnectionCounters {
     address: SocketAddr,
-    /// In both directions, since they were collected.
+    /// In both directions, since the last collection.
     bytes: AtomicU64,
-    /// That of the latest request.
+    /// The client of the latest request.
     caller: Mutex<Option<Arc<ClientIdentity>>>,
 }
 
@@ -54,11 +52,11 @@ type ClientKey = Option<(IpAddr, String)>;
 #[derive(Default)]
 struct RateTable {
     bucket: u64,
-    /// The counts of step `n` are at `n % BUCKETS`.
+    /// The counts of bucket `n` are at `n % BUCKETS`.
     rows: BTreeMap<ClientKey, [ClientCounts; BUCKETS as usize]>,
 }
 
-/// The order is that of loudness.
+/// The derived order ranks clients by load.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct ClientCounts {
     requests: u64,
@@ -79,7 +77,7 @@ impl TrackedConnection {
         self.counters.clone()
     }
 
-    /// The head of a request has arrived. One that `lasts` as long as its client wants is never slow.
+    /// Called when a request head has arrived. A long-lived request (`is_stream`) is never slow.
     pub(crate) fn start_request<B>(&self, request: &Request<B>, has_body: bool, is_stream: bool) -> RequestTrace {
         let agent = request.headers().get(header::USER_AGENT).map_or(&[][..], HeaderValue::as_bytes);
         let known = lock(&self.counters.caller).as_ref().filter(|caller| caller.has_agent(agent)).cloned();
@@ -101,7 +99,7 @@ impl Drop for TrackedConnection {
 }
 
 impl ConnectionCounters {
-    /// Bytes were received or sent.
+    /// Counts received or sent bytes.
     pub(crate) fn record_bytes(&self, bytes: usize) {
         self.bytes.fetch_add(bytes as u64, Relaxed);
     }
@@ -120,7 +118,7 @@ impl ClientStats {
         self.connections().iter().for_each(|counters| self.collect_from(counters));
     }
 
-    /// The loudest, and a row for all others. A client that is connected and silent is among them.
+    /// The busiest clients, including connected idle ones, and one row for all others.
     pub(super) fn clients(&self, node: &str) -> Vec<ClientRates> {
         self.collect();
         let age = self.started.elapsed();
@@ -154,7 +152,7 @@ impl ClientStats {
         all.into_iter().chain(others.map(|others| (None, others))).map(client).collect()
     }
 
-    /// A copy, so that no new connection waits for a pass over all.
+    /// Returns a copy, so that new connections do not wait for a pass over all.
     fn connections(&self) -> Vec<Arc<ConnectionCounters>> {
         lock(&self.connections).values().cloned().collect()
     }
@@ -181,7 +179,7 @@ impl RateTable {
         }
     }
 
-    /// Forgets what has left the window.
+    /// Drops the buckets that have left the window.
     fn advance_to(&mut self, age: Duration) {
         let bucket = age.as_secs() / BUCKET_S;
         for new in (self.bucket + 1..=bucket).take(BUCKETS as usize) {

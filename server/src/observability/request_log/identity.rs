@@ -1,4 +1,4 @@
-//! One program on one connection. A connection from a proxy has one after the other.
+//! One user agent on one connection. A proxy's connection has several in succession.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -7,16 +7,15 @@ use std::sync::atomic::AtomicU64;
 use super::slow::SlowLog;
 use super::text::printable;
 
-/// So much of a `User-Agent` is kept.
+/// A `User-Agent` is truncated to this length.
 const AGENT_BYTES_MAX: usize = 100;
 
-/// See the [module](self).
 pub(super) struct ClientIdentity {
     pub(super) address: SocketAddr,
     agent: Box<[u8]>,
-    /// Here, so that a request need not touch a counter of references that all connections share.
+    /// Held here, so that a request need not touch a reference count that all connections share.
     pub(super) slow: Arc<SlowLog>,
-    /// Since they were taken.
+    /// Since the last collection.
     pub(super) requests: AtomicU64,
     pub(super) writes: AtomicU64,
 }

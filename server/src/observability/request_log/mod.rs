@@ -1,14 +1,14 @@
-//! What the process sees of its clients: slow requests, how loud each client is, and who has made which revision.
+//! The request log: slow requests, the request rate of each client, and the writer of each revision.
 //!
 //! ```text
-//! connection ─► TrackedConnection: counters ──────────────── once a second ─► clients
-//!    request ─► RequestTrace, local to its task ─────── if it is slow ─► slow: a list, a line of the log
-//!      store ─► RequestObserver: finds that RequestTrace ─┬─► the parts of its time
-//!                                          └─► writers
+//! connection ─► TrackedConnection: counters ─────── once a second ─► clients
+//!    request ─► RequestTrace, task-local ───────────────── if slow ─► slow: a list, and a log line
+//!      store ─► RequestObserver: finds the RequestTrace ─┬─► the phases of its latency
+//!                                                        └─► writers
 //! ```
 //!
-//! A request that is not slow allocates nothing here, and takes only locks that nobody else wants: that of its connection, and those of two
-//! slots among thousands. All tables are bounded, and end with the process.
+//! A request that is not slow allocates nothing here, and takes only uncontended locks: that of its connection, and
+//! those of two slots among thousands. All tables are bounded and kept only in memory.
 
 mod clients;
 mod identity;
@@ -30,7 +30,7 @@ use self::slow::SlowLog;
 use self::writers::WriterTable;
 use crate::service::{ClientRates, RequestObserver, RequestPhase, RevisionWriter, SlowRequest, WriteEffect};
 
-/// See the [module](self).
+/// The [`RequestObserver`] of a real process.
 pub(crate) struct RequestLog {
     /// The name of this node.
     node: String,
@@ -40,18 +40,18 @@ pub(crate) struct RequestLog {
 }
 
 impl RequestLog {
-    /// A request is slow from `slow_threshold` on; none if that is zero.
+    /// A request is slow if it takes at least `slow_threshold`; zero disables the slow log.
     pub(crate) fn new(node: &str, slow_threshold: Duration) -> Arc<Self> {
         let (slow, stats) = (Arc::new(SlowLog::new(node, slow_threshold)), Arc::new(ClientStats::new()));
         Arc::new(Self { node: node.to_owned(), slow, stats, writers: WriterTable::default() })
     }
 
-    /// A client has connected.
+    /// Starts tracking a new connection.
     pub(crate) fn track_connection(&self, address: SocketAddr) -> TrackedConnection {
         TrackedConnection::new(&self.stats, address, self.slow.clone())
     }
 
-    /// To be called about once a second.
+    /// Must be called about once a second.
     pub(crate) fn collect(&self) {
         self.stats.collect();
     }

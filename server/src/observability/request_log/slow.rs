@@ -1,4 +1,4 @@
-//! The latest slow requests, and their lines in the log.
+//! The slow log: the latest slow requests, and their rate-limited log lines.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -10,14 +10,14 @@ use quorate::inside::lock;
 use crate::service::{PhaseTime, RequestPhase, SlowRequest};
 
 pub(super) const REQUESTS_MAX: usize = 200;
-/// The log has at most one line in this time.
+/// At most one line is logged per interval.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The time of a request, by parts.
+/// A request's latency by phase.
 #[derive(Default)]
 pub(super) struct PhaseTimes {
     us: [Cell<u32>; RequestPhase::ALL.len()],
-    /// Of the last write that has a part [`RequestPhase::Forwarded`].
+    /// The index of the last write with the phase [`RequestPhase::Forwarded`].
     pub(super) log_index: Cell<Option<u64>>,
 }
 
@@ -27,7 +27,7 @@ impl PhaseTimes {
         us.set(us.get().saturating_add(u32::try_from(time.as_micros()).unwrap_or(u32::MAX)));
     }
 
-    /// What no part has of this `total` counts for this one.
+    /// Adds the part of `total` that no phase accounts for to `phase`.
     pub(super) fn add_rest(&self, phase: RequestPhase, total: Duration) {
         let counted = Duration::from_micros(self.us.iter().map(|us| u64::from(us.get())).sum());
         self.add(phase, total.saturating_sub(counted));
@@ -39,7 +39,6 @@ impl PhaseTimes {
     }
 }
 
-/// See the [module](self).
 pub(super) struct SlowLog {
     pub(super) node: String,
     pub(super) threshold: Duration,
@@ -48,10 +47,10 @@ pub(super) struct SlowLog {
 
 #[derive(Default)]
 struct SlowLogState {
-    /// The newest first.
+    /// Newest first.
     requests: VecDeque<SlowRequest>,
     last_line: Option<Instant>,
-    /// Slow requests since then.
+    /// Slow requests since `last_line`.
     not_logged: u64,
 }
 
@@ -77,7 +76,7 @@ impl SlowLog {
 }
 
 impl SlowLogState {
-    /// If a slow request gets a line now: how many before it got none.
+    /// If a line may be logged now, returns how many requests were suppressed before it.
     fn try_log_at(&mut self, now: Instant) -> Option<u64> {
         if self.last_line.is_some_and(|last| now.duration_since(last) < LOG_INTERVAL) {
             self.not_logged += 1;

@@ -1,12 +1,12 @@
-//! Text for people.
+//! Formats client input and times for display.
 
 use std::fmt::Write;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// So much of a path is shown.
+/// A path is truncated to this length.
 const BYTES_MAX: usize = 200;
 
-/// Only printable ASCII, so that a client cannot control a terminal or forge a line of the log.
+/// Escapes all but printable ASCII, so that a client cannot control a terminal or forge a log line.
 pub(super) fn printable(bytes: &[u8]) -> String {
     let mut text = String::new();
     for byte in bytes.iter().take(BYTES_MAX) {
@@ -18,7 +18,7 @@ pub(super) fn printable(bytes: &[u8]) -> String {
     if bytes.len() > BYTES_MAX { text + "..." } else { text }
 }
 
-/// RFC 3339, with milliseconds. The order of the texts is that of the times.
+/// RFC 3339 with milliseconds. The texts sort chronologically.
 pub(super) fn timestamp(time: SystemTime) -> String {
     // The formatter panics before 1970.
     humantime::format_rfc3339_millis(time.max(UNIX_EPOCH)).to_string()

@@ -1,4 +1,4 @@
-//! One request, from its head until its answer begins. Whatever works for it finds it in its task.
+//! Traces one request from its head to the start of its response. The trace is task-local.
 
 use std::cell::{Cell, OnceCell};
 use std::sync::Arc;
@@ -13,9 +13,9 @@ use super::text::{printable, timestamp};
 use crate::service::{PhaseTime, RequestPhase, SlowRequest};
 use crate::util::percent;
 
-/// So much of a key is kept.
+/// A key is truncated to this length.
 const KEY_BYTES_MAX: usize = 96;
-/// Probes, and the work of operators: they wait on purpose, or for what the requests of clients show already.
+/// Probes and administrative requests: they wait on purpose, or for causes that client requests already show.
 const NEVER_SLOW: [&str; 11] = [
     "/cluster/",
     "/metrics",
@@ -34,20 +34,20 @@ tokio::task_local! {
     static TRACE: RequestTrace;
 }
 
-/// See the [module](self). It ends when it is dropped.
+/// The trace ends on drop.
 pub(crate) struct RequestTrace {
     pub(super) caller: Arc<ClientIdentity>,
-    /// `None` if it lasts as long as its client wants.
+    /// `None` for a long-lived request.
     target: Option<(Method, Uri)>,
     started: Instant,
     pub(super) times: PhaseTimes,
-    /// Its first bytes, and its length.
+    /// The key's first bytes, and its length.
     key: OnceCell<([u8; KEY_BYTES_MAX], usize)>,
     awaits_body: Cell<bool>,
     has_response: Cell<bool>,
 }
 
-/// The whole body of this task's request has arrived.
+/// Records that the whole body of this task's request has arrived.
 pub(crate) fn body_arrived() {
     RequestTrace::current(|trace| {
         if trace.awaits_body.replace(false) {
@@ -62,12 +62,12 @@ impl RequestTrace {
         Self { caller, target, started: Instant::now(), times, key, awaits_body: has_body.into(), has_response }
     }
 
-    /// Follows the work for the request.
+    /// Makes this trace current while `response` runs.
     pub(crate) fn scope<F: Future>(self, response: F) -> impl Future<Output = F::Output> {
         TRACE.scope(self, response.inspect(|_| Self::current(|trace| trace.has_response.set(true))))
     }
 
-    /// Does nothing in a task that works for no request.
+    /// Does nothing in a task that serves no request.
     pub(super) fn current(with: impl FnOnce(&Self)) {
         let _ = TRACE.try_with(with);
     }

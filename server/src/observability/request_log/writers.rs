@@ -1,7 +1,7 @@
-//! Who has made the revisions that were written through this node.
+//! Records the client behind each revision written through this node.
 //!
-//! A write goes into two slots: one by its revision, and one by its key. A key that changes all the time uses only its own slot of the second
-//! kind, so the writer of a key that changes seldom is remembered much longer.
+//! A write is stored in two slots: one by revision, and one by key. A hot key overwrites only its own slot of the
+//! second kind, so the writer of a rarely changed key is remembered much longer.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher};
@@ -14,10 +14,9 @@ use super::identity::ClientIdentity;
 use super::text::timestamp;
 use crate::service::{RevisionWriter, WRITERS_MAX, WriteEffect, lease_text};
 
-/// See the [module](self).
 #[derive(Default)]
 pub(super) struct WriterTable {
-    /// From the first write on: those by revision, then those by key.
+    /// Allocated on the first write: the slots by revision, then those by key.
     slots: OnceLock<Box<[WriterSlot]>>,
 }
 
@@ -49,7 +48,7 @@ impl WriterTable {
         slots[slot_index(revision)].put(record);
     }
 
-    /// Those of these revisions that are remembered.
+    /// The writers of those `revisions` that are still recorded.
     pub(super) fn of(&self, revisions: &[u64], node: &str) -> Vec<RevisionWriter> {
         let Some(slots) = self.slots.get() else { return Vec::new() };
         let mut found: BTreeMap<_, _> =
@@ -80,7 +79,7 @@ fn slot_index(number: u64) -> usize {
 }
 
 impl WriterSlot {
-    /// Answers come in any order. The revocation of a lease without keys has the revision of another write, and gives way to that.
+    /// Responses arrive in any order. Revoking a lease without keys yields another write's revision; that write wins.
     fn put(&self, new: WriterRecord) {
         let rank = |record: &WriterRecord| (record.revision, record.revoked == 0);
         let mut slot = lock(&self.0);

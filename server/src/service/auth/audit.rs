@@ -1,4 +1,4 @@
-//! Who has logged in, and who has administered what at this node.
+//! Audit events: logins and administrative operations at this node.
 
 use std::net::IpAddr;
 
@@ -10,12 +10,12 @@ use crate::service::{Result, Store};
 
 const SUBJECT_BYTES_MAX: usize = 1024;
 
-/// Takes the events. It must not wait.
+/// A sink for audit events. It must not block.
 pub(crate) trait Auditor: Send + Sync {
     fn record(&self, event: &AuditEvent<'_>);
 }
 
-/// One line of the audit log. It has no secret.
+/// One line of the audit log. It contains no secrets.
 #[derive(Serialize)]
 pub(crate) struct AuditEvent<'a> {
     node: &'a str,
@@ -32,7 +32,7 @@ pub(crate) struct AuditEvent<'a> {
 }
 
 impl<P: Platform> Store<P> {
-    /// A store keeps its first auditor.
+    /// Only the first call has an effect.
     pub(crate) fn set_auditor(&self, auditor: impl Auditor + 'static) {
         self.auth.auditor.get_or_init(|| Box::new(auditor));
     }
@@ -41,7 +41,7 @@ impl<P: Platform> Store<P> {
         self.auth.auditor.get().is_some()
     }
 
-    /// Notes what the caller does, once its outcome is known.
+    /// Starts an event that is recorded once its outcome is known.
     pub(crate) fn start_audit(&self, action: &str, subject: &str) -> PendingAudit<P> {
         let error = Some("the outcome is unknown: the client has left".to_owned());
         PendingAudit { store: self.clone(), action: action.to_owned(), subject: subject.to_owned(), error }
@@ -62,7 +62,7 @@ impl<P: Platform> Store<P> {
     }
 }
 
-/// An event under way. It is noted when it is dropped, so a client cannot keep it out of the log by hanging up.
+/// An event in flight. It is recorded on drop, so a client cannot avoid the audit log by disconnecting.
 pub(crate) struct PendingAudit<P: Platform> {
     store: Store<P>,
     action: String,
@@ -75,7 +75,7 @@ impl<P: Platform> PendingAudit<P> {
         self.error = error;
     }
 
-    /// Ends with the result of `work`.
+    /// Finishes with the result of `work`.
     pub(crate) async fn finish_with<T>(self, work: impl Future<Output = Result<T>>) -> Result<T> {
         let result = work.await;
         self.finish(result.as_ref().err().map(ToString::to_string));

@@ -1,4 +1,4 @@
-//! From a token, a password or a certificate to the user.
+//! Authentication: resolves a token, a password or a client certificate to a user.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,13 +14,13 @@ use super::AuthView;
 use super::token::AuthToken;
 use crate::service::{Error, Result, ServiceError, Store};
 
-/// What a request brings to show who sends it. It has no `Debug`.
+/// A request's credentials. Deliberately not `Debug`.
 pub(crate) enum Credentials {
     Token(String),
     Password { name: String, password: String },
 }
 
-/// A user whose password is right, and the time of the cluster.
+/// A user whose password is correct, and the cluster time.
 struct VerifiedUser {
     user: User,
     now: Duration,
@@ -42,7 +42,7 @@ impl Credentials {
 }
 
 impl<P: Platform> Store<P> {
-    /// A token for the user who has this password.
+    /// Verifies a password, and issues a token.
     pub(crate) async fn login(&self, name: &str, password: &str) -> Result<String> {
         let AuthView { view, is_confirmed } = self.auth_view().await?;
         if !is_auth_enabled(&view)? {
@@ -60,7 +60,7 @@ impl<P: Platform> Store<P> {
         Some(user_caller(self.context.origin.certificate_name.as_ref()?, Proof::Certificate(())))
     }
 
-    /// A store that requires no login ignores what is wrong: a proxy may pass on credentials of its own.
+    /// With authentication disabled, invalid credentials are ignored: a proxy may forward its own.
     pub(super) async fn authenticate(&mut self, credentials: Credentials) -> Result<Option<Arc<Caller>>> {
         let (name, password) = match credentials {
             Credentials::Token(text) => return self.by_token(&text).await,
@@ -106,14 +106,14 @@ impl<P: Platform> Store<P> {
             };
         };
         let caller = user_caller(&token.name, Proof::Token(token.revision));
-        // Without the leader, the time of the cluster is not known.
+        // Without the leader, the cluster time is unknown.
         if is_confirmed {
             self.auth.sessions.add(key, caller.clone());
         }
         Ok(Some(caller))
     }
 
-    /// A password that was right at this node before is not hashed again, if the user still has it in `view`.
+    /// A password that this node has verified before is not hashed again, if the user still has it in `view`.
     async fn verify_password(&self, name: &str, password: &str, view: View) -> Result<VerifiedUser> {
         let (sessions, throttle, address) = (&self.auth.sessions, &self.auth.throttle, self.context.origin.address);
         let key = sessions.key(&[name, password]);
@@ -123,7 +123,7 @@ impl<P: Platform> Store<P> {
             matches!(*caller, Caller::User { proof: Proof::Password(at), .. } if at == user.password_revision)
                 .then(|| verified(view, user))
         };
-        // Under a brake even a right password waits: a quick answer would tell a guesser that it is right.
+        // While throttled, even a correct password waits: a fast response would confirm a guess.
         if throttle.is_free(address, name)
             && let Some(verified) = cached(&view)
         {
@@ -131,7 +131,7 @@ impl<P: Platform> Store<P> {
         }
         drop(view);
         let mut attempt = throttle.start(address, name).await?;
-        // Those that have waited for the first check go on at once. If each held the brake for a round trip, the queue might never end.
+        // Attempts queued behind the first check pass at once. With a round trip each, the queue might never drain.
         if let Some(verified) = cached(&self.node.read(Consistency::Stale).await?) {
             attempt.succeed();
             return Ok(verified);

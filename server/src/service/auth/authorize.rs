@@ -1,4 +1,4 @@
-//! What a route needs, and the check of that before the body of a request is read.
+//! Authorization of routes, which runs before the request body is read.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -14,36 +14,36 @@ use super::token::AuthToken;
 use crate::service::origin::ClientOrigin;
 use crate::service::{Error, Result, Store};
 
-/// So long a request waits for the first user.
+/// How long a request waits for the root user to be created.
 const ROOT_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Who may use a route, if the store requires a login.
+/// Who may use a route when authentication is enabled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Authz {
-    /// Everybody. Credentials are ignored.
+    /// Anyone. Credentials are ignored.
     Public,
-    /// Every user.
+    /// Any authenticated user.
     User,
-    /// It depends on the request, so the service decides.
+    /// Depends on the request, so the operation checks it.
     Permission,
     /// Users with the role root.
     Root(RootCheck),
 }
 
-/// Who has the last word on whether a caller is root.
+/// Where the final check for the root role happens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RootCheck {
-    /// The service, in the state that it reads or changes.
+    /// In the operation, against the state that it reads or changes.
     Service,
-    /// The gate, by the newest state that this node can get soon: the route also works without a quorum.
+    /// In [`Store::authorize`], against the newest state quickly available: the route works without a quorum.
     Node,
-    /// The gate, by a state that a quorum confirms.
+    /// In [`Store::authorize`], against a state that a quorum confirms.
     Quorum,
 }
 
 impl<P: Platform> Store<P> {
-    /// The store for a request, unless its caller may not use a route that needs this right. The audit log calls the route `name`.
+    /// Returns the store for a request whose caller satisfies `authz`. The audit log calls the route `name`.
     pub(crate) async fn authorize(
         &self,
         authz: Authz,
@@ -58,7 +58,7 @@ impl<P: Platform> Store<P> {
         if self.check_has_root().is_err() {
             Box::pin(self.wait_for_root()).await?;
         }
-        // A proxy may pass on a token of its own. That needs no look at the state.
+        // A proxy may forward its own token. Ignoring that needs no read.
         let is_foreign = |it: &Credentials| matches!(it, Credentials::Token(text) if AuthToken::parse(text).is_none());
         store.context.caller = match credentials.filter(|it| self.auth_enabled_hint() || !is_foreign(it)) {
             Some(credentials) => Box::pin(store.authenticate(credentials)).await?,
@@ -85,7 +85,7 @@ impl<P: Platform> Store<P> {
         }
         let local = match self.node.read(Consistency::Stale).await {
             Ok(view) => check(&view),
-            // A node that stops, or was removed, shows no state any more, but still says what it knows of its cluster.
+            // A stopping or removed node has no readable state, but still reports on its cluster.
             Err(error) => return if auth_enabled { Err(error.into()) } else { Ok(()) },
         };
         if local.is_ok() && authz != Authz::Root(RootCheck::Node) {
@@ -97,7 +97,7 @@ impl<P: Platform> Store<P> {
         if is_left_to_service { Ok(()) } else { check(&newest.view) }
     }
 
-    /// Fails while this node is still to give root a password.
+    /// Fails until this node has set root's password.
     pub(crate) fn check_has_root(&self) -> Result<()> {
         let why = "this node has --root-password-file, and serves nobody until a quorum has given root that password; its log says more";
         if self.auth.awaits_root.load(Ordering::Acquire) { Err(Error::NotReady(why.to_owned())) } else { Ok(()) }

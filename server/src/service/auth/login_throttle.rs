@@ -1,7 +1,7 @@
-//! Slows down those who guess passwords. Nobody is locked out: a brake holds one address, and only for a moment after each failure.
+//! Rate limit for logins, against password guessing. There is no lockout: each failure delays one address briefly.
 //!
-//! There is one for each name at an address, and one for the address. Each lets one attempt through at a time. An attempt counts as failed unless
-//! it is excused, so it does not help to hang up.
+//! One throttle applies per name and address, and one per address. Each admits one attempt at a time. An attempt counts
+//! as failed unless it is marked successful, so disconnecting does not help.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -15,15 +15,15 @@ use quorate_kv::auth::NAME_BYTES_MAX;
 use crate::service::ServiceError;
 use crate::service::origin::network_of;
 
-/// So many failures cost no time: for one name, and for all names at an address.
+/// How many failures cause no delay: for one name, and for all names at an address.
 const FREE_FAILURES_PER_NAME: u32 = 2;
 const FREE_FAILURES_PER_IP: u32 = 20;
-/// The pause after the next failure. It doubles with each further one.
+/// The delay after the next failure. It doubles with each further one.
 const BACKOFF_MIN: Duration = Duration::from_millis(250);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
-/// Failures are forgotten after so long without one.
+/// Failures are forgotten after this long without a new one.
 const FAILURE_TTL: Duration = Duration::from_secs(60);
-/// An attempt is refused if it has waited so long, or if so many wait already.
+/// An attempt is rejected after waiting this long, or if this many are already waiting.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 const WAITERS_MAX: usize = 1024;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -39,11 +39,10 @@ struct ThrottleEntry<P: Platform> {
     failures: u32,
     open_at: Moment<P>,
     is_held: bool,
-    /// The attempts that have it, or wait for it.
+    /// The attempts that hold this entry or wait for it.
     attempts: usize,
 }
 
-/// See the [module](self).
 pub(super) struct LoginThrottle<P: Platform>(Mutex<BTreeMap<ThrottleKey, ThrottleEntry<P>>>);
 
 impl<P: Platform> LoginThrottle<P> {
@@ -51,7 +50,7 @@ impl<P: Platform> LoginThrottle<P> {
         Self(Mutex::default())
     }
 
-    /// Whether an attempt would not have to wait.
+    /// Whether an attempt could start without waiting.
     pub(super) fn is_free(&self, address: Option<IpAddr>, name: &str) -> bool {
         let all = lock(&self.0);
         all.is_empty() || all.get(&ThrottleKey::of(address, name)).is_none_or(ThrottleEntry::is_free)
@@ -76,7 +75,7 @@ impl<P: Platform> LoginThrottle<P> {
     fn enqueue(&self, key: ThrottleKey) -> Result<LoginPermit<'_, P>, ServiceError> {
         let (now, mut all) = (Moment::<P>::now(), lock(&self.0));
         if all.len() >= ENTRIES_MAX {
-            // Those of names go first: one address can make many.
+            // Evict the entries of names first: one address can create many.
             all.retain(|key, entry| entry.attempts > 0 || (key.name.is_none() && now < entry.open_at + FAILURE_TTL));
         }
         let entry =
@@ -117,19 +116,19 @@ pub(super) struct LoginAttempt<'a, P: Platform> {
 }
 
 impl<P: Platform> LoginAttempt<'_, P> {
-    /// Before the password is hashed.
+    /// Must be called before the password is hashed.
     pub(super) async fn acquire_address(&mut self) -> Result<(), ServiceError> {
         let LoginPermit { throttle, key, .. } = &self.by_name;
         self.by_address = Some(throttle.acquire(ThrottleKey { address: key.address, name: None }).await?);
         Ok(())
     }
 
-    /// It was no wrong guess.
+    /// Marks the attempt as not a wrong guess.
     pub(super) fn succeed(mut self) {
         self.by_address.iter_mut().chain([&mut self.by_name]).for_each(|permit| permit.has_succeeded = true);
     }
 
-    /// Returns a little after the brakes have opened again. So a client that repeats a wrong password lets the others at its address go first.
+    /// Returns shortly after the backoff ends, so other clients at the address get ahead of one that keeps failing.
     pub(super) async fn fail(self) {
         let (throttle, permits) = (self.by_name.throttle, self.by_address.iter().chain([&self.by_name]));
         let keys: Vec<_> = permits.map(|permit| permit.key.clone()).collect();
@@ -141,7 +140,7 @@ impl<P: Platform> LoginAttempt<'_, P> {
     }
 }
 
-/// An attempt at one brake.
+/// An attempt's claim on one throttle entry.
 struct LoginPermit<'a, P: Platform> {
     throttle: &'a LoginThrottle<P>,
     key: ThrottleKey,
@@ -180,7 +179,7 @@ mod tests {
 
     use super::*;
 
-    /// How long it takes until a name may be hashed at 10.0.0.`host`. The attempt fails: its client hangs up.
+    /// The delay before a password for `name` may be hashed from 10.0.0.`host`. The client then disconnects: a failure.
     async fn guess(throttle: &LoginThrottle<TokioPlatform>, host: u8, name: &str) -> u128 {
         let started = tokio::time::Instant::now();
         let mut attempt = throttle.start(Some([10, 0, 0, host].into()), name).await.expect("nobody else waits");

@@ -1,12 +1,12 @@
-//! Who calls, and whether he may. The rules are in [`quorate_kv::auth`].
+//! Authentication and authorization (RBAC) of requests. The rules are in [`quorate_kv::auth`].
 //!
 //! ```text
-//! face ─► Store::admit(right, credentials) ─► a Store for this caller ─► writes: signed, judged in apply
-//!           sessions ◄─ tokens, passwords ◄─ brakes                      reads: judged by their own view
+//! API ─► Store::authorize(authz, credentials) ─► a Store for the caller ─► writes: signed, authorized in apply
+//!        sessions ◄─ tokens, passwords ◄─ login throttle                   reads: authorized in their own view
 //! ```
 //!
-//! Every route names the [`Authz`] that it needs, and its handler gets no store but the one that `admit` returns. A store that has admitted
-//! nobody is anonymous.
+//! Every route declares its [`Authz`], and its handler gets only the store that [`Store::authorize`] returns. Any other
+//! store is anonymous.
 
 mod audit;
 mod authenticate;
@@ -40,14 +40,14 @@ use self::sessions::SessionCache;
 use super::origin::ClientOrigin;
 use super::{Error, Result, Store};
 
-/// So long a node waits for the leader's word on the rights, before it goes by its own.
+/// How long a node waits for the leader to confirm the permissions, before it uses its local state.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What a store keeps about logins.
+/// A store's authentication state.
 pub(super) struct Authenticator<P: Platform> {
-    /// Whether a login was required at the last look. It only saves work: no refusal depends on it.
+    /// Whether authentication was enabled at the last check. Only an optimization: no rejection depends on it.
     is_enabled: AtomicBool,
-    /// Whether this node is still to give root a password. Until then the store may be open to all.
+    /// Whether this node has yet to set root's password. Until then the store may be unprotected.
     awaits_root: AtomicBool,
     sessions: SessionCache<P>,
     throttle: LoginThrottle<P>,
@@ -63,24 +63,24 @@ impl<P: Platform> Authenticator<P> {
     }
 }
 
-/// For whom a store works.
+/// The caller that a store acts for.
 #[derive(Clone, Default)]
 pub(super) struct CallerContext {
     caller: Option<Arc<Caller>>,
     origin: ClientOrigin,
-    /// Whether credentials were ignored for a state that no leader had confirmed.
+    /// Whether credentials were ignored based on a state that no leader had confirmed.
     is_unconfirmed: bool,
 }
 
-/// A view to judge by.
+/// The view that a request is authorized against.
 struct AuthView {
     view: View,
-    /// Whether the leader has said that there is no newer one.
+    /// Whether the leader confirmed that the view is current.
     is_confirmed: bool,
 }
 
 impl<P: Platform> Store<P> {
-    /// The same store, for what this node does by itself.
+    /// The same store, for the node's own operations.
     pub(super) fn as_node(&self) -> Self {
         self.with_context(CallerContext { caller: Some(Arc::new(Caller::Node)), ..CallerContext::default() })
     }
@@ -94,38 +94,38 @@ impl<P: Platform> Store<P> {
         self.context.caller.as_deref().unwrap_or(ANONYMOUS)
     }
 
-    /// What the caller may do in this state.
+    /// The caller's permissions in this state.
     pub(crate) fn permissions(&self, view: &View) -> Result<Permissions> {
         let permissions = view.query(|state| Permissions::of(state, self.caller()))?;
         self.set_auth_hint(permissions.as_ref().map_or(true, Permissions::is_auth_enabled));
         permissions.map_err(|why| self.permission_error(why))
     }
 
-    /// Credentials that this node has not looked at may well be right.
+    /// Credentials that this node ignored may be valid.
     fn permission_error(&self, why: PermissionError) -> Error {
         if self.context.is_unconfirmed { authenticate::unconfirmed_error() } else { why.into() }
     }
 
-    /// A state in which the caller may read these keys. It may have no history.
+    /// Reads a state in which the caller may read `range`. It may have no history.
     pub(crate) async fn read_keys(&self, consistency: Consistency, range: &KeyRange) -> Result<View> {
         let view = self.read_timed(consistency).await?;
         self.permissions(&view)?.read(range)?;
         Ok(view)
     }
 
-    /// A state in which the caller is root.
+    /// Reads a state in which the caller is root.
     pub(super) async fn read_as_root(&self, consistency: Consistency) -> Result<View> {
         let view = self.node.read(consistency).await?;
         self.permissions(&view)?.root()?;
         Ok(view)
     }
 
-    /// A question to other members in the name of the caller, if the store asks for that.
+    /// Signs a fanout query with the caller's identity, if authentication is enabled.
     pub(super) fn signed(&self, query: Bytes) -> Bytes {
         if self.auth_enabled_hint() { self.caller().sign(query) } else { query }
     }
 
-    /// Has a command committed in the name of the caller. It is signed only if the store asks: older programs know no signature.
+    /// Commits a command as the caller. It is signed only if authentication is enabled: older versions reject that.
     pub(super) async fn write(&self, command: Bytes) -> Result<Written> {
         let mut signs = self.auth_enabled_hint();
         loop {
@@ -140,25 +140,25 @@ impl<P: Platform> Store<P> {
         }
     }
 
-    /// Whether this node's current state requires authentication; `false` if it cannot be read. A stale read never waits.
+    /// Whether this node's state requires authentication; `false` if it is unreadable. A stale read never waits.
     pub(crate) fn requires_authentication(&self) -> bool {
         let Some(Ok(view)) = self.node.read(Consistency::Stale).now_or_never() else { return false };
         view.query(|state| AuthStatus::read(state).is_required).unwrap_or(false)
     }
 
-    /// Whether a login was required at the last look.
+    /// Whether authentication was enabled at the last check.
     pub(super) fn auth_enabled_hint(&self) -> bool {
         self.auth.is_enabled.load(Ordering::Relaxed)
     }
 
     pub(super) fn set_auth_hint(&self, is_enabled: bool) {
-        // All threads read this at each request.
+        // Avoid the write: all threads read this on every request.
         if self.auth_enabled_hint() != is_enabled {
             self.auth.is_enabled.store(is_enabled, Ordering::Relaxed);
         }
     }
 
-    /// Judges by a state that may be old, but refuses only by the newest one: a right may have been given at another node a moment ago.
+    /// Allows based on a stale view, but denies only based on the newest: a permission may just have been granted.
     pub(super) async fn check_permission(
         &self,
         view: &View,
@@ -171,7 +171,7 @@ impl<P: Platform> Store<P> {
         }
     }
 
-    /// An operator must get in when there is no quorum.
+    /// The newest available view. An operator must be able to authenticate without a quorum.
     async fn auth_view(&self) -> Result<AuthView> {
         if self.node.has_leader()
             && let Ok(Ok(view)) = P::Runtime::timeout(CONFIRM_TIMEOUT, self.read_timed(Consistency::Linearizable)).await

@@ -1,4 +1,4 @@
-//! Passwords become hashes of argon2id before they are proposed, so no log, snapshot or peer has one.
+//! Password hashing with argon2id. It precedes the proposal, so no log, snapshot or peer sees a password.
 
 use argon2::password_hash::phc::PasswordHash;
 use argon2::password_hash::{PasswordHasher, PasswordVerifier};
@@ -10,23 +10,23 @@ use rand::Rng;
 use crate::service::limiter::WorkLimiter;
 use crate::service::{Error, Result, ServiceError};
 
-/// Each hash takes a thread, and 19 MiB.
+/// Each hash takes a thread and 19 MiB.
 const RUNNING_MAX: usize = 2;
-/// The most that a hash which a client brings may ask of each login.
+/// The highest cost that a client-supplied hash may impose on each login.
 const MEMORY_KIB_MAX: u32 = 64 << 10;
 const PASSES_MAX: u32 = 10;
 const SALT_BYTES: usize = 16;
 
-/// What a user shall log in with. It has no `Debug`.
+/// A user's new password. Deliberately not `Debug`.
 pub(crate) enum NewPassword {
-    /// Only with a certificate.
+    /// The user authenticates only with a certificate.
     None,
     Plain(String),
     /// A PHC string.
     Hashed(String),
 }
 
-/// Lets few hashes run at a time.
+/// Limits how many hashes run at a time.
 pub(super) struct PasswordPool(WorkLimiter);
 
 impl PasswordPool {
@@ -34,7 +34,7 @@ impl PasswordPool {
         Self(WorkLimiter::new(RUNNING_MAX))
     }
 
-    /// What is stored.
+    /// Returns the hash to store.
     pub(super) async fn hash<P: Platform>(&self, password: NewPassword) -> Result<String> {
         let plain = match password {
             NewPassword::None => return Ok(String::new()),
@@ -47,7 +47,7 @@ impl PasswordPool {
         hash.ok_or_else(|| Error::Internal("the password could not be hashed".to_owned()))
     }
 
-    /// Without a hash it takes as long: so the time does not tell which users there are.
+    /// Takes equally long without a stored hash, so timing does not reveal which users exist.
     pub(super) async fn verify<P: Platform>(&self, password: &str, stored: &str) -> Result<bool> {
         let (password, stored) = (password.to_owned(), stored.to_owned());
         self.run::<P, _>(move || match PasswordHash::new(&stored) {
@@ -67,7 +67,7 @@ impl PasswordPool {
     }
 }
 
-/// In production the runtime's generator is fit for keys.
+/// In production, the runtime's generator is cryptographically secure.
 pub(super) fn random<P: Platform, const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     P::Runtime::thread_rng().fill_bytes(&mut bytes);

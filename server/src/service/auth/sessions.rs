@@ -1,4 +1,4 @@
-//! The tokens and passwords that this node has checked, by their hashes. So a request needs no argon2, and a token lives while it is used.
+//! Caches verified tokens and passwords by hash, so requests skip argon2 and a token stays valid while it is used.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -14,9 +14,8 @@ const SESSIONS_MAX: usize = 50_000;
 
 type SessionKey = [u8; 32];
 
-/// See the [module](self).
 pub(super) struct SessionCache<P: Platform> {
-    /// A session ends after so long without a use.
+    /// A session expires after this long without use.
     idle_max: Duration,
     salt: OnceLock<u64>,
     all: Mutex<BTreeMap<SessionKey, AuthSession<P>>>,
@@ -32,7 +31,7 @@ impl<P: Platform> SessionCache<P> {
         Self { idle_max, salt: OnceLock::new(), all: Mutex::default() }
     }
 
-    /// Of a token, or of a name and a password.
+    /// The cache key for a token, or for a name and a password.
     pub(super) fn key(&self, parts: &[&str]) -> SessionKey {
         let mut hash =
             Sha256::new_with_prefix(self.salt.get_or_init(|| P::Runtime::thread_rng().next_u64()).to_le_bytes());
@@ -43,7 +42,7 @@ impl<P: Platform> SessionCache<P> {
         hash.finalize().into()
     }
 
-    /// This counts as a use.
+    /// Refreshes the session.
     pub(super) fn find(&self, key: &SessionKey) -> Option<Arc<Caller>> {
         let (now, mut all) = (Moment::<P>::now(), lock(&self.all));
         let session = all.get_mut(key).filter(|session| now < session.last_used + self.idle_max)?;
@@ -51,7 +50,7 @@ impl<P: Platform> SessionCache<P> {
         Some(session.caller.clone())
     }
 
-    /// If there are too many, the user who has most loses his older half: he cannot push out those of others.
+    /// When the cache is full, the user with the most sessions loses the older half, so no user can evict others.
     pub(super) fn add(&self, key: SessionKey, caller: Arc<Caller>) {
         let (now, mut all) = (Moment::<P>::now(), lock(&self.all));
         if all.len() >= SESSIONS_MAX {

@@ -1,7 +1,7 @@
-//! A token says who its user is, and when he logged in. It is signed with a secret of that user, so every node can check it, and none stores it.
+//! Stateless auth tokens. Each is signed with a secret of its user, so every node can verify it and none stores it.
 //!
 //! ```text
-//! q1.<name in base64>.<revision of the secret>.<time of the cluster in ms>.<HMAC-SHA-256 of the cluster's id and all that, in base64>
+//! q1.<name, base64>.<secret's revision>.<cluster time in ms>.<HMAC-SHA-256 of the cluster id and the rest, base64>
 //! ```
 
 use std::time::Duration;
@@ -11,7 +11,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use quorate_core::ClusterId;
 use ring::hmac;
 
-/// See the [module](self).
+/// The claims of a token: the user, and the time of the login.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct AuthToken {
     pub(super) name: String,
@@ -25,7 +25,7 @@ impl AuthToken {
         format!("{claim}.{}", BASE64.encode(hmac::sign(&key(secret), &message(cluster, &claim))))
     }
 
-    /// What a text claims. That says nothing before it is [verified](Self::verify).
+    /// Parses the claims, which are untrusted until [verified](Self::verify).
     pub(super) fn parse(text: &str) -> Option<Self> {
         let mut parts = text.strip_prefix("q1.")?.split('.');
         let name = String::from_utf8(BASE64.decode(parts.next()?).ok()?).ok()?;
@@ -44,7 +44,7 @@ fn key(secret: &[u8]) -> hmac::Key {
     hmac::Key::new(hmac::HMAC_SHA256, secret)
 }
 
-/// A restored backup is another cluster, and has forgotten what ended a token later.
+/// Includes the cluster id: a restored backup is a new cluster, and lacks later revocations.
 fn message(cluster: ClusterId, claim: &str) -> Vec<u8> {
     [&cluster.0.to_be_bytes(), claim.as_bytes()].concat()
 }

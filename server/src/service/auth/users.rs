@@ -1,4 +1,4 @@
-//! Shows and changes users and roles.
+//! Administration of users and roles, and the bootstrap of root.
 
 use std::fmt;
 use std::sync::atomic::Ordering;
@@ -21,16 +21,16 @@ use crate::util::percent;
 const SECRET_BYTES: usize = 32;
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The password of root that a node is started with. `Debug` does not show it.
+/// The root password that a node is started with. `Debug` hides it.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct RootPassword {
     pub(crate) password: String,
-    /// Whether it also holds for a cluster that has users.
+    /// Whether it also applies to a cluster that already has users.
     pub(crate) resets: bool,
 }
 
 impl<P: Platform> Store<P> {
-    /// Whether a login is required. Everybody may know that.
+    /// Whether authentication is enabled. This is public.
     pub(crate) async fn auth_status(&self) -> Result<(ResponseHeader, AuthStatus)> {
         let view = self.auth_view().await?.view;
         Ok((self.header_of(&view)?, view.query(|state| AuthStatus::read(state))?))
@@ -45,7 +45,7 @@ impl<P: Platform> Store<P> {
         self.read_checked(|permissions| permissions.user(name), read).await
     }
 
-    /// The caller, as far as this node knows; `None` if no login is required.
+    /// The caller as this node knows it; `None` if authentication is disabled.
     pub(crate) async fn current_user(&self) -> Result<Option<(&str, User)>> {
         let view = self.auth_view().await?.view;
         let is_enabled = self.permissions(&view)?.is_auth_enabled();
@@ -78,7 +78,7 @@ impl<P: Platform> Store<P> {
         Ok((self.header_of(&view)?, view.query(read)??))
     }
 
-    /// Switches the login on or off. It is not switched on if root could not get in afterwards.
+    /// Enables or disables authentication. Enabling fails if root could not authenticate afterwards.
     pub(crate) async fn set_auth_enabled(&self, is_required: bool) -> Result<(ResponseHeader, AuthStatus)> {
         let read = |state: &dyn StateRef| Ok((AuthStatus::read(state), User::read(state, ROOT)));
         let (header, (login, root)) = self.read_checked(Permissions::root, read).await?;
@@ -103,7 +103,7 @@ impl<P: Platform> Store<P> {
         self.edit_auth(AuthCommand::SetPassword(self.secrets(name, password).await?)).await
     }
 
-    /// Who may not, shall not make the node hash.
+    /// Checks before hashing, so that an unauthorized caller cannot make the node hash.
     async fn check_early(
         &self,
         action: &str,
@@ -121,12 +121,12 @@ impl<P: Platform> Store<P> {
         self.edit_auth(AuthCommand::EndTokens(self.secrets(name, NewPassword::None).await?)).await
     }
 
-    /// For the edits that have no function of their own.
+    /// For edits without a dedicated method.
     pub(crate) async fn edit_auth(&self, edit: AuthCommand) -> Result<ResponseHeader> {
         Ok(self.header(self.commit_edit(edit).await?.revision))
     }
 
-    /// Admits nobody until the result has given root this password.
+    /// Rejects all clients until the returned future has set root's password.
     pub(crate) fn bootstrap_root(&self, root: RootPassword) -> impl Future<Output = ()> + use<P> {
         self.auth.awaits_root.store(true, Ordering::Release);
         self.as_node().retry_root_setup(root)
@@ -184,7 +184,7 @@ impl<P: Platform> Store<P> {
             let written = self.write(edit.into_command()).await?;
             let edited = AuthResponse::from_response(&written.response)?.accepted()?;
             self.set_auth_hint(edited.login.is_required);
-            // The next request of this client finds the change at this node, also if it reads stale.
+            // The client's next request sees the change at this node, even with a stale read.
             drop(self.wait_for_own_write(written.log_id.index).await);
             Ok(edited)
         };
@@ -198,7 +198,7 @@ impl fmt::Debug for RootPassword {
     }
 }
 
-/// For the audit log.
+/// The action and the subject for the audit log.
 fn describe(edit: &AuthCommand) -> (&'static str, String) {
     let range = |RolePermission { role, permission }: &RolePermission| {
         let permission = permission.clone().unwrap_or_default();

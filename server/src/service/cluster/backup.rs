@@ -1,4 +1,4 @@
-//! Backups, and the note that tells every node of the last one.
+//! Backups, and the replicated record of the last one.
 
 use std::time::Duration;
 
@@ -10,13 +10,13 @@ use quorate_kv::{KvCommand, LastBackup};
 
 use crate::service::{Idempotency, Result, Store};
 
-/// So long the end of a backup waits for its note, so that the next command of the client sees it.
+/// How long the end of a backup waits for its record, so that the client's next command sees it.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What is noted once a backup has been sent.
+/// Records a backup once it has been sent.
 pub(crate) struct BackupRecorder<P: Platform> {
     store: Store<P>,
-    /// `None` if the date is not known.
+    /// `None` if the wall-clock time is unknown.
     backup: Option<LastBackup>,
 }
 
@@ -29,15 +29,15 @@ impl<P: Platform> Store<P> {
             backup = Some(LastBackup { time_s: host.now_s(), revision, node: self.node.name().to_owned() });
         }
         let parts = self.node.backup(consistency).await?;
-        // Afterwards, so that the rights are no older than the backup.
+        // Checked afterwards, so that the permissions are no older than the backup.
         self.read_as_root(Consistency::Stale).await?;
         Ok((parts, BackupRecorder { store: self.as_node(), backup }))
     }
 }
 
 impl<P: Platform> BackupRecorder<P> {
-    /// The same parts, up to the first error. If all of them are taken and none is an error, the backup is noted.
-    /// Each is made on a thread, since it reads the disk.
+    /// Streams `parts` up to the first error, and records the backup if all were sent. Each part is produced on a
+    /// blocking thread, because it reads the disk.
     pub(crate) fn record_after<T: Send + 'static, E: Send + 'static>(
         self,
         parts: impl Iterator<Item = Result<T, E>> + Send + 'static,
@@ -47,7 +47,7 @@ impl<P: Platform> BackupRecorder<P> {
             // If this fails, the backup lacks its trailer.
             let (part, parts) = P::Runtime::spawn_blocking(move || (parts.next(), parts)).await.ok()?;
             let Some(part) = part else {
-                // They pin pages of the store.
+                // The parts pin pages of the store.
                 drop(parts);
                 recorder.record().await;
                 return None;
@@ -58,10 +58,10 @@ impl<P: Platform> BackupRecorder<P> {
         parts.fuse()
     }
 
-    /// It is only tried: a backup must also work without a quorum, on a full disk, and beside older programs.
+    /// Best effort: a backup must also work without a quorum, on a full disk, and alongside older versions.
     async fn record(self) {
         let Self { store, backup: Some(backup) } = self else { return };
-        // In a task, since a client that has all bytes may hang up.
+        // In a task, because a client that has all bytes may disconnect.
         let recording = P::Runtime::spawn(async move {
             if let Err(error) = store.propose(&KvCommand::RecordBackup(backup), Idempotency::NONE).await {
                 tracing::info!("a backup was sent completely, but `quorate status` may not show it: {error}");

@@ -1,7 +1,7 @@
-//! Asks all members what only each of them knows. It needs no leader, and goes over the connections between the nodes.
+//! Fanout queries: asks all members for their local information, over the peer connections and without a leader.
 //!
-//! Questions and answers are JSON. Members may run different programs, so both only get more fields, each with a default. While a login is
-//! required, a question is signed as a command is.
+//! Queries and responses are JSON. Members may run different versions, so both only gain fields, each with a default.
+//! While authentication is enabled, a query is signed like a command.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 
 use crate::service::Store;
 
-/// How long a member may take. A member that hangs delays whoever asks by this much.
+/// The timeout for each member. A hung member delays the query by this much.
 const FANOUT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A kind of fanout query.
@@ -33,7 +33,6 @@ pub(crate) struct FanoutResult<T> {
     pub(crate) missing: Vec<String>,
 }
 
-/// What one member has said.
 pub(crate) struct MemberResponse<A> {
     pub(crate) id: NodeId,
     pub(crate) name: String,
@@ -41,8 +40,8 @@ pub(crate) struct MemberResponse<A> {
 }
 
 impl<P: Platform> Store<P> {
-    /// From now on `handler` answers the questions of this topic at this node, as long as this store is in use. It must not hold a clone of the
-    /// store or of the node: they would never be dropped.
+    /// Registers this node's handler for a topic, for as long as the store lives. The handler must not hold a clone of
+    /// the store or the node: they would never be dropped.
     pub(crate) fn register_query<Q, F>(
         &self,
         topic: FanoutTopic,
@@ -71,7 +70,7 @@ impl<P: Platform> Store<P> {
         });
     }
 
-    /// Asks every member, and this node also if it is none. The result is in the order of their names.
+    /// Queries every member, and this node even if it is not a member. The responses are sorted by name.
     pub(crate) async fn fan_out<A: DeserializeOwned>(
         &self,
         topic: FanoutTopic,

@@ -1,5 +1,5 @@
-//! What the leader does for the store without a request: it admits the nodes of reserved seats, compacts by revisions, counts a store that has got its first
-//! settings, and lets tokens age.
+//! The leader's background tasks: admitting the nodes of reserved member slots, auto-compaction by revision, counting
+//! the store's usage for its first quota, and advancing the cluster time so that tokens expire.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,9 +13,9 @@ use quorate_kv::auth::AuthCommand;
 use crate::service::{MemberTable, Result, Store};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// As etcd has it.
+/// As in etcd.
 const COMPACTION_INTERVAL: Duration = Duration::from_secs(300);
-/// A new leader forgets the time that no command has told. With each one, a token can get younger by this much.
+/// A new leader loses the time that no command has recorded, so each election can extend a token by this much.
 const CLOCK_TICK_INTERVAL: Duration = Duration::from_secs(30);
 
 impl<P: Platform> Store<P> {
@@ -30,11 +30,11 @@ impl<P: Platform> Store<P> {
         loop {
             P::Runtime::sleep(POLL_INTERVAL).await;
             if let Ok(view) = self.node.read(Consistency::Stale).await {
-                // The gate learns from this whether a login is required.
+                // Refreshes the hint whether authentication is enabled.
                 drop(self.permissions(&view));
             }
             if self.node.leadership().current().is_local {
-                // What fails is tried again with the next look.
+                // Failures are retried in the next round.
                 let errors = self.fill_slots().await.unwrap_or_default();
                 errors.difference(&logged).for_each(|warning| tracing::warn!("{warning}"));
                 logged = errors;
@@ -47,12 +47,12 @@ impl<P: Platform> Store<P> {
         }
     }
 
-    /// Returns why nodes that answer were not admitted.
+    /// Returns why reachable nodes were not admitted.
     async fn fill_slots(&self) -> Result<BTreeSet<String>> {
-        // Not `view`: a store that only gets REST requests keeps no history.
+        // Not `Store::view`: a store that gets only REST requests keeps no history.
         let view = self.node.read(Consistency::Stale).await?;
         if self.options.initial.is_some() && !self.load_identity(&view)? {
-            // The first settings had to wait until all members were upgraded.
+            // The initial settings had to wait until all members were upgraded.
             self.initialize().await?;
         }
         let mut table = MemberTable::of(&view)?;

@@ -12,7 +12,7 @@ use quorate_kv::api::ResponseHeader;
 use crate::service::{Error, MemberTable, Result, Store};
 
 impl<P: Platform> Store<P> {
-    /// All that this node knows of.
+    /// All alarms known to this node.
     pub(crate) fn alarms(&self, view: &View) -> Result<BTreeSet<Alarm>> {
         let (table, cluster) = (MemberTable::of(view)?, self.node.cluster());
         let mut full = cluster.disk_full;
@@ -23,7 +23,7 @@ impl<P: Platform> Store<P> {
         Ok(full.chain(table.registry.alarms.iter().copied()).collect())
     }
 
-    /// Returns the alarm, if there is such a kind.
+    /// Returns the alarm, if its kind is known.
     pub(crate) async fn raise_alarm(&self, alarm: Alarm) -> Result<Option<Alarm>> {
         if !matches!(alarm.kind, Alarm::NO_SPACE | Alarm::CORRUPT) {
             return Ok(None);
@@ -37,7 +37,7 @@ impl<P: Platform> Store<P> {
         self.set_members(raise).await
     }
 
-    /// Returns the alarm, if it was raised by hand.
+    /// Returns the alarm, if it had been raised manually.
     pub(crate) async fn disarm_alarm(&self, alarm: Alarm) -> Result<Option<Alarm>> {
         self.set_members(|table| Ok(table.registry.alarms.extract_if(.., |raised| *raised == alarm).last())).await
     }
@@ -61,7 +61,7 @@ impl<P: Platform> Store<P> {
         Ok((self.header_of(&view)?, hash?, compacted))
     }
 
-    /// The state of this node, with all changes so far if a leader can say which these are. Operators ask for alarms when there is trouble.
+    /// A linearizable view if possible, otherwise a stale one. Operators request alarms during outages.
     pub(crate) async fn freshest_view(&self) -> Result<View> {
         if self.node.health().ready.is_ok()
             && let Ok(view) = self.view(Consistency::Linearizable).await

@@ -1,4 +1,4 @@
-//! What grows. The state says which revision made each value, but not when. So a node notes now and then which revision it has.
+//! Growth by key prefix. The state records each value's revision but not its time, so a node samples its revision.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, OnceLock};
@@ -11,21 +11,21 @@ use quorate_kv::UsageByPrefix;
 
 use crate::service::{Result, Store};
 
-/// Growth is that of this time, unless the process or the history is younger.
+/// Growth is measured over this window, unless the process or the history is younger.
 const WINDOW: Duration = Duration::from_secs(3600);
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
-/// Between two attempts at the first sample.
+/// The interval between attempts at the first sample.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const PREFIXES_MAX: usize = 1000;
 
-/// Which revision the node had when.
+/// The node's revision over time.
 pub(crate) struct RevisionSamples<P: Platform> {
-    /// Those of the window, the oldest first.
+    /// The samples within the window, oldest first.
     recent: Mutex<VecDeque<(Moment<P>, u64)>>,
     first: OnceLock<u64>,
 }
 
-/// The prefixes one level below another one.
+/// The usage and growth of the prefixes one level below a given prefix.
 pub(crate) struct PrefixGrowth {
     pub(crate) revision: u64,
     pub(crate) window: Duration,
@@ -39,7 +39,7 @@ impl<P: Platform> RevisionSamples<P> {
         Self { recent: Mutex::default(), first: OnceLock::new() }
     }
 
-    /// The revision soon after this process began.
+    /// The revision shortly after this process started.
     pub(super) fn first(&self) -> Option<u64> {
         self.first.get().copied()
     }
@@ -53,17 +53,17 @@ impl<P: Platform> RevisionSamples<P> {
         }
     }
 
-    /// The oldest that has at least this revision, and its age.
+    /// The age and revision of the oldest sample at or after `revision`.
     fn oldest_from(&self, revision: u64) -> Option<(Duration, u64)> {
         lock(&self.recent).iter().find(|(_, then)| *then >= revision).map(|(at, then)| (at.elapsed(), *then))
     }
 }
 
 impl<P: Platform> Store<P> {
-    /// Notes the revision, again and again. Without this it is noted only when somebody asks what grows.
+    /// Samples the revision periodically. Without this task, only requests for the growth take samples.
     pub(crate) async fn sample_revisions(self) {
         loop {
-            // A node that has just started is behind, and what it catches up is no growth.
+            // A node that has just started is behind, and catching up is not growth.
             let is_first = self.revision_samples.first().is_none();
             let view = self.node.read(if is_first { Consistency::Linearizable } else { Consistency::Stale }).await;
             let revision = view.and_then(|view| view.query(|state| quorate_kv::revision(state)));
@@ -72,14 +72,14 @@ impl<P: Platform> Store<P> {
         }
     }
 
-    /// Reads all keys below a prefix, and the whole history. It does not let a history begin.
+    /// Scans all keys below a prefix, and the whole history. Does not start a history.
     pub(crate) async fn growth(&self, prefix: Vec<u8>, consistency: Consistency) -> Result<PrefixGrowth> {
         let view = self.read_as_root(consistency).await?;
         let (revision, oldest) = view.query(|state| {
             (quorate_kv::revision(state), quorate_kv::keeps_history(state).then(|| quorate_kv::compacted(state)))
         })?;
         self.revision_samples.record(revision);
-        // The history of an empty store begins at 1, and lacks nothing.
+        // The history of an empty store starts at 1, and is complete.
         let readable = oldest.filter(|oldest| *oldest > 1).unwrap_or(0);
         let (window, earlier) = self.revision_samples.oldest_from(readable).unwrap_or((Duration::ZERO, revision));
         let scan = move |state: &dyn StateRef| quorate_kv::prefix_usage(state, &prefix, earlier, PREFIXES_MAX);

@@ -1,6 +1,6 @@
-//! What an operator asks about the use of the store: what was slow, who is loud, who wrote this, and what grows.
+//! Diagnostics for operators: slow requests, the busiest clients, the writer of a revision, and growth by prefix.
 //!
-//! Each node keeps what it has seen of its own clients, in memory. A question goes to all members, and the answers are put together.
+//! Each node keeps data about its own clients in memory. A fanout query collects and merges it.
 
 mod growth;
 mod observer;
@@ -25,7 +25,7 @@ use super::cluster::{FanoutResult, FanoutTopic};
 const CLIENTS_TOPIC: FanoutTopic = FanoutTopic { name: "clients", needs_root: true };
 
 impl<P: Platform> Store<P> {
-    /// From now on the store tells this witness of its work. A store without one knows of no clients.
+    /// Sets the observer that the store reports its work to. Without one, the store knows nothing about clients.
     pub(crate) fn set_observer(&self, observer: Arc<dyn RequestObserver>) {
         self.observer.get_or_init(|| observer);
         if let Some(from) = self.breakdown_threshold() {
@@ -33,7 +33,7 @@ impl<P: Platform> Store<P> {
         }
     }
 
-    /// Lets this node answer the questions of all members.
+    /// Registers this node's handlers for the diagnostic fanout queries.
     pub(crate) fn register_diagnostics(&self) {
         let clients =
             |store: Self, (): ()| async move { store.observer().map(RequestObserver::clients).unwrap_or_default() };
@@ -42,7 +42,7 @@ impl<P: Platform> Store<P> {
         self.register_writers();
     }
 
-    /// The loudest first.
+    /// The clients of all members, busiest first.
     pub(crate) async fn clients(&self) -> FanoutResult<ClientRates> {
         let all = FanoutResult::of(self.fan_out::<Vec<ClientRates>>(CLIENTS_TOPIC, ()).await);
         let mut items = Vec::from_iter(all.items.into_iter().flat_map(|(_, clients)| clients));

@@ -1,4 +1,4 @@
-//! What the store tells of its work, and to whom. The store knows neither clients nor the time of day: the process that serves it does.
+//! The observer that the store reports its work to. Only the process knows the clients and the wall-clock time.
 
 use std::time::Duration;
 
@@ -6,42 +6,42 @@ use serde::{Deserialize, Serialize};
 
 use super::phase::{PhaseTime, RequestPhase};
 
-/// So many of the latest revisions have their writer remembered, and up to so many keys the writer of their last change.
+/// Writers are remembered for this many recent revisions, and for the last change of up to this many keys.
 pub(crate) const WRITERS_MAX: usize = 1 << 15;
-/// Clients are compared by what they did in this time.
+/// The window over which client rates are measured.
 pub(crate) const CLIENTS_WINDOW: Duration = Duration::from_secs(60);
 
-/// Knows for which request the store is working. The first four methods are called in the task of that request, and must be cheap.
+/// Attributes the store's work to requests. The `record_*` methods run in the request's task, and must be cheap.
 pub(crate) trait RequestObserver: Send + Sync {
-    /// The request is about this key, or the keys from it on.
+    /// The request concerns this key, or a range that starts at it.
     fn record_key(&self, key: &[u8]);
-    /// It has waited for something.
+    /// The request spent `time` in `phase`.
     fn record_phase(&self, phase: RequestPhase, time: Duration);
-    /// It has waited for the leader to commit this entry.
+    /// The request waited for the leader to commit this entry.
     fn record_forwarded(&self, log_index: u64);
-    /// A write of it was applied.
+    /// A write of the request was applied.
     fn record_write(&self, change: Option<WriteEffect<'_>>);
 
-    /// From this time on a request is slow; zero if none is.
+    /// The duration from which a request is slow; zero disables the slow log.
     fn slow_threshold(&self) -> Duration;
     fn slow_requests(&self) -> Vec<SlowRequest>;
     fn clients(&self) -> Vec<ClientRates>;
     fn writers(&self, revisions: &[u64]) -> Vec<RevisionWriter>;
 }
 
-/// What a write has done to the keys.
+/// A write's effect on the keys.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum WriteEffect<'a> {
-    /// It has made this revision. Of several keys, this is the first.
+    /// The write created this revision. `key` is the first key that it changed.
     Modified { revision: u64, key: &'a [u8] },
-    /// It has revoked a lease, and so made this revision if the lease had keys.
+    /// The write revoked a lease, which created this revision if the lease had keys.
     Revoked { revision: u64, lease: i64 },
 }
 
-/// A request that took long.
+/// An entry of the slow log.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct SlowRequest {
-    /// When it ended.
+    /// When the request ended.
     pub(crate) time: String,
     pub(crate) node: String,
     pub(crate) request: String,
@@ -49,13 +49,13 @@ pub(crate) struct SlowRequest {
     pub(crate) key: Option<String>,
     pub(crate) client: String,
     pub(crate) agent: String,
-    /// Whether it ended without an answer.
+    /// Whether the request ended without a response.
     pub(crate) abandoned: bool,
     pub(crate) total_ms: f64,
-    /// The longest first.
+    /// Longest first.
     pub(crate) parts: Vec<PhaseTime>,
     pub(crate) why: String,
-    /// Of a write that was forwarded.
+    /// Set for a forwarded write.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) log_index: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -69,7 +69,7 @@ pub(crate) struct LeaderPhases {
     pub(crate) parts: Vec<PhaseTime>,
 }
 
-/// What one program on one host asks of one node.
+/// The load that one user agent on one host puts on one node.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct ClientRates {
     pub(crate) address: String,
@@ -81,7 +81,7 @@ pub(crate) struct ClientRates {
     pub(crate) bytes_per_second: f64,
 }
 
-/// Who has made a revision.
+/// The client that wrote a revision.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct RevisionWriter {
     pub(crate) revision: u64,
@@ -95,7 +95,7 @@ pub(crate) struct RevisionWriter {
 }
 
 impl ClientRates {
-    /// Puts the loudest first.
+    /// Sorts the busiest first.
     pub(crate) fn sort(clients: &mut [Self]) {
         clients.sort_by(|a, b| {
             let by_requests = b.requests_per_second.total_cmp(&a.requests_per_second);

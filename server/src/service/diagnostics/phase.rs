@@ -1,4 +1,4 @@
-//! The parts of a request's time.
+//! The phases into which the slow log breaks down a request's latency.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate::inside::WriteTimes;
 use serde::{Deserialize, Serialize};
 
-/// A shorter part is not shown.
+/// Shorter phases are not reported.
 const REPORTED_MIN: Duration = Duration::from_micros(100);
 
 /// What a request waits for.
@@ -19,15 +19,15 @@ pub(crate) enum RequestPhase {
     Quorum,
     Apply,
     Forwarded,
-    /// Writes that were too short to be taken apart.
+    /// Writes that were too short to be broken down.
     Writes,
     ReadIndex,
     Scan,
-    /// What is left of the whole time.
+    /// The remainder of the total time.
     Other,
 }
 
-/// The time of one part.
+/// The time spent in one phase.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct PhaseTime {
     pub(crate) name: String,
@@ -60,7 +60,7 @@ impl RequestPhase {
         ]
     }
 
-    /// Its name, and the words after "it waited".
+    /// The phase's name, and the text that follows "it waited".
     const fn describe(self) -> (&'static str, &'static str) {
         match self {
             Self::Body => ("body", "for its own body: the client or its network is slow"),
@@ -79,7 +79,7 @@ impl RequestPhase {
 }
 
 impl PhaseTime {
-    /// The parts that are worth showing, the longest first.
+    /// The phases worth reporting, longest first.
     pub(crate) fn list(times: impl IntoIterator<Item = (RequestPhase, Duration)>) -> Vec<Self> {
         let mut times = Vec::from_iter(times.into_iter().filter(|(_, time)| *time >= REPORTED_MIN));
         times.sort_by_key(|(_, time)| Reverse(*time));
@@ -87,17 +87,17 @@ impl PhaseTime {
         times.into_iter().map(entry).collect()
     }
 
-    /// To a tenth.
+    /// Milliseconds, rounded down to a tenth.
     pub(crate) fn ms(time: Duration) -> f64 {
         (time.as_micros() / 100) as f64 / 10.0
     }
 
-    /// "log_sync=850 other=0.2".
+    /// Formats as "log_sync=850 other=0.2".
     pub(crate) fn text(phases: &[Self]) -> String {
         Vec::from_iter(phases.iter().map(|Self { name, ms }| format!("{name}={ms}"))).join(" ")
     }
 
-    /// The words after "it waited". A newer program may have parts that this one does not know.
+    /// The text that follows "it waited". A newer version may report phases that this one does not know.
     pub(crate) fn description(&self) -> &str {
         let known = RequestPhase::ALL.map(RequestPhase::describe).into_iter().find(|(name, _)| *name == self.name);
         known.map_or(&self.name, |(_, description)| description)

@@ -1,4 +1,4 @@
-//! The slow requests of all members. A follower knows only how long it waited for the leader, so the leader adds what it waited for.
+//! Merges the slow logs of all members. A follower sees only its wait for the leader, so the leader adds its phases.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,11 +13,10 @@ use crate::service::cluster::{FanoutResult, FanoutTopic};
 
 const SLOW_TOPIC: FanoutTopic = FanoutTopic { name: "slow", needs_root: true };
 
-/// What one member knows.
 #[derive(Deserialize, Serialize)]
 struct MemberSlowLog {
     requests: Vec<SlowRequest>,
-    /// The parts of writes that were forwarded to it, by their index in the log.
+    /// The phases of writes forwarded to the member, by log index.
     forwarded: Vec<(u64, Vec<PhaseTime>)>,
 }
 
@@ -31,12 +30,12 @@ impl<P: Platform> Store<P> {
         });
     }
 
-    /// From this time on a request to this node is slow; zero if none is.
+    /// The duration from which a request to this node is slow; zero disables the slow log.
     pub(crate) fn slow_threshold(&self) -> Duration {
         self.observer().map_or(Duration::ZERO, RequestObserver::slow_threshold)
     }
 
-    /// The newest first.
+    /// Newest first.
     pub(crate) async fn slow_requests(&self) -> FanoutResult<SlowRequest> {
         let logs = FanoutResult::of(self.fan_out::<MemberSlowLog>(SLOW_TOPIC, ()).await);
         let (mut items, mut forwarded) = (Vec::new(), BTreeMap::new());

@@ -1,4 +1,4 @@
-//! Writes and reads that tell the [witness](RequestObserver) how long they took, also if their client gives up. Without a witness no clock is read.
+//! Writes and reads that report their latency to the [`RequestObserver`], if there is one, even when cancelled.
 
 use std::time::Duration;
 
@@ -27,24 +27,24 @@ impl<P: Platform> Store<P> {
         self.node.read(consistency).await
     }
 
-    /// A write is taken apart if it alone takes this long, since that needs a lock.
+    /// Only a write that takes this long is broken down into phases, because that needs a lock.
     pub(super) fn breakdown_threshold(&self) -> Option<Duration> {
         Some(self.observer()?.slow_threshold() / 4).filter(|from| !from.is_zero())
     }
 
-    /// The time until the result is dropped counts for this part.
+    /// Attributes the time until the result is dropped to `phase`.
     pub(crate) fn timer(&self, phase: RequestPhase) -> PhaseTimer<'_, P> {
         PhaseTimer { phase, running: self.observer().map(|observer| (observer, Moment::<P>::now())) }
     }
 
-    /// Says which key the request is about. Only the first one counts.
+    /// Records the key that the request concerns. Only the first call counts.
     pub(crate) fn record_key(&self, key: &[u8]) {
         if let Some(observer) = self.observer() {
             observer.record_key(key);
         }
     }
 
-    /// Says which key a transaction is about.
+    /// Records the first key of a transaction.
     pub(crate) fn record_txn_key(&self, txn: &TxnRequest) {
         match txn.success.iter().chain(&txn.failure).find_map(|op| op.request.as_ref()) {
             Some(Request::Range(range)) => self.record_key(&range.key),
@@ -55,7 +55,7 @@ impl<P: Platform> Store<P> {
         }
     }
 
-    /// Says what a command has done. The store was at `revision` after it.
+    /// Records a command's effect. `revision` is the store's revision after it.
     pub(crate) fn record_command(&self, command: &KvCommand, revision: u64, outcome: Option<&KvOutcome>) {
         let Some(observer) = self.observer() else { return };
         let modified = |key| WriteEffect::Modified { revision, key };
@@ -72,7 +72,7 @@ impl<P: Platform> Store<P> {
     }
 }
 
-/// `None` if the transaction has changed nothing: then its revision is that of another write.
+/// `None` if the transaction changed nothing: its revision then belongs to another write.
 fn first_changed<'a>(request: &'a TxnRequest, response: &TxnResponse) -> Option<&'a [u8]> {
     let ops = if response.succeeded { &request.success } else { &request.failure };
     ops.iter().zip(&response.responses).find_map(|(op, done)| match (op.request.as_ref()?, done.response.as_ref()?) {
@@ -83,7 +83,7 @@ fn first_changed<'a>(request: &'a TxnRequest, response: &TxnResponse) -> Option<
     })
 }
 
-/// The same without a response. A delete that is alone must have found keys, or the response would not be too large.
+/// Like [`first_changed`], without a response. A lone delete found keys, or the response would not be too large.
 fn certainly_changed(request: &TxnRequest, succeeded: bool) -> Option<&[u8]> {
     let ops = if succeeded { &request.success } else { &request.failure };
     ops.iter().find_map(|op| match op.request.as_ref()? {

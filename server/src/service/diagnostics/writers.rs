@@ -1,4 +1,4 @@
-//! Who has made a revision, or why nobody knows.
+//! Finds the client that wrote a revision, or explains why it is unknown.
 
 use quorate::inside::Platform;
 use quorate::{Consistency, StateRef};
@@ -11,7 +11,7 @@ use crate::service::{Result, Store, lease_text};
 
 const WRITERS_TOPIC: FanoutTopic = FanoutTopic { name: "writers", needs_root: true };
 
-/// The answer for some revisions. Each of them is in `writers` or in `unknown`.
+/// The writers of some revisions. Each revision is in `writers` or in `unknown`.
 #[derive(Default, Serialize)]
 pub(crate) struct WritersResponse {
     writers: Vec<RevisionWriter>,
@@ -19,17 +19,16 @@ pub(crate) struct WritersResponse {
     missing: Vec<String>,
 }
 
-/// A revision whose writer nobody knows.
+/// A revision whose writer is unknown.
 #[derive(Deserialize, Serialize)]
 pub(crate) struct UnknownWriter {
     pub(crate) revision: u64,
     pub(crate) why: String,
 }
 
-/// What one member knows.
 #[derive(Deserialize, Serialize)]
 struct MemberWriters {
-    /// Its process may have missed the revisions up to this one. `None` if it remembers no writers.
+    /// The member's process may have missed the revisions up to this one. `None` if it records no writers.
     begins_after: Option<u64>,
     writers: Vec<RevisionWriter>,
 }
@@ -46,7 +45,7 @@ impl<P: Platform> Store<P> {
         });
     }
 
-    /// `None` if the key is not there, and the history does not have its deletion.
+    /// `None` if the key does not exist, and its deletion is not in the history.
     pub(crate) async fn last_change(&self, key: &[u8], read: Consistency) -> Result<Option<LastChange>> {
         Ok(self.read_as_root(read).await?.query(|state| quorate_kv::last_change(state, key))?)
     }
@@ -68,15 +67,15 @@ impl<P: Platform> Store<P> {
     }
 }
 
-/// The current revision, and for each of these the lease whose end may have made it.
+/// The current revision, and for each of `revisions` the lease whose end may have created it.
 fn leases_deleted(state: &dyn StateRef, revisions: &[u64]) -> (u64, Vec<Option<String>>) {
     let lease = |revision: &u64| quorate_kv::lease_deleted_at(state, *revision).map(lease_text);
     (quorate_kv::revision(state), revisions.iter().map(lease).collect())
 }
 
 impl ClusterWriters {
-    /// A revocation counts only if the revision has deleted a key of that lease. A repeated request is answered with the revision of the
-    /// first one, so the earliest counts.
+    /// A revocation counts only if the revision deleted a key of that lease. A retry gets the revision of the first
+    /// attempt, so the earliest record wins.
     fn writer(&self, revision: u64, lease: Option<&str>) -> Option<&RevisionWriter> {
         let all = self.items.iter().flat_map(|(_, known)| &known.writers).filter(|writer| writer.revision == revision);
         let candidates = all.filter(|writer| writer.revoked.is_none() || writer.revoked.as_deref() == lease);

@@ -1,4 +1,4 @@
-//! When the certificates of the members expire.
+//! Expiry of the members' certificates.
 
 use super::facts::ClusterFacts;
 use super::response::{CertificateStatus, HealthFinding, HealthStatus};
@@ -6,14 +6,14 @@ use crate::service::host::CertValidity;
 use crate::util::units::{age, date};
 
 const DAY_S: u64 = 86_400;
-/// A verdict, from so many seconds before the end on. A certificate that lives briefly, and is renewed by a machine, gets it only in the last
-/// one of so many parts of its life.
+/// `(status, seconds, n)`: the status applies this many seconds before expiry. A short-lived, automatically renewed
+/// certificate gets it only in the last 1/n of its lifetime.
 const EXPIRY_THRESHOLDS: [(HealthStatus, u64, u64); 2] =
     [(HealthStatus::AtRisk, 3 * DAY_S, 20), (HealthStatus::Degraded, 14 * DAY_S, 5)];
 const REPLACE_CA: &str = "Add a new CA to its file, and issue new certificates";
 const RENEW: &str = "Renew it (`quorate tls renew`), and replace its files";
 
-/// The first to expire first.
+/// Sorted by expiry.
 pub(super) fn statuses(facts: &ClusterFacts) -> Vec<CertificateStatus> {
     let mut all: Vec<_> = all(facts).collect();
     all.sort_by_key(|(_, certificate)| certificate.until_s);

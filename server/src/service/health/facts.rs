@@ -1,4 +1,4 @@
-//! All that a verdict depends on, and what follows from it by counting.
+//! The inputs of the health evaluation, and the quorum arithmetic on them.
 
 use quorate::{MissingPeer, NodeId, NodeStatus};
 use quorate_core::Membership;
@@ -6,31 +6,31 @@ use quorate_kv::{Alarm, LastBackup};
 
 use crate::service::host::{CertValidity, VolumeSpace};
 
-/// The version of a member that knows no questions.
+/// The version shown for a member that does not support fanout queries.
 pub(super) const OLDER_VERSION: &str = "older program";
 /// A disk with more free space is not nearly full, unless the data is larger.
 const AMPLE_FREE_BYTES: u64 = 2 << 30;
 
-/// The cluster, as one node has found it.
+/// The cluster as one node sees it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ClusterFacts {
-    /// The name of that node.
+    /// The name of the observing node.
     pub(super) node: String,
-    /// Why it is no member, if it is none.
+    /// Why the node is not a member, if so.
     pub(super) not_member: Option<String>,
     /// Whether a quorum has just confirmed a leader.
     pub(super) has_leader: bool,
     pub(super) membership: Membership,
-    /// In the order of their names.
+    /// Sorted by name.
     pub(super) members: Vec<MemberFacts>,
-    /// Nodes that its flags name, and that are no members.
+    /// Nodes that the flags name, but that are not members.
     pub(super) missing: Vec<MissingPeer>,
     pub(super) term: u64,
     pub(super) revision: u64,
     pub(super) used_bytes: Option<u64>,
-    /// 0: none.
+    /// 0 means no quota.
     pub(super) quota_bytes: u64,
-    /// Those that were raised by hand.
+    /// Manually raised alarms.
     pub(super) alarms: Vec<Alarm>,
     pub(super) last_backup: Option<LastBackup>,
     pub(super) now_s: Option<u64>,
@@ -48,15 +48,15 @@ pub(super) struct MemberFacts {
     pub(super) certificates: Vec<CertValidity>,
     pub(super) is_full: bool,
     pub(super) is_too_slow: bool,
-    /// Whether it has not applied in time what was committed when it was asked.
+    /// Whether the member failed to apply in time what was committed at the query.
     pub(super) is_behind: bool,
-    /// Whether its state is not that of the others.
+    /// Whether the member's state differs from that of the others.
     pub(super) has_diverged: bool,
-    /// Why it does not answer.
+    /// Why the member does not respond.
     pub(super) unreachable: Option<String>,
-    /// The members that do not answer its pings.
+    /// The members that do not respond to its pings.
     pub(super) unreachable_peers: Vec<NodeId>,
-    /// Why it serves no clients.
+    /// Why the member serves no clients.
     pub(super) unready: Option<String>,
 }
 
@@ -65,19 +65,19 @@ impl MemberFacts {
         self.unreachable.is_none()
     }
 
-    /// Whether a node with another id answers at its address. Only the text of a refusal gets here.
+    /// Whether a node with another id responds at its address. Only the text of the handshake error is available here.
     pub(super) fn has_lost_data(&self) -> bool {
         self.unreachable.as_ref().is_some_and(|why| why.starts_with("this is node "))
     }
 
-    /// Whether it has all that was written, and takes more at once. Only such a member can replace another one.
+    /// Whether the member is up to date and accepts writes promptly. Only such a member can stand in for another.
     pub(super) fn is_healthy(&self) -> bool {
         self.is_reachable()
             && self.unready.is_none()
             && !(self.is_full || self.is_too_slow || self.is_behind || self.has_diverged)
     }
 
-    /// Less than a tenth is free. On a large disk with little data that is still plenty.
+    /// Less than a tenth is free, unless that is still ample for a large disk with little data.
     pub(super) fn is_nearly_full(&self) -> bool {
         let least = |space: VolumeSpace| (space.total_bytes / 10).min(AMPLE_FREE_BYTES.max(space.data_bytes));
         self.space.is_some_and(|space| space.free_bytes < least(space))
@@ -85,7 +85,7 @@ impl MemberFacts {
 }
 
 impl ClusterFacts {
-    /// Only while a quorum follows it.
+    /// The leader, while a quorum follows it.
     pub(super) fn leader(&self) -> Option<&MemberFacts> {
         self.members.iter().find(|member| self.has_leader && member.role == NodeStatus::Leader)
     }
@@ -103,18 +103,18 @@ impl ClusterFacts {
         self.members.iter().filter(|member| self.is_voter(member) && counts(member)).collect()
     }
 
-    /// Whether they are a quorum.
+    /// Whether the members for which `counts` holds form a quorum.
     pub(super) fn has_quorum(&self, counts: impl Fn(&MemberFacts) -> bool) -> bool {
         self.membership.has_quorum(|id| self.members.iter().any(|member| member.id == id && counts(member)))
     }
 
-    /// The members that are up, and that this one does not reach.
+    /// The running members that `member` cannot reach.
     pub(super) fn unreachable_from(&self, member: &MemberFacts) -> Vec<&MemberFacts> {
         let is_cut_off = |other: &&MemberFacts| other.is_reachable() && member.unreachable_peers.contains(&other.id);
         self.members.iter().filter(is_cut_off).collect()
     }
 
-    /// Whether one of the other voters could lead: it and the fit ones that it has contact with are a quorum.
+    /// Whether another voter could lead: it forms a quorum with the healthy voters that it is connected to.
     pub(super) fn survives_without(&self, gone: &MemberFacts) -> bool {
         let is_left = |member: &MemberFacts| member.id != gone.id && member.is_healthy();
         let reaches = |from: &MemberFacts, to: &MemberFacts| !from.unreachable_peers.contains(&to.id);
@@ -129,14 +129,14 @@ impl ClusterFacts {
             healthy.iter().filter(|member| config.contains(&member.id)).count().saturating_sub(config.len() / 2 + 1)
         });
         let spare = spare.min().filter(|_| self.has_leader).unwrap_or(0);
-        // With broken links, only what was tried out is promised.
+        // With broken links, only a single failure is checked, so no more is promised.
         match self.members.iter().any(|member| !self.unreachable_from(member).is_empty()) {
             true => spare.min(healthy.iter().all(|member| self.survives_without(member)).into()),
             false => spare,
         }
     }
 
-    /// The members whose programs know less than that of another member.
+    /// The members that run an older version than another member.
     pub(super) fn outdated(&self) -> Vec<&MemberFacts> {
         let known = |member: &MemberFacts| {
             let record = self.membership.members.get(&member.id);
@@ -148,12 +148,12 @@ impl ClusterFacts {
     }
 }
 
-/// Whether it answers that it belongs to another cluster. Only the text of a refusal gets here.
+/// Whether the peer belongs to another cluster. Only the text of the handshake error is available here.
 pub(super) fn is_in_other_cluster(peer: &MissingPeer) -> bool {
     peer.why.starts_with("it is in cluster ")
 }
 
-/// "n1, n2 and n3".
+/// Formats as "n1, n2 and n3".
 pub(super) fn names(members: &[&MemberFacts]) -> String {
     let names: Vec<_> = members.iter().map(|member| member.name.as_str()).collect();
     match names.split_last() {

@@ -1,4 +1,4 @@
-//! What is wrong, how bad that is, and what to do about it.
+//! Health findings: each has a problem, its severity, and the next step.
 
 use std::cmp::Reverse;
 
@@ -11,11 +11,11 @@ use super::response::HealthFinding;
 use super::response::HealthStatus::{self, AtRisk, Degraded, Down, Healthy};
 use crate::util::units::bytes;
 
-/// From so many percent of the quota on.
+/// The status from each percentage of the quota on.
 const QUOTA_THRESHOLDS: [(u64, HealthStatus); 3] = [(100, Down), (95, AtRisk), (80, Degraded)];
 const ADD_A_NODE: &str = "on another machine with `quorate --name NAME --peer-url URL --join PEER_ADDR`";
 
-/// The worst first; of equally bad ones, the cause before its effects.
+/// Worst first; at equal severity, causes precede their effects.
 pub(super) fn of(facts: &ClusterFacts) -> Vec<HealthFinding> {
     if let Some(why) = &facts.not_member {
         let step =
@@ -32,13 +32,13 @@ pub(super) fn of(facts: &ClusterFacts) -> Vec<HealthFinding> {
     all.extend(topology(facts));
     all.extend(hints(facts));
     all.sort_by_key(|finding| Reverse(finding.verdict));
-    // What repairs this cluster is wrong if the data is in the other one.
+    // The steps that repair this cluster are wrong if the data is in the other one.
     let verdict = all.first().map_or(AtRisk, |worst| worst.verdict.max(AtRisk));
     let elsewhere = facts.missing.iter().filter(|peer| is_in_other_cluster(peer));
     elsewhere.map(|peer| other_cluster(facts, peer, verdict)).chain(all).collect()
 }
 
-/// A node cannot tell whether the peer has the data that this cluster lacks, or was removed and has another job now.
+/// A node cannot tell whether the peer has the data that this cluster lacks, or was removed and reused.
 fn other_cluster(facts: &ClusterFacts, peer: &MissingPeer, verdict: HealthStatus) -> HealthFinding {
     let (node, name) = (&facts.node, &peer.name);
     let reason =
@@ -50,7 +50,7 @@ fn other_cluster(facts: &ClusterFacts, peer: &MissingPeer, verdict: HealthStatus
     finding(verdict, reason, step)
 }
 
-/// The reason for the verdict "healthy".
+/// The reason given for a healthy cluster.
 pub(super) fn healthy_reason(facts: &ClusterFacts) -> String {
     match (facts.members.len(), facts.fault_tolerance()) {
         (1, _) => "The only node works.".to_owned(),
@@ -99,7 +99,7 @@ fn quorum(facts: &ClusterFacts) -> Option<HealthFinding> {
 
 const FREE_SPACE: &str = "Free space there, or make the volume larger, and check with `quorate status`. Delete nothing in the data directory.";
 
-/// Why a member is not [fit](MemberFacts::is_healthy).
+/// Why a member is not [healthy](MemberFacts::is_healthy).
 fn member_finding(facts: &ClusterFacts, member: &MemberFacts) -> Option<HealthFinding> {
     let name = &member.name;
     let wait =
@@ -122,7 +122,7 @@ fn member_finding(facts: &ClusterFacts, member: &MemberFacts) -> Option<HealthFi
     } else if member.is_full {
         (format!("The disk of {name} is full."), FREE_SPACE.to_owned())
     } else if !facts.has_leader {
-        // No member is ready then.
+        // Without a leader, no member is ready.
         return None;
     } else if member.is_too_slow {
         let step = format!("Give {name} a faster disk or network, or write less: `quorate clients` shows who writes.");
@@ -180,7 +180,7 @@ fn quota(facts: &ClusterFacts) -> Option<HealthFinding> {
     Some(finding(verdict, format!("The store uses {percent} % of its quota of {}: {effect}.", bytes(quota)), step))
 }
 
-/// What the members cannot survive even if all of them work.
+/// The failures that the topology cannot survive, even if all members are healthy.
 fn topology(facts: &ClusterFacts) -> Option<HealthFinding> {
     if facts.membership.is_joint() {
         let step = "Run `quorate status` again: the change ends by itself when a quorum of the old voters and one of the new voters answer.";
@@ -205,7 +205,7 @@ fn topology(facts: &ClusterFacts) -> Option<HealthFinding> {
     }
 }
 
-/// What may be as the operator wants it.
+/// Observations that may be intentional.
 fn hints(facts: &ClusterFacts) -> Vec<HealthFinding> {
     let mut hints = Vec::new();
     if facts.has_quorum(|member| facts.is_in_memory(member)) {

@@ -1,4 +1,4 @@
-//! What each member reports of itself, and how the reports become [`ClusterFacts`].
+//! Each member's health report, and how the reports become [`ClusterFacts`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,26 +16,25 @@ use crate::service::cluster::{FanoutTopic, MemberResponse};
 use crate::service::host::{CertValidity, VolumeSpace};
 
 pub(super) const TOPIC: FanoutTopic = FanoutTopic { name: "health", needs_root: false };
-/// So long a member waits for its read and for its disk. It is less than the time that it has for its answer.
+/// How long a member waits for its read and its disk. Shorter than the fanout timeout.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(600);
-/// A member that reports nothing is behind if the leader says that it lacks more: so many writes are never under way.
+/// A member without a report is behind if the leader sees a larger lag: this many writes are never in flight.
 const LAG_ENTRIES_MAX: u64 = 10_000;
 
-/// What a member says of itself.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct MemberReport {
     version: String,
-    /// Whether a linearizable read has just worked here. Then a quorum follows a leader, and this member has all that was written.
+    /// Whether a linearizable read just succeeded: then a quorum follows a leader, and this member is up to date.
     has_read: bool,
     unready: Option<String>,
     term: u64,
     leader: Option<u64>,
     committed_index: u64,
     applied_index: u64,
-    /// Of a leader: the last entry that each other member is known to have.
+    /// On a leader: the match index of each other member.
     matched: Vec<(u64, u64)>,
-    /// The members that did not answer its last ping.
+    /// The members that did not respond to the last ping.
     misses: Vec<u64>,
     is_full: bool,
     space: Option<VolumeSpace>,
@@ -57,7 +56,7 @@ impl<P: Platform> Store<P> {
         self.report_with(space, certificates, has_read)
     }
 
-    /// This node's report without a read: contact with a leader stands for it.
+    /// This node's report, with leader contact standing in for the read.
     pub(super) fn local_report(
         &self,
         space: Option<VolumeSpace>,
@@ -69,7 +68,7 @@ impl<P: Platform> Store<P> {
 
     fn report_with(&self, space: Option<VolumeSpace>, certificates: Vec<CertValidity>, has_read: bool) -> MemberReport {
         let (metrics, leadership) = (self.node.metrics(), self.node.leadership().current());
-        // A new leader knows nothing of a member that it has not reached.
+        // A new leader knows nothing about a member that it has not reached.
         let matched =
             metrics.peers.iter().filter_map(|(id, peer)| Some((id.0, peer.matched_index.filter(|at| *at > 0)?)));
         MemberReport {
@@ -88,7 +87,7 @@ impl<P: Platform> Store<P> {
         }
     }
 
-    /// Of a member that was not asked, the facts are those that pings have brought.
+    /// For a member that was not queried, the facts come from pings.
     pub(super) fn cluster_facts(&self, responses: Vec<MemberResponse<MemberReport>>) -> ClusterFacts {
         let (cluster, membership) = (self.node.cluster(), self.node.membership());
         let reports = MemberReports(responses.into_iter().map(|response| (response.id, response.result)).collect());
@@ -98,7 +97,7 @@ impl<P: Platform> Store<P> {
         });
         let leader = reports.newest().and_then(|newest| newest.leader.map(NodeId)).or(cluster.leader);
         let has_leader = reports.newest().is_some();
-        // This node compares the others with itself. If most of them differ, it is the one that differs.
+        // This node compares the others with itself. If most of them differ, this node is the outlier.
         let is_outlier = membership.has_quorum(|id| cluster.differ.contains(&id)) && !cluster.differ.is_empty();
         let mut members = Vec::new();
         for member in classify(&membership, leader.filter(|_| has_leader), &observed.collect()) {
@@ -109,10 +108,10 @@ impl<P: Platform> Store<P> {
         members.sort_by(|a, b| a.name.cmp(&b.name));
         let not_member = (!membership.members.contains_key(&cluster.node_id))
             .then(|| self.node.health().ready.err().unwrap_or_else(|| "it waits to be admitted".to_owned()));
-        // If the state cannot be read, the node stops and says why.
+        // If the state is unreadable, the node stops and logs why.
         let state = self.node.store().view();
         let usage = quorate_kv::usage(&state);
-        // Alarms of the cluster that a backup came from end with the first request.
+        // Alarms restored from another cluster's backup are cleared by the first request.
         let is_own = quorate_kv::cluster(&state) == Some(cluster.cluster_id.0);
         ClusterFacts {
             node: self.node.name().to_owned(),
@@ -132,7 +131,7 @@ impl<P: Platform> Store<P> {
     }
 }
 
-/// The answers of the members that were asked.
+/// The responses of the queried members.
 struct MemberReports(BTreeMap<NodeId, Result<MemberReport, FanoutError>>);
 
 impl MemberReports {
@@ -140,7 +139,7 @@ impl MemberReports {
         self.0.values().flatten()
     }
 
-    /// The report that knows best who leads; `None` if no member could read.
+    /// The report with the newest knowledge of the leader; `None` if no member could read.
     fn newest(&self) -> Option<&MemberReport> {
         self.all().filter(|report| report.has_read).max_by_key(|report| report.term)
     }
@@ -153,7 +152,7 @@ impl MemberReports {
         }
     }
 
-    /// What a member has not applied of the entries that are committed; if it does not say, what it has not received.
+    /// How many committed entries a member has not applied; without its report, how many it has not received.
     fn lag_entries(&self, id: NodeId) -> Option<u64> {
         if let Some(Ok(report)) = self.0.get(&id) {
             let committed = self.all().map(|report| report.committed_index).max()?;
@@ -173,7 +172,7 @@ impl MemberReports {
             Some(Err(FanoutError::Rejected(why))) => (None, Some(why.clone())),
             _ => (None, None),
         };
-        // Members say where clients reach them when they answer a ping.
+        // Members announce their client addresses in ping responses.
         let known = cluster.nodes.iter().find(|known| known.id == id).unwrap_or(&member);
         MemberFacts {
             id,

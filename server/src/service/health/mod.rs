@@ -1,11 +1,11 @@
-//! How the cluster is, for an operator.
+//! Cluster health for operators: `quorate status` and `GET /cluster/health`.
 //!
 //! ```text
-//! this node, and what each member reports ─► ClusterFacts ─► findings, what may be stopped ─► ClusterHealth
-//!                  gather.rs                facts.rs     findings.rs, safety.rs        shown.rs
+//! the members' reports ─► ClusterFacts ─► findings, safe operations ─► ClusterHealth
+//! gather.rs               facts.rs        findings.rs, safety.rs       response.rs
 //! ```
 //!
-//! Only the first step asks anybody. The others are pure functions.
+//! Only the first step does I/O. The others are pure functions.
 
 mod certificates;
 mod facts;
@@ -29,17 +29,17 @@ use crate::util::units;
 use crate::util::url::with_scheme;
 
 impl<P: Platform> Store<P> {
-    /// From now on this node tells the others how it is.
+    /// Registers this node's handler for health queries.
     pub(crate) fn register_health(&self) {
         self.register_query(TOPIC, |store, ()| store.health_report());
     }
 
-    /// Asks all members. It needs no quorum, and a member that hangs delays it by a second.
+    /// Queries all members. Needs no quorum; a hung member delays the result by a second.
     pub(crate) async fn health(&self) -> ClusterHealth {
         evaluate(&self.cluster_facts(self.fan_out(TOPIC, ()).await))
     }
 
-    /// The verdict from what this node knows without asking.
+    /// The health status according to this node's local knowledge.
     pub(crate) fn local_health(&self, space: Option<VolumeSpace>, certificates: Vec<CertValidity>) -> HealthStatus {
         let facts = self.cluster_facts(vec![self.local_report(space, certificates)]);
         findings::of(&facts).first().map_or(HealthStatus::Healthy, |worst| worst.verdict)

@@ -1,19 +1,19 @@
-//! The answer of `GET /cluster/health`. `docs/src/operations/status.md` explains it.
+//! The response of `GET /cluster/health`, documented in `docs/src/operations/status.md`.
 
 use serde::{Deserialize, Serialize};
 
 use crate::service::host::VolumeSpace;
 
-/// From good to bad. The number is that of the metric.
+/// From best to worst. The discriminant is the metric's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum HealthStatus {
     Healthy = 0,
-    /// Something is wrong, and the next failure does not stop the writes because of it.
+    /// Something is wrong, but it does not make the next failure stop writes.
     Degraded = 1,
-    /// Writes work, and one more failure or some more data stops them; or states differ.
+    /// Writes work, but one more failure or a little more data stops them; or states have diverged.
     AtRisk = 2,
-    /// The cluster takes no writes.
+    /// The cluster accepts no writes.
     Down = 3,
 }
 
@@ -22,18 +22,18 @@ pub(crate) struct ClusterHealth {
     pub(crate) verdict: HealthStatus,
     pub(crate) reason: String,
     pub(crate) next_step: Option<String>,
-    /// The worst first. A healthy one is only a hint.
+    /// Worst first. A finding with the status `Healthy` is only a hint.
     pub(crate) findings: Vec<HealthFinding>,
-    /// The node that answers.
+    /// The responding node.
     pub(crate) node: String,
     pub(crate) leader: Option<String>,
     pub(crate) term: u64,
     pub(crate) revision: u64,
-    /// So many more voters may fail, whichever they are.
+    /// How many more voters may fail, whichever they are.
     pub(crate) tolerates: usize,
     pub(crate) members: Vec<MemberHealth>,
     pub(crate) quota: QuotaStatus,
-    /// Of the members that answer, the first to expire first. There are none without TLS.
+    /// Those of the responding members, sorted by expiry. Empty without TLS.
     pub(crate) certificates: Vec<CertificateStatus>,
     pub(crate) last_backup: Option<BackupStatus>,
     pub(crate) upgrade: Safety,
@@ -57,7 +57,7 @@ pub(crate) struct MemberHealth {
     pub(crate) lag_entries: Option<u64>,
     pub(crate) in_memory: bool,
     pub(crate) disk: Option<DiskStatus>,
-    /// Whether the cluster goes on if this member is stopped now.
+    /// Whether the cluster stays available if this member is stopped now.
     pub(crate) if_stopped: Safety,
     /// Whether all acknowledged writes survive if its disk is lost now.
     pub(crate) if_lost: Safety,
@@ -80,7 +80,7 @@ pub(crate) struct DiskStatus {
     pub(crate) full: bool,
 }
 
-/// An answer to "may I?", and why.
+/// Whether an operation is safe, and why.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Safety {
     pub(crate) safe: bool,
@@ -90,14 +90,14 @@ pub(crate) struct Safety {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct QuotaStatus {
     pub(crate) used_bytes: Option<u64>,
-    /// 0: none.
+    /// 0 means no quota.
     pub(crate) quota_bytes: u64,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct BackupStatus {
     pub(crate) time: String,
-    /// `None` if this node does not know the date.
+    /// `None` if this node has no wall clock.
     pub(crate) age_seconds: Option<u64>,
     pub(crate) revision: u64,
     pub(crate) node: String,

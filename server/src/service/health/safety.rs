@@ -1,4 +1,4 @@
-//! What an operator may do now. In doubt the answer is no.
+//! Which operations are safe now. When in doubt, an operation is unsafe.
 
 use quorate::NodeStatus;
 
@@ -13,7 +13,7 @@ fn not_safe(text: impl Into<String>) -> Safety {
     Safety { safe: false, text: text.into() }
 }
 
-/// Whether the cluster goes on without this member.
+/// Whether the cluster stays available without this member.
 pub(super) fn if_stopped(facts: &ClusterFacts, member: &MemberFacts) -> Safety {
     let remains = |other: &MemberFacts| other.id != member.id && other.is_healthy();
     let others = facts.voters(|other| other.id != member.id);
@@ -38,7 +38,7 @@ pub(super) fn if_stopped(facts: &ClusterFacts, member: &MemberFacts) -> Safety {
 /// Whether every acknowledged write survives the loss of this member's disk.
 pub(super) fn if_lost(facts: &ClusterFacts, member: &MemberFacts) -> Safety {
     let is_left = |other: &MemberFacts| other.id != member.id && other.is_reachable() && !other.has_diverged;
-    // A write is on a majority of the voters: so it is on another one than this, and every quorum has one that has it.
+    // A write is on a majority of the voters, so another voter has it, and so does a member of every quorum.
     let is_needed =
         |other: &MemberFacts| is_left(other) && (facts.has_quorum(is_left) || facts.has_leader && other.is_healthy());
     let copies = facts.voters(is_needed);
@@ -61,7 +61,7 @@ pub(super) fn if_lost(facts: &ClusterFacts, member: &MemberFacts) -> Safety {
     }
 }
 
-/// Whether all members can be restarted, one after another, while clients go on.
+/// Whether a rolling restart keeps the cluster available.
 pub(super) fn upgrade(facts: &ClusterFacts) -> Safety {
     let unhealthy: Vec<_> = facts.members.iter().filter(|member| !member.is_healthy()).collect();
     let needed = facts.voters(|member| !if_stopped(facts, member).safe);

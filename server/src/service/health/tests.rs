@@ -1,4 +1,4 @@
-//! The verdict for every kind of cluster, as a table.
+//! Table-driven tests of the health evaluation.
 
 use std::collections::BTreeSet;
 
@@ -12,9 +12,9 @@ use crate::service::{CertValidity, VolumeSpace};
 
 const GIB: u64 = 1 << 30;
 
-/// A word for each member, n1 first, which leads: `v` votes, `l` learns, `o` and `n` vote only in the old or the new one of a joint configuration.
-/// Then: `x` does not answer, `u` is not ready, `b` is behind, `s` is too slow, `d` differs, `f` is nearly full, `F` is full, `m` is in memory, `a` and
-/// `A` run older programs. `w` has lost its data. A digit is a member that it does not reach.
+/// One word per member, starting with the leader n1. `v`: voter, `l`: learner, `o`/`n`: voter only in the old/new part
+/// of a joint configuration. Suffixes: `x` unreachable, `u` not ready, `b` behind, `s` too slow, `d` diverged, `f`
+/// nearly full, `F` full, `m` in memory, `a`/`A` older version, `w` data lost, a digit: a member it cannot reach.
 fn cluster(words: &str) -> ClusterFacts {
     let mut facts = ClusterFacts { node: "n1".to_owned(), has_leader: true, ..ClusterFacts::default() };
     let (mut old, mut new) = (BTreeSet::new(), BTreeSet::new());
@@ -56,7 +56,7 @@ fn cluster(words: &str) -> ClusterFacts {
     facts
 }
 
-/// `+` for each member of which this is safe.
+/// `+` for each member for which `is_safe` holds.
 fn marks(health: &ClusterHealth, is_safe: impl Fn(&super::MemberHealth) -> bool) -> String {
     health.members.iter().map(|member| if is_safe(member) { '+' } else { '-' }).collect()
 }
@@ -86,7 +86,7 @@ fn expect(facts: &ClusterFacts, verdict: HealthStatus, part: &str) -> ClusterHea
 #[test]
 fn member_states_determine_health_status_and_safe_operations() {
     let table = [
-        // members, verdict, tolerates, may be stopped, may be lost, upgrade, the reason has
+        // members, status, tolerates, safe to stop, safe to lose, upgrade, part of the reason
         ("v", Healthy, 0, "-", "-", false, "no second copy"),
         ("vm", Healthy, 0, "-", "-", false, "only in the memory of n1"),
         ("vf", AtRisk, 0, "-", "-", false, "nearly full: 1.0 GiB of 100.0 GiB"),
@@ -158,7 +158,7 @@ fn quota_alarms_and_leadership_affect_health_status() {
         (alarm(Alarm::NO_SPACE), Down, "NOSPACE for member a1"),
         (alarm(Alarm::CORRUPT), Down, "reads and writes"),
         (ClusterFacts { has_leader: false, ..three() }, Down, "follows no leader"),
-        // n1 is cut off from most others, and n2 is not.
+        // n1 is partitioned from most others, and n2 is not.
         (ClusterFacts { has_leader: true, ..cluster("vb v vx vx vx") }, AtRisk, "n1 is behind"),
         (
             ClusterFacts { not_member: Some("it waits".to_owned()), ..ClusterFacts::default() },

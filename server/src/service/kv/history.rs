@@ -1,4 +1,4 @@
-//! The history of the store: how much of it is kept, and compaction.
+//! The MVCC history: its retention, and compaction.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -11,13 +11,13 @@ use quorate_kv::{KvCommand, KvError, Retention};
 
 use crate::service::{Error, Idempotency, Result, Store};
 
-/// Between two checks whether a compaction is complete.
+/// The interval between checks whether a compaction is complete.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How far the history goes back.
 pub(crate) struct HistoryStatus {
     pub(crate) revision: u64,
-    /// The oldest revision that can be read; `None` if no history is kept yet.
+    /// The oldest readable revision; `None` if no history is kept yet.
     pub(crate) oldest: Option<u64>,
     pub(crate) retention: Retention,
 }
@@ -44,7 +44,7 @@ impl<P: Platform> Store<P> {
         Ok(self.header(compacted?.revision))
     }
 
-    /// A client that compacts to a revision expects to read and watch from it. Tells the operator if the limit of bytes has dropped it before.
+    /// A client expects to read from the revision that it compacts to. Warns if the size limit dropped it earlier.
     async fn warn_if_size_compacted(&self, revision: i64) {
         let view = self.node.read(Consistency::Stale).await;
         let found =
@@ -63,7 +63,7 @@ impl<P: Platform> Store<P> {
         }
     }
 
-    /// Waits until this node has removed what was compacted, or cannot go on with that.
+    /// Waits until this node has removed the compacted data, or cannot continue.
     pub(crate) async fn wait_until_compacted(&self) {
         while self.node.cluster().disk_full.is_empty() && self.usage().await.is_ok_and(|usage| usage.is_compacting) {
             P::Runtime::sleep(POLL_INTERVAL).await;

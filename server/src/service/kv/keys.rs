@@ -1,4 +1,4 @@
-//! Single keys with conditions, pages of keys, and their past. Only what needs a history lets it begin.
+//! Puts, deletes, paged listings and history reads. Only operations that need the MVCC history start it.
 
 use quorate::inside::Platform;
 use quorate::{Consistency, View};
@@ -36,7 +36,7 @@ impl<P: Platform> Store<P> {
         }
     }
 
-    /// Reads keys of `span` in a state that keeps its history. Returns its revision, too.
+    /// Reads keys of `range` in a state that keeps a history. Also returns the state's revision.
     pub(crate) async fn read_history<T: Send + 'static>(
         &self,
         consistency: Consistency,
@@ -48,8 +48,8 @@ impl<P: Platform> Store<P> {
         self.scan(&view, move |state| quorate_kv::check_readable(state).and_then(|()| read(state))).await
     }
 
-    /// Reads a further page at a revision that this node has applied. It runs on a thread: in the caller's task, pages that follow each other
-    /// without a wait would delay other requests.
+    /// Reads the next page at a revision that this node has applied. It runs on a blocking thread: back-to-back pages
+    /// in the caller's task would delay other requests.
     pub(crate) async fn continue_listing(&self, range: &KeyRange, listing: Listing) -> Result<ListPage> {
         let view = self.view(Consistency::Stale).await?;
         self.permissions(&view)?.read(range)?;
@@ -58,7 +58,7 @@ impl<P: Platform> Store<P> {
         Ok(found.expect("the number of tombstones is not limited").0?)
     }
 
-    /// Reads a state, on another thread if that takes long. Returns its revision, too.
+    /// Runs `read`, on a blocking thread if it takes long. Also returns the state's revision.
     pub(crate) async fn scan<T: Send + 'static>(
         &self,
         view: &View,

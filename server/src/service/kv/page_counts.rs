@@ -1,5 +1,5 @@
-//! The paged lists that are under way at this node. Each page reports how many keys are left at the list's revision; from the page before, that
-//! takes no work.
+//! Caches the remaining key counts of paginated ranges. Each page reports how many keys remain at the list's revision,
+//! which the previous page's count gives without a scan.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
@@ -8,15 +8,14 @@ use quorate::inside::lock;
 use quorate_kv::RemainingCount;
 use quorate_kv::api::RangeRequest;
 
-/// So many lists are remembered. The page of any other is counted anew.
+/// How many lists are cached. A page of any other list is counted again.
 const LISTS_MAX: usize = 64;
 
-/// See the module.
 #[derive(Default)]
 pub(crate) struct PageCounts(Mutex<VecDeque<RemainingCount>>);
 
 impl PageCounts {
-    /// Removes and returns what the nearest earlier page of the same list has left.
+    /// Removes and returns the remaining count of the nearest earlier page of the same list.
     pub(super) fn take(&self, request: &RangeRequest) -> Option<RemainingCount> {
         let mut lists = lock(&self.0);
         let earlier = lists.iter().enumerate().filter(|(_, remaining)| remaining.applies_to(request));
@@ -24,7 +23,7 @@ impl PageCounts {
         lists.remove(nearest)
     }
 
-    /// Remembers what a page has left, unless it is the last one.
+    /// Caches a page's remaining count; the last page has none.
     pub(super) fn insert(&self, remaining: Option<RemainingCount>) {
         if let Some(remaining) = remaining {
             let mut lists = lock(&self.0);

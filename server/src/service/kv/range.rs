@@ -1,4 +1,4 @@
-//! Ranges of keys: as one response, or as a stream of chunks. A chunk is read when the one before it has been taken, so a slow client holds only that.
+//! Range reads, whole or in chunks. A chunk is read once the previous one is consumed, so a slow client holds only one.
 
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
@@ -18,12 +18,12 @@ pub(crate) const PINNED_VIEWS_MAX: usize = 2;
 /// The response to a range request.
 pub(crate) enum RangeOutput {
     Whole(Reserved<RangeResponse>),
-    /// The response is `head` merged with its keys, which `chunks` have as so many bytes of protobuf.
+    /// The response is `head` merged with its keys, which `chunks` yields as `chunks_bytes` bytes of protobuf.
     Chunked {
         head: RangeResponse,
         chunks_bytes: u64,
         chunks: BoxStream<'static, Result<Bytes>>,
-        /// Of the memory in which each chunk has its reservation.
+        /// The pressure on the pool in which the chunks are reserved.
         demand: PoolPressure,
     },
 }
@@ -32,7 +32,7 @@ pub(crate) enum RangeOutput {
 enum ChunkSource {
     /// A compaction may overtake the range's revision.
     Newest(Consistency),
-    /// The view of the first chunk. It keeps layers of the store in memory, so only [a few](PINNED_VIEWS_MAX) responses get one.
+    /// The first chunk's view. It pins layers of the store in memory, so only [a few](PINNED_VIEWS_MAX) are allowed.
     Pinned(Box<View>, OwnedSemaphorePermit),
 }
 
@@ -53,7 +53,7 @@ impl<P: Platform> Store<P> {
         }
     }
 
-    /// For a caller that can send a response in parts. A large one then takes no more memory than a small one, unless it is sorted or filtered.
+    /// For callers that can send chunks. A large response then needs little memory, unless it is sorted or filtered.
     pub(crate) async fn range_chunked(&self, request: RangeRequest) -> Result<RangeOutput> {
         self.read_range(ScanConsumer::Request, request, self.options.budgets.unchunked_range_bytes()).await
     }
@@ -116,7 +116,7 @@ impl<P: Platform> Store<P> {
     }
 
     /// # Errors
-    /// The request is not valid, sorts or filters.
+    /// The request is invalid, sorts or filters.
     pub(crate) fn range_stream(
         self,
         mut request: RangeRequest,
@@ -135,7 +135,7 @@ impl<P: Platform> Store<P> {
         Ok((request.key_range(), if request.serializable { Consistency::Stale } else { Consistency::Linearizable }))
     }
 
-    /// `finish` runs on the thread that has read a chunk.
+    /// `finish` runs on the thread that read the chunk.
     fn chunks<T: Send + 'static>(
         self,
         range: RangeStream,

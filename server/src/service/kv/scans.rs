@@ -1,13 +1,13 @@
-//! Reads whose size is not known beforehand.
+//! Admission control for reads whose size is not known in advance.
 //!
 //! ```text
-//! attempt       where                 until it has read     memory
-//! first         the caller's task     a step                no more than that
-//! short         8 threads             32 steps
-//! long          4 threads             all                   reserved as it grows
+//! attempt   runs on             reads up to   memory
+//! inline    the caller's task   one step      bounded by the work
+//! short     8 threads           32 steps      bounded by the work
+//! long      4 threads           everything    reserved as it grows
 //! ```
 //!
-//! Each attempt starts over. So a small read needs no thread and waits for no large one, and no task holds its worker for longer than a step.
+//! Each attempt starts over. A small read thus needs no thread, waits for no large read, and blocks at most a step.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,15 +21,15 @@ use crate::service::limiter::WorkLimiter;
 use crate::service::memory::{MemoryPool, PoolPressure, Reservation, Reserved};
 use crate::service::{Error, RequestPhase, Result, Store};
 
-/// So long a large read waits for memory, and the large response to a write.
+/// How long a large read waits for memory, and how long the large response to a write does.
 const MEMORY_TIMEOUT: Duration = Duration::from_secs(30);
 const WRITE_MEMORY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// See the module.
+/// The concurrency and memory limits for scans.
 pub(crate) struct ScanLimits {
     short: WorkLimiter,
     long: WorkLimiter,
-    /// For passes over the whole store, which would keep the turns of long reads for minutes.
+    /// For scans of the whole store, which would hold the permits of long reads for minutes.
     full: WorkLimiter,
     memory: MemoryPool,
 }
@@ -44,7 +44,7 @@ impl ScanLimits {
         }
     }
 
-    /// Tells whether reads wait for memory.
+    /// Reports whether reads are waiting for memory.
     pub(super) fn demand(&self) -> PoolPressure {
         self.memory.empty().pressure()
     }
@@ -53,19 +53,19 @@ impl ScanLimits {
 /// Who waits for a read.
 #[derive(Clone, Copy)]
 pub(crate) enum ScanConsumer {
-    /// It takes the result as soon as it can. The turn lasts until then, or results would pile up in front of a busy runtime.
+    /// Consumes the result promptly. The permit is held until then, or results would pile up in a busy runtime.
     Request,
-    /// It may not be polled for a long time, because its client does not read. The turn ends with the read.
+    /// May not be polled for long, because its client does not read. The permit is released after the read.
     Stream,
 }
 
-/// A result, and its encoding as protobuf or JSON beside it.
+/// The memory for a result plus its protobuf or JSON encoding.
 fn with_encoding(bytes: usize) -> usize {
     bytes.saturating_mul(5) / 2
 }
 
-/// What to wait for after an attempt has needed more than it got. Several times as much, so that there are few attempts; but the whole pool, which one
-/// slow client can hold up, only for a read that is known to need most of it.
+/// The reservation for the next attempt: a multiple of the need, to keep attempts few. The whole pool, which one slow
+/// client can hold up, is requested only for a read known to need most of it.
 fn next_reservation(needed: usize, pool_bytes: usize) -> usize {
     if needed > pool_bytes / 4 * 3 { pool_bytes } else { (needed * 4).min(needed + (pool_bytes - needed) / 2) }
 }
@@ -81,7 +81,7 @@ impl<P: Platform> Store<P> {
         Ok(found.expect("the number of tombstones is not limited").0)
     }
 
-    /// The same, with whether it was a long read. `None` if it passes over more removed rows than so many.
+    /// Also charges `other` work, and returns whether the read was long. `None` beyond `removed_max` tombstones.
     pub(super) async fn query_within<T: Send + 'static>(
         &self,
         other: Work,
@@ -99,7 +99,7 @@ impl<P: Platform> Store<P> {
         Ok(self.on_thread(&self.scans.long, ScanConsumer::Stream, view, long).await?.map(|found| (found, true)))
     }
 
-    /// Runs a read whose result may be large. It must ask before it holds more memory, and give up if that is refused.
+    /// Runs a read whose result may be large. `read` must reserve memory before using it, and stop if that fails.
     pub(crate) async fn query_reserving<T: Send + 'static>(
         &self,
         consumer: ScanConsumer,
@@ -141,12 +141,12 @@ impl<P: Platform> Store<P> {
         }
     }
 
-    /// Memory for the response to a write, unless that takes long: the write is applied, so its response is sent in any case.
+    /// Reserves memory for a write's response, with a short timeout: the write is applied, so it is sent regardless.
     pub(crate) async fn reserve_response(&self, bytes: usize) -> Option<Reservation> {
         P::Runtime::timeout(WRITE_MEMORY_TIMEOUT, self.scans.memory.reserve(with_encoding(bytes))).await.ok()
     }
 
-    /// Runs a pass over the whole store.
+    /// Scans the whole store.
     pub(crate) async fn full_scan<T: Send + 'static>(
         &self,
         view: &View,
@@ -155,7 +155,7 @@ impl<P: Platform> Store<P> {
         self.on_thread(&self.scans.full, ScanConsumer::Stream, view, |view| view.query(read)).await
     }
 
-    /// The first two attempts; `None` if the read is longer. It is refused memory only once its result is of no use.
+    /// The first two attempts; `None` if the read is longer. A reservation fails only once the result is discarded.
     async fn try_short_scan<T: Send + 'static>(
         &self,
         consumer: ScanConsumer,
@@ -180,7 +180,7 @@ impl<P: Platform> Store<P> {
         Box::pin(self.on_thread(&self.scans.short, consumer, view, read)).await
     }
 
-    /// The turn lasts at least until the read ends, also if its caller has gone.
+    /// The permit is held at least until the read ends, even if the caller is cancelled.
     async fn on_thread<T: Send + 'static>(
         &self,
         limiter: &WorkLimiter,

@@ -1,5 +1,5 @@
-//! Transactions. One that only reads is a scan. One that may write is applied by every replica while all other writes wait, so its work is measured
-//! before it is proposed.
+//! Transactions. A read-only one is a scan. Any other is applied by every replica while all other writes wait, so its
+//! work is measured before it is proposed.
 
 use std::sync::Arc;
 
@@ -12,8 +12,8 @@ use super::scans::ScanConsumer;
 use crate::service::memory::Reserved;
 use crate::service::{Error, Executed, Idempotency, Result, Store};
 
-/// A scan also passes over rows that were removed since the store's last commit. They differ between replicas, so only the node can count them: it
-/// allows so many times the rows of the budget.
+/// A scan also skips the tombstones since the store's last commit. They differ between replicas, so only the node can
+/// count them: it allows this multiple of the budget's rows.
 const TOMBSTONE_FACTOR: u64 = 10;
 
 /// How a transaction reads: [`quorate_kv::read_txn_within`], or with a further limit.
@@ -26,7 +26,7 @@ impl<P: Platform> Store<P> {
             .await
     }
 
-    /// A transaction that may read no more than one that writes, even if it only reads.
+    /// A transaction that is limited to the read budget of a write, even if it is read-only.
     pub(crate) async fn short_txn(&self, txn: TxnRequest, idempotency: &Idempotency) -> Result<Reserved<TxnResponse>> {
         self.run_txn(txn, idempotency, |state, txn, reserve| quorate_kv::read_short_txn_within(state, txn, reserve))
             .await
@@ -44,12 +44,12 @@ impl<P: Platform> Store<P> {
         read: TxnReadFn,
     ) -> Result<Reserved<TxnResponse>> {
         request.normalize();
-        // A large one is checked on a thread. The store may allow more operations than the default.
+        // A large transaction is checked on a thread. The store may allow more operations than the default.
         if request.is_small() || !request.size().exceeds(self.options.budgets.step) {
             request.check().or_else(|error| if error == KvError::TooManyOps { Ok(()) } else { Err(error) })?;
         }
         self.record_txn_key(&request);
-        // Only a write can keep its response.
+        // Only a write can cache its response for retries.
         if request.only_reads() && !idempotency.has_key() {
             return Box::pin(self.read_txn(request, read)).await;
         }
@@ -77,7 +77,7 @@ impl<P: Platform> Store<P> {
         self.query_reserving(ScanConsumer::Request, size, &view, read).await
     }
 
-    /// Refuses a transaction that exceeds the work budget, also in a cluster whose machine does not do that yet.
+    /// Rejects a transaction that exceeds the work budget, even if the cluster's state machine does not do so yet.
     /// Returns whether it is heavy.
     async fn measure(&self, request: TxnRequest, idempotency: &Idempotency) -> Result<(bool, TxnRequest)> {
         let request = Arc::new(request);
@@ -110,7 +110,7 @@ impl<P: Platform> Store<P> {
         if let Some((work, is_long)) = self.query_within(size, removed_max, &view, measure).await? {
             return Ok(work?.exceeds(self.options.budgets.batch()) || is_long);
         }
-        // A quiet node would not commit, and would refuse every retry.
+        // An idle node would not commit, and would reject every retry.
         self.node.start_commit().await;
         Err(Error::NotApplied(Reason::Overloaded))
     }

@@ -1,8 +1,8 @@
-//! Locks for clients that keep no session: they may wait for a limited time, bring no lease, and repeat a request at another node. The keys are
-//! those of the [queue](self::queue), so these clients and etcd's exclude each other.
+//! Distributed locks for clients without a session: they may wait with a timeout, bring no lease, and retry at another
+//! node. The keys are those of the [queue], so these clients and etcd's exclude each other.
 //!
-//! Several requests can be about one place: a repeat may arrive before the first node notices that its client has left. So each request writes the
-//! key, and removes it only if it was the last one to write it and no other can have been told that it holds the lock.
+//! Several requests can share one queue entry: a retry may arrive before the first node notices the disconnect. So each
+//! request writes the key, and deletes it only if it was the last writer and no other can have been granted the lock.
 
 mod queue;
 mod state;
@@ -23,11 +23,11 @@ use self::state::LockState;
 use super::uncancellable::uncancellable;
 use super::{Error, Idempotency, Result, Store};
 
-/// So long a place is kept for a client that has left, if it can come back with a repeat.
+/// How long a disconnected client's entry is kept, if the client can retry.
 const RETRY_GRACE: Duration = Duration::from_secs(3);
-/// A lease is renewed so often in its time to live.
+/// How often a lease is renewed per TTL.
 const RENEWALS_PER_TTL: u32 = 3;
-/// So often, and with this pause, a node tries to give up a place. A lease that its client goes on renewing would keep it for ever.
+/// The retries for removing an entry. A lease that its client keeps renewing would otherwise keep it forever.
 const DEQUEUE_ATTEMPTS: u32 = 30;
 const DEQUEUE_BACKOFF: Duration = Duration::from_secs(1);
 
@@ -35,42 +35,41 @@ const DEQUEUE_BACKOFF: Duration = Duration::from_secs(1);
 pub(crate) struct LockRequest {
     pub(crate) name: Bytes,
     pub(crate) lease: LockLease,
-    /// `None`: without a limit.
+    /// `None` means no timeout.
     pub(crate) wait: Option<Duration>,
     /// The value of the key.
     pub(crate) holder: Bytes,
 }
 
-/// How long a lock is held if nobody releases it.
+/// How long a lock is held unless it is released.
 #[derive(Clone, Copy)]
 pub(crate) enum LockLease {
-    /// As long as this lease of the client lives.
+    /// As long as this lease of the client.
     Existing(i64),
-    /// A lease with this time to live is made, and renewed until the client is answered.
+    /// A lease with this TTL is granted, and renewed until the client gets its response.
     NewWithTtl(i64),
 }
 
-/// The end of a wait.
 pub(crate) enum LockOutcome {
     Acquired {
         lock_key: LockKey,
         ttl_s: i64,
-        /// Whether an earlier request had taken the place.
+        /// Whether an earlier attempt created the entry.
         is_retry: bool,
     },
-    /// The time is over, and this one holds the lock.
+    /// The wait timed out. This key holds the lock.
     TimedOut(KeyValue),
-    /// The place has left the queue: its lease has ended, or somebody has deleted it.
+    /// The entry left the queue: its lease ended, or it was deleted.
     Lost,
 }
 
 impl<P: Platform> Store<P> {
-    /// Waits for a lock. If the caller stops waiting, the place is given up.
+    /// Waits for a lock. If the caller stops waiting, its entry is removed.
     pub(crate) async fn lock(&self, request: LockRequest, idempotency: &Idempotency) -> Result<LockOutcome> {
         let request_id = idempotency.request_id(self.caller());
         if request_id.is_some() {
-            // It changes nothing, and is refused if the key is that of another request. The queue says what a repeat gets: the first answer would
-            // promise a lock that may be lost by now.
+            // A no-op that fails if the idempotency key belongs to another request. The queue decides what a retry
+            // gets: a cached response would promise a lock that may be lost by now.
             self.renew(Vec::new(), idempotency).await.map_err(Error::before_write)?;
         }
         if request.wait == Some(Duration::ZERO)
@@ -80,7 +79,7 @@ impl<P: Platform> Store<P> {
             return Ok(LockOutcome::TimedOut(holder));
         }
         let (client, mut response) = oneshot::channel();
-        // When the caller has gone, it has to learn what became of a write, and undo it.
+        // If the caller is cancelled, the work must still learn the outcome of its write, and undo it.
         let work = uncancellable::<P, _>(serve(self.clone(), request, request_id, client));
         let response = match P::Runtime::select2(&mut response, work).await {
             Select2::First(response) => response,
@@ -89,14 +88,14 @@ impl<P: Platform> Store<P> {
         response.unwrap_or_else(|_| Err(Error::unexpected_response()))
     }
 
-    /// The queue of a lock now, as the place with this token sees it.
+    /// The current queue of a lock, as seen from the entry with this fencing token.
     pub(crate) async fn lock_state(&self, name: &Bytes, token: i64) -> Result<LockState> {
         let (view, name) = (self.view(Consistency::Linearizable).await?, name.clone());
         self.permissions(&view)?.read(&first_key_range(&name).key_range())?;
         Ok(self.query(&view, move |state: &dyn StateRef| LockState::read(state, &name, token)).await?)
     }
 
-    /// Releases a lock. The transaction succeeds if the holder has this token.
+    /// Releases a lock. The transaction succeeds if the holder has this fencing token.
     pub(crate) async fn unlock(&self, name: Bytes, token: i64, idempotency: &Idempotency) -> Result<TxnResponse> {
         let holder = self.lock_state(&name, 0).await?.holder.filter(|holder| holder.create_revision == token);
         // No key has a negative revision.
@@ -108,7 +107,7 @@ impl<P: Platform> Store<P> {
 }
 
 impl LockRequest {
-    /// The key of its place; `None` if that is named after a lease that is still to be made.
+    /// The key of the request's entry; `None` if it is named after a lease that is not granted yet.
     fn key(&self, request_id: Option<u64>) -> Option<Bytes> {
         let number = match self.lease {
             LockLease::Existing(lease) => lease,
@@ -118,7 +117,7 @@ impl LockRequest {
     }
 }
 
-/// `identity` is the same for all repeats of a request, if it can have any.
+/// `request_id` is the same for all retries of a request, if it can have any.
 async fn serve<P: Platform>(
     store: Store<P>,
     request: LockRequest,
@@ -160,38 +159,38 @@ async fn serve<P: Platform>(
     }
 }
 
-/// Never ends. A client cannot renew a lease that it has not been told of.
+/// Never returns. A client cannot renew a lease whose id it has not received.
 async fn keep_alive<P: Platform>(store: &Store<P>, lease: i64, ttl_s: i64, is_needed: bool, is_inherited: bool) {
     if !is_needed {
         return std::future::pending().await;
     }
     if is_inherited {
-        // Nobody may have renewed it for most of its time.
+        // Most of the TTL may have passed without a renewal.
         drop(store.renew(vec![lease], Idempotency::NONE).await);
     }
     loop {
         P::Runtime::sleep(Duration::from_secs(ttl_s.unsigned_abs()) / RENEWALS_PER_TTL).await;
-        // If the lease ends, its key is deleted, and the wait sees that.
+        // If the lease ends, its key is deleted, which the wait notices.
         drop(store.renew(vec![lease], Idempotency::NONE).await);
     }
 }
 
-/// A key in a queue, as one request knows it.
+/// One request's view of its queue entry.
 struct LockWaiter<'a, P: Platform> {
     store: &'a Store<P>,
     lock_key: LockKey,
     holder: Bytes,
     ttl_s: i64,
-    /// Whether the lease was made for this place.
+    /// Whether the lease was granted for this entry.
     owns_lease: bool,
     /// The revision at which this request wrote the key.
     written: i64,
-    /// Whether no other request can have been told that it holds the lock, unless it has written the key since.
+    /// Whether no other request can have been granted the lock without writing the key since.
     may_dequeue: bool,
 }
 
 impl<'a, P: Platform> LockWaiter<'a, P> {
-    /// Goes to the end of the queue, or takes over the place that is there, with its lease.
+    /// Appends an entry to the queue, or takes over the existing entry and its lease.
     async fn enqueue(store: &'a Store<P>, request: &LockRequest, request_id: Option<u64>) -> Result<Self> {
         let (lease, ttl_s, owns_lease) = match request.lease {
             LockLease::Existing(id) => {
@@ -216,7 +215,7 @@ impl<'a, P: Platform> LockWaiter<'a, P> {
         let entered = store.txn(enter).await;
         let is_unused = match &entered {
             Ok(entered) => !entered.succeeded,
-            // A repeat may have taken over the place.
+            // A retry may have taken over the entry.
             Err(Error::Unknown(_)) => request_id.is_none(),
             Err(_) => true,
         };
@@ -232,7 +231,7 @@ impl<'a, P: Platform> LockWaiter<'a, P> {
         Ok(Self { store, lock_key, holder, ttl_s, owns_lease, written: own.mod_revision, may_dequeue })
     }
 
-    /// Whether an earlier request has made the key.
+    /// Whether an earlier attempt created the key.
     fn is_retry(&self) -> bool {
         self.written != self.lock_key.revision
     }
@@ -255,13 +254,13 @@ impl<'a, P: Platform> LockWaiter<'a, P> {
             match limit.map(|limit| limit.saturating_sub(started.elapsed())) {
                 None => changed.await?,
                 Some(Duration::ZERO) => return Ok(LockOutcome::TimedOut(holder)),
-                // The last look decides.
+                // After the timeout, one last check decides.
                 Some(left) => P::Runtime::timeout(left, changed).await.unwrap_or(Ok(()))?,
             }
         }
     }
 
-    /// Makes sure that no other request removes the place, and that the client has all of its time. Returns whether the place is still there.
+    /// Protects the entry from removal by other requests, and renews its lease. Returns whether the entry still exists.
     async fn confirm(&mut self, own: &KeyValue, is_fresh: bool) -> Result<bool> {
         let (store, lock_key) = (self.store, &self.lock_key);
         if own.mod_revision != self.written {
@@ -282,7 +281,7 @@ impl<'a, P: Platform> LockWaiter<'a, P> {
         let leave = txn(Compare { target, operand, ..self.lock_key.exists() }, vec![self.lock_key.delete()], vec![]);
         let store = self.store;
         let is_gone = is_lost || (self.may_dequeue && store.txn(leave).await?.succeeded);
-        // A repeat that finds no place makes another lease.
+        // A retry that finds no entry grants another lease.
         if is_gone && self.owns_lease {
             drop(store.revoke(self.lock_key.lease, Idempotency::NONE).await);
         }

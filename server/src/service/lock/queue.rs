@@ -1,5 +1,5 @@
-//! Locks and elections. Both are a queue of keys `name/lease`, in the order of their creation, whose first one holds. Clients of etcd that do
-//! this by themselves use the same keys.
+//! The queue behind locks and elections: keys `name/lease` ordered by create revision, of which the first is the
+//! holder. etcd's client-side recipes use the same keys.
 
 use std::collections::VecDeque;
 
@@ -17,21 +17,21 @@ use crate::service::{
     Error, EventFilter, Idempotency, Result, ServiceError, Store, WatchSpec, WatchStream, WatchUpdate, WatchWakeup,
 };
 
-/// The time to live of the lease that a client gets who brings none.
+/// The TTL of the lease granted to a client that brings none.
 pub(crate) const LOCK_TTL_S: i64 = 60;
 
-/// A place in a queue.
+/// An entry in a queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LockKey {
     pub(crate) name: Bytes,
     pub(crate) key: Bytes,
-    /// The revision that created the key. Each holder has a greater one than the one before.
+    /// The key's create revision. It increases with each holder, so it serves as a fencing token.
     pub(crate) revision: i64,
     pub(crate) lease: i64,
 }
 
 impl<P: Platform> Store<P> {
-    /// Waits until the key of this lease is the first of its queue; `None` if it was deleted before. A key that is there keeps its place.
+    /// Waits until this lease's key is first in its queue; `None` if it is deleted. An existing key keeps its position.
     pub(crate) async fn campaign(
         &self,
         name: Bytes,
@@ -74,7 +74,7 @@ impl<P: Platform> Store<P> {
         }
     }
 
-    /// Waits until one of these keys may have been deleted after the revision in the header.
+    /// Waits until one of `keys` may have been deleted after the header's revision.
     pub(super) async fn wait_for_deletion(&self, header: ResponseHeader, keys: [&Bytes; 2]) -> Result<()> {
         let mut watch = WatchStream::new(self.clone());
         for key in keys {
@@ -84,7 +84,7 @@ impl<P: Platform> Store<P> {
         next_events(&mut watch).await.map(drop)
     }
 
-    /// Gives the key of a ticket another value.
+    /// Changes the value of an entry.
     pub(crate) async fn proclaim(&self, lock_key: &LockKey, value: Bytes) -> Result<ResponseHeader> {
         let done = self.txn(txn(lock_key.exists(), vec![lock_key.put(value)], vec![])).await?;
         Ok(done.header.filter(|_| done.succeeded).ok_or(ServiceError::ElectionNotLeader)?)
@@ -94,7 +94,7 @@ impl<P: Platform> Store<P> {
         Ok(self.txn(txn(lock_key.exists(), vec![lock_key.delete()], vec![])).await?.header.unwrap_or_default())
     }
 
-    /// The first of a queue now.
+    /// The current first entry of a queue.
     pub(crate) async fn holder(&self, name: &[u8]) -> Result<(ResponseHeader, Option<KeyValue>)> {
         let mut first = self.range_for(ScanConsumer::Stream, first_key_range(name)).await?.value;
         Ok((first.header.unwrap_or_default(), first.kvs.pop()))
@@ -102,7 +102,7 @@ impl<P: Platform> Store<P> {
 }
 
 impl LockKey {
-    /// The place of a lease, before it is taken.
+    /// The entry for a lease, before its key is created.
     pub(super) fn new(name: Bytes, lease: i64) -> Self {
         let suffix = format!("/{}{:x}", if lease < 0 { "-" } else { "" }, lease.unsigned_abs());
         let key = Bytes::from([&name, suffix.as_bytes()].concat());
@@ -133,8 +133,8 @@ impl LockKey {
     }
 }
 
-/// Takes a key out of its queue when its client stops waiting. Not if it is the first by then: the client may have asked again at another node,
-/// and hold the lock.
+/// Removes an entry when its client stops waiting, unless it is first by then: the client may have retried at another
+/// node, and hold the lock.
 struct DequeueOnDrop<P: Platform>(Option<(Store<P>, LockKey)>);
 
 impl<P: Platform> Drop for DequeueOnDrop<P> {
@@ -142,16 +142,16 @@ impl<P: Platform> Drop for DequeueOnDrop<P> {
         let Some((store, lock_key)) = self.0.take() else { return };
         let unless_first = Request::Txn(txn(lock_key.is_first(), vec![], vec![lock_key.delete()]));
         let leave = txn(lock_key.exists(), vec![unless_first], vec![]);
-        // If this fails, the key goes with its lease.
+        // If this fails, the key expires with its lease.
         drop(P::Runtime::spawn(async move { drop(store.txn(leave).await) }));
     }
 }
 
-/// Follows the first of a queue: every holder, and every value of it.
+/// Follows the head of a queue: every holder, and each of its values.
 pub(crate) struct ElectionObserver<P: Platform> {
     store: Store<P>,
     name: Bytes,
-    /// `None` at the beginning, and after a compaction has overtaken it.
+    /// `None` at first, and after a compaction has overtaken the watch.
     watch: Option<WatchStream<P>>,
     events: VecDeque<Event>,
     holder: Option<KeyValue>,
@@ -198,7 +198,7 @@ impl<P: Platform> ElectionObserver<P> {
     }
 }
 
-/// Waits for events; `None` if some were compacted. A node without a leader would not hear of them, so its client has to ask another one.
+/// Waits for events; `None` if some were compacted. Fails without a leader, so that the client tries another node.
 async fn next_events<P: Platform>(watch: &mut WatchStream<P>) -> Result<Option<Vec<Event>>> {
     loop {
         match watch.wait(true).await {
@@ -231,7 +231,7 @@ pub(super) fn txn(compare: Compare, success: Vec<Request>, failure: Vec<Request>
     TxnRequest { compare: vec![compare], success: ops(success), failure: ops(failure) }
 }
 
-/// What each range of a transaction found.
+/// The result of each range in a transaction.
 pub(super) fn range_results<const N: usize>(done: TxnResponse) -> (ResponseHeader, [Option<KeyValue>; N]) {
     let mut ranges = done.responses.into_iter().filter_map(|op| match op.response {
         Some(Response::Range(mut range)) => Some(range.kvs.pop()),

@@ -1,11 +1,11 @@
-//! Who holds a lock, and who waits for it.
+//! Reads the holder and the waiters of a lock.
 
 use quorate::Bytes;
 use quorate_core::StateRef;
 use quorate_kv::api::KeyValue;
 use quorate_kv::{KEY_BYTES_MAX, Listing};
 
-/// So much is read at once.
+/// The size of one page of the scan.
 const PAGE_ITEMS_MAX: usize = 64;
 const PAGE_BYTES_MAX: usize = 64 << 10;
 
@@ -15,13 +15,13 @@ pub(crate) struct LockState {
     pub(crate) revision: u64,
     pub(crate) holder: Option<KeyValue>,
     pub(crate) waiting: u64,
-    /// The place that was asked for, and the one before it.
+    /// The requested entry, and the one before it.
     pub(super) own: Option<KeyValue>,
     pub(super) predecessor: Option<KeyValue>,
 }
 
 impl LockState {
-    /// `token` says which place is the own one.
+    /// `token` identifies the caller's own entry.
     pub(super) fn read(state: &dyn StateRef, name: &[u8], token: i64) -> Self {
         let mut lock = Self { revision: quorate_kv::revision(state), ..Self::default() };
         each_lock_key(state, &[name, b"/"].concat(), |entry| {
@@ -41,8 +41,8 @@ impl LockState {
     }
 }
 
-/// A place is a key that has a lease, and a hexadecimal number after the prefix. So the lock `a` does not wait for the lock `a/b`, or for the
-/// document `a/1`.
+/// An entry is a key with a lease and a hexadecimal suffix. So the lock `a` does not wait for the lock `a/b`, or for
+/// the document `a/1`.
 fn each_lock_key(state: &dyn StateRef, prefix: &[u8], mut each: impl FnMut(KeyValue)) {
     let is_number = |rest: &[u8]| rest.strip_prefix(b"-").unwrap_or(rest).iter().all(u8::is_ascii_hexdigit);
     let (prefix, items_max, bytes_max) = (Bytes::copy_from_slice(prefix), PAGE_ITEMS_MAX, PAGE_BYTES_MAX);
@@ -51,7 +51,7 @@ fn each_lock_key(state: &dyn StateRef, prefix: &[u8], mut each: impl FnMut(KeyVa
         page.kvs.into_iter().filter(|kv| kv.lease != 0 && is_number(&kv.key[prefix.len()..])).for_each(&mut each);
         let Some(mut last) = page.next.map(Vec::from) else { return };
         if let Some(slash) = last[prefix.len()..].iter().position(|byte| *byte == b'/') {
-            // The greatest key below that longer name.
+            // Skip to the greatest key below that longer name.
             last.truncate(prefix.len() + slash + 1);
             last.resize(KEY_BYTES_MAX, u8::MAX);
         }

@@ -1,14 +1,14 @@
-//! How much memory the host gives this process.
+//! Detects the memory available to this process.
 
 use std::fs::read_to_string;
 use std::path::Path;
 
 use super::LIMIT_MIB_MIN;
 
-/// The limit on a system that does not tell.
+/// The limit on a system that does not report one.
 const FALLBACK_BYTES: u64 = 4 << 30;
 
-/// The limit of this process's cgroup. Without one, half of the host's memory: the page cache and other programs need the rest.
+/// The cgroup's limit, or else half of the host's memory: the page cache and other processes need the rest.
 pub(crate) fn default_limit() -> u64 {
     detect_limit(Path::new("/")).unwrap_or(FALLBACK_BYTES).max(LIMIT_MIB_MIN << 20)
 }
@@ -20,7 +20,7 @@ fn detect_limit(root: &Path) -> Option<u64> {
     Some(cgroup_limit(root).filter(|limit| *limit < total).unwrap_or(total / 2))
 }
 
-/// The least limit of the cgroup and those above it, in version 2 or 1.
+/// The lowest limit of the cgroup and its ancestors, for cgroup v2 or v1.
 fn cgroup_limit(root: &Path) -> Option<u64> {
     let groups = read_to_string(root.join("proc/self/cgroup")).ok()?;
     let limits = groups.lines().filter_map(|line| {

@@ -1,6 +1,6 @@
-//! The memory limit of a node, and its shares.
+//! A node's memory limit, and its division into shares.
 //!
-//! Each share has a bound of its own, so that one kind of load cannot take what another needs: long lists make no write fail.
+//! Each share has its own bound, so one kind of load cannot starve another: long listings make no write fail.
 
 mod host;
 mod pool;
@@ -10,14 +10,14 @@ use quorate::NodeConfig;
 pub(crate) use self::host::default_limit;
 pub(crate) use self::pool::{MemoryPool, PoolPressure, Reservation, Reserved};
 
-/// The least limit with which the largest request and the largest page still fit.
+/// The lowest limit at which the largest request and the largest page still fit.
 pub(crate) const LIMIT_MIB_MIN: u64 = 256;
-/// What the node itself needs with its default caches: for those, for writes in flight, and for its peers.
+/// What the node itself needs with default settings: for its caches, writes in flight, and peers.
 const NODE_BYTES: usize = 384 << 20;
-/// Of those, for the store: its cache, and four times the rows that start a commit.
+/// The store's part of that: its cache, and four times the dirty rows that trigger a commit.
 const STORE_BYTES: usize = 96 << 20;
-/// The store gets a quarter of what the limit has beyond this, up to so many times its default. A commit rewrites each index page that it touches,
-/// so in a large store fewer, larger commits write much less.
+/// The store gets a quarter of the limit beyond this, up to a multiple of its default. A commit rewrites each index
+/// page that it touches, so in a large store fewer, larger commits write much less.
 const STORE_GROWS_FROM_BYTES: u64 = 4 << 30;
 const STORE_SCALE_MAX: usize = 8;
 
@@ -25,21 +25,21 @@ const STORE_SCALE_MAX: usize = 8;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MemoryShares {
     node: usize,
-    /// What the store has beyond its part of `node`.
+    /// The store's share beyond its part of `node`.
     store: usize,
-    /// The buffers of connections.
+    /// Connection buffers.
     pub(crate) connections: usize,
-    /// Open streams of HTTP/2.
+    /// Open HTTP/2 streams.
     pub(crate) streams: usize,
-    /// Messages of HTTP/2 that arrive.
+    /// Incoming HTTP/2 messages.
     pub(crate) requests: usize,
-    /// Requests that take more memory when they are decoded.
+    /// Requests that grow when decoded.
     pub(crate) decoding: usize,
-    /// Heads, bodies and responses of HTTP/1.1.
+    /// HTTP/1.1 heads, bodies and responses.
     pub(crate) http1: usize,
     /// Large reads, from their scan until they are sent.
     pub(crate) reads: usize,
-    /// Other responses that are not sent yet.
+    /// Other unsent responses.
     pub(crate) responses: usize,
     /// Watchers, and recent events.
     pub(crate) watches: usize,
@@ -71,8 +71,8 @@ impl MemoryShares {
         self.store > 0
     }
 
-    /// Makes the caches of a node, and its limit for writes in flight, smaller if its share is less than they need, and the store's larger
-    /// if there is much memory.
+    /// Scales down a node's caches and its limit for writes in flight if its share is too small, and scales up the
+    /// store's if memory is plentiful.
     pub(crate) fn apply_to(self, config: &mut NodeConfig) {
         let scaled = |bytes: u64| bytes * (self.node >> 20) as u64 / (NODE_BYTES >> 20) as u64;
         let grown = |bytes: u64| scaled(bytes) + bytes * (self.store >> 20) as u64 / (STORE_BYTES >> 20) as u64;

@@ -1,13 +1,13 @@
-//! A share of the memory, from which requests reserve what they hold.
+//! Memory pools, from which requests reserve what they hold. An exhausted pool applies backpressure.
 
 use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Memory is counted in units of this size. The semaphore takes 2^32 of them at once.
+/// Memory is counted in units of this size. The semaphore grants up to 2^32 of them at once.
 const UNIT_BYTES: usize = 256;
 
-/// See the module. Those who wait are served in their order. Clones are the same.
+/// One share of the memory limit. Waiters are served in FIFO order. Clones share the pool.
 #[derive(Clone, Debug)]
 pub(crate) struct MemoryPool {
     free: Arc<Semaphore>,
@@ -28,19 +28,19 @@ impl MemoryPool {
         self.free.available_permits() * UNIT_BYTES
     }
 
-    /// A reservation of nothing, which can be [raised](Reservation::try_grow).
+    /// An empty reservation, which can [grow](Reservation::try_grow).
     pub(crate) fn empty(&self) -> Reservation {
         Reservation(self.free.clone().try_acquire_many_owned(0).expect("the semaphore is never closed"))
     }
 
-    /// Waits until so much is free; for all of the pool if that is less. The caller must hold no other reservation of it meanwhile.
+    /// Waits for `bytes`, or for the whole pool if it is smaller. The caller must hold no other reservation in it.
     pub(crate) async fn reserve(&self, bytes: usize) -> Reservation {
         let permit = self.free.clone().acquire_many_owned(units(bytes.min(self.bytes))).await;
         Reservation(permit.expect("the semaphore is never closed"))
     }
 }
 
-/// Memory that is free again when this is dropped.
+/// Reserved memory, released on drop.
 #[derive(Debug)]
 pub(crate) struct Reservation(OwnedSemaphorePermit);
 
@@ -49,19 +49,19 @@ impl Reservation {
         self.0.num_permits() * UNIT_BYTES
     }
 
-    /// Tells whether others wait for memory of its pool: they take all that is free meanwhile.
+    /// Reports whether others wait for this pool: waiters take all free memory.
     pub(crate) fn pressure(&self) -> PoolPressure {
         PoolPressure(self.0.semaphore().clone())
     }
 
-    /// Makes it at least so large, if that needs no waiting.
+    /// Grows to at least `bytes`, if that needs no waiting.
     pub(crate) fn try_grow(&mut self, bytes: usize) -> bool {
         let missing = bytes.saturating_sub(self.bytes());
         missing == 0
             || self.0.semaphore().clone().try_acquire_many_owned(units(missing)).map(|more| self.0.merge(more)).is_ok()
     }
 
-    /// Makes it at most so large.
+    /// Shrinks to at most `bytes`.
     pub(crate) fn shrink(&mut self, bytes: usize) {
         if let surplus @ 1.. = self.0.num_permits().saturating_sub(units(bytes) as usize) {
             drop(self.0.split(surplus));
@@ -69,7 +69,7 @@ impl Reservation {
     }
 }
 
-/// See [`Reservation::pressure`]. As an extension of a response, it says that the memory of that is reserved until it is sent.
+/// See [`Reservation::pressure`]. As a response extension, it means that the memory is reserved until it is sent.
 #[derive(Clone, Debug)]
 pub(crate) struct PoolPressure(Arc<Semaphore>);
 
@@ -83,7 +83,7 @@ fn units(bytes: usize) -> u32 {
     u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX)
 }
 
-/// A value, and the memory that is reserved for it if it is large.
+/// A value and, if it is large, the memory reserved for it.
 #[derive(Debug)]
 pub(crate) struct Reserved<T> {
     pub(crate) value: T,

@@ -1,4 +1,4 @@
-//! The events of a watcher's runs, up to a limit.
+//! Reads the events of a watcher's runs, up to a limit.
 
 use std::collections::BTreeMap;
 
@@ -9,22 +9,22 @@ use quorate_kv::{KvError, Reserve, Revision, UnreadEvent};
 use super::mailbox::{ChangeRun, until};
 use super::subscription::WatchSpec;
 
-/// What an event takes in memory beside its keys and values.
+/// The memory of an event, excluding its keys and values.
 const EVENT_BYTES: usize = 320;
 
-/// See the module.
+/// The events for one watch response.
 pub(super) struct EventBatch {
     pub(super) events: Vec<Event>,
-    /// It has all events before this place.
+    /// The batch has all events before this position.
     pub(super) next: Revision,
-    /// Whether the runs go on there.
+    /// Whether the runs continue at `next`.
     pub(super) is_truncated: bool,
-    /// The revision of a pending delete with which the runs begin. Then it has no events.
+    /// The revision of a pending delete at the start of the runs. If set, the batch is empty.
     pub(super) waits_for: Option<u64>,
 }
 
 impl EventBatch {
-    /// Without events, as if all of `runs` were read.
+    /// An empty batch, as if all of `runs` were read.
     pub(super) fn after(runs: &[ChangeRun]) -> Self {
         let next = runs.last().map_or(Revision::default(), |run| run.last.next());
         Self { events: Vec::new(), next, is_truncated: false, waits_for: None }
@@ -34,7 +34,7 @@ impl EventBatch {
         (self.next, self.is_truncated) = (at, true);
     }
 
-    /// Reads the history.
+    /// Reads the events from the history.
     pub(super) fn read(
         state: &dyn StateRef,
         watcher: &WatchSpec,
@@ -69,7 +69,7 @@ impl EventBatch {
                 break;
             }
         }
-        // What a change wrote is what the next change of its key replaced.
+        // The value that a change wrote is stored as the previous value of the key's next change.
         let mut latest = BTreeMap::new();
         changes.iter_mut().rev().for_each(|(at, key, later)| *later = latest.insert(std::mem::take(key), *at));
         drop(latest);
@@ -82,14 +82,14 @@ impl EventBatch {
             let event = UnreadEvent::at(state, at, later, watcher.filter.prev_kv);
             events.extend(event.inspect(|event| bytes += EVENT_BYTES + event.bytes()));
         }
-        // Otherwise the result is of no use.
+        // Without the reservation, the result is discarded.
         if reserve(bytes) {
             batch.events.extend(UnreadEvent::read_all(events));
         }
         Ok(batch)
     }
 
-    /// Drops the events of a revision that is not complete, unless it has no others. Returns whether it has only a part of one revision.
+    /// Drops the events of an incomplete revision, unless there are no others. Returns whether the batch is a fragment.
     pub(super) fn trim_to_revision(&mut self) -> bool {
         let whole = self.events.partition_point(|event| revision_of(event) < self.next.main);
         if !self.is_truncated || whole == self.events.len() {
@@ -103,12 +103,11 @@ impl EventBatch {
     }
 }
 
-/// About the memory of an event.
+/// Estimates the memory of an event.
 pub(super) fn size(event: &Event) -> usize {
     EVENT_BYTES + event.kv.iter().chain(&event.prev_kv).map(|kv| kv.key.len() + kv.value.len()).sum::<usize>()
 }
 
-/// The revision that made an event.
 pub(super) fn revision_of(event: &Event) -> u64 {
     event.kv.as_ref().map_or(0, |kv| kv.mod_revision.unsigned_abs())
 }

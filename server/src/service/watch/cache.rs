@@ -1,4 +1,4 @@
-//! The newest events that somebody watches, read once for all. Nothing waits here: who is slower than the cache reads the history.
+//! A cache of recent watched events, read once for all watchers. It never waits: slower watchers read the history.
 
 use std::collections::VecDeque;
 use std::sync::{PoisonError, RwLock};
@@ -13,7 +13,6 @@ use super::subscription::WatchSpec;
 
 pub(super) type CachedEvent = (Revision, Event);
 
-/// See the module.
 pub(super) struct EventCache {
     bytes_max: usize,
     state: RwLock<EventCacheState>,
@@ -23,7 +22,7 @@ pub(super) struct EventCache {
 struct EventCacheState {
     events: VecDeque<CachedEvent>,
     bytes: usize,
-    /// Earlier events are forgotten.
+    /// Earlier events have been evicted.
     start: Revision,
 }
 
@@ -51,7 +50,7 @@ impl EventCache {
         *self.state.write().unwrap_or_else(PoisonError::into_inner) = EventCacheState::default();
     }
 
-    /// `None` unless it has all of the runs.
+    /// `None` unless all of the runs are cached.
     pub(super) fn read(&self, watcher: &WatchSpec, runs: &[ChangeRun], limit: Work) -> Option<EventBatch> {
         let state = self.state.read().unwrap_or_else(PoisonError::into_inner);
         if runs.iter().any(|run| !run.is_cached || run.first < state.start) {

@@ -1,7 +1,7 @@
-//! The past of watchers that begin at an earlier revision.
+//! Catch-up for watchers that start at a past revision (etcd's "unsynced" watchers).
 //!
-//! A short past is read as it is, and that of few keys is found by going back from each key. All other watchers share passes over the history: one
-//! that comes while a pass is under way joins it if it is still ahead of it, and else the next one.
+//! A short history is read directly, and that of few keys by following each key's changes backwards. All other watchers
+//! share scans of the history: a new one joins the running scan if that has not passed its start, or else the next.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -18,21 +18,21 @@ use super::matcher::Matcher;
 use super::subscription::{Subscription, WatchSpec, WatcherKey};
 use crate::service::{Result, Store};
 
-/// So long a pass waits while the state cannot be read.
+/// How long a scan waits while the state is unreadable.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A watcher, and the revisions of its past.
+/// A watcher, and the revisions that it has to catch up on.
 type CatchUp = (Arc<Subscription>, RangeInclusive<u64>);
 
-/// The watchers that the task of the passes has not taken yet; `None` while there is no such task.
+/// The watchers that the catch-up task has not taken yet; `None` while that task is not running.
 pub(super) type CatchUpQueue = Mutex<Option<Vec<CatchUp>>>;
 
 impl<P: Platform> Store<P> {
-    /// The runs of a watcher from its first revision to that of the view, if they are quick to find.
+    /// A watcher's runs from its start revision to that of the view, if they are quick to find.
     pub(super) async fn find_history(&self, view: &View, watcher: WatchSpec) -> Result<Option<Vec<ChangeRun>>> {
         let budgets = self.options.budgets;
         let brief = Work { rows: budgets.step.rows / 3, bytes: budgets.step.bytes / 3 };
-        // To join a pass costs next to nothing.
+        // Joining a running scan costs almost nothing.
         let limit = if lock(&self.hub.catch_up).is_some() { brief } else { budgets.batch() };
         let find = move |state: &dyn StateRef| {
             short_history(state, watcher.next, brief).or_else(|| history_of_keys(state, &watcher, limit))
@@ -43,7 +43,7 @@ impl<P: Platform> Store<P> {
         Ok(found)
     }
 
-    /// Has a pass deliver the past of a watcher.
+    /// Queues a watcher for a shared scan.
     pub(super) fn start_catch_up(&self, subscription: Arc<Subscription>, revisions: RangeInclusive<u64>) {
         let mut arrived = lock(&self.hub.catch_up);
         let starts = arrived.is_none();
@@ -71,7 +71,7 @@ fn history_of_keys(state: &dyn StateRef, watcher: &WatchSpec, limit: Work) -> Op
     is_complete.then(|| changes.into_iter().map(ChangeRun::at).collect())
 }
 
-/// The task of the passes. It makes one step at a time, on a thread.
+/// The catch-up task. It runs one step at a time, on a blocking thread.
 async fn run<P: Platform>(store: Store<P>) {
     let (hub, limit, mut scan) = (&store.hub, store.options().budgets.batch(), CatchUpScan::default());
     while !hub.is_stopped() {
@@ -97,9 +97,9 @@ async fn run<P: Platform>(store: Store<P>) {
 #[derive(Default)]
 struct CatchUpScan {
     matcher: Matcher,
-    /// The watchers of this pass, by the last revision of their past.
+    /// The watchers of this scan, by the last revision that they need.
     ends: BTreeSet<(u64, WatcherKey)>,
-    /// Those of the next one.
+    /// The watchers of the next scan.
     waiting: Vec<CatchUp>,
 }
 

@@ -1,4 +1,4 @@
-//! One watcher for one client, event by event, with a position from which it can go on at any node.
+//! A single watcher that yields one event at a time, with a cursor for resuming at any node. Used by the REST API.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,38 +13,37 @@ use super::batch::revision_of;
 use super::{EventFilter, WatchSpec, WatchStream, WatchSync, WatchUpdate, WatchWakeup};
 use crate::service::{Error, Result, Store};
 
-/// A client hears something at least this often, so that it can tell a quiet store from a dead connection.
+/// A client gets a message at least this often, so that it can tell an idle store from a dead connection.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 
-/// What a client has seen of its keys. The events of a revision have the same order on all nodes.
+/// A client's position in the events of its keys. The events of a revision have the same order on all nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FeedCursor {
-    /// It has all events up to this revision.
+    /// The client has all events up to this revision.
     pub(crate) revision: u64,
-    /// It has so many events of the next one.
+    /// The client has this many events of the next revision.
     pub(crate) events: usize,
 }
 
-/// See the module.
 pub(crate) struct EventFeed<P: Platform> {
     watch: WatchStream<P>,
     events: VecDeque<Event>,
-    /// Whether the revision of the last of them goes on.
+    /// Whether the last event's revision has more events.
     is_fragment: bool,
     position: FeedCursor,
-    /// The events that the client had when it began, and that have not come yet.
+    /// The events that the client already had at the start, and that are still to be skipped.
     seen: FeedCursor,
 }
 
 impl<P: Platform> EventFeed<P> {
-    /// Begins after a position, or after the current revision. Also returns that revision.
+    /// Starts after a cursor, or after the current revision. Also returns the current revision.
     pub(crate) async fn open(
         store: &Store<P>,
         range: KeyRange,
         after: Option<FeedCursor>,
         prev_kv: bool,
     ) -> Result<(Self, u64)> {
-        // A node that is behind would take a position from another node for one of the future.
+        // A lagging node would mistake another node's cursor for a future revision.
         let view = store.view(Consistency::Linearizable).await?;
         store.permissions(&view)?.read(&range)?;
         let current = view.query(|state| quorate_kv::revision(state))?;
@@ -60,12 +59,12 @@ impl<P: Platform> EventFeed<P> {
         Ok((Self { watch, events: VecDeque::new(), is_fragment: false, position, seen: position }, current))
     }
 
-    /// After all that was taken.
+    /// The position after all events taken so far.
     pub(crate) fn position(&self) -> FeedCursor {
         self.position
     }
 
-    /// The next event, if there is one without waiting.
+    /// The next event, if one is available without waiting.
     pub(crate) fn take(&mut self) -> Option<Event> {
         let event = self.has_event().then(|| self.events.pop_front())??;
         let revision = revision_of(&event);
@@ -77,11 +76,11 @@ impl<P: Platform> EventFeed<P> {
         Some(event)
     }
 
-    /// Waits until there is an event to take, or until it is time to tell the position.
+    /// Waits until an event is available, or a progress notification is due.
     pub(crate) async fn wait(&mut self) -> Result<()> {
         let until = Moment::<P>::now() + PROGRESS_INTERVAL;
         while !self.has_event() {
-            // A large batch must not leave its memory with an idle watcher.
+            // An idle watcher must not retain the memory of a large batch.
             self.events.shrink_to(4);
             match P::Runtime::select2(P::Runtime::sleep_until(until), self.watch.wait(true)).await {
                 Select2::First(()) => return self.update_progress().await,
@@ -93,7 +92,7 @@ impl<P: Platform> EventFeed<P> {
         Ok(())
     }
 
-    /// The last event of a fragment waits until it is known whether its revision ends with it.
+    /// The last event of a fragment is held back until it is known whether it ends its revision.
     fn has_event(&self) -> bool {
         self.events.len() > usize::from(self.is_fragment)
     }

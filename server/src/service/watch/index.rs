@@ -1,4 +1,4 @@
-//! Finds who watches a key. Adding, removing and finding take logarithmic time, whatever the ranges are.
+//! An interval tree that finds the watchers of a key. Insertion, removal and lookup take logarithmic time.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -7,10 +7,9 @@ use interavl::IntervalTree;
 use quorate::Bytes;
 use quorate_kv::KeyRange;
 
-/// See the module.
 pub(super) struct WatcherIndex<W>(IntervalTree<KeyBound, BTreeSet<W>>);
 
-/// An end of a range of keys.
+/// A bound of a key range.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum KeyBound {
     Key(Bytes, BoundSide),
@@ -45,12 +44,12 @@ impl<W: Ord> WatcherIndex<W> {
         }
     }
 
-    /// Those who watch this very range.
+    /// The watchers of exactly this range.
     pub(super) fn exactly(&self, key_range: &KeyRange) -> impl Iterator<Item = &W> + use<'_, W> {
         self.0.get(&interval_of(key_range)).into_iter().flatten()
     }
 
-    /// Calls `each` for those who watch any of these keys.
+    /// Calls `each` for the watchers of any of these keys.
     pub(super) fn each(&self, keys: &KeyRange, each: impl FnMut(&W)) {
         self.0.iter_overlaps(&interval_of(keys)).flat_map(|(_, all)| all).for_each(each);
     }

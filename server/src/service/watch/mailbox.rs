@@ -1,4 +1,4 @@
-//! What is new for the watchers of one client: not events, but where in the history they are.
+//! A client's mailbox. It holds the positions of its watchers' new events in the history, not the events.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -10,26 +10,26 @@ use quorate_kv::Revision;
 
 use crate::service::memory::Reservation;
 
-/// So many runs a watcher has at most, and so many the price of a watcher includes. If there is no room for another, the last one grows.
+/// The most runs per watcher, and how many the charge for a watcher covers. Without capacity, the last run grows.
 const RUNS_MAX: usize = 4_096;
 const RUNS_FREE: usize = 4;
 
-/// Consecutive changes in the history, among which a watcher has events. It has none between two runs.
+/// Consecutive changes in the history that contain events for a watcher. It has no events between two runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ChangeRun {
     pub(super) first: Revision,
     pub(super) last: Revision,
-    /// Whether its events were put into the [cache](super::cache).
+    /// Whether the run's events were put into the [cache](super::cache).
     pub(super) is_cached: bool,
 }
 
 impl ChangeRun {
-    /// One change that has to be read from the history.
+    /// A single change that must be read from the history.
     pub(super) fn at(at: Revision) -> Self {
         Self { first: at, last: at, is_cached: false }
     }
 
-    /// All changes from a revision to before a later place.
+    /// All changes from `revision` up to, but excluding, `end`.
     pub(super) fn between(revision: u64, end: Revision) -> Self {
         let last = match end.sub.checked_sub(1) {
             Some(sub) => Revision { sub, ..end },
@@ -38,7 +38,7 @@ impl ChangeRun {
         Self { first: Revision { main: revision, sub: 0 }, last, is_cached: false }
     }
 
-    /// Its part from one place to another, if it has any.
+    /// The part of the run between `first` and `last`, if any.
     pub(super) fn within(self, first: Revision, last: Revision) -> Option<Self> {
         Some(Self { first: self.first.max(first), last: self.last.min(last), ..self })
             .filter(|run| run.first <= run.last)
@@ -56,22 +56,22 @@ pub(super) fn until(mut runs: Vec<ChangeRun>, revision: u64) -> Vec<ChangeRun> {
     runs
 }
 
-/// See the module. Watchers are known by serial numbers, which are never used again.
+/// Watchers are identified by serial numbers, which are never reused.
 pub(super) struct Mailbox(Mutex<MailboxState>);
 
 struct MailboxState {
     slots: BTreeMap<u64, WatcherSlot>,
-    /// Those that have runs to take.
+    /// The watchers that have runs to consume.
     ready: BTreeSet<u64>,
-    /// The one that was served last: the others come first.
+    /// The watcher served last, for round-robin.
     served: u64,
-    /// How many wait for their past.
+    /// How many watchers wait for their catch-up.
     resuming: usize,
-    /// Those whose next events are in a pending delete.
+    /// The watchers whose next events are in a pending delete.
     parked: BTreeSet<u64>,
     runs: usize,
     memory: Reservation,
-    /// Whether something else has changed that the client should look at.
+    /// Whether the client should check the hub's state.
     is_notified: bool,
     waker: Option<Waker>,
 }
@@ -79,7 +79,7 @@ struct MailboxState {
 struct WatcherSlot {
     id: i64,
     queue: RunQueue,
-    /// While its past is being searched: what is new meanwhile.
+    /// During catch-up: the new runs that arrive meanwhile.
     deferred: Option<RunQueue>,
 }
 
@@ -96,7 +96,7 @@ impl Mailbox {
         Self(Mutex::new(MailboxState { slots, ready, parked, served, resuming, runs, memory, is_notified, waker }))
     }
 
-    /// Adds a watcher. One that `resumes` gets nothing new until its past is [complete](Self::finish_catch_up).
+    /// Adds a watcher. One that `resumes` gets nothing new until its catch-up is [finished](Self::finish_catch_up).
     pub(super) fn open(&self, serial: u64, id: i64, resumes: bool) {
         let mut state = lock(&self.0);
         state.resuming += usize::from(resumes);
@@ -124,7 +124,7 @@ impl Mailbox {
         lock(&self.0).slots.contains_key(&serial)
     }
 
-    /// Adds the runs of a watcher up to a revision: new ones, or those of its past.
+    /// Adds a watcher's runs up to a revision: new ones, or those of its catch-up.
     pub(super) fn deliver(&self, serial: u64, runs: impl Iterator<Item = ChangeRun>, up_to: u64, is_catch_up: bool) {
         let mut guard = lock(&self.0);
         let state = &mut *guard;
@@ -148,7 +148,7 @@ impl Mailbox {
         }
     }
 
-    /// A watcher has got the runs of its whole past, which ends with this revision.
+    /// A watcher has received all runs of its catch-up, which ends at `up_to`.
     pub(super) fn finish_catch_up(&self, serial: u64, up_to: u64) {
         let mut guard = lock(&self.0);
         let state = &mut *guard;
@@ -163,7 +163,7 @@ impl Mailbox {
         wake(guard);
     }
 
-    /// A watcher takes none of its runs until it is [unparked](Self::unpark).
+    /// Suspends a watcher until it is [unparked](Self::unpark).
     pub(super) fn park(&self, serial: u64) {
         let mut state = lock(&self.0);
         if state.ready.remove(&serial) {
@@ -179,14 +179,14 @@ impl Mailbox {
         }
     }
 
-    /// Has the client look at the hub.
+    /// Makes the client check the hub's state.
     pub(super) fn notify(&self) {
         let mut state = lock(&self.0);
         state.is_notified = true;
         wake(state);
     }
 
-    /// Whether there is something for the client. Otherwise its task is woken when there is.
+    /// Whether there is something for the client. Otherwise registers `waker`.
     pub(super) fn poll(&self, waker: &Waker) -> bool {
         let mut state = lock(&self.0);
         let is_ready = state.is_notified || !state.ready.is_empty();
@@ -196,7 +196,7 @@ impl Mailbox {
         is_ready
     }
 
-    /// The id and the runs of a watcher that has some: this one, or else the next in turn. They stay until they are [consumed](Self::consume).
+    /// The id and runs of this watcher, or else of the next ready one. The runs stay until [consumed](Self::consume).
     pub(super) fn peek(&self, serial: Option<u64>) -> Option<(i64, Vec<ChangeRun>)> {
         let mut state = lock(&self.0);
         state.is_notified = false;
@@ -205,7 +205,7 @@ impl Mailbox {
         state.slots.get(&state.served).map(|slot| (slot.id, slot.queue.runs.iter().copied().collect()))
     }
 
-    /// A watcher has its events before this place. Returns the last revision of which it has all.
+    /// Drops a watcher's runs before `next`. Returns the last revision that it has seen completely.
     pub(super) fn consume(&self, serial: u64, next: Revision) -> u64 {
         let mut guard = lock(&self.0);
         let state = &mut *guard;
@@ -227,13 +227,13 @@ impl Mailbox {
         up_to
     }
 
-    /// Whether all watchers have taken all that was delivered, and none waits for its past.
+    /// Whether all delivered runs are consumed, and no watcher is catching up.
     pub(super) fn is_idle(&self) -> bool {
         let state = lock(&self.0);
         state.ready.is_empty() && state.parked.is_empty() && state.resuming == 0
     }
 
-    /// How many watchers have to read the history, if the cache begins at this place.
+    /// How many watchers must read the history, given the start of the cache.
     pub(super) fn slow(&self, cache_start: Revision) -> usize {
         let state = lock(&self.0);
         let ready =
@@ -250,7 +250,7 @@ impl MailboxState {
     }
 }
 
-/// A queue may have room for twice as many as it has.
+/// A queue's capacity may be twice its length.
 fn bytes_of(runs: usize) -> usize {
     2 * size_of::<ChangeRun>() * runs
 }

@@ -1,9 +1,9 @@
-//! One pass over the history for many watchers: it finds the runs of each, in pieces of bounded work.
+//! Matches the history against many watchers in one scan, and finds each watcher's runs in steps of bounded work.
 //!
-//! Watchers that want the same events form a group, which is matched once. So a change costs as much for thousands of them as for one; only the
-//! delivery at the end of a piece visits each.
+//! Watchers that want the same events form a group, which is matched once. So a change costs as much for thousands of
+//! them as for one; only the delivery at the end of a step visits each.
 //!
-//! The matcher does not wait for a [pending delete](PendingDelete). Groups that may have events in it get the rest of its revision as one run.
+//! The matcher does not wait for a [`PendingDelete`]. Affected groups get the rest of its revision as one run.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -18,46 +18,45 @@ use super::index::WatcherIndex;
 use super::mailbox::ChangeRun;
 use super::subscription::{EventFilter, Subscription, WatcherKey};
 
-/// A run goes on over so many changes that are not for its group.
+/// A run spans gaps of up to this many changes that do not match its group.
 const GAP_MAX: u64 = 8;
-/// So many runs a group gets in one revision at most. Then the last one grows.
+/// The most runs that a group gets in one revision. Beyond that, the last run grows.
 const RUNS_MAX: usize = 64;
-/// To note a change for so many groups takes about as long as to read a row.
+/// Recording a change for this many groups takes about as long as reading a row.
 const MATCHES_PER_ROW: u64 = 4;
 
 type Meter<'a, 'state> = MeteredState<'a, dyn StateRef + 'state>;
 
-/// See the module.
 #[derive(Default)]
 pub(super) struct Matcher {
-    /// The next change to look at.
+    /// The next change to match.
     position: Revision,
-    /// A group is named after its first member.
+    /// A group is identified by its first member's key.
     index: WatcherIndex<WatcherKey>,
     groups: BTreeMap<WatcherKey, WatcherGroup>,
-    /// By their group, and their own key.
+    /// Keyed by group, then by watcher.
     members: BTreeMap<(WatcherKey, WatcherKey), GroupMember>,
     group_of: BTreeMap<WatcherKey, WatcherKey>,
     /// The groups that have something to deliver.
     touched: Vec<WatcherKey>,
-    /// How many changes it has looked at.
+    /// How many changes have been matched.
     changes: u64,
 }
 
 struct WatcherGroup {
     filter: EventFilter,
     runs: Vec<ChangeRun>,
-    /// The number of the last change that was for it.
+    /// The number of the last change that matched the group.
     last_change: u64,
     is_touched: bool,
 }
 
 struct GroupMember {
     subscription: Arc<Subscription>,
-    /// The part of the history in which it gets the runs of its group.
+    /// The part of the history in which the member gets its group's runs.
     first: Revision,
     last_revision: u64,
-    /// What the matcher had passed before the watcher came, until that is delivered.
+    /// The changes that the matcher had passed before the watcher was added, until they are delivered.
     missed: Option<ChangeRun>,
 }
 
@@ -70,14 +69,14 @@ impl Matcher {
         self.members.is_empty()
     }
 
-    /// Goes on at this revision, unless it is further or has members.
+    /// Skips ahead to `revision`, unless the matcher is past it or has members.
     pub(super) fn skip_to(&mut self, revision: u64) {
         if self.is_empty() {
             self.position = self.position.max(Revision { main: revision, sub: 0 });
         }
     }
 
-    /// Adds a watcher for some revisions. Those that are passed already become one run.
+    /// Adds a watcher for `revisions`. Those that are already passed become one run.
     pub(super) fn add(&mut self, subscription: Arc<Subscription>, revisions: RangeInclusive<u64>) {
         let (key, start) = (subscription.key, Revision { main: *revisions.start(), sub: 0 });
         let (range, filter) = (&subscription.watcher.range, subscription.watcher.filter);
@@ -105,7 +104,7 @@ impl Matcher {
         Some(subscription)
     }
 
-    /// Removes a watcher unless its client still wants it. Returns whether it stays.
+    /// Removes a watcher that its client has closed. Returns whether it stays.
     pub(super) fn keep_if_open(&mut self, key: WatcherKey) -> bool {
         let member = self.group_of.get(&key).and_then(|name| self.members.get(&(*name, key)));
         let is_open = member.is_some_and(|member| member.subscription.is_open());
@@ -115,14 +114,14 @@ impl Matcher {
         is_open
     }
 
-    /// A watcher of this client.
+    /// Any watcher of this client.
     pub(super) fn any_of(&self, client: u64) -> Option<WatcherKey> {
         let (key, _) = self.group_of.range(WatcherKey { client, serial: 0 }..).next()?;
         (key.client == client).then_some(*key)
     }
 
-    /// Looks at the next changes until it has done about so much work. If there is a `cache`, the events that somebody wants are added to it.
-    /// Returns whether it has looked at all that the state has.
+    /// Matches the next changes, up to about `limit` of work. Matching events are added to `cache`, if given. Returns
+    /// whether the matcher has reached the end of the state.
     pub(super) fn advance(&mut self, state: &dyn StateRef, limit: Work, cache: Option<&mut Vec<CachedEvent>>) -> bool {
         let (start, end) = (self.position, Revision { main: quorate_kv::revision(state) + 1, sub: 0 });
         self.skip_to(end.main);
@@ -133,7 +132,7 @@ impl Matcher {
         let mut pending = quorate_kv::pending_deletes(state, start.main).into_iter().peekable();
         let (mut revision, mut wanted) = (start.main, (Vec::new(), Vec::new()));
         let scanned = quorate_kv::each_change(&metered, start, &mut |at, key, kind| {
-            // After a piece that has ended within a revision, the next one ends with that revision: only then are runs delivered.
+            // If a step ended within a revision, the next one ends with that revision: only then are runs delivered.
             let starts_revision = std::mem::replace(&mut revision, at.main) < at.main;
             if at > start && (metered.used().exceeds(limit) || (start.sub > 0 && starts_revision)) {
                 next = if starts_revision { Revision { sub: 0, ..at } } else { at };
@@ -163,7 +162,7 @@ impl Matcher {
         self.position >= end
     }
 
-    /// Adds a run to the groups that want such changes of these keys. Returns whether one of them wants previous values; `None` if there is none.
+    /// Adds a run to the matching groups. Returns whether any of them wants previous values; `None` if none matches.
     fn record(&mut self, meter: &Meter<'_, '_>, keys: &KeyRange, kind: EventType, run: ChangeRun) -> Option<bool> {
         self.changes += 1;
         let (mut matches, mut prev_kv) = (0, None);
@@ -185,7 +184,7 @@ impl Matcher {
         self.record(meter, &delete.range, EventType::Delete, rest);
     }
 
-    /// Gives the runs to their watchers, if a revision has just ended. Returns that revision then.
+    /// At a revision boundary, delivers the runs to their watchers and returns the completed revision.
     pub(super) fn deliver(&mut self, is_catch_up: bool) -> Option<u64> {
         let up_to = (self.position.sub == 0).then(|| self.position.main.saturating_sub(1))?;
         for name in self.touched.drain(..) {
@@ -205,7 +204,7 @@ impl Matcher {
         Some(up_to)
     }
 
-    /// The history begins after the position. Who needs what is gone gets a run there, and learns it when it reads that.
+    /// Compaction overtook the matcher. Watchers get a run in the compacted range, and fail when they read it.
     fn skip_compacted(&mut self, oldest: u64) {
         let next = Revision { main: oldest, sub: 0 };
         let gone = ChangeRun { first: self.position, ..ChangeRun::between(0, next) };

@@ -1,17 +1,17 @@
-//! Watches: the events of some keys, from a revision on, in the order of the changes.
+//! Watches: the events of a key range from a revision on, in order, like etcd's watchable store.
 //!
 //! ```text
-//! new changes ─► hub ────┐                                          ┌─► cache of new events
-//!                        ├─► matcher ─► runs in a mailbox ─► WatchStream ─┤
-//! the history ─► resume ─┘   (index)    (one for each client)       └─► the history
+//! new changes ─► hub ──────┐                                              ┌─► cache of recent events
+//!                          ├─► matcher ─► runs in a mailbox ─► WatchStream┤
+//! MVCC history ─► catch_up ┘   (index)    (one per client)                └─► MVCC history
 //! ```
 //!
-//! No event waits for a watcher. It is told where in the history its events are, and reads them as fast as its client takes them. So a slow client
-//! costs next to nothing, and loses nothing as long as the history goes back to where it is.
+//! Events are never queued per watcher. A watcher learns where in the history its events are, and reads them at its
+//! client's pace. So a slow client costs almost nothing, and loses nothing until compaction overtakes it.
 //!
-//! The events of a large delete are written to the history in steps. A watcher of those keys waits for the last step; other watchers go on.
+//! A large delete's events reach the history in steps. Watchers of its keys wait for the last step; others continue.
 //!
-//! A watcher ends when its caller may no longer read its keys. It gets no event of a state in which that is so.
+//! A watcher is cancelled when its caller loses read permission. It gets no event from a state without that permission.
 
 mod batch;
 mod cache;
@@ -46,25 +46,25 @@ use super::kv::ScanConsumer;
 use super::memory::{Reservation, Reserved};
 use super::{Error, Result, ServiceError, Store};
 
-/// So many watchers a client gets even if the memory for watchers is used up: the price of its stream includes them.
+/// How many watchers a client gets even if the watcher pool is exhausted: the charge for its stream covers them.
 const WATCHERS_FREE: usize = 2;
 
-/// What is sent to a client.
+/// A message for a client.
 #[derive(Debug)]
 pub(crate) enum WatchUpdate {
-    /// All matching events up to the revision in the header that were not sent before; or, if it `is_fragment`, some of that revision. The
-    /// rest follows before anything else then.
+    /// All unsent matching events up to the header's revision; if `is_fragment`, only some events of that revision, and
+    /// the rest follows before anything else.
     Events { id: i64, header: ResponseHeader, events: Reserved<Vec<Event>>, is_fragment: bool },
-    /// The history begins at this revision, and the watcher was not that far: it has ended.
+    /// Compaction overtook the watcher, which is cancelled. The history starts at `oldest`.
     Compacted { id: i64, oldest: u64 },
-    /// The caller has lost its permission, or a revision is too large for one response: the watcher has ended.
+    /// The watcher is cancelled: the caller lost its permission, or a revision is too large for one response.
     Canceled { id: i64, why: Error },
 }
 
 /// Why a client is woken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WatchWakeup {
-    /// There may be something [next](WatchStream::next), or progress.
+    /// There may be an [update](WatchStream::next), or progress.
     Events,
     /// There has been no leader for some time.
     NoLeader,
@@ -72,60 +72,60 @@ pub(crate) enum WatchWakeup {
     Stopped,
 }
 
-/// What can be said of the progress of all watchers of a client.
+/// The progress of all watchers of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WatchSync {
-    /// They have seen everything up to the revision in the header.
+    /// All watchers have seen everything up to the header's revision.
     All(ResponseHeader),
-    /// There are events that were not sent yet. The client is called again.
+    /// Some events are unsent. The client will be woken again.
     Behind,
-    /// So have those that [have begun](WatchStream::has_started). Others begin later.
+    /// Like `All`, but only for the watchers that [have started](WatchStream::has_started).
     Started(ResponseHeader),
-    /// Nothing, since there is no watcher.
+    /// There is no watcher.
     None,
 }
 
 /// The watchers of one client.
 pub(crate) struct WatchStream<P: Platform> {
     store: Store<P>,
-    /// The client's number in the hub, and that of its last watcher.
+    /// The client's id in the hub, and the serial of its last watcher.
     last: WatcherKey,
     mailbox: Arc<Mailbox>,
     watchers: BTreeMap<i64, Arc<Subscription>>,
-    /// Watchers that the store has ended. As with etcd, their ids are in use until the client cancels them.
+    /// Watchers that the store cancelled. As in etcd, their ids stay in use until the client cancels them.
     canceled: BTreeMap<i64, Arc<Subscription>>,
-    /// The memory of both.
+    /// The memory of `watchers` and `canceled`.
     bytes: usize,
-    /// The ends that the client was not told of yet.
+    /// Cancellations not yet sent to the client.
     cancellations: VecDeque<WatchUpdate>,
-    /// Where those begin that were made for a revision that had not come.
+    /// The start revisions of watchers created for a future revision.
     starts: BTreeMap<i64, u64>,
-    /// The watcher that has got a fragment, and the revision of that.
+    /// The watcher that received a fragment, and the fragment's revision.
     unfinished: Option<(u64, u64)>,
     /// The latest revision in a response.
     sent_revision: u64,
-    /// Whether the hub has caught up for the progress that is still to be told.
+    /// Whether the hub has caught up for the pending progress notification.
     is_synced: bool,
-    /// The revision of the users by which the watchers are permitted.
+    /// The auth revision at which the watchers' permissions were checked.
     auth_revision: u64,
-    /// No id that the store gave to a watcher is as great.
+    /// Greater than every id that the store has assigned.
     next_id: i64,
 }
 
 impl<P: Platform> Store<P> {
-    /// How many watch at this node.
+    /// The watch statistics of this node.
     pub(crate) fn watch_stats(&self) -> WatchStats {
         self.hub.stats()
     }
 
-    /// Fails if events from this revision on are missing in the history.
+    /// Fails if the history lacks events from revision `from` on.
     async fn check_history(&self, view: &View, from: u64) -> Result<()> {
         let compacted = view.query(|state| quorate_kv::compacted(state))?;
         if from > compacted {
             return Ok(());
         }
         let store = self.clone();
-        // Another watcher may find it out while this one waits for its turn.
+        // Another watcher may find the revision while this one waits for a permit.
         let known = move || store.hub.first_event_revision.get().copied().filter(|_| compacted == 1);
         let find = known.clone();
         let find = move |state: &dyn StateRef| find().unwrap_or_else(|| quorate_kv::first_event_revision(state));
@@ -157,12 +157,12 @@ impl<P: Platform> WatchStream<P> {
         }
     }
 
-    /// Who answers, at the revision of this node's state.
+    /// The response header for this node's current revision.
     pub(crate) async fn current_header(&self) -> Result<ResponseHeader> {
         self.store.current_header().await
     }
 
-    /// Adds a watcher, by default with a new id. Returns its id, and a revision after which it will see everything.
+    /// Adds a watcher, by default with a new id. Returns its id, and a revision after which it sees every event.
     pub(crate) async fn add(&mut self, id: Option<i64>, mut spec: WatchSpec) -> Result<(i64, ResponseHeader)> {
         let bytes = spec.detach()?;
         self.store.hub.wait_for_capacity(self.store.options().budgets.step).await;
@@ -179,7 +179,7 @@ impl<P: Platform> WatchStream<P> {
             },
             false => Ok(Some(Vec::new())),
         };
-        // As in etcd, a watcher that is refused takes no id.
+        // As in etcd, a rejected watcher consumes no id.
         let id = id.unwrap_or_else(|| self.new_id());
         self.last.serial += 1;
         self.bytes += memory.bytes();
@@ -202,7 +202,7 @@ impl<P: Platform> WatchStream<P> {
         Ok((id, now))
     }
 
-    /// A client gets half of what the others leave.
+    /// A client gets at most half of the memory that other clients leave.
     fn reserve(&self, bytes: usize) -> Result<Reservation, ServiceError> {
         let pool = &self.store.hub.watchers_memory;
         let mut memory = pool.empty();
@@ -211,7 +211,7 @@ impl<P: Platform> WatchStream<P> {
         fits.then_some(memory).ok_or(ServiceError::TooManyWatchers)
     }
 
-    /// Ends a watcher. Returns whether there was one.
+    /// Removes a watcher. Returns whether it existed.
     pub(crate) fn remove(&mut self, id: i64) -> bool {
         let Some(subscription) = self.unsubscribe(id).or_else(|| self.canceled.remove(&id)) else { return false };
         self.bytes -= subscription.memory.bytes();
@@ -235,12 +235,12 @@ impl<P: Platform> WatchStream<P> {
         Some(subscription)
     }
 
-    /// Whether there is a watcher of this id.
+    /// Whether a watcher has this id.
     pub(crate) fn has(&self, id: i64) -> bool {
         self.watchers.contains_key(&id) || self.canceled.contains_key(&id)
     }
 
-    /// An id that no watcher has. It is never given again: a client may still be about to cancel a watcher that has ended.
+    /// Ids are never reused: a client may be about to cancel a watcher that has already ended.
     fn new_id(&mut self) -> i64 {
         while self.has(self.next_id) {
             self.next_id += 1;
@@ -249,12 +249,12 @@ impl<P: Platform> WatchStream<P> {
         self.next_id - 1
     }
 
-    /// Who answers, at the revision up to which this node has told its clients of changes.
+    /// The response header for the revision up to which this node has notified its clients.
     pub(crate) fn header(&self) -> ResponseHeader {
         self.store.header(self.store.hub.up_to().max(self.sent_revision))
     }
 
-    /// Whether what is [next](Self::next) must come before anything else: the rest of a revision, or the end of a watcher.
+    /// Whether the [next](Self::next) update must precede anything else: the rest of a revision, or a cancellation.
     pub(crate) fn is_urgent(&self) -> bool {
         self.unfinished.is_some() || !self.cancellations.is_empty()
     }
@@ -274,7 +274,7 @@ impl<P: Platform> WatchStream<P> {
         .await
     }
 
-    /// The next response, if there is one. The watchers take turns.
+    /// The next update, if any. Watchers are served round-robin.
     pub(crate) async fn next(&mut self) -> Result<Option<WatchUpdate>> {
         if self.unfinished.is_none() && !self.cancellations.is_empty() {
             return Ok(self.cancellations.pop_front());
@@ -295,7 +295,7 @@ impl<P: Platform> WatchStream<P> {
         let Some(subscription) = self.watchers.get(&id).cloned() else { return Ok(None) };
         let (batch, fragment_of) = match self.read_revisions(&subscription, runs).await {
             Ok(read) => read,
-            // It tries again.
+            // The next call retries.
             Err(Error::NotApplied(Reason::Overloaded)) => return Ok(None),
             Err(Error::Compacted { oldest }) => return Ok(self.cancel_now(id, WatchUpdate::Compacted { id, oldest })),
             Err(why @ Error::ResponseTooLarge { .. }) => {
@@ -310,7 +310,7 @@ impl<P: Platform> WatchStream<P> {
         let (serial, is_fragment) = (subscription.key.serial, fragment_of.is_some() && batch.value.is_truncated);
         let up_to = self.mailbox.consume(serial, batch.value.next);
         self.unfinished = fragment_of.filter(|_| is_fragment).map(|revision| (serial, revision));
-        // The last part of a revision is sent even if it is empty.
+        // The last fragment of a revision is sent even if it is empty.
         if batch.value.events.is_empty() && (is_fragment || fragment_of.is_none()) {
             return Ok(None);
         }
@@ -320,13 +320,13 @@ impl<P: Platform> WatchStream<P> {
         Ok(Some(WatchUpdate::Events { id, header, events: batch.map(|batch| batch.events), is_fragment }))
     }
 
-    /// Before the notices of other watchers, since this one may have got a fragment.
+    /// Precedes the cancellations of other watchers, because this one may have received a fragment.
     fn cancel_now(&mut self, id: i64, update: WatchUpdate) -> Option<WatchUpdate> {
         self.cancel(id, update);
         self.cancellations.pop_back()
     }
 
-    /// Whole revisions; or a part of one, and which that is.
+    /// Reads whole revisions, or a fragment together with its revision.
     async fn read_revisions(
         &self,
         subscription: &Arc<Subscription>,
@@ -360,7 +360,7 @@ impl<P: Platform> WatchStream<P> {
             }
             return Ok(batch.into());
         }
-        // What is ready is sent first. So nothing is read for a client that takes nothing.
+        // Let pending output be sent first, so that nothing is read for a client that does not consume.
         P::yield_now().await;
         let (view, subscription) = (self.store.node().read(Consistency::Stale).await?, subscription.clone());
         let read = move |state: &dyn StateRef, reserve: Reserve<'_>| {
@@ -371,7 +371,7 @@ impl<P: Platform> WatchStream<P> {
         Box::pin(self.store.query_reserving(ScanConsumer::Stream, Work::default(), &view, read)).await
     }
 
-    /// Ends the watchers whose keys the caller may not read any more.
+    /// Cancels the watchers whose keys the caller may no longer read.
     async fn check_permissions(&mut self) -> Result<()> {
         self.auth_revision = self.store.hub.auth_revision();
         let permissions = match self.store.permissions(&self.store.node().read(Consistency::Stale).await?) {
@@ -387,7 +387,7 @@ impl<P: Platform> WatchStream<P> {
         Ok(())
     }
 
-    /// See [`WatchSync`]. Everything counts that this node had applied when it was first asked.
+    /// See [`WatchSync`]. Covers everything that this node had applied at the first call.
     pub(crate) async fn progress(&mut self) -> Result<WatchSync> {
         if self.watchers.is_empty() {
             return Ok(WatchSync::None);
@@ -399,7 +399,7 @@ impl<P: Platform> WatchStream<P> {
             self.is_synced = hub.sync(applied).await;
             self.is_synced.then_some(()).ok_or(Error::NotApplied(Reason::Stopping))?;
         }
-        // In this order: the mailbox has the runs up to that revision by then.
+        // The order matters: once `up_to` is read, the mailbox has all runs up to it.
         let up_to = hub.up_to();
         if !self.mailbox.is_idle() || self.is_urgent() {
             return Ok(WatchSync::Behind);
@@ -410,12 +410,12 @@ impl<P: Platform> WatchStream<P> {
         Ok(if self.starts.is_empty() { WatchSync::All(header) } else { WatchSync::Started(header) })
     }
 
-    /// The next [progress](Self::progress) is for a new request.
+    /// Makes the next [progress](Self::progress) call start a new request.
     pub(crate) fn reset_progress(&mut self) {
         self.is_synced = false;
     }
 
-    /// Whether this watcher may be told of the last progress: not if it begins later.
+    /// Whether this watcher may get the last progress notification: not if it starts at a later revision.
     pub(crate) fn has_started(&self, id: i64) -> bool {
         self.watchers.contains_key(&id) && !self.starts.contains_key(&id)
     }

@@ -1,4 +1,4 @@
-//! A watcher: what its client wants, and what the node keeps for it.
+//! A watcher: what its client requested, and the node's state for it.
 
 use std::sync::Arc;
 
@@ -9,21 +9,21 @@ use quorate_kv::{KEY_BYTES_MAX, KeyRange, KvError};
 use super::mailbox::Mailbox;
 use crate::service::memory::Reservation;
 
-/// What a watcher takes in memory beside its keys.
+/// The memory of a watcher, excluding its keys.
 const WATCHER_BYTES: usize = 1 << 10;
 
-/// What a client wants to see.
+/// What a client wants to watch.
 #[derive(Clone, Debug)]
 pub(crate) struct WatchSpec {
     pub(crate) range: KeyRange,
-    /// No earlier revision is new to it. 0: it begins with the next change.
+    /// The first revision to report. 0 means the next change.
     pub(crate) next: u64,
     pub(crate) filter: EventFilter,
-    /// Whether a large revision may come in several parts.
+    /// Whether a large revision may be sent in fragments.
     pub(crate) takes_fragments: bool,
 }
 
-/// Which events of its keys a watcher gets, and whether with the previous values.
+/// Which event types a watcher gets, and whether they include previous values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct EventFilter {
     pub(crate) puts: bool,
@@ -41,19 +41,19 @@ impl EventFilter {
 }
 
 impl WatchSpec {
-    /// The first revision from this one on of which the history may still lack events for it.
+    /// The first revision at or after `from` for which the history may still lack this watcher's events.
     pub(super) fn first_pending_delete(&self, state: &dyn StateRef, from: u64) -> Option<u64> {
         let mut pending = quorate_kv::pending_deletes(state, from).into_iter();
         pending.find(|delete| self.filter.deletes && delete.range.overlaps(&self.range)).map(|delete| delete.revision)
     }
 
-    /// Copies its keys, which may be slices of a much longer request. Returns the memory that it takes then.
+    /// Copies the keys, which may be slices of a much larger request. Returns the watcher's memory use.
     pub(super) fn detach(&mut self) -> Result<usize, KvError> {
         let (first, end) = match &mut self.range {
             KeyRange::Key(key) | KeyRange::From(key) => (key, None),
             KeyRange::Between(first, end) => (first, Some(end)),
         };
-        // The least key after the longest one has a byte more.
+        // The successor of the longest key is one byte longer.
         if first.len() > KEY_BYTES_MAX || end.as_ref().is_some_and(|end| end.len() > KEY_BYTES_MAX + 1) {
             return Err(KvError::KeyTooLong);
         }
@@ -65,14 +65,14 @@ impl WatchSpec {
     }
 }
 
-/// Names a watcher at a node.
+/// Identifies a watcher within a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct WatcherKey {
     pub(super) client: u64,
     pub(super) serial: u64,
 }
 
-/// A watcher, shared by its client and the passes that serve it. Its memory is free once all have dropped it.
+/// A watcher, shared by its client and the matchers that serve it. Its memory is released when all drop it.
 pub(super) struct Subscription {
     pub(super) key: WatcherKey,
     pub(super) watcher: WatchSpec,
@@ -81,7 +81,7 @@ pub(super) struct Subscription {
 }
 
 impl Subscription {
-    /// Whether its client still wants it.
+    /// Whether the client has not closed the watcher.
     pub(super) fn is_open(&self) -> bool {
         self.mailbox.is_open(self.key.serial)
     }

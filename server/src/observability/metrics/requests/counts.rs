@@ -1,4 +1,4 @@
-//! The counters of all routes and of all methods of gRPC.
+//! The counters for all HTTP routes and gRPC methods.
 
 use std::fmt;
 use std::sync::OnceLock;
@@ -12,17 +12,16 @@ use quorate::inside::Histogram;
 use super::names::{GRPC_CODES, HTTP_METHODS, KEY, OTHER, ROUTES, SERVICES, grpc_type, pattern};
 use crate::observability::metrics::page::{Labels, MetricsPage, SecondsHistogram};
 
-/// Every status of HTTP is less.
+/// An exclusive bound for HTTP status codes.
 const HTTP_CODES: usize = 600;
 
-/// See the [module](self).
 pub(crate) struct RequestMetrics {
-    /// Patterns of paths in the order of [`by_length`], each with its first series. A route has one for each of [`HTTP_METHODS`].
+    /// Path patterns sorted [`by_length`], each with its first series. A route has one for each of [`HTTP_METHODS`].
     patterns: Vec<(String, SeriesId)>,
     series: Vec<RequestSeries>,
 }
 
-/// Where a request is counted.
+/// The series in which a request is counted.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SeriesId {
     at: usize,
@@ -31,7 +30,7 @@ pub(super) struct SeriesId {
 
 struct RequestSeries {
     name: SeriesName,
-    /// From the first request on: most series never have one.
+    /// Allocated on the first request: most series never get one.
     counts: OnceLock<Box<SeriesCounts>>,
 }
 
@@ -40,13 +39,12 @@ enum SeriesName {
     Grpc { service: &'static str, method: &'static str },
 }
 
-/// The requests of one series.
 #[derive(Default)]
 pub(super) struct SeriesCounts {
     pub(super) started: AtomicU64,
     pub(super) received_bytes: AtomicU64,
     pub(super) sent_bytes: AtomicU64,
-    /// By the status of HTTP, or the code of gRPC.
+    /// Indexed by HTTP status or gRPC code.
     ended: Box<[AtomicU64]>,
     latency: Histogram,
 }
@@ -87,7 +85,7 @@ impl RequestMetrics {
         })
     }
 
-    /// How many requests for a key or a range were answered from the state.
+    /// How many reads of a key or a range were served from the state.
     pub(crate) fn reads(&self) -> u64 {
         let ended = |method, path, codes: &[usize]| -> u64 {
             let counts = self.series[self.find(method, path).at].counts.get();
@@ -111,7 +109,7 @@ fn pairs(list: &'static [(&str, &[&str])]) -> impl Iterator<Item = (&'static str
     list.iter().flat_map(|(first, seconds)| seconds.iter().map(|second| (*first, *second)))
 }
 
-/// An order in which most comparisons need not look at the text.
+/// An order in which most comparisons need only the length.
 fn by_length(text: &str) -> (usize, &str) {
     (text.len(), text)
 }
@@ -139,8 +137,8 @@ impl SeriesName {
         }
     }
 
-    /// The labels of the requests that have ended with a code, if they are shown. The few codes of gRPC are shown before they occur, so that
-    /// a rate has the first error, too.
+    /// The labels for the requests that ended with `code`, if that series is shown. gRPC's few codes are shown before
+    /// they occur, so that a rate includes the first error.
     fn labels_with(&self, code: usize, count: u64) -> Option<Labels> {
         let code = match self {
             Self::Http { .. } if count == 0 => return None,

@@ -1,7 +1,7 @@
-//! The layer that follows each request to its end. It adds no task and no wake-up.
+//! The middleware that tracks each request to its end. It adds no task and no wake-up.
 //!
-//! A request of HTTP ends with the head of its answer. A call of gRPC ends with its status, which is in the head or in the trailers. If the
-//! future or the body is dropped before that, the client has left.
+//! An HTTP request ends with its response head. A gRPC call ends with its status, which is in the head or in the
+//! trailers. If the future or the body is dropped earlier, the client has disconnected.
 
 use std::marker::PhantomData;
 use std::pin::Pin;
@@ -23,19 +23,19 @@ use tower::{Layer, Service};
 use super::counts::{RequestMetrics, SeriesCounts, SeriesId};
 use super::names::DIALECT;
 
-/// The status of a request whose client has left, as nginx and gRPC's gateway have it.
+/// The status of a request whose client disconnected, as in nginx and grpc-gateway.
 const CLIENT_LEFT: usize = 499;
 
-/// What the paths of a router mean.
+/// How a router's paths are labelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RouteSet {
-    /// They are those of the REST API, and of etcd.
+    /// The paths of the REST API and of etcd's API.
     Native,
-    /// They are another system's, and count as one route.
+    /// Another system's paths, which count as one route.
     Dialect,
 }
 
-/// See the [module](self). `R` has the clock.
+/// `R` provides the clock.
 pub(crate) struct CountLayer<R> {
     requests: Arc<RequestMetrics>,
     paths: RouteSet,
@@ -102,7 +102,7 @@ impl<R: AsyncRuntime, S: Service<Request, Response = Response, Future: Unpin>> S
     }
 }
 
-/// The future of an answer.
+/// The future of a response.
 pub(crate) struct CountFuture<R: AsyncRuntime, F> {
     call: Option<TrackedRequest<R>>,
     inner: F,
@@ -120,7 +120,7 @@ impl<R: AsyncRuntime, E, F: Future<Output = Result<Response, E>> + Unpin> Future
     }
 }
 
-/// Where a request is counted.
+/// The series in which a request is counted.
 #[derive(Clone)]
 struct SeriesHandle {
     requests: Arc<RequestMetrics>,
@@ -136,7 +136,7 @@ impl SeriesHandle {
 /// A request, which ends exactly once.
 struct TrackedRequest<R: AsyncRuntime> {
     handle: SeriesHandle,
-    /// `None` when it has ended.
+    /// `None` once the request has ended.
     started: Option<R::Instant>,
 }
 
@@ -145,12 +145,12 @@ impl<R: AsyncRuntime> TrackedRequest<R> {
         match response.status() {
             status if !self.handle.series.is_grpc => self.end(status.as_u16().into()),
             StatusCode::OK => self.end_by(response.headers()),
-            // What clients make of an answer that is not gRPC's.
+            // The codes that clients derive from a non-gRPC response.
             StatusCode::NOT_FOUND => self.end(Code::Unimplemented as usize),
             _ => self.end(Code::Unknown as usize),
         }
         match response.body().size_hint().exact() {
-            // Nothing is left to learn from the body, which saves a box.
+            // The body need not be observed, which saves an allocation.
             Some(bytes) if self.started.is_none() => self.sent(bytes),
             _ => observe(response.body_mut(), move |frame| self.on_frame(frame)),
         }
@@ -169,7 +169,7 @@ impl<R: AsyncRuntime> TrackedRequest<R> {
         self.handle.counts().sent_bytes.fetch_add(bytes, Relaxed);
     }
 
-    /// Ends it if these headers or trailers have a status of gRPC.
+    /// Ends the request if these headers or trailers have a gRPC status.
     fn end_by(&mut self, headers: &HeaderMap) {
         if let Some(code) = headers.get(Status::GRPC_STATUS) {
             self.end(Code::from_bytes(code.as_bytes()) as usize);
@@ -187,7 +187,7 @@ impl<R: AsyncRuntime> Drop for TrackedRequest<R> {
     fn drop(&mut self) {
         if self.started.is_some() {
             let code = if self.handle.series.is_grpc { Code::Cancelled as usize } else { CLIENT_LEFT };
-            // Without a time: a destructor may run outside of any task, where a simulated machine has no clock.
+            // No latency: a destructor may run outside any task, where a simulated machine has no clock.
             self.handle.counts().end(code, None);
         }
     }

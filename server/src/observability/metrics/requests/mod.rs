@@ -1,4 +1,4 @@
-//! The requests of clients. Labels come from [a fixed list](names), so no client can add series, and counting takes no lock.
+//! Request metrics. Labels come from [a fixed list](names), so clients cannot add series, and counting takes no lock.
 
 mod counts;
 mod layer;

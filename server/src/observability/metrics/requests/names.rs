@@ -1,8 +1,8 @@
-//! The values that labels of requests can have. A path that is not listed here counts as [`OTHER`].
+//! The allowed values of request labels. A path that is not listed here counts as [`OTHER`].
 
-/// The route of all unknown paths, and the name of all rare methods of HTTP.
+/// The route of all unknown paths, and the name of all rare HTTP methods.
 pub(super) const OTHER: &str = "other";
-/// The route of all requests at the address of a dialect, where any path may be a key.
+/// The route of all requests to a dialect's listener, where any path may be a key.
 pub(super) const DIALECT: &str = "dialect";
 pub(super) const KEY: &str = "/kv/{key}";
 const HISTORY: &str = "/history/{key}";
@@ -16,7 +16,7 @@ const ROLE: &str = "/auth/roles/{name}";
 
 pub(super) const HTTP_METHODS: [&str; 5] = ["GET", "PUT", "POST", "DELETE", OTHER];
 
-/// Routes of HTTP: a beginning, and what may follow it.
+/// HTTP routes: a prefix, and its possible suffixes.
 pub(super) const ROUTES: &[(&str, &[&str])] = &[
     ("", &["/", KEY, HISTORY, MEMBER, PROMOTE, DIALECT, OTHER]),
     ("/", &["healthz", "livez", "readyz", "health", "version", "metrics", "openapi.json", "kv"]),
@@ -39,7 +39,7 @@ pub(super) const ROUTES: &[(&str, &[&str])] = &[
     ("/v3/election/", &["campaign", "proclaim", "leader", "observe", "resign"]),
 ];
 
-/// Services of gRPC, and their methods.
+/// gRPC services and their methods.
 pub(super) const SERVICES: &[(&str, &[&str])] = &[
     ("etcdserverpb.KV", &["Range", "RangeStream", "Put", "DeleteRange", "Txn", "Compact"]),
     ("etcdserverpb.Watch", &["Watch"]),
@@ -58,7 +58,7 @@ pub(super) const SERVICES: &[(&str, &[&str])] = &[
     ("grpc.health.v1.Health", &["Check", "Watch"]),
 ];
 
-/// The codes of gRPC by their numbers, as Go spells them.
+/// gRPC's codes by number, as Go spells them.
 pub(super) const GRPC_CODES: [&str; 17] = [
     "OK",
     "Canceled",
@@ -79,7 +79,7 @@ pub(super) const GRPC_CODES: [&str; 17] = [
     "Unauthenticated",
 ];
 
-/// Which sides of a call send streams.
+/// Which sides of a call stream.
 pub(super) fn grpc_type(service: &str, method: &str) -> &'static str {
     match (service, method) {
         ("etcdserverpb.Watch", _) | (_, "LeaseKeepAlive") => "bidi_stream",
@@ -88,7 +88,7 @@ pub(super) fn grpc_type(service: &str, method: &str) -> &'static str {
     }
 }
 
-/// What all paths of a route have in common, and no other path has: keys and names are left out, and so is the version of the gateway.
+/// Reduces a path to the pattern of its route, without keys, names and the gateway's version.
 pub(super) fn pattern(path: &str) -> &str {
     match path {
         _ if path.starts_with("/kv/") => KEY,

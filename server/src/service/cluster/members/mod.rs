@@ -1,4 +1,4 @@
-//! Members by their public ids. A seat that is only reserved is no voter, so adding a member never costs the quorum.
+//! Membership changes by etcd's member ids. A reserved slot does not vote, so adding a member never costs the quorum.
 
 mod table;
 
@@ -11,7 +11,7 @@ use rand::Rng;
 pub(crate) use self::table::{MemberInfo, MemberTable};
 use crate::service::{Error, Idempotency, Result, ServiceError, Store};
 
-/// So often a change of the roll is tried while others change it, too.
+/// How often a change of the member registry is attempted under contention.
 const ATTEMPTS_MAX: usize = 16;
 
 impl MemberTable {
@@ -25,7 +25,7 @@ impl<P: Platform> Store<P> {
         self.member_table_in(&self.view(consistency).await?)
     }
 
-    /// The newest roster, if the caller may change it.
+    /// The newest member table, if the caller may change it.
     async fn member_table_as_root(&self) -> Result<MemberTable> {
         let view = self.view(Consistency::Linearizable).await?;
         self.permissions(&view)?.root()?;
@@ -33,17 +33,17 @@ impl<P: Platform> Store<P> {
     }
 
     fn member_table_in(&self, view: &View) -> Result<MemberTable> {
-        // A node that joined by itself while its seat was reserved may have got that since.
+        // A node that joined by itself may have taken its reserved slot since.
         self.load_identity(view)?;
         let mut table = MemberTable::of(view)?;
-        // Members tell each other where their clients reach them. The membership may lack that.
+        // Members exchange their client addresses directly. The membership may lack them.
         for known in self.node.cluster().nodes {
             table.membership.members.entry(known.id).and_modify(|member| member.api_addrs = known.member.api_addrs);
         }
         Ok(table)
     }
 
-    /// A member as clients see it. The membership has no schemes: this node tells how it reaches the others.
+    /// Sets the scheme of a member's peer URLs to the one that this node uses: the membership stores none.
     pub(crate) fn with_schemes(&self, mut info: MemberInfo) -> MemberInfo {
         if info.node.is_some() && self.host().is_some_and(|host| host.has_peer_tls()) {
             info.peer_urls.iter_mut().for_each(|url| *url = url.replacen("http://", "https://", 1));
@@ -51,7 +51,7 @@ impl<P: Platform> Store<P> {
         info
     }
 
-    /// Changes the newest roll. Returns what `change` says, once this node has applied it.
+    /// Updates the member registry by compare-and-swap. Returns the result of `change` once this node has applied it.
     pub(super) async fn set_members<T>(
         &self,
         change: impl Fn(&mut MemberTable) -> Result<T, ServiceError>,
@@ -77,12 +77,12 @@ impl<P: Platform> Store<P> {
         Err(KvError::Outdated.into())
     }
 
-    /// Clients look at a change at once, and with a stale read. It is made, whether this works or not.
+    /// Clients check a change at once, with a stale read. The change is committed even if this read fails.
     async fn catch_up(&self) {
         drop(self.node.read(Consistency::Linearizable).await);
     }
 
-    /// Reserves an id for the node that will be at these URLs. Returns it, and all members.
+    /// Reserves an id for the node that will listen at `urls`. Returns the id and all members.
     pub(crate) async fn add_member(&self, urls: &[String], is_learner: bool) -> Result<(u64, Vec<MemberInfo>)> {
         let id = P::Runtime::thread_rng().next_u64().max(1);
         let learners_max = self.options.learners_max;
@@ -128,7 +128,7 @@ impl<P: Platform> Store<P> {
         Ok(table.list().into_iter().map(promoted).collect())
     }
 
-    /// Only the leader does it, as with etcd: scripts find the leader that way.
+    /// As in etcd, only the leader accepts this request: scripts use it to find the leader.
     pub(crate) async fn move_leader(&self, id: u64) -> Result<()> {
         let table = self.member_table_as_root().await?;
         if !self.node.leadership().current().is_local {
@@ -142,8 +142,8 @@ impl<P: Platform> Store<P> {
         }
     }
 
-    /// Adds the node that waits at the URLs of a reserved seat, if there is one. The seat names it first: so it has its id from the entry on
-    /// that makes it a member.
+    /// Adds the node that waits at a reserved slot's URLs, if any. It is assigned to the slot first, so it has its
+    /// member id from the entry that makes it a member.
     pub(super) async fn admit_node(&self, slot: &MemberSlot) -> Result<()> {
         let peer_addrs = table::addrs(&slot.peer_urls)?;
         let (node, name) = match self.node.newcomer_at(&peer_addrs).await {

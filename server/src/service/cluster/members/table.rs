@@ -1,11 +1,11 @@
-//! The members as etcd's clients see them: the membership, and the seats of the roll.
+//! The members as etcd's clients see them: the Raft membership combined with the slots of the member registry.
 //!
 //! ```text
-//! MemberAdd ─► reserved ─► a node waits there: the seat names it ─► it is a member: taken ─► it was removed: dropped
-//!                                     MemberRemove: cancelled ─► if it becomes a member, the leader removes it
+//! MemberAdd ─► reserved ─► a node waits at its URLs: assigned ─► the node is a member: taken ─► removed: dropped
+//!                          MemberRemove: cancelled ─► if the node becomes a member, the leader removes it
 //! ```
 //!
-//! A member without a seat has a public id that is computed from its node id.
+//! The id of a member without a slot is derived from its node id.
 
 use quorate_core::{Member, Membership, NodeId};
 use quorate_kv::{MemberRegistry, MemberSlot};
@@ -14,20 +14,20 @@ use crate::service::error::ServiceError;
 use crate::util::address::Address;
 use crate::util::url::with_scheme;
 
-/// A member, or a seat that is reserved for one.
+/// A member, or a slot reserved for one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct MemberInfo {
     pub(crate) id: u64,
-    /// `None` if it has not started.
+    /// `None` if the member has not started.
     pub(crate) node: Option<NodeId>,
     pub(crate) name: String,
     pub(crate) peer_urls: Vec<String>,
     pub(crate) client_urls: Vec<String>,
-    /// Not for one that becomes a voter by itself.
+    /// `false` for a learner that is promoted automatically.
     pub(crate) is_learner: bool,
 }
 
-/// Both, as of one entry of the log.
+/// The membership and the registry as of one log entry.
 #[derive(Clone, Debug)]
 pub(crate) struct MemberTable {
     pub(crate) membership: Membership,
@@ -35,7 +35,7 @@ pub(crate) struct MemberTable {
 }
 
 impl MemberTable {
-    /// All, by their ids.
+    /// All members and reserved slots, sorted by id.
     pub(crate) fn list(&self) -> Vec<MemberInfo> {
         let is_wanted = |node| self.slot_of(node).is_none_or(|slot| !slot.is_cancelled);
         let members = self.membership.members.iter().filter(|(node, _)| is_wanted(**node));
@@ -56,26 +56,26 @@ impl MemberTable {
     }
 
     pub(crate) fn public_id(&self, node: NodeId) -> u64 {
-        // An odd factor: different nodes get different ids.
+        // The factor is odd, so different nodes get different ids.
         self.slot_of(node).map_or(node.0.wrapping_mul(0x9e37_79b9_7f4a_7c15), |slot| slot.id)
     }
 
-    /// Whether a node was added as a learner through this API, and still is one.
+    /// Whether a node was added as a learner through etcd's API, and still is one.
     pub(crate) fn is_etcd_learner(&self, node: NodeId) -> bool {
         !self.membership.is_voter(node) && self.slot_of(node).is_some_and(|slot| slot.is_learner)
     }
 
-    /// The seats that wait for a node.
+    /// The slots that wait for a node.
     pub(crate) fn reserved(&self) -> impl Iterator<Item = &MemberSlot> {
         self.registry.seats.iter().filter(|slot| !slot.is_taken && !slot.is_cancelled && self.occupant(slot).is_none())
     }
 
-    /// The nodes that became members although their seats were cancelled.
+    /// The nodes that became members although their slots were cancelled.
     pub(crate) fn nodes_to_remove(&self) -> impl Iterator<Item = NodeId> {
         self.registry.seats.iter().filter(|slot| slot.is_cancelled && slot.is_taken).map(|slot| NodeId(slot.node))
     }
 
-    /// Writes down who has taken a seat, and drops the seats and alarms of those who have left.
+    /// Records which nodes have taken slots, and drops the slots and alarms of removed members.
     pub(crate) fn reconcile(&mut self) {
         for mut slot in self.registry.seats.clone() {
             match self.occupant(&slot) {
@@ -112,7 +112,7 @@ impl MemberTable {
         Ok(())
     }
 
-    /// Lets a seat name the node that waits at its URLs. Returns whether both were still free.
+    /// Assigns a slot to the node that waits at its URLs. Returns whether both were still free.
     pub(super) fn assign(&mut self, slot: &MemberSlot, node: NodeId) -> bool {
         let is_open = self.reserved().any(|now| now.id == slot.id && now.peer_urls == slot.peer_urls);
         let has_other = self.reserved().any(|other| other.id != slot.id && other.node == node.0);
@@ -123,7 +123,7 @@ impl MemberTable {
         self.slot_mut(slot.id).map(|open| open.node = node.0).is_some()
     }
 
-    /// Gives up a reserved seat.
+    /// Cancels a reserved slot.
     pub(super) fn cancel(&mut self, id: u64) {
         match self.slot_mut(id) {
             Some(slot) if slot.node != 0 => slot.is_cancelled = true,
@@ -131,7 +131,7 @@ impl MemberTable {
         }
     }
 
-    /// Sets the URLs that are shown. Peers reach a node that runs where it says it is.
+    /// Sets the displayed URLs. Peers reach a running node at the addresses that it advertises.
     pub(super) fn update(&mut self, id: u64, urls: &[String]) -> Result<(), ServiceError> {
         addrs(urls)?;
         let info = self.find(id)?;
@@ -157,7 +157,7 @@ impl MemberTable {
         self.registry.seats.iter_mut().find(|slot| slot.id == id)
     }
 
-    /// The URLs in their order, if they are nobody else's.
+    /// Returns the URLs sorted, unless another member uses one of them.
     fn check_urls(&self, urls: &[String], id: u64) -> Result<Vec<String>, ServiceError> {
         let wanted = addrs(urls)?;
         let others = self.list().into_iter().filter(|other| other.id != id);
@@ -173,7 +173,7 @@ impl MemberTable {
         self.registry.seats.iter().find(|slot| self.occupant(slot).is_some_and(|(holder, _)| holder == node))
     }
 
-    /// The member that a seat names, or else a new one that has joined by itself at its URLs.
+    /// The member assigned to a slot, or else a new member that joined by itself at the slot's URLs.
     fn occupant(&self, slot: &MemberSlot) -> Option<(NodeId, &Member)> {
         let members = || self.membership.members.iter().map(|(node, member)| (*node, member));
         members().find(|(node, _)| node.0 == slot.node).or_else(|| {

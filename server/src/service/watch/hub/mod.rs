@@ -1,6 +1,6 @@
-//! What all watches of a node share, and the task that matches new changes with their watchers.
+//! The state that all watches of a node share, and the task that matches new changes to watchers.
 //!
-//! Only that task has the index of the watchers. Clients send it commands, so adding and removing any number of watchers blocks nobody.
+//! Only that task owns the watcher index. Clients send it commands, so adding and removing watchers blocks nobody.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
@@ -24,29 +24,28 @@ use crate::service::Store;
 use crate::service::memory::MemoryPool;
 
 const CACHE_BYTES_MAX: usize = 16 << 20;
-/// Most states that the task holds while it is behind. Each can keep layers of the store in memory.
+/// The most views that the task holds while it is behind. Each can pin layers of the store in memory.
 const VIEWS_MAX: usize = 4;
-/// While nothing is applied, the task looks this often whether there is a leader.
+/// While nothing is applied, the task checks for a leader at this interval.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// After so many looks without a leader, clients are told that there is none.
+/// After this many checks without a leader, clients are notified.
 const LEADERLESS_MAX: u32 = 3;
 
-/// See the module.
 pub(crate) struct WatchHub {
     state: Mutex<HubState>,
     pub(super) cache: EventCache,
     pub(super) catch_up: CatchUpQueue,
-    /// The memory for watchers, and that for their runs.
+    /// The memory pools for watchers and for their runs.
     pub(super) watchers_memory: MemoryPool,
     runs_memory: MemoryPool,
     pub(super) watchers: AtomicUsize,
     /// The runs of all revisions up to this one are delivered.
     up_to: AtomicU64,
-    /// The revision of the users in the newest state that was read.
+    /// The auth revision of the newest state that was read.
     auth_revision: AtomicU64,
     is_leaderless: AtomicBool,
     is_stopped: AtomicBool,
-    /// The first revision with events while the history begins at revision 1. It takes a pass over the keys to find that out.
+    /// The first revision with events, while the history starts at revision 1. Finding it takes a scan of the keys.
     pub(super) first_event_revision: OnceLock<u64>,
 }
 
@@ -60,23 +59,23 @@ struct HubState {
 }
 
 enum HubCommand {
-    /// A watcher wants the changes from a revision on.
+    /// Adds a watcher for the changes from a revision on.
     Add(Arc<Subscription>, u64),
     Remove(WatcherKey),
     /// Removes all watchers of a client.
     Unregister(u64),
-    /// Tells when the runs up to a revision are delivered, also those of the watchers that were added before.
+    /// Signals when the runs up to a revision are delivered, including those of watchers added earlier.
     Sync(u64, oneshot::Sender<()>),
     /// Unparks a watcher when the deletes up to a revision are swept.
     Unpark(Weak<Subscription>, u64),
 }
 
-/// How many watch.
+/// Counts for the watch metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct WatchStats {
     pub(crate) streams: usize,
     pub(crate) watchers: usize,
-    /// Watchers that need events which the cache does not have.
+    /// Watchers that need events which are not cached.
     pub(crate) slow: usize,
 }
 
@@ -98,7 +97,7 @@ impl WatchHub {
         }
     }
 
-    /// A client begins. It has to [leave](Self::unregister).
+    /// Registers a client, which must [unregister](Self::unregister) later.
     pub(super) fn register(&self) -> (u64, Arc<Mailbox>) {
         let (mailbox, mut state) = (Arc::new(Mailbox::new(self.runs_memory.empty())), lock(&self.state));
         state.last_client += 1;
@@ -113,7 +112,7 @@ impl WatchHub {
         send(state, HubCommand::Unregister(client));
     }
 
-    /// Delivers the changes from a revision on to a watcher.
+    /// Delivers the changes from revision `from` on to a watcher.
     pub(super) fn add<P: Platform>(&self, store: &Store<P>, subscription: Arc<Subscription>, from: u64) {
         let mut state = lock(&self.state);
         let starts = !std::mem::replace(&mut state.is_running, true);
@@ -127,20 +126,20 @@ impl WatchHub {
         send(lock(&self.state), HubCommand::Remove(key));
     }
 
-    /// Holds the runs of a watcher back until the pending delete of a revision is swept.
+    /// Holds back a watcher's runs until the pending delete of `revision` is swept.
     pub(super) fn park(&self, subscription: &Arc<Subscription>, revision: u64) {
         subscription.mailbox.park(subscription.key.serial);
         send(lock(&self.state), HubCommand::Unpark(Arc::downgrade(subscription), revision));
     }
 
-    /// Waits until all watchers that were added have their runs up to a revision, but for those of their past. `false`: the node has stopped.
+    /// Waits until all watchers have their runs up to `revision`, apart from catch-up. `false` if the node has stopped.
     pub(super) async fn sync(&self, revision: u64) -> bool {
         let (sender, synced) = oneshot::channel();
         send(lock(&self.state), HubCommand::Sync(revision, sender));
         synced.await.is_ok()
     }
 
-    /// Waits if the task has more commands than it carries out in a step. Otherwise clients that add and remove watchers could outrun it.
+    /// Backpressure: waits if more commands are queued than the task handles in a step, so clients cannot outrun it.
     pub(super) async fn wait_for_capacity(&self, step: Work) {
         if lock(&self.state).commands.len() as u64 > step.rows {
             self.sync(0).await;
@@ -151,7 +150,7 @@ impl WatchHub {
         self.up_to.load(SeqCst)
     }
 
-    /// It is raised before any run of the same state is delivered.
+    /// Raised before any run of the same state is delivered.
     pub(super) fn auth_revision(&self) -> u64 {
         self.auth_revision.load(SeqCst)
     }
@@ -187,7 +186,7 @@ impl WatchHub {
         .await;
     }
 
-    /// Whether nobody watches any more. The next watcher starts another task then.
+    /// Returns whether no client is left. The next watcher then starts a new task.
     fn stop_if_idle(&self) -> bool {
         let mut state = lock(&self.state);
         if !state.clients.is_empty() {
@@ -208,7 +207,7 @@ impl WatchHub {
     }
 }
 
-/// Without a task there is nothing to do for it.
+/// Drops the command if the task is not running.
 fn send(mut state: MutexGuard<'_, HubState>, command: HubCommand) {
     if state.is_running {
         state.commands.push_back(command);
@@ -218,12 +217,12 @@ fn send(mut state: MutexGuard<'_, HubState>, command: HubCommand) {
     }
 }
 
-/// The task, from the first watcher until there is no client.
+/// The hub's task. It runs from the first watcher until no client is left.
 async fn run<P: Platform>(store: Store<P>) {
     let (hub, mut dispatcher, mut applied) = (&store.hub, Dispatcher::default(), store.node().applied());
     let (mut leaderless, mut poll_at) = (0, Moment::<P>::now() + LEADER_POLL_INTERVAL);
     loop {
-        // What cannot be read now is read with the next change, and a node whose store is damaged stops.
+        // A failed read is retried at the next change. A node whose store is corrupt stops.
         let stepped = dispatcher.step(&store).await;
         if stepped == Ok(false) {
             P::yield_now().await;
@@ -250,20 +249,20 @@ async fn run<P: Platform>(store: Store<P>) {
     }
 }
 
-/// The state of the task.
+/// The state of the hub's task.
 #[derive(Default)]
 struct Dispatcher {
     matcher: Matcher,
     syncs: Vec<(u64, oneshot::Sender<()>)>,
     /// The parked watchers, by the revision that they wait for.
     parked: BTreeMap<u64, Vec<Weak<Subscription>>>,
-    /// While the matcher is behind, the newest state before each compaction, and the newest of all. A compaction that overtook the matcher would end
-    /// all watchers, also those of quiet keys.
+    /// While the matcher is behind: the newest view before each compaction, and the newest overall. A compaction that
+    /// overtook the matcher would cancel all watchers, even those of idle keys.
     views: VecDeque<View>,
 }
 
 impl Dispatcher {
-    /// Does a bounded amount of work. Returns whether that was all.
+    /// Does a bounded amount of work. Returns whether none is left.
     async fn step<P: Platform>(&mut self, store: &Store<P>) -> Result<bool, ReadError> {
         let (hub, step) = (&store.hub, store.options().budgets.step);
         let view = self.view_to_read(store.node().read(Consistency::Stale).await?)?;
@@ -310,7 +309,7 @@ impl Dispatcher {
         Ok(self.views[0].clone())
     }
 
-    /// Carries out commands, each of which counts as a row. Returns whether there are no more.
+    /// Executes commands, each of which counts as a row. Returns whether the queue is empty.
     fn run_commands(&mut self, hub: &WatchHub, revision: u64, limit: Work) -> bool {
         for _ in 0..limit.rows {
             let Some(command) = lock(&hub.state).commands.pop_front() else { return true };

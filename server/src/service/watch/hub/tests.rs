@@ -1,4 +1,4 @@
-//! The steps of the hub, one by one.
+//! Tests that drive the hub one step at a time.
 
 use std::pin::pin;
 
@@ -39,7 +39,7 @@ impl Fixture {
         self.dispatcher.matcher.add(Arc::new(subscription), from..=u64::MAX);
     }
 
-    /// Puts so many keys in one revision.
+    /// Puts `keys` keys in one revision.
     async fn put(&self, prefix: &str, keys: usize) {
         let put =
             |number| Request::Put(PutRequest { key: format!("{prefix}{number}").into(), ..PutRequest::default() });
