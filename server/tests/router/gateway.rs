@@ -156,6 +156,36 @@ async fn quota_and_txn_limits_apply_to_every_api() {
     assert_eq!(gateway.send("GET", "/health", "").await.status(), 200);
 }
 
+/// The log encodes these puts differently, but each API must report the quota in one way.
+#[tokio::test]
+async fn full_quota_rejects_every_kind_of_put_and_allows_a_delete() {
+    const FULL: &str = "etcdserver: mvcc: database space exceeded";
+    let node = Node::start(NodeConfig::in_memory("n1"), Kv).await.expect("it starts");
+    node.ready().await.expect("it leads");
+    let server = crate::Server { app: quorate_server::app(node.clone(), Limits::default()), node };
+    let gateway = Gateway(server.app.clone());
+    server.put("/cluster/limits", r#"{"quota_bytes": 10}"#).await.ok();
+    let revision = server.put("/kv/q", "1").await.ok().json()["revision"].as_u64().expect("a revision");
+
+    let mut problems = Vec::new();
+    for (content_type, value) in [("application/json", "2"), ("application/octet-stream", "not JSON")] {
+        let response = server.send_with("PUT", "/kv/q", &[("content-type", content_type)], value).await;
+        assert_eq!(response.header("retry-after"), Some("1"));
+        problems.push(response.not_applied(507, "disk-full"));
+    }
+    assert_eq!(problems[0], problems[1]);
+    assert!(problems[0]["detail"].to_string().contains("the store has reached its quota"), "{}", problems[0]);
+    for prev_kv in [false, true] {
+        let put = json!({ "key": NAME, "value": "Mg==", "prev_kv": prev_kv });
+        let mut response = gateway.send("POST", "/v3/kv/put", put).await;
+        assert_eq!(response.status(), 429);
+        assert_eq!(next(&mut response).await, json!({ "error": FULL, "code": 8, "message": FULL }));
+    }
+
+    assert_eq!(server.get("/kv/q").await.ok().text(), "1");
+    assert_eq!(server.delete("/kv/q").await.ok().json(), json!({ "revision": revision + 1, "deleted": true }));
+}
+
 #[tokio::test]
 async fn probes_support_verbose_exclude_and_named_checks() {
     let gateway = Gateway::start().await;

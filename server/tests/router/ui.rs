@@ -14,6 +14,9 @@ async fn every_ui_file_is_served_with_a_content_security_policy() {
     for entry in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/api/ui")).expect("the folder is there") {
         let path = entry.expect("it can be read").path();
         let name = path.file_name().and_then(|name| name.to_str()).expect("a name");
+        if name == "mod.rs" {
+            continue;
+        }
         let response =
             server.get(&if name == "index.html" { "/ui".to_owned() } else { format!("/ui/{name}") }).await.ok();
         assert_eq!(response.text(), std::fs::read_to_string(&path).expect("it is text"), "{name}");
