@@ -7,6 +7,11 @@ pub mod telemetry {
     pub use crate::logging::*;
 }
 
+/// Re-exported by [`crate::dialect`].
+pub(crate) mod dialect {
+    pub type Settings = crate::config::FlagNames;
+}
+
 /// Re-exported by [`crate::problem`].
 pub(crate) mod problem {
     use crate::problem::{Problem, ProblemType};

@@ -12,32 +12,22 @@ use super::messages::{
     RoleGrantPermissionRequest, RoleName, RoleNames, RoleRevokePermissionRequest, UserAddRequest,
     UserChangePasswordRequest, UserGrantRoleRequest, UserNames, UserRevokeRoleRequest,
 };
-use super::routes::GrpcRoutes;
-use crate::service::{Authz, Error, NewPassword, RootCheck, Store};
-
-const ADMIN: Authz = Authz::Root(RootCheck::Service);
+use super::routes::{ADMIN, GrpcRoutes};
+use crate::service::{Authz, Error, NewPassword, Store};
 
 pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
     let routes = routes
         .service("etcdserverpb.Auth")
         .unary("AuthStatus", &["auth/status"], Authz::Public, |store, Empty {}| async move {
-            let (header, login) = store.auth_status().await?;
+            let (header, status) = store.auth_status().await?;
             // etcd counts from 1.
-            Ok(AuthStatusResponse {
-                header: Some(header),
-                enabled: login.is_required,
-                auth_revision: login.revision + 1,
-            })
+            let auth_revision = status.revision + 1;
+            Ok(AuthStatusResponse { header: Some(header), enabled: status.is_required, auth_revision })
         })
-        .unary(
-            "Authenticate",
-            &["auth/authenticate"],
-            Authz::Public,
-            |store, NameAndPassword { name, password }| async move {
-                let token = store.login(&name, &password).await?;
-                Ok(AuthenticateResponse { header: Some(store.current_header().await?), token })
-            },
-        )
+        .unary("Authenticate", &["auth/authenticate"], Authz::Public, |store, request: NameAndPassword| async move {
+            let token = store.login(&request.name, &request.password).await?;
+            Ok(AuthenticateResponse { header: Some(store.current_header().await?), token })
+        })
         .unary("AuthEnable", &["auth/enable"], ADMIN, |store, Empty {}| async move {
             Ok(header_only(store.set_auth_enabled(true).await?.0))
         })
@@ -49,19 +39,16 @@ pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
 
 fn add_users<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
     routes
-        .unary(
-            "UserAdd",
-            &["auth/user/add"],
-            ADMIN,
-            |store, UserAddRequest { name, password, options, hashed }| async move {
-                let has_none = options.is_some_and(|options| options.no_password);
-                store
-                    .add_user(name, if has_none { NewPassword::None } else { new_password(password, &hashed) })
-                    .await
-                    .map(header_only)
-            },
-        )
-        .unary("UserChangePassword", &["auth/user/changepw"], ADMIN, change_password)
+        .unary("UserAdd", &["auth/user/add"], ADMIN, |store, request: UserAddRequest| async move {
+            let UserAddRequest { name, password, options, hashed } = request;
+            let has_none = options.is_some_and(|options| options.no_password);
+            let password = if has_none { NewPassword::None } else { new_password(password, &hashed) };
+            store.add_user(name, password).await.map(header_only)
+        })
+        .unary("UserChangePassword", &["auth/user/changepw"], ADMIN, |store, request| async move {
+            let UserChangePasswordRequest { name, password, hashed } = request;
+            store.set_password(name, new_password(password, &hashed)).await.map(header_only)
+        })
         .unary("UserGet", &["auth/user/get"], Authz::Permission, |store, Name { name }| async move {
             store.user(&name).await.map(|(header, user)| RoleNames { header: Some(header), roles: user.roles })
         })
@@ -93,26 +80,14 @@ fn add_roles<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
         .unary("RoleDelete", &["auth/role/delete"], ADMIN, |store, RoleName { role }| {
             edit(store, AuthCommand::DeleteRole(role))
         })
-        .unary(
-            "RoleGrantPermission",
-            &["auth/role/grant"],
-            ADMIN,
-            |store, RoleGrantPermissionRequest { name, perm }| {
-                edit(store, AuthCommand::GrantPermission(RolePermission { role: name, permission: perm }))
-            },
-        )
+        .unary("RoleGrantPermission", &["auth/role/grant"], ADMIN, |store, request: RoleGrantPermissionRequest| {
+            edit(store, AuthCommand::GrantPermission(RolePermission { role: request.name, permission: request.perm }))
+        })
         .unary("RoleRevokePermission", &["auth/role/revoke"], ADMIN, |store, request| {
             let RoleRevokePermissionRequest { role, key, range_end } = request;
             let permission = Some(Permission { key, range_end, ..Permission::default() });
             edit(store, AuthCommand::RevokePermission(RolePermission { role, permission }))
         })
-}
-
-async fn change_password<P: Platform>(
-    store: Store<P>,
-    request: UserChangePasswordRequest,
-) -> Result<HeaderOnly, Error> {
-    store.set_password(request.name, new_password(request.password, &request.hashed)).await.map(header_only)
 }
 
 async fn edit<P: Platform>(store: Store<P>, edit: AuthCommand) -> Result<HeaderOnly, Error> {

@@ -26,25 +26,15 @@ pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
             Ok(HeaderOnly { header: deleted.header })
         })
         .service("v3electionpb.Election")
-        .unary(
-            "Campaign",
-            &["election/campaign"],
-            Authz::Permission,
-            |store, CampaignRequest { name, lease, value }| async move {
-                let (header, lock_key) =
-                    store.campaign(name, lease, value).await?.ok_or(ServiceError::ElectionNotLeader)?;
-                let LockKey { name, key, revision: rev, lease } = lock_key;
-                Ok(CampaignResponse { header: Some(header), leader: Some(LeaderKey { name, key, rev, lease }) })
-            },
-        )
-        .unary(
-            "Proclaim",
-            &["election/proclaim"],
-            Authz::Permission,
-            |store, ProclaimRequest { leader, value }| async move {
-                Ok(HeaderOnly { header: Some(store.proclaim(&leader_key(leader)?, value).await?) })
-            },
-        )
+        .unary("Campaign", &["election/campaign"], Authz::Permission, |store, request| async move {
+            let CampaignRequest { name, lease, value } = request;
+            let (header, key) = store.campaign(name, lease, value).await?.ok_or(ServiceError::ElectionNotLeader)?;
+            let LockKey { name, key, revision: rev, lease } = key;
+            Ok(CampaignResponse { header: Some(header), leader: Some(LeaderKey { name, key, rev, lease }) })
+        })
+        .unary("Proclaim", &["election/proclaim"], Authz::Permission, |store, request: ProclaimRequest| async move {
+            Ok(HeaderOnly { header: Some(store.proclaim(&leader_key(request.leader)?, request.value).await?) })
+        })
         .unary("Resign", &["election/resign"], Authz::Permission, |store, ResignRequest { leader }| async move {
             Ok(HeaderOnly { header: Some(store.resign(&leader_key(leader)?).await?) })
         })

@@ -27,10 +27,8 @@ pub(super) async fn unknown() -> Response {
 
 async fn handle(method: &GrpcMethod, request: Request) -> Result<Response, Status> {
     let (head, body) = request.into_parts();
-    let head = CallHead::of(
-        &head,
-        if matches!(method.handler, MethodHandler::Unary(_)) { WireFormat::Json } else { WireFormat::JsonLine },
-    );
+    let is_unary = matches!(method.handler, MethodHandler::Unary(_));
+    let head = CallHead::of(&head, if is_unary { WireFormat::Json } else { WireFormat::JsonLine });
     // base64 makes four bytes of three.
     let bytes_max = method.bytes_max.saturating_add(method.bytes_max / 3);
     // Room for a body is reserved by what it announces.
@@ -53,9 +51,8 @@ async fn handle(method: &GrpcMethod, request: Request) -> Result<Response, Statu
         }
         MethodHandler::Streaming(call) => {
             let (sender, receiver) = oneshot::channel::<MessageStream<EncodedRequest>>();
-            let responses =
-                call(head, stream::once(receiver).filter_map(|receiver| ready(receiver.ok())).flatten().boxed())
-                    .await?;
+            let deferred = stream::once(receiver).filter_map(|receiver| ready(receiver.ok())).flatten();
+            let responses = call(head, deferred.boxed()).await?;
             // If the first request cannot be read, the status of the answer says so.
             let first = requests.first().await?;
             let others = stream::try_unfold(requests, |mut requests| async move {

@@ -8,9 +8,9 @@ use tonic::Status;
 
 use super::messages::{CompactionRequest, HeaderOnly, RangeStreamResponse};
 use super::method::{UnaryResponse, WireFormat};
-use super::routes::{GrpcRoutes, IntoUnary};
+use super::routes::{ADMIN, GrpcRoutes, IntoUnary};
 use crate::service::memory::Reserved;
-use crate::service::{Authz, Error, Executed, Idempotency, RangeOutput, RootCheck};
+use crate::service::{Authz, Error, Executed, Idempotency, RangeOutput};
 
 impl IntoUnary for RangeOutput {
     async fn respond<P: Platform>(self, format: WireFormat) -> Result<UnaryResponse, Status> {
@@ -55,16 +55,11 @@ pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
             store.delete_range(request, Idempotency::NONE).await
         })
         .unary("Txn", &["kv/txn"], Authz::Permission, |store, request| async move { store.txn_reserved(request).await })
-        .unary(
-            "Compact",
-            &["kv/compaction"],
-            Authz::Root(RootCheck::Service),
-            |store, CompactionRequest { revision, physical }| async move {
-                let header = Some(store.compact(revision).await?);
-                if physical {
-                    store.wait_until_compacted().await;
-                }
-                Ok(HeaderOnly { header })
-            },
-        )
+        .unary("Compact", &["kv/compaction"], ADMIN, |store, CompactionRequest { revision, physical }| async move {
+            let header = Some(store.compact(revision).await?);
+            if physical {
+                store.wait_until_compacted().await;
+            }
+            Ok(HeaderOnly { header })
+        })
 }

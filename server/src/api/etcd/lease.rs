@@ -24,14 +24,10 @@ pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
             let (revision, id, ttl) = store.grant(id, ttl, Idempotency::NONE).await?;
             Ok(LeaseGrantResponse { header: Some(store.header(revision)), id, ttl, error: String::new() })
         })
-        .unary(
-            "LeaseRevoke",
-            &["lease/revoke", "kv/lease/revoke"],
-            Authz::Permission,
-            |store, LeaseId { id }| async move {
-                Ok(HeaderOnly { header: Some(store.header(store.revoke(id, Idempotency::NONE).await?)) })
-            },
-        )
+        .unary("LeaseRevoke", &["lease/revoke", "kv/lease/revoke"], Authz::Permission, |store, request| async move {
+            let LeaseId { id } = request;
+            Ok(HeaderOnly { header: Some(store.header(store.revoke(id, Idempotency::NONE).await?)) })
+        })
         .unary("LeaseLeases", &["lease/leases", "kv/lease/leases"], Authz::Permission, |store, Empty {}| async move {
             let listed = |(header, ids): (_, Vec<_>)| LeaseLeasesResponse {
                 header: Some(header),
@@ -73,10 +69,8 @@ fn keep_alive<P: Platform>(
             Err(Error::Permission(_)) if ids.len() > 1 => {
                 let mut singly = join_all(ids.into_iter().map(|id| renew(&store, vec![id]))).await;
                 singly.sort_by_key(Result::is_err);
-                singly
-                    .into_iter()
-                    .map(|one| one?.pop().ok_or_else(|| Status::internal("etcdserver: no response to a renewal")))
-                    .collect()
+                let missing = || Status::internal("etcdserver: no response to a renewal");
+                singly.into_iter().map(|one| one?.pop().ok_or_else(missing)).collect()
             }
             renewed => Vec::from_iter(renewed?.into_iter().map(Ok)),
         };

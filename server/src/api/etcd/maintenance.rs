@@ -7,7 +7,7 @@ use quorate_kv::Alarm;
 use super::messages::{
     AlarmRequest, AlarmResponse, Empty, HashRequest, HashResponse, MoveLeaderRequest, StatusResponse,
 };
-use super::routes::GrpcRoutes;
+use super::routes::{ADMIN, GrpcRoutes};
 use super::{STORAGE_VERSION, snapshot};
 use crate::config::ETCD_VERSION;
 use crate::service::{Authz, Error, MemberTable, RootCheck, Store};
@@ -20,17 +20,15 @@ pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
         .service("etcdserverpb.Maintenance")
         .unary("Status", &["maintenance/status"], Authz::User, status)
         .unary("Alarm", &["maintenance/alarm"], Authz::User, alarm)
-        .unary("HashKV", &["maintenance/hashkv"], Authz::Root(RootCheck::Service), hash)
-        .unary("Hash", &["maintenance/hash"], Authz::Root(RootCheck::Service), |store, Empty {}| async move {
+        .unary("HashKV", &["maintenance/hashkv"], ADMIN, hash)
+        .unary("Hash", &["maintenance/hash"], ADMIN, |store, Empty {}| async move {
             Ok(HashResponse { compact_revision: 0, hash_revision: 0, ..hash(store, HashRequest::default()).await? })
         })
-        .server_streaming("Snapshot", &["maintenance/snapshot"], Authz::Root(RootCheck::Service), snapshot::send)
-        .unary(
-            "MoveLeader",
-            &["maintenance/transfer-leadership"],
-            Authz::Root(RootCheck::Service),
-            |store, MoveLeaderRequest { target }| async move { store.move_leader(target).await.map(|()| Empty {}) },
-        )
+        .server_streaming("Snapshot", &["maintenance/snapshot"], ADMIN, snapshot::send)
+        .unary("MoveLeader", &["maintenance/transfer-leadership"], ADMIN, |store, request| async move {
+            let MoveLeaderRequest { target } = request;
+            store.move_leader(target).await.map(|()| Empty {})
+        })
         .unary("Defragment", &["maintenance/defragment"], Authz::Root(RootCheck::Node), |store, Empty {}| async move {
             store.defragment().await.map(|()| Empty {})
         })
@@ -70,11 +68,10 @@ async fn alarm<P: Platform>(store: Store<P>, request: AlarmRequest) -> Result<Al
     let alarms = match action {
         ACTIVATE => Vec::from_iter(audit("alarm raise").finish_with(store.raise_alarm(alarm)).await?),
         DEACTIVATE => Vec::from_iter(audit("alarm disarm").finish_with(store.disarm_alarm(alarm)).await?),
-        _ => store
-            .alarms(&store.freshest_view().await?)?
-            .into_iter()
-            .filter(|alarm| kind == 0 || alarm.kind == kind)
-            .collect(),
+        _ => {
+            let all = store.alarms(&store.freshest_view().await?)?;
+            all.into_iter().filter(|alarm| kind == 0 || alarm.kind == kind).collect()
+        }
     };
     let is_write = matches!(action, ACTIVATE | DEACTIVATE);
     let header = store.current_header().await.map_err(|error| if is_write { error.after_write() } else { error })?;
@@ -83,10 +80,6 @@ async fn alarm<P: Platform>(store: Store<P>, request: AlarmRequest) -> Result<Al
 
 async fn hash<P: Platform>(store: Store<P>, HashRequest { revision }: HashRequest) -> Result<HashResponse, Error> {
     let (header, hash, compact_revision) = store.hash(revision).await?;
-    Ok(HashResponse {
-        header: Some(header),
-        hash,
-        compact_revision,
-        hash_revision: if revision > 0 { revision } else { header.revision },
-    })
+    let hash_revision = if revision > 0 { revision } else { header.revision };
+    Ok(HashResponse { header: Some(header), hash, compact_revision, hash_revision })
 }

@@ -7,7 +7,9 @@ use quorate_kv::{Alarm, json_message};
 
 /// Defines messages for protobuf and for JSON. After the name of a field may stand its name in JSON, and the names of an enum's values.
 macro_rules! messages {
-    ($($message:ident { $(#[$($prost:tt)*] $field:ident $($name:literal)? $([$($value:literal),*])?: $type:ident$(<$inner:ident>)?,)* })*) => {$(
+    ($($message:ident {$(
+        #[$($prost:tt)*] $field:ident $($name:literal)? $([$($value:literal),*])?: $type:ident$(<$inner:ident>)?,
+    )*})*) => {$(
         #[derive(Clone, PartialEq, prost::Message)]
         pub(crate) struct $message {
             $(#[$($prost)*] pub(crate) $field: $type$(<$inner>)?,)*
@@ -285,13 +287,13 @@ messages! {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct WatchRequest {
+pub(crate) struct WatchRequest {
     #[prost(oneof = "WatchKind", tags = "1, 2, 3")]
-    pub(super) kind: Option<WatchKind>,
+    pub(crate) kind: Option<WatchKind>,
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]
-pub(super) enum WatchKind {
+pub(crate) enum WatchKind {
     #[prost(message, tag = "1")]
     Create(WatchCreate),
     #[prost(message, tag = "2")]
@@ -301,5 +303,8 @@ pub(super) enum WatchKind {
 }
 
 json_message! {
-    WatchRequest { kind { WatchKind::Create: "create_request", WatchKind::Cancel: "cancel_request", WatchKind::Progress: "progress_request" } }
+    WatchRequest { kind {
+        WatchKind::Create: "create_request", WatchKind::Cancel: "cancel_request",
+        WatchKind::Progress: "progress_request"
+    } }
 }

@@ -68,13 +68,12 @@ impl WireFormat {
         self,
         response: Reserved<impl Message + Json + 'static>,
     ) -> Result<EncodedResponse, Status> {
-        let payload = EncodedResponse::encode::<P, _>(response, Message::encoded_len, move |response, out| {
-            self.append(response, out)
-        })
-        .await?;
-        match self == Self::Protobuf && u32::try_from(payload.bytes.len()).is_err() {
-            true => Err(too_large()),
-            false => Ok(payload),
+        let append = move |response: &_, out| self.append(response, out);
+        let payload = EncodedResponse::encode::<P, _>(response, Message::encoded_len, append).await?;
+        if self == Self::Protobuf && u32::try_from(payload.bytes.len()).is_err() {
+            Err(too_large())
+        } else {
+            Ok(payload)
         }
     }
 

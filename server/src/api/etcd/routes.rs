@@ -1,6 +1,5 @@
 //! Makes routes of the functions that answer: one for gRPC, and those of the gateway.
 
-use std::future::Future;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,8 +20,10 @@ use super::method::{
 use super::status::{no_leader, panicked};
 use super::{gateway, protobuf};
 use crate::service::memory::Reserved;
-use crate::service::{Authz, Error, RequestPhase, Store};
+use crate::service::{Authz, Error, RequestPhase, RootCheck, Store};
 
+/// Requires the role root, which the service checks in the state that it reads or changes.
+pub(super) const ADMIN: Authz = Authz::Root(RootCheck::Service);
 /// So much longer than the longest write a request may be: as etcd has it.
 const OVERHEAD_BYTES: usize = 512 << 10;
 /// The longest request of those who need not log in.
@@ -91,30 +92,28 @@ impl<P: Platform> GrpcRoutes<P> {
     }
 
     /// A method with one request and one answer.
-    pub(super) fn unary<Q: ApiMessage, A: IntoReserved, F>(
+    pub(super) fn unary<Q: ApiMessage, A: IntoReserved, F: Future<Output = Result<A, Error>> + Send + 'static>(
         self,
         name: &str,
         paths: &[&str],
         authz: Authz,
-        response: fn(Store<P>, Q) -> F,
-    ) -> Self
-    where
-        F: Future<Output = Result<A, Error>> + Send + 'static,
-    {
-        self.unary_by_format(name, paths, authz, move |store, request, _| response(store, request))
+        handler: fn(Store<P>, Q) -> F,
+    ) -> Self {
+        self.unary_by_format(name, paths, authz, move |store, request, _| handler(store, request))
     }
 
     /// The same for a method that has to know how its response is encoded.
-    pub(super) fn unary_by_format<Q: ApiMessage, A: IntoUnary, F>(
+    pub(super) fn unary_by_format<
+        Q: ApiMessage,
+        A: IntoUnary,
+        F: Future<Output = Result<A, Error>> + Send + 'static,
+    >(
         self,
         name: &str,
         paths: &[&str],
         authz: Authz,
-        response: impl Fn(Store<P>, Q, WireFormat) -> F + Copy + Send + Sync + 'static,
-    ) -> Self
-    where
-        F: Future<Output = Result<A, Error>> + Send + 'static,
-    {
+        handler: impl Fn(Store<P>, Q, WireFormat) -> F + Copy + Send + Sync + 'static,
+    ) -> Self {
         let (interceptor, is_txn) = (self.interceptor(name, authz), name == "Txn");
         let call = move |head: CallHead, request: RequestFuture| {
             let (interceptor, metadata, format) = (interceptor.clone(), head.metadata, head.format);
@@ -127,7 +126,7 @@ impl<P: Platform> GrpcRoutes<P> {
                 let (request, _memory) = (request?, memory.filter(|_| is_txn));
                 let entry =
                     interceptor.is_audited().then(|| store.start_audit(&interceptor.name, &json::text(&request)));
-                let responded = response(store, request, format).await;
+                let responded = handler(store, request, format).await;
                 if let Some(entry) = entry {
                     entry.finish(responded.as_ref().err().map(ToString::to_string));
                 }
@@ -139,34 +138,32 @@ impl<P: Platform> GrpcRoutes<P> {
     }
 
     /// A method with one request and a stream of answers.
-    pub(super) fn server_streaming<Q: ApiMessage, A: IntoReserved, S>(
+    pub(super) fn server_streaming<
+        Q: ApiMessage,
+        A: IntoReserved,
+        S: Stream<Item = Result<A, Status>> + Send + 'static,
+    >(
         self,
         name: &str,
         paths: &[&str],
         authz: Authz,
-        response: fn(Store<P>, Q) -> S,
-    ) -> Self
-    where
-        S: Stream<Item = Result<A, Status>> + Send + 'static,
-    {
+        handler: fn(Store<P>, Q) -> S,
+    ) -> Self {
         self.streaming(name, paths, authz, move |store, _, mut requests: MessageStream<Q>| {
             let responses =
-                async move { Ok::<_, Status>(response(store, requests.try_next().await?.unwrap_or_default())) };
+                async move { Ok::<_, Status>(handler(store, requests.try_next().await?.unwrap_or_default())) };
             stream::once(responses).try_flatten()
         })
     }
 
     /// A method with a stream of requests and a stream of answers.
-    pub(super) fn streaming<Q: ApiMessage, A: IntoReserved, S>(
+    pub(super) fn streaming<Q: ApiMessage, A: IntoReserved, S: Stream<Item = Result<A, Status>> + Send + 'static>(
         self,
         name: &str,
         paths: &[&str],
         authz: Authz,
-        response: impl Fn(Store<P>, CallMetadata, MessageStream<Q>) -> S + Copy + Send + Sync + 'static,
-    ) -> Self
-    where
-        S: Stream<Item = Result<A, Status>> + Send + 'static,
-    {
+        handler: impl Fn(Store<P>, CallMetadata, MessageStream<Q>) -> S + Copy + Send + Sync + 'static,
+    ) -> Self {
         let interceptor = self.interceptor(name, authz);
         let call = move |head: CallHead, requests: MessageStream<EncodedRequest>| {
             let (interceptor, requests) =
@@ -176,8 +173,8 @@ impl<P: Platform> GrpcRoutes<P> {
                 if interceptor.is_audited() {
                     store.start_audit(&interceptor.name, "").finish(None);
                 }
-                let encode = move |reply: A| async move { Ok(format.encode::<P>(reply.reserved()).await?.bytes) };
-                let responses = AssertUnwindSafe(response(store, metadata, requests).and_then(encode)).catch_unwind();
+                let encode = move |response: A| async move { Ok(format.encode::<P>(response.reserved()).await?.bytes) };
+                let responses = AssertUnwindSafe(handler(store, metadata, requests).and_then(encode)).catch_unwind();
                 Ok(responses.map(|response| response.unwrap_or_else(|_| Err(panicked()))).boxed())
             };
             responses.boxed()
@@ -191,28 +188,17 @@ impl<P: Platform> GrpcRoutes<P> {
 
     fn interceptor(&self, name: &str, authz: Authz) -> Arc<Interceptor<P>> {
         let name = format!("{}/{name}", self.service);
-        Arc::new(Interceptor {
-            store: self.store.clone(),
-            allows_learner: LEARNER_METHODS.contains(&&*name),
-            name,
-            authz,
-        })
+        let allows_learner = LEARNER_METHODS.contains(&&*name);
+        Arc::new(Interceptor { store: self.store.clone(), name, authz, allows_learner })
     }
 
-    fn add(self, name: &str, paths: &[&str], authz: Authz, calls: MethodHandler) -> Self {
+    fn add(self, name: &str, paths: &[&str], authz: Authz, handler: MethodHandler) -> Self {
         let bytes_max = match authz {
             Authz::Public => PUBLIC_BYTES_MAX,
             _ => self.store.options().request_bytes_max.saturating_add(OVERHEAD_BYTES),
         };
-        Self {
-            router: route(
-                self.router,
-                &format!("/{}/{name}", self.service),
-                paths,
-                GrpcMethod { handler: calls, bytes_max },
-            ),
-            ..self
-        }
+        let grpc_path = format!("/{}/{name}", self.service);
+        Self { router: route(self.router, &grpc_path, paths, GrpcMethod { handler, bytes_max }), ..self }
     }
 }
 

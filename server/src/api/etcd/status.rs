@@ -10,7 +10,7 @@ use crate::service::{Error, ServiceError};
 impl From<Error> for Status {
     fn from(error: Error) -> Self {
         let (code, text) = match &error {
-            Error::Kv(rejection) => (kv_code(*rejection), rejection.to_string()),
+            Error::Kv(why) => (kv_code(*why), why.to_string()),
             Error::Compacted { .. } => (kv_code(KvError::Compacted), error.to_string()),
             // The write may have been applied, so this must be a code that no client retries.
             Error::Idempotency(cause) => (Code::FailedPrecondition, cause.to_string()),
@@ -23,9 +23,7 @@ impl From<Error> for Status {
             Error::NotApplied(Reason::Timeout) | Error::Unknown(Reason::Timeout) => {
                 (Code::Unavailable, "request timed out".to_owned())
             }
-            Error::NotApplied(Reason::DiskFull(_)) => {
-                (Code::ResourceExhausted, "mvcc: database space exceeded".to_owned())
-            }
+            Error::NotApplied(Reason::DiskFull(_)) => (Code::ResourceExhausted, KvError::NoSpace.to_string()),
             Error::NotApplied(Reason::Overloaded) => (Code::ResourceExhausted, "too many requests".to_owned()),
             Error::NotApplied(Reason::TooLarge { .. }) => (Code::InvalidArgument, "request is too large".to_owned()),
             Error::NotApplied(Reason::Stopping) => (Code::Unavailable, "server stopped".to_owned()),
@@ -47,7 +45,8 @@ impl From<Error> for Status {
 /// A handler has panicked.
 pub(crate) fn panicked() -> Status {
     Status::internal(
-        "etcdserver: the request failed with an internal error, and a write may have been applied; the node's log has the cause",
+        "etcdserver: the request failed with an internal error, and a write may have been applied; \
+         the node's log has the cause",
     )
 }
 

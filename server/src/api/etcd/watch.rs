@@ -29,6 +29,8 @@ const PROGRESS_TICKS: u32 = 10;
 const FRAGMENT_BYTES: usize = 1536 << 10;
 /// The id in answers that are about no watcher, or about all of them.
 const NO_WATCHER: i64 = -1;
+const NOPUT: i32 = 0;
+const NODELETE: i32 = 1;
 
 pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
     routes.service("etcdserverpb.Watch").streaming("Watch", &["watch"], Authz::Permission, serve)
@@ -122,13 +124,8 @@ impl<P: Platform> WatchSession<P> {
         match self.watch.next().await? {
             Some(WatchUpdate::Events { id, header, events, is_fragment }) => {
                 self.idle_ticks.entry(id).and_modify(|ticks| *ticks = 0);
-                let response = events.map(|events| WatchResponse {
-                    header: Some(header),
-                    watch_id: id,
-                    events,
-                    fragment: is_fragment,
-                    ..WatchResponse::default()
-                });
+                let empty = WatchResponse { fragment: is_fragment, ..response(id, header) };
+                let response = events.map(|events| WatchResponse { events, ..empty });
                 match self.fragmented.contains(&id) {
                     true => fragments(response.value, FRAGMENT_BYTES).into_iter().for_each(|part| self.send(part)),
                     false => self.ready.push_back(response),
@@ -136,24 +133,12 @@ impl<P: Platform> WatchSession<P> {
             }
             Some(WatchUpdate::Compacted { id, oldest }) => {
                 self.forget(id);
-                self.send(WatchResponse {
-                    header: Some(ResponseHeader { revision: 0, ..self.watch.header() }),
-                    watch_id: id,
-                    canceled: true,
-                    compact_revision: oldest.cast_signed(),
-                    ..WatchResponse::default()
-                });
+                let header = ResponseHeader { revision: 0, ..self.watch.header() };
+                self.send(WatchResponse { compact_revision: oldest.cast_signed(), ..canceled(id, header) });
             }
             Some(WatchUpdate::Canceled { id, why }) => {
                 self.forget(id);
-                let (header, cancel_reason) = (Some(self.watch.header()), cancel_reason_of(why));
-                self.send(WatchResponse {
-                    header,
-                    watch_id: id,
-                    canceled: true,
-                    cancel_reason,
-                    ..WatchResponse::default()
-                });
+                self.send(WatchResponse { cancel_reason: cancel_reason_of(why), ..canceled(id, self.watch.header()) });
             }
             None => {}
         }
@@ -164,7 +149,7 @@ impl<P: Platform> WatchSession<P> {
     async fn send_progress(&mut self) -> Result<(), Status> {
         let progress = self.watch.progress().await?;
         if let WatchSync::All(header) = progress {
-            self.send(WatchResponse { header: Some(header), watch_id: NO_WATCHER, ..WatchResponse::default() });
+            self.send(response(NO_WATCHER, header));
         }
         self.wants_progress = progress == WatchSync::Behind;
         Ok(())
@@ -184,16 +169,10 @@ impl<P: Platform> WatchSession<P> {
         if let Some(why) = error {
             return self.reject(why).await;
         }
-        let watcher = WatchSpec {
-            range,
-            next: create.start_revision.unsigned_abs(),
-            filter: EventFilter {
-                puts: !create.filters.contains(&0),
-                deletes: !create.filters.contains(&1),
-                prev_kv: create.prev_kv,
-            },
-            takes_fragments: create.fragment,
-        };
+        let (puts, deletes) = (!create.filters.contains(&NOPUT), !create.filters.contains(&NODELETE));
+        let filter = EventFilter { puts, deletes, prev_kv: create.prev_kv };
+        let next = create.start_revision.unsigned_abs();
+        let watcher = WatchSpec { range, next, filter, takes_fragments: create.fragment };
         let (id, header) = match self.watch.add(Some(create.watch_id).filter(|id| *id != 0), watcher).await {
             Err(
                 why @ (Error::Permission(_)
@@ -208,21 +187,14 @@ impl<P: Platform> WatchSession<P> {
         if create.fragment {
             self.fragmented.insert(id);
         }
-        self.send(WatchResponse { header: Some(header), watch_id: id, created: true, ..WatchResponse::default() });
+        self.send(WatchResponse { created: true, ..response(id, header) });
         Ok(())
     }
 
     /// A watcher is not made. The stream goes on.
     async fn reject(&mut self, cancel_reason: String) -> Result<(), Status> {
-        let header = Some(self.watch.current_header().await?);
-        self.send(WatchResponse {
-            header,
-            watch_id: NO_WATCHER,
-            created: true,
-            canceled: true,
-            cancel_reason,
-            ..WatchResponse::default()
-        });
+        let header = self.watch.current_header().await?;
+        self.send(WatchResponse { created: true, cancel_reason, ..canceled(NO_WATCHER, header) });
         Ok(())
     }
 
@@ -235,8 +207,7 @@ impl<P: Platform> WatchSession<P> {
     fn cancel(&mut self, id: i64) {
         self.forget(id);
         if self.watch.remove(id) {
-            let header = Some(self.watch.header());
-            self.send(WatchResponse { header, watch_id: id, canceled: true, ..WatchResponse::default() });
+            self.send(canceled(id, self.watch.header()));
         }
     }
 
@@ -249,15 +220,21 @@ impl<P: Platform> WatchSession<P> {
         self.watch.reset_progress();
         let (WatchSync::All(header) | WatchSync::Started(header)) = self.watch.progress().await? else { return Ok(()) };
         for (id, ticks) in &mut self.idle_ticks {
-            if *ticks < PROGRESS_TICKS || !self.watch.has_started(*id) {
-                continue;
+            if *ticks >= PROGRESS_TICKS && self.watch.has_started(*id) {
+                *ticks = 0;
+                self.ready.push_back(response(*id, header).into());
             }
-            *ticks = 0;
-            let header = Some(header);
-            self.ready.push_back(WatchResponse { header, watch_id: *id, ..WatchResponse::default() }.into());
         }
         Ok(())
     }
+}
+
+fn response(watch_id: i64, header: ResponseHeader) -> WatchResponse {
+    WatchResponse { header: Some(header), watch_id, ..WatchResponse::default() }
+}
+
+fn canceled(watch_id: i64, header: ResponseHeader) -> WatchResponse {
+    WatchResponse { canceled: true, ..response(watch_id, header) }
 }
 
 /// As Go prints a status. Its client compares this text, and logs in again.

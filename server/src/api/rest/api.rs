@@ -1,41 +1,27 @@
-//! The state that every handler gets.
+//! The state that every REST handler receives, and the result that it returns.
 
-use std::ops::Deref;
-use std::sync::Arc;
-
-use quorate::Node;
+use axum::body::Body;
+use axum::response::Response;
 use quorate::inside::Platform;
 use quorate_kv::Limits;
+use serde::de::DeserializeOwned;
 
+use super::body::{parse_json, read_body};
+use crate::api::problem::Problem;
 use crate::service::Store;
 
-/// A node whose state machine is [`quorate_kv::Kv`], with the limits and state of its API.
+pub(crate) type RestResult<T = Response> = Result<T, Problem>;
+
 #[derive(Clone)]
 pub(crate) struct RestApi<P: Platform> {
-    shared: Arc<ApiState<P>>,
-    /// For the caller of the request.
-    pub(crate) store: Store<P>,
-}
-
-pub(crate) struct ApiState<P: Platform> {
-    pub(crate) node: Node<P>,
-    pub(crate) limits: Limits,
+    /// In a handler, the store acts on behalf of the authenticated caller.
+    pub(super) store: Store<P>,
+    pub(super) limits: Limits,
 }
 
 impl<P: Platform> RestApi<P> {
-    pub(crate) fn new(store: Store<P>, limits: Limits) -> Self {
-        Self { shared: Arc::new(ApiState { node: store.node().clone(), limits }), store }
-    }
-
-    pub(super) fn with_store(&self, store: Store<P>) -> Self {
-        Self { shared: self.shared.clone(), store }
-    }
-}
-
-impl<P: Platform> Deref for RestApi<P> {
-    type Target = ApiState<P>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.shared
+    /// Reads the JSON body of an administrative request. An error shows the `example`.
+    pub(super) async fn read_json<T: DeserializeOwned>(&self, body: Body, example: &str) -> RestResult<T> {
+        parse_json(&read_body(body, self.limits.value_bytes_max).await?, example)
     }
 }

@@ -11,13 +11,13 @@ use axum::response::{IntoResponse, Response};
 use futures_util::future::BoxFuture;
 use quorate::inside::Platform;
 
-use super::api::RestApi;
+use super::api::{RestApi, RestResult};
 use super::body::read_body;
 use crate::api::problem::Problem;
 use crate::service::origin::MetricsListener;
 use crate::service::{Authz, Credentials};
 
-type HandlerFuture = BoxFuture<'static, Response>;
+type BoxResponse = BoxFuture<'static, Response>;
 
 /// A handler with the right that it needs.
 #[derive(Clone)]
@@ -26,24 +26,20 @@ pub(super) struct AuthHandler<P: Platform>(Arc<AuthRoute<P>>);
 struct AuthRoute<P: Platform> {
     api: RestApi<P>,
     authz: Authz,
-    handler: Box<dyn Fn(Request, RestApi<P>) -> HandlerFuture + Send + Sync>,
+    handler: Box<dyn Fn(Request, RestApi<P>) -> BoxResponse + Send + Sync>,
 }
 
 impl<P: Platform> RestApi<P> {
-    pub(super) fn auth<T>(
-        &self,
-        authz: Authz,
-        handler: impl Handler<T, Self, Future = HandlerFuture>,
-    ) -> AuthHandler<P> {
-        let handler = Box::new(move |request, api| handler.clone().call(request, api));
+    pub(super) fn auth<T>(&self, authz: Authz, inner: impl Handler<T, Self, Future = BoxResponse>) -> AuthHandler<P> {
+        let handler = Box::new(move |request, api| inner.clone().call(request, api));
         AuthHandler(Arc::new(AuthRoute { api: self.clone(), authz, handler }))
     }
 }
 
 impl<P: Platform> Handler<(), ()> for AuthHandler<P> {
-    type Future = HandlerFuture;
+    type Future = BoxResponse;
 
-    fn call(self, request: Request, (): ()) -> HandlerFuture {
+    fn call(self, request: Request, (): ()) -> BoxResponse {
         let is_write = !matches!(*request.method(), Method::GET | Method::HEAD);
         let error = move |problem: Problem| if is_write { problem.for_write() } else { problem }.into_response();
         Box::pin(async move { self.0.handle(request, is_write).await.unwrap_or_else(error) })
@@ -51,7 +47,7 @@ impl<P: Platform> Handler<(), ()> for AuthHandler<P> {
 }
 
 impl<P: Platform> AuthRoute<P> {
-    async fn handle(&self, request: Request, is_write: bool) -> Result<Response, Problem> {
+    async fn handle(&self, request: Request, is_write: bool) -> RestResult {
         let is_monitored = self.authz == Authz::User && request.extensions().get::<MetricsListener>().is_some();
         let authz = if is_monitored { Authz::Public } else { self.authz };
         let (path, is_logged) = (request.uri().path(), matches!(authz, Authz::Root(_)) && self.api.store.is_audited());
@@ -59,15 +55,15 @@ impl<P: Platform> AuthRoute<P> {
         // The bodies under /auth have passwords. The service notes what they change.
         let is_audited = is_logged && (is_write || path == "/cluster/snapshot") && !path.starts_with("/auth");
         let (credentials, origin) = (Credentials::of(request.headers()), request.extensions().get().cloned());
-        let api =
-            self.api.with_store(self.api.store.authorize(authz, &name, credentials, origin.unwrap_or_default()).await?);
+        let store = self.api.store.authorize(authz, &name, credentials, origin.unwrap_or_default()).await?;
+        let api = RestApi { store, limits: self.api.limits };
         match is_audited {
             false => Ok((self.handler)(request, api).await),
             true => Box::pin(self.audited(&name, request, api)).await,
         }
     }
 
-    async fn audited(&self, name: &str, request: Request, api: RestApi<P>) -> Result<Response, Problem> {
+    async fn audited(&self, name: &str, request: Request, api: RestApi<P>) -> RestResult {
         let (head, body) = request.into_parts();
         let body = read_body(body, api.limits.value_bytes_max).await?;
         let entry = api.store.start_audit(name, &String::from_utf8_lossy(&body));

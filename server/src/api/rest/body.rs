@@ -9,12 +9,12 @@ use http_body_util::BodyExt;
 use quorate_kv::Document;
 use serde::Deserialize;
 
-use crate::api::problem::{BodyReadError, Outcome, Problem};
+use crate::api::problem::{BodyReadError, Problem};
 
 /// Reads the whole body of a request that changes something. A body whose `Content-Length` is too large is refused before any
 /// of it is read (and before `100 Continue` is sent).
 pub(crate) async fn read_body(body: Body, bytes_max: usize) -> Result<Bytes, Problem> {
-    collect(body, bytes_max).await.map_err(|problem| problem.with_outcome(Outcome::NotApplied))
+    collect(body, bytes_max).await.map_err(Problem::for_write)
 }
 
 /// Whether the body is any bytes, and not JSON.
@@ -29,14 +29,13 @@ pub(crate) fn check_whole(headers: &HeaderMap) -> Result<(), Problem> {
         let coding = String::from_utf8_lossy(coding.as_bytes()).to_ascii_lowercase();
         ["gzip", "deflate", "br", "zstd", "compress"].iter().any(|name| coding.contains(name))
     });
-    let detail = match () {
-        () if headers.contains_key(header::CONTENT_RANGE) => {
-            "a value is written whole; send all of it, without Content-Range"
-        }
-        () if is_compressed => "a body cannot be compressed; send it as it is, without Content-Encoding",
-        () => return Ok(()),
-    };
-    Err(Problem::invalid(detail))
+    if headers.contains_key(header::CONTENT_RANGE) {
+        Err(Problem::invalid("a value is written whole; send all of it, without Content-Range"))
+    } else if is_compressed {
+        Err(Problem::invalid("a body cannot be compressed; send it as it is, without Content-Encoding"))
+    } else {
+        Ok(())
+    }
 }
 
 /// A body as a JSON object. An error shows the `example`.

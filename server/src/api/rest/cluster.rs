@@ -5,20 +5,20 @@ use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::Uri;
 use axum::response::Response;
-use quorate::MissingPeer;
 use quorate::inside::Platform;
-use quorate::{MemberError, NewMember};
+use quorate::{MemberError, MissingPeer, NewMember};
 use quorate_core::NodeId;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::api::RestApi;
-use super::body::{parse_json, read_body};
+use super::api::{RestApi, RestResult};
 use super::query::QueryParams;
 use super::response::json;
-use crate::api::problem::{Outcome, Problem};
+use crate::api::problem::Problem;
 use crate::config::{NAME_RULE, is_name};
 use crate::util::address::Address;
+
+/// The `{name}` of a route: the name or the id of a member.
+type NamePath = Result<Path<String>, PathRejection>;
 
 /// The response of `GET /cluster/nodes`. Ids are 16 hexadecimal digits.
 #[derive(Deserialize, Serialize)]
@@ -69,7 +69,7 @@ pub(crate) struct NodeJson {
 }
 
 pub(crate) async fn nodes<P: Platform>(State(api): State<RestApi<P>>) -> Response {
-    let mut cluster = api.node.cluster();
+    let mut cluster = api.store.node().cluster();
     let nodes = cluster.nodes.into_iter().map(|node| NodeJson {
         why: cluster.unreachable.remove(&node.id),
         id: node.id.to_string(),
@@ -108,7 +108,6 @@ struct MemberAddBody {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct TransferBody {
-    #[serde(default)]
     to: Option<String>,
 }
 
@@ -121,51 +120,40 @@ pub(crate) struct ChangedMember {
     pub(crate) name: Option<String>,
 }
 
-fn changed(done: Result<NodeId, MemberError>) -> Result<Response, Problem> {
+fn changed(done: Result<NodeId, MemberError>) -> RestResult {
     Ok(json(&ChangedMember { id: done?.to_string(), name: None }))
 }
 
-pub(crate) async fn add<P: Platform>(State(api): State<RestApi<P>>, body: Body) -> Result<Response, Problem> {
+pub(crate) async fn add<P: Platform>(State(api): State<RestApi<P>>, body: Body) -> RestResult {
     let example = r#"{"name": "n4", "peer_addrs": ["10.0.0.4:2380"]}, and "learner": true if it shall never vote"#;
-    let add: MemberAddBody = parse(body, api.limits.value_bytes_max, example).await?;
+    let add: MemberAddBody = api.read_json(body, example).await?;
     if !is_name(&add.name) || add.peer_addrs.is_empty() {
         return Err(invalid(format!("{NAME_RULE}, and at least one address is needed; the body must be {example}")));
     }
     let address = |text: &String| {
         let address: Address = text.parse().map_err(|error| invalid(format!("{text:?}: {error}")))?;
-        match address.is_dialable() {
-            true => Ok(address.to_string()),
-            false => Err(invalid(format!(
-                "{text:?}: peers cannot dial this address; write the host and port of the node's --peer-url"
-            ))),
-        }
+        let hint = "peers cannot dial this address; write the host and port of the node's --peer-url";
+        if address.is_dialable() { Ok(address.to_string()) } else { Err(invalid(format!("{text:?}: {hint}"))) }
     };
     let peer_addrs = add.peer_addrs.iter().map(address).collect::<Result<_, _>>()?;
-    changed(api.node.add_member(NewMember { name: add.name, peer_addrs, learner: add.learner }).await)
+    changed(api.store.node().add_member(NewMember { name: add.name, peer_addrs, learner: add.learner }).await)
 }
 
-pub(crate) async fn remove<P: Platform>(
-    State(api): State<RestApi<P>>,
-    who: Result<Path<String>, PathRejection>,
-    uri: Uri,
-) -> Result<Response, Problem> {
+pub(crate) async fn remove<P: Platform>(State(api): State<RestApi<P>>, who: NamePath, uri: Uri) -> RestResult {
     let force = QueryParams::parse(&uri, &["force"]).and_then(|query| query.flag("force"));
-    let force = force.map_err(|problem| problem.with_outcome(Outcome::NotApplied))?;
-    changed(api.node.remove_member(&name(who)?, force).await)
+    let force = force.map_err(Problem::for_write)?;
+    changed(api.store.node().remove_member(&name(who)?, force).await)
 }
 
-pub(crate) async fn promote<P: Platform>(
-    State(api): State<RestApi<P>>,
-    who: Result<Path<String>, PathRejection>,
-) -> Result<Response, Problem> {
-    changed(api.node.promote_member(&name(who)?).await)
+pub(crate) async fn promote<P: Platform>(State(api): State<RestApi<P>>, who: NamePath) -> RestResult {
+    changed(api.store.node().promote_member(&name(who)?).await)
 }
 
-pub(crate) async fn transfer<P: Platform>(State(api): State<RestApi<P>>, body: Body) -> Result<Response, Problem> {
+pub(crate) async fn transfer<P: Platform>(State(api): State<RestApi<P>>, body: Body) -> RestResult {
     let example = r#"{"to": "n2"}, or {} for the voter that has most of the log"#;
-    let TransferBody { to } = parse(body, api.limits.value_bytes_max, example).await?;
-    let id = api.node.transfer_leadership(to.as_deref()).await.map_err(|error| {
-        let is_single_voter = api.node.cluster().nodes.iter().filter(|node| node.voter).count() == 1;
+    let TransferBody { to } = api.read_json(body, example).await?;
+    let id = api.store.node().transfer_leadership(to.as_deref()).await.map_err(|error| {
+        let is_single_voter = api.store.node().cluster().nodes.iter().filter(|node| node.voter).count() == 1;
         match error {
             // Trying again would not help.
             MemberError::Unreachable(_) if is_single_voter && to.is_none() => {
@@ -174,19 +162,14 @@ pub(crate) async fn transfer<P: Platform>(State(api): State<RestApi<P>>, body: B
             other => other,
         }
     })?;
-    let leader = api.node.cluster().nodes.into_iter().find(|node| node.id == id);
+    let leader = api.store.node().cluster().nodes.into_iter().find(|node| node.id == id);
     Ok(json(&ChangedMember { id: id.to_string(), name: leader.map(|node| node.member.name) }))
 }
 
 fn invalid(detail: String) -> Problem {
-    Problem::invalid(detail).with_outcome(Outcome::NotApplied)
+    Problem::invalid(detail).for_write()
 }
 
-fn name(who: Result<Path<String>, PathRejection>) -> Result<String, Problem> {
+fn name(who: NamePath) -> RestResult<String> {
     who.map(|Path(name)| name).map_err(|error| invalid(error.body_text()))
-}
-
-/// The JSON body of a request that changes the cluster.
-pub(super) async fn parse<T: DeserializeOwned>(body: Body, bytes_max: usize, example: &str) -> Result<T, Problem> {
-    parse_json(&read_body(body, bytes_max).await?, example)
 }

@@ -10,12 +10,11 @@ use quorate_kv::PrefixUsage;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::api::RestApi;
-use super::cluster::parse;
+use super::api::{RestApi, RestResult};
+use super::item::checked_key;
 use super::query::QueryParams;
 use super::response::{json, sorted_json};
-use super::store::checked_key;
-use crate::api::problem::{Outcome, Problem, ProblemType};
+use crate::api::problem::{Problem, ProblemType};
 use crate::config::LogLevel;
 use crate::observability::logging::{self, name_of};
 use crate::service::{CLIENTS_WINDOW, ClientRates, SlowRequest};
@@ -23,7 +22,6 @@ use crate::util::comma_list::CommaList;
 use crate::util::percent;
 
 const REVISIONS_MAX: usize = 1000;
-const LEVELS: &str = "error, warn, info, debug or trace";
 
 /// Body of `PUT /cluster/log-level`.
 #[derive(Deserialize)]
@@ -77,20 +75,20 @@ pub(crate) struct LogLevelResponse {
     pub(crate) before: Option<String>,
 }
 
-pub(crate) async fn slow<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<Response, Problem> {
+pub(crate) async fn slow<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
     QueryParams::parse(&uri, &[])?;
     let (all, threshold) = (api.store.slow_requests().await, api.store.slow_threshold());
     let threshold_ms = threshold.as_millis().try_into().unwrap_or(u64::MAX);
     Ok(sorted_json(&SlowResponse { threshold_ms, requests: all.items, missing: all.missing }))
 }
 
-pub(crate) async fn clients<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<Response, Problem> {
+pub(crate) async fn clients<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
     QueryParams::parse(&uri, &[])?;
     let (all, window_seconds) = (api.store.clients().await, CLIENTS_WINDOW.as_secs());
     Ok(sorted_json(&ClientsResponse { window_seconds, clients: all.items, missing: all.missing }))
 }
 
-pub(crate) async fn usage<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<Response, Problem> {
+pub(crate) async fn usage<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
     let query = QueryParams::parse(&uri, &["prefix", "consistency"])?;
     let growth = api.store.growth(query.get("prefix").unwrap_or_default().to_vec(), query.consistency()?).await?;
     let prefixes = growth.usage.prefixes.iter().map(|(prefix, usage)| usage_row(Some(percent::encode(prefix)), usage));
@@ -108,11 +106,11 @@ fn usage_row(prefix: Option<String>, usage: &PrefixUsage) -> UsageRow {
     UsageRow { prefix, keys, bytes, history_bytes, growth_bytes }
 }
 
-pub(crate) async fn writers<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<Response, Problem> {
+pub(crate) async fn writers<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
     let query = QueryParams::parse(&uri, &["key", "revisions", "consistency"])?;
     let consistency = query.consistency()?;
     let key = match (query.get("key"), query.get("revisions")) {
-        (Some(key), None) => checked_key(key.to_vec())?,
+        (Some(key), None) => checked_key(key)?,
         (None, Some(list)) => return Ok(json(&api.store.writers(&revisions(list)?, consistency).await?)),
         _ => return Err(Problem::invalid_query("send either key=KEY or revisions=1,2,3")),
     };
@@ -125,7 +123,7 @@ pub(crate) async fn writers<P: Platform>(State(api): State<RestApi<P>>, uri: Uri
     Ok(json(&response))
 }
 
-fn revisions(list: &[u8]) -> Result<Vec<u64>, Problem> {
+fn revisions(list: &[u8]) -> RestResult<Vec<u64>> {
     let all = String::from_utf8_lossy(list).parse().ok().map(|CommaList::<u64>(all)| all);
     all.filter(|all| all.len() <= REVISIONS_MAX && !all.contains(&0)).ok_or_else(|| {
         let detail = format!("revisions must be up to {REVISIONS_MAX} numbers from 1 on, with commas between them");
@@ -133,28 +131,23 @@ fn revisions(list: &[u8]) -> Result<Vec<u64>, Problem> {
     })
 }
 
-pub(crate) async fn log_level<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<Response, Problem> {
+pub(crate) async fn log_level<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
     QueryParams::parse(&uri, &[])?;
     let level = logging::level().ok_or_else(external_logger)?;
     Ok(level_response(&api, level, None))
 }
 
-pub(crate) async fn set_log_level<P: Platform>(
-    State(api): State<RestApi<P>>,
-    uri: Uri,
-    body: Body,
-) -> Result<Response, Problem> {
-    let not_applied = |problem: Problem| problem.with_outcome(Outcome::NotApplied);
-    QueryParams::parse(&uri, &[]).map_err(not_applied)?;
-    let LogLevelBody { level } = parse(body, api.limits.value_bytes_max, r#"{"level": "debug"}"#).await?;
-    let unknown = |_| not_applied(Problem::invalid(format!("the level must be {LEVELS}")));
+pub(crate) async fn set_level<P: Platform>(State(api): State<RestApi<P>>, uri: Uri, body: Body) -> RestResult {
+    QueryParams::parse(&uri, &[]).map_err(Problem::for_write)?;
+    let LogLevelBody { level } = api.read_json(body, r#"{"level": "debug"}"#).await?;
+    let unknown = |_| Problem::invalid("the level must be error, warn, info, debug or trace").for_write();
     let level = LogLevel::from_str(&level, true).map_err(unknown)?;
-    let before = logging::set_level(level).ok_or_else(external_logger).map_err(not_applied)?;
+    let before = logging::set_level(level).ok_or_else(external_logger).map_err(Problem::for_write)?;
     Ok(level_response(&api, level, Some(before)))
 }
 
 fn level_response<P: Platform>(api: &RestApi<P>, level: LogLevel, before: Option<LogLevel>) -> Response {
-    let (node, before) = (api.node.name().to_owned(), before.map(name_of));
+    let (node, before) = (api.store.node().name().to_owned(), before.map(name_of));
     sorted_json(&LogLevelResponse { node, level: name_of(level), before })
 }
 

@@ -6,19 +6,18 @@ use quorate_kv::{KEY_BYTES_MAX, KvError, TTL_S_MAX};
 
 use super::item::lease_text;
 use crate::api::problem::{Outcome, Problem, ProblemType};
-use crate::service::{Error, IdempotencyError, ServiceError};
+use crate::service::IdempotencyError::{KeyReused, ResponseDropped};
+use crate::service::{Error, ServiceError};
 
 impl From<Error> for Problem {
     fn from(error: Error) -> Self {
         match error {
             Error::NotApplied(reason) => ReadError(reason).into(),
             Error::Unknown(reason) => WriteError::Unknown(reason).into(),
-            Error::Kv(rejection) => rejection.into(),
+            Error::Kv(error) => error.into(),
             Error::Compacted { oldest } => Self::compacted(oldest),
-            Error::Idempotency(cause @ IdempotencyError::KeyReused) => {
-                ProblemType::IdempotencyKeyReused.problem(cause.to_string())
-            }
-            Error::Idempotency(cause @ IdempotencyError::ResponseDropped { revision, succeeded }) => {
+            Error::Idempotency(why @ KeyReused) => ProblemType::IdempotencyKeyReused.problem(why.to_string()),
+            Error::Idempotency(cause @ ResponseDropped { revision, succeeded }) => {
                 Self::response_dropped(cause.to_string(), revision, succeeded)
             }
             Error::Permission(why) => why.into(),
@@ -44,7 +43,6 @@ impl From<Error> for Problem {
 /// A refusal's own text is that of etcd, which names no way out.
 impl From<KvError> for Problem {
     fn from(error: KvError) -> Self {
-        let invalid = |detail: &str| Self::invalid(detail);
         match error {
             KvError::EmptyKey => ProblemType::InvalidKey.problem("the key is empty"),
             KvError::KeyTooLong => Self::too_large("the key", KEY_BYTES_MAX),
@@ -64,13 +62,13 @@ impl From<KvError> for Problem {
             ),
             KvError::InvalidCommand => ProblemType::Internal.problem(error.to_string()),
             KvError::TooMuchWork => ProblemType::TooLarge.problem(error.to_string()),
-            KvError::TooManyOps => invalid(
+            KvError::TooManyOps => Self::invalid(
                 "the transaction has too many conditions or operations; split it, or raise txn_ops_max with PUT /cluster/limits",
             ),
-            KvError::DuplicateKey => invalid("the transaction would change one key twice; change each key once"),
-            KvError::TtlTooLarge => invalid(&format!("a time to live can be {TTL_S_MAX} seconds at most")),
+            KvError::DuplicateKey => Self::invalid("the transaction would change one key twice; change each key once"),
+            KvError::TtlTooLarge => Self::invalid(format!("a time to live can be {TTL_S_MAX} seconds at most")),
             KvError::LeaseExists | KvError::Outdated => ProblemType::Conflict.problem(error.to_string()),
-            _ => invalid(&error.to_string()),
+            _ => Self::invalid(error.to_string()),
         }
     }
 }

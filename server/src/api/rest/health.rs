@@ -5,38 +5,46 @@
 
 use axum::extract::State;
 use axum::http::Uri;
-use quorate::Consistency;
 use quorate::inside::Platform;
+use quorate::{Consistency, Node};
 
-use super::api::RestApi;
-use crate::api::problem::{Problem, ProblemType};
+use super::api::{RestApi, RestResult};
+use super::query::QueryParams;
+use super::response::json;
+use crate::api::problem::ProblemType;
 use crate::service::{Error, MemberTable, ServiceError};
 
 /// The first is also that of `/livez`.
 const CHECKS: [&str; 4] = ["serializable_read", "data_corruption", "linearizable_read", "non_learner"];
 
 /// `GET /healthz`: restarting the process would not help a live node.
-pub(crate) async fn alive<P: Platform>(State(api): State<RestApi<P>>) -> Result<&'static str, Problem> {
-    api.node.health().live.map(|()| "ok").map_err(|why| ProblemType::NotLive.problem(why))
+pub(crate) async fn alive<P: Platform>(State(api): State<RestApi<P>>) -> RestResult<&'static str> {
+    api.store.node().health().live.map(|()| "ok").map_err(|why| ProblemType::NotLive.problem(why))
 }
 
 /// `GET /livez`. A node that stops or waits to be admitted refuses reads, and is live: so its check runs only if it is asked for.
-pub(crate) async fn live<P: Platform>(api: State<RestApi<P>>, uri: Uri) -> Result<String, Problem> {
+pub(crate) async fn live<P: Platform>(api: State<RestApi<P>>, uri: Uri) -> RestResult<String> {
     alive(api.clone()).await?;
     let is_requested = check_name(&uri).is_some() || is_verbose(&uri);
-    report(&api, &uri, &CHECKS[..usize::from(is_requested)], ProblemType::NotLive).await
+    report(api.store.node(), &uri, &CHECKS[..usize::from(is_requested)], ProblemType::NotLive).await
 }
 
 /// `GET /readyz`: clients can send requests to a ready node. A node that starts is ready only when it has caught up: until
 /// then its clients would wait, and it cannot replace another node that stops. A node whose disk is full is ready as
 /// long as it has all that was written, since it serves reads. Writes are refused with `disk-full` if the disk of the leader,
 /// or of too many voters, is full. `/cluster/nodes` shows which nodes these are.
-pub(crate) async fn ready<P: Platform>(api: State<RestApi<P>>, uri: Uri) -> Result<String, Problem> {
+pub(crate) async fn ready<P: Platform>(api: State<RestApi<P>>, uri: Uri) -> RestResult<String> {
     if check_name(&uri).is_none() {
-        api.node.health().ready.map_err(|why| ProblemType::NotReady.problem(why))?;
+        api.store.node().health().ready.map_err(|why| ProblemType::NotReady.problem(why))?;
         api.store.check_has_root()?;
     }
-    report(&api, &uri, &CHECKS, ProblemType::NotReady).await
+    report(api.store.node(), &uri, &CHECKS, ProblemType::NotReady).await
+}
+
+/// `GET /cluster/health`: the cluster's health report. The status is 200 for every verdict; probes use `/readyz`.
+pub(crate) async fn cluster<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
+    QueryParams::parse(&uri, &[])?;
+    Ok(json(&api.store.health().await))
 }
 
 fn check_name(uri: &Uri) -> Option<&str> {
@@ -51,33 +59,26 @@ fn is_verbose(uri: &Uri) -> bool {
     pairs(uri).any(|(name, _)| name == "verbose")
 }
 
-async fn report<P: Platform>(
-    api: &RestApi<P>,
-    uri: &Uri,
-    checks: &[&str],
-    failed: ProblemType,
-) -> Result<String, Problem> {
+async fn report<P: Platform>(node: &Node<P>, uri: &Uri, checks: &[&str], failed: ProblemType) -> RestResult<String> {
     if check_name(uri).is_some_and(|name| !checks.contains(&name)) {
         return Err(ProblemType::NotFound.problem(format!("there are only the checks {}", checks.join(", "))));
     }
     let mut lines = String::new();
     for name in checks {
         if check_name(uri).is_none_or(|one| one == *name) && !pairs(uri).any(|pair| pair == ("exclude", name)) {
-            check(api, name).await.map_err(|error| failed.problem(format!("[-]{name} failed: {error}")))?;
+            check(node, name).await.map_err(|error| failed.problem(format!("[-]{name} failed: {error}")))?;
             lines.extend(is_verbose(uri).then(|| format!("[+]{name} ok\n")));
         }
     }
     Ok(lines + "ok")
 }
 
-async fn check<P: Platform>(api: &RestApi<P>, name: &str) -> Result<(), Error> {
+async fn check<P: Platform>(node: &Node<P>, name: &str) -> Result<(), Error> {
     let consistency = if name == "linearizable_read" { Consistency::Linearizable } else { Consistency::Stale };
-    let view = api.node.read(consistency).await?;
+    let view = node.read(consistency).await?;
     match name {
         "data_corruption" => Ok(view.query(|state| quorate_kv::check_readable(state))??),
-        "non_learner" if MemberTable::of(&view)?.is_etcd_learner(api.node.node_id()) => {
-            Err(ServiceError::Learner.into())
-        }
+        "non_learner" if MemberTable::of(&view)?.is_etcd_learner(node.node_id()) => Err(ServiceError::Learner.into()),
         _ => Ok(()),
     }
 }

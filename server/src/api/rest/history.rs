@@ -2,13 +2,11 @@
 
 use axum::body::Body;
 use axum::extract::State;
-use axum::response::Response;
 use quorate::inside::Platform;
 use quorate_kv::Retention;
 use serde::{Deserialize, Serialize};
 
-use super::api::RestApi;
-use super::cluster::parse;
+use super::api::{RestApi, RestResult};
 use super::response::json;
 use crate::api::problem::Problem;
 use crate::service::HistoryStatus;
@@ -31,23 +29,17 @@ struct RetentionBody {
     keep_bytes: Option<u64>,
 }
 
-pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>) -> Result<Response, Problem> {
-    Ok(to_response(api.store.history().await?))
+pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>) -> RestResult {
+    let HistoryStatus { revision, oldest: begins, retention } = api.store.history().await?;
+    Ok(json(&HistoryResponse { revision, begins, keep_seconds: retention.seconds, keep_bytes: retention.bytes }))
 }
 
-pub(crate) async fn put<P: Platform>(State(api): State<RestApi<P>>, body: Body) -> Result<Response, Problem> {
+pub(crate) async fn put<P: Platform>(State(api): State<RestApi<P>>, body: Body) -> RestResult {
     let example = r#"{"keep_seconds": 3600, "keep_bytes": 1073741824}; 0 is without a limit"#;
-    let change: RetentionBody = parse(body, api.limits.value_bytes_max, example).await?;
+    let change: RetentionBody = api.read_json(body, example).await?;
     let failed = |error| Problem::from(error).for_write();
     let now = api.store.history().await.map_err(failed)?.retention;
-    let retention = Retention {
-        seconds: change.keep_seconds.unwrap_or(now.seconds),
-        bytes: change.keep_bytes.unwrap_or(now.bytes),
-    };
-    api.store.set_retention(retention).await.map_err(failed)?;
+    let (seconds, bytes) = (change.keep_seconds.unwrap_or(now.seconds), change.keep_bytes.unwrap_or(now.bytes));
+    api.store.set_retention(Retention { seconds, bytes }).await.map_err(failed)?;
     get(State(api)).await.map_err(Problem::after_write)
-}
-
-fn to_response(HistoryStatus { revision, oldest, retention }: HistoryStatus) -> Response {
-    json(&HistoryResponse { revision, begins: oldest, keep_seconds: retention.seconds, keep_bytes: retention.bytes })
 }

@@ -6,9 +6,8 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use quorate_kv::KeyRange;
 use quorate_kv::api::KeyValue;
-use quorate_kv::{Document, KEY_BYTES_MAX};
+use quorate_kv::{Document, KEY_BYTES_MAX, KeyRange};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
@@ -52,17 +51,31 @@ pub(crate) fn one_line(json: &mut [u8]) {
     json.iter_mut().filter(|byte| matches!(byte, b'\n' | b'\r')).for_each(|byte| *byte = b' ');
 }
 
-/// A percent-encoded key.
+/// Decodes and validates a percent-encoded key.
 pub(crate) fn key(encoded: &str) -> Result<Bytes, Problem> {
-    Some(prefix(encoded)?)
-        .filter(|key| !key.is_empty())
-        .ok_or_else(|| ProblemType::InvalidKey.problem("the key is empty"))
+    checked_key(decode(encoded)?)
 }
 
-/// The same, but it may be empty.
+/// Like [`key`], but the result may be empty.
 pub(crate) fn prefix(encoded: &str) -> Result<Bytes, Problem> {
-    let prefix = percent::decode(encoded).map_err(|error| ProblemType::InvalidKey.problem(error.to_string()))?;
-    if prefix.len() > KEY_BYTES_MAX { Err(Problem::too_large("the key", KEY_BYTES_MAX)) } else { Ok(prefix.into()) }
+    if encoded.is_empty() { Ok(Bytes::new()) } else { key(encoded) }
+}
+
+pub(super) fn decode(encoded: &str) -> Result<Vec<u8>, Problem> {
+    percent::decode(encoded).map_err(|error| ProblemType::InvalidKey.problem(error.to_string()))
+}
+
+pub(super) fn checked_key(key: impl Into<Vec<u8>>) -> Result<Bytes, Problem> {
+    checked_len("the key", key.into(), KEY_BYTES_MAX)
+}
+
+/// Checks that a key or a lock name is neither empty nor too long.
+pub(super) fn checked_len(what: &str, name: Vec<u8>, bytes_max: usize) -> Result<Bytes, Problem> {
+    match name.len() {
+        0 => Err(ProblemType::InvalidKey.problem(format!("{what} is empty"))),
+        len if len > bytes_max => Err(Problem::too_large(what, bytes_max)),
+        _ => Ok(name.into()),
+    }
 }
 
 /// The `key` and the `range_end` of all keys with a prefix.
@@ -80,18 +93,16 @@ pub(crate) fn prefix_range(prefix: &Bytes) -> KeyRange {
 
 /// The bytes of the fields `value` and `value_base64`; `None` if there is neither.
 pub(crate) fn value(json: Option<&RawValue>, base64: Option<&str>) -> Result<Option<Bytes>, Problem> {
-    let invalid = |detail: String| Problem::invalid(detail);
     match (json, base64) {
         (None, None) => Ok(None),
-        (Some(_), Some(_)) => Err(invalid("there is both a value and a value_base64; send one of them".to_owned())),
-        (Some(json), None) => match Document::parse(&Bytes::copy_from_slice(json.get().as_bytes())) {
-            Ok(document) => Ok(Some(document.into_bytes())),
-            Err(error) => Err(invalid(format!("value: {}; send it as value_base64", error.reason))),
-        },
-        (None, Some(base64)) => match STANDARD.decode(base64) {
-            Ok(bytes) => Ok(Some(bytes.into())),
-            Err(error) => Err(invalid(format!("value_base64 must be standard base64, with padding: {error}"))),
-        },
+        (Some(_), Some(_)) => Err(Problem::invalid("there is both a value and a value_base64; send one of them")),
+        (Some(json), None) => Document::parse(&Bytes::copy_from_slice(json.get().as_bytes()))
+            .map(|document| Some(document.into_bytes()))
+            .map_err(|error| Problem::invalid(format!("value: {}; send it as value_base64", error.reason))),
+        (None, Some(base64)) => STANDARD
+            .decode(base64)
+            .map(|bytes| Some(bytes.into()))
+            .map_err(|error| Problem::invalid(format!("value_base64 must be standard base64, with padding: {error}"))),
     }
 }
 
@@ -114,8 +125,6 @@ pub(crate) fn lease_id(text: &str) -> Result<i64, Problem> {
 
 #[cfg(test)]
 mod tests {
-    use quorate_kv::KeyRange;
-
     use super::*;
 
     #[test]

@@ -2,18 +2,15 @@
 
 use axum::extract::State;
 use axum::http::Uri;
-use axum::response::Response;
 use quorate::inside::Platform;
 use quorate_core::StateRef;
 use quorate_kv::{self as kv, KeyRange, Versions};
 use serde::Serialize;
 
-use super::api::RestApi;
-use super::headers::with_read_headers;
+use super::api::{RestApi, RestResult};
 use super::item::{self, KvJson};
 use super::query::QueryParams;
-use super::response::json;
-use crate::api::problem::Problem;
+use super::response::{json, with_read_headers};
 use crate::util::percent;
 
 #[derive(Serialize)]
@@ -33,12 +30,11 @@ enum KeyChangeJson<'a> {
     Delete { key: String, mod_revision: i64 },
 }
 
-pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<Response, Problem> {
+pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
     let key = item::key(uri.path().strip_prefix("/history/").unwrap_or_default())?;
     let query = QueryParams::parse(&uri, &["limit", "before", "consistency"])?;
     let (consistency, before) = (query.consistency()?, query.revision("before")?);
-    let items_max = query.number("limit", 1..=api.limits.page_items_max)?.unwrap_or(api.limits.page_items_default);
-    let limits = (items_max, api.limits.page_bytes_max);
+    let limits = (query.limit(&api.limits)?, api.limits.page_bytes_max);
     let range = KeyRange::Key(key.clone());
     let read = move |state: &dyn StateRef| {
         let up_to = before.map(|before| (before - 1).min(kv::revision(state)));
@@ -50,9 +46,6 @@ pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) ->
         0 => KeyChangeJson::Delete { key: percent::encode(&kv.key), mod_revision: kv.mod_revision },
         _ => KeyChangeJson::Put(KvJson::of(kv)),
     });
-    Ok(with_read_headers(
-        json(&KeyHistoryJson { revision, begins, changes: changes.collect(), next }),
-        consistency,
-        revision,
-    ))
+    let response = json(&KeyHistoryJson { revision, begins, changes: changes.collect(), next });
+    Ok(with_read_headers(response, consistency, revision))
 }

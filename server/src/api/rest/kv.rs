@@ -12,25 +12,25 @@
 use axum::extract::{Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode, Uri, header};
-use axum::response::{IntoResponse, Response};
+use axum::response::IntoResponse;
 use bytes::Bytes;
 use quorate::Consistency;
 use quorate::inside::Platform;
 use quorate_core::ClusterId;
 use quorate_kv::api::{DeleteRangeRequest, KeyValue, PutRequest};
-use quorate_kv::{self as kv, Condition, Document, KeyRange, KvCommand, KvError, KvOutcome, PutCommand, StoredValue};
+use quorate_kv::{self as kv, Condition, Document, KeyRange, KvCommand, KvOutcome, PutCommand, StoredValue};
 use serde::{Deserialize, Serialize};
 
-use super::api::RestApi;
+use super::api::{RestApi, RestResult};
 use super::body::{check_whole, is_raw, read_body};
-use super::headers::{set_header, with_read_headers};
+use super::leases::lease_problem;
 use super::query::QueryParams;
-use super::response::{document, json};
+use super::response::{document, json, set_header, with_read_headers};
 use super::write::RestWrite;
 use super::{item, precondition, store};
 use crate::api::etag;
 use crate::api::problem::{Problem, ProblemType};
-use crate::service::{Error, Executed, Idempotency};
+use crate::service::{Error, Executed};
 use crate::util::percent;
 
 /// The response of `PUT /kv/{key}`.
@@ -61,12 +61,12 @@ pub(crate) struct DeleteJson {
 
 // The handlers of one key take the whole request: an extractor for the headers would copy them all.
 
-pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult {
     let (uri, headers) = (request.uri(), request.headers());
     let key = path_key(uri)?;
     let query = QueryParams::parse(uri, &["consistency", "revision"])?;
     let (consistency, at) = (query.consistency()?, query.revision("revision")?);
-    let cluster = store::cluster(&api.node, consistency).await?;
+    let cluster = store::cluster(api.store.node(), consistency).await?;
     let if_match = precondition::if_match(headers, cluster)?;
     let if_none_match = precondition::if_none_match(headers, cluster)?;
     drop(request);
@@ -79,20 +79,15 @@ pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, request: Req
         }
         Some(revision) => {
             let key = key.clone();
-            (
-                revision,
-                Box::pin(api.store.read_history(consistency, &range, move |state| kv::stored(state, &key, at)))
-                    .await?
-                    .1,
-            )
+            let read = api.store.read_history(consistency, &range, move |state| kv::stored(state, &key, at));
+            (revision, Box::pin(read).await?.1)
         }
     };
-    let Some(StoredValue { kv: KeyValue { value, create_revision, mod_revision, version, lease, .. }, is_document }) =
-        found
-    else {
+    let Some(StoredValue { kv, is_document }) = found else {
         let detail = format!("there is no key {} at revision {revision}", percent::encode(&key));
         return Ok(with_read_headers(ProblemType::KeyNotFound.problem(detail).into_response(), consistency, revision));
     };
+    let KeyValue { value, create_revision, mod_revision, version, lease, .. } = kv;
     let mod_revision = mod_revision.unsigned_abs();
     let fails = |condition: Option<Condition>| condition.is_some_and(|c| !c.holds(Some(mod_revision)));
     let response = if fails(if_match) {
@@ -118,17 +113,17 @@ pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, request: Req
     Ok(response)
 }
 
-pub(crate) async fn put<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn put<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult {
     let (head, body) = request.into_parts();
     let mut put = parse_put(&head, &api).await.map_err(Problem::for_write)?;
     let is_raw = is_raw(&head.headers);
     let write = RestWrite::new(head, read_body(body, api.limits.value_bytes_max).await?)?;
     (put.request.value, put.with_version) = (write.body.clone(), true);
-    write.respond(put_value(&api, put, is_raw, &write.idempotency).await)
+    write.respond(put_value(&api, put, is_raw, &write).await)
 }
 
 /// What the head of a `PUT` says: all but the value.
-async fn parse_put<P: Platform>(head: &Parts, api: &RestApi<P>) -> Result<PutCommand, Problem> {
+async fn parse_put<P: Platform>(head: &Parts, api: &RestApi<P>) -> RestResult<PutCommand> {
     let query = QueryParams::parse(&head.uri, &["ttl", "lease"])?;
     let (ttl_s, lease) = (query.ttl_s()?.unwrap_or(0), query.lease()?.unwrap_or(0));
     if ttl_s != 0 && lease != 0 {
@@ -136,7 +131,7 @@ async fn parse_put<P: Platform>(head: &Parts, api: &RestApi<P>) -> Result<PutCom
     }
     let key = path_key(&head.uri)?;
     check_whole(&head.headers)?;
-    let cluster = store::cluster(&api.node, Consistency::Linearizable).await?;
+    let cluster = store::cluster(api.store.node(), Consistency::Linearizable).await?;
     let mut put = PutCommand::from(PutRequest { key, lease, ..PutRequest::default() });
     (put.condition, put.ttl_s) = (precondition::of_write(&head.headers, cluster)?, ttl_s);
     Ok(put)
@@ -145,12 +140,7 @@ async fn parse_put<P: Platform>(head: &Parts, api: &RestApi<P>) -> Result<PutCom
 const NOT_JSON_HINT: &str =
     "a value is JSON: put text in double quotes, or send any bytes with Content-Type: application/octet-stream";
 
-async fn put_value<P: Platform>(
-    api: &RestApi<P>,
-    mut put: PutCommand,
-    is_raw: bool,
-    idempotency: &Idempotency,
-) -> Result<Response, Problem> {
+async fn put_value<P: Platform>(api: &RestApi<P>, mut put: PutCommand, is_raw: bool, write: &RestWrite) -> RestResult {
     match Document::parse(&put.request.value) {
         Ok(document) if is_raw => put.is_document = document.bytes().len() == put.request.value.len(),
         Ok(document) => (put.request.value, put.is_document) = (document.into_bytes(), true),
@@ -158,47 +148,42 @@ async fn put_value<P: Platform>(
         Err(error) => return Err(Problem::not_json(&error, Some(NOT_JSON_HINT))),
     }
     let named = put.request.lease;
-    let Executed { revision, outcome, lease } = api.store.put(put, idempotency).await.map_err(|error| match error {
-        Error::Kv(KvError::LeaseNotFound) => Problem::lease_not_found(named),
-        error => error.into(),
-    })?;
+    let Executed { revision, outcome, lease } =
+        api.store.put(put, &write.idempotency).await.map_err(|error| lease_problem(named, error))?;
     let KvOutcome::Put { create_revision, version, .. } = outcome else {
-        return Err(outcome_problem(revision, outcome, api.node.cluster_id()));
+        return Err(outcome_problem(revision, outcome, api.store.node().cluster_id()));
     };
     let lease = (lease != 0).then(|| item::lease_text(lease));
     let mut response = json(&PutJson { revision, create_revision, version, lease });
-    response.headers_mut().insert(header::ETAG, etag::of(revision, api.node.cluster_id()));
+    response.headers_mut().insert(header::ETAG, etag::of(revision, api.store.node().cluster_id()));
     Ok(response)
 }
 
-pub(crate) async fn delete<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn delete<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult {
     let (head, _) = request.into_parts();
     let command = parse_delete(&head, &api).await.map_err(Problem::for_write)?;
     let write = RestWrite::new(head, Bytes::new())?;
     let done = api.store.execute(&command, &write.idempotency).await.map_err(Problem::from);
     write.respond(done.and_then(|Executed { revision, outcome, .. }| match outcome {
         KvOutcome::Delete { deleted } => Ok(json(&DeleteJson { count: None, revision, deleted: Some(deleted) })),
-        other => Err(outcome_problem(revision, other, api.node.cluster_id())),
+        other => Err(outcome_problem(revision, other, api.store.node().cluster_id())),
     }))
 }
 
-async fn parse_delete<P: Platform>(head: &Parts, api: &RestApi<P>) -> Result<KvCommand, Problem> {
+async fn parse_delete<P: Platform>(head: &Parts, api: &RestApi<P>) -> RestResult<KvCommand> {
     QueryParams::parse(&head.uri, &[])?;
     let key = path_key(&head.uri)?;
-    let cluster = store::cluster(&api.node, Consistency::Linearizable).await?;
+    let cluster = store::cluster(api.store.node(), Consistency::Linearizable).await?;
     Ok(KvCommand::Delete { key, condition: precondition::of_write(&head.headers, cluster)? })
 }
 
 /// `DELETE /kv?prefix=`
-pub(crate) async fn delete_all<P: Platform>(
-    State(api): State<RestApi<P>>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(crate) async fn delete_all<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult {
     let write = RestWrite::read(request, api.limits.value_bytes_max).await?;
     write.respond(delete_prefix(&api, &write).await)
 }
 
-async fn delete_prefix<P: Platform>(api: &RestApi<P>, write: &RestWrite) -> Result<Response, Problem> {
+async fn delete_prefix<P: Platform>(api: &RestApi<P>, write: &RestWrite) -> RestResult {
     let query = QueryParams::parse(&write.uri, &["prefix", "all"])?;
     let prefix = query.bytes("prefix");
     if prefix.is_empty() != query.flag("all")? {
@@ -220,6 +205,6 @@ fn outcome_problem(revision: u64, outcome: KvOutcome, cluster: ClusterId) -> Pro
 }
 
 /// The key after `/kv/` in the path, decoded.
-fn path_key(uri: &Uri) -> Result<Bytes, Problem> {
+fn path_key(uri: &Uri) -> RestResult<Bytes> {
     item::key(uri.path().strip_prefix("/kv/").unwrap_or_default())
 }

@@ -2,14 +2,13 @@
 
 use axum::extract::{Request, State};
 use axum::http::Uri;
-use axum::response::Response;
 use quorate::Bytes;
 use quorate::inside::Platform;
 use quorate_kv::{KvError, TTL_S_MAX, TTL_S_MIN};
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::json;
 
-use super::api::RestApi;
+use super::api::{RestApi, RestResult};
 use super::item::{lease_id, lease_text};
 use super::query::QueryParams;
 use super::response::{json, rendered, write_json};
@@ -42,7 +41,7 @@ fn encoded<S: Serializer>(keys: &[Bytes], json: S) -> Result<S::Ok, S::Error> {
     json.collect_seq(keys.iter().map(|key| percent::encode(key)))
 }
 
-pub(crate) async fn grant<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn grant<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult {
     let write = read_write(request).await?;
     let granted = async {
         let LeaseGrantBody { ttl } = write.json(r#"{"ttl": 60}, in seconds"#)?;
@@ -52,38 +51,38 @@ pub(crate) async fn grant<P: Platform>(State(api): State<RestApi<P>>, request: R
     write.respond(granted.await)
 }
 
-pub(crate) async fn list<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<Response, Problem> {
+pub(crate) async fn list<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
     let query = QueryParams::parse(&uri, &["limit", "after"])?;
-    let limit = query.number("limit", 1..=api.limits.page_items_max)?.unwrap_or(api.limits.page_items_default);
+    let limit = query.limit(&api.limits)?;
     let invalid = |_| Problem::invalid_query("after must be the next of a page: the id of a lease");
     let after = query.get("after").map(|after| lease_id(&String::from_utf8_lossy(after)).map_err(invalid));
     let (leases, more) = api.store.leases_after(after.transpose()?.unwrap_or(0), limit).await?;
     let next = leases.last().filter(|_| more).map(|last| lease_text(last.id));
-    let to_json = |LeaseSummary { id, ttl_s, remaining }| json!({ "id": lease_text(id), "ttl": ttl_s, "remaining": remaining.as_secs() });
+    let to_json = |LeaseSummary { id, ttl_s, remaining }| {
+        let (id, remaining) = (lease_text(id), remaining.as_secs());
+        json!({ "id": id, "ttl": ttl_s, "remaining": remaining })
+    };
     Ok(json(&json!({ "leases": Vec::from_iter(leases.into_iter().map(to_json)), "next": next })))
 }
 
-pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<Response, Problem> {
+pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
     QueryParams::parse(&uri, &[])?;
     let id = path_id(&uri)?;
     let found = api.store.time_to_live(id, true).await?;
     let (lease, remaining) = found.value.lease.ok_or_else(|| Problem::lease_not_found(id))?;
     let render = move |found: &LeaseDetails, out: &mut Vec<u8>| {
-        write_json(
-            out,
-            &LeaseJson { id: lease_text(id), keys: &found.keys, remaining: remaining.as_secs(), ttl: lease.ttl_s },
-        );
+        let (id, remaining) = (lease_text(id), remaining.as_secs());
+        write_json(out, &LeaseJson { id, keys: &found.keys, remaining, ttl: lease.ttl_s });
     };
     Ok(rendered::<P, _>(found, |found| found.keys.iter().map(|key| key.len() + 3).sum(), render).await?)
 }
 
-pub(crate) async fn renew<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn renew<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult {
     let write = read_write(request).await?;
     let renewed = async {
         let id = path_id(&write.uri)?;
         if !matches!(write.body.trim_ascii(), b"" | b"{}") {
-            let detail = "a renewal has no body: a lease keeps the ttl that it was made with";
-            return Err(Problem::invalid(detail));
+            return Err(Problem::invalid("a renewal has no body: a lease keeps the ttl that it was granted with"));
         }
         match api.store.renew(vec![id], &write.idempotency).await?.1[..] {
             [ttl] if ttl > 0 => Ok(json(&json!({ "id": lease_text(id), "ttl": ttl }))),
@@ -93,7 +92,7 @@ pub(crate) async fn renew<P: Platform>(State(api): State<RestApi<P>>, request: R
     write.respond(renewed.await)
 }
 
-pub(crate) async fn revoke<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn revoke<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult {
     let write = read_write(request).await?;
     let revoked = async {
         let id = path_id(&write.uri)?;
@@ -104,12 +103,12 @@ pub(crate) async fn revoke<P: Platform>(State(api): State<RestApi<P>>, request: 
 }
 
 /// A write that has no query and a short body.
-pub(super) async fn read_write(request: Request) -> Result<RestWrite, Problem> {
+pub(super) async fn read_write(request: Request) -> RestResult<RestWrite> {
     QueryParams::parse(request.uri(), &[]).map_err(Problem::for_write)?;
     RestWrite::read(request, BODY_BYTES_MAX).await
 }
 
-pub(super) fn checked_ttl(ttl: i64) -> Result<i64, Problem> {
+pub(super) fn checked_ttl(ttl: i64) -> RestResult<i64> {
     if (TTL_S_MIN..=TTL_S_MAX).contains(&ttl) {
         return Ok(ttl);
     }
@@ -121,6 +120,6 @@ pub(super) fn lease_problem(id: i64, error: Error) -> Problem {
     if error == Error::Kv(KvError::LeaseNotFound) { Problem::lease_not_found(id) } else { error.into() }
 }
 
-fn path_id(uri: &Uri) -> Result<i64, Problem> {
+fn path_id(uri: &Uri) -> RestResult<i64> {
     lease_id(uri.path().split('/').nth(2).unwrap_or_default())
 }

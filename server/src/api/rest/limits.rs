@@ -4,15 +4,13 @@ use std::num::{NonZeroU32, NonZeroU64};
 
 use axum::body::Body;
 use axum::extract::State;
-use axum::response::Response;
 use quorate::Work;
 use quorate::inside::Platform;
 use quorate_kv::Settings;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::api::RestApi;
-use super::cluster::parse;
+use super::api::{RestApi, RestResult};
 use super::response;
 use crate::api::problem::Problem;
 
@@ -26,7 +24,7 @@ struct LimitsBody {
     txn_bytes_max: Option<NonZeroU64>,
 }
 
-pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>) -> Result<Response, Problem> {
+pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>) -> RestResult {
     let usage = api.store.usage().await?;
     let Settings { quota_bytes, txn_ops_max, work_max, .. } = usage.settings.unwrap_or_default();
     Ok(response::json(&json!({
@@ -38,10 +36,10 @@ pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>) -> Result<Re
     })))
 }
 
-pub(crate) async fn put<P: Platform>(State(api): State<RestApi<P>>, body: Body) -> Result<Response, Problem> {
-    let example = r#"{"quota_bytes": 2147483648, "txn_ops_max": 128, "txn_rows_max": 100000, "txn_bytes_max": 134217728}; a quota of 0 is none"#;
-    let LimitsBody { quota_bytes, txn_ops_max, txn_rows_max, txn_bytes_max } =
-        parse(body, api.limits.value_bytes_max, example).await?;
+pub(crate) async fn put<P: Platform>(State(api): State<RestApi<P>>, body: Body) -> RestResult {
+    let example = "{\"quota_bytes\": 2147483648, \"txn_ops_max\": 128, \"txn_rows_max\": 100000, \
+                   \"txn_bytes_max\": 134217728}; a quota of 0 is none";
+    let LimitsBody { quota_bytes, txn_ops_max, txn_rows_max, txn_bytes_max } = api.read_json(body, example).await?;
     let failed = |error| Problem::from(error).for_write();
     let now = api.store.usage().await.map_err(failed)?.settings.unwrap_or_default();
     let txn_ops_max = txn_ops_max.map_or(now.txn_ops_max, u32::from);

@@ -6,18 +6,16 @@
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::Uri;
-use axum::response::Response;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use quorate::Consistency;
 use quorate::inside::Platform;
 use quorate_kv::{ListPage, Listing};
 
-use super::api::RestApi;
-use super::headers::with_read_headers;
+use super::api::{RestApi, RestResult};
 use super::item::{self, KvJson};
 use super::query::QueryParams;
-use super::response::document;
+use super::response::{document, with_read_headers, write_json};
 use super::store;
 use crate::api::problem::Problem;
 use crate::service::{Error, Store};
@@ -26,28 +24,27 @@ use crate::util::percent;
 /// A whole listing is read and sent in parts that end soon after so many bytes. Nothing else is held while the client reads.
 const CHUNK_BYTES: usize = 64 << 10;
 
-pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<Response, Problem> {
+pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
     let query =
         QueryParams::parse(&uri, &["prefix", "limit", "after", "consistency", "revision", "keys_only", "delimiter"])?;
     let consistency = query.consistency()?;
     let (mut listing, is_pinned) = parse_listing(&query)?;
     if query.get("limit") == Some(b"all") {
         (listing.items_max, listing.bytes_max) = (usize::MAX, CHUNK_BYTES);
-        return list_all(&api, listing, consistency, is_pinned).await;
+        return list_all(api.store, listing, consistency, is_pinned).await;
     }
-    let limit = query.number("limit", 1..=api.limits.page_items_max).map_err(|problem| problem.or_value("all"))?;
-    (listing.items_max, listing.bytes_max) =
-        (limit.unwrap_or(api.limits.page_items_default), api.limits.page_bytes_max);
+    listing.items_max = query.limit(&api.limits).map_err(|problem| problem.or_value("all"))?;
+    listing.bytes_max = api.limits.page_bytes_max;
     let (revision, page) = match is_pinned {
         true => pinned(&api.store, &listing, consistency).await?,
-        false => unpinned(&api, &listing, consistency).await?,
+        false => unpinned(&api.store, &listing, consistency).await?,
     };
     Ok(with_read_headers(document(render(&listing, revision, &page, is_pinned)), consistency, revision))
 }
 
 /// All but the limits, and whether the listing is pinned.
-fn parse_listing(query: &QueryParams) -> Result<(Listing, bool), Problem> {
-    let invalid = |detail: &str| Problem::invalid_query(detail);
+fn parse_listing(query: &QueryParams) -> RestResult<(Listing, bool)> {
+    let invalid = Problem::invalid_query;
     let after = query.get("after").map(|after| {
         percent::from_cursor(after)
             .ok_or_else(|| invalid("an after that begins with ~ must be the next of a page, as it is"))
@@ -67,48 +64,36 @@ fn parse_listing(query: &QueryParams) -> Result<(Listing, bool), Problem> {
 }
 
 /// A page and its revision, from a store that may have no history.
-async fn unpinned<P: Platform>(
-    api: &RestApi<P>,
-    listing: &Listing,
-    consistency: Consistency,
-) -> Result<(u64, ListPage), Problem> {
-    let view = api.store.read_keys(consistency, &item::prefix_range(&listing.prefix)).await?;
+async fn unpinned<P: Platform>(store: &Store<P>, listing: &Listing, read: Consistency) -> RestResult<(u64, ListPage)> {
+    let view = store.read_keys(read, &item::prefix_range(&listing.prefix)).await?;
     store::query(&view, |_| ())?;
     let copy = listing.clone();
-    Ok(api.store.scan(&view, move |state| copy.page(state)).await?)
+    Ok(store.scan(&view, move |state| copy.page(state)).await?)
 }
 
 /// A page and its revision, at which further pages can be read.
-async fn pinned<P: Platform>(
-    store: &Store<P>,
-    listing: &Listing,
-    consistency: Consistency,
-) -> Result<(u64, ListPage), Error> {
-    let copy = listing.clone();
-    let (current, page) =
-        store.read_history(consistency, &item::prefix_range(&listing.prefix), move |state| copy.page(state)).await?;
+async fn pinned<P: Platform>(store: &Store<P>, listing: &Listing, read: Consistency) -> RestResult<(u64, ListPage)> {
+    let (copy, range) = (listing.clone(), item::prefix_range(&listing.prefix));
+    let (current, page) = store.read_history(read, &range, move |state| copy.page(state)).await?;
     Ok((listing.revision.unwrap_or(current), page))
 }
 
-/// All keys at one revision. After an error the connection is closed, and what the client has received is not complete JSON.
-async fn list_all<P: Platform>(
-    api: &RestApi<P>,
-    listing: Listing,
-    consistency: Consistency,
-    is_pinned: bool,
-) -> Result<Response, Problem> {
-    let (revision, page) = match if is_pinned { None } else { Some(unpinned(api, &listing, consistency).await?) } {
-        // What fits into one part needs no history.
+/// All keys at one revision. An error closes the connection and leaves the client with incomplete JSON.
+async fn list_all<P: Platform>(store: Store<P>, listing: Listing, read: Consistency, is_pinned: bool) -> RestResult {
+    let (revision, page) = match if is_pinned { None } else { Some(unpinned(&store, &listing, read).await?) } {
+        // A listing that fits into one chunk needs no history.
         Some((revision, page)) if page.next.is_none() => (revision, page),
-        _ => pinned(&api.store, &listing, consistency).await?,
+        _ => pinned(&store, &listing, read).await?,
     };
     if page.next.is_none() {
-        return Ok(with_read_headers(document(render(&listing, revision, &page, false)), consistency, revision));
+        return Ok(with_read_headers(document(render(&listing, revision, &page, false)), read, revision));
     }
-    let mut chunks = ListingStream::new(api.store.clone(), Listing { revision: Some(revision), ..listing });
+    let (first_after, listing) = (listing.after.clone(), Listing { revision: Some(revision), ..listing });
+    let mut chunks =
+        ListingStream { store, listing, first_after, section: Some(ListingSection::Items), is_empty: true };
     let first = chunks.render(head(revision), &page);
     let rest = stream::try_unfold(chunks, ListingStream::next);
-    Ok(with_read_headers(document(Body::from_stream(stream::iter([Ok(first)]).chain(rest))), consistency, revision))
+    Ok(with_read_headers(document(Body::from_stream(stream::iter([Ok(first)]).chain(rest))), read, revision))
 }
 
 /// A whole listing under way. With a delimiter it goes over the keys twice, since all items come before all groups.
@@ -130,16 +115,6 @@ enum ListingSection {
 }
 
 impl<P: Platform> ListingStream<P> {
-    fn new(store: Store<P>, listing: Listing) -> Self {
-        Self {
-            store,
-            first_after: listing.after.clone(),
-            listing,
-            section: Some(ListingSection::Items),
-            is_empty: true,
-        }
-    }
-
     async fn next(mut self) -> Result<Option<(Bytes, Self)>, Error> {
         while self.section.is_some() {
             let page =
@@ -209,7 +184,7 @@ fn write_element(json: &mut Vec<u8>, is_empty: &mut bool, element: &impl serde::
     if !std::mem::take(is_empty) {
         json.push(b',');
     }
-    serde_json::to_writer(json, element).expect("strings, numbers and documents are JSON");
+    write_json(json, element);
 }
 
 fn write_end(json: &mut Vec<u8>, next: Option<String>) {

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use axum::extract::{Request, State};
 use axum::http::Uri;
-use axum::response::Response;
 use bytes::Bytes;
 use quorate::inside::Platform;
 use quorate_kv::KEY_BYTES_MAX;
@@ -12,8 +11,8 @@ use quorate_kv::api::KeyValue;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::api::RestApi;
-use super::item::{lease_id, lease_text};
+use super::api::{RestApi, RestResult};
+use super::item::{self, lease_id, lease_text};
 use super::leases::{self, BODY_BYTES_MAX};
 use super::query::QueryParams;
 use super::response::json;
@@ -38,12 +37,12 @@ struct LockBody {
     holder: Option<String>,
 }
 
-pub(crate) async fn acquire<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn acquire<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult {
     let write = leases::read_write(request).await?;
     wait(&api, &write).await.map_err(Problem::for_write)
 }
 
-async fn wait<P: Platform>(api: &RestApi<P>, write: &RestWrite) -> Result<Response, Problem> {
+async fn wait<P: Platform>(api: &RestApi<P>, write: &RestWrite) -> RestResult {
     let lock = parse_request(write)?;
     let (name, lock_lease) = (percent::encode(&lock.name), lock.lease);
     let outcome = api.store.lock(lock, &write.idempotency).await.map_err(|error| match lock_lease {
@@ -58,24 +57,20 @@ async fn wait<P: Platform>(api: &RestApi<P>, write: &RestWrite) -> Result<Respon
             Ok(if is_retry && write.idempotency.has_key() { replayed(response) } else { response })
         }
         LockOutcome::TimedOut(holder) => {
-            let who =
-                if holder.value.is_empty() { "another client".to_owned() } else { format!("{:?}", text(&holder)) };
-            let token = holder.create_revision;
+            let (label, token) = (text(&holder), holder.create_revision);
+            let who = if label.is_empty() { "another client".to_owned() } else { format!("{label:?}") };
             let detail =
                 format!("{who} holds the lock {name}, with the token {token}; wait longer, or try again later");
             Err(ProblemType::Locked.problem(detail))
         }
-        LockOutcome::Lost => {
-            let detail = format!(
-                "the request has lost its place in the queue of the lock {name}: its lease has ended, or its key was deleted; \
-                 ask again with a lease that lives"
-            );
-            Err(ProblemType::LeaseNotFound.problem(detail))
-        }
+        LockOutcome::Lost => Err(ProblemType::LeaseNotFound.problem(format!(
+            "the request has lost its place in the queue of the lock {name}: its lease has ended, or its key was \
+             deleted; retry with a live lease"
+        ))),
     }
 }
 
-pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<Response, Problem> {
+pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
     QueryParams::parse(&uri, &[])?;
     let name = path_name(&uri)?;
     let state = api.store.lock_state(&name, 0).await?;
@@ -87,7 +82,7 @@ pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) ->
     Ok(json(&json!({ "name": name, "holder": holder, "waiting": state.waiting, "revision": state.revision })))
 }
 
-pub(crate) async fn release<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn release<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult {
     let token = token(request.uri()).map_err(Problem::for_write)?;
     let write = RestWrite::read(request, BODY_BYTES_MAX).await?;
     let released = async {
@@ -97,46 +92,36 @@ pub(crate) async fn release<P: Platform>(State(api): State<RestApi<P>>, request:
     write.respond(released.await)
 }
 
-fn parse_request(write: &RestWrite) -> Result<LockRequest, Problem> {
+fn parse_request(write: &RestWrite) -> RestResult<LockRequest> {
     let name = path_name(&write.uri)?;
     let example = r#"{"ttl": 60, "wait": 10, "holder": "any text"}, or with "lease" in the place of "ttl""#;
     let body: LockBody = if write.body.is_empty() { LockBody::default() } else { write.json(example)? };
-    let invalid = |detail: String| Err(Problem::invalid(detail));
-    let lock_lease = match (body.lease, body.ttl) {
-        (Some(_), Some(_)) => return invalid("give lease or ttl, not both: a lease has its own ttl".to_owned()),
+    let lease = match (body.lease, body.ttl) {
+        (Some(_), Some(_)) => return Err(Problem::invalid("give lease or ttl, not both: a lease has its own ttl")),
         (Some(lease), None) => LockLease::Existing(lease_id(&lease)?),
         (None, ttl) => LockLease::NewWithTtl(leases::checked_ttl(ttl.unwrap_or(LOCK_TTL_S))?),
     };
     if body.wait.is_some_and(|wait| !(0.0..=WAIT_S_MAX).contains(&wait)) {
-        return invalid(format!(
-            "wait must be a number of seconds from 0 to {WAIT_S_MAX}; without it there is no limit"
-        ));
+        let detail = format!("wait must be a number of seconds from 0 to {WAIT_S_MAX}; without it there is no limit");
+        return Err(Problem::invalid(detail));
     }
     let holder = body.holder.unwrap_or_default();
     if holder.len() > HOLDER_BYTES_MAX {
         return Err(Problem::too_large("holder", HOLDER_BYTES_MAX));
     }
-    Ok(LockRequest {
-        name,
-        lease: lock_lease,
-        wait: body.wait.map(|wait| Duration::from_secs_f64(wait.abs())),
-        holder: holder.into(),
-    })
+    let wait = body.wait.map(|wait| Duration::from_secs_f64(wait.abs()));
+    Ok(LockRequest { name, lease, wait, holder: holder.into() })
 }
 
-fn token(uri: &Uri) -> Result<i64, Problem> {
+fn token(uri: &Uri) -> RestResult<i64> {
     let token = QueryParams::parse(uri, &["token"])?.revision("token")?;
     let detail = "token is missing: only the holder may release a lock. GET on this path shows its token";
     token.map(u64::cast_signed).ok_or_else(|| Problem::invalid_query(detail))
 }
 
-fn path_name(uri: &Uri) -> Result<Bytes, Problem> {
+fn path_name(uri: &Uri) -> RestResult<Bytes> {
     let encoded = uri.path().strip_prefix("/locks/").unwrap_or_default();
-    match percent::decode(encoded).map_err(|error| ProblemType::InvalidKey.problem(error.to_string()))? {
-        name if name.is_empty() => Err(ProblemType::InvalidKey.problem("the name of the lock is empty")),
-        name if name.len() > NAME_BYTES_MAX => Err(Problem::too_large("the name of the lock", NAME_BYTES_MAX)),
-        name => Ok(name.into()),
-    }
+    item::checked_len("the name of the lock", item::decode(encoded)?, NAME_BYTES_MAX)
 }
 
 /// A client of etcd may have written any bytes.

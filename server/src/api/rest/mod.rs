@@ -44,7 +44,6 @@ pub(crate) mod cluster;
 pub(crate) mod diagnostics;
 pub mod dialect;
 mod error;
-mod headers;
 mod health;
 mod history;
 pub(crate) mod item;
@@ -60,7 +59,6 @@ mod precondition;
 mod query;
 pub(crate) mod response;
 mod snapshot;
-mod status;
 mod store;
 mod txn;
 mod watch;
@@ -86,7 +84,7 @@ use crate::service::{Authz, RootCheck, Store};
 
 /// Adds `/metrics` to a router, and counts the requests of all routes that it has by now.
 pub(crate) fn with_metrics<P: Platform>(router: Router, metrics: &MetricsExporter<P>) -> Router {
-    let (api, scraped) = (RestApi::new(metrics.store().clone(), Limits::default()), metrics.clone());
+    let (api, scraped) = (RestApi { store: metrics.store().clone(), limits: Limits::default() }, metrics.clone());
     let page = get(api.auth(Authz::User, move || metrics::get(scraped)));
     let page = page.fallback(method_not_allowed).layer(MapResponseLayer::new(uncached));
     router.route("/metrics", page).layer(metrics.layer(RouteSet::Native)).with_state(())
@@ -94,7 +92,7 @@ pub(crate) fn with_metrics<P: Platform>(router: Router, metrics: &MetricsExporte
 
 /// The routes of the REST API and of the UI.
 pub(super) fn routes<P: Platform>(store: Store<P>, limits: Limits) -> Router {
-    let api = RestApi::new(store, limits);
+    let api = RestApi { store, limits };
     public_routes(&api)
         .merge(cluster_routes(&api))
         .merge(auth::routes(&api))
@@ -107,8 +105,8 @@ pub(super) fn routes<P: Platform>(store: Store<P>, limits: Limits) -> Router {
 }
 
 fn public_routes<P: Platform>(api: &RestApi<P>) -> Router {
-    let (live, ready) =
-        (get(api.auth(Authz::Public, health::live::<P>)), get(api.auth(Authz::Public, health::ready::<P>)));
+    let live = get(api.auth(Authz::Public, health::live::<P>));
+    let ready = get(api.auth(Authz::Public, health::ready::<P>));
     Router::new()
         // Load balancers send OPTIONS / by default.
         .route("/", get(index).options(index))
@@ -127,7 +125,7 @@ fn cluster_routes<P: Platform>(api: &RestApi<P>) -> Router {
     let user = Authz::User;
     let [root, root_local, root_quorum] = [RootCheck::Service, RootCheck::Node, RootCheck::Quorum].map(Authz::Root);
     Router::new()
-        .route("/cluster/health", get(api.auth(user, status::get::<P>)))
+        .route("/cluster/health", get(api.auth(user, health::cluster::<P>)))
         .route("/cluster/nodes", get(api.auth(user, cluster::nodes::<P>)))
         .route("/cluster/nodes", post(api.auth(root_quorum, cluster::add::<P>)))
         .route("/cluster/nodes/{name}", delete(api.auth(root_quorum, cluster::remove::<P>)))
@@ -141,7 +139,7 @@ fn cluster_routes<P: Platform>(api: &RestApi<P>) -> Router {
         .route("/cluster/usage", get(api.auth(root, diagnostics::usage::<P>)))
         .route("/cluster/writers", get(api.auth(root_local, diagnostics::writers::<P>)))
         .route("/cluster/log-level", get(api.auth(root_local, diagnostics::log_level::<P>)))
-        .route("/cluster/log-level", put(api.auth(root_local, diagnostics::set_log_level::<P>)))
+        .route("/cluster/log-level", put(api.auth(root_local, diagnostics::set_level::<P>)))
 }
 
 fn key_routes<P: Platform>(api: &RestApi<P>) -> Router {
@@ -175,7 +173,8 @@ async fn index(request: Request) -> Response {
     response::json(&json!({
         "name": "quorate",
         "version": env!("CARGO_PKG_VERSION"),
-        "links": { "nodes": "/cluster/nodes", "keys": "/kv", "live": "/livez", "ready": "/readyz", "openapi": "/openapi.json", "ui": "/ui" },
+        "links": { "nodes": "/cluster/nodes", "keys": "/kv", "live": "/livez", "ready": "/readyz",
+                   "openapi": "/openapi.json", "ui": "/ui" },
     }))
 }
 

@@ -24,10 +24,11 @@ use crate::api::problem::Problem;
 pub(crate) fn of_write(headers: &HeaderMap, cluster: ClusterId) -> Result<Option<Condition>, Problem> {
     let known = [header::IF_MATCH, header::IF_NONE_MATCH];
     if let Some(other) = headers.keys().find(|name| is_precondition(name) && !known.contains(name)) {
-        return Err(invalid(format!("a write cannot have the condition {other}; use If-Match or If-None-Match")));
+        let detail = format!("a write cannot have the condition {other}; use If-Match or If-None-Match");
+        return Err(Problem::invalid(detail));
     }
     match (if_match(headers, cluster)?, if_none_match(headers, cluster)?) {
-        (Some(_), Some(_)) => Err(invalid("a write can have If-Match or If-None-Match, not both")),
+        (Some(_), Some(_)) => Err(Problem::invalid("a write can have If-Match or If-None-Match, not both")),
         (condition, None) | (None, condition) => Ok(condition),
     }
 }
@@ -51,21 +52,17 @@ pub(crate) fn if_none_match(headers: &HeaderMap, cluster: ClusterId) -> Result<O
     Ok(tags(headers, &header::IF_NONE_MATCH, cluster)?.map(condition))
 }
 
-/// For a write that cannot have a condition.
+/// Rejects a write that cannot be conditional if it has a precondition, or a partial or compressed body.
 pub(crate) fn check_none(headers: &HeaderMap) -> Result<(), Problem> {
     match headers.keys().find(|name| is_precondition(name)) {
-        Some(name) => Err(invalid(format!("this request cannot have the condition {name}; send it without"))),
-        None => Ok(()),
+        Some(name) => Err(Problem::invalid(format!("this request cannot have the condition {name}; send it without"))),
+        None => check_whole(headers),
     }
 }
 
-/// For routes whose changes can have no condition: refuses requests that have one.
+/// Middleware that applies [`check_none`] to every write.
 pub(crate) async fn reject_any(request: Request, next: Next) -> Response {
-    let checked = match request.headers() {
-        _ if request.method().is_safe() => Ok(()),
-        headers => check_none(headers).and_then(|()| check_whole(headers)),
-    };
-    match checked {
+    match if request.method().is_safe() { Ok(()) } else { check_none(request.headers()) } {
         Ok(()) => next.run(request).await,
         Err(problem) => problem.for_write().into_response(),
     }
@@ -75,10 +72,6 @@ pub(crate) async fn reject_any(request: Request, next: Next) -> Response {
 /// `If-PacerSchedule-Etag-Match` of calendars).
 fn is_precondition(name: &HeaderName) -> bool {
     name.as_str() == "if" || name.as_str().starts_with("if-")
-}
-
-fn invalid(detail: impl Into<String>) -> Problem {
-    Problem::invalid(detail)
 }
 
 /// The revisions in the tags that can be from this cluster.
@@ -92,7 +85,8 @@ fn tags(headers: &HeaderMap, name: &HeaderName, cluster: ClusterId) -> Result<Op
     if lines.is_empty() {
         return Ok(None);
     }
-    let malformed = || invalid(format!("{name} must be * or a list of ETags, such as \"42\" or \"41\", \"42\""));
+    let malformed =
+        || Problem::invalid(format!("{name} must be * or a list of ETags, such as \"42\" or \"41\", \"42\""));
     EtagList::parse(&lines.join(&b","[..]), cluster).ok_or_else(malformed).map(Some)
 }
 

@@ -7,8 +7,9 @@ use std::str::FromStr;
 use axum::http::Uri;
 use bytes::Bytes;
 use quorate::Consistency;
-use quorate_kv::{TTL_S_MAX, TTL_S_MIN};
+use quorate_kv::{Limits, TTL_S_MAX, TTL_S_MIN};
 
+use super::api::RestResult;
 use super::item::{LEASE_ID_RULE, lease_id};
 use crate::api::problem::Problem;
 use crate::util::percent;
@@ -18,8 +19,8 @@ pub(crate) struct QueryParams(Vec<(&'static str, Vec<u8>)>);
 
 impl QueryParams {
     /// The query of `uri`, which may have the parameters in `known`, each at most once.
-    pub(crate) fn parse(uri: &Uri, known: &[&'static str]) -> Result<Self, Problem> {
-        let invalid = |detail: String| Problem::invalid_query(detail);
+    pub(crate) fn parse(uri: &Uri, known: &[&'static str]) -> RestResult<Self> {
+        let invalid = Problem::invalid_query;
         let mut parameters = Vec::new();
         for pair in uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -48,24 +49,21 @@ impl QueryParams {
     }
 
     /// The value of a parameter that must be a decimal number in `range`, if it is present.
-    pub(crate) fn number<T: FromStr + PartialOrd + Display>(
-        &self,
-        name: &str,
-        range: RangeInclusive<T>,
-    ) -> Result<Option<T>, Problem> {
+    fn number<T: FromStr + PartialOrd + Display>(&self, name: &str, range: RangeInclusive<T>) -> RestResult<Option<T>> {
         let Some(value) = self.get(name) else { return Ok(None) };
         let digits = std::str::from_utf8(value).ok().filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()));
-        match digits.and_then(|digits| digits.parse().ok()).filter(|number| range.contains(number)) {
-            Some(number) => Ok(Some(number)),
-            None => {
-                let detail = format!("{name} must be a number from {} to {}", range.start(), range.end());
-                Err(Problem::invalid_query(detail))
-            }
-        }
+        let number = digits.and_then(|digits| digits.parse().ok()).filter(|number| range.contains(number));
+        let (min, max) = (range.start(), range.end());
+        number.map(Some).ok_or_else(|| Problem::invalid_query(format!("{name} must be a number from {min} to {max}")))
+    }
+
+    /// The page size: `limit`, or its default.
+    pub(crate) fn limit(&self, limits: &Limits) -> RestResult<usize> {
+        Ok(self.number("limit", 1..=limits.page_items_max)?.unwrap_or(limits.page_items_default))
     }
 
     /// The value of a parameter that is `true` or `false`.
-    pub(crate) fn flag(&self, name: &str) -> Result<bool, Problem> {
+    pub(crate) fn flag(&self, name: &str) -> RestResult<bool> {
         match self.get(name) {
             None | Some(b"false") => Ok(false),
             Some(b"true") => Ok(true),
@@ -74,23 +72,23 @@ impl QueryParams {
     }
 
     /// The value of a parameter that is a revision, if it is present.
-    pub(crate) fn revision(&self, name: &str) -> Result<Option<u64>, Problem> {
+    pub(crate) fn revision(&self, name: &str) -> RestResult<Option<u64>> {
         self.number(name, 1..=i64::MAX.unsigned_abs())
     }
 
     /// The value of `ttl`, if it is present.
-    pub(crate) fn ttl_s(&self) -> Result<Option<i64>, Problem> {
+    pub(crate) fn ttl_s(&self) -> RestResult<Option<i64>> {
         self.number("ttl", TTL_S_MIN..=TTL_S_MAX)
     }
 
     /// The value of `lease`, if it is present.
-    pub(crate) fn lease(&self) -> Result<Option<i64>, Problem> {
+    pub(crate) fn lease(&self) -> RestResult<Option<i64>> {
         let id = self.get("lease").map(|text| lease_id(&String::from_utf8_lossy(text)));
         id.transpose().map_err(|_| Problem::invalid_query(LEASE_ID_RULE))
     }
 
     /// The value of `consistency`, for a read.
-    pub(crate) fn consistency(&self) -> Result<Consistency, Problem> {
+    pub(crate) fn consistency(&self) -> RestResult<Consistency> {
         match self.get("consistency") {
             None | Some(b"linearizable") => Ok(Consistency::Linearizable),
             Some(b"stale") => Ok(Consistency::Stale),

@@ -1,8 +1,9 @@
 //! Responses to requests that succeed. The response to one that fails is a [`Problem`](crate::api::problem::Problem).
 
 use axum::body::Body;
-use axum::http::{HeaderValue, header};
+use axum::http::{HeaderName, HeaderValue, header};
 use axum::response::{IntoResponse, Response};
+use quorate::Consistency;
 use quorate::inside::Platform;
 use serde::Serialize;
 
@@ -47,4 +48,15 @@ pub(crate) fn write_json(out: &mut Vec<u8>, body: &impl Serialize) {
 /// A success with a body that is already JSON.
 pub(crate) fn document(body: impl Into<Body>) -> Response {
     ([(header::CONTENT_TYPE, "application/json")], body.into()).into_response()
+}
+
+/// Says what the read was, and the store's revision that it saw.
+pub(crate) fn with_read_headers(mut response: Response, consistency: Consistency, revision: u64) -> Response {
+    set_header(&mut response, "quorate-consistency", HeaderValue::from_static(consistency.as_str()));
+    set_header(&mut response, "quorate-revision", revision);
+    response
+}
+
+pub(crate) fn set_header(response: &mut Response, name: &'static str, value: impl Into<HeaderValue>) {
+    response.headers_mut().insert(HeaderName::from_static(name), value.into());
 }

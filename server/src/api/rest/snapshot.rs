@@ -3,21 +3,20 @@
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{Uri, header};
-use axum::response::{IntoResponse, Response};
+use axum::response::IntoResponse;
 use quorate::Consistency;
 use quorate::inside::Platform;
 
-use super::api::RestApi;
+use super::api::{RestApi, RestResult};
 use super::query::QueryParams;
 use super::store::query;
-use crate::api::problem::Problem;
 
 /// The state with every write that was acknowledged before the request, as a backup; with `consistency=stale` the state
 /// of this node. After an error the connection is closed, and what the client has received is not a complete backup.
-pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<Response, Problem> {
+pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
     let consistency = QueryParams::parse(&uri, &["consistency"])?.consistency()?;
     if consistency == Consistency::Stale {
-        query(&api.node.read(consistency).await?, |_| ())?;
+        query(&api.store.node().read(consistency).await?, |_| ())?;
     }
     let (mut parts, recorder) = api.store.backup(consistency).await?;
     let bytes = recorder.record_after(std::iter::from_fn(move || parts.next_bytes().transpose()));

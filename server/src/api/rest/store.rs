@@ -3,20 +3,8 @@
 use quorate::inside::Platform;
 use quorate::{Consistency, Node, StateRef, View};
 use quorate_core::ClusterId;
-use quorate_kv::KEY_BYTES_MAX;
 
 use crate::api::problem::{Problem, ProblemType};
-
-/// Checks that a key is not empty and not too long.
-pub(crate) fn checked_key(key: Vec<u8>) -> Result<Vec<u8>, Problem> {
-    if key.is_empty() {
-        return Err(ProblemType::InvalidKey.problem("the key is empty"));
-    }
-    if key.len() > KEY_BYTES_MAX {
-        return Err(Problem::too_large("the key", KEY_BYTES_MAX));
-    }
-    Ok(key)
-}
 
 /// The cluster whose tags hold here. Without it, a tag could be taken for one of another cluster, and a condition for true: so if the node is
 /// in none yet, the request waits for it, or is refused, as a read with its consistency is.

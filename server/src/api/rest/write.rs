@@ -7,7 +7,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use serde::Deserialize;
 
-use super::body::{check_whole, is_raw, parse_json, read_body};
+use super::body::{is_raw, parse_json, read_body};
 use super::precondition;
 use crate::api::problem::Problem;
 use crate::service::Idempotency;
@@ -26,9 +26,7 @@ impl RestWrite {
     /// Reads a request that cannot have a condition in its headers.
     pub(crate) async fn read(request: Request, bytes_max: usize) -> Result<Self, Problem> {
         let (head, body) = request.into_parts();
-        precondition::check_none(&head.headers)
-            .and_then(|()| check_whole(&head.headers))
-            .map_err(Problem::for_write)?;
+        precondition::check_none(&head.headers).map_err(Problem::for_write)?;
         Self::new(head, read_body(body, bytes_max).await?)
     }
 
@@ -55,10 +53,7 @@ impl RestWrite {
     /// Completes the answer: says whether it is that of an earlier request, and the outcome of a failure.
     pub(crate) fn respond(&self, result: Result<Response, Problem>) -> Result<Response, Problem> {
         let result = result.map_err(Problem::for_write);
-        if !self.idempotency.is_replayed() {
-            return result;
-        }
-        Ok(replayed(result.into_response()))
+        if self.idempotency.is_replayed() { Ok(replayed(result.into_response())) } else { result }
     }
 }
 

@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::api::RestApi;
+use super::api::{RestApi, RestResult};
 use super::body::read_body;
 use super::query::QueryParams;
 use super::response::json;
@@ -63,44 +63,44 @@ pub(crate) struct LoginResponse {
     pub(crate) token: String,
 }
 
-async fn status<P: Platform>(State(api): State<RestApi<P>>) -> Result<Response, Problem> {
+async fn status<P: Platform>(State(api): State<RestApi<P>>) -> RestResult {
     Ok(status_response(api.store.auth_status().await?.1))
 }
 
-async fn set_enabled<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<Response, Problem> {
+async fn set_enabled<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult {
     let AuthEnableBody { enabled } = parse(request, r#"{"enabled": true}"#).await?;
     Ok(status_response(api.store.set_auth_enabled(enabled).await.map_err(write_problem)?.1))
 }
 
-async fn login<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<Response, Problem> {
+async fn login<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult {
     let LoginBody { name, password } = parse(request, r#"{"name": "ann", "password": "…"}"#).await?;
     let token = api.store.login(&name, &password).await?;
     Ok(json(&LoginResponse { idle_s: api.store.options().token_ttl.as_secs(), token }))
 }
 
-async fn edit<P: Platform>(api: &RestApi<P>, edit: Result<AuthCommand, Problem>) -> Result<StatusCode, Problem> {
+async fn edit<P: Platform>(api: &RestApi<P>, edit: RestResult<AuthCommand>) -> RestResult<StatusCode> {
     api.store.edit_auth(edit.map_err(write_problem)?).await.map(|_| StatusCode::NO_CONTENT).map_err(write_problem)
 }
 
-fn status_response(login: AuthStatus) -> Response {
-    json(&json!({ "enabled": login.is_required, "revision": login.revision + 1 }))
+fn status_response(status: AuthStatus) -> Response {
+    json(&json!({ "enabled": status.is_required, "revision": status.revision + 1 }))
 }
 
 /// The body of a request without a query.
-async fn parse<T: DeserializeOwned>(request: Request, example: &str) -> Result<T, Problem> {
+async fn parse<T: DeserializeOwned>(request: Request, example: &str) -> RestResult<T> {
     QueryParams::parse(request.uri(), &[]).map_err(write_problem)?;
     parse_body(request, example).await
 }
 
 /// The error repeats nothing of the body, which may have a password.
-async fn parse_body<T: DeserializeOwned>(request: Request, example: &str) -> Result<T, Problem> {
+async fn parse_body<T: DeserializeOwned>(request: Request, example: &str) -> RestResult<T> {
     let body = read_body(request.into_body(), BODY_BYTES_MAX).await?;
     let parsed = serde_json::from_slice(&body).ok().filter(|_| body.trim_ascii_start().starts_with(b"{"));
     parsed.ok_or_else(|| write_problem(Problem::invalid(format!("the body must be JSON such as {example}"))))
 }
 
 /// The name at this place of a path: 3 is that of the user or the role.
-fn name_at(index: usize, path: &str) -> Result<String, Problem> {
+fn name_at(index: usize, path: &str) -> RestResult<String> {
     let decoded = percent::decode(path.split('/').nth(index).unwrap_or_default()).ok();
     let detail = "a name in a path must be text in UTF-8, percent-encoded";
     decoded.and_then(|name| String::from_utf8(name).ok()).ok_or_else(|| Problem::invalid(detail))

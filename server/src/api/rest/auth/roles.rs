@@ -2,7 +2,6 @@
 
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri};
-use axum::response::Response;
 use bytes::Bytes;
 use quorate::inside::Platform;
 use quorate_kv::KeyRange;
@@ -11,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{edit, name_at, parse, parse_body, write_problem};
 use crate::api::problem::Problem;
-use crate::api::rest::api::RestApi;
+use crate::api::rest::api::{RestApi, RestResult};
 use crate::api::rest::item::prefix_bounds;
 use crate::api::rest::query::QueryParams;
 use crate::api::rest::response::json;
@@ -69,7 +68,7 @@ pub(crate) enum PermissionKeys {
     },
 }
 
-pub(super) async fn list<P: Platform>(State(api): State<RestApi<P>>) -> Result<Response, Problem> {
+pub(super) async fn list<P: Platform>(State(api): State<RestApi<P>>) -> RestResult {
     let mut roles = api.store.roles().await?.1;
     if let Err(at) = roles.binary_search_by(|(name, _)| name.as_str().cmp(ROOT)) {
         roles.insert(at, (ROOT.to_owned(), Role::default()));
@@ -77,7 +76,7 @@ pub(super) async fn list<P: Platform>(State(api): State<RestApi<P>>) -> Result<R
     Ok(json(&RolesResponse { roles: roles.iter().map(|(name, role)| role_info(name, role)).collect() }))
 }
 
-pub(super) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<Response, Problem> {
+pub(super) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
     let name = name_at(3, uri.path())?;
     let role = match api.store.role(&name).await {
         Err(Error::AuthAdmin(AuthAdminError::RoleNotFound)) if name == ROOT => Role::default(),
@@ -86,16 +85,16 @@ pub(super) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) ->
     Ok(json(&role_info(&name, &role)))
 }
 
-pub(super) async fn add<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<StatusCode, Problem> {
+pub(super) async fn add<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult<StatusCode> {
     let RoleAddBody { name } = parse(request, r#"{"name": "app"}"#).await?;
     edit(&api, Ok(AuthCommand::AddRole(name))).await.map(|_| StatusCode::CREATED)
 }
 
-pub(super) async fn delete<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<StatusCode, Problem> {
+pub(super) async fn delete<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult<StatusCode> {
     edit(&api, name_at(3, uri.path()).map(AuthCommand::DeleteRole)).await
 }
 
-pub(super) async fn grant<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<StatusCode, Problem> {
+pub(super) async fn grant<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult<StatusCode> {
     let RolePermission { role, permission } = target(request.uri()).map_err(write_problem)?;
     let RoleGrantBody { access } = parse_body(request, GRANT_EXAMPLE).await?;
     let Some((_, access)) = ACCESSES.into_iter().find(|(name, _)| *name == access) else {
@@ -105,12 +104,12 @@ pub(super) async fn grant<P: Platform>(State(api): State<RestApi<P>>, request: R
     edit(&api, Ok(AuthCommand::GrantPermission(RolePermission { role, permission }))).await
 }
 
-pub(super) async fn revoke<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<StatusCode, Problem> {
+pub(super) async fn revoke<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult<StatusCode> {
     edit(&api, target(&uri).map(AuthCommand::RevokePermission)).await
 }
 
 /// The role and the range of keys that a URL names.
-fn target(uri: &Uri) -> Result<RolePermission, Problem> {
+fn target(uri: &Uri) -> RestResult<RolePermission> {
     let query = QueryParams::parse(uri, &["key", "prefix", "from", "to"])?;
     let (key, range_end) = match ["key", "prefix", "from", "to"].map(|name| query.get(name)) {
         [Some([_, ..]), None, None, None] => (query.bytes("key"), Bytes::new()),
@@ -119,7 +118,8 @@ fn target(uri: &Uri) -> Result<RolePermission, Problem> {
         // etcd's end for "all further keys" is a single 0 byte.
         [None, None, Some([_, ..]), Some(to @ [_, ..])] if to != [0] => (query.bytes("from"), query.bytes("to")),
         _ => {
-            let detail = "name the keys by one of key=KEY, prefix=PREFIX, from=FIRST, or from=FIRST&to=END; an empty prefix is all keys";
+            let detail = "name the keys by one of key=KEY, prefix=PREFIX, from=FIRST, or from=FIRST&to=END; \
+                          an empty prefix is all keys";
             return Err(Problem::invalid_query(detail));
         }
     };

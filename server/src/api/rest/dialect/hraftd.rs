@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 
 use super::add_voter;
 use super::keys::{self, ValueType};
-use crate::api::problem::{Outcome, Problem};
-use crate::api::rest::api::RestApi;
+use crate::api::problem::Problem;
+use crate::api::rest::api::{RestApi, RestResult};
 use crate::api::rest::body::read_body;
 use crate::api::rest::response::json;
 use crate::client;
@@ -32,21 +32,19 @@ pub(super) fn router<P: Platform>(api: &RestApi<P>) -> Router {
         .route("/status", get(api.auth(Authz::User, status::<P>)))
 }
 
-async fn join<P: Platform>(State(api): State<RestApi<P>>, body: Body) -> Result<(), Problem> {
-    let invalid = |detail: String| Problem::invalid(detail).with_outcome(Outcome::NotApplied);
+async fn join<P: Platform>(State(api): State<RestApi<P>>, body: Body) -> RestResult<()> {
     let body = read_body(body, api.limits.value_bytes_max).await?;
     let mut fields: BTreeMap<String, String> = serde_json::from_slice(&body).unwrap_or_default();
     let (Some(address), Some(id), true) = (fields.remove("addr"), fields.remove("id"), fields.is_empty()) else {
-        return Err(invalid(
-            r#"the body must be {"addr": "host:port of the node's -raddr", "id": "its -id"}"#.to_owned(),
-        ));
+        let detail = r#"the body must be {"addr": "host:port of the node's -raddr", "id": "its -id"}"#;
+        return Err(Problem::invalid(detail).for_write());
     };
-    let address: Address = address.parse().map_err(|error| invalid(format!("{address:?}: {error}")))?;
-    Ok(add_voter(&api.node, id, &address).await?)
+    let address = address.parse().map_err(|error| Problem::invalid(format!("{address:?}: {error}")).for_write())?;
+    Ok(add_voter(api.store.node(), id, &address).await?)
 }
 
 async fn status<P: Platform>(State(api): State<RestApi<P>>) -> Response {
-    let cluster = api.node.cluster();
+    let cluster = api.store.node().cluster();
     let node = |node: Option<&MemberStatus>| -> Value {
         let address = node.and_then(|node| node.member.peer_addrs.first());
         json!({ "id": node.map_or("", |node| &node.member.name), "address": address.map_or("", String::as_str) })
@@ -64,9 +62,8 @@ async fn status<P: Platform>(State(api): State<RestApi<P>>) -> Response {
 pub(crate) async fn request_join(to: Address, request: String) {
     let mut last = String::new();
     loop {
-        let why = match client::send_json(&to.clone().into(), Method::POST, "/join", Some(request.clone().into_bytes()))
-            .await
-        {
+        let body = Some(request.clone().into_bytes());
+        let why = match client::send_json(&to.clone().into(), Method::POST, "/join", body).await {
             Ok(response) if response.is_success() => return tracing::info!(%to, "joined the cluster"),
             Ok(response) => format!("{} ({})", response.detail(), response.status),
             Err(error) => error.to_string(),

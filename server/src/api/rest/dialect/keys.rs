@@ -11,7 +11,6 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::Uri;
-use axum::response::Response;
 use axum::routing::post;
 use quorate::inside::Platform;
 use quorate_kv::{Document, KvCommand, PutCommand};
@@ -20,11 +19,10 @@ use serde_json::value::RawValue;
 
 use super::{read, sniffed_response, write};
 use crate::api::problem::{Outcome, Problem, ProblemType};
-use crate::api::rest::api::RestApi;
+use crate::api::rest::api::{RestApi, RestResult};
 use crate::api::rest::body::read_body;
-use crate::api::rest::store::checked_key;
+use crate::api::rest::item;
 use crate::service::Authz;
-use crate::util::percent;
 
 /// A `POST` may be as long as so many of the longest values.
 const BODY_LIMIT_FACTOR: usize = 16;
@@ -56,10 +54,10 @@ async fn no_key() -> Problem {
 }
 
 async fn delete_without_key() -> Problem {
-    no_key().await.with_outcome(Outcome::NotApplied)
+    no_key().await.for_write()
 }
 
-async fn value<P: Platform>(api: RestApi<P>, values: ValueType, uri: Uri) -> Result<Response, Problem> {
+async fn value<P: Platform>(api: RestApi<P>, values: ValueType, uri: Uri) -> RestResult {
     let key = path_key(&uri)?;
     let found = read(&api.store, key.as_bytes()).await?;
     let absent = match values {
@@ -73,7 +71,7 @@ async fn value<P: Platform>(api: RestApi<P>, values: ValueType, uri: Uri) -> Res
     Ok(sniffed_response(body.into()))
 }
 
-async fn set<P: Platform>(api: RestApi<P>, values: ValueType, body: Body) -> Result<(), Problem> {
+async fn set<P: Platform>(api: RestApi<P>, values: ValueType, body: Body) -> RestResult<()> {
     let commands = commands(body, &api, values).await.map_err(|problem| problem.with_outcome(Outcome::NotApplied))?;
     for (done, command) in commands.iter().enumerate() {
         write(&api.store, command).await.map_err(|problem| problem.after_partial_batch(done, commands.len()))?;
@@ -81,37 +79,35 @@ async fn set<P: Platform>(api: RestApi<P>, values: ValueType, body: Body) -> Res
     Ok(())
 }
 
-async fn remove<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<(), Problem> {
-    let key = path_key(&uri).map_err(|problem| problem.with_outcome(Outcome::NotApplied))?;
+async fn remove<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult<()> {
+    let key = path_key(&uri).map_err(Problem::for_write)?;
     write(&api.store, &KvCommand::Delete { key: key.into(), condition: None }).await
 }
 
-fn path_key(uri: &Uri) -> Result<String, Problem> {
+fn path_key(uri: &Uri) -> RestResult<String> {
     let encoded = uri.path().strip_prefix("/key/").unwrap_or_default();
-    let invalid = |detail: String| ProblemType::InvalidKey.problem(detail);
-    let key = checked_key(percent::decode(encoded).map_err(|error| invalid(error.to_string()))?)?;
-    String::from_utf8(key).map_err(|_| invalid("the key is not text in UTF-8".to_owned()))
+    let key = item::key(encoded)?.into();
+    String::from_utf8(key).map_err(|_| ProblemType::InvalidKey.problem("the key is not text in UTF-8"))
 }
 
-async fn commands<P: Platform>(body: Body, api: &RestApi<P>, values: ValueType) -> Result<Vec<KvCommand>, Problem> {
+async fn commands<P: Platform>(body: Body, api: &RestApi<P>, values: ValueType) -> RestResult<Vec<KvCommand>> {
     let value_bytes_max = api.limits.value_bytes_max;
     let body = read_body(body, value_bytes_max.saturating_mul(BODY_LIMIT_FACTOR)).await?;
     let bytes = 2 * body.len();
     api.store.decode(bytes, move || parse(&body, values, value_bytes_max)).await?.value
 }
 
-fn parse(body: &[u8], values: ValueType, value_bytes_max: usize) -> Result<Vec<KvCommand>, Problem> {
+fn parse(body: &[u8], values: ValueType, value_bytes_max: usize) -> RestResult<Vec<KvCommand>> {
     let PostedPairs(entries) = serde_json::from_slice(body)
         .map_err(|error| Problem::invalid(format!("the body is not a JSON object of keys and values: {error}")))?;
     let command = |(key, value): (String, Box<RawValue>)| {
         if values == ValueType::Strings && !value.get().starts_with('"') {
-            let detail = format!("the value of {key:?} is not a string; all values must be strings");
-            return Err(Problem::invalid(detail));
+            return Err(Problem::invalid(format!("the value of {key:?} is not a string; all values must be strings")));
         }
         if value.get().len() > value_bytes_max {
             return Err(Problem::too_large("a value", value_bytes_max));
         }
-        let key = checked_key(key.into_bytes())?.into();
+        let key = item::checked_key(key)?;
         let value = Box::<str>::from(value).into_boxed_bytes().into_vec().into();
         let document = Document::parse(&value).map_err(|error| Problem::not_json(&error, None))?;
         Ok(KvCommand::Put(PutCommand::document(key, document, None)))

@@ -19,11 +19,16 @@ use quorate::{Consistency, MemberError, NewMember, Node};
 use quorate_kv::{self as kv, KeyRange, KvCommand, Limits};
 use tower::util::MapResponseLayer;
 
+pub(crate) use self::hraftd::request_join;
 use self::keys::ValueType;
-use super::api::RestApi;
+use super::api::{RestApi, RestResult};
 use super::response::uncached;
 use super::{precondition, store};
 use crate::api::problem::Problem;
+#[doc(hidden)]
+#[deprecated]
+#[allow(deprecated)]
+pub use crate::compat::dialect::*;
 pub use crate::config::{Dialect, FlagNames};
 use crate::service::{Idempotency, Store};
 use crate::util::address::Address;
@@ -35,7 +40,7 @@ pub fn app<P: Platform>(dialect: Dialect, node: Node<P>, limits: Limits) -> Rout
 
 /// The same over a store that other routers use, too.
 pub(crate) fn router<P: Platform>(dialect: Dialect, store: Store<P>, limits: Limits) -> Router {
-    let api = RestApi::new(store, limits);
+    let api = RestApi { store, limits };
     let router = match dialect {
         Dialect::Raftstarter => keys::routes(&api, ValueType::Any),
         Dialect::Raftexample => raftexample::router(&api),
@@ -44,8 +49,6 @@ pub(crate) fn router<P: Platform>(dialect: Dialect, store: Store<P>, limits: Lim
     // These systems have no conditional writes: they would ignore the condition.
     router.layer(from_fn(precondition::reject_any)).layer(MapResponseLayer::new(uncached))
 }
-
-pub(crate) use hraftd::request_join;
 
 /// An answer with the type that Go guesses from its first bytes. Only text and binary data are told apart: a value must not
 /// become a page that a browser runs.
@@ -56,14 +59,14 @@ fn sniffed_response(body: Bytes) -> Response {
 }
 
 /// The document at `key`, from a linearizable read.
-async fn read<P: Platform>(from: &Store<P>, key: &[u8]) -> Result<Option<Bytes>, Problem> {
+async fn read<P: Platform>(from: &Store<P>, key: &[u8]) -> RestResult<Option<Bytes>> {
     let key = Bytes::copy_from_slice(key);
     let view = from.read_keys(Consistency::Linearizable, &KeyRange::Key(key.clone())).await?;
     Ok(store::query(&view, |state| kv::stored(state, &key, None))??.map(kv::StoredValue::into_json))
 }
 
 /// Returns when the command is committed and applied.
-async fn write<P: Platform>(to: &Store<P>, command: &KvCommand) -> Result<(), Problem> {
+async fn write<P: Platform>(to: &Store<P>, command: &KvCommand) -> RestResult<()> {
     to.execute(command, Idempotency::NONE).await.map(drop).map_err(|error| Problem::from(error).for_write())
 }
 

@@ -9,8 +9,8 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::handler::Handler;
-use axum::http::{HeaderName, Method, StatusCode, Uri, header};
-use axum::response::{IntoResponse, Response};
+use axum::http::{Method, StatusCode, Uri, header};
+use axum::response::{AppendHeaders, IntoResponse, Response};
 use bytes::Bytes;
 use quorate::MemberError;
 use quorate::inside::Platform;
@@ -18,10 +18,10 @@ use quorate_kv::{Document, KvCommand, PutCommand};
 use serde::{Deserialize, Serialize};
 
 use super::{add_voter, read, sniffed_response, write};
-use crate::api::problem::{Outcome, Problem};
-use crate::api::rest::api::RestApi;
+use crate::api::problem::Problem;
+use crate::api::rest::api::{RestApi, RestResult};
 use crate::api::rest::body::read_body;
-use crate::api::rest::store::checked_key;
+use crate::api::rest::item::checked_key;
 use crate::service::{Authz, RootCheck};
 use crate::util::address::Address;
 
@@ -34,23 +34,18 @@ pub(super) fn router<P: Platform>(api: &RestApi<P>) -> Router {
     })
 }
 
-async fn handle<P: Platform>(
-    State(api): State<RestApi<P>>,
-    method: Method,
-    uri: Uri,
-    body: Body,
-) -> Result<Response, Problem> {
+async fn handle<P: Platform>(State(api): State<RestApi<P>>, method: Method, uri: Uri, body: Body) -> RestResult {
     let target = uri.path_and_query().map_or("/", |target| target.as_str());
     let key = target.strip_prefix('/').unwrap_or(target);
     match method {
         Method::PUT => put(&api, key, body).await,
-        Method::GET => match read(&api.store, &checked_key(key.into())?).await? {
+        Method::GET => match read(&api.store, &checked_key(key)?).await? {
             Some(document) => Ok(sniffed_response(decode_value(&document))),
             None => Ok(go_error(StatusCode::NOT_FOUND, "Failed to GET")),
         },
         Method::POST => add(&api, key, body).await,
         Method::DELETE => match number(key) {
-            Some(id) => match api.node.remove_member(&id, false).await {
+            Some(id) => match api.store.node().remove_member(&id, false).await {
                 // A repeated request succeeds: the member is removed already.
                 Ok(_) | Err(MemberError::NotFound(_)) => Ok(StatusCode::NO_CONTENT.into_response()),
                 Err(error) => Err(error.into()),
@@ -58,31 +53,27 @@ async fn handle<P: Platform>(
             None => Ok(go_error(StatusCode::BAD_REQUEST, "Failed on DELETE")),
         },
         _ => {
-            let allowed = ["PUT", "GET", "POST", "DELETE"].map(|method| (header::ALLOW, method));
-            let mut response = go_error(StatusCode::METHOD_NOT_ALLOWED, "Method not allowed");
-            for (name, method) in allowed {
-                response.headers_mut().append(name, axum::http::HeaderValue::from_static(method));
-            }
-            Ok(response)
+            let allowed = AppendHeaders(["PUT", "GET", "POST", "DELETE"].map(|method| (header::ALLOW, method)));
+            Ok((allowed, go_error(StatusCode::METHOD_NOT_ALLOWED, "Method not allowed")).into_response())
         }
     }
 }
 
-async fn put<P: Platform>(api: &RestApi<P>, key: &str, body: Body) -> Result<Response, Problem> {
-    let key = checked_key(key.into()).map_err(|problem| problem.with_outcome(Outcome::NotApplied))?.into();
+async fn put<P: Platform>(api: &RestApi<P>, key: &str, body: Body) -> RestResult {
+    let key = checked_key(key).map_err(Problem::for_write)?;
     let value = read_body(body, api.limits.value_bytes_max).await?;
     write(&api.store, &KvCommand::Put(PutCommand::document(key, encode_value(&value), None))).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 /// The node need not run yet: it joins by itself when it is started with --join. In this case nothing is committed now.
-async fn add<P: Platform>(api: &RestApi<P>, key: &str, body: Body) -> Result<Response, Problem> {
+async fn add<P: Platform>(api: &RestApi<P>, key: &str, body: Body) -> RestResult {
     let url = read_body(body, api.limits.value_bytes_max).await?;
     let url = std::str::from_utf8(&url).ok().and_then(|url| url.trim().parse::<Address>().ok());
     let (Some(id), Some(url)) = (number(key), url.filter(Address::is_dialable)) else {
         return Ok(go_error(StatusCode::BAD_REQUEST, "Failed on POST"));
     };
-    match add_voter(&api.node, id, &url).await {
+    match add_voter(api.store.node(), id, &url).await {
         Ok(()) => {}
         Err(MemberError::Unreachable(why)) => {
             tracing::info!(%why, "the new node does not run yet: it joins by itself when it is started with --join")
@@ -106,9 +97,8 @@ fn number(text: &str) -> Option<String> {
 
 /// As Go's `http.Error` writes it.
 fn go_error(status: StatusCode, text: &str) -> Response {
-    let no_sniff = (HeaderName::from_static("x-content-type-options"), "nosniff");
-    (status, [(header::CONTENT_TYPE, "text/plain; charset=utf-8"), (no_sniff.0, no_sniff.1)], format!("{text}\n"))
-        .into_response()
+    let headers = [(header::CONTENT_TYPE, "text/plain; charset=utf-8"), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")];
+    (status, headers, format!("{text}\n")).into_response()
 }
 
 /// Bytes that are not text.

@@ -3,14 +3,13 @@
 mod request;
 
 use axum::extract::{Request, State};
-use axum::response::Response;
 use prost::Message;
 use quorate::inside::Platform;
-use quorate_kv::api::{self, ResponseOp, TxnResponse};
+use quorate_kv::api::{self, RangeResponse, ResponseOp, TxnResponse};
 use serde::Serialize;
 
 use self::request::{EXAMPLE, TxnBody};
-use super::api::RestApi;
+use super::api::{RestApi, RestResult};
 use super::body::parse_json;
 use super::item::KvJson;
 use super::query::QueryParams;
@@ -38,7 +37,7 @@ enum OpResultJson<'a> {
     Delete { count: i64 },
 }
 
-pub(crate) async fn post<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn post<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult {
     QueryParams::parse(request.uri(), &[]).map_err(Problem::for_write)?;
     // base64 makes four bytes of three.
     let bytes_max = (api.store.options().request_bytes_max / 3).saturating_mul(4);
@@ -46,7 +45,7 @@ pub(crate) async fn post<P: Platform>(State(api): State<RestApi<P>>, request: Re
     write.respond(run(&api, &write).await)
 }
 
-async fn run<P: Platform>(api: &RestApi<P>, write: &RestWrite) -> Result<Response, Problem> {
+async fn run<P: Platform>(api: &RestApi<P>, write: &RestWrite) -> RestResult {
     let (body, limits) = (write.body.clone(), api.limits);
     let decode = move || parse_json::<TxnBody<'_>>(&body, EXAMPLE)?.parse(&limits);
     // Documents are not taken apart, so the length bounds the operations better than the braces do.
@@ -55,21 +54,17 @@ async fn run<P: Platform>(api: &RestApi<P>, write: &RestWrite) -> Result<Respons
     let done = api.store.short_txn(request.value?, &write.idempotency).await?;
     let render = |done: &TxnResponse, out: &mut Vec<u8>| {
         let results = done.responses.iter().filter_map(op_result).collect();
-        write_json(
-            out,
-            &TxnJson { revision: done.header.unwrap_or_default().revision, succeeded: done.succeeded, results },
-        );
+        let revision = done.header.unwrap_or_default().revision;
+        write_json(out, &TxnJson { revision, succeeded: done.succeeded, results });
     };
     Ok(rendered::<P, _>(done, Message::encoded_len, render).await?)
 }
 
 fn op_result(op: &ResponseOp) -> Option<OpResultJson<'_>> {
     Some(match op.response.as_ref()? {
-        api::Response::Range(range) => OpResultJson::Get {
-            items: range.kvs.iter().map(KvJson::of).collect(),
-            count: range.count,
-            more: range.more,
-        },
+        api::Response::Range(RangeResponse { kvs, count, more, .. }) => {
+            OpResultJson::Get { items: kvs.iter().map(KvJson::of).collect(), count: *count, more: *more }
+        }
         api::Response::Put(_) => OpResultJson::Put {},
         api::Response::DeleteRange(deleted) => OpResultJson::Delete { count: deleted.deleted },
         api::Response::Txn(_) => return None,

@@ -12,7 +12,10 @@ use serde_json::value::RawValue;
 use crate::api::problem::Problem;
 use crate::api::rest::item;
 
-pub(super) const EXAMPLE: &str = r#"{"if": [{"key": "a", "mod_revision": 7}], "then": [{"put": {"key": "a", "value": 1}}], "else": [{"get": {"key": "a"}}]}"#;
+pub(super) const EXAMPLE: &str = concat!(
+    r#"{"if": [{"key": "a", "mod_revision": 7}], "then": [{"put": {"key": "a", "value": 1}}], "#,
+    r#""else": [{"get": {"key": "a"}}]}"#
+);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -110,8 +113,9 @@ impl CompareJson<'_> {
         ];
         let mut operands = operands.into_iter().flatten();
         let (Some((target, operand)), None) = (operands.next(), operands.next()) else {
-            return Err(invalid(
-                "a condition has exactly one of mod_revision, create_revision, version, value, value_base64, lease and exists",
+            return Err(Problem::invalid(
+                "a condition has exactly one of mod_revision, create_revision, version, value, value_base64, lease \
+                 and exists",
             ));
         };
         let result = match (self.op, self.exists) {
@@ -119,7 +123,7 @@ impl CompareJson<'_> {
             (CompareOp::Equal | CompareOp::NotEqual, _) => CompareResult::NotEqual,
             (CompareOp::Less, None) => CompareResult::Less,
             (CompareOp::Greater, None) => CompareResult::Greater,
-            (_, Some(_)) => return Err(invalid("exists can only be compared with == or !=")),
+            (_, Some(_)) => return Err(Problem::invalid("exists can only be compared with == or !=")),
         };
         Ok(Compare { result: result.into(), target: target.into(), key, operand: Some(operand), range_end })
     }
@@ -130,14 +134,14 @@ impl OpJson<'_> {
         Ok(RequestOp::from(match self {
             Self::Get { key, prefix, limit } => {
                 let (key, range_end) = keys(key, prefix)?;
-                let limit_max = limits.page_items_max as u64;
-                let limit = Some(limit.unwrap_or(limit_max)).filter(|limit| (1..=limit_max).contains(limit));
-                let limit = limit.ok_or_else(|| invalid(format!("limit must be a number from 1 to {limit_max}")))?;
+                let max = limits.page_items_max as u64;
+                let limit = Some(limit.unwrap_or(max)).filter(|limit| (1..=max).contains(limit));
+                let limit = limit.ok_or_else(|| Problem::invalid(format!("limit must be a number from 1 to {max}")))?;
                 Request::Range(RangeRequest { key, range_end, limit: limit.cast_signed(), ..RangeRequest::default() })
             }
             Self::Put { key, value, value_base64, lease } => {
                 let value = item::value(value, value_base64.as_deref())?;
-                let value = value.ok_or_else(|| invalid("a put needs value or value_base64"))?;
+                let value = value.ok_or_else(|| Problem::invalid("a put needs value or value_base64"))?;
                 if value.len() > limits.value_bytes_max {
                     return Err(Problem::too_large("the value", limits.value_bytes_max));
                 }
@@ -146,7 +150,7 @@ impl OpJson<'_> {
             }
             Self::Delete { key, prefix, all } => {
                 if prefix.as_deref() == Some("") && !all {
-                    return Err(invalid(r#"an empty prefix deletes all keys: add "all": true if you want that"#));
+                    return Err(Problem::invalid(r#"an empty prefix deletes all keys: add "all": true to confirm"#));
                 }
                 let (key, range_end) = keys(key, prefix)?;
                 Request::DeleteRange(DeleteRangeRequest { key, range_end, prev_kv: false })
@@ -160,15 +164,11 @@ fn keys(key: Option<String>, prefix: Option<String>) -> Result<(Bytes, Bytes), P
     match (key, prefix) {
         (Some(key), None) => Ok((item::key(&key)?, Bytes::new())),
         (None, Some(prefix)) => Ok(item::prefix_bounds(&item::prefix(&prefix)?)),
-        _ => Err(invalid("give exactly one of key and prefix")),
+        _ => Err(Problem::invalid("give exactly one of key and prefix")),
     }
 }
 
 /// A key without a lease compares as if it had the lease 0.
 fn lease_or_none(text: &str) -> Result<i64, Problem> {
     if text == "0" { Ok(0) } else { item::lease_id(text) }
-}
-
-fn invalid(detail: impl Into<String>) -> Problem {
-    Problem::invalid(detail)
 }

@@ -7,30 +7,24 @@ use std::convert::Infallible;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderName, Uri, header};
-use axum::response::{IntoResponse, Response};
+use axum::response::IntoResponse;
 use futures_util::{StreamExt, stream};
 use quorate::inside::Platform;
 use quorate_kv::KeyRange;
 
-use crate::api::watch_format::WatchFormat;
-
 use self::message::WatchMessage;
-use super::api::RestApi;
+use super::api::{RestApi, RestResult};
 use super::item;
 use super::query::QueryParams;
-use super::store::checked_key;
 use crate::api::problem::Problem;
+use crate::api::watch_format::WatchFormat;
 use crate::service::{EventFeed, FeedCursor};
 
 /// A piece of the answer ends with the event that makes it longer than this. The server counts the memory of pieces, so one is large enough for all
 /// that a feed usually reads at once.
 const CHUNK_BYTES_MAX: usize = 2 << 20;
 
-pub(crate) async fn get<P: Platform>(
-    State(api): State<RestApi<P>>,
-    uri: Uri,
-    headers: HeaderMap,
-) -> Result<Response, Problem> {
+pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri, headers: HeaderMap) -> RestResult {
     let query = QueryParams::parse(&uri, &["key", "prefix", "from_revision", "prev"])?;
     let (range, after, prev) = (key_range(&query)?, resume_cursor(&query, &headers)?, query.flag("prev")?);
     let format = WatchFormat::of(&headers);
@@ -67,16 +61,16 @@ fn next_chunk<P: Platform>(feed: &mut EventFeed<P>, format: WatchFormat) -> Vec<
     out
 }
 
-fn key_range(query: &QueryParams) -> Result<KeyRange, Problem> {
+fn key_range(query: &QueryParams) -> RestResult<KeyRange> {
     match (query.get("key"), query.get("prefix")) {
         (Some(_), Some(_)) => Err(Problem::invalid_query("give key or prefix, not both")),
-        (Some(key), None) => Ok(KeyRange::Key(checked_key(key.to_vec())?.into())),
+        (Some(key), None) => Ok(KeyRange::Key(item::checked_key(key)?)),
         (None, _) => Ok(item::prefix_range(&query.bytes("prefix"))),
     }
 }
 
 /// A browser that connects again sends its first URL, so the header comes first.
-fn resume_cursor(query: &QueryParams, headers: &HeaderMap) -> Result<Option<FeedCursor>, Problem> {
+fn resume_cursor(query: &QueryParams, headers: &HeaderMap) -> RestResult<Option<FeedCursor>> {
     let from = query.revision("from_revision")?;
     let Some(id) = headers.get("last-event-id").filter(|id| !id.is_empty()) else {
         return Ok(from.map(|from| FeedCursor { revision: from.saturating_sub(1), events: 0 }));
