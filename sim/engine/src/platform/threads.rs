@@ -120,7 +120,9 @@ mod tests {
     /// When a timer of 10 ms fires on a thread, in milliseconds, while `load` runs on the consensus thread of n1.
     fn timer_beside(load: impl Future<Output = ()> + Send + 'static, thread: SimThread) -> u64 {
         run(1, move || async move {
-            meter::start(Costs::default().with_row_price(Duration::from_millis(1)), |violation| panic!("{wrong:?}"));
+            meter::start(Costs::default().with_row_price(Duration::from_millis(1)), |violation| {
+                panic!("{violation:?}")
+            });
             let started = global_now();
             drop(SimRuntime::spawn(OnThread::task(SimThread::Consensus(1), load)));
             OnThread::task(thread, SimRuntime::sleep(Duration::from_millis(10))).await;
