@@ -145,6 +145,8 @@ mod client;
 #[cfg(madsim)]
 mod cluster;
 #[cfg(madsim)]
+mod compat;
+#[cfg(madsim)]
 pub mod conformance;
 #[cfg(madsim)]
 pub mod cost;

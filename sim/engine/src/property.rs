@@ -3,6 +3,11 @@
 //!
 //! Raft's safety properties are in [`quorate_check::raft`]. The guarantees to clients are in the other modules there.
 
+#[doc(hidden)]
+#[deprecated]
+#[allow(deprecated)]
+pub use crate::compat::property::*;
+
 /// Nothing panics, whatever happens.
 pub const NO_PANIC: &str = "no panic";
 

@@ -20,6 +20,11 @@ use crate::cost::{ApplyCall, Costs};
 use crate::plan::Workload;
 use crate::platform::SimPlatform;
 
+#[doc(hidden)]
+#[deprecated]
+#[allow(deprecated)]
+pub use crate::compat::subject::*;
+
 /// Generates the serial numbers of one client's operations.
 #[derive(Clone, Debug)]
 pub struct Serials {

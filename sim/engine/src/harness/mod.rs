@@ -56,6 +56,11 @@ use crate::explain::{Effort, Explained, explain};
 use crate::plan::Plan;
 use crate::run::{ReportOf, run};
 
+#[doc(hidden)]
+#[deprecated]
+#[allow(deprecated)]
+pub use crate::compat::harness::*;
+
 /// The budget for explaining a failure: a few seconds.
 const EFFORT: Effort = Effort { runs: 200, futures: 8, jobs: 2 };
 /// The number of final events that a replay prints.

@@ -52,9 +52,10 @@ pub use net::{
 };
 pub use runtime::{Elapsed, SimRng, SimRuntime, Timeout, run};
 
-/// Another name of [`DiskFailure`].
-#[deprecated(note = "use `DiskFailure`")]
-pub type Failure = DiskFailure;
+#[doc(hidden)]
+#[deprecated]
+#[allow(deprecated)]
+pub use crate::compat::platform::*;
 
 /// More than a run takes from madsim's generator before two futures have fully diverged.
 const SKIPPED_BYTES: usize = 64 << 10;
