@@ -6,8 +6,6 @@ pub(crate) mod commands;
 pub(crate) mod common;
 pub(crate) mod run;
 
-use crate::config::dialect;
-use crate::config::flags::environment;
 use std::ffi::OsString;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -19,9 +17,10 @@ use self::commands::bench::Bench;
 use self::commands::request::{AdminCmd, Request};
 use self::common::{ApiFlag, PASSWORD_VARIABLE};
 use crate::client::Endpoints;
+use crate::config::flags::environment;
 use crate::config::flags::node::{DialectName, NodeArgs};
 use crate::config::flags::parser::{normalize_flag, normalize_flags, parse};
-use crate::config::{ConfigError, ServerConfig};
+use crate::config::{ConfigError, ServerConfig, dialect};
 
 /// What the program can do besides running a node.
 #[derive(Debug, Subcommand)]
@@ -158,23 +157,19 @@ impl Command {
             };
         }
         let cli: Cli = parse(Cli::command(), normalize_flags(&args), task)?;
-        match cli.task {
-            Some(CliCommand::Inspect { dir, records }) => Ok(Self::Inspect { dir, records }),
-            Some(CliCommand::Operation(operation)) => {
-                Ok(Self::Admin(Request { operation: Box::new(operation), cli: Cli::command }))
-            }
+        let admin = |operation| Self::Admin(Request { operation: Box::new(operation), cli: Cli::command });
+        Ok(match cli.task {
+            Some(CliCommand::Inspect { dir, records }) => Self::Inspect { dir, records },
+            Some(CliCommand::Operation(operation)) => admin(operation),
             Some(CliCommand::Backup { file: dir, stale, keep: Some(keep), api }) => {
-                let operation = AdminCmd::BackupRotation(BackupRotation { dir, keep, api: api.into(), stale });
-                Ok(Self::Admin(Request { operation: Box::new(operation), cli: Cli::command }))
+                admin(AdminCmd::BackupRotation(BackupRotation { dir, keep, api: api.into(), stale }))
             }
-            Some(CliCommand::Backup { file, stale, keep: None, api }) => {
-                Ok(Self::Backup { file, api: api.into(), stale })
-            }
-            Some(CliCommand::Ready { api }) => Ok(Self::Ready { api: api.into() }),
-            Some(CliCommand::Bench(bench)) => Ok(Self::Bench(bench)),
-            Some(CliCommand::Restore { file, node }) => Ok(Self::Restore { file, config: Box::new(node.config()?) }),
-            None => Ok(Self::Serve(Box::new(cli.node.config()?))),
-        }
+            Some(CliCommand::Backup { file, stale, keep: None, api }) => Self::Backup { file, api: api.into(), stale },
+            Some(CliCommand::Ready { api }) => Self::Ready { api: api.into() },
+            Some(CliCommand::Bench(bench)) => Self::Bench(bench),
+            Some(CliCommand::Restore { file, node }) => Self::Restore { file, config: Box::new(node.config()?) },
+            None => Self::Serve(Box::new(cli.node.config()?)),
+        })
     }
 }
 

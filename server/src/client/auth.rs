@@ -1,5 +1,6 @@
 //! Whom a command trusts, and who it is.
 
+use std::panic::RefUnwindSafe;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,6 +67,9 @@ pub(crate) struct ClientAuth {
     tls: OnceCell<Result<ClientTls, String>>,
     authorization: OnceCell<Result<HeaderValue, String>>,
 }
+
+// The cells only cache what was read, so a panic leaves no partial update.
+impl RefUnwindSafe for ClientAuth {}
 
 impl ClientAuth {
     pub(crate) fn new(credentials: Credentials) -> Arc<Self> {

@@ -3,7 +3,6 @@
 use std::error::Error;
 use std::fmt;
 use std::io;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use axum::http::HeaderValue;
@@ -23,19 +22,18 @@ pub(crate) trait ClientIo: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> ClientIo for S {}
 
 /// It is shown as its address.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Endpoint {
     address: Address,
     is_tls: bool,
-    /// It only remembers what was read, so a panic leaves nothing half done.
-    auth: AssertUnwindSafe<Arc<ClientAuth>>,
+    auth: Arc<ClientAuth>,
 }
 
 impl Endpoint {
     /// An address without a scheme has TLS if there is a file for TLS.
     pub(crate) fn new(url: Url, auth: Arc<ClientAuth>) -> Self {
         let has_files = auth.credentials.cacert.is_some() || auth.credentials.certificate.is_some();
-        Self { address: url.address, is_tls: url.is_tls.unwrap_or(has_files), auth: AssertUnwindSafe(auth) }
+        Self { address: url.address, is_tls: url.is_tls.unwrap_or(has_files), auth }
     }
 
     pub(crate) fn address(&self) -> &Address {
@@ -48,7 +46,7 @@ impl Endpoint {
 
     /// What means this node in `--api`, together with the same flags.
     pub(crate) fn to_flag_value(&self) -> String {
-        let implied = Self::new(Url { address: self.address.clone(), is_tls: None }, self.auth.0.clone());
+        let implied = Self::new(Url { address: self.address.clone(), is_tls: None }, self.auth.clone());
         match (self.is_tls, implied.is_tls) {
             (true, _) => format!("https://{self}"),
             (false, true) => format!("http://{self}"),
@@ -101,12 +99,6 @@ impl Endpoint {
 impl From<Address> for Endpoint {
     fn from(address: Address) -> Self {
         Self::new(Url { address, is_tls: None }, Arc::default())
-    }
-}
-
-impl Clone for Endpoint {
-    fn clone(&self) -> Self {
-        Self { address: self.address.clone(), is_tls: self.is_tls, auth: AssertUnwindSafe(self.auth.0.clone()) }
     }
 }
 

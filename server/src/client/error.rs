@@ -23,9 +23,6 @@ pub(crate) enum ClientError {
     Disconnected(Address, String),
     #[error("no answer from {0} within {seconds} s", seconds = tenths(.1))]
     Timeout(Address, Duration),
-    /// The caller failed to take the body of the answer, for instance to write it to a file.
-    #[error("{0}")]
-    Sink(io::Error),
 }
 
 fn tenths(time: &Duration) -> f64 {

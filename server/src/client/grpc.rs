@@ -23,6 +23,13 @@ use super::error::ClientError;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
+type RpcResult<T> = Result<T, Status>;
+
+/// A protobuf message that the codec can encode and decode.
+pub(crate) trait Proto: Message + Default + Clone + 'static {}
+
+impl<M: Message + Default + Clone + 'static> Proto for M {}
+
 /// See the module. Clones share the connection.
 #[derive(Clone)]
 pub(crate) struct GrpcChannel {
@@ -44,31 +51,21 @@ impl GrpcChannel {
         Ok(Self { origin, sender, message_bytes_max })
     }
 
-    pub(crate) async fn unary<Q, A>(&self, method: &'static str, metadata: HeaderMap, request: Q) -> Result<A, Status>
-    where
-        Q: Message + 'static,
-        A: Message + Default + 'static,
-    {
-        let (mut client, path) = (self.client(), PathAndQuery::from_static(method));
-        let response = client.unary(with_metadata(metadata, request), path, ProstCodec::<Q, A>::default());
-        timeout(RESPONSE_TIMEOUT, response).await.map_err(|_| timed_out()).flatten().map(tonic::Response::into_inner)
+    pub(crate) async fn unary<A: Proto>(&self, path: &'static str, meta: HeaderMap, body: impl Proto) -> RpcResult<A> {
+        let (mut client, path) = (self.client(), PathAndQuery::from_static(path));
+        with_timeout(client.unary(with_metadata(meta, body), path, ProstCodec::<_, A>::default())).await
     }
 
     /// Sends one request on a stream that stays open.
-    pub(crate) async fn stream<Q, A>(
+    pub(crate) async fn stream<A: Proto>(
         &self,
-        method: &'static str,
-        metadata: HeaderMap,
-        request: Q,
-    ) -> Result<Streaming<A>, Status>
-    where
-        Q: Message + 'static,
-        A: Message + Default + 'static,
-    {
-        let (mut client, path) = (self.client(), PathAndQuery::from_static(method));
-        let requests = with_metadata(metadata, stream::iter([request]).chain(stream::pending()));
-        let responses = client.streaming(requests, path, ProstCodec::<Q, A>::default());
-        timeout(RESPONSE_TIMEOUT, responses).await.map_err(|_| timed_out()).flatten().map(tonic::Response::into_inner)
+        path: &'static str,
+        meta: HeaderMap,
+        body: impl Proto,
+    ) -> RpcResult<Streaming<A>> {
+        let (mut client, path) = (self.client(), PathAndQuery::from_static(path));
+        let requests = with_metadata(meta, stream::iter([body]).chain(stream::pending()));
+        with_timeout(client.streaming(requests, path, ProstCodec::<_, A>::default())).await
     }
 
     fn client(
@@ -86,6 +83,7 @@ fn with_metadata<T>(metadata: HeaderMap, message: T) -> Request<T> {
     Request::from_parts(MetadataMap::from_headers(metadata), Extensions::new(), message)
 }
 
-fn timed_out() -> Status {
-    Status::deadline_exceeded(format!("silent for {} s", RESPONSE_TIMEOUT.as_secs()))
+async fn with_timeout<T>(call: impl Future<Output = Result<tonic::Response<T>, Status>>) -> Result<T, Status> {
+    let timed_out = |_| Status::deadline_exceeded(format!("silent for {} s", RESPONSE_TIMEOUT.as_secs()));
+    Ok(timeout(RESPONSE_TIMEOUT, call).await.map_err(timed_out)??.into_inner())
 }

@@ -23,21 +23,10 @@ pub(super) fn cause<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a Tls> {
 /// Whether the node refuses our certificate, or the lack of one. In TLS 1.3 a client learns this in place of the first answer.
 pub(super) fn is_cert_rejected(error: &Tls) -> bool {
     use Alert::*;
-    matches!(
-        error,
-        Tls::AlertReceived(
-            CertificateRequired
-                | BadCertificate
-                | UnknownCA
-                | CertificateExpired
-                | CertificateRevoked
-                | CertificateUnknown
-                | UnsupportedCertificate
-                | DecryptError
-                | HandshakeFailure
-                | AccessDenied
-        )
-    )
+    let Tls::AlertReceived(alert) = error else { return false };
+    matches!(alert, CertificateRequired | BadCertificate | UnsupportedCertificate | UnknownCA)
+        || matches!(alert, CertificateExpired | CertificateRevoked | CertificateUnknown)
+        || matches!(alert, DecryptError | HandshakeFailure | AccessDenied)
 }
 
 pub(super) fn explain(error: &Tls, credentials: &Credentials) -> String {

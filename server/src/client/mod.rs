@@ -23,15 +23,13 @@ use tokio::time::{Instant, timeout, timeout_at};
 pub(crate) use self::auth::{AuthMethod, CertFiles, ClientAuth, Credentials, PasswordSource};
 pub(crate) use self::endpoint::Endpoint;
 pub(crate) use self::error::ClientError;
-pub(crate) use self::grpc::GrpcChannel;
+pub(crate) use self::grpc::{GrpcChannel, Proto};
 pub(crate) use self::secret::Secret;
 use crate::util::address::Address;
-pub(crate) use crate::util::url::Url;
+use crate::util::url::Url;
 
 /// How long to wait for an answer: longer than a node takes for any request except a snapshot.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
-/// How long to wait for the start of a snapshot. The node has to make its state durable before.
-const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long the task of a connection that has failed may take to end.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
 const BODY_BYTES_MAX: usize = 64 << 20;
@@ -41,6 +39,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// For an address that takes connections, and ends them without an answer.
 pub(crate) const PEER_PORT_HINT: &str = "is this the peer port? --api needs the port of --api-addr";
+
+type ClientResult<T> = Result<T, ClientError>;
 
 /// The addresses of the REST API of some nodes of one cluster, at least one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,8 +54,8 @@ impl From<Address> for Endpoints {
 
 impl Endpoints {
     pub(crate) fn new(urls: Vec<Url>, credentials: Credentials) -> Option<Self> {
-        let access = ClientAuth::new(credentials);
-        (!urls.is_empty()).then(|| Self(urls.into_iter().map(|url| Endpoint::new(url, access.clone())).collect()))
+        let auth = ClientAuth::new(credentials);
+        (!urls.is_empty()).then(|| Self(urls.into_iter().map(|url| Endpoint::new(url, auth.clone())).collect()))
     }
 
     pub(crate) fn only(node: &Endpoint) -> Self {
@@ -248,33 +248,17 @@ pub(crate) async fn send(to: &Endpoint, spec: &RestRequest, limit: Duration) -> 
     timeout_at(deadline, responded).await.map_err(|_| ClientError::Timeout(to.address().clone(), limit))?
 }
 
-/// Gets a large body, and calls `take` with each piece of it. Returns `Some` if the node answers with an error.
-pub(crate) async fn download(
-    to: &Endpoint,
-    target: &str,
-    mut sink: impl FnMut(&[u8]) -> io::Result<()>,
-) -> Result<Option<RestResponse>, ClientError> {
-    let mut response = send(to, &RestRequest::get(target).streamed(), SNAPSHOT_TIMEOUT).await?;
-    while let Some(chunk) = response.next_chunk(TIMEOUT).await? {
-        sink(&chunk).map_err(ClientError::Sink)?;
-    }
-    Ok((!response.is_success()).then_some(response))
-}
-
 fn disconnected(to: &Address, error: &dyn std::fmt::Display) -> ClientError {
     ClientError::Disconnected(to.clone(), error.to_string())
 }
 
-async fn read_response(
-    from: &Address,
-    response: Response<Incoming>,
-    is_streamed: bool,
-) -> Result<RestResponse, ClientError> {
+async fn read_response(from: &Address, response: Response<Incoming>, is_streamed: bool) -> ClientResult<RestResponse> {
     let (head, body) = response.into_parts();
     let (body, stream) = match is_streamed && head.status.is_success() {
         true => (Bytes::new(), Some((from.clone(), body))),
         false => {
-            (Limited::new(body, BODY_BYTES_MAX).collect().await.map_err(|e| disconnected(from, &e))?.to_bytes(), None)
+            let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
+            (body.map_err(|error| disconnected(from, &error))?.to_bytes(), None)
         }
     };
     Ok(RestResponse { status: head.status.as_u16(), headers: head.headers, body, stream })
@@ -297,11 +281,7 @@ impl Connection {
         Ok(Self { to: to.clone(), sender, task: Some(tokio::spawn(work)) })
     }
 
-    pub(crate) async fn exchange(
-        &mut self,
-        request: Request<Body>,
-        is_streamed: bool,
-    ) -> Result<RestResponse, ClientError> {
+    pub(crate) async fn exchange(&mut self, request: Request<Body>, is_streamed: bool) -> ClientResult<RestResponse> {
         let sent = async {
             self.sender.ready().await?;
             self.sender.send_request(request).await

@@ -33,10 +33,10 @@ impl Secret {
     /// The first line of a file; `-` is the standard input. `what` it is goes into the error.
     pub(crate) async fn read(what: &str, path: &Path) -> Result<Self, String> {
         let (is_input, file) = (path == Path::new("-"), path.to_owned());
-        let read = blocking(move || {
+        let first = move || {
             if is_input { first_line(io::stdin().lock()) } else { first_line(BufReader::new(File::open(file)?)) }
-        })
-        .await;
+        };
+        let read = blocking(first).await;
         let name = if is_input { "the standard input".to_owned() } else { path.display().to_string() };
         read.map_err(|error| format!("cannot read the {what} from {name}: {error}"))
     }

@@ -19,8 +19,7 @@ pub(crate) use self::dialect_settings::DialectListener;
 pub use self::dialect_settings::{Dialect, FlagNames};
 pub(crate) use self::etcd::{ETCD_VERSION, EtcdConfig, REQUEST_BYTES_MAX};
 pub(crate) use self::security::{ListenerTls, Security};
-use crate::service::memory;
-use crate::service::{RootPassword, StoreOptions};
+use crate::service::{RootPassword, StoreOptions, memory};
 use crate::util::address::Address;
 use crate::util::url::Url;
 
@@ -215,6 +214,8 @@ pub enum ConfigError {
     #[error("{0}")]
     Usage(String),
 }
+
+pub(crate) type ConfigResult<T> = Result<T, ConfigError>;
 
 /// The rule that [`is_name`] checks.
 pub(crate) const NAME_RULE: &str = "a name must not be empty or have '=', ',' or a control character";

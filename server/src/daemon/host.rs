@@ -52,10 +52,8 @@ impl HostInfo for LocalHost {
             let read = |path| Certificate::read(path).unwrap_or_default();
             let certificate = read(&files.cert).into_iter().next();
             let trusted = files.trusted_ca.as_deref().map(read).unwrap_or_default();
-            (
-                "peer",
-                TlsStatus { certificate, trusted, problem: tls::check(files).err().map(|error| error.to_string()) },
-            )
+            let problem = tls::check(files).err().map(|error| error.to_string());
+            ("peer", TlsStatus { certificate, trusted, problem })
         });
         clients.into_iter().chain(peers).flat_map(|(kind, loaded)| validities(kind, loaded)).collect()
     }
@@ -66,10 +64,8 @@ impl HostInfo for LocalHost {
 }
 
 /// Of the own certificate, and of one CA: that which has signed it, else that which lasts longest.
-fn validities(
-    kind: &str,
-    TlsStatus { certificate, trusted, problem }: TlsStatus,
-) -> impl Iterator<Item = CertValidity> + use<> {
+fn validities(kind: &str, status: TlsStatus) -> impl Iterator<Item = CertValidity> + use<> {
+    let TlsStatus { certificate, trusted, problem } = status;
     let issuer = certificate.as_ref().map(|own| &own.issuer);
     let ca = trusted.iter().max_by_key(|ca| (Some(&ca.subject) == issuer, ca.not_after));
     let validity = |kind: String, certificate: &Certificate, problem| CertValidity {

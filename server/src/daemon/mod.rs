@@ -3,7 +3,6 @@
 mod catch_up;
 mod foreign_data;
 mod host;
-mod listener;
 mod listener_kind;
 mod ready;
 mod servers;
@@ -18,7 +17,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::inside::Platform;
 use quorate::inside::tokio::TokioPlatform;
 use quorate::{Node, StartError, StopError};
 use quorate_kv::Limits;
@@ -26,16 +24,15 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use self::host::LocalHost;
-use self::listener::ClientListener;
 use self::listener_kind::ListenerKind;
-use self::servers::Servers;
+use self::servers::{Servers, bind_all};
 use self::signals::ShutdownSignals;
 use self::startup_log::log_startup;
 use self::systemd::Systemd;
 use crate::api::rest::dialect;
 use crate::api::{router, with_metrics};
 use crate::config::{FlagNames, ServerConfig};
-use crate::http::{AcceptorTls, AuthRequired, HostPolicy, HttpServer};
+use crate::http::{AuthRequired, HostPolicy, HttpServer};
 use crate::observability::logging::AuditLog;
 use crate::observability::metrics::{CountingKv, MetricsExporter, RouteSet};
 use crate::observability::request_log::RequestLog;
@@ -122,10 +119,11 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
     let mut ticker = JoinSet::new();
     ticker.spawn(http.clone().run_ticker());
     let settings = config.flag_names();
-    foreign_data::check(&config.storage).map_err(|error| ServeError::Start { error, settings })?;
-    let tls = tls::load(config).map_err(|error| ServeError::Start { error, settings })?;
+    let start_error = |error| ServeError::Start { error, settings };
+    foreign_data::check(&config.storage).map_err(start_error)?;
+    let tls = tls::load(config).map_err(start_error)?;
     let audit = config.audit_log.as_deref().map(AuditLog::open).transpose();
-    let audit = audit.map_err(|why| ServeError::Start { error: StartError::Config(why), settings })?;
+    let audit = audit.map_err(StartError::Config).map_err(start_error)?;
     let listeners = bind_all(config, tls.as_ref()).await?;
     let mut signals = ShutdownSignals::listen().map_err(ServeError::Signals)?;
     log_startup(config);
@@ -144,7 +142,7 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
     let node = match started {
         Some(Ok(node)) => node,
         not_started => {
-            let failed = not_started.and_then(Result::err).map(|error| ServeError::Start { error, settings });
+            let failed = not_started.and_then(Result::err).map(start_error);
             servers.stop();
             tokio::select! {
                 biased;
@@ -178,7 +176,8 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
         // node goes on, and forwards writes to the next leader.
         node.resign().await;
         servers.stopped().await;
-        stop_node(&node, ended).await
+        // An earlier failure says more than an error of the shutdown.
+        ended.and(node.stop().await).inspect(|()| tracing::info!("stopped"))
     });
     tokio::select! {
         biased;
@@ -214,36 +213,16 @@ fn start_serving(servers: &mut Servers, config: &ServerConfig, store: Store<Toki
     }
 }
 
-/// Stops the node. If it had failed before, that error is returned, since it says more than an error of the stop.
-async fn stop_node<P: Platform>(node: &Node<P>, ended: Result<(), StopError>) -> Result<(), StopError> {
-    let stopped = node.stop().await;
-    ended.and(stopped)?;
-    tracing::info!("stopped");
-    Ok(())
-}
-
-/// Listens at every address for clients.
-async fn bind_all(config: &ServerConfig, tls: Option<&AcceptorTls>) -> Result<Vec<ClientListener>, ServeError> {
-    let mut listeners = Vec::new();
-    for (address, kind, has_tls) in ListenerKind::all(config) {
-        let failed = |error| ServeError::Bind { address: address.clone(), error, setting: kind.setting(config) };
-        listeners.push(ClientListener::bind(address, kind, tls.filter(|_| has_tls).cloned()).await.map_err(failed)?);
-    }
-    Ok(listeners)
-}
-
 /// What to do about the error. The library that reports it does not know the flags of the server.
 fn advice(error: &StartError, FlagNames { peers, data, .. }: &FlagNames) -> String {
     match error {
         StartError::Listen { error, .. } => format!("; {}", listen_advice(error, peers)),
         StartError::Locked(_) => format!("; stop that process, or set {data}"),
         StartError::Io { error, .. } => match error.kind() {
-            io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
-                format!(
-                    "; let this user write there (with chown -R, if another user has run or restored the node), or set {data} \
-                     if that is not the node's directory"
-                )
-            }
+            io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => format!(
+                "; let this user write there (with chown -R, if another user has run or restored the node), or set \
+                 {data} if that is not the node's directory"
+            ),
             io::ErrorKind::AlreadyExists | io::ErrorKind::NotADirectory => {
                 format!("; part of that path is not a directory, or is a broken link: repair the path, or set {data}")
             }

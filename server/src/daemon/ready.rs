@@ -25,12 +25,10 @@ pub(super) async fn notify_as_etcd<P: Platform>(store: Store<P>, urls: Vec<Url>)
     tracing::info!("published local member to cluster through raft");
     tracing::info!(version = ETCD_VERSION, "enabled capabilities for version");
     tracing::info!("ready to serve client requests");
-    for url in urls {
+    for url @ Url { address, .. } in &urls {
         match url.is_https() {
-            true => tracing::info!(address = %url.address, "serving client traffic securely"),
-            false => {
-                tracing::info!(address = %url.address, "serving client traffic insecurely; this is strongly discouraged!")
-            }
+            true => tracing::info!(%address, "serving client traffic securely"),
+            false => tracing::info!(%address, "serving client traffic insecurely; this is strongly discouraged!"),
         }
     }
     if let Some(systemd) = Systemd::find()

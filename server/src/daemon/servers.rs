@@ -3,46 +3,64 @@
 use std::sync::Arc;
 
 use axum::Router;
+use tokio::net::TcpListener;
 use tokio::sync::{SetOnce, watch};
 use tokio::task::JoinSet;
 
-use super::listener::ClientListener;
+use super::ServeError;
 use super::listener_kind::ListenerKind;
 use super::startup_router::{RouterCell, startup_router};
-use crate::http::HttpServer;
+use crate::config::ServerConfig;
+use crate::http::{AcceptorTls, HttpServer};
 use crate::util::address::Address;
 use crate::util::url::Url;
 
 /// See the [module](self).
 #[derive(Debug)]
 pub(super) struct Servers {
-    all: Vec<ListenerHandle>,
+    all: Vec<ClientListener>,
     tasks: JoinSet<()>,
     stop: watch::Sender<bool>,
 }
 
-/// The server of one [`ClientListener`]. Its task has the socket.
+/// A bound client address and what is served there. The server task owns the socket.
 #[derive(Debug)]
-struct ListenerHandle {
+pub(super) struct ClientListener {
+    /// Has the assigned port if port 0 was configured.
     address: Address,
     kind: ListenerKind,
-    has_tls: bool,
+    tls: Option<AcceptorTls>,
     router: RouterCell,
+}
+
+type BoundSockets = Vec<(TcpListener, ClientListener)>;
+
+/// Binds every client address.
+pub(super) async fn bind_all(config: &ServerConfig, tls: Option<&AcceptorTls>) -> Result<BoundSockets, ServeError> {
+    let mut sockets = Vec::new();
+    for (address, kind, has_tls) in ListenerKind::all(config) {
+        let failed = |error| ServeError::Bind { address: address.clone(), error, setting: kind.setting(config) };
+        let socket = quorate::inside::tokio::listen(&address.to_string()).await.map_err(failed)?;
+        let bound = socket.local_addr().map_err(failed)?;
+        // Keep the configured host: a name may resolve to another address on other hosts.
+        let address = if address.port() == 0 { Address::from_socket(bound) } else { address.clone() };
+        let (tls, router) = (tls.filter(|_| has_tls).cloned(), RouterCell::new(SetOnce::new()));
+        sockets.push((socket, ClientListener { address, kind, tls, router }));
+    }
+    Ok(sockets)
 }
 
 impl Servers {
     /// Serves clients at these sockets.
-    pub(super) fn start(http: &Arc<HttpServer>, listeners: Vec<ClientListener>) -> Self {
+    pub(super) fn start(http: &Arc<HttpServer>, sockets: BoundSockets) -> Self {
         let mut servers = Self { all: Vec::new(), tasks: JoinSet::new(), stop: watch::Sender::new(false) };
-        for ClientListener { socket, address, kind, tls } in listeners {
-            let has_tls = tls.is_some();
-            let router = RouterCell::new(SetOnce::new());
-            let (opened, closed) =
-                (router.clone(), startup_router(router.clone(), !matches!(kind, ListenerKind::Dialect(_))));
-            let routes = move || opened.get().and_then(Option::as_ref).unwrap_or(&closed).clone();
-            let is_monitoring = kind == ListenerKind::Metrics;
+        for (socket, listener) in sockets {
+            let (router, tls) = (listener.router.clone(), listener.tls.clone());
+            let starting = startup_router(router.clone(), !matches!(listener.kind, ListenerKind::Dialect(_)));
+            let routes = move || router.get().and_then(Option::as_ref).unwrap_or(&starting).clone();
+            let is_monitoring = listener.kind == ListenerKind::Metrics;
             servers.tasks.spawn(http.clone().serve(socket, tls, is_monitoring, routes, servers.stopping()));
-            servers.all.push(ListenerHandle { address, kind, has_tls, router });
+            servers.all.push(listener);
         }
         servers
     }
@@ -55,17 +73,17 @@ impl Servers {
     /// The same, and whether each has TLS.
     pub(super) fn api_urls(&self) -> Vec<Url> {
         let api = self.all.iter().filter(|server| server.kind == ListenerKind::Api);
-        api.map(|server| Url { address: server.address.clone(), is_tls: Some(server.has_tls) }).collect()
+        api.map(|server| Url { address: server.address.clone(), is_tls: Some(server.tls.is_some()) }).collect()
     }
 
     /// The node has started: the clients of each address are served by the app for its offer.
     pub(super) fn open(&self, app_for: impl Fn(ListenerKind) -> Router) {
-        for ListenerHandle { address, kind, has_tls, router } in &self.all {
-            let scheme = if *has_tls { "https" } else { "http" };
+        for ClientListener { address, kind, tls, router } in &self.all {
+            let scheme = if tls.is_some() { "https" } else { "http" };
             let app = app_for(*kind);
             let ui = matches!(kind, ListenerKind::Api | ListenerKind::Http)
                 .then(|| format!("{scheme}://{}/ui", address.dialled()));
-            tracing::info!(%address, dialect = kind.name(), tls = has_tls, ui, "serving the API");
+            tracing::info!(%address, dialect = kind.name(), tls = tls.is_some(), ui, "serving the API");
             router.set(Some(app)).expect("a node starts once");
         }
     }

@@ -51,8 +51,9 @@ impl ShutdownSignals {
                 biased;
                 _ = self.interrupt.recv() => return "SIGINT",
                 _ = self.terminate.recv() => return "SIGTERM",
-                _ = self.hang_up.recv() => tracing::info!(signal = "SIGHUP", "SIGHUP is ignored; send SIGTERM to stop this node"),
+                _ = self.hang_up.recv() => {}
             }
+            tracing::info!(signal = "SIGHUP", "SIGHUP is ignored; send SIGTERM to stop this node");
         }
     }
 

@@ -11,27 +11,18 @@ use crate::util::address::Address;
 
 /// Logs which node starts, and whether its data directory has data. An operator who starts it in the wrong directory, or with
 /// a wrong flag, sees that it begins without data.
-pub(crate) fn log_startup(config: &ServerConfig) {
-    let version = env!("CARGO_PKG_VERSION");
+pub(super) fn log_startup(config: &ServerConfig) {
+    let (version, name) = (env!("CARGO_PKG_VERSION"), config.name.as_str());
     let memory_limit_mib = config.memory_limit() >> 20;
-    match &config.storage {
-        Storage::Dir(dir) => {
-            let data = match has_data(dir) {
-                Ok(true) => "from an earlier start",
-                Ok(false) => "new: this node begins with nothing",
-                Err(_) => "cannot be read",
-            };
-            tracing::info!(version, name = config.name, data_dir = %absolute_path(dir), data, memory_limit_mib, "starting");
-        }
-        Storage::Memory => {
-            tracing::info!(
-                version,
-                name = config.name,
-                data_dir = "none: all is in memory",
-                memory_limit_mib,
-                "starting"
-            )
-        }
+    if let Storage::Dir(dir) = &config.storage {
+        let data = match has_data(dir) {
+            Ok(true) => "from an earlier start",
+            Ok(false) => "new: this node begins with nothing",
+            Err(_) => "cannot be read",
+        };
+        tracing::info!(version, name, data_dir = %absolute_path(dir), data, memory_limit_mib, "starting");
+    } else {
+        tracing::info!(version, name, data_dir = "none: all is in memory", memory_limit_mib, "starting");
     }
     if let Some(dir) = config.unused_dir.as_deref().filter(|dir| has_data(dir).unwrap_or(false)) {
         tracing::warn!(

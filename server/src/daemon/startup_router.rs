@@ -39,8 +39,8 @@ async fn respond_while_starting(cell: RouterCell, is_api: bool, request: Request
         Ok(None) => ProblemType::Stopping.problem("the node stops before it has started"),
         Err(_) => ProblemType::NotReady.problem("the node is starting"),
     };
-    if let Some(response) = CallInfo::of(&request).unavailable("etcdserver: the node has not started; try another one")
-    {
+    let unavailable = CallInfo::of(&request).unavailable("etcdserver: the node has not started; try another one");
+    if let Some(response) = unavailable {
         return response;
     }
     match *request.method() {

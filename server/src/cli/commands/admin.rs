@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use axum::http::Method;
+use bytes::Bytes;
 use clap::Subcommand;
-use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::member_wait;
-use crate::cli::common::{self, AdminError, ApiFlag, ClusterClient, CmdResult, Console, OutputFormat, code};
-use crate::client::{self, ClientError, Endpoints, RestRequest};
+use crate::api::rest::cluster::{ChangedMember, NodeJson, NodesResponse};
+use crate::cli::common::{self, AdminError, ApiFlag, ClusterClient, CmdResult, Console, OutputFormat, bail, code};
+use crate::client::{self, ClientError, Endpoint, Endpoints, RestRequest};
 use crate::util::address::Address;
 use crate::util::comma_list::{CommaList, items};
 use crate::util::percent;
@@ -46,8 +47,7 @@ pub(crate) enum MemberCmd {
     #[command(after_help = "Examples:\n  quorate member remove n4")]
     Remove {
         /// Name or id of the member
-        #[arg(value_name = "MEMBER")]
-        who: String,
+        member: String,
         /// Remove it even if the remaining voters that can be reached are no quorum
         #[arg(long)]
         force: bool,
@@ -58,8 +58,7 @@ pub(crate) enum MemberCmd {
     #[command(after_help = "Examples:\n  quorate member promote n4")]
     Promote {
         /// Name or id of the learner
-        #[arg(value_name = "MEMBER")]
-        who: String,
+        member: String,
         #[command(flatten)]
         api: ApiFlag,
     },
@@ -77,36 +76,43 @@ pub(crate) enum LeaderCmd {
     },
 }
 
-/// A call of the REST API of a running cluster.
-#[derive(Clone, Debug)]
-pub(super) struct AdminCall {
-    api: Endpoints,
-    method: Method,
-    target: String,
-    body: Option<Vec<u8>>,
-    output: AdminOutput,
-}
-
-/// What is printed of an answer.
-#[derive(Clone, Debug)]
-enum AdminOutput {
-    Members(OutputFormat),
-    /// These words, and then the id in the answer.
-    Change(String),
-}
-
 /// For how long `member add --wait` repeats a request.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl MemberCmd {
     pub(super) async fn run(self, console: &mut Console) -> CmdResult {
-        let call = AdminCall::from(self.clone());
-        let cluster = ClusterClient::new(&call.api, WAIT_TIMEOUT);
-        console.write(call.run().await?)?;
-        if let Self::Add { name, learner, wait: true, .. } = self {
-            console.write(member_wait::wait(cluster, &name, learner).await?)?;
-        }
+        let path = |member: &str| format!("/cluster/nodes/{}", path_segment(member));
+        match self {
+            Self::List { output, api } => console.write(list(&api.into(), output).await?),
+            Self::Add { name, peer_addrs, learner, wait, api } => {
+                let peer_addrs: Vec<_> = items(peer_addrs).iter().map(Address::to_string).collect();
+                let (api, body) = (api.into(), json!({ "name": &name, "peer_addrs": peer_addrs, "learner": learner }));
+                let added = change(&api, Method::POST, "/cluster/nodes", Some(body)).await?;
+                console.line(format!("added {name}{added}"))?;
+                if !wait {
+                    return Ok(code::OK);
+                }
+                console.write(member_wait::wait(ClusterClient::new(&api, WAIT_TIMEOUT), &name, learner).await?)
+            }
+            Self::Remove { member, force, api } => {
+                let target = path(&member) + if force { "?force=true" } else { "" };
+                let removed = change(&api.into(), Method::DELETE, &target, None).await?;
+                console.line(format!("removed {member}{removed}"))
+            }
+            Self::Promote { member, api } => {
+                let promoted = change(&api.into(), Method::POST, &(path(&member) + "/promote"), None).await?;
+                console.line(format!("promoted {member}{promoted}"))
+            }
+        }?;
         Ok(code::OK)
+    }
+}
+
+impl LeaderCmd {
+    pub(super) async fn run(self) -> CmdResult<String> {
+        let Self::Transfer { to, api } = self;
+        let leader = change(&api.into(), Method::POST, "/cluster/leader", Some(json!({ "to": to }))).await?;
+        Ok(format!("the leader is now{leader}\n"))
     }
 }
 
@@ -128,152 +134,61 @@ pub async fn ready(api: &Endpoints) -> Result<String, AdminError> {
     }
 }
 
-impl From<MemberCmd> for AdminCall {
-    fn from(task: MemberCmd) -> Self {
-        let member = |who: &str| format!("/cluster/nodes/{}", path_segment(who));
-        match task {
-            MemberCmd::List { output, api } => {
-                let shown = AdminOutput::Members(output);
-                Self {
-                    api: api.into(),
-                    method: Method::GET,
-                    target: "/cluster/nodes".into(),
-                    body: None,
-                    output: shown,
-                }
-            }
-            MemberCmd::Add { name, peer_addrs, learner, api, .. } => {
-                let peer_addrs: Vec<_> = items(peer_addrs).iter().map(Address::to_string).collect();
-                let body = json!({ "name": &name, "peer_addrs": peer_addrs, "learner": learner });
-                let body = Some(body.to_string().into_bytes());
-                let shown = AdminOutput::Change(format!("added {name}"));
-                Self { api: api.into(), method: Method::POST, target: "/cluster/nodes".into(), body, output: shown }
-            }
-            MemberCmd::Remove { who, force, api } => {
-                let target = member(&who) + if force { "?force=true" } else { "" };
-                let shown = AdminOutput::Change(format!("removed {who}"));
-                Self { api: api.into(), method: Method::DELETE, target, body: None, output: shown }
-            }
-            MemberCmd::Promote { who, api } => {
-                let target = member(&who) + "/promote";
-                let shown = AdminOutput::Change(format!("promoted {who}"));
-                Self { api: api.into(), method: Method::POST, target, body: None, output: shown }
-            }
-        }
-    }
-}
-
-impl From<LeaderCmd> for AdminCall {
-    fn from(LeaderCmd::Transfer { to, api }: LeaderCmd) -> Self {
-        let body = Some(json!({ "to": to }).to_string().into_bytes());
-        let shown = AdminOutput::Change("the leader is now".to_owned());
-        Self { api: api.into(), method: Method::POST, target: "/cluster/leader".into(), body, output: shown }
-    }
-}
-
 /// A name as one segment of a path.
 pub(super) fn path_segment(who: &str) -> String {
     percent::encode(who.as_bytes()).replace('/', "%2F")
 }
 
-impl AdminCall {
-    /// Sends the request, and returns what to print.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub(super) async fn run(self) -> Result<String, AdminError> {
-        let changes = self.method != Method::GET;
-        let api = self.api.first_reachable().await;
-        let response =
-            client::send_json(&api, self.method, &self.target, self.body).await.map_err(|error| match error {
-                ClientError::InvalidRequest(_) => AdminError::new(error),
-                ClientError::Disconnected(..) | ClientError::Timeout(..) if changes => {
-                    AdminError::new(format!("{error}; {UNKNOWN_OUTCOME_HINT}"))
-                }
-                _ => AdminError::from_credentials(&error)
-                    .unwrap_or_else(|| AdminError::new(format!("{error}; set --api to the API of a running node"))),
-            })?;
-        if let Some(denied) = AdminError::from_auth_failure(&response) {
-            return Err(denied);
+async fn list(api: &Endpoints, output: OutputFormat) -> CmdResult<String> {
+    let node = api.first_reachable().await;
+    let json = send(&node, Method::GET, "/cluster/nodes", None).await?;
+    let parse = || serde_json::from_slice::<NodesResponse>(&json).map_err(|why| AdminError::bad_response(&node, why));
+    Ok(match output {
+        OutputFormat::Json => format!("{}\n", String::from_utf8_lossy(json.trim_ascii())),
+        OutputFormat::Raw => parse()?.nodes.into_iter().map(|member| member.name + "\n").collect(),
+        OutputFormat::Text => table(&parse()?),
+    })
+}
+
+/// Sends a membership or leadership change. Returns ` (ID)` of the member, or ` NAME (ID)` of the new leader.
+async fn change(api: &Endpoints, method: Method, target: &str, body: Option<Value>) -> CmdResult<String> {
+    let node = api.first_reachable().await;
+    let json = send(&node, method, target, body).await?;
+    let ChangedMember { id, name } =
+        serde_json::from_slice(&json).map_err(|why| AdminError::bad_response(&node, why))?;
+    Ok(name.map_or_else(|| format!(" ({id})"), |name| format!(" {name} ({id})")))
+}
+
+/// Sends a request once, without retries, and returns the body of a successful response.
+async fn send(node: &Endpoint, method: Method, target: &str, body: Option<Value>) -> CmdResult<Bytes> {
+    let is_write = method != Method::GET;
+    let response = match client::send_json(node, method, target, body.map(|body| body.to_string().into())).await {
+        Ok(response) if response.is_success() => return Ok(response.body),
+        Ok(response) => response,
+        Err(error @ (ClientError::Disconnected(..) | ClientError::Timeout(..))) if is_write => {
+            bail!("{error}; {UNKNOWN_OUTCOME_HINT}")
         }
-        if !response.is_success() {
-            let advice = match response.status {
-                _ if response.is_outcome_unknown() => format!("; {UNKNOWN_OUTCOME_HINT}"),
-                _ if response.lacks_quorum() => format!("; {NO_QUORUM_HINT}"),
-                _ => String::new(),
-            };
-            return Err(AdminError::new(format!("{} ({}){advice}", response.detail(), response.status)));
+        Err(error @ (ClientError::Connect(..) | ClientError::Disconnected(..) | ClientError::Timeout(..))) => {
+            bail!("{error}; set --api to the API of a running node")
         }
-        let unexpected = |error: serde_json::Error| {
-            AdminError::new(format!("this version of quorate does not understand the answer of {api}: {error}"))
-        };
-        match self.output {
-            AdminOutput::Change(done) => {
-                let ChangeResponse { id, name } = serde_json::from_slice(&response.body).map_err(unexpected)?;
-                let name = name.map_or_else(String::new, |name| format!(" {name}"));
-                Ok(format!("{done}{name} ({id})\n"))
-            }
-            AdminOutput::Members(OutputFormat::Json) => {
-                Ok(format!("{}\n", String::from_utf8_lossy(response.body.trim_ascii())))
-            }
-            AdminOutput::Members(OutputFormat::Raw) => {
-                let NodeRows { nodes, .. } = serde_json::from_slice(&response.body).map_err(unexpected)?;
-                Ok(nodes.into_iter().map(|member| member.name + "\n").collect())
-            }
-            AdminOutput::Members(OutputFormat::Text) => {
-                Ok(table(&serde_json::from_slice(&response.body).map_err(unexpected)?))
-            }
-        }
-    }
+        Err(error) => return Err(AdminError::from_client(error)),
+    };
+    let advice = match AdminError::from_auth_failure(&response) {
+        Some(denied) => return Err(denied),
+        None if response.is_outcome_unknown() => format!("; {UNKNOWN_OUTCOME_HINT}"),
+        None if response.lacks_quorum() => format!("; {NO_QUORUM_HINT}"),
+        None => String::new(),
+    };
+    bail!("{} ({}){advice}", response.detail(), response.status)
 }
 
-#[derive(Deserialize)]
-struct ChangeResponse {
-    id: String,
-    /// The name of the new leader.
-    name: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct NodeRows {
-    nodes: Vec<NodeRow>,
-    #[serde(default)]
-    missing: Vec<MissingNode>,
-}
-
-#[derive(Deserialize)]
-struct MissingNode {
-    name: String,
-    why: String,
-}
-
-#[derive(Deserialize)]
-struct NodeRow {
-    id: String,
-    name: String,
-    status: String,
-    peer_addrs: Vec<String>,
-    api_addrs: Vec<String>,
-    #[serde(default)]
-    disk_full: bool,
-    #[serde(default)]
-    too_slow: bool,
-    #[serde(default)]
-    state_differs: bool,
-    #[serde(default)]
-    why: Option<String>,
-}
-
-impl NodeRow {
-    /// The problems of this member that an operator has to solve.
-    fn warning(&self) -> Option<String> {
-        let full = self.disk_full.then(|| "its disk is full: it accepts no writes".to_owned());
-        let slow = "it cannot keep up with what is written: its network or its disk is too slow";
-        let slow = self.too_slow.then(|| slow.to_owned());
-        let differs = self.state_differs.then(|| "its state differs from that of the node that answered".to_owned());
-        let parts: Vec<_> = full.into_iter().chain(slow).chain(differs).chain(self.why.clone()).collect();
-        (!parts.is_empty()).then(|| format!("{}: {}", self.name, parts.join("; ")))
-    }
+/// The problems of a member that need an operator.
+fn warning(member: &NodeJson) -> Option<String> {
+    let full = member.disk_full.then_some("its disk is full: it accepts no writes");
+    let slow = member.too_slow.then_some("it cannot keep up with what is written: its network or its disk is too slow");
+    let differs = member.state_differs.then_some("its state differs from that of the node that answered");
+    let parts: Vec<_> = [full, slow, differs, member.why.as_deref()].into_iter().flatten().collect();
+    (!parts.is_empty()).then(|| format!("{}: {}", member.name, parts.join("; ")))
 }
 
 /// Advice for a change without an answer.
@@ -285,15 +200,14 @@ const NO_QUORUM_HINT: &str = "if a majority of the nodes is down, start them aga
                             one of the nodes that are left with --force-new-cluster";
 
 /// One line for each member, in columns, and then the problems of members.
-fn table(nodes: &NodeRows) -> String {
-    let row = |member: &NodeRow| {
-        let address = |addresses: &[String]| if addresses.is_empty() { "-".to_owned() } else { addresses.join(",") };
-        let NodeRow { id, name, status, peer_addrs, api_addrs, .. } = member;
+fn table(nodes: &NodesResponse) -> String {
+    let address = |addresses: &[String]| if addresses.is_empty() { "-".to_owned() } else { addresses.join(",") };
+    let row = |NodeJson { id, name, status, peer_addrs, api_addrs, .. }: &NodeJson| {
         [id.clone(), name.clone(), status.clone(), address(peer_addrs), address(api_addrs)]
     };
     let rows: Vec<_> = nodes.nodes.iter().map(row).collect();
     let missing = nodes.missing.iter().map(|peer| format!("{} is not a member: {}", peer.name, peer.why));
-    let warnings = nodes.nodes.iter().filter_map(NodeRow::warning).chain(missing).map(|warning| warning + "\n");
+    let warnings = nodes.nodes.iter().filter_map(warning).chain(missing).map(|warning| warning + "\n");
     std::iter::once(common::table(&["ID", "NAME", "STATUS", "PEERS", "API"], &rows)).chain(warnings).collect()
 }
 

@@ -5,22 +5,27 @@ use std::io::{self, IsTerminal, Read, Write};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{TryStreamExt, stream};
-use quorate::{RestoreError, Storage, exit_code};
+use quorate::{RestoreError, StateMachine, Storage, exit_code};
 use quorate_core::snapshot::{BackupVerifier, SnapshotError};
 
 use super::atomic_file::AtomicFile;
 use super::etcd_files;
-use crate::cli::common::{AdminError, ProgressLine, WithExitCode, bytes_progress, pluralize};
-use crate::client::{self, Endpoint, Endpoints};
+use crate::cli::common::{AdminError, ProgressLine, WithExitCode, bytes_progress, eprint_line, pluralize};
+use crate::client::{self, Endpoint, Endpoints, RestRequest, RestResponse};
 use crate::config::ServerConfig;
 use crate::util::address::Address;
 use crate::util::{terminal, units};
 
 /// How many bytes of a backup are read at once.
 const CHUNK_BYTES: usize = 1 << 20;
+/// How long to wait for the start of a snapshot. The node first has to make its state durable.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(90);
+
+pub(super) type BackupResult<T> = Result<T, WithExitCode<BackupError>>;
 
 /// Why a backup was not made or not restored: one line, and an exit code.
 #[derive(Debug, thiserror::Error)]
@@ -67,78 +72,68 @@ pub async fn back_up(api: &Endpoints, to: &Path, stale: bool) -> Result<String, 
 }
 
 /// [`back_up`], with an exit code.
-pub(crate) async fn save(api: &Endpoints, to: &Path, stale: bool) -> Result<String, WithExitCode<BackupError>> {
+pub(crate) async fn save(api: &Endpoints, to: &Path, stale: bool) -> BackupResult<String> {
     let api = &api.first_reachable().await;
-    let failed = |error| BackupError::File { path: to.to_owned(), error };
+    let failed = file_error(to);
     if to == Path::new("-") {
         if io::stdout().is_terminal() {
             return Err(failed(io::Error::other(terminal::BINARY_TO_TERMINAL)).into());
         }
-        let taken = download(api, stale, &mut io::stdout(), failed).await?;
+        let summary = download(api, stale, &mut io::stdout(), to).await?;
         io::stdout().flush().map_err(failed)?;
         // Standard output has the backup.
-        let _ = writeln!(io::stderr(), "{taken}");
+        eprint_line(&summary);
         return Ok(String::new());
     }
     if to.is_dir() {
         return Err(failed(io::Error::other("this is a directory; add --keep N, or name a file")).into());
     }
     let mut new = AtomicFile::create(to).map_err(failed)?;
-    let taken = download(api, stale, &mut new.file, failed).await?;
+    let summary = download(api, stale, &mut new.file, to).await?;
     new.commit().map_err(failed)?;
-    Ok(format!("{}: {taken}\n", to.display()))
+    Ok(format!("{}: {summary}\n", to.display()))
 }
 
 /// Writes a backup as it arrives, and returns a description of it. After an error, what was written is not a complete backup.
-async fn download(
-    api: &Endpoint,
-    stale: bool,
-    file: &mut impl Write,
-    failed: impl Fn(io::Error) -> BackupError,
-) -> Result<String, WithExitCode<BackupError>> {
+async fn download(api: &Endpoint, stale: bool, file: &mut impl Write, path: &Path) -> BackupResult<String> {
+    let request_failed = |error| WithExitCode::from_client(error, BackupError::Refused, BackupError::NoAnswer);
     // No line of progress may overwrite the question for a password.
     api.authorization().await.map_err(request_failed)?;
     let incomplete = |error: SnapshotError| match error {
         SnapshotError::UnknownVersion { .. } => BackupError::Refused(format!("the backup that {api} sent: {error}")),
         _ => BackupError::NotWhole(api.address().clone(), error.to_string()),
     };
-    let (mut count, len, mut bad) = (BackupKeyCounter::default(), AtomicU64::new(0), None);
+    let (mut count, len) = (BackupKeyCounter::default(), AtomicU64::new(0));
     let target = if stale { "/cluster/snapshot?consistency=stale" } else { "/cluster/snapshot" };
-    let taken = client::download(api, target, |bytes| {
-        len.fetch_add(bytes.len() as u64, Relaxed);
-        count.push(bytes).map_err(|error| io::Error::other(bad.insert(error).to_string()))?;
-        file.write_all(bytes)
-    });
+    let receive = async {
+        let request = RestRequest::get(target).streamed();
+        let mut response = client::send(api, &request, SNAPSHOT_TIMEOUT).await.map_err(request_failed)?;
+        while let Some(chunk) = response.next_chunk(client::TIMEOUT).await.map_err(request_failed)? {
+            len.fetch_add(chunk.len() as u64, Relaxed);
+            count.push(&chunk).map_err(incomplete)?;
+            file.write_all(&chunk).map_err(file_error(path))?;
+        }
+        if response.is_success() { Ok(()) } else { Err(rejection(&response)) }
+    };
     let line = || match len.load(Relaxed) {
         0 => format!("waiting for {api} to begin the backup"),
         bytes => format!("received {} from {api}", units::bytes(bytes)),
     };
-    let taken = ProgressLine::during(taken, line).await;
-    if let Some(error) = bad {
-        return Err(incomplete(error).into());
-    }
-    match taken {
-        Ok(None) => {}
-        Ok(Some(response)) => {
-            if let Some(denial) = AdminError::from_auth_failure(&response) {
-                return Err(WithExitCode::of(&denial, BackupError::Refused));
-            }
-            let advice =
-                if response.lacks_quorum() { "; --stale saves what one node has, without a quorum" } else { "" };
-            return Err(BackupError::Refused(format!("{} ({}){advice}", response.detail(), response.status)).into());
-        }
-        Err(client::ClientError::Sink(error)) => return Err(failed(error).into()),
-        Err(error) => return Err(request_failed(error)),
-    }
+    ProgressLine::during(receive, line).await?;
     count.verifier.finish().map_err(incomplete)?;
     Ok(format!("{}, {} bytes", count.describe(), len.into_inner()))
 }
 
-fn request_failed(error: client::ClientError) -> WithExitCode<BackupError> {
-    match AdminError::from_credentials(&error) {
-        Some(denial) => WithExitCode::of(&denial, BackupError::Refused),
-        None => BackupError::NoAnswer(error.to_string()).into(),
+fn rejection(response: &RestResponse) -> WithExitCode<BackupError> {
+    if let Some(denial) = AdminError::from_auth_failure(response) {
+        return WithExitCode::of(&denial, BackupError::Refused);
     }
+    let advice = if response.lacks_quorum() { "; --stale saves what one node has, without a quorum" } else { "" };
+    BackupError::Refused(format!("{} ({}){advice}", response.detail(), response.status)).into()
+}
+
+pub(super) fn file_error(path: &Path) -> impl Fn(io::Error) -> BackupError + Copy {
+    move |error| BackupError::File { path: path.to_owned(), error }
 }
 
 /// Counts the keys of clients in a backup. Its other pairs are the history, leases, and the store's own.
@@ -171,15 +166,14 @@ pub fn restore_from<'a>(
 }
 
 async fn restore(path: &Path, config: &ServerConfig) -> Result<String, BackupError> {
-    let failed = |error| BackupError::File { path: path.to_owned(), error };
+    let failed = file_error(path);
     if let Some(advice) = etcd_files::advice(path) {
         return Err(failed(io::Error::other(advice)));
     }
     let file = File::open(path).map_err(failed)?;
     let (all, read) = (file.metadata().map_or(0, |metadata| metadata.len()), AtomicU64::new(0));
-    let chunks = stream::try_unfold(file, next_chunk);
     let mut count = BackupKeyCounter::default();
-    let chunks = chunks.inspect_ok(|chunk| {
+    let chunks = stream::try_unfold(file, next_chunk).inspect_ok(|chunk| {
         read.fetch_add(chunk.len() as u64, Relaxed);
         // The restore finds the same damage, and reports it.
         let _ = count.push(chunk);
@@ -188,11 +182,8 @@ async fn restore(path: &Path, config: &ServerConfig) -> Result<String, BackupErr
         bytes if bytes == all && all > 0 => format!("read all {}; making the data durable", units::bytes(all)),
         bytes => format!("restored {}", bytes_progress(bytes, all)),
     };
-    let restored = ProgressLine::during(
-        quorate::restore_with_layout(&config.node_config(&[]), quorate::StateMachine::layout(&quorate_kv::Kv), chunks),
-        line,
-    )
-    .await?;
+    let (node_config, layout) = (config.node_config(&[]), quorate_kv::Kv.layout());
+    let restored = ProgressLine::during(quorate::restore_with_layout(&node_config, layout, chunks), line).await?;
     let (keys, cluster, node) = (count.describe(), restored.cluster_id, restored.node_id);
     let location =
         if let Storage::Dir(dir) = &config.storage { format!(" in {}", dir.display()) } else { String::new() };

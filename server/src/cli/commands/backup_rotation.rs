@@ -6,8 +6,7 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use super::backup::{BackupError, save};
-use crate::cli::common::WithExitCode;
+use super::backup::{BackupResult, file_error, save};
 use crate::client::Endpoints;
 use crate::util::units::date;
 
@@ -27,13 +26,11 @@ pub(crate) struct BackupRotation {
 
 impl BackupRotation {
     /// Adds a backup. Old ones are removed only when it is complete and durable. Returns what to print.
-    pub(crate) async fn run(&self) -> Result<String, WithExitCode<BackupError>> {
-        let failed = |error| BackupError::File { path: self.dir.clone(), error };
+    pub(crate) async fn run(&self) -> BackupResult<String> {
+        let failed = file_error(&self.dir);
         if !self.dir.is_dir() {
-            return Err(failed(io::Error::other(
-                "with --keep this must be a directory; create it, or mount its volume",
-            ))
-            .into());
+            let why = "with --keep this must be a directory; create it, or mount its volume";
+            return Err(failed(io::Error::other(why)).into());
         }
         // First, since they may have filled the disk.
         remove_abandoned(&self.dir).map_err(failed)?;
@@ -44,11 +41,8 @@ impl BackupRotation {
         let mut output = save(&self.api, &self.dir.join(&name), self.stale).await?;
         for old in expired(names_in(&self.dir).map_err(failed)?, &name, self.keep) {
             let path = self.dir.join(old);
-            remove(&path).map_err(|error| {
-                let error =
-                    io::Error::other(format!("{name} is complete, but this old backup cannot be removed: {error}"));
-                BackupError::File { path: path.clone(), error }
-            })?;
+            let explain = |error| format!("{name} is complete, but this old backup cannot be removed: {error}");
+            remove(&path).map_err(explain).map_err(io::Error::other).map_err(file_error(&path))?;
             output += &format!("removed {}\n", path.display());
         }
         Ok(output)

@@ -11,10 +11,8 @@ const BBOLT_MAGIC_AT: u64 = 16;
 /// If this is a snapshot or a data directory of etcd: one line that says so, and how to get at its keys.
 pub(super) fn advice(path: &Path) -> Option<String> {
     let (what, first) = if is_bbolt(path) {
-        (
-            "a snapshot of etcd itself (a bbolt database)",
-            "run `etcdutl snapshot restore` on it, start etcd on the result",
-        )
+        let first = "run `etcdutl snapshot restore` on it, start etcd on the result";
+        ("a snapshot of etcd itself (a bbolt database)", first)
     } else if is_bbolt(&path.join("member/snap/db")) {
         ("a data directory of etcd", "start etcd on it")
     } else {

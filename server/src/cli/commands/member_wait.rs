@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
-use crate::cli::common::{AdminError, ClusterClient, ProgressLine};
+use crate::cli::common::{AdminError, ClusterClient, CmdResult, ProgressLine, bail};
+use crate::service::{ClusterHealth, MemberHealth};
 use crate::util::units;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -14,53 +14,29 @@ const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Under writes no member is ever level with the leader.
 const LEARNER_LAG_MAX: u64 = 100;
 
-#[derive(Deserialize)]
-struct JoinHealth {
-    members: Vec<JoinMember>,
-}
-
-#[derive(Deserialize)]
-struct JoinMember {
-    name: String,
-    role: String,
-    voter: bool,
-    lag_entries: Option<u64>,
-    disk: Option<JoinDisk>,
-}
-
-#[derive(Deserialize)]
-struct JoinDisk {
-    data_bytes: u64,
-}
-
 /// Returns what to print.
-pub(super) async fn wait(mut cluster: ClusterClient, name: &str, stays_learner: bool) -> Result<String, AdminError> {
+pub(super) async fn wait(mut cluster: ClusterClient, name: &str, stays_learner: bool) -> CmdResult<String> {
     let (mut progress, mut seen) = (ProgressLine::new(), Instant::now());
     while seen.elapsed() < UNREACHABLE_TIMEOUT {
         let response = cluster.get("/cluster/health").await;
         let response = response
             .map_err(|error| AdminError::new(format!("{name} is added, but its progress is unknown: {error}")))?;
-        let JoinHealth { members } = cluster.parse(&response.body)?;
+        let ClusterHealth { members, .. } = cluster.parse(&response.body)?;
         match members.iter().find(|member| member.name == name && member.role != "unreachable") {
             Some(member) if member.voter => return Ok(format!("{name} has caught up, and votes\n")),
             Some(member) if stays_learner && member.lag_entries.is_some_and(|lag| lag <= LEARNER_LAG_MAX) => {
                 return Ok(format!("{name} has caught up\n"));
             }
-            Some(JoinMember { lag_entries, disk, .. }) => {
+            Some(MemberHealth { lag_entries, disk, .. }) => {
                 seen = Instant::now();
                 let lag = lag_entries.map(|lag| format!(", {lag} entries behind")).unwrap_or_default();
-                let data = disk
-                    .as_ref()
-                    .map(|disk| format!(", {} on its disk", units::bytes(disk.data_bytes)))
-                    .unwrap_or_default();
+                let data = disk.as_ref().map(|disk| format!(", {} on its disk", units::bytes(disk.space.data_bytes)));
+                let data = data.unwrap_or_default();
                 progress.show(|| format!("{name} is catching up{lag}{data}"));
             }
             None => progress.show(|| format!("{name} does not answer")),
         }
         sleep(POLL_INTERVAL).await;
     }
-    Err(AdminError::new(format!(
-        "{name} is added, but has not answered for {} s: read its log",
-        UNREACHABLE_TIMEOUT.as_secs()
-    )))
+    bail!("{name} is added, but has not answered for {} s: read its log", UNREACHABLE_TIMEOUT.as_secs())
 }

@@ -9,7 +9,7 @@ use std::io::{self, IsTerminal, Write};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, wait};
+use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, getpid, kill_process, set_child_subreaper, wait};
 use tokio::signal::unix::{self, SignalKind};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -21,9 +21,8 @@ const KILL_ROUNDS: u32 = 100;
 /// There is only one at a time in a process: it reaps all children. Dropping it asks a command that still runs to end.
 pub(super) struct ProcessTree {
     root: Pid,
-    /// As a shell tells it: 128 and the number of the signal, if one has ended the command.
-    exit_code: Option<u8>,
-    was_killed: bool,
+    /// `None` while the command runs.
+    status: Option<WaitStatus>,
     sigchld: unix::Signal,
 }
 
@@ -31,9 +30,8 @@ impl ProcessTree {
     /// Without `input`, the command reads our standard input.
     pub(super) fn start(mut command: Command, input: Option<Vec<u8>>) -> io::Result<Self> {
         if fs::read_link("/proc/self").ok() != Some(getpid().as_raw_nonzero().to_string().into()) {
-            return Err(io::Error::other(
-                "/proc does not show this process, so its children could not be ended; mount /proc",
-            ));
+            let why = "/proc does not show this process, so its children could not be ended; mount /proc";
+            return Err(io::Error::other(why));
         }
         set_child_subreaper(Some(getpid()))?;
         let sigchld = unix::signal(SignalKind::child())?;
@@ -42,15 +40,16 @@ impl ProcessTree {
             // The command need not read it.
             tokio::task::spawn_blocking(move || pipe.write_all(&input));
         }
-        Ok(Self { root: Pid::from_child(&child), exit_code: None, was_killed: false, sigchld })
+        Ok(Self { root: Pid::from_child(&child), status: None, sigchld })
     }
 
     /// Waits for the end of the command itself, and returns its exit code.
     pub(super) async fn wait(&mut self) -> u8 {
         loop {
             self.reap();
-            if let Some(code) = self.exit_code {
-                return code;
+            if let Some(status) = self.status {
+                let code = status.exit_status().or(status.terminating_signal().map(|signal| 128 + signal));
+                return code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX);
             }
             self.sigchld.recv().await;
         }
@@ -58,7 +57,7 @@ impl ProcessTree {
 
     /// Whether a signal has ended the command itself.
     pub(super) fn was_killed(&self) -> bool {
-        self.was_killed
+        self.status.is_some_and(|status| status.terminating_signal().is_some())
     }
 
     /// Sends the signal to the command and to all its descendants, as to a process group.
@@ -94,11 +93,7 @@ impl ProcessTree {
     fn reap(&mut self) -> bool {
         loop {
             match wait(WaitOptions::NOHANG) {
-                Ok(Some((pid, status))) if pid == self.root => {
-                    self.was_killed = status.terminating_signal().is_some();
-                    let code = status.exit_status().or(status.terminating_signal().map(|signal| 128 + signal));
-                    self.exit_code = Some(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX));
-                }
+                Ok(Some((pid, status))) if pid == self.root => self.status = Some(status),
                 Ok(Some(_)) => {}
                 Ok(None) => return true,
                 Err(_) => return false,
@@ -109,7 +104,7 @@ impl ProcessTree {
 
 impl Drop for ProcessTree {
     fn drop(&mut self) {
-        if self.exit_code.is_none() {
+        if self.status.is_none() {
             self.signal(Signal::TERM);
         }
     }

@@ -5,7 +5,7 @@
 
 use clap::Subcommand;
 
-use super::admin::{AdminCall, LeaderCmd, MemberCmd};
+use super::admin::{LeaderCmd, MemberCmd};
 use super::auth::RbacCmd;
 use super::backup_rotation::BackupRotation;
 use super::diagnostics::DiagnosticsCmd;
@@ -71,7 +71,7 @@ impl Request {
     /// and `lease keep`: they need the signals and the output of a process of their own.
     pub async fn run(self) -> Result<String, AdminError> {
         if self.on_signal() != SignalPolicy::Fail {
-            return Err(AdminError::new("this command runs only in the program quorate").with_code(code::USAGE));
+            return Err(AdminError::usage("this command runs only in the program quorate"));
         }
         let mut console = Console::buffer();
         match self.run_on(&mut console).await? {
@@ -97,11 +97,9 @@ impl Request {
             AdminCmd::Verify(task) => return task.run(console).await,
             AdminCmd::Status(task) => return task.run(console).await,
             AdminCmd::Member(task) => return task.run(console).await,
-            AdminCmd::Leader(task) => AdminCall::from(task).run().await?,
-            AdminCmd::Import(task) => {
-                task.run().await.map_err(|error| AdminError::new(&error).with_code(error.exit_code()))?
-            }
-            AdminCmd::BackupRotation(series) => series.run().await?,
+            AdminCmd::Leader(task) => task.run().await?,
+            AdminCmd::Import(task) => task.run().await?,
+            AdminCmd::BackupRotation(task) => task.run().await?,
             AdminCmd::Diagnostics(task) => return task.run(console).await,
             AdminCmd::Tls(task) => return task.run(console),
             AdminCmd::Rbac(task) => return task.run(console).await,

@@ -8,7 +8,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, timeout_at};
 
-use crate::cli::common::{AdminError, ClientArgs, CmdResult, Colour, Console, OutputFormat, code, table};
+use crate::cli::common::{AdminError, ClientArgs, CmdResult, Colour, Console, OutputFormat, bail, code, table};
 use crate::client::{self, ClientError, Endpoint, Endpoints, RestRequest};
 use crate::service::{BackupStatus, ClusterHealth, HealthStatus, MemberHealth, Safety};
 use crate::util::units::{age, bytes};
@@ -37,8 +37,7 @@ impl Status {
         let member = health.members.iter().find(|member| member.name == *wanted || member.id == *wanted);
         if member.is_none() && self.member.is_some() && !health.members.is_empty() {
             let names: Vec<_> = health.members.iter().map(|member| member.name.as_str()).collect();
-            let line = format!("there is no member {wanted:?}; the members are {}", names.join(", "));
-            return Err(AdminError::new(line).with_code(code::NOT_FOUND));
+            bail!(code::NOT_FOUND, "there is no member {wanted:?}; the members are {}", names.join(", "));
         }
         match self.args.output {
             OutputFormat::Json => console.json(json)?,
@@ -59,7 +58,7 @@ fn exit_code(verdict: HealthStatus) -> u8 {
 }
 
 /// Asks all nodes at once, so that one that hangs delays nothing.
-async fn best_response(api: &Endpoints, timeout: Duration) -> Result<(ClusterHealth, Bytes), AdminError> {
+async fn best_response(api: &Endpoints, timeout: Duration) -> CmdResult<(ClusterHealth, Bytes)> {
     let mut pending: FuturesUnordered<_> = api.addresses().iter().map(|node| query_node(node, timeout)).collect();
     let mut failures: Vec<AdminError> = Vec::new();
     let mut down = loop {
@@ -74,8 +73,7 @@ async fn best_response(api: &Endpoints, timeout: Duration) -> Result<(ClusterHea
                 }
                 let code = failures.iter().map(AdminError::exit_code).min().unwrap_or(code::FAILED);
                 let lines: Vec<_> = failures.iter().map(AdminError::to_string).collect();
-                let line = format!("{}; start the nodes, or set --api to one that runs", lines.join("; "));
-                return Err(AdminError::new(line).with_code(code));
+                bail!(code, "{}; start the nodes, or set --api to one that runs", lines.join("; "));
             }
         }
     };
@@ -95,7 +93,7 @@ fn is_from_member(health: &ClusterHealth) -> bool {
     health.members.iter().any(|member| member.name == health.node)
 }
 
-async fn query_node(node: &Endpoint, timeout: Duration) -> Result<(ClusterHealth, Bytes), AdminError> {
+async fn query_node(node: &Endpoint, timeout: Duration) -> CmdResult<(ClusterHealth, Bytes)> {
     let down = |line: String| AdminError::new(line).with_code(exit_code(HealthStatus::Down));
     let response = client::send(node, &RestRequest::get("/cluster/health"), timeout).await;
     let response = response.map_err(|error| match error {
@@ -108,13 +106,11 @@ async fn query_node(node: &Endpoint, timeout: Duration) -> Result<(ClusterHealth
     match response.status {
         200 => match serde_json::from_slice(&response.body) {
             Ok(health) => Ok((health, response.body)),
-            Err(error) => {
-                Err(AdminError::new(format!("{node} sent no verdict that this program understands: {error}")))
-            }
+            Err(error) => bail!("{node} sent no verdict that this program understands: {error}"),
         },
-        404 => Err(AdminError::new(format!("{node} has no verdict: it runs an older program, or is no node"))),
+        404 => bail!("{node} has no verdict: it runs an older program, or is no node"),
         500.. => Err(down(format!("{node}: {}", response.detail()))),
-        _ => Err(AdminError::new(format!("{node}: {}", response.detail()))),
+        _ => bail!("{node}: {}", response.detail()),
     }
 }
 
@@ -184,12 +180,10 @@ fn summary_rows(health: &ClusterHealth, member: Option<&MemberHealth>, console: 
     let describe = |safety: &Safety| format!("{}: {}", safety_label(safety, console), safety.text);
     let ClusterHealth { node, term, revision, tolerates, quota, .. } = health;
     let leader = health.leader.as_deref().unwrap_or("none");
+    let voters = health.members.iter().filter(|member| member.voter).count();
     let mut lines = vec![
         line("Leader", format!("{leader}, in term {term}; {node} answers, at revision {revision}")),
-        line(
-            "Tolerates",
-            format!("the failure of {tolerates} of {} voters", health.members.iter().filter(|it| it.voter).count()),
-        ),
+        line("Tolerates", format!("the failure of {tolerates} of {voters} voters")),
     ];
     if let Some(MemberHealth { name, if_stopped, if_lost, .. }) = member {
         lines.push(line(&format!("To stop {name}"), describe(if_stopped)));

@@ -63,7 +63,8 @@ impl Verify {
         ];
         let rows = rows.map(|(name, value)| [format!("  {name}"), value]);
         let json = json!({
-            "revision": revision, "keys": keys, "leases": leases, "changes": changes, "members": members, "bytes": bytes
+            "revision": revision, "keys": keys, "leases": leases, "changes": changes, "members": members,
+            "bytes": bytes
         });
         console.write(match self.output {
             OutputFormat::Text => format!("{}: the backup is intact\n{}", self.file.display(), table(&[], &rows)),
@@ -73,7 +74,7 @@ impl Verify {
         Ok(code::OK)
     }
 
-    async fn check(&self) -> Result<BackupCheck, AdminError> {
+    async fn check(&self) -> CmdResult<BackupCheck> {
         let failed = |why: &dyn std::fmt::Display| AdminError::new(format!("{}: {why}", self.file.display()));
         let corrupt = |why: String| failed(&format!("the backup cannot be restored: {why}")).with_code(DAMAGED);
         if let Some(advice) = etcd_files::advice(&self.file) {

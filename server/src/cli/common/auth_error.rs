@@ -34,9 +34,14 @@ impl AdminError {
     pub(crate) fn from_credentials(error: &ClientError) -> Option<Self> {
         match error {
             ClientError::Tls(..) => Some(Self::new(error).with_code(code::TLS)),
-            ClientError::Credentials(_) => Some(Self::new(error).with_code(code::USAGE)),
+            ClientError::Credentials(_) => Some(Self::usage(error)),
             _ => None,
         }
+    }
+
+    /// Any failed request, with the exit code of [`Self::from_credentials`] if that applies.
+    pub(crate) fn from_client(error: ClientError) -> Self {
+        Self::from_credentials(&error).unwrap_or_else(|| Self::new(error))
     }
 }
 
@@ -51,6 +56,12 @@ impl<E> WithExitCode<E> {
     /// The line of `failure` in the variant that `wrap` makes.
     pub(crate) fn of(failure: &AdminError, wrap: impl FnOnce(String) -> E) -> Self {
         Self { error: wrap(failure.to_string()), code: failure.exit_code() }
+    }
+
+    /// A failed request: in the variant `denied` for a TLS or credentials error, otherwise in `unreachable`.
+    pub(crate) fn from_client(error: ClientError, denied: fn(String) -> E, unreachable: fn(String) -> E) -> Self {
+        AdminError::from_credentials(&error)
+            .map_or_else(|| unreachable(error.to_string()).into(), |it| Self::of(&it, denied))
     }
 }
 

@@ -1,10 +1,11 @@
 //! The flags with which a command trusts a node, and says who it is.
 
 use std::env;
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use clap::Args;
+use clap::{Arg, Args};
 use quorate_kv::auth::ROOT;
 
 use crate::client::{AuthMethod, CertFiles, Credentials, PasswordSource, Secret};
@@ -47,12 +48,7 @@ pub(crate) struct UserNameParser;
 impl clap::builder::TypedValueParser for UserNameParser {
     type Value = String;
 
-    fn parse_ref(
-        &self,
-        _: &clap::Command,
-        _: Option<&clap::Arg>,
-        name: &std::ffi::OsStr,
-    ) -> Result<String, clap::Error> {
+    fn parse_ref(&self, _: &clap::Command, _: Option<&Arg>, name: &OsStr) -> Result<String, clap::Error> {
         let why = match name.to_str() {
             Some(name) if name.contains(':') => {
                 "the name of a user has no colon; a password does not belong on a command line: use --password-file"

@@ -8,7 +8,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep_until};
 
-use super::error::{AdminError, code};
+use super::error::{AdminError, CmdResult, bail, code};
 use crate::client::{self, ClientError, Endpoint, Endpoints, RestRequest, RestResponse};
 
 /// How long a node has to answer before the next one is asked, too. Its answer still counts, so that a slow cluster gets its time.
@@ -74,19 +74,25 @@ impl ClusterClient {
     }
 
     /// The successful answer to a GET.
-    pub(crate) async fn get(&mut self, target: &str) -> Result<RestResponse, AdminError> {
+    pub(crate) async fn get(&mut self, target: &str) -> CmdResult<RestResponse> {
         self.call(&RestRequest::get(target)).await
     }
 
     /// The answer, if it is a success. The exit code of the error says which kind of refusal it was.
-    pub(crate) async fn call(&mut self, request: &RestRequest) -> Result<RestResponse, AdminError> {
+    pub(crate) async fn call(&mut self, request: &RestRequest) -> CmdResult<RestResponse> {
         let response = self.send(request).await?;
         if response.is_success() { Ok(response) } else { Err(AdminError::from(&response)) }
     }
 
+    /// The JSON body of a successful response.
+    pub(crate) async fn fetch<T: DeserializeOwned>(&mut self, request: &RestRequest) -> CmdResult<T> {
+        let response = self.call(request).await?;
+        self.parse(&response.body)
+    }
+
     /// The first answer that another node would give, too: a success or a refusal.
-    pub(crate) async fn send(&mut self, request: &RestRequest) -> Result<RestResponse, AdminError> {
-        request.authorization(self.node()).await.map_err(|error| AdminError::new(error).with_code(code::USAGE))?;
+    pub(crate) async fn send(&mut self, request: &RestRequest) -> CmdResult<RestResponse> {
+        request.authorization(self.node()).await.map_err(AdminError::usage)?;
         let (deadline, count) = (Instant::now() + self.timeout, self.nodes.len());
         let (mut in_flight, mut pending) = (FuturesUnordered::new(), BTreeSet::new());
         let (mut failures, mut next, mut due) = (FailedAttempts::default(), self.current, Instant::now());
@@ -97,22 +103,21 @@ impl ClusterClient {
                 Some((at, result)) = in_flight.next() => {
                     pending.remove(&at);
                     // A full disk or quota mostly stays so until somebody acts.
-                    let is_final = |status| status < 500 || status == 507 && pending.is_empty() && !failures.may_be_applied;
+                    let may_be_applied = failures.may_be_applied || !pending.is_empty();
+                    let is_final = |status| status < 500 || status == 507 && !may_be_applied;
                     let result: Result<RestResponse, ClientError> = result;
                     match result {
                         Ok(response) if is_final(response.status) && !response.is_throttled() => {
                             self.current = at;
                             // That this attempt is not let in says nothing about an earlier one.
-                            let is_ambiguous = request.is_write() && (failures.may_be_applied || !pending.is_empty());
+                            let is_ambiguous = request.is_write() && may_be_applied;
                             return match AdminError::from_auth_failure(&response).filter(|_| is_ambiguous) {
-                                Some(denial) => Err(AdminError::new(format!("{denial}; {OUTCOME_UNKNOWN}")).with_code(code::UNKNOWN)),
+                                Some(denial) => bail!(code::UNKNOWN, "{denial}; {OUTCOME_UNKNOWN}"),
                                 None => Ok(response),
                             };
                         }
                         Err(error @ ClientError::InvalidRequest(_)) => return Err(AdminError::new(error)),
-                        Err(error @ ClientError::Credentials(_)) if !failures.may_be_applied && pending.is_empty() => {
-                            return Err(AdminError::new(error).with_code(code::USAGE));
-                        }
+                        Err(error @ ClientError::Credentials(_)) if !may_be_applied => bail!(code::USAGE, "{error}"),
                         failed => failures.add(at, &self.nodes[at], failed),
                     }
                     // A wrong address is told at once.
@@ -135,12 +140,8 @@ impl ClusterClient {
     }
 
     /// The JSON of an answer of [`Self::node`].
-    pub(crate) fn parse<T: DeserializeOwned>(&self, json: &[u8]) -> Result<T, AdminError> {
-        serde_json::from_slice(json).map_err(|error| self.bad_response(error))
-    }
-
-    pub(crate) fn bad_response(&self, why: impl std::fmt::Display) -> AdminError {
-        AdminError::new(format!("this version of quorate does not understand the answer of {}: {why}", self.node()))
+    pub(crate) fn parse<T: DeserializeOwned>(&self, json: &[u8]) -> CmdResult<T> {
+        serde_json::from_slice(json).map_err(|error| AdminError::bad_response(self.node(), error))
     }
 }
 
@@ -152,21 +153,21 @@ impl FailedAttempts {
     }
 
     fn add(&mut self, at: usize, node: &Endpoint, failed: Result<RestResponse, ClientError>) {
+        use ClientError::{Connect, Credentials, Disconnected, Timeout, Tls};
         self.count += 1;
-        let is_sent =
-            !matches!(failed, Err(ClientError::Connect(..) | ClientError::Tls(..) | ClientError::Credentials(_)));
-        self.is_running |= is_sent
-            || matches!(&failed, Err(ClientError::Connect(_, why)) if matches!(why.kind(), TimedOut | ConnectionAborted));
+        let is_sent = !matches!(failed, Err(Connect(..) | Tls(..) | Credentials(_)));
+        let is_stalled = matches!(&failed, Err(Connect(_, why)) if matches!(why.kind(), TimedOut | ConnectionAborted));
+        self.is_running |= is_sent || is_stalled;
         self.may_be_applied |=
             failed.as_ref().map_or(is_sent, |response| !response.is_not_applied() && !response.is_throttled());
-        self.has_tls_error |= matches!(failed, Err(ClientError::Tls(..)));
+        self.has_tls_error |= matches!(failed, Err(Tls(..)));
         self.is_throttled |= failed.as_ref().is_ok_and(RestResponse::is_throttled);
-        self.has_hung_up |= matches!(failed, Err(ClientError::Disconnected(..)));
+        self.has_hung_up |= matches!(failed, Err(Disconnected(..)));
         self.has_responded |= failed.is_ok();
         match failed {
             Ok(response) => drop(self.lines.insert(at, format!("{node}: {}", response.detail()))),
             // What a node has said before tells more than that the time is over.
-            Err(error @ ClientError::Timeout(..)) => drop(self.lines.entry(at).or_insert(error.to_string())),
+            Err(error @ Timeout(..)) => drop(self.lines.entry(at).or_insert(error.to_string())),
             Err(error) => drop(self.lines.insert(at, error.to_string())),
         }
     }

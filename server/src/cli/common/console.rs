@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use super::error::AdminError;
+use super::error::{AdminError, CmdResult};
 use crate::util::terminal;
 
 /// The standard output, or a buffer in its place.
@@ -39,7 +39,7 @@ impl Console {
     }
 
     /// Writes at once, and adds nothing.
-    pub(crate) fn write(&mut self, bytes: impl AsRef<[u8]>) -> Result<(), AdminError> {
+    pub(crate) fn write(&mut self, bytes: impl AsRef<[u8]>) -> CmdResult<()> {
         if let Some(buffer) = &mut self.buffer {
             buffer.extend_from_slice(bytes.as_ref());
             return Ok(());
@@ -53,12 +53,12 @@ impl Console {
         Ok(())
     }
 
-    pub(crate) fn line(&mut self, line: impl AsRef<[u8]>) -> Result<(), AdminError> {
+    pub(crate) fn line(&mut self, line: impl AsRef<[u8]>) -> CmdResult<()> {
         self.write([line.as_ref(), b"\n"].concat())
     }
 
     /// Writes JSON as one line. A line end in JSON is never in a string, so that a blank can stand for it.
-    pub(crate) fn json(&mut self, json: impl AsRef<[u8]>) -> Result<(), AdminError> {
+    pub(crate) fn json(&mut self, json: impl AsRef<[u8]>) -> CmdResult<()> {
         let blank = |byte: &u8| if matches!(byte, b'\n' | b'\r') { b' ' } else { *byte };
         self.line(json.as_ref().trim_ascii().iter().map(blank).collect::<Vec<_>>())
     }

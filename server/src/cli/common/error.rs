@@ -1,7 +1,18 @@
 //! How a command ends.
 
+use std::fmt::Display;
+
 /// The exit code of a command that has said all that there is to say, or why it failed.
-pub(crate) type CmdResult = Result<u8, AdminError>;
+pub(crate) type CmdResult<T = u8> = Result<T, AdminError>;
+
+/// Returns an [`AdminError`] with a formatted message: `bail!("…")`, or `bail!(code::USAGE, "…")` with an exit code.
+macro_rules! bail {
+    ($format:literal $($args:tt)*) => { bail!($crate::cli::common::code::FAILED, $format $($args)*) };
+    ($code:expr, $($line:tt)+) => {
+        return Err($crate::cli::common::AdminError::new(format!($($line)+)).with_code($code))
+    };
+}
+pub(crate) use bail;
 
 /// What a signal that asks the process to end does to a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +65,14 @@ impl AdminError {
         Self { line: line.to_string(), code: code::FAILED, is_no_space: false }
     }
 
+    pub(crate) fn usage(line: impl ToString) -> Self {
+        Self::new(line).with_code(code::USAGE)
+    }
+
+    pub(crate) fn bad_response(node: &impl Display, why: impl Display) -> Self {
+        Self::new(format!("this version of quorate does not understand the answer of {node}: {why}"))
+    }
+
     #[must_use]
     pub(crate) fn with_code(self, code: u8) -> Self {
         Self { code, ..self }
@@ -62,6 +81,10 @@ impl AdminError {
     /// A disk is full, or the quota is reached. That may pass: a leader with a full disk hands over.
     pub(super) fn no_space(line: String) -> Self {
         Self { is_no_space: true, ..Self::new(line) }
+    }
+
+    pub(crate) fn is_not_found(&self) -> bool {
+        self.code == code::NOT_FOUND
     }
 
     /// Whether the same request may succeed later.

@@ -6,9 +6,10 @@ use clap::{Args, ValueEnum};
 
 use super::auth_flags::{self, AuthFlags};
 use super::cluster::ClusterClient;
-use crate::client::{Endpoints, Url};
+use crate::client::Endpoints;
 use crate::util::address::Address;
 use crate::util::comma_list::{CommaList, items};
+use crate::util::url::Url;
 
 /// No flag needs a longer time, and the clock can add this one.
 const DURATION_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
@@ -25,8 +26,8 @@ pub(crate) struct ApiFlag {
 }
 
 impl From<ApiFlag> for Endpoints {
-    fn from(ApiFlag { api, auth: access }: ApiFlag) -> Self {
-        let (mut urls, mut credentials) = (items(api), access.credentials());
+    fn from(ApiFlag { api, auth }: ApiFlag) -> Self {
+        let (mut urls, mut credentials) = (items(api), auth.credentials());
         if urls.is_empty() {
             // In the environment of a node, for instance in its container, the default is that node.
             let own = std::env::var("QUORATE_API_ADDR").ok().and_then(|address| address.parse::<Url>().ok());

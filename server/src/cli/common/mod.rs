@@ -14,7 +14,7 @@ pub(crate) use self::auth_flags::{AuthFlags, CA_FILE, PASSWORD_VARIABLE, UserNam
 pub(crate) use self::cluster::{ClusterClient, OUTCOME_UNKNOWN};
 pub(crate) use self::console::{Colour, Console, eprint_line};
 pub use self::error::AdminError;
-pub(crate) use self::error::{CmdResult, SignalPolicy, code};
+pub(crate) use self::error::{CmdResult, SignalPolicy, bail, code};
 pub(crate) use self::flags::{ApiFlag, ClientArgs, OutputFormat, duration};
 pub(crate) use self::progress::{ProgressLine, bytes_progress, pluralize};
 pub(crate) use self::table::table;

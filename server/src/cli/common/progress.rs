@@ -7,8 +7,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 use super::console::eprint_line;
-use crate::util::terminal;
-use crate::util::units;
+use crate::util::{terminal, units};
 
 const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 const LINE_INTERVAL: Duration = Duration::from_secs(2);
@@ -75,9 +74,6 @@ pub(crate) fn pluralize(count: u64, thing: &str) -> String {
 
 /// `12.3 MiB of 24.6 MiB (50 %)`, or only the first if `all` is 0.
 pub(crate) fn bytes_progress(bytes: u64, all: u64) -> String {
-    let percent = bytes.saturating_mul(100).checked_div(all);
-    percent.map_or_else(
-        || units::bytes(bytes),
-        |percent| format!("{} of {} ({percent} %)", units::bytes(bytes), units::bytes(all)),
-    )
+    let Some(percent) = bytes.saturating_mul(100).checked_div(all) else { return units::bytes(bytes) };
+    format!("{} of {} ({percent} %)", units::bytes(bytes), units::bytes(all))
 }

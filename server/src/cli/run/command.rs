@@ -13,12 +13,9 @@ use crate::daemon::signals::{interrupted, interrupted_again};
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs a task that returns what to print.
-pub(super) fn run_and_print<E>(
-    task: impl Future<Output = Result<String, E>>,
-    failure: impl Fn(E) -> AdminError,
-) -> ExitCode {
+pub(super) fn run_and_print<E: Into<AdminError>>(task: impl Future<Output = Result<String, E>>) -> ExitCode {
     run(SignalPolicy::Fail, async {
-        Console::stdout().write(task.await.map_err(failure)?)?;
+        Console::stdout().write(task.await.map_err(Into::<AdminError>::into)?)?;
         Ok(code::OK)
     })
 }

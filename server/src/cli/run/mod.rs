@@ -6,6 +6,7 @@ mod node;
 use std::path::Path;
 use std::process::ExitCode;
 
+use futures_util::TryFutureExt;
 use quorate::exit_code;
 
 use self::command::{fail, print, run_and_print};
@@ -22,10 +23,10 @@ pub fn main() -> ExitCode {
         Ok(Command::Serve(config)) => node::serve(&config),
         Ok(Command::Inspect { dir, records }) => inspect(&dir, records),
         Ok(Command::Admin(request)) => command::run(request.on_signal(), request.run_on(&mut Console::stdout())),
-        Ok(Command::Backup { file, api, stale }) => run_and_print(save(&api, &file, stale), AdminError::from),
-        Ok(Command::Ready { api }) => run_and_print(ready(&api), AdminError::new),
-        Ok(Command::Bench(bench)) => run_and_print(bench.measure(), AdminError::from),
-        Ok(Command::Restore { file, config }) => run_and_print(restore_from(&file, &config), with_code),
+        Ok(Command::Backup { file, api, stale }) => run_and_print(save(&api, &file, stale)),
+        Ok(Command::Ready { api }) => run_and_print(ready(&api)),
+        Ok(Command::Bench(bench)) => run_and_print(bench.measure()),
+        Ok(Command::Restore { file, config }) => run_and_print(restore_from(&file, &config).map_err(with_code)),
         Err(ConfigError::Information(text)) => print(&text, code::OK),
         Err(error) => fail(&error, code::USAGE),
     }

@@ -6,9 +6,10 @@ use clap::Parser;
 use quorate::{InitialState, Storage};
 use serde_json::json;
 
+use super::resolve_data_dir;
 use crate::config::flags::go;
 use crate::config::flags::node::{CommonArgs, NodeSettings, check_dialable, invalid_flag};
-use crate::config::{ConfigError, Dialect, DialectListener, NAME_RULE, ServerConfig, is_name};
+use crate::config::{ConfigResult, Dialect, DialectListener, NAME_RULE, ServerConfig, is_name};
 use crate::util::address::Address;
 
 /// A node with the flags and the REST interface of hraftd.
@@ -43,7 +44,7 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    pub(crate) fn config(self) -> Result<ServerConfig, ConfigError> {
+    pub(crate) fn config(self) -> ConfigResult<ServerConfig> {
         check_dialable("--raddr", &self.raddr)?;
         // In Go an empty text is a flag that is not set, and scripts write -join "$JOIN".
         let address =
@@ -54,24 +55,18 @@ impl Args {
             return Err(invalid_flag("--id", &name, NAME_RULE));
         }
         let request = json!({ "addr": self.raddr.to_string(), "id": name }).to_string();
+        let join_request = join.map(|address| (address, request));
+        let storage = if self.inmem { Storage::Memory } else { Storage::Dir(resolve_data_dir(self.raft_data_path)) };
         let settings = NodeSettings {
             name,
-            storage: if self.inmem {
-                Storage::Memory
-            } else {
-                Storage::Dir(super::resolve_data_dir(self.raft_data_path))
-            },
+            storage,
             peer_listen: vec![self.raddr.clone()],
             peer_advertise: vec![self.raddr],
             initial_cluster: Vec::new(),
-            initial_state: if join.is_some() { InitialState::Existing } else { InitialState::New },
+            initial_state: if join_request.is_some() { InitialState::Existing } else { InitialState::New },
             join: Vec::new(),
             force_new_cluster: false,
-            dialect: Some(DialectListener {
-                dialect: Dialect::Hraftd,
-                listen: self.haddr,
-                join: join.map(|address| (address, request)),
-            }),
+            dialect: Some(DialectListener { dialect: Dialect::Hraftd, listen: self.haddr, join: join_request }),
         };
         self.common.into_config(settings)
     }

@@ -17,7 +17,7 @@ use rustix::fs::{Access, access};
 
 use super::flags::node::DialectName;
 use super::flags::parser::{self, normalize_flag};
-use crate::config::{ConfigError, IgnoredSetting, ServerConfig};
+use crate::config::{ConfigResult, IgnoredSetting, ServerConfig};
 
 /// The dialect that the command line names. For a node, else that of `QUORATE_DIALECT`, or `etcd` if the program has this name.
 /// `None` also if the name is unknown.
@@ -33,7 +33,7 @@ pub(crate) fn detect(args: &[OsString], is_subcommand: bool) -> Option<DialectNa
 }
 
 /// The configuration that a command line makes in a dialect.
-pub(crate) fn config(dialect: DialectName, args: &[OsString]) -> Result<ServerConfig, ConfigError> {
+pub(crate) fn config(dialect: DialectName, args: &[OsString]) -> ConfigResult<ServerConfig> {
     let mut config = match dialect {
         DialectName::Etcd => etcd::config(args.get(1..).unwrap_or_default(), env::vars_os()),
         DialectName::Raftstarter => parse::<raftstarter::Args>(args)?.config(),
@@ -55,7 +55,7 @@ pub(crate) fn flags(dialect: DialectName) -> Command {
 }
 
 /// As in Go, the last value of a flag counts.
-fn parse<A: Parser>(args: &[OsString]) -> Result<A, ConfigError> {
+fn parse<A: Parser>(args: &[OsString]) -> ConfigResult<A> {
     let command = A::command().args_override_self(true);
     let usage = command.get_name().to_owned();
     parser::parse(command.bin_name(usage), args.iter().cloned().map(normalize_flag), None)

@@ -7,7 +7,7 @@ use quorate::{InitialState, Storage};
 
 use crate::config::flags::go;
 use crate::config::flags::node::{CommonArgs, NodeSettings, check_dialable, invalid_flag};
-use crate::config::{ConfigError, Dialect, DialectListener, ServerConfig};
+use crate::config::{ConfigResult, Dialect, DialectListener, ServerConfig};
 use crate::util::address::Address;
 use crate::util::comma_list::CommaList;
 
@@ -36,22 +36,18 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    pub(crate) fn config(self) -> Result<ServerConfig, ConfigError> {
+    pub(crate) fn config(self) -> ConfigResult<ServerConfig> {
         let CommaList(cluster) = self.cluster;
         cluster.iter().try_for_each(|address| check_dialable("--cluster", address))?;
         if let Some(twice) = (1..cluster.len()).find(|index| cluster[..*index].contains(&cluster[*index])) {
-            return Err(invalid_flag(
-                "--cluster",
-                &cluster[twice],
-                "the address is in the list twice; remove one of them",
-            ));
+            let why = "the address is in the list twice; remove one of them";
+            return Err(invalid_flag("--cluster", &cluster[twice], why));
         }
-        let place = usize::try_from(self.id).ok().and_then(|id| id.checked_sub(1));
-        let Some(own) = place.and_then(|place| cluster.get(place)).cloned() else {
-            let why = format!(
-                "--cluster has {} addresses, and --id must be the place of one of them, counted from 1",
-                cluster.len()
-            );
+        let index = usize::try_from(self.id).ok().and_then(|id| id.checked_sub(1));
+        let Some(own) = index.and_then(|index| cluster.get(index)).cloned() else {
+            let count = cluster.len();
+            let why =
+                format!("--cluster has {count} addresses, and --id must be the place of one of them, counted from 1");
             return Err(invalid_flag("--id", &self.id, &why));
         };
         let others: Vec<_> = cluster.iter().filter(|address| **address != own).cloned().collect();
@@ -59,7 +55,8 @@ impl Args {
             let why = "--join also needs the addresses of the nodes that already run: list every node, in the same order on each";
             return Err(invalid_flag("--cluster", &own, why));
         }
-        let place = NodeSettings {
+        let listen = Address::every(self.port);
+        let settings = NodeSettings {
             name: self.id.to_string(),
             storage: Storage::Dir(super::resolve_data_dir(PathBuf::from(format!("raftexample-{}", self.id)))),
             peer_listen: vec![own.clone()],
@@ -72,12 +69,8 @@ impl Args {
             initial_state: InitialState::New,
             join: if self.join { others } else { Vec::new() },
             force_new_cluster: false,
-            dialect: Some(DialectListener {
-                dialect: Dialect::Raftexample,
-                listen: Address::every(self.port),
-                join: None,
-            }),
+            dialect: Some(DialectListener { dialect: Dialect::Raftexample, listen, join: None }),
         };
-        self.common.into_config(place)
+        self.common.into_config(settings)
     }
 }

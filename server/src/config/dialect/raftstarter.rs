@@ -8,7 +8,9 @@ use clap::{Parser, ValueEnum};
 use quorate::{InitialState, Storage};
 
 use crate::config::flags::node::{CommonArgs, NodeSettings, check_dialable, initial_members, invalid_flag};
-use crate::config::{ConfigError, Dialect, DialectListener, IgnoredSetting, NAME_RULE, ServerConfig, is_name};
+use crate::config::{
+    ConfigError, ConfigResult, Dialect, DialectListener, IgnoredSetting, NAME_RULE, ServerConfig, is_name,
+};
 use crate::util::address::Address;
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -37,26 +39,16 @@ pub(crate) struct Args {
     #[arg(long, env = "HTTP_ADDR", value_name = "HOST", default_value = "0.0.0.0")]
     http_addr: String,
 
-    #[arg(
-        long,
-        env = "HTTP_PORT",
-        value_name = "PORT",
-        default_value_t = 11000,
-        help = "Port at which this node listens for clients"
-    )]
+    /// Port at which this node listens for clients
+    #[arg(long, env = "HTTP_PORT", value_name = "PORT", default_value_t = 11000)]
     http_port: u16,
 
     /// Host at which this node listens for its peers
     #[arg(long, env = "RAFT_ADDR", value_name = "HOST", default_value = "0.0.0.0")]
     raft_addr: String,
 
-    #[arg(
-        long,
-        env = "RAFT_PORT",
-        value_name = "PORT",
-        default_value_t = 12000,
-        help = "Port at which this node listens for its peers"
-    )]
+    /// Port at which this node listens for its peers
+    #[arg(long, env = "RAFT_PORT", value_name = "PORT", default_value_t = 12000)]
     raft_port: u16,
 
     /// Host that peers dial, without PEERS [default: the IPv4 address of the host's name]
@@ -76,54 +68,44 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    pub(crate) fn config(self) -> Result<ServerConfig, ConfigError> {
-        let name = match self.node_id.clone() {
-            Some(name) => name,
-            None => host_name()?,
-        };
+    pub(crate) fn config(self) -> ConfigResult<ServerConfig> {
+        let name = self.node_id.clone().map_or_else(host_name, Ok)?;
         if !is_name(&name) {
             return Err(invalid_flag("NODE_ID", &name, NAME_RULE));
         }
         let peers = self.peers.as_deref().map_or(Ok(Vec::new()), |list| initial_members("PEERS", list, '@'))?;
         let peer_advertise = self.advertised(&name, &peers)?;
-        let unused = self.overridden_by(&peer_advertise);
+        let ignored = self.overridden_by(&peer_advertise);
+        let peer_listen = vec![address("RAFT_ADDR", &self.raft_addr, self.raft_port)?];
+        let listen = address("HTTP_ADDR", &self.http_addr, self.http_port)?;
+        let default_dir = || PathBuf::from("/tmp").join(name.replace('/', "_"));
         let settings = NodeSettings {
             storage: match self.kv_store {
-                StoreBackend::Boltdb => Storage::Dir(
-                    self.state_dir
-                        .map_or_else(|| PathBuf::from("/tmp").join(name.replace('/', "_")), super::resolve_data_dir),
-                ),
+                StoreBackend::Boltdb => Storage::Dir(self.state_dir.map_or_else(default_dir, super::resolve_data_dir)),
                 StoreBackend::Memory => Storage::Memory,
             },
             name,
-            peer_listen: vec![address("RAFT_ADDR", &self.raft_addr, self.raft_port)?],
+            peer_listen,
             peer_advertise: vec![peer_advertise],
             initial_cluster: peers,
             initial_state: InitialState::New,
             join: Vec::new(),
             force_new_cluster: false,
-            dialect: Some(DialectListener {
-                dialect: Dialect::Raftstarter,
-                listen: address("HTTP_ADDR", &self.http_addr, self.http_port)?,
-                join: None,
-            }),
+            dialect: Some(DialectListener { dialect: Dialect::Raftstarter, listen, join: None }),
         };
         let config = self.common.into_config(settings)?;
         config.security.check_peers("PEERS", self.peers.as_deref().unwrap_or_default())?;
-        Ok(ServerConfig { ignored: unused, ..config })
+        Ok(ServerConfig { ignored, ..config })
     }
 
     /// The address that peers dial. In raft-starter that is the entry in `peers`, whatever the node advertises.
-    fn advertised(&self, name: &str, peers: &[(String, Address)]) -> Result<Address, ConfigError> {
+    fn advertised(&self, name: &str, peers: &[(String, Address)]) -> ConfigResult<Address> {
         if let Some((_, listed)) = peers.iter().find(|(peer, _)| peer == name) {
             return Ok(listed.clone());
         }
         if let Some(list) = &self.peers {
-            return Err(invalid_flag(
-                "PEERS",
-                list,
-                &format!("this node, {name:?}, is not in the list; add it, or set NODE_ID"),
-            ));
+            let why = format!("this node, {name:?}, is not in the list; add it, or set NODE_ID");
+            return Err(invalid_flag("PEERS", list, &why));
         }
         let host = self.raft_advertise_addr.clone().map_or_else(own_ip, Ok)?;
         let explicit = address("RAFT_ADVERTISE_ADDR", &host, self.raft_advertise_port.unwrap_or(self.raft_port))?;
@@ -141,26 +123,22 @@ impl Args {
     }
 }
 
-fn address(variable: &str, host: &str, port: u16) -> Result<Address, ConfigError> {
+fn address(variable: &str, host: &str, port: u16) -> ConfigResult<Address> {
     let is_bare_v6 = host.contains(':') && !host.starts_with('[');
     let text = if is_bare_v6 { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
     text.parse().map_err(|error| invalid_flag(variable, host, &format!("{error}")))
 }
 
-fn host_name() -> Result<String, ConfigError> {
+fn host_name() -> ConfigResult<String> {
     let name = fs::read_to_string("/proc/sys/kernel/hostname");
     let name =
         name.map_err(|error| ConfigError::Usage(format!("cannot read the host's name ({error}); set NODE_ID")))?;
     Ok(name.trim().to_owned())
 }
 
-fn own_ip() -> Result<String, ConfigError> {
+fn own_ip() -> ConfigResult<String> {
     let name = host_name()?;
-    let found = (name.as_str(), 0).to_socket_addrs().map(|addresses| addresses.into_iter().find(SocketAddr::is_ipv4));
-    match found {
-        Ok(Some(address)) => Ok(address.ip().to_string()),
-        _ => {
-            Err(ConfigError::Usage(format!("the host's name, {name:?}, has no IPv4 address; set RAFT_ADVERTISE_ADDR")))
-        }
-    }
+    let found = (name.as_str(), 0).to_socket_addrs().into_iter().flatten().find(SocketAddr::is_ipv4);
+    let why = || format!("the host's name, {name:?}, has no IPv4 address; set RAFT_ADVERTISE_ADDR");
+    found.map(|address| address.ip().to_string()).ok_or_else(|| ConfigError::Usage(why()))
 }

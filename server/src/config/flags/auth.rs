@@ -1,10 +1,11 @@
 //! A node's flags for the first user, and for the audit log.
 
+use std::fmt::Display;
 use std::path::PathBuf;
 
 use clap::Args;
 
-use crate::config::ConfigError;
+use crate::config::{ConfigError, ConfigResult};
 use crate::service::RootPassword;
 
 /// See the [module](self).
@@ -24,16 +25,13 @@ pub(crate) struct UserArgs {
 }
 
 impl UserArgs {
-    pub(crate) fn root_password(&self) -> Result<Option<RootPassword>, ConfigError> {
+    pub(crate) fn root_password(&self) -> ConfigResult<Option<RootPassword>> {
         let Some(path) = &self.root_password_file else {
             let lacks = "--reset-root-password needs --root-password-file, with the new password";
             return if self.reset_root_password { Err(ConfigError::Usage(lacks.to_owned())) } else { Ok(None) };
         };
-        let bad = |why: &dyn std::fmt::Display| {
-            ConfigError::Usage(format!(
-                "--root-password-file {path:?}: {why}; name a file that has the password as its one line"
-            ))
-        };
+        let advice = "name a file that has the password as its one line";
+        let bad = |why: &dyn Display| ConfigError::Usage(format!("--root-password-file {path:?}: {why}; {advice}"));
         let text = std::fs::read_to_string(path).map_err(|error| bad(&error))?;
         match text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']) {
             "" => Err(bad(&"it is empty")),

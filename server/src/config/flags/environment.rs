@@ -5,7 +5,7 @@
 
 use clap::{Arg, Command};
 
-use crate::config::ConfigError;
+use crate::config::{ConfigError, ConfigResult};
 use crate::util::comma_list::LIST_SUFFIX;
 
 const PREFIX: &str = "QUORATE_";
@@ -14,7 +14,7 @@ const PREFIX: &str = "QUORATE_";
 ///
 /// # Errors
 /// The value of a variable that is used has quotes or blanks around it, which would become part of a path or a name.
-pub(crate) fn apply(command: Command, subcommand: Option<&str>) -> Result<Command, ConfigError> {
+pub(crate) fn apply(command: Command, subcommand: Option<&str>) -> ConfigResult<Command> {
     let read = subcommand.map_or(Some(&command), |subcommand| command.find_subcommand(subcommand));
     for arg in read.into_iter().flat_map(Command::get_arguments) {
         let Some((name, value)) = variable(arg) else { continue };
@@ -39,7 +39,7 @@ fn variable(arg: &Arg) -> Option<(String, String)> {
     Some((name, value))
 }
 
-fn check(name: &str, value: &str) -> Result<(), ConfigError> {
+fn check(name: &str, value: &str) -> ConfigResult<()> {
     let is_quoted = |quote| value.len() > 1 && value.starts_with(quote) && value.ends_with(quote);
     let around = match value {
         _ if is_quoted('"') || is_quoted('\'') => "quotes",
@@ -70,10 +70,8 @@ pub(crate) fn unknown(set: impl IntoIterator<Item = String>, known: &[String]) -
     // `quorate lock` and `quorate watch` set these for their commands.
     let is_exported = |name: &str| name.starts_with("QUORATE_LOCK_") || name.starts_with("QUORATE_EVENT_");
     let is_unknown = |name: &String| {
-        name.starts_with(PREFIX)
-            && !is_exported(name)
-            && !known.contains(name)
-            && !is_service_link(&name[PREFIX.len()..])
+        let has_prefix = name.strip_prefix(PREFIX).is_some_and(|rest| !is_service_link(rest));
+        has_prefix && !is_exported(name) && !known.contains(name)
     };
     let nearest =
         |name: &String| known.iter().min_by_key(|known| edit_distance(name, known)).cloned().unwrap_or_default();

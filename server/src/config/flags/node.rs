@@ -7,13 +7,16 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::ValueEnum;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use quorate::{InitialState, Storage};
 use quorate_core::bootstrap::DEFAULT_TOKEN;
 use quorate_core::config::{Timing, TimingError};
 
 use super::auth::UserArgs;
 use super::security::{SecurityArgs, check_distinct, check_listeners};
-use crate::config::{ConfigError, DialectListener, LogFormat, LogLevel, LogOutput, NAME_RULE, ServerConfig, is_name};
+use crate::config::{
+    ConfigError, ConfigResult, DialectListener, LogFormat, LogLevel, LogOutput, NAME_RULE, ServerConfig, is_name,
+};
 use crate::service::StoreOptions;
 use crate::util::address::{Address, is_host};
 use crate::util::comma_list::{CommaList, items};
@@ -30,12 +33,6 @@ pub(crate) enum DialectName {
     Raftexample,
     /// hashicorp/raft's example: `/key`, `/join`, `/status`
     Hraftd,
-}
-
-#[derive(Clone, Copy, Debug, ValueEnum)]
-enum ClusterStateArg {
-    New,
-    Existing,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -70,7 +67,8 @@ pub(crate) struct NodeArgs {
 
     /// `new` may bootstrap a cluster; `existing` only joins one, or restarts in one
     #[arg(long, env = "QUORATE_INITIAL_CLUSTER_STATE", value_name = "STATE", default_value = "new")]
-    initial_cluster_state: ClusterStateArg,
+    #[arg(value_parser = PossibleValuesParser::new(["new", "existing"]).try_map(|state| parse_state(&state)))]
+    initial_cluster_state: InitialState,
 
     /// Join the cluster that has a member at one of these peer addresses, instead of bootstrapping one
     #[arg(long, env = "QUORATE_JOIN", value_name = "ADDR,…", conflicts_with = "initial_cluster")]
@@ -183,25 +181,20 @@ pub(crate) struct NodeSettings {
 
 impl CommonArgs {
     /// The configuration of a node with these settings.
-    pub(crate) fn into_config(self, node: NodeSettings) -> Result<ServerConfig, ConfigError> {
+    pub(crate) fn into_config(self, node: NodeSettings) -> ConfigResult<ServerConfig> {
         let config = self.base_config(node)?;
         check_listeners(&config)?;
         Ok(config)
     }
 
     /// The same for a dialect that adds addresses for clients, and has its own rules for them.
-    pub(crate) fn base_config(self, node: NodeSettings) -> Result<ServerConfig, ConfigError> {
-        self.advertise_client_url
-            .as_ref()
-            .map_or(Ok(()), |url| check_dialable("--advertise-client-url", &url.address))?;
+    pub(crate) fn base_config(self, node: NodeSettings) -> ConfigResult<ServerConfig> {
+        self.advertise_client_url.iter().try_for_each(|url| check_dialable("--advertise-client-url", &url.address))?;
         let timing = timing(&self)?;
         let allowed_hosts = items(self.allowed_hosts);
         if let Some(host) = allowed_hosts.iter().find(|host| !is_host(host)) {
-            return Err(invalid_flag(
-                "--allowed-hosts",
-                host,
-                "this is not a host; write a name such as kv.example.com, without a port",
-            ));
+            let why = "this is not a host; write a name such as kv.example.com, without a port";
+            return Err(invalid_flag("--allowed-hosts", host, why));
         }
         let mut security = self.security.security(&node.name)?;
         check_distinct(self.api_addr.iter().chain(&self.client_url))?;
@@ -251,7 +244,7 @@ impl CommonArgs {
 }
 
 impl NodeArgs {
-    pub(crate) fn config(mut self) -> Result<ServerConfig, ConfigError> {
+    pub(crate) fn config(mut self) -> ConfigResult<ServerConfig> {
         if !is_name(&self.name) {
             return Err(invalid_flag("--name", &self.name, NAME_RULE));
         }
@@ -268,16 +261,13 @@ impl NodeArgs {
         let initial_cluster = self.initial_cluster.as_deref().map_or(Ok(Vec::new()), members)?;
         let own_entry = initial_cluster.iter().find(|(name, _)| *name == self.name).map(|(_, address)| address);
         if peer_url.port() == 0 {
-            return Err(invalid_flag(
-                "--peer-url",
-                &peer_url,
-                "peers need a port that is known in advance; write one other than 0",
-            ));
+            let why = "peers need a port that is known in advance; write one other than 0";
+            return Err(invalid_flag("--peer-url", &peer_url, why));
         }
         advertise_peer_url.as_ref().map_or(Ok(()), |address| check_dialable("--advertise-peer-url", address))?;
         let join: Vec<_> = join.into_iter().map(|url| url.address).collect();
         join.iter().try_for_each(|address| check_dialable("--join", address))?;
-        let new = matches!(self.initial_cluster_state, ClusterStateArg::New) && join.is_empty();
+        let new = self.initial_cluster_state == InitialState::New && join.is_empty();
         if new && !initial_cluster.is_empty() && own_entry.is_none() {
             let list = self.initial_cluster.as_deref().unwrap_or_default();
             let why = format!("this node, {:?}, is not in the list; add it, or set --name", self.name);
@@ -321,10 +311,7 @@ impl NodeArgs {
             peer_listen: vec![peer_url],
             peer_advertise: vec![peer_advertise],
             initial_cluster,
-            initial_state: match self.initial_cluster_state {
-                ClusterStateArg::New => InitialState::New,
-                ClusterStateArg::Existing => InitialState::Existing,
-            },
+            initial_state: self.initial_cluster_state,
             join,
             force_new_cluster: self.force_new_cluster,
             dialect: None,
@@ -339,33 +326,33 @@ fn address_hint(port: u16) -> String {
     Address::of_this_host(port).map_or_else(String::new, |here| format!(", perhaps {here}"))
 }
 
+pub(crate) fn parse_state(text: &str) -> Result<InitialState, &'static str> {
+    match text {
+        "new" => Ok(InitialState::New),
+        "existing" => Ok(InitialState::Existing),
+        _ => Err("write new or existing"),
+    }
+}
+
 pub(crate) fn invalid_flag(flag: &str, value: &(impl ToString + ?Sized), why: &str) -> ConfigError {
     ConfigError::Usage(format!("{flag} {:?}: {why}", value.to_string()))
 }
 
-pub(crate) fn check_dialable(flag: &str, address: &Address) -> Result<(), ConfigError> {
-    if !address.is_dialable() {
-        return Err(invalid_flag(
-            flag,
-            address,
-            "others cannot dial this address; write a host and a port that they can reach",
-        ));
-    }
-    Ok(())
+pub(crate) fn check_dialable(flag: &str, address: &Address) -> ConfigResult<()> {
+    let why = "others cannot dial this address; write a host and a port that they can reach";
+    if address.is_dialable() { Ok(()) } else { Err(invalid_flag(flag, address, why)) }
 }
 
 /// The members in a list of `name=address`. `between` is the character between name and address.
-pub(crate) fn initial_members(flag: &str, list: &str, separator: char) -> Result<Vec<(String, Address)>, ConfigError> {
+pub(crate) fn initial_members(flag: &str, list: &str, sep: char) -> ConfigResult<Vec<(String, Address)>> {
     let mut members: Vec<(String, Address)> = Vec::new();
     let CommaList::<String>(entries) = list.parse().map_err(|why: String| invalid_flag(flag, list, &why))?;
     for entry in &entries {
-        let Some((name, address)) = entry.split_once(separator).filter(|(name, _)| is_name(name.trim())) else {
-            let why = format!(
-                "an entry must be name{separator}address; write n1{separator}10.0.0.1:2380,n2{separator}10.0.0.2:2380,…"
-            );
+        let Some((name, address)) = entry.split_once(sep).filter(|(name, _)| is_name(name.trim())) else {
+            let why = format!("an entry must be name{sep}address; write n1{sep}10.0.0.1:2380,n2{sep}10.0.0.2:2380,…");
             return Err(invalid_flag(flag, entry, &why));
         };
-        let (name, address) = (name.trim(), address);
+        let name = name.trim();
         let Url { address, .. } = address.parse().map_err(|error| invalid_flag(flag, entry, &format!("{error}")))?;
         check_dialable(flag, &address)?;
         if members.iter().any(|(n, a)| n == name || *a == address) {
@@ -376,7 +363,7 @@ pub(crate) fn initial_members(flag: &str, list: &str, separator: char) -> Result
     Ok(members)
 }
 
-fn timing(args: &CommonArgs) -> Result<Timing, ConfigError> {
+fn timing(args: &CommonArgs) -> ConfigResult<Timing> {
     let (heartbeat, min, max) = (args.heartbeat_ms, args.election_timeout_min_ms, args.election_timeout_max_ms);
     Timing::new(heartbeat, min, max).map_err(|error| {
         let (flag, value) = match error {

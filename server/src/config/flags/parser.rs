@@ -6,16 +6,15 @@ use clap::error::{ContextKind, ErrorKind};
 use clap::{Command, FromArgMatches};
 
 use super::environment;
-use crate::config::ConfigError;
+use crate::config::{ConfigError, ConfigResult};
 
 /// The flags of `command`, or one line that says what is wrong with them. `task` is the subcommand that `args` name.
 pub(crate) fn parse<A: FromArgMatches>(
     command: Command,
     args: impl IntoIterator<Item = impl Into<OsString> + Clone>,
     subcommand: Option<&str>,
-) -> Result<A, ConfigError> {
-    let program = subcommand
-        .map_or_else(|| command.get_name().to_owned(), |subcommand| format!("{} {subcommand}", command.get_name()));
+) -> ConfigResult<A> {
+    let program = [command.get_name()].into_iter().chain(subcommand).collect::<Vec<_>>().join(" ");
     let args: Vec<OsString> = args.into_iter().map(Into::into).collect();
     let is_late = |word: &&str| subcommand.is_none() && command.find_subcommand(word).is_some();
     let late_subcommand = args.iter().skip(2).filter_map(|word| word.to_str()).find(is_late);
@@ -60,8 +59,7 @@ fn tip(error: &clap::Error, program: &str, late_subcommand: Option<&str>) -> Opt
         ("quorate lock", word) if !word.starts_with('-') => "put -- before the command: `quorate lock NAME -- COMMAND`",
         (_, "--password") => "others can read a command line: use --password-file, or the variable QUORATE_PASSWORD",
         (_, flag) if flag.starts_with('-') => {
-            return late_subcommand
-                .map(|subcommand| format!("flags follow the command: `quorate {subcommand} {flag} ...`"));
+            &format!("flags follow the command: `quorate {} {flag} ...`", late_subcommand?)
         }
         _ => return None,
     };

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use quorate::inside::tls::{ClientCerts, TlsPolicy};
 use quorate::{PeerMode, PeerToken, TlsFiles};
 
-use crate::config::{ConfigError, ListenerTls, Security, ServerConfig};
+use crate::config::{ConfigError, ConfigResult, ListenerTls, Security, ServerConfig};
 use crate::util::address::Address;
 use crate::util::url::Url;
 
@@ -57,7 +57,7 @@ pub(crate) struct SecurityArgs {
 
 impl SecurityArgs {
     /// The settings of the node with this name.
-    pub(crate) fn security(self, name: &str) -> Result<Security, ConfigError> {
+    pub(crate) fn security(self, name: &str) -> ConfigResult<Security> {
         let in_dir = |file: String| self.tls_dir.as_ref().map(|dir| dir.join(file));
         let files = |prefix: &str, cert: Option<PathBuf>, key: Option<PathBuf>, ca: Option<PathBuf>| {
             let ca = ca.or_else(|| in_dir("ca.pem".to_owned()));
@@ -76,13 +76,13 @@ impl SecurityArgs {
         };
         let clients = files("", self.cert_file, self.key_file, self.trusted_ca_file)?;
         let peer_tls = files("peer-", self.peer_cert_file, self.peer_key_file, self.peer_trusted_ca_file)?;
-        let certificates =
-            match (clients.as_ref().is_some_and(|files| files.trusted_ca.is_some()), self.client_cert_auth) {
-                (true, true) => ClientCerts::Required,
-                (true, false) => ClientCerts::Optional,
-                (false, true) => return Err(needs("--client-cert-auth", "--cert-file and --trusted-ca-file")),
-                (false, false) => ClientCerts::None,
-            };
+        let has_ca = clients.as_ref().is_some_and(|files| files.trusted_ca.is_some());
+        let certificates = match (has_ca, self.client_cert_auth) {
+            (true, true) => ClientCerts::Required,
+            (true, false) => ClientCerts::Optional,
+            (false, true) => return Err(needs("--client-cert-auth", "--cert-file and --trusted-ca-file")),
+            (false, false) => ClientCerts::None,
+        };
         if peer_tls.as_ref().is_some_and(|files| files.trusted_ca.is_none()) {
             return Err(needs("--peer-cert-file", "--peer-trusted-ca-file, since peers check each other"));
         }
@@ -105,7 +105,7 @@ impl SecurityArgs {
 
 impl Security {
     /// Takes note of an address for clients, which `flag` has set.
-    pub(crate) fn listen_at(&mut self, flag: &str, url: Url) -> Result<Address, ConfigError> {
+    pub(crate) fn listen_at(&mut self, flag: &str, url: Url) -> ConfigResult<Address> {
         if url.is_https() && self.clients.is_none() {
             return Err(needs(&format!("{flag} {url}"), "--cert-file and --key-file, or --tls-dir"));
         }
@@ -117,7 +117,7 @@ impl Security {
 
     /// Refuses a value of `flag` that promises TLS between peers if there is none. `http://` promises nothing: the lists of a
     /// cluster stay as they are when it gets TLS.
-    pub(crate) fn check_peers(&self, flag: &str, value: &str) -> Result<(), ConfigError> {
+    pub(crate) fn check_peers(&self, flag: &str, value: &str) -> ConfigResult<()> {
         if self.peer_tls.is_none() && value.to_ascii_lowercase().contains("https://") {
             let files = "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file, or --tls-dir";
             return Err(needs(&format!("{flag} with https://"), files));
@@ -127,7 +127,7 @@ impl Security {
 }
 
 /// Refuses a list with one address both with TLS and without.
-pub(crate) fn check_distinct<'a>(urls: impl IntoIterator<Item = &'a Url> + Clone) -> Result<(), ConfigError> {
+pub(crate) fn check_distinct<'a>(urls: impl IntoIterator<Item = &'a Url> + Clone) -> ConfigResult<()> {
     let is_plain = |url: &&Url| url.is_tls == Some(false);
     let has_twin = |url: &&Url| urls.clone().into_iter().any(|other| other.is_https() && other.address == url.address);
     match urls.clone().into_iter().filter(is_plain).find(has_twin) {
@@ -137,7 +137,7 @@ pub(crate) fn check_distinct<'a>(urls: impl IntoIterator<Item = &'a Url> + Clone
 }
 
 /// Refuses settings that would not protect clients as they seem to.
-pub(crate) fn check_listeners(config: &ServerConfig) -> Result<(), ConfigError> {
+pub(crate) fn check_listeners(config: &ServerConfig) -> ConfigResult<()> {
     let Some(tls) = &config.security.clients else { return Ok(()) };
     let Some(plain) = config.security.plain.first() else { return Ok(()) };
     let advice = "write https:// or no scheme in --api-addr and --client-url";

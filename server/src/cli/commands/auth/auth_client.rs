@@ -6,7 +6,9 @@ use serde_json::Value;
 
 use crate::cli::commands::admin::path_segment;
 use crate::cli::commands::kv::item::one_line;
-use crate::cli::common::{AdminError, ClientArgs, ClusterClient, Console, OUTCOME_UNKNOWN, OutputFormat, code};
+use crate::cli::common::{
+    AdminError, ClientArgs, ClusterClient, CmdResult, Console, OUTCOME_UNKNOWN, OutputFormat, bail, code,
+};
 use crate::client::{self, ClientError, RestRequest, RestResponse};
 
 pub(super) struct AuthClient<'a> {
@@ -21,62 +23,54 @@ impl<'a> AuthClient<'a> {
     }
 
     /// Whether the cluster demands logins, as JSON. Anybody may ask this.
-    pub(super) async fn status(&mut self) -> Result<Value, AdminError> {
-        let state = self.call(&RestRequest::get("/auth").anonymous()).await;
-        state.map_err(|error| match error.exit_code() {
-            code::NOT_FOUND => {
-                AdminError::new(format!("{} runs a program without users; upgrade it", self.cluster.node()))
+    pub(super) async fn status(&mut self) -> CmdResult<Value> {
+        match self.call(&RestRequest::get("/auth").anonymous()).await {
+            Err(error) if error.is_not_found() => {
+                bail!("{} runs a program without users; upgrade it", self.cluster.node())
             }
-            _ => error,
-        })
+            status => status,
+        }
     }
 
-    pub(super) async fn is_enabled(&mut self) -> Result<bool, AdminError> {
+    pub(super) async fn is_enabled(&mut self) -> CmdResult<bool> {
         Ok(self.status().await?["enabled"] == true)
     }
 
-    pub(super) async fn get<T: DeserializeOwned>(&mut self, target: &str) -> Result<T, AdminError> {
+    pub(super) async fn get<T: DeserializeOwned>(&mut self, target: &str) -> CmdResult<T> {
         self.call(&RestRequest::get(target)).await
     }
 
-    pub(super) async fn find<T: DeserializeOwned>(&mut self, target: &str) -> Result<Option<T>, AdminError> {
+    pub(super) async fn find<T: DeserializeOwned>(&mut self, target: &str) -> CmdResult<Option<T>> {
         match self.get(target).await {
-            Err(error) if error.exit_code() == code::NOT_FOUND => Ok(None),
+            Err(error) if error.is_not_found() => Ok(None),
             found => found.map(Some),
         }
     }
 
     /// For a request that may be repeated.
-    pub(super) async fn call<T: DeserializeOwned>(&mut self, request: &RestRequest) -> Result<T, AdminError> {
+    pub(super) async fn call<T: DeserializeOwned>(&mut self, request: &RestRequest) -> CmdResult<T> {
         let response = self.cluster.send(request).await?;
         if response.is_success() { self.cluster.parse(&response.body) } else { Err(to_error(&response)) }
     }
 
     /// Sends a change once, to a node that has just answered. A repeat would find that the user exists, or that its own password is wrong.
-    pub(super) async fn send_once(
-        &mut self,
-        method: Method,
-        target: &str,
-        body: Option<Value>,
-    ) -> Result<(), AdminError> {
+    pub(super) async fn send_once(&mut self, method: Method, target: &str, body: Option<Value>) -> CmdResult<()> {
         self.status().await?;
         let request = body.into_iter().fold(RestRequest::new(method, target), |it, body| it.json(body.to_string()));
         let unknown = |line: String| AdminError::new(format!("{line}; {OUTCOME_UNKNOWN}")).with_code(code::UNKNOWN);
         match client::send(self.cluster.node(), &request, client::TIMEOUT).await {
             Ok(response) if response.is_success() => Ok(()),
             Ok(response) if response.status < 500 => Err(to_error(&response)),
-            Ok(response) if response.is_not_applied() => {
-                Err(AdminError::new(response.detail()).with_code(code::UNAVAILABLE))
-            }
+            Ok(response) if response.is_not_applied() => bail!(code::UNAVAILABLE, "{}", response.detail()),
             Ok(response) => Err(unknown(response.detail())),
             Err(error @ (ClientError::Disconnected(..) | ClientError::Timeout(..))) => Err(unknown(error.to_string())),
             Err(error @ ClientError::Connect(..)) => Err(AdminError::new(error).with_code(code::UNAVAILABLE)),
-            Err(error) => Err(AdminError::from_credentials(&error).unwrap_or_else(|| AdminError::new(error))),
+            Err(error) => Err(AdminError::from_client(error)),
         }
     }
 
     /// Prints the one of the three that `-o` asks for. `text` and `raw` have their line ends.
-    pub(super) fn print(&mut self, text: &str, json: &Value, raw: &str) -> Result<(), AdminError> {
+    pub(super) fn print(&mut self, text: &str, json: &Value, raw: &str) -> CmdResult<()> {
         match self.format {
             OutputFormat::Text => self.console.write(text),
             OutputFormat::Json => self.console.line(json.to_string()),
@@ -85,7 +79,7 @@ impl<'a> AuthClient<'a> {
     }
 
     /// Says what was changed.
-    pub(super) fn print_done(&mut self, line: &str, json: &Value) -> Result<(), AdminError> {
+    pub(super) fn print_done(&mut self, line: &str, json: &Value) -> CmdResult<()> {
         self.print(&format!("{line}\n"), json, "")
     }
 }

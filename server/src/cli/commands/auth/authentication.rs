@@ -6,14 +6,15 @@ use std::path::Path;
 use axum::http::Method;
 use clap::{Args, Subcommand};
 use quorate_kv::auth::ROOT;
-use serde::Deserialize;
 use serde_json::json;
 
 use super::auth_client::{AuthClient, escape, user_path};
 use super::password::NewPasswordArgs;
-use super::user::{self, UserInfo};
+use super::user;
+use crate::api::rest::auth::LoginResponse;
+use crate::api::rest::auth::users::UserInfo;
 use crate::cli::commands::atomic_file::AtomicFile;
-use crate::cli::common::{AdminError, ClientArgs, Console, UserNameParser, code};
+use crate::cli::common::{AdminError, ClientArgs, CmdResult, Console, UserNameParser, bail, code};
 use crate::client::{PasswordSource, RestRequest, Secret};
 
 pub(super) const EXAMPLES: &str = "Examples:
@@ -72,44 +73,34 @@ pub(crate) struct Login {
     args: ClientArgs,
 }
 
-#[derive(Deserialize)]
-struct LoginResponse {
-    token: String,
-    idle_s: u64,
-}
-
 impl AuthCmd {
-    pub(super) async fn run(self, console: &mut Console) -> Result<(), AdminError> {
+    pub(super) async fn run(self, console: &mut Console) -> CmdResult<()> {
         match self {
             Self::Enable(task) => task.run(console).await,
             Self::Login(task) => task.run(console).await,
             Self::Disable(args) => {
-                let mut session = AuthClient::new(&args, console);
-                if session.is_enabled().await? {
-                    session.send_once(Method::PUT, "/auth", Some(json!({ "enabled": false }))).await?;
+                let mut client = AuthClient::new(&args, console);
+                if client.is_enabled().await? {
+                    client.send_once(Method::PUT, "/auth", Some(json!({ "enabled": false }))).await?;
                 }
-                session.print_done(AUTH_DISABLED, &json!({ "enabled": false }))
+                client.print_done(AUTH_DISABLED, &json!({ "enabled": false }))
             }
             Self::Status(args) => {
-                let mut session = AuthClient::new(&args, console);
-                let state = session.status().await?;
-                match state["enabled"] == true {
-                    true => session.print("logins are on\n", &state, "on\n"),
-                    false => session.print(
-                        &format!("{AUTH_DISABLED}; `quorate auth enable` changes that\n"),
-                        &state,
-                        "off\n",
-                    ),
-                }
+                let mut client = AuthClient::new(&args, console);
+                let state = client.status().await?;
+                let disabled = format!("{AUTH_DISABLED}; `quorate auth enable` changes that\n");
+                let (text, raw) =
+                    if state["enabled"] == true { ("logins are on\n", "on\n") } else { (&*disabled, "off\n") };
+                client.print(text, &state, raw)
             }
             Self::Whoami(args) => {
-                let mut session = AuthClient::new(&args, console);
-                if !session.is_enabled().await? {
-                    return session.print(&format!("{AUTH_DISABLED}\n"), &json!({ "name": null, "roles": [] }), "");
+                let mut client = AuthClient::new(&args, console);
+                if !client.is_enabled().await? {
+                    return client.print(&format!("{AUTH_DISABLED}\n"), &json!({ "name": null, "roles": [] }), "");
                 }
-                let me: UserInfo = session.get("/auth/me").await?;
-                let text = me.describe(&mut session).await?;
-                session.print(&text, &json!(me), &(escape(&me.name) + "\n"))
+                let me: UserInfo = client.get("/auth/me").await?;
+                let text = me.describe(&mut client).await?;
+                client.print(&text, &json!(me), &(escape(&me.name) + "\n"))
             }
         }
     }
@@ -117,62 +108,64 @@ impl AuthCmd {
 
 impl Enable {
     /// Each step may be done already, so this goes on where an earlier attempt has stopped.
-    async fn run(self, console: &mut Console) -> Result<(), AdminError> {
+    async fn run(self, console: &mut Console) -> CmdResult<()> {
         let mut args = self.args.clone();
         args.api.auth = args.api.auth.tls_only();
-        let (mut session, on) = (AuthClient::new(&args, console), json!({ "enabled": true }));
-        if session.is_enabled().await? {
-            return session.print_done("logins are on already; nothing was changed", &on);
+        let (mut client, on) = (AuthClient::new(&args, console), json!({ "enabled": true }));
+        if client.is_enabled().await? {
+            return client.print_done("logins are on already; nothing was changed", &on);
         }
-        let root = session.find::<UserInfo>(&user_path(ROOT)).await?;
+        let root = client.find::<UserInfo>(&user_path(ROOT)).await?;
         let has_password = root.as_ref().is_some_and(|root| root.has_password == Some(true));
         let keeps = self.no_password || has_password && self.password.new_password_file.is_none();
         let password = if keeps { None } else { Some(self.new_password().await?) };
         match (&root, &password) {
-            (None, _) => user::create(&mut session, ROOT, password.as_ref()).await?,
-            (Some(_), Some(password)) => user::set_password(&mut session, ROOT, password).await?,
+            (None, _) => user::create(&mut client, ROOT, password.as_ref()).await?,
+            (Some(_), Some(password)) => user::set_password(&mut client, ROOT, password).await?,
             (Some(_), None) => {}
         }
         if root.is_none_or(|root| !root.roles.iter().any(|role| role == ROOT)) {
-            session.send_once(Method::PUT, &user::user_role_path(ROOT, ROOT), None).await?;
+            client.send_once(Method::PUT, &user::user_role_path(ROOT, ROOT), None).await?;
         }
-        session.send_once(Method::PUT, "/auth", Some(on.clone())).await?;
+        client.send_once(Method::PUT, "/auth", Some(on.clone())).await?;
         let (how, flag) = match (password, has_password) {
             (Some(_), _) => ("this password", " --user root"),
             (None, true) => ("the password that it had before", " --user root"),
             (None, false) => ("its certificate", ""),
         };
         let next = format!("Next: quorate user add NAME{flag}");
-        session.print_done(&format!("logins are on; root may do everything, with {how}\n{next}"), &on)
+        client.print_done(&format!("logins are on; root may do everything, with {how}\n{next}"), &on)
     }
 
     /// Who has a password at hand for the login means that one.
-    async fn new_password(&self) -> Result<Secret, AdminError> {
-        let access = &self.args.api.auth;
-        let is_for_root = access.user().is_none_or(|user| user == ROOT) && self.password.new_password_file.is_none();
-        match access.password() {
-            given if is_for_root && given != PasswordSource::Prompt => given.read(ROOT).await.map_err(usage),
+    async fn new_password(&self) -> CmdResult<Secret> {
+        let auth = &self.args.api.auth;
+        let is_for_root = auth.user().is_none_or(|user| user == ROOT) && self.password.new_password_file.is_none();
+        match auth.password() {
+            given if is_for_root && given != PasswordSource::Prompt => {
+                given.read(ROOT).await.map_err(AdminError::usage)
+            }
             _ => self.password.read(ROOT).await,
         }
     }
 }
 
 impl Login {
-    async fn run(self, console: &mut Console) -> Result<(), AdminError> {
-        let access = &self.args.api.auth;
-        let name =
-            self.name.as_deref().or(access.user()).ok_or_else(|| usage("name the user: quorate auth login NAME"))?;
-        let mut session = AuthClient::new(&self.args, console);
-        if !session.is_enabled().await? {
-            return Err(AdminError::new(format!("{AUTH_DISABLED}, without a token")).with_code(code::CONFLICT));
+    async fn run(self, console: &mut Console) -> CmdResult<()> {
+        let auth = &self.args.api.auth;
+        let name = self.name.as_deref().or(auth.user());
+        let name = name.ok_or_else(|| AdminError::usage("name the user: quorate auth login NAME"))?;
+        let mut client = AuthClient::new(&self.args, console);
+        if !client.is_enabled().await? {
+            bail!(code::CONFLICT, "{AUTH_DISABLED}, without a token");
         }
-        let password = access.password().read(name).await.map_err(usage)?;
+        let password = auth.password().read(name).await.map_err(AdminError::usage)?;
         let body = json!({ "name": name, "password": password.text() }).to_string();
         let request = RestRequest::new(Method::POST, "/auth/login").json(body).anonymous().read_only();
-        let LoginResponse { token, idle_s } = session.call(&request).await?;
+        let LoginResponse { token, idle_s } = client.call(&request).await?;
         let line = format!("{token}\n");
-        let Some(file) = access.token_file().filter(|file| *file != Path::new("-")) else {
-            return session.print(&line, &json!({ "token": token, "idle_s": idle_s }), &line);
+        let Some(file) = auth.token_file().filter(|file| *file != Path::new("-")) else {
+            return client.print(&line, &json!({ "token": token, "idle_s": idle_s }), &line);
         };
         let written = AtomicFile::replacing(file).and_then(|mut new| {
             new.file.write_all(line.as_bytes())?;
@@ -180,10 +173,6 @@ impl Login {
         });
         written.map_err(|error| AdminError::new(format!("cannot write the token to {}: {error}", file.display())))?;
         let message = format!("{} has a token of {name}; it ends after {idle_s} s without use", file.display());
-        session.print_done(&message, &json!({ "file": file.to_string_lossy(), "idle_s": idle_s }))
+        client.print_done(&message, &json!({ "file": file.to_string_lossy(), "idle_s": idle_s }))
     }
-}
-
-fn usage(line: impl ToString) -> AdminError {
-    AdminError::new(line).with_code(code::USAGE)
 }

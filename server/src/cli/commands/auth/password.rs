@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use crate::cli::common::{AdminError, code};
+use crate::cli::common::{AdminError, CmdResult};
 use crate::client::Secret;
 
 #[derive(Clone, Debug, Args)]
@@ -15,12 +15,12 @@ pub(crate) struct NewPasswordArgs {
 }
 
 impl NewPasswordArgs {
-    pub(super) async fn read(&self, user: &str) -> Result<Secret, AdminError> {
+    pub(super) async fn read(&self, user: &str) -> CmdResult<Secret> {
         let password = match &self.new_password_file {
             Some(file) => Secret::read("new password", file).await,
             None => prompt_twice(user).await,
         };
-        password.map_err(|line| AdminError::new(line).with_code(code::USAGE))
+        password.map_err(AdminError::usage)
     }
 }
 

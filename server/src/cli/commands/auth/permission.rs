@@ -2,12 +2,12 @@
 
 use clap::Args;
 use quorate_kv::auth::ROOT;
-use serde::{Deserialize, Serialize};
 
 use super::auth_client::escape;
+use crate::api::rest::auth::roles::{PermissionKeys, RoleInfo};
 use crate::cli::commands::kv::input;
 use crate::cli::commands::kv::item::key_text;
-use crate::cli::common::{AdminError, code};
+use crate::cli::common::{AdminError, CmdResult};
 
 /// Keys as the command line names them.
 #[derive(Clone, Debug, Args)]
@@ -26,42 +26,12 @@ pub(crate) struct KeyFlags {
     from_key: bool,
 }
 
-/// Keys as the API names them, percent-encoded.
-#[derive(Debug, Deserialize, Serialize)]
-#[serde(untagged)]
-pub(super) enum PermissionKeys {
-    One {
-        key: String,
-    },
-    Prefix {
-        prefix: String,
-    },
-    Range {
-        from: String,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        to: Option<String>,
-    },
-}
-
-#[derive(Debug, Deserialize, Serialize)]
-pub(super) struct PermissionInfo {
-    pub(super) access: String,
-    #[serde(flatten)]
-    pub(super) keys: PermissionKeys,
-}
-
-#[derive(Debug, Deserialize, Serialize)]
-pub(super) struct RoleInfo {
-    pub(super) name: String,
-    permissions: Vec<PermissionInfo>,
-}
-
 impl KeyFlags {
-    pub(super) fn keys(self) -> Result<PermissionKeys, AdminError> {
+    pub(super) fn keys(self) -> CmdResult<PermissionKeys> {
         match self {
             Self { key, prefix: true, .. } => Ok(PermissionKeys::Prefix { prefix: key }),
             Self { key, .. } if key.is_empty() => {
-                Err(AdminError::new("the key is empty; for all keys, add --prefix").with_code(code::USAGE))
+                Err(AdminError::usage("the key is empty; for all keys, add --prefix"))
             }
             Self { key, to: None, from_key: false, .. } => Ok(PermissionKeys::One { key }),
             Self { key, to, .. } => Ok(PermissionKeys::Range { from: key, to }),

@@ -3,12 +3,12 @@
 use axum::http::Method;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use serde::Deserialize;
 use serde_json::json;
 
 use super::auth_client::{AuthClient, escape, role_path};
-use super::permission::{KeyFlags, PermissionInfo, RoleInfo};
-use crate::cli::common::{AdminError, ClientArgs, Console, table};
+use super::permission::KeyFlags;
+use crate::api::rest::auth::roles::{PermissionInfo, RoleInfo, RolesResponse};
+use crate::cli::common::{ClientArgs, CmdResult, Console, table};
 
 pub(super) const EXAMPLES: &str = "Examples:
   quorate role add shop
@@ -72,56 +72,50 @@ pub(crate) struct RoleArgs {
     args: ClientArgs,
 }
 
-#[derive(Deserialize)]
-struct RolesResponse {
-    roles: Vec<RoleInfo>,
-}
-
 impl RoleCmd {
-    pub(super) async fn run(self, console: &mut Console) -> Result<(), AdminError> {
+    pub(super) async fn run(self, console: &mut Console) -> CmdResult<()> {
         let (Self::List(args)
         | Self::Add(RoleArgs { args, .. })
         | Self::Show(RoleArgs { args, .. })
         | Self::Delete(RoleArgs { args, .. })
         | Self::Grant { args, .. }
         | Self::Revoke { args, .. }) = &self;
-        let mut session = AuthClient::new(args, console);
+        let mut client = AuthClient::new(args, console);
         match self {
             Self::Add(RoleArgs { role, .. }) => {
-                session.send_once(Method::POST, "/auth/roles", Some(json!({ "name": role }))).await?;
-                session.print_done(&format!("added the role {role}"), &json!({ "role": role }))
+                client.send_once(Method::POST, "/auth/roles", Some(json!({ "name": role }))).await?;
+                client.print_done(&format!("added the role {role}"), &json!({ "role": role }))
             }
             Self::List(_) => {
-                let RolesResponse { roles } = session.get("/auth/roles").await?;
+                let RolesResponse { roles } = client.get("/auth/roles").await?;
                 let rows: Vec<_> = roles.iter().flat_map(RoleInfo::rows).collect();
                 let text = if rows.is_empty() { String::new() } else { table(&RoleInfo::HEAD, &rows) };
                 let names: String = roles.iter().map(|role| escape(&role.name) + "\n").collect();
-                session.print(&text, &json!({ "roles": roles }), &names)
+                client.print(&text, &json!({ "roles": roles }), &names)
             }
             Self::Show(RoleArgs { role, .. }) => {
-                let role: RoleInfo = session.get(&role_path(&role)).await?;
+                let role: RoleInfo = client.get(&role_path(&role)).await?;
                 let raw: String = role.rows().iter().map(|row| row[1..].join("\t") + "\n").collect();
-                session.print(&table(&RoleInfo::HEAD, &role.rows()), &json!(role), &raw)
+                client.print(&table(&RoleInfo::HEAD, &role.rows()), &json!(role), &raw)
             }
             Self::Delete(RoleArgs { role, .. }) => {
-                session.send_once(Method::DELETE, &role_path(&role), None).await?;
-                session.print_done(&format!("deleted the role {role}"), &json!({ "role": role }))
+                client.send_once(Method::DELETE, &role_path(&role), None).await?;
+                client.print_done(&format!("deleted the role {role}"), &json!({ "role": role }))
             }
             Self::Grant { role, access, keys, .. } => {
                 let keys = keys.keys()?;
                 let target = format!("{}/permissions?{}", role_path(&role), keys.query());
-                session.send_once(Method::PUT, &target, Some(json!({ "access": access }))).await?;
+                client.send_once(Method::PUT, &target, Some(json!({ "access": access }))).await?;
                 let verb = if access == "readwrite" { "read and write" } else { &access };
                 let line = format!("the role {role} may {verb} {}", keys.describe());
-                session.print_done(&line, &json!({ "role": role, "permission": PermissionInfo { access, keys } }))
+                client.print_done(&line, &json!({ "role": role, "permission": PermissionInfo { access, keys } }))
             }
             Self::Revoke { role, keys, .. } => {
                 let keys = keys.keys()?;
-                session
-                    .send_once(Method::DELETE, &format!("{}/permissions?{}", role_path(&role), keys.query()), None)
-                    .await?;
+                let target = format!("{}/permissions?{}", role_path(&role), keys.query());
+                client.send_once(Method::DELETE, &target, None).await?;
                 let line = format!("the role {role} has lost its permission for {}", keys.describe());
-                session.print_done(&line, &json!({ "role": role, "permission": keys }))
+                client.print_done(&line, &json!({ "role": role, "permission": keys }))
             }
         }
     }

@@ -4,14 +4,14 @@ use axum::http::Method;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use quorate_kv::auth::ROOT;
-use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::auth_client::{AuthClient, escape, role_path, user_path};
 use super::password::NewPasswordArgs;
-use super::permission::RoleInfo;
+use crate::api::rest::auth::roles::RoleInfo;
+use crate::api::rest::auth::users::{UserInfo, UsersResponse};
 use crate::cli::commands::admin::path_segment;
-use crate::cli::common::{AdminError, ClientArgs, Console, UserNameParser, code, table};
+use crate::cli::common::{AdminError, ClientArgs, CmdResult, Console, UserNameParser, bail, code, table};
 use crate::client::Secret;
 
 pub(super) const EXAMPLES: &str = "Examples:
@@ -103,61 +103,45 @@ pub(crate) struct UserRoleArgs {
     args: ClientArgs,
 }
 
-#[derive(Debug, Deserialize, Serialize)]
-pub(super) struct UserInfo {
-    pub(super) name: String,
-    pub(super) roles: Vec<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) has_password: Option<bool>,
-}
-
-#[derive(Deserialize)]
-struct UsersResponse {
-    users: Vec<UserInfo>,
-}
-
 impl UserCmd {
-    pub(super) async fn run(self, console: &mut Console) -> Result<(), AdminError> {
-        let mut session = AuthClient::new(self.client_args(), console);
+    pub(super) async fn run(self, console: &mut Console) -> CmdResult<()> {
+        let mut client = AuthClient::new(self.client_args(), console);
         match self {
-            Self::Add(add) => add.run(&mut session).await,
+            Self::Add(add) => add.run(&mut client).await,
             Self::List(_) => {
-                let UsersResponse { users } = session.get("/auth/users").await?;
+                let UsersResponse { users } = client.get("/auth/users").await?;
                 let rows: Vec<_> = users.iter().map(UserInfo::row).collect();
                 let text = if rows.is_empty() { String::new() } else { table(&["USER", "PASSWORD", "ROLES"], &rows) };
                 let names: String = users.iter().map(|user| escape(&user.name) + "\n").collect();
-                session.print(&text, &json!({ "users": users }), &names)
+                client.print(&text, &json!({ "users": users }), &names)
             }
             Self::Show(UserNameArgs { name, .. }) => {
-                let user: UserInfo = session.get(&user_path(&name)).await?;
-                let text = user.describe(&mut session).await?;
-                session.print(
-                    &text,
-                    &json!(user),
-                    &user.roles.iter().map(|role| escape(role) + "\n").collect::<String>(),
-                )
+                let user: UserInfo = client.get(&user_path(&name)).await?;
+                let text = user.describe(&mut client).await?;
+                let roles: String = user.roles.iter().map(|role| escape(role) + "\n").collect();
+                client.print(&text, &json!(user), &roles)
             }
             Self::Delete(UserNameArgs { name, .. }) => {
-                session.send_once(Method::DELETE, &user_path(&name), None).await?;
-                session.print_done(&format!("deleted the user {name}"), &json!({ "user": name }))
+                client.send_once(Method::DELETE, &user_path(&name), None).await?;
+                client.print_done(&format!("deleted the user {name}"), &json!({ "user": name }))
             }
-            Self::Passwd { password, user: of } => {
-                let name = of.name(&mut session).await?;
-                set_password(&mut session, &name, &password.read(&name).await?).await?;
-                session.print_done(&format!("changed the password of {name}"), &json!({ "user": name }))
+            Self::Passwd { password, user } => {
+                let name = user.name(&mut client).await?;
+                set_password(&mut client, &name, &password.read(&name).await?).await?;
+                client.print_done(&format!("changed the password of {name}"), &json!({ "user": name }))
             }
             Self::Grant(UserRoleArgs { name, role, .. }) => {
-                session.send_once(Method::PUT, &user_role_path(&name, &role), None).await?;
-                session.print_done(&format!("{name} has the role {role}"), &json!({ "user": name, "role": role }))
+                client.send_once(Method::PUT, &user_role_path(&name, &role), None).await?;
+                client.print_done(&format!("{name} has the role {role}"), &json!({ "user": name, "role": role }))
             }
             Self::Revoke(UserRoleArgs { name, role, .. }) => {
-                session.send_once(Method::DELETE, &user_role_path(&name, &role), None).await?;
-                session.print_done(&format!("{name} has lost the role {role}"), &json!({ "user": name, "role": role }))
+                client.send_once(Method::DELETE, &user_role_path(&name, &role), None).await?;
+                client.print_done(&format!("{name} has lost the role {role}"), &json!({ "user": name, "role": role }))
             }
-            Self::Logout(of) => {
-                let name = of.name(&mut session).await?;
-                session.send_once(Method::DELETE, &format!("{}/tokens", user_path(&name)), None).await?;
-                session.print_done(&format!("ended the tokens of {name}"), &json!({ "user": name }))
+            Self::Logout(user) => {
+                let name = user.name(&mut client).await?;
+                client.send_once(Method::DELETE, &format!("{}/tokens", user_path(&name)), None).await?;
+                client.print_done(&format!("ended the tokens of {name}"), &json!({ "user": name }))
             }
         }
     }
@@ -165,44 +149,42 @@ impl UserCmd {
     fn client_args(&self) -> &ClientArgs {
         match self {
             Self::List(args) => args,
-            Self::Add(AddUser { user: of, .. }) | Self::Show(of) | Self::Delete(of) => &of.args,
-            Self::Grant(with) | Self::Revoke(with) => &with.args,
-            Self::Passwd { user: of, .. } | Self::Logout(of) => &of.args,
+            Self::Add(AddUser { user, .. }) | Self::Show(user) | Self::Delete(user) => &user.args,
+            Self::Grant(grant) | Self::Revoke(grant) => &grant.args,
+            Self::Passwd { user, .. } | Self::Logout(user) => &user.args,
         }
     }
 }
 
 impl AddUser {
-    async fn run(self, session: &mut AuthClient<'_>) -> Result<(), AdminError> {
+    async fn run(self, client: &mut AuthClient<'_>) -> CmdResult<()> {
         let name = &self.user.name;
         // Before anybody types a password in vain, and before half of the work is done.
-        if session.find::<UserInfo>(&user_path(name)).await?.is_some() {
-            let line =
-                format!("the user {name} exists already; `quorate user passwd` and `quorate user grant` change it");
-            return Err(AdminError::new(line).with_code(code::CONFLICT));
+        if client.find::<UserInfo>(&user_path(name)).await?.is_some() {
+            bail!(
+                code::CONFLICT,
+                "the user {name} exists already; `quorate user passwd` and `quorate user grant` change it"
+            );
         }
         for role in self.roles.iter().filter(|role| *role != ROOT) {
-            session.get::<RoleInfo>(&role_path(role)).await?;
+            client.get::<RoleInfo>(&role_path(role)).await?;
         }
         let password = if self.no_password { None } else { Some(self.password.read(name).await?) };
-        create(session, name, password.as_ref()).await?;
+        create(client, name, password.as_ref()).await?;
         for role in &self.roles {
-            session.send_once(Method::PUT, &user_role_path(name, role), None).await.map_err(|error| {
-                AdminError::new(format!("{name} is added, but not given the role {role}: {error}"))
-                    .with_code(error.exit_code())
-            })?;
+            if let Err(error) = client.send_once(Method::PUT, &user_role_path(name, role), None).await {
+                bail!(error.exit_code(), "{name} is added, but not given the role {role}: {error}");
+            }
         }
-        session.print_done(&format!("added the user {name}"), &json!({ "user": name, "roles": self.roles }))
+        client.print_done(&format!("added the user {name}"), &json!({ "user": name, "roles": self.roles }))
     }
 }
 
 impl OptionalUserArgs {
     /// Logs in first, so that the question for a new password is the last one.
-    async fn name(self, session: &mut AuthClient<'_>) -> Result<String, AdminError> {
-        let me = if session.is_enabled().await? { Some(session.get::<UserInfo>("/auth/me").await?.name) } else { None };
-        self.name
-            .or(me)
-            .ok_or_else(|| AdminError::new("logins are off, so you are nobody; name the user").with_code(code::USAGE))
+    async fn name(self, client: &mut AuthClient<'_>) -> CmdResult<String> {
+        let me = if client.is_enabled().await? { Some(client.get::<UserInfo>("/auth/me").await?.name) } else { None };
+        self.name.or(me).ok_or_else(|| AdminError::usage("logins are off, so you are nobody; name the user"))
     }
 }
 
@@ -213,10 +195,10 @@ impl UserInfo {
     }
 
     /// The name, and all that its roles allow.
-    pub(super) async fn describe(&self, session: &mut AuthClient<'_>) -> Result<String, AdminError> {
+    pub(super) async fn describe(&self, client: &mut AuthClient<'_>) -> CmdResult<String> {
         let mut rows = Vec::new();
         for role in &self.roles {
-            rows.extend(session.find::<RoleInfo>(&role_path(role)).await?.iter().flat_map(RoleInfo::rows));
+            rows.extend(client.find::<RoleInfo>(&role_path(role)).await?.iter().flat_map(RoleInfo::rows));
         }
         let how = if self.has_password == Some(false) { ", without a password" } else { "" };
         let permissions =
@@ -225,25 +207,17 @@ impl UserInfo {
     }
 }
 
-pub(super) async fn create(
-    session: &mut AuthClient<'_>,
-    name: &str,
-    password: Option<&Secret>,
-) -> Result<(), AdminError> {
+pub(super) async fn create(client: &mut AuthClient<'_>, name: &str, password: Option<&Secret>) -> CmdResult<()> {
     let mut body = json!({ "name": name });
     if let Some(password) = password {
         body["password"] = password.text().into();
     }
-    session.send_once(Method::POST, "/auth/users", Some(body)).await
+    client.send_once(Method::POST, "/auth/users", Some(body)).await
 }
 
-pub(super) async fn set_password(
-    session: &mut AuthClient<'_>,
-    name: &str,
-    password: &Secret,
-) -> Result<(), AdminError> {
+pub(super) async fn set_password(client: &mut AuthClient<'_>, name: &str, password: &Secret) -> CmdResult<()> {
     let body = json!({ "password": password.text() });
-    session.send_once(Method::PUT, &format!("{}/password", user_path(name)), Some(body)).await
+    client.send_once(Method::PUT, &format!("{}/password", user_path(name)), Some(body)).await
 }
 
 pub(super) fn user_role_path(user: &str, role: &str) -> String {

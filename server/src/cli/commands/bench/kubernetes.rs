@@ -7,20 +7,18 @@ use std::time::{Duration, Instant};
 
 use axum::http::{HeaderMap, header};
 use bytes::{Buf, Bytes};
-use prost::Message;
-use quorate_kv::api::{
-    Compare, CompareTarget, Event, Operand, PutRequest, RangeRequest, RangeResponse, Request, RequestOp, Response,
-    TxnRequest, TxnResponse,
-};
+use quorate_kv::api::{Compare, CompareTarget, Operand, PutRequest, RangeRequest, RangeResponse};
+use quorate_kv::api::{Request, RequestOp, Response, TxnRequest, TxnResponse};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, sleep_until, timeout_at};
 use tonic::{Code, Status};
 
-use super::stats::{BenchOp, BenchStats, eprint_line};
-use super::{Bench, BenchError, ClientTasks, PREFIX, RETRY_DELAY, not_connected};
-use crate::cli::common::{AdminError, WithExitCode};
+use super::stats::{BenchOp, BenchStats};
+use super::{Bench, BenchError, BenchResult, ClientTasks, PREFIX, RETRY_DELAY, not_connected};
+use crate::api::etcd::messages::{CompactionRequest, WatchCreate, WatchKind, WatchRequest, WatchResponse};
+use crate::cli::common::{AdminError, eprint_line};
 use crate::client::{Endpoint, GrpcChannel};
 
 /// The least key after all that have the prefix.
@@ -55,10 +53,7 @@ struct NodeChannels {
     metadata: HeaderMap,
 }
 
-pub(super) async fn start(
-    bench: &Arc<Bench>,
-    api: &[Endpoint],
-) -> Result<(Arc<BenchStats>, ClientTasks), WithExitCode<BenchError>> {
+pub(super) async fn start(bench: &Arc<Bench>, api: &[Endpoint]) -> BenchResult<(Arc<BenchStats>, ClientTasks)> {
     if bench.keys > KEYS_MAX || bench.value_bytes < 8 || bench.reads > 0 {
         let why = format!("--load kubernetes takes at most {KEYS_MAX} keys, values of 8 bytes or more, and no --reads");
         return Err(BenchError::Nothing(why).into());
@@ -73,15 +68,11 @@ pub(super) async fn start(
     let revisions = (0..bench.keys).map(|_| AtomicI64::default()).collect();
     let load =
         Arc::new(KubernetesLoad { bench: bench.clone(), nodes, revisions, newest: 0.into(), started: Instant::now() });
-    eprint_line(format_args!("writing {} keys", bench.keys));
-    let filled: JoinSet<_> = (0..bench.clients as usize).map(|client| load.clone().fill(client)).collect();
-    filled
-        .join_all()
-        .await
-        .into_iter()
-        .collect::<Result<(), _>>()
-        .map_err(|error| BenchError::Nothing(status_text(&error)))?;
-    eprint_line(format_args!("wrote them in {:.1} s", load.started.elapsed().as_secs_f64()));
+    eprint_line(&format!("writing {} keys", bench.keys));
+    let fills: JoinSet<_> = (0..bench.clients as usize).map(|client| load.clone().fill(client)).collect();
+    let filled: Result<(), Status> = fills.join_all().await.into_iter().collect();
+    filled.map_err(|error| BenchError::Nothing(status_text(&error)))?;
+    eprint_line(&format!("wrote them in {:.1} s", load.started.elapsed().as_secs_f64()));
 
     let (stats, mut clients) = (bench.start_stats(), ClientTasks::new());
     let (ends, after) = (stats.end, load.newest.load(Relaxed));
@@ -113,24 +104,17 @@ impl KubernetesLoad {
     /// Writes this client's share of the keys.
     async fn fill(self: Arc<Self>, client: usize) -> Result<(), Status> {
         let batch = (FILL_BYTES / self.bench.value_bytes as usize).clamp(1, FILL_KEYS);
-        for (known, first) in
-            self.revisions.chunks(batch).zip((0..).step_by(batch)).skip(client).step_by(self.bench.clients as usize)
-        {
-            let request = TxnRequest {
-                success: (first..first + known.len()).map(|key| self.put(key)).collect(),
-                ..TxnRequest::default()
-            };
+        let batches = self.revisions.chunks(batch).zip((0..).step_by(batch));
+        for (known, first) in batches.skip(client).step_by(self.bench.clients as usize) {
+            let success = (first..first + known.len()).map(|key| self.put(key)).collect();
+            let request = TxnRequest { success, ..TxnRequest::default() };
             let mut retries = 0..FILL_RETRIES;
             let revision = loop {
                 match self.txn(client, request.clone()).await {
                     Ok(response) => break response.header.unwrap_or_default().revision,
-                    Err(error) => {
-                        let is_transient =
-                            error.code() == Code::Unavailable || error.message().ends_with("too many requests");
-                        retries.next().filter(|_| is_transient).ok_or(error)?;
-                    }
+                    Err(error) if is_transient(&error) && retries.next().is_some() => sleep(RETRY_DELAY).await,
+                    Err(error) => return Err(error),
                 }
-                sleep(RETRY_DELAY).await;
             };
             known.iter().for_each(|known| known.store(revision, Relaxed));
         }
@@ -192,9 +176,10 @@ impl KubernetesLoad {
 
     /// Ends when it has all updates of the run.
     async fn watch(self: Arc<Self>, node: usize, after: i64, stats: Arc<BenchStats>) {
-        let create =
-            WatchCreate { key: PREFIX.into(), range_end: PREFIX_END.into(), start_revision: after + 1, prev_kv: true };
-        let (node, request, mut seen) = (&self.nodes[node], WatchRequest { create: Some(create) }, after);
+        let (key, range_end) = (PREFIX.into(), PREFIX_END.into());
+        let create = WatchCreate { key, range_end, start_revision: after + 1, prev_kv: true, ..WatchCreate::default() };
+        let request = WatchRequest { kind: Some(WatchKind::Create(create)) };
+        let (node, mut seen) = (&self.nodes[node], after);
         let watched = async {
             let mut responses =
                 node.watches.stream("/etcdserverpb.Watch/Watch", node.metadata.clone(), request).await?;
@@ -204,11 +189,8 @@ impl KubernetesLoad {
                 let response = response
                     .ok_or_else(|| Status::aborted("a watcher was canceled: it has fallen behind the history"))?;
                 for mut kv in response.events.into_iter().filter_map(|event| event.kv) {
-                    let sent = kv
-                        .value
-                        .try_get_u64_le()
-                        .ok()
-                        .and_then(|us| self.started.checked_add(Duration::from_micros(us)));
+                    let offset = kv.value.try_get_u64_le().ok().map(Duration::from_micros);
+                    let sent = offset.and_then(|offset| self.started.checked_add(offset));
                     sent.inspect(|sent| stats.record(BenchOp::Event, *sent, Ok(())));
                     seen = kv.mod_revision;
                 }
@@ -226,18 +208,16 @@ impl KubernetesLoad {
             let outcome = list_at(node).await.map_err(|error| status_text(&error));
             // A list may take longer than the warm-up and the run together.
             stats.add(BenchOp::List, start.elapsed(), outcome);
-            sleep(
-                Duration::from_secs(self.bench.list_every.into())
-                    .min(stats.end.saturating_duration_since(Instant::now())),
-            )
-            .await;
+            let left = stats.end.saturating_duration_since(Instant::now());
+            sleep(Duration::from_secs(self.bench.list_every.into()).min(left)).await;
         }
     }
 
     /// As Kubernetes does, each compaction drops what was there at the one before.
     async fn compact(self: Arc<Self>, every: Duration, stats: Arc<BenchStats>) {
         loop {
-            let (node, request) = (&self.nodes[0], CompactRequest { revision: self.newest.load(Relaxed) });
+            let node = &self.nodes[0];
+            let request = CompactionRequest { revision: self.newest.load(Relaxed), physical: false };
             sleep(every).await;
             let start = Instant::now();
             let outcome = node.updates.unary("/etcdserverpb.KV/Compact", node.metadata.clone(), request).await;
@@ -260,40 +240,10 @@ async fn list_at(node: &NodeChannels) -> Result<(), Status> {
     }
 }
 
+fn is_transient(error: &Status) -> bool {
+    error.code() == Code::Unavailable || error.message().ends_with("too many requests")
+}
+
 fn status_text(error: &Status) -> String {
     format!("{} ({:?})", error.message(), error.code())
-}
-
-// Of etcd's messages, the fields that are needed here.
-
-#[derive(Message)]
-struct WatchRequest {
-    #[prost(message, optional, tag = "1")]
-    create: Option<WatchCreate>,
-}
-
-#[derive(Message)]
-struct WatchCreate {
-    #[prost(string, tag = "1")]
-    key: String,
-    #[prost(string, tag = "2")]
-    range_end: String,
-    #[prost(int64, tag = "3")]
-    start_revision: i64,
-    #[prost(bool, tag = "6")]
-    prev_kv: bool,
-}
-
-#[derive(Message)]
-struct WatchResponse {
-    #[prost(bool, tag = "4")]
-    canceled: bool,
-    #[prost(message, repeated, tag = "11")]
-    events: Vec<Event>,
-}
-
-#[derive(Message)]
-struct CompactRequest {
-    #[prost(int64, tag = "1")]
-    revision: i64,
 }

@@ -10,10 +10,11 @@ use std::time::Duration;
 use clap::{Args, ValueEnum, value_parser};
 use tokio::task::JoinSet;
 
-use self::stats::{BenchStats, eprint_line, table};
-use crate::cli::common::{AdminError, AuthFlags, WithExitCode};
-use crate::client::{ClientError, Endpoints, Url};
+use self::stats::{BenchStats, table};
+use crate::cli::common::{AuthFlags, CmdResult, WithExitCode, eprint_line};
+use crate::client::{ClientError, Endpoints};
 use crate::util::comma_list::{CommaList, items};
+use crate::util::url::Url;
 
 /// How long a client waits after an error.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
@@ -21,7 +22,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 const PREFIX: &str = "bench-";
 
 /// The tasks of a load. One fails if its client is not let in: measuring that is of no use.
-type ClientTasks = JoinSet<Result<(), AdminError>>;
+type ClientTasks = JoinSet<CmdResult<()>>;
+type BenchResult<T> = Result<T, WithExitCode<BenchError>>;
 
 /// The load, and the nodes that get it.
 #[derive(Clone, Debug, Args)]
@@ -125,7 +127,7 @@ impl Bench {
         progress.abort();
         denial.map_or(Ok(()), |denial| Err(WithExitCode::of(&denial, BenchError::Nothing)))?;
         let rows = stats.rows(bench.clients).map_err(BenchError::Nothing)?;
-        stats.first_error().inspect(|error| eprint_line(format_args!("the first error: {error}")));
+        stats.first_error().inspect(|error| eprint_line(&format!("the first error: {error}")));
         Ok(if bench.json { serde_json::to_string(&rows).expect("rows are JSON") + "\n" } else { table(&rows) })
     }
 
@@ -144,10 +146,7 @@ impl Bench {
 }
 
 fn not_connected(error: ClientError) -> WithExitCode<BenchError> {
-    match AdminError::from_credentials(&error) {
-        Some(denial) => WithExitCode::of(&denial, BenchError::Nothing),
-        None => BenchError::Unreachable(error.to_string()).into(),
-    }
+    WithExitCode::from_client(error, BenchError::Nothing, BenchError::Unreachable)
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The load of puts and gets by REST.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use axum::body::Body;
 use axum::http::{HeaderValue, Method, Request};
@@ -9,18 +9,12 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tokio::task::JoinSet;
 
-use super::stats::{BenchOp, BenchStats, eprint_line};
-use super::{Bench, BenchError, ClientTasks, RETRY_DELAY, ReadConsistency, not_connected};
-use crate::cli::common::{AdminError, WithExitCode};
-use crate::client::{ClientError, Connection, Endpoint};
+use super::stats::{BenchOp, BenchStats};
+use super::{Bench, BenchError, BenchResult, ClientTasks, RETRY_DELAY, ReadConsistency, not_connected};
+use crate::cli::common::{AdminError, CmdResult, WithExitCode, bail, eprint_line};
+use crate::client::{ClientError, Connection, Endpoint, TIMEOUT};
 
-/// How long to wait for a response: longer than any node takes.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-
-pub(super) async fn start(
-    bench: &Arc<Bench>,
-    api: &[Endpoint],
-) -> Result<(Arc<BenchStats>, ClientTasks), WithExitCode<BenchError>> {
+pub(super) async fn start(bench: &Arc<Bench>, api: &[Endpoint]) -> BenchResult<(Arc<BenchStats>, ClientTasks)> {
     let mut connections = Vec::new();
     for client in 0..bench.clients as usize {
         let mut opened = BenchClient::open(&api[client % api.len()]).await.map_err(not_connected)?;
@@ -33,7 +27,7 @@ pub(super) async fn start(
         connections.push(opened);
     }
     if bench.reads > 0 {
-        eprint_line(format_args!("writing {} keys", bench.keys));
+        eprint_line(&format!("writing {} keys", bench.keys));
         connections = fill(bench, connections).await.map_err(|error| WithExitCode::of(&error, BenchError::Nothing))?;
     }
     let stats = bench.start_stats();
@@ -42,7 +36,7 @@ pub(super) async fn start(
 }
 
 /// Writes every key once.
-async fn fill(bench: &Arc<Bench>, connections: Vec<BenchClient>) -> Result<Vec<BenchClient>, AdminError> {
+async fn fill(bench: &Arc<Bench>, connections: Vec<BenchClient>) -> CmdResult<Vec<BenchClient>> {
     let mut clients = JoinSet::new();
     for (number, mut connection) in (0..).zip(connections) {
         let (bench, value) = (bench.clone(), bench.value());
@@ -56,17 +50,12 @@ async fn fill(bench: &Arc<Bench>, connections: Vec<BenchClient>) -> Result<Vec<B
     clients.join_all().await.into_iter().collect()
 }
 
-async fn work(
-    bench: Arc<Bench>,
-    number: u64,
-    mut client: BenchClient,
-    stats: Arc<BenchStats>,
-) -> Result<(), AdminError> {
+async fn work(bench: Arc<Bench>, number: u64, mut client: BenchClient, stats: Arc<BenchStats>) -> CmdResult<()> {
     let (mut rng, value) = (SmallRng::seed_from_u64(number), bench.value());
-    let of_reads = if bench.consistency == ReadConsistency::Stale { "?consistency=stale" } else { "" };
+    let read_query = if bench.consistency == ReadConsistency::Stale { "?consistency=stale" } else { "" };
     while Instant::now() < stats.end {
         let (operation, method, query, body) = match rng.random_range(0..100) < bench.reads {
-            true => (BenchOp::Get, Method::GET, of_reads, None),
+            true => (BenchOp::Get, Method::GET, read_query, None),
             false => (BenchOp::Put, Method::PUT, "", Some(&*value)),
         };
         let (target, start) = (format!("/kv/{}{query}", bench.key(rng.random_range(0..bench.keys))), Instant::now());
@@ -93,30 +82,24 @@ impl BenchClient {
     }
 
     /// Sends a request, and reads the whole answer.
-    async fn exchange(&mut self, method: &Method, target: &str, body: Option<&str>) -> Result<(), AdminError> {
+    async fn exchange(&mut self, method: &Method, target: &str, body: Option<&str>) -> CmdResult<()> {
         let body = body.map_or_else(Body::empty, |body| Body::from(body.to_owned()));
         let request = Request::builder().method(method).uri(target).header("host", self.to.to_string());
         let request = self.authorization.iter().fold(request, |request, value| request.header("authorization", value));
         let request = request.header("content-type", "application/json").body(body).map_err(AdminError::new)?;
-        match tokio::time::timeout(REQUEST_TIMEOUT, self.connection.exchange(request, false)).await {
-            Err(_) => {
-                Err(AdminError::new(format!("{} gave no answer within {} s", self.to, REQUEST_TIMEOUT.as_secs())))
-            }
-            Ok(Err(error)) => Err(AdminError::from_credentials(&error).unwrap_or_else(|| AdminError::new(error))),
-            Ok(Ok(response)) if response.is_success() => Ok(()),
-            Ok(Ok(response)) => Err(AdminError::from_auth_failure(&response).unwrap_or_else(|| {
-                AdminError::new(format!("{}: {} ({})", self.to, response.detail(), response.status))
-            })),
+        let Ok(response) = tokio::time::timeout(TIMEOUT, self.connection.exchange(request, false)).await else {
+            bail!("{} gave no answer within {} s", self.to, TIMEOUT.as_secs());
+        };
+        let response = response.map_err(AdminError::from_client)?;
+        match AdminError::from_auth_failure(&response) {
+            Some(denial) => Err(denial),
+            None if response.is_success() => Ok(()),
+            None => bail!("{}: {} ({})", self.to, response.detail(), response.status),
         }
     }
 
     /// Like `exchange`, but opens a new connection after an error.
-    async fn exchange_or_reopen(
-        &mut self,
-        method: &Method,
-        target: &str,
-        body: Option<&str>,
-    ) -> Result<(), AdminError> {
+    async fn exchange_or_reopen(&mut self, method: &Method, target: &str, body: Option<&str>) -> CmdResult<()> {
         let outcome = self.exchange(method, target, body).await;
         if outcome.is_err() {
             tokio::time::sleep(RETRY_DELAY).await;

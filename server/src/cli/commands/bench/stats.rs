@@ -1,12 +1,14 @@
 //! Counts the operations of a benchmark and their latencies, and prints them.
 
 use std::collections::BTreeMap;
-use std::io::Write as _;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
+use quorate::inside::lock;
 use serde::Serialize;
+
+use crate::cli::common::eprint_line;
 
 /// Precision of the latencies: 0.1 %.
 const SIGNIFICANT_DIGITS: u8 = 3;
@@ -101,7 +103,7 @@ impl BenchStats {
     }
 
     pub(super) fn add(&self, operation: BenchOp, latency: Duration, outcome: Result<(), String>) {
-        let state = &mut *self.lock();
+        let state = &mut *lock(&self.state);
         let op = state.by_op.entry(operation).or_insert_with(OpStats::new);
         match outcome {
             // Never fails: the histogram grows by itself.
@@ -114,13 +116,13 @@ impl BenchStats {
     }
 
     pub(super) fn first_error(&self) -> Option<String> {
-        self.lock().first_error.clone()
+        lock(&self.state).first_error.clone()
     }
 
     /// # Errors
     /// Why no operation succeeded.
     pub(super) fn rows(&self, clients: u32) -> Result<Vec<BenchRow>, String> {
-        let state = self.lock();
+        let state = lock(&self.state);
         if state.by_op.values().all(|op| op.latencies.is_empty()) {
             return Err(state.first_error.clone().unwrap_or_else(|| "the time was too short".into()));
         }
@@ -136,29 +138,17 @@ impl BenchStats {
         for second in 1..=warm_up + seconds {
             every.tick().await;
             if second <= warm_up {
-                eprint_line(format_args!("warming up: {second} of {warm_up} s"));
+                eprint_line(&format!("warming up: {second} of {warm_up} s"));
                 continue;
             }
-            let state = self.lock();
+            let state = lock(&self.state);
             let done: u64 = state.by_op.range(..BenchOp::Event).map(|(_, op)| op.latencies.len()).sum();
             let errors: u64 = state.by_op.values().map(|op| op.errors).sum();
-            eprint_line(format_args!(
-                "{} of {seconds} s: {} operations/s, {errors} errors",
-                second - warm_up,
-                done - before
-            ));
+            let (elapsed, rate) = (second - warm_up, done - before);
+            eprint_line(&format!("{elapsed} of {seconds} s: {rate} operations/s, {errors} errors"));
             before = done;
         }
     }
-
-    fn lock(&self) -> MutexGuard<'_, BenchState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// Prints a line on stderr. Errors are ignored.
-pub(super) fn eprint_line(line: std::fmt::Arguments<'_>) {
-    let _ = writeln!(std::io::stderr(), "{line}");
 }
 
 pub(super) fn table(rows: &[BenchRow]) -> String {

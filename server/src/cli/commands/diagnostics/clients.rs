@@ -1,12 +1,11 @@
 //! `quorate clients`.
 
 use clap::Args;
-use serde::Deserialize;
 
-use super::report::{agent, fetch, rows, warn_missing};
-use crate::cli::common::{AdminError, ClientArgs, Console, OutputFormat};
+use super::report::{agent, bytes, fetch, rows, warn_missing};
+use crate::api::rest::diagnostics::ClientsResponse;
+use crate::cli::common::{ClientArgs, CmdResult, Console};
 use crate::service::ClientRates;
-use crate::util::units;
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  quorate clients\n  quorate clients --limit 100\n  quorate clients -o json")]
@@ -18,21 +17,12 @@ pub(crate) struct Clients {
     args: ClientArgs,
 }
 
-#[derive(Deserialize)]
-struct ClientsResponse {
-    window_seconds: u64,
-    clients: Vec<ClientRates>,
-    missing: Vec<String>,
-}
-
 impl Clients {
-    pub(super) async fn run(self, console: &mut Console) -> Result<(), AdminError> {
+    pub(super) async fn run(self, console: &mut Console) -> CmdResult<()> {
         let Some(response) = fetch::<ClientsResponse>(&self.args, "/cluster/clients", console).await? else {
             return Ok(());
         };
         warn_missing(&response.missing);
-        let bytes =
-            |bytes: u64| if self.args.output == OutputFormat::Raw { bytes.to_string() } else { units::bytes(bytes) };
         let row = |client: &ClientRates| {
             [
                 client.address.clone(),
@@ -40,7 +30,7 @@ impl Clients {
                 client.connections.to_string(),
                 format!("{:.2}", client.requests_per_second),
                 format!("{:.2}", client.writes_per_second),
-                bytes(client.bytes_per_second as u64),
+                bytes(&self.args, client.bytes_per_second as u64),
                 agent(&client.agent).to_owned(),
             ]
         };

@@ -2,10 +2,10 @@
 
 use axum::http::Method;
 use clap::Args;
-use serde::Deserialize;
 use serde_json::json;
 
-use crate::cli::common::{AdminError, ClientArgs, ClusterClient, Console, OutputFormat, eprint_line};
+use crate::api::rest::diagnostics::LogLevelResponse;
+use crate::cli::common::{ClientArgs, ClusterClient, CmdResult, Console, OutputFormat, eprint_line};
 use crate::client::{Endpoints, RestRequest};
 use crate::config::LogLevel;
 use crate::observability::logging::name_of;
@@ -13,9 +13,10 @@ use crate::observability::logging::name_of;
 const TARGET: &str = "/cluster/log-level";
 
 #[derive(Clone, Debug, Args)]
-#[command(
-    after_help = "Examples:\n  quorate log-level\n  quorate log-level debug\n  quorate log-level info --api 10.0.0.1:8080,10.0.0.2:8080"
-)]
+#[command(after_help = "Examples:
+  quorate log-level
+  quorate log-level debug
+  quorate log-level info --api 10.0.0.1:8080,10.0.0.2:8080")]
 pub(crate) struct LogLevelCmd {
     /// The new level of every node in --api, until that node starts again
     #[arg(ignore_case = true)]
@@ -24,20 +25,13 @@ pub(crate) struct LogLevelCmd {
     args: ClientArgs,
 }
 
-#[derive(Deserialize)]
-struct LogLevelResponse {
-    node: String,
-    level: String,
-    before: Option<String>,
-}
-
 impl LogLevelCmd {
     /// Each node has its own level, so none stands in for another. One that fails does not keep the others from their change.
-    pub(super) async fn run(self, console: &mut Console) -> Result<(), AdminError> {
+    pub(super) async fn run(self, console: &mut Console) -> CmdResult<()> {
         let mut result = Ok(());
         for address in Endpoints::from(self.args.api.clone()).addresses() {
-            if let Err(error) =
-                self.run_at(ClusterClient::new(&Endpoints::only(address), self.args.timeout), console).await
+            let cluster = ClusterClient::new(&Endpoints::only(address), self.args.timeout);
+            if let Err(error) = self.run_at(cluster, console).await
                 && let Err(earlier) = std::mem::replace(&mut result, Err(error))
             {
                 eprint_line(&format!("quorate: {earlier}"));
@@ -46,17 +40,15 @@ impl LogLevelCmd {
         result
     }
 
-    async fn run_at(&self, mut cluster: ClusterClient, console: &mut Console) -> Result<(), AdminError> {
+    async fn run_at(&self, mut cluster: ClusterClient, console: &mut Console) -> CmdResult<()> {
         let change = |level| RestRequest::new(Method::PUT, TARGET).json(json!({ "level": name_of(level) }).to_string());
         let response = cluster.call(&self.level.map_or_else(|| RestRequest::get(TARGET), change)).await?;
         let LogLevelResponse { node, level, before } = cluster.parse(&response.body)?;
-        match (self.args.output, before) {
-            (OutputFormat::Json, _) => console.json(&response.body),
-            (OutputFormat::Raw, _) => console.line(level),
-            (OutputFormat::Text, None) => console.line(format!("{node} logs at the level {level}")),
-            (OutputFormat::Text, Some(before)) => {
-                console.line(format!("{node} logs at the level {level}; it was {before}"))
-            }
+        let before = before.map(|before| format!("; it was {before}")).unwrap_or_default();
+        match self.args.output {
+            OutputFormat::Json => console.json(&response.body),
+            OutputFormat::Raw => console.line(level),
+            OutputFormat::Text => console.line(format!("{node} logs at the level {level}{before}")),
         }
     }
 }

@@ -2,14 +2,15 @@
 
 use serde::de::DeserializeOwned;
 
-use crate::cli::common::{AdminError, ClientArgs, Console, OutputFormat, eprint_line, table};
+use crate::cli::common::{ClientArgs, CmdResult, Console, OutputFormat, eprint_line, table};
+use crate::util::units;
 
 /// The answer of a route; `None` if it was printed as JSON.
 pub(super) async fn fetch<T: DeserializeOwned>(
     args: &ClientArgs,
     target: &str,
     console: &mut Console,
-) -> Result<Option<T>, AdminError> {
+) -> CmdResult<Option<T>> {
     let mut cluster = args.cluster();
     let response = cluster.get(target).await?;
     match args.output {
@@ -32,8 +33,9 @@ pub(super) fn warn_missing(missing: &[String]) {
     }
 }
 
-pub(super) fn consistency(stale: bool) -> &'static str {
-    if stale { "stale" } else { "linearizable" }
+/// A size with a unit, or a plain number in raw output.
+pub(super) fn bytes(args: &ClientArgs, bytes: u64) -> String {
+    if args.output == OutputFormat::Raw { bytes.to_string() } else { units::bytes(bytes) }
 }
 
 /// A client need not send a `User-Agent`.

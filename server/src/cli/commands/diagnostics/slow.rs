@@ -1,10 +1,10 @@
 //! `quorate slow`.
 
 use clap::Args;
-use serde::Deserialize;
 
 use super::report::{agent, fetch, warn_missing};
-use crate::cli::common::{AdminError, ClientArgs, Colour, Console, OutputFormat};
+use crate::api::rest::diagnostics::SlowResponse;
+use crate::cli::common::{ClientArgs, CmdResult, Colour, Console, OutputFormat};
 use crate::service::{PhaseTime, SlowRequest};
 
 #[derive(Clone, Debug, Args)]
@@ -17,20 +17,10 @@ pub(crate) struct Slow {
     args: ClientArgs,
 }
 
-#[derive(Deserialize)]
-struct SlowResponse {
-    threshold_ms: u64,
-    requests: Vec<SlowRequest>,
-    missing: Vec<String>,
-}
-
 impl Slow {
-    pub(super) async fn run(self, console: &mut Console) -> Result<(), AdminError> {
-        let Some(SlowResponse { threshold_ms, requests, missing }) =
-            fetch(&self.args, "/cluster/slow", console).await?
-        else {
-            return Ok(());
-        };
+    pub(super) async fn run(self, console: &mut Console) -> CmdResult<()> {
+        let Some(response) = fetch(&self.args, "/cluster/slow", console).await? else { return Ok(()) };
+        let SlowResponse { threshold_ms, requests, missing } = response;
         warn_missing(&missing);
         let shown = &requests[..requests.len().min(self.limit as usize)];
         if self.args.output == OutputFormat::Raw {
@@ -51,14 +41,10 @@ fn paragraph(slow: &SlowRequest, console: &Console) -> String {
     let SlowRequest { time, node, request, client, why, .. } = slow;
     let key = slow.key.as_ref().map_or_else(String::new, |key| format!(", key {key}"));
     let title = console.paint(Colour::Bold, &format!("{request}{key}"));
-    let at_leader =
-        slow.at_leader.as_ref().map(|leader| format!("; at {}: {}", leader.node, PhaseTime::text(&leader.parts)));
-    let at_leader = at_leader.unwrap_or_default();
-    format!(
-        "{title}\n  {time} at {node}, from {client} ({})\n  {why}\n  ms: {}{at_leader}\n",
-        agent(&slow.agent),
-        PhaseTime::text(&slow.parts)
-    )
+    let at_leader = slow.at_leader.iter().map(|it| format!("; at {}: {}", it.node, PhaseTime::text(&it.parts)));
+    let at_leader: String = at_leader.collect();
+    let (agent, phases) = (agent(&slow.agent), PhaseTime::text(&slow.parts));
+    format!("{title}\n  {time} at {node}, from {client} ({agent})\n  {why}\n  ms: {phases}{at_leader}\n")
 }
 
 fn line(slow: &SlowRequest) -> String {

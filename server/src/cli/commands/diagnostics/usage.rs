@@ -3,11 +3,12 @@
 use std::ffi::OsString;
 
 use clap::Args;
-use serde::Deserialize;
 
-use super::report::{consistency, fetch, rows};
+use super::report::{bytes, fetch, rows};
+use crate::api::rest::diagnostics::{UsageResponse, UsageRow};
+use crate::cli::commands::kv::input::consistency;
 use crate::cli::commands::kv::item::key_text;
-use crate::cli::common::{AdminError, ClientArgs, Console, OutputFormat};
+use crate::cli::common::{ClientArgs, CmdResult, Console, OutputFormat};
 use crate::util::{percent, units};
 
 #[derive(Clone, Debug, Args)]
@@ -25,53 +26,33 @@ pub(crate) struct Usage {
     args: ClientArgs,
 }
 
-#[derive(Deserialize)]
-struct UsageResponse {
-    window_seconds: u64,
-    exact: bool,
-    prefixes: Vec<UsageRow>,
-    others: Option<UsageRow>,
-}
-
-#[derive(Deserialize)]
-struct UsageRow {
-    #[serde(default)]
-    prefix: String,
-    keys: u64,
-    bytes: u64,
-    history_bytes: u64,
-    growth_bytes: i64,
-}
-
 impl Usage {
-    pub(super) async fn run(self, console: &mut Console) -> Result<(), AdminError> {
+    pub(super) async fn run(self, console: &mut Console) -> CmdResult<()> {
         let prefix = percent::encode(self.prefix.as_deref().unwrap_or_default().as_encoded_bytes());
         let target = format!("/cluster/usage?prefix={prefix}&consistency={}", consistency(self.stale));
         let Some(mut response) = fetch::<UsageResponse>(&self.args, &target, console).await? else { return Ok(()) };
         let rest = response.prefixes.split_off(response.prefixes.len().min(self.limit as usize));
         let others = rest.into_iter().chain(response.others).reduce(UsageRow::merge);
-        let name = |usage: &UsageRow| match self.args.output {
-            OutputFormat::Text if usage.prefix == prefix => {
+        let name = |usage: &UsageRow| match (self.args.output, usage.prefix.as_deref().unwrap_or_default()) {
+            (OutputFormat::Text, own) if own == prefix => {
                 format!("{} (keys without a further /)", key_text(&prefix)).trim().to_owned()
             }
-            OutputFormat::Text => key_text(&usage.prefix),
-            _ => usage.prefix.clone(),
+            (OutputFormat::Text, own) => key_text(own),
+            (_, own) => own.to_owned(),
         };
         let shown = response.prefixes.iter().map(|usage| self.row(name(usage), usage));
         let shown = Vec::from_iter(shown.chain(others.map(|others| self.row("(others)".to_owned(), &others))));
         let window = units::age(response.window_seconds);
-        let sentence = match response.exact {
-            true => format!("Growth is that of the last {window}."),
-            false => {
-                format!("Growth is the size of the keys that are new in the last {window}: the store has no history.")
-            }
+        let sentence = if response.exact {
+            format!("Growth is that of the last {window}.")
+        } else {
+            format!("Growth is the size of the keys that are new in the last {window}: the store has no history.")
         };
         console.write(rows(&self.args, ["PREFIX", "KEYS", "SIZE", "GROWTH", "HISTORY"], &shown, &sentence))
     }
 
     fn row(&self, name: String, usage: &UsageRow) -> [String; 5] {
-        let bytes =
-            |bytes: u64| if self.args.output == OutputFormat::Raw { bytes.to_string() } else { units::bytes(bytes) };
+        let bytes = |count| bytes(&self.args, count);
         let sign = match usage.growth_bytes {
             ..0 => "-",
             0 => "",
@@ -85,7 +66,7 @@ impl Usage {
 impl UsageRow {
     fn merge(self, more: Self) -> Self {
         Self {
-            prefix: String::new(),
+            prefix: None,
             keys: self.keys.saturating_add(more.keys),
             bytes: self.bytes.saturating_add(more.bytes),
             history_bytes: self.history_bytes.saturating_add(more.history_bytes),

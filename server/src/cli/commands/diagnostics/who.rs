@@ -5,9 +5,10 @@ use std::ffi::OsString;
 use clap::Args;
 use serde::Deserialize;
 
-use super::report::{agent, consistency, fetch};
+use super::report::{agent, fetch};
+use crate::cli::commands::kv::input::consistency;
 use crate::cli::commands::kv::item::key_text;
-use crate::cli::common::{AdminError, ClientArgs, Console, OutputFormat, eprint_line, table};
+use crate::cli::common::{ClientArgs, CmdResult, Console, OutputFormat, eprint_line, table};
 use crate::service::{RevisionWriter, UnknownWriter};
 use crate::util::percent;
 
@@ -31,15 +32,15 @@ struct WhoResponse {
 }
 
 impl Who {
-    pub(super) async fn run(self, console: &mut Console) -> Result<(), AdminError> {
+    pub(super) async fn run(self, console: &mut Console) -> CmdResult<()> {
         let key = percent::encode(self.key.as_encoded_bytes());
         let target = format!("/cluster/writers?key={key}&consistency={}", consistency(self.stale));
         let Some(response) = fetch::<WhoResponse>(&self.args, &target, console).await? else { return Ok(()) };
         let key = key_text(&key);
-        let (done, is_raw) =
-            (if response.deleted { "deleted" } else { "written" }, self.args.output == OutputFormat::Raw);
+        let verb = if response.deleted { "deleted" } else { "written" };
+        let is_raw = self.args.output == OutputFormat::Raw;
         for UnknownWriter { revision, why } in response.unknown {
-            let line = format!("{key} was {done} at revision {revision}, by no client that is known: {why}");
+            let line = format!("{key} was {verb} at revision {revision}, by no client that is known: {why}");
             if is_raw { eprint_line(&line) } else { console.line(line)? }
         }
         for writer in response.writers {
@@ -47,14 +48,11 @@ impl Who {
                 console.line(&writer.client)?;
                 continue;
             }
-            let how = writer.revoked.map_or_else(String::new, |lease| format!(", when its lease {lease} was revoked"));
-            console.line(format!("{key} was {done} at revision {}{how}", writer.revision))?;
-            let facts = [
-                ("time", &*writer.time),
-                ("client", &writer.client),
-                ("agent", agent(&writer.agent)),
-                ("node", &writer.node),
-            ];
+            let how =
+                writer.revoked.as_ref().map_or_else(String::new, |id| format!(", when its lease {id} was revoked"));
+            console.line(format!("{key} was {verb} at revision {}{how}", writer.revision))?;
+            let RevisionWriter { time, client, node, .. } = &writer;
+            let facts = [("time", &**time), ("client", client), ("agent", agent(&writer.agent)), ("node", node)];
             console.write(table(&[], &facts.map(|(name, fact)| [format!("  {name}"), fact.to_owned()])))?;
         }
         Ok(())

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_kv::NotImported;
 
-use crate::cli::common::code;
+use crate::cli::common::{AdminError, code};
 use crate::util::address::Address;
 
 /// One line, with the way out.
@@ -41,17 +41,19 @@ pub(crate) enum ImportError {
     NotImported(#[from] NotImported),
 }
 
-impl ImportError {
-    pub(crate) fn exit_code(&self) -> u8 {
-        match self {
-            Self::Unauthenticated(..) => code::UNAUTHENTICATED,
-            Self::Forbidden(_) => code::FORBIDDEN,
-            Self::Tls(_) => code::TLS,
-            Self::Credentials(_) => code::USAGE,
+impl From<ImportError> for AdminError {
+    fn from(error: ImportError) -> Self {
+        Self::new(&error).with_code(match error {
+            ImportError::Unauthenticated(..) => code::UNAUTHENTICATED,
+            ImportError::Forbidden(_) => code::FORBIDDEN,
+            ImportError::Tls(_) => code::TLS,
+            ImportError::Credentials(_) => code::USAGE,
             _ => code::FAILED,
-        }
+        })
     }
+}
 
+impl ImportError {
     pub(super) fn file(path: &Path) -> impl FnOnce(io::Error) -> Self {
         move |error| Self::File(path.to_owned(), error)
     }

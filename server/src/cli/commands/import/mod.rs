@@ -34,7 +34,8 @@ use self::source::EtcdSource;
 use super::atomic_file::AtomicFile;
 use super::etcd_files;
 use crate::cli::common::{ProgressLine, UserNameParser, eprint_line};
-use crate::client::{CertFiles, ClientAuth, Credentials, Endpoint, PasswordSource, Url};
+use crate::client::{CertFiles, ClientAuth, Credentials, Endpoint, PasswordSource};
+use crate::util::url::Url;
 use crate::util::{terminal, units};
 
 /// So many bytes of rows are sorted in memory.
@@ -99,8 +100,8 @@ impl ImportCmd {
 
     async fn source(&self) -> Result<EtcdSource, ImportError> {
         let certificate = self.cert.clone().zip(self.key.clone()).map(|(cert, key)| CertFiles { cert, key });
-        let access = ClientAuth::new(Credentials { cacert: self.cacert.clone(), certificate, auth: None });
-        let from = Endpoint::new(self.from.clone(), access);
+        let auth = ClientAuth::new(Credentials { cacert: self.cacert.clone(), certificate, auth: None });
+        let from = Endpoint::new(self.from.clone(), auth);
         let Some(user) = &self.user else { return EtcdSource::connect(&from).await };
         let password = self.password_file.clone().map_or(PasswordSource::Prompt, PasswordSource::File);
         let password = password.read(user).await.map_err(ImportError::Credentials)?;

@@ -11,7 +11,8 @@ use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 
 use super::error::ImportError;
-use crate::client::{ClientError, Endpoint, GrpcChannel, Secret};
+use crate::api::etcd::messages::{LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse};
+use crate::client::{ClientError, Endpoint, GrpcChannel, Proto, Secret};
 use crate::util::address::Address;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -30,12 +31,14 @@ pub(super) struct EtcdSource {
 
 impl EtcdSource {
     pub(super) async fn connect(from: &Endpoint) -> Result<Self, ImportError> {
-        let opened = timeout(CONNECT_TIMEOUT, Self::open(from)).await;
-        let opened = opened.map_err(|late| ImportError::Connect(from.address().clone(), late.into()))?;
-        opened.map_err(|error| match error {
-            ClientError::Connect(address, error) => ImportError::Connect(address, error),
-            error => ImportError::Tls(error.to_string()),
-        })
+        let address = from.address().clone();
+        let channel = match timeout(CONNECT_TIMEOUT, GrpcChannel::open(from, RESPONSE_BYTES_MAX)).await {
+            Ok(Ok(channel)) => channel,
+            Ok(Err(ClientError::Connect(_, error))) => return Err(ImportError::Connect(address, error)),
+            Ok(Err(error)) => return Err(ImportError::Tls(error.to_string())),
+            Err(elapsed) => return Err(ImportError::Connect(address, elapsed.into())),
+        };
+        Ok(Self { address, channel, credentials: None, metadata: Mutex::default() })
     }
 
     pub(super) async fn login(self, user: &str, password: &Secret) -> Result<Self, ImportError> {
@@ -56,20 +59,15 @@ impl EtcdSource {
     }
 
     pub(super) async fn leases(&self) -> Result<BTreeSet<i64>, ImportError> {
-        let LeasesProto { leases } = self.call("/etcdserverpb.Lease/LeaseLeases", ()).await?;
+        let LeaseLeasesResponse { leases, .. } = self.call("/etcdserverpb.Lease/LeaseLeases", ()).await?;
         Ok(leases.iter().map(|lease| lease.id).collect())
     }
 
     /// `None` if there is no such lease.
     pub(super) async fn granted_ttl_s(&self, id: i64) -> Result<Option<i64>, ImportError> {
-        let TimeToLiveProto { granted_ttl } =
-            self.call("/etcdserverpb.Lease/LeaseTimeToLive", LeaseIdProto { id }).await?;
-        Ok((granted_ttl > 0).then_some(granted_ttl))
-    }
-
-    async fn open(from: &Endpoint) -> Result<Self, ClientError> {
-        let channel = GrpcChannel::open(from, RESPONSE_BYTES_MAX).await?;
-        Ok(Self { address: from.address().clone(), channel, credentials: None, metadata: Mutex::default() })
+        let request = LeaseTimeToLiveRequest { id, keys: false };
+        let lease: LeaseTimeToLiveResponse = self.call("/etcdserverpb.Lease/LeaseTimeToLive", request).await?;
+        Ok((lease.granted_ttl > 0).then_some(lease.granted_ttl))
     }
 
     async fn authenticate(&self, login: &AuthenticateProto) -> Result<(), ImportError> {
@@ -87,11 +85,7 @@ impl EtcdSource {
         Ok(())
     }
 
-    async fn call<Q, A>(&self, method: &'static str, request: Q) -> Result<A, ImportError>
-    where
-        Q: Message + Clone + 'static,
-        A: Message + Default + 'static,
-    {
+    async fn call<A: Proto>(&self, method: &'static str, request: impl Proto) -> Result<A, ImportError> {
         let mut retries = 0..RETRIES;
         loop {
             let metadata = self.metadata.lock().await.clone();
@@ -136,27 +130,9 @@ struct AuthenticateProto {
     password: String,
 }
 
-#[derive(Message)]
+#[derive(Clone, Message)]
 #[prost(skip_debug)]
 struct TokenProto {
     #[prost(string, tag = "2")]
     token: String,
-}
-
-#[derive(Clone, Message)]
-struct LeaseIdProto {
-    #[prost(int64, tag = "1")]
-    id: i64,
-}
-
-#[derive(Message)]
-struct LeasesProto {
-    #[prost(message, repeated, tag = "2")]
-    leases: Vec<LeaseIdProto>,
-}
-
-#[derive(Message)]
-struct TimeToLiveProto {
-    #[prost(int64, tag = "4")]
-    granted_ttl: i64,
 }

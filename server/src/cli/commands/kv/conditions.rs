@@ -2,7 +2,6 @@
 
 use std::ffi::OsString;
 
-use axum::http::Method;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use clap::Args;
@@ -10,8 +9,8 @@ use serde_json::{Value, json};
 
 use super::fence::FencingToken;
 use super::item::key_text;
-use crate::cli::common::{AdminError, ClusterClient, code};
-use crate::client::RestRequest;
+use super::txn::{self, TxnOpOutput, TxnOutput};
+use crate::cli::common::{AdminError, ClusterClient, CmdResult, code};
 
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Conditions")]
@@ -30,35 +29,6 @@ pub(super) struct Conditions {
     fence: Option<FencingToken>,
 }
 
-/// What a transaction answers, as far as it matters here.
-#[derive(serde::Deserialize)]
-pub(super) struct GuardedResponse {
-    pub(super) revision: u64,
-    succeeded: bool,
-    #[serde(default)]
-    pub(super) results: Vec<GuardedOp>,
-}
-
-/// Only the fields that are named are read: a value may be JSON that [`Value`] cannot hold.
-#[derive(Default, serde::Deserialize)]
-#[serde(default)]
-pub(super) struct GuardedOp {
-    get: GuardedItems,
-    pub(super) delete: GuardedItems,
-}
-
-#[derive(Default, serde::Deserialize)]
-#[serde(default)]
-pub(super) struct GuardedItems {
-    items: Vec<CreateRevision>,
-    pub(super) count: u64,
-}
-
-#[derive(serde::Deserialize)]
-struct CreateRevision {
-    create_revision: u64,
-}
-
 impl Conditions {
     #[must_use]
     pub(super) fn if_absent(self, is_wanted: bool) -> Self {
@@ -70,12 +40,7 @@ impl Conditions {
     }
 
     /// Carries out one operation of a transaction if the conditions hold for the key.
-    pub(super) async fn write(
-        &self,
-        cluster: &mut ClusterClient,
-        key: &str,
-        operation: Value,
-    ) -> Result<GuardedResponse, AdminError> {
+    pub(super) async fn write(&self, cluster: &mut ClusterClient, key: &str, operation: Value) -> CmdResult<TxnOutput> {
         let mut compares = Vec::new();
         compares.extend(self.fence.iter().map(|fence| json!({ "key": fence.key, "create_revision": fence.token })));
         compares.extend(self.if_revision.map(|revision| json!({ "key": key, "mod_revision": revision })));
@@ -83,17 +48,14 @@ impl Conditions {
         let value = self.if_value.as_ref().map(|value| BASE64_STANDARD.encode(value.as_encoded_bytes()));
         compares.extend(value.map(|value| json!({ "key": key, "value_base64": value })));
         let reads: Vec<_> = self.fence.iter().map(|fence| json!({ "get": { "key": fence.key } })).collect();
-        let txn = json!({ "if": compares, "then": [operation], "else": reads });
-        let response = cluster.send(&RestRequest::idempotent(Method::POST, "/txn").json(txn.to_string())).await?;
-        if !response.is_applied() {
-            return Err(AdminError::from(&response));
-        }
-        let done: GuardedResponse = cluster.parse(&response.body)?;
+        let body = json!({ "if": compares, "then": [operation], "else": reads });
+        let response = txn::send(cluster, body.to_string().into()).await?;
+        let done: TxnOutput = cluster.parse(&response.body)?;
         if done.succeeded { Ok(done) } else { Err(self.conflict_error(key, &done)) }
     }
 
-    fn conflict_error(&self, key: &str, done: &GuardedResponse) -> AdminError {
-        let holder = done.results.first().and_then(|op| op.get.items.first()).map(|item| item.create_revision);
+    fn conflict_error(&self, key: &str, done: &TxnOutput) -> AdminError {
+        let holder = done.results.iter().flat_map(TxnOpOutput::items).next().map(|item| item.create_revision);
         if let Some(fence) = self.fence.as_ref().filter(|fence| holder != Some(fence.token)) {
             // A response that was not kept does not show the holder.
             let caveat = if done.results.is_empty() { ", or another condition does not hold" } else { "" };

@@ -2,11 +2,12 @@
 
 use axum::http::Method;
 use clap::Args;
-use serde::Deserialize;
 use serde_json::json;
 
 use super::conditions::Conditions;
 use super::input;
+use super::txn::TxnOpOutput;
+use crate::api::rest::kv::DeleteJson;
 use crate::cli::common::{ClientArgs, CmdResult, Console, OutputFormat, code, pluralize};
 use crate::client::RestRequest;
 
@@ -37,15 +38,6 @@ pub(crate) struct Delete {
     args: ClientArgs,
 }
 
-/// The answer for one key has `deleted`, that for a prefix has `count`.
-#[derive(Deserialize)]
-struct DeleteResponse {
-    revision: u64,
-    #[serde(default)]
-    deleted: bool,
-    count: Option<u64>,
-}
-
 impl Delete {
     pub(super) async fn run(self, console: &mut Console) -> CmdResult {
         let (mut cluster, key) = (self.args.cluster(), self.key.unwrap_or_default());
@@ -55,13 +47,13 @@ impl Delete {
                 (false, true) => format!("/kv?prefix={key}"),
                 (false, false) => format!("/kv/{key}"),
             };
-            let response = cluster.call(&RestRequest::idempotent(Method::DELETE, target)).await?;
-            let DeleteResponse { revision, deleted, count } = cluster.parse(&response.body)?;
-            (revision, count.unwrap_or(deleted.into()))
+            let request = RestRequest::idempotent(Method::DELETE, target);
+            let DeleteJson { revision, deleted, count } = cluster.fetch(&request).await?;
+            (revision, count.or(deleted.map(u64::from)).unwrap_or(0))
         } else {
             let keys = if self.prefix { json!({ "prefix": key }) } else { json!({ "key": key }) };
             let done = self.conditions.write(&mut cluster, &key, json!({ "delete": keys })).await?;
-            (done.revision, done.results.iter().map(|result| result.delete.count).sum())
+            (done.revision, if let [TxnOpOutput::Delete { count }] = done.results[..] { count } else { 0 })
         };
         console.line(match self.args.output {
             OutputFormat::Text => format!("deleted {} at revision {revision}", pluralize(count, "key")),

@@ -26,9 +26,8 @@ impl FromStr for FencingToken {
         let parts = text.rsplit_once('@').filter(|(key, _)| !key.is_empty() && percent::decode(key).is_ok());
         // Token 0 would hold for every key that does not exist.
         let fence = parts.and_then(|(key, token)| Some(Self { key: key.to_owned(), token: token.parse().ok()? }));
-        fence
-            .filter(|fence| fence.token > 0)
-            .ok_or("it must be KEY@TOKEN, as `quorate lock` gives it in QUORATE_LOCK_FENCE")
+        let fence = fence.filter(|fence| fence.token > 0);
+        fence.ok_or("it must be KEY@TOKEN, as `quorate lock` gives it in QUORATE_LOCK_FENCE")
     }
 }
 

@@ -34,11 +34,11 @@ pub(crate) struct Get {
 
 impl Get {
     pub(super) async fn run(self, console: &mut Console) -> CmdResult {
-        let (mut cluster, key, when) = (self.args.cluster(), &self.key, self.read.query());
-        let response = cluster.get(&format!("/kv/{key}?{when}")).await;
-        let response =
-            response.map_err(|error| if error.exit_code() == code::NOT_FOUND { self.not_found() } else { error })?;
-        let found = self.key_value(&response).ok_or_else(|| cluster.bad_response("it has no revision"))?;
+        let (mut cluster, key, query) = (self.args.cluster(), &self.key, self.read.query());
+        let response = cluster.get(&format!("/kv/{key}?{query}")).await;
+        let response = response.map_err(|error| if error.is_not_found() { self.not_found() } else { error })?;
+        let found =
+            self.key_value(&response).ok_or_else(|| AdminError::bad_response(cluster.node(), "it has no revision"))?;
         if self.with_revision && self.args.output != OutputFormat::Json {
             console.write(format!("{} ", found.mod_revision))?;
         }

@@ -6,7 +6,8 @@ use serde_json::value::RawValue;
 
 use super::input;
 use super::item::{self, KvItem};
-use crate::cli::common::{AdminError, ClientArgs, CmdResult, Console, OutputFormat, code, table};
+use crate::cli::common::{ClientArgs, CmdResult, Console, OutputFormat, bail, code, table};
+use crate::client::RestRequest;
 
 const PAGE_CHANGES: u64 = 100;
 
@@ -39,20 +40,18 @@ impl History {
     pub(super) async fn run(self, console: &mut Console) -> CmdResult {
         let (mut cluster, mut left, mut before) = (self.args.cluster(), self.limit.unwrap_or(u64::MAX), String::new());
         loop {
-            let response =
-                cluster.get(&format!("/history/{}?limit={}{before}", self.key, left.min(PAGE_CHANGES))).await?;
-            let page: HistoryPage = cluster.parse(&response.body)?;
+            let target = format!("/history/{}?limit={}{before}", self.key, left.min(PAGE_CHANGES));
+            let page: HistoryPage = cluster.fetch(&RestRequest::get(target)).await?;
             if before.is_empty() && page.changes.is_empty() && page.next.is_none() {
-                let line =
-                    format!("there is no change of {} since revision {}", item::key_text(&self.key), page.begins);
-                return Err(AdminError::new(line).with_code(code::NOT_FOUND));
+                let key = item::key_text(&self.key);
+                bail!(code::NOT_FOUND, "there is no change of {key} since revision {}", page.begins);
             }
             let mut rows = Vec::new();
             for json in &page.changes {
                 let change: KvItem = cluster.parse(json.get().as_bytes())?;
                 match self.args.output {
                     OutputFormat::Text => {
-                        rows.push([change.mod_revision.to_string(), change.r#type.clone(), change.cell()])
+                        rows.push([change.mod_revision.to_string(), change.kind.clone(), change.cell()])
                     }
                     OutputFormat::Json => console.json(json.get())?,
                     OutputFormat::Raw => console.line(change.value())?,

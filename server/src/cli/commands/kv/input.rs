@@ -9,7 +9,7 @@ use bytes::Bytes;
 use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 
-use crate::cli::common::{AdminError, eprint_line};
+use crate::cli::common::{AdminError, CmdResult, eprint_line};
 use crate::util::percent;
 
 /// More than any node takes. It keeps an endless input out of memory.
@@ -40,12 +40,16 @@ impl ReadArgs {
     /// The parameters of a query.
     pub(super) fn query(&self) -> String {
         let revision = self.revision.map(|revision| format!("&revision={revision}")).unwrap_or_default();
-        format!("consistency={}{revision}", if self.stale { "stale" } else { "linearizable" })
+        format!("consistency={}{revision}", consistency(self.stale))
     }
 }
 
+pub(crate) fn consistency(stale: bool) -> &'static str {
+    if stale { "stale" } else { "linearizable" }
+}
+
 /// All of a file, or of the standard input.
-pub(super) async fn read(what: &str, file: Option<PathBuf>) -> Result<Bytes, AdminError> {
+pub(super) async fn read(what: &str, file: Option<PathBuf>) -> CmdResult<Bytes> {
     let name = file.as_ref().map_or("the standard input".into(), |file| file.display().to_string());
     if file.is_none() && io::stdin().is_terminal() {
         eprint_line(&format!("type the {what}, and end it with Ctrl-D"));

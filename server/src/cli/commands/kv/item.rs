@@ -17,12 +17,14 @@ const CELL_CHARS_MAX: usize = 100;
 #[serde(default)]
 pub(super) struct KvItem {
     /// Of a change: `put` or `delete`.
-    pub(super) r#type: String,
+    #[serde(rename = "type")]
+    pub(super) kind: String,
     /// Percent-encoded.
     pub(super) key: String,
     #[serde(deserialize_with = "present")]
     value: Option<Box<RawValue>>,
     value_base64: Option<String>,
+    pub(super) create_revision: u64,
     pub(super) mod_revision: u64,
     pub(super) prev: Option<Box<KvItem>>,
 }

@@ -9,8 +9,9 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::item::{key_bytes, key_text};
+use crate::api::rest::item::lease_text;
 use crate::cli::common::{
-    AdminError, ClientArgs, ClusterClient, CmdResult, Console, OutputFormat, code, duration, eprint_line, table,
+    ClientArgs, ClusterClient, CmdResult, Console, OutputFormat, code, duration, eprint_line, table,
 };
 use crate::client::{RestRequest, RestResponse};
 
@@ -87,23 +88,20 @@ pub(crate) fn ttl(text: &str) -> Result<u64, String> {
 
 pub(super) fn id(text: &str) -> Result<String, &'static str> {
     let id = u64::from_str_radix(text, 16).ok().filter(|id| *id != 0);
-    id.map(|id| format!("{id:016x}")).ok_or("an id has up to 16 hexadecimal digits, as `quorate lease list` shows them")
+    id.map(|id| lease_text(id.cast_signed()))
+        .ok_or("an id has up to 16 hexadecimal digits, as `quorate lease list` shows them")
 }
 
-pub(crate) async fn grant(cluster: &mut ClusterClient, ttl_s: u64) -> Result<LeaseInfo, AdminError> {
-    let response = cluster
-        .call(&RestRequest::idempotent(Method::POST, "/leases").json(json!({ "ttl": ttl_s }).to_string()))
-        .await?;
-    cluster.parse(&response.body)
+pub(crate) async fn grant(cluster: &mut ClusterClient, ttl_s: u64) -> CmdResult<LeaseInfo> {
+    cluster.fetch(&RestRequest::idempotent(Method::POST, "/leases").json(json!({ "ttl": ttl_s }).to_string())).await
 }
 
 /// A renewal may be applied twice, so it needs no `Idempotency-Key`.
-pub(crate) async fn renew(cluster: &mut ClusterClient, id: &str) -> Result<LeaseInfo, AdminError> {
-    let response = cluster.call(&RestRequest::new(Method::POST, format!("/leases/{id}/renew"))).await?;
-    cluster.parse(&response.body)
+pub(crate) async fn renew(cluster: &mut ClusterClient, id: &str) -> CmdResult<LeaseInfo> {
+    cluster.fetch(&RestRequest::new(Method::POST, format!("/leases/{id}/renew"))).await
 }
 
-pub(crate) async fn revoke(cluster: &mut ClusterClient, id: &str) -> Result<RestResponse, AdminError> {
+pub(crate) async fn revoke(cluster: &mut ClusterClient, id: &str) -> CmdResult<RestResponse> {
     cluster.call(&RestRequest::idempotent(Method::DELETE, format!("/leases/{id}"))).await
 }
 
@@ -112,11 +110,11 @@ impl LeaseCmd {
         match self {
             Self::Grant { ttl, args } => grant(&mut args.cluster(), ttl).await?.print("granted", args.output, console),
             Self::List(args) => list(&args, console).await,
-            Self::Show(of) => of.show(console).await,
+            Self::Show(lease) => lease.show(console).await,
             Self::Renew(LeaseArgs { id, args }) => {
                 renew(&mut args.cluster(), &id).await?.print("renewed", args.output, console)
             }
-            Self::Keep(of) => of.keep_alive(console).await,
+            Self::Keep(lease) => lease.keep_alive(console).await,
             Self::Revoke(LeaseArgs { id, args }) => {
                 let response = revoke(&mut args.cluster(), &id).await?;
                 match args.output {
@@ -131,7 +129,7 @@ impl LeaseCmd {
 }
 
 impl LeaseInfo {
-    fn print(&self, verb: &str, format: OutputFormat, console: &mut Console) -> Result<(), AdminError> {
+    fn print(&self, verb: &str, format: OutputFormat, console: &mut Console) -> CmdResult<()> {
         console.line(match format {
             OutputFormat::Text => format!("{verb} lease {} for {} s", self.id, self.ttl),
             OutputFormat::Json => json!(self).to_string(),
@@ -144,11 +142,10 @@ impl LeaseInfo {
     }
 }
 
-async fn list(args: &ClientArgs, console: &mut Console) -> Result<(), AdminError> {
+async fn list(args: &ClientArgs, console: &mut Console) -> CmdResult<()> {
     let (mut cluster, mut query) = (args.cluster(), String::new());
     loop {
-        let response = cluster.get(&format!("/leases{query}")).await?;
-        let LeasePage { leases, next } = cluster.parse(&response.body)?;
+        let LeasePage { leases, next } = cluster.fetch(&RestRequest::get(format!("/leases{query}"))).await?;
         if args.output == OutputFormat::Text {
             let head: &[&str] = if query.is_empty() && !leases.is_empty() { &["ID", "TTL", "REMAINING"] } else { &[] };
             console.write(table(head, &leases.iter().map(LeaseInfo::row).collect::<Vec<_>>()))?;
@@ -161,7 +158,7 @@ async fn list(args: &ClientArgs, console: &mut Console) -> Result<(), AdminError
 }
 
 impl LeaseArgs {
-    async fn show(self, console: &mut Console) -> Result<(), AdminError> {
+    async fn show(self, console: &mut Console) -> CmdResult<()> {
         let mut cluster = self.args.cluster();
         let response = cluster.get(&format!("/leases/{}", self.id)).await?;
         let lease: LeaseInfo = cluster.parse(&response.body)?;
@@ -176,7 +173,7 @@ impl LeaseArgs {
         }
     }
 
-    async fn keep_alive(self, console: &mut Console) -> Result<(), AdminError> {
+    async fn keep_alive(self, console: &mut Console) -> CmdResult<()> {
         let mut cluster = self.args.cluster();
         let lease = renew(&mut cluster, &self.id).await?;
         lease.print("renewed", self.args.output, console)?;
@@ -185,16 +182,15 @@ impl LeaseArgs {
         loop {
             sleep(if is_failing { every.min(Duration::from_secs(1)) / 2 } else { every }).await;
             // A cluster without a leader lets no lease end, so it is never too late to try.
-            match renew(&mut cluster, &self.id).await {
-                Err(error) if !error.is_transient() => return Err(error),
-                Err(error) if !is_failing => eprint_line(&format!("cannot renew the lease now, trying again: {error}")),
-                Err(_) => {}
-                Ok(_) => {
-                    is_failing = false;
-                    continue;
+            let error = renew(&mut cluster, &self.id).await.err();
+            let was_failing = std::mem::replace(&mut is_failing, error.is_some());
+            match error {
+                Some(error) if !error.is_transient() => return Err(error),
+                Some(error) if !was_failing => {
+                    eprint_line(&format!("cannot renew the lease now, trying again: {error}"))
                 }
+                _ => {}
             }
-            is_failing = true;
         }
     }
 }

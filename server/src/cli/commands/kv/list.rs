@@ -7,7 +7,8 @@ use serde_json::value::RawValue;
 
 use super::input::{self, ReadArgs};
 use super::item::{self, KvItem};
-use crate::cli::common::{AdminError, ClientArgs, ClusterClient, CmdResult, Console, OutputFormat, code, table};
+use crate::cli::common::{ClientArgs, ClusterClient, CmdResult, Console, OutputFormat, code, table};
+use crate::client::RestRequest;
 
 const PAGE_ITEMS: u64 = 1000;
 
@@ -60,10 +61,7 @@ impl List {
         // A store may have no history yet, and it takes a quorum to begin one.
         let mut pin = if self.read.revision.is_some() || self.read.stale { "" } else { "&revision=now" };
         loop {
-            let page: KeysPage = {
-                let response = cluster.get(&(self.target(left, after.as_deref()) + pin)).await?;
-                cluster.parse(&response.body)?
-            };
+            let page: KeysPage = cluster.fetch(&RestRequest::get(self.target(left, after.as_deref()) + pin)).await?;
             let entries = entries(&cluster, &page)?;
             self.print(&entries, after.is_none(), console)?;
             left = left.saturating_sub(entries.len() as u64);
@@ -81,7 +79,7 @@ impl List {
         format!("/kv?prefix={prefix}&limit={limit}&keys_only={}&{}{folders}{after}", self.keys_only, self.read.query())
     }
 
-    fn print(&self, entries: &[ListEntry], is_first: bool, console: &mut Console) -> Result<(), AdminError> {
+    fn print(&self, entries: &[ListEntry], is_first: bool, console: &mut Console) -> CmdResult<()> {
         let line = |entry: &ListEntry| match (self.args.output, &entry.item) {
             (OutputFormat::Json, _) => entry.json.replace(['\n', '\r'], " ").into_bytes(),
             (OutputFormat::Raw, Some(item)) if !self.keys_only => item.value(),
@@ -102,7 +100,7 @@ impl List {
 }
 
 /// Keys and folders in one order.
-fn entries(cluster: &ClusterClient, page: &KeysPage) -> Result<Vec<ListEntry>, AdminError> {
+fn entries(cluster: &ClusterClient, page: &KeysPage) -> CmdResult<Vec<ListEntry>> {
     let folder =
         |key: &String| ListEntry { key: item::key_bytes(key), json: json!({ "prefix": key }).to_string(), item: None };
     let mut entries: Vec<_> = page.prefixes.iter().map(folder).collect();

@@ -5,7 +5,6 @@ use std::ffi::OsString;
 use axum::http::Method;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use bytes::Bytes;
 use clap::Args;
 use quorate_kv::Document;
 use serde::{Deserialize, Serialize};
@@ -14,7 +13,7 @@ use serde_json::json;
 use super::conditions::Conditions;
 use super::item::key_text;
 use super::{input, lease};
-use crate::cli::common::{AdminError, ClientArgs, ClusterClient, CmdResult, Console, OutputFormat, code};
+use crate::cli::common::{ClientArgs, ClusterClient, CmdResult, Console, OutputFormat, bail, code};
 use crate::client::RestRequest;
 
 #[derive(Clone, Debug, Args)]
@@ -73,19 +72,15 @@ impl Put {
         };
         let (value, content_type) = match Document::parse(&given) {
             Ok(document) if !self.bytes => (document.into_bytes(), "application/json"),
-            Err(why) if self.json => {
-                return Err(AdminError::new(format!("the value is not JSON: {why}")).with_code(code::USAGE));
-            }
+            Err(why) if self.json => bail!(code::USAGE, "the value is not JSON: {why}"),
             _ => (given, "application/octet-stream"),
         };
         let (mut cluster, conditions) = (self.args.cluster(), self.conditions.clone().if_absent(self.if_absent));
         let written = if conditions.is_empty() {
             let ttl = self.ttl.map(|ttl| format!("?ttl={ttl}"));
             let query = ttl.or(self.lease.as_ref().map(|id| format!("?lease={id}"))).unwrap_or_default();
-            let put =
-                RestRequest::idempotent(Method::PUT, format!("/kv/{}{query}", self.key)).body(content_type, value);
-            let response = cluster.call(&put).await?;
-            cluster.parse(&response.body)?
+            let put = RestRequest::idempotent(Method::PUT, format!("/kv/{}{query}", self.key));
+            cluster.fetch(&put.body(content_type, value)).await?
         } else {
             self.put_if(&mut cluster, &conditions, &value).await?
         };
@@ -98,12 +93,7 @@ impl Put {
         Ok(code::OK)
     }
 
-    async fn put_if(
-        &self,
-        cluster: &mut ClusterClient,
-        conditions: &Conditions,
-        value: &Bytes,
-    ) -> Result<PutOutput, AdminError> {
+    async fn put_if(&self, cluster: &mut ClusterClient, conditions: &Conditions, value: &[u8]) -> CmdResult<PutOutput> {
         let lease = match self.ttl {
             Some(ttl_s) => Some(lease::grant(cluster, ttl_s).await?.id),
             None => self.lease.clone(),

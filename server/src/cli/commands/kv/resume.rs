@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use serde::Deserialize;
 use tokio::time::sleep;
 
-use crate::cli::common::{AdminError, ClusterClient, code, eprint_line};
+use crate::cli::common::{AdminError, ClusterClient, CmdResult, bail, code, eprint_line};
 use crate::client::{RestRequest, RestResponse};
 
 /// A node tells of its progress every few seconds. One that is silent for this time hangs, or is cut off.
@@ -80,32 +80,28 @@ impl ResumeCursor {
 }
 
 impl ResumingWatch {
-    pub(super) async fn open(
-        mut cluster: ClusterClient,
-        target: String,
-        from: Option<u64>,
-    ) -> Result<Self, AdminError> {
+    pub(super) async fn open(mut cluster: ClusterClient, target: String, from: Option<u64>) -> CmdResult<Self> {
         let position = ResumeCursor { next: from, ..ResumeCursor::default() };
         let connection = cluster.call(&position.request(&target)).await?;
         Ok(Self { cluster, target, position, connection, unread: BytesMut::new(), searched: 0 })
     }
 
     /// The JSON of the next change. It waits for as long as no node serves the watch.
-    pub(super) async fn next(&mut self) -> Result<Bytes, AdminError> {
+    pub(super) async fn next(&mut self) -> CmdResult<Bytes> {
         loop {
             let why = match self.line().await {
                 Err(why) => why,
                 Ok(line) => match self.cluster.parse::<WatchLine>(&line)? {
-                    WatchLine { problem: Some(problem), .. } if problem["type"] == "urn:quorate:problem:compacted" => {
-                        let detail = problem["detail"].as_str().unwrap_or_default();
-                        return Err(AdminError::new(detail).with_code(code::COMPACTED));
-                    }
-                    WatchLine { problem: Some(problem), .. } if problem["type"] == "urn:quorate:problem:forbidden" => {
-                        return Err(AdminError::permission_revoked(problem["detail"].as_str().unwrap_or_default()));
-                    }
-                    // If the problem lasts, the next node refuses the request.
                     WatchLine { problem: Some(problem), .. } => {
-                        problem["detail"].as_str().unwrap_or_default().to_owned()
+                        let detail = problem["detail"].as_str().unwrap_or_default();
+                        match problem["type"].as_str() {
+                            Some("urn:quorate:problem:compacted") => bail!(code::COMPACTED, "{detail}"),
+                            Some("urn:quorate:problem:forbidden") => {
+                                return Err(AdminError::permission_revoked(detail));
+                            }
+                            // If the problem lasts, the next node refuses the request.
+                            _ => detail.to_owned(),
+                        }
                     }
                     parsed if self.position.advance(&parsed) => return Ok(line),
                     _ => continue,
@@ -130,7 +126,7 @@ impl ResumingWatch {
         }
     }
 
-    async fn resume(&mut self, why: &str) -> Result<(), AdminError> {
+    async fn resume(&mut self, why: &str) -> CmdResult<()> {
         eprint_line(&format!("the watch is interrupted, and will go on where it stopped: {why}"));
         (self.unread, self.searched, self.position.seen) = (BytesMut::new(), 0, 0);
         self.connection = loop {

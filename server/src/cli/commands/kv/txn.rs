@@ -3,13 +3,16 @@
 use std::path::PathBuf;
 
 use axum::http::Method;
+use bytes::Bytes;
 use clap::Args;
 use serde::Deserialize;
 
 use super::input;
 use super::item::{KvItem, key_text, one_line};
-use crate::cli::common::{AdminError, ClientArgs, CmdResult, Console, OutputFormat, code, eprint_line, pluralize};
-use crate::client::RestRequest;
+use crate::cli::common::{
+    AdminError, ClientArgs, ClusterClient, CmdResult, Console, OutputFormat, code, eprint_line, pluralize,
+};
+use crate::client::{RestRequest, RestResponse};
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = r#"Examples:
@@ -31,16 +34,16 @@ pub(crate) struct Txn {
 }
 
 #[derive(Deserialize)]
-struct TxnOutput {
-    revision: u64,
-    succeeded: bool,
+pub(super) struct TxnOutput {
+    pub(super) revision: u64,
+    pub(super) succeeded: bool,
     #[serde(default)]
-    results: Vec<TxnOpOutput>,
+    pub(super) results: Vec<TxnOpOutput>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum TxnOpOutput {
+pub(super) enum TxnOpOutput {
     Get { items: Vec<KvItem>, count: u64 },
     Put {},
     Delete { count: u64 },
@@ -50,10 +53,7 @@ impl Txn {
     pub(super) async fn run(self, console: &mut Console) -> CmdResult {
         let txn = input::read("transaction", self.file.filter(|file| file.as_os_str() != "-")).await?;
         let mut cluster = self.args.cluster();
-        let response = cluster.send(&RestRequest::idempotent(Method::POST, "/txn").json(txn)).await?;
-        if !response.is_applied() {
-            return Err(AdminError::from(&response));
-        }
+        let response = send(&mut cluster, txn).await?;
         // The problem has the revision and the branch, but no results.
         if !response.is_success() {
             eprint_line(&format!("warning: {}", response.detail()));
@@ -70,6 +70,12 @@ impl Txn {
     }
 }
 
+/// Sends a transaction. Fails unless it was applied.
+pub(super) async fn send(cluster: &mut ClusterClient, txn: Bytes) -> CmdResult<RestResponse> {
+    let response = cluster.send(&RestRequest::idempotent(Method::POST, "/txn").json(txn)).await?;
+    if response.is_applied() { Ok(response) } else { Err(AdminError::from(&response)) }
+}
+
 impl TxnOutput {
     fn text(&self) -> String {
         let summary = if self.succeeded { "succeeded" } else { "a comparison failed" };
@@ -80,16 +86,15 @@ impl TxnOutput {
                 TxnOpOutput::Put {} => "put\n".to_owned(),
                 TxnOpOutput::Delete { count } => format!("delete: {}\n", pluralize(*count, "key")),
             };
-            text.extend(
-                outcome.items().iter().map(|item| format!("  {}  {}\n", key_text(&item.key), one_line(&item.value()))),
-            );
+            let line = |item: &KvItem| format!("  {}  {}\n", key_text(&item.key), one_line(&item.value()));
+            text.extend(outcome.items().iter().map(line));
         }
         text
     }
 }
 
 impl TxnOpOutput {
-    fn items(&self) -> &[KvItem] {
+    pub(super) fn items(&self) -> &[KvItem] {
         if let Self::Get { items, .. } = self { items } else { &[] }
     }
 }

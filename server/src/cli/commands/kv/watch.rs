@@ -10,7 +10,7 @@ use super::input;
 use super::item::{KvItem, key_bytes, key_text, one_line};
 use super::resume::ResumingWatch;
 use crate::cli::commands::process_tree::ProcessTree;
-use crate::cli::common::{AdminError, AuthFlags, ClientArgs, CmdResult, Colour, Console, OutputFormat, code};
+use crate::cli::common::{AdminError, AuthFlags, ClientArgs, CmdResult, Colour, Console, OutputFormat, bail, code};
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = r#"Examples:
@@ -78,30 +78,31 @@ impl Watch {
 }
 
 fn text(change: &KvItem, console: &Console) -> String {
-    let (colour, value) = match change.r#type.as_str() {
+    let (colour, value) = match change.kind.as_str() {
         "put" => (Colour::Green, format!(" {}", one_line(&change.value()))),
         _ => (Colour::Red, String::new()),
     };
     let was =
         change.prev.as_ref().map(|prev| console.paint(Colour::Dim, &format!(" (was {})", one_line(&prev.value()))));
-    let (kind, key) = (console.paint(colour, &change.r#type), console.paint(Colour::Bold, &key_text(&change.key)));
+    let (kind, key) = (console.paint(colour, &change.kind), console.paint(Colour::Bold, &key_text(&change.key)));
     format!("{} {kind} {key}{value}{}", change.mod_revision, was.unwrap_or_default())
 }
 
-async fn exec(script: &OsStr, auth: &AuthFlags, change: &KvItem, input: Vec<u8>) -> Result<(), AdminError> {
+async fn exec(script: &OsStr, auth: &AuthFlags, change: &KvItem, input: Vec<u8>) -> CmdResult<()> {
     let (key, revision) = (key_bytes(&change.key), change.mod_revision);
     // No variable can hold a zero byte.
     let key = if key.contains(&0) { change.key.clone().into_bytes() } else { key };
     let mut shell = Command::new("sh");
-    shell.arg("-c").arg(script).env("QUORATE_EVENT_TYPE", &change.r#type);
+    shell.arg("-c").arg(script).env("QUORATE_EVENT_TYPE", &change.kind);
     shell.env("QUORATE_EVENT_KEY", OsStr::from_bytes(&key)).env("QUORATE_EVENT_REVISION", revision.to_string());
     auth.export_to(&mut shell);
     let tree = ProcessTree::start(shell, Some(input));
-    match tree.map_err(|error| AdminError::new(format!("cannot run sh for --exec: {error}")))?.wait().await {
-        0 => Ok(()),
-        code => Err(AdminError::new(format!(
-            "the command has ended with exit code {code} for {}; --from-revision {revision} goes on with this change",
-            key_text(&change.key)
-        ))),
+    let code = tree.map_err(|error| AdminError::new(format!("cannot run sh for --exec: {error}")))?.wait().await;
+    if code != 0 {
+        let key = key_text(&change.key);
+        bail!(
+            "the command has ended with exit code {code} for {key}; --from-revision {revision} goes on with this change"
+        );
     }
+    Ok(())
 }

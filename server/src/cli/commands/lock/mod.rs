@@ -16,12 +16,11 @@ use std::time::Duration;
 
 use clap::Args;
 use rustix::process::Signal;
-use serde::Deserialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use self::relay::SignalRelay;
-use self::session::{HeldLock, HolderInfo, LockSession};
+use self::relay::{SignalRelay, exit_code};
+use self::session::{HeldLock, HolderInfo, LockSession, LockState};
 pub(super) use self::watchdog::LockWatchdog;
 use super::kv::item::{key_text, one_line};
 use super::kv::{input, lease};
@@ -79,12 +78,6 @@ pub(crate) struct Lock {
     args: ClientArgs,
 }
 
-#[derive(Deserialize)]
-struct LockResponse {
-    holder: Option<HolderInfo>,
-    waiting: u64,
-}
-
 impl Lock {
     pub(super) fn on_signal(&self) -> SignalPolicy {
         if self.show { SignalPolicy::Fail } else { SignalPolicy::Handle }
@@ -98,7 +91,7 @@ impl Lock {
         let mut session = LockSession::new(self.args.cluster(), &self.name, self.ttl);
         let acquired = tokio::select! {
             biased;
-            signal = relay.next() => Err(failed("stopped while waiting for the lock").with_code(relay::exit_code(signal))),
+            signal = relay.next() => Err(failed("stopped while waiting for the lock").with_code(exit_code(signal))),
             acquired = self.acquire(&mut session) => acquired,
         };
         let ended = match acquired {
@@ -114,7 +107,7 @@ impl Lock {
         ended
     }
 
-    async fn acquire(&self, session: &mut LockSession) -> Result<HeldLock, AdminError> {
+    async fn acquire(&self, session: &mut LockSession) -> CmdResult<HeldLock> {
         let host = || std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         let holder =
             self.holder.clone().unwrap_or_else(|| format!("{}, process {}", host().trim(), std::process::id()));
@@ -183,7 +176,7 @@ impl Lock {
     async fn show(&self, console: &mut Console) -> CmdResult {
         let (mut cluster, name) = (self.args.cluster(), key_text(&self.name));
         let response = cluster.get(&format!("/locks/{}", self.name)).await?;
-        let LockResponse { holder, waiting } = cluster.parse(&response.body)?;
+        let LockState { holder, waiting } = cluster.parse(&response.body)?;
         match (self.args.output, &holder) {
             (OutputFormat::Json, _) => console.json(&response.body)?,
             (OutputFormat::Raw, _) => holder.iter().try_for_each(|info| console.line(info.fence.to_string()))?,
@@ -191,10 +184,8 @@ impl Lock {
             (OutputFormat::Text, Some(HolderInfo { fence, lease, holder })) => {
                 let holder = holder.as_deref().filter(|holder| !holder.is_empty()).unwrap_or("a client without a name");
                 let (holder, lease) = (one_line(holder.as_bytes()), lease.as_deref().unwrap_or("none"));
-                console.line(format!(
-                    "{name} is held by {holder}: token {}, lease {lease}, {waiting} waiting",
-                    fence.token
-                ))?;
+                let token = fence.token;
+                console.line(format!("{name} is held by {holder}: token {token}, lease {lease}, {waiting} waiting"))?;
             }
         }
         Ok(if holder.is_some() { code::OK } else { code::NOT_FOUND })

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::cli::commands::kv::fence::FencingToken;
 use crate::cli::commands::kv::lease::{self, RENEWALS_PER_TTL};
-use crate::cli::common::{AdminError, ClusterClient, code, eprint_line};
+use crate::cli::common::{AdminError, ClusterClient, CmdResult, code, eprint_line};
 use crate::client::{self, RestRequest};
 
 /// So long it takes at most to notice that the lock was taken away, or that a node hangs.
@@ -27,6 +27,13 @@ const GRACE_MAX: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// A request that waits for the lock is sent again after this time, and keeps its place.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+
+/// The response of `GET /locks/NAME`.
+#[derive(Deserialize)]
+pub(super) struct LockState {
+    pub(super) holder: Option<HolderInfo>,
+    pub(super) waiting: u64,
+}
 
 /// The holder, as a node shows it.
 #[derive(Deserialize)]
@@ -58,29 +65,24 @@ pub(super) struct HeldLock {
 
 impl LockSession {
     pub(super) fn new(cluster: ClusterClient, name: &str, ttl_s: u64) -> Self {
-        Self {
-            cluster,
-            target: format!("/locks/{name}"),
-            ttl: Duration::from_secs(ttl_s),
-            lease: String::new(),
-            has_warned: false,
-        }
+        let (target, ttl) = (format!("/locks/{name}"), Duration::from_secs(ttl_s));
+        Self { cluster, target, ttl, lease: String::new(), has_warned: false }
     }
 
     /// Gets a lease.
-    pub(super) async fn grant_lease(&mut self) -> Result<(), AdminError> {
+    pub(super) async fn grant_lease(&mut self) -> CmdResult<()> {
         let lease = lease::grant(&mut self.cluster, self.ttl.as_secs()).await?;
         (self.lease, self.ttl) = (lease.id, Duration::from_secs(lease.ttl));
         Ok(())
     }
 
     /// Waits for the lock, also while the cluster is down. One that `only_tries` fails in both cases.
-    pub(super) async fn acquire(&mut self, holder: &str, no_wait: bool) -> Result<HeldLock, AdminError> {
+    pub(super) async fn acquire(&mut self, holder: &str, no_wait: bool) -> CmdResult<HeldLock> {
         loop {
             let error = match self.attempt(holder, no_wait).await {
                 Ok(held) => return Ok(held),
                 // The lease has ended, or its place was deleted.
-                Err(error) if error.exit_code() == code::NOT_FOUND => {
+                Err(error) if error.is_not_found() => {
                     self.release().await;
                     let Err(error) = self.grant_lease().await else { continue };
                     error
@@ -94,16 +96,13 @@ impl LockSession {
         }
     }
 
-    async fn attempt(&mut self, holder: &str, no_wait: bool) -> Result<HeldLock, AdminError> {
+    async fn attempt(&mut self, holder: &str, no_wait: bool) -> CmdResult<HeldLock> {
         let mut body = json!({ "lease": self.lease, "holder": holder });
         if no_wait {
             body["wait"] = json!(0);
         }
         let request = RestRequest::idempotent(Method::POST, &self.target).json(body.to_string());
-        let fence: FencingToken = match no_wait {
-            true => self.cluster.call(&request).await.and_then(|response| self.cluster.parse(&response.body))?,
-            false => self.wait(&request).await?,
-        };
+        let fence = if no_wait { self.cluster.fetch(&request).await? } else { self.wait(&request).await? };
         let mut held = HeldLock { session: self.clone(), fence, verified_at: Instant::now() };
         // The answer may be old: this process may have been paused since.
         loop {
@@ -115,7 +114,7 @@ impl LockSession {
     }
 
     /// A node that lets us wait says nothing, just as one that hangs. So the request follows the renewals from node to node.
-    async fn wait(&mut self, request: &RestRequest) -> Result<FencingToken, AdminError> {
+    async fn wait(&mut self, request: &RestRequest) -> CmdResult<FencingToken> {
         loop {
             let node = self.cluster.node().clone();
             let response = tokio::select! {
@@ -138,7 +137,7 @@ impl LockSession {
         }
     }
 
-    async fn renew_until_moved(&mut self) -> Result<(), AdminError> {
+    async fn renew_until_moved(&mut self) -> CmdResult<()> {
         let node = self.cluster.node().clone();
         while *self.cluster.node() == node {
             sleep(self.renew_interval()).await;
@@ -150,7 +149,7 @@ impl LockSession {
         Ok(())
     }
 
-    async fn renew(&mut self) -> Result<(), AdminError> {
+    async fn renew(&mut self) -> CmdResult<()> {
         let mut client = self.cluster.clone().with_timeout(self.ttl / 2);
         let renewed = lease::renew(&mut client, &self.lease).await;
         self.cluster.adopt_node(&client);
@@ -198,16 +197,13 @@ impl HeldLock {
 
     /// Keeps the lock for as long as it can. Returns why it cannot.
     pub(super) async fn keep_alive(&mut self) -> String {
-        let (mut next, mut why) = (
-            self.verified_at + self.session.renew_interval(),
-            "no node has answered, or this process was paused".to_owned(),
-        );
+        let mut next = self.verified_at + self.session.renew_interval();
+        let mut why = "no node has answered, or this process was paused".to_owned();
         loop {
             sleep_until(next.min(self.valid_until())).await;
-            let verified = timeout_at(self.valid_until(), self.verify()).await;
-            match verified {
+            match timeout_at(self.valid_until(), self.verify()).await {
                 Ok(Ok(())) => next = self.verified_at + self.session.renew_interval(),
-                Ok(Err(error)) if error.exit_code() == code::NOT_FOUND => return error.to_string(),
+                Ok(Err(error)) if error.is_not_found() => return error.to_string(),
                 // The certificates of the nodes may be mended in time. A right that was taken away is meant to be gone.
                 Ok(Err(error)) if error.is_auth_failure() && error.exit_code() != code::TLS => {
                     return error.to_string();
@@ -224,12 +220,12 @@ impl HeldLock {
     pub(super) async fn confirm(&mut self) -> Result<(), String> {
         let is_valid = Instant::now() < self.valid_until();
         match self.check().await {
-            Err(error) if error.exit_code() == code::NOT_FOUND || !is_valid => Err(error.to_string()),
+            Err(error) if error.is_not_found() || !is_valid => Err(error.to_string()),
             _ => Ok(()),
         }
     }
 
-    async fn verify(&mut self) -> Result<(), AdminError> {
+    async fn verify(&mut self) -> CmdResult<()> {
         let sent = Instant::now();
         self.session.renew().await?;
         self.check().await?;
@@ -238,14 +234,9 @@ impl HeldLock {
     }
 
     /// Fails with [`code::NOT_FOUND`] if another one has the lock, or nobody.
-    async fn check(&mut self) -> Result<(), AdminError> {
-        #[derive(Deserialize)]
-        struct HolderResponse {
-            holder: Option<HolderInfo>,
-        }
+    async fn check(&mut self) -> CmdResult<()> {
         let LockSession { cluster, target, .. } = &mut self.session;
-        let response = cluster.get(target).await?;
-        match cluster.parse::<HolderResponse>(&response.body)?.holder {
+        match cluster.fetch::<LockState>(&RestRequest::get(target.as_str())).await?.holder {
             Some(info) if info.fence == self.fence => Ok(()),
             _ => Err(AdminError::new("its key was deleted, or its lease has ended").with_code(code::NOT_FOUND)),
         }

@@ -14,9 +14,9 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use x509_parser::parse_x509_certificate;
 
-use super::directory::{read_key, write_certificates, write_key};
+use super::directory::{path_error, read_key, write_certificates, write_key};
 use super::subject::CertSubject;
-use crate::cli::common::AdminError;
+use crate::cli::common::{AdminError, CmdResult, bail};
 use crate::client::CertFiles;
 
 const CA_VALIDITY: Duration = Duration::from_secs(3650 * 24 * 3600);
@@ -33,7 +33,7 @@ pub(super) struct CertAuthority {
 
 impl CertAuthority {
     /// Makes a CA. Those that the file has already stay in it.
-    pub(super) fn create(files: &CertFiles) -> Result<Self, AdminError> {
+    pub(super) fn create(files: &CertFiles) -> CmdResult<Self> {
         let (key, mut params) = (new_key()?, params(&format!("Quorate CA {:08x}", rand::random::<u32>()), CA_VALIDITY));
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -46,39 +46,36 @@ impl CertAuthority {
     }
 
     /// The CA that the key belongs to.
-    pub(super) fn load(files: &CertFiles) -> Result<Self, AdminError> {
+    pub(super) fn load(files: &CertFiles) -> CmdResult<Self> {
         let (cert, key_file) = (files.cert.display(), files.key.display());
         if let Some(missing) = [&files.cert, &files.key].into_iter().find(|file| !file.exists()) {
-            return Err(AdminError::new(format!(
+            bail!(
                 "{} is missing, so nothing can be signed here; use the directory in which `quorate tls init` has made the CA. \
                  If its key is lost, `quorate tls renew --new-ca` makes another CA",
                 missing.display()
-            )));
+            );
         }
         let (key, mut all) = (read_key(&files.key)?, bundle(files)?);
         let Some(at) = all.iter().position(|der| has_key(der, &key)) else {
-            return Err(AdminError::new(format!(
-                "{key_file} is the key of no CA in {cert}; put back the files that belong together"
-            )));
+            bail!("{key_file} is the key of no CA in {cert}; put back the files that belong together");
         };
         let der = all.remove(at);
-        let parse = |der: &CertificateDer<'_>| {
-            Certificate::parse(der).map_err(|error| AdminError::new(format!("{cert}: {error}")))
-        };
+        let parse = |der: &CertificateDer<'_>| Certificate::parse(der).map_err(path_error(&files.cert));
         let (certificate, others) = (parse(&der)?, all.iter().map(parse).collect::<Result<_, _>>()?);
         if !certificate.is_ca {
-            return Err(AdminError::new(format!("the certificate in {cert} is no CA; choose another --dir")));
+            bail!("the certificate in {cert} is no CA; choose another --dir");
         }
         if let Err(why) = certificate.check_time() {
-            return Err(AdminError::new(format!("the CA in {cert} {why}; `quorate tls renew --new-ca` makes another")));
+            bail!("the CA in {cert} {why}; `quorate tls renew --new-ca` makes another");
         }
         Ok(Self { issuer: Issuer::from_ca_cert_der(&der, key).map_err(failed)?, der, certificate, others })
     }
 
     /// A certificate in PEM. It does not outlast the CA.
-    pub(super) fn sign(&self, subject: &CertSubject, key: &KeyPair, validity: Duration) -> Result<String, AdminError> {
+    pub(super) fn sign(&self, subject: &CertSubject, key: &KeyPair, validity: Duration) -> CmdResult<String> {
         let mut params = params(&subject.name, validity);
-        params.not_after = params.not_after.min(rcgen::date_time_ymd(1970, 1, 1) + self.not_after());
+        let ca_not_after = Duration::from_secs(self.certificate.not_after.try_into().unwrap_or(0));
+        params.not_after = params.not_after.min(rcgen::date_time_ymd(1970, 1, 1) + ca_not_after);
         params.subject_alt_names = CertificateParams::new(subject.hosts.clone()).map_err(failed)?.subject_alt_names;
         params.is_ca = IsCa::ExplicitNoCa;
         params.use_authority_key_identifier_extension = true;
@@ -90,9 +87,8 @@ impl CertAuthority {
     }
 
     /// Whether a CA of the file has signed the first certificate at `path`, however long ago.
-    pub(super) fn has_signed(files: &CertFiles, path: &Path) -> Result<bool, AdminError> {
-        let der = CertificateDer::from_pem_file(path)
-            .map_err(|error| AdminError::new(format!("{}: {error}", path.display())))?;
+    pub(super) fn has_signed(files: &CertFiles, path: &Path) -> CmdResult<bool> {
+        let der = CertificateDer::from_pem_file(path).map_err(path_error(path))?;
         let Ok((_, signed)) = parse_x509_certificate(&der) else { return Ok(false) };
         let is_signer = |ca: &CertificateDer<'_>| {
             parse_x509_certificate(ca).is_ok_and(|(_, ca)| signed.verify_signature(Some(ca.public_key())).is_ok())
@@ -101,16 +97,12 @@ impl CertAuthority {
     }
 
     /// Makes this CA the only one that is trusted.
-    pub(super) fn drop_others(&self, files: &CertFiles) -> Result<(), AdminError> {
+    pub(super) fn drop_others(&self, files: &CertFiles) -> CmdResult<()> {
         write_certificates(&files.cert, &pem(&self.der))
-    }
-
-    fn not_after(&self) -> Duration {
-        Duration::from_secs(self.certificate.not_after.try_into().unwrap_or(0))
     }
 }
 
-pub(super) fn new_key() -> Result<KeyPair, AdminError> {
+pub(super) fn new_key() -> CmdResult<KeyPair> {
     KeyPair::generate().map_err(failed)
 }
 
@@ -126,11 +118,10 @@ fn params(name: &str, validity: Duration) -> CertificateParams {
     params
 }
 
-fn bundle(files: &CertFiles) -> Result<Vec<CertificateDer<'static>>, AdminError> {
+fn bundle(files: &CertFiles) -> CmdResult<Vec<CertificateDer<'static>>> {
     // For its words, if the file is no good.
     Certificate::read(&files.cert).map_err(AdminError::new)?;
-    let all = CertificateDer::pem_file_iter(&files.cert).and_then(Iterator::collect);
-    all.map_err(|error| AdminError::new(format!("{}: {error}", files.cert.display())))
+    CertificateDer::pem_file_iter(&files.cert).and_then(Iterator::collect).map_err(path_error(&files.cert))
 }
 
 fn has_key(certificate: &CertificateDer<'_>, key: &KeyPair) -> bool {

@@ -1,5 +1,7 @@
 //! The files of a CA. Nodes read them at any time, so each appears whole.
 
+use std::ffi::OsStr;
+use std::fmt::Display;
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
@@ -9,7 +11,7 @@ use quorate::inside::tls::Certificate;
 use rcgen::KeyPair;
 
 use crate::cli::commands::atomic_file::AtomicFile;
-use crate::cli::common::{AdminError, cert_files_in};
+use crate::cli::common::{AdminError, CmdResult, cert_files_in};
 use crate::client::CertFiles;
 
 /// A directory that no other `quorate tls` changes meanwhile.
@@ -19,12 +21,12 @@ pub(super) struct TlsDir {
 }
 
 impl TlsDir {
-    pub(super) fn create(path: &Path) -> Result<Self, AdminError> {
+    pub(super) fn create(path: &Path) -> CmdResult<Self> {
         DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(path_error(path))?;
         Self::open(path)
     }
 
-    pub(super) fn open(path: &Path) -> Result<Self, AdminError> {
+    pub(super) fn open(path: &Path) -> CmdResult<Self> {
         let lock = File::open(path).map_err(|error| {
             AdminError::new(format!("{}: {error}; set --dir to a directory of `quorate tls init`", path.display()))
         })?;
@@ -41,7 +43,7 @@ impl TlsDir {
     }
 
     /// The names of all certificates but the CA's.
-    pub(super) fn names(&self) -> Result<Vec<String>, AdminError> {
+    pub(super) fn names(&self) -> CmdResult<Vec<String>> {
         let files = certificates_in(&self.path)?;
         let names = files.iter().filter_map(|file| file.file_name()?.to_str()?.strip_suffix(".pem"));
         Ok(names.filter(|name| *name != "ca").map(str::to_owned).collect())
@@ -49,35 +51,33 @@ impl TlsDir {
 }
 
 /// The files in a directory that are named as certificates are, in order.
-pub(super) fn certificates_in(dir: &Path) -> Result<Vec<PathBuf>, AdminError> {
+pub(super) fn certificates_in(dir: &Path) -> CmdResult<Vec<PathBuf>> {
     let is_certificate = |name: &str| name.ends_with(".crt") || name.ends_with(".pem") && !name.ends_with("key.pem");
     // A user may be called "monkey".
     let has_key = |name: &str| name.strip_suffix(".pem").is_some_and(|name| cert_files_in(dir, name).key.exists());
     let files = fs::read_dir(dir).and_then(|files| files.map(|file| Ok(file?.path())).collect::<io::Result<Vec<_>>>());
     let mut files = files.map_err(path_error(dir))?;
-    files.retain(|file| {
-        file.file_name().and_then(|name| name.to_str()).is_some_and(|it| is_certificate(it) || has_key(it))
-    });
+    files.retain(|file| file.file_name().and_then(OsStr::to_str).is_some_and(|it| is_certificate(it) || has_key(it)));
     files.sort();
     Ok(files)
 }
 
 /// The first certificate of a file.
-pub(super) fn read_certificate(path: &Path) -> Result<Certificate, AdminError> {
+pub(super) fn read_certificate(path: &Path) -> CmdResult<Certificate> {
     Ok(Certificate::read(path).map_err(AdminError::new)?.swap_remove(0))
 }
 
-pub(super) fn read_key(path: &Path) -> Result<KeyPair, AdminError> {
+pub(super) fn read_key(path: &Path) -> CmdResult<KeyPair> {
     let text = fs::read_to_string(path).map_err(path_error(path))?;
     let invalid = |_| AdminError::new(format!("{} has no private key in PKCS #8 that can sign", path.display()));
     KeyPair::from_pem(&text).map_err(invalid)
 }
 
-pub(super) fn write_key(path: &Path, key: &KeyPair) -> Result<(), AdminError> {
+pub(super) fn write_key(path: &Path, key: &KeyPair) -> CmdResult<()> {
     write(path, &key.serialize_pem(), 0o600).map_err(path_error(path))
 }
 
-pub(super) fn write_certificates(path: &Path, pem: &str) -> Result<(), AdminError> {
+pub(super) fn write_certificates(path: &Path, pem: &str) -> CmdResult<()> {
     write(path, pem, 0o644).map_err(path_error(path))
 }
 
@@ -89,6 +89,6 @@ fn write(path: &Path, text: &str, mode: u32) -> io::Result<()> {
     new.commit()
 }
 
-fn path_error(path: &Path) -> impl FnOnce(io::Error) -> AdminError {
+pub(super) fn path_error<E: Display>(path: &Path) -> impl FnOnce(E) -> AdminError {
     move |error| AdminError::new(format!("{}: {error}", path.display()))
 }

@@ -11,7 +11,7 @@ use super::directory::{TlsDir, read_certificate, read_key, write_certificates, w
 use super::report::{CertRow, OutputArgs, quoted};
 use super::subject::CertSubject;
 use crate::cli::commands::kv::lease::ttl;
-use crate::cli::common::{AdminError, CmdResult, Console, code};
+use crate::cli::common::{CmdResult, Console, bail, code};
 
 /// The name of a node that was given none.
 const DEFAULT_NODE: &str = "default";
@@ -50,8 +50,7 @@ impl Init {
         let is_new = !files.cert.exists() && !files.key.exists();
         if let Some(name) = dir.names()?.first().filter(|_| is_new) {
             let (file, ca) = (dir.pair(name).cert, files.cert.display());
-            let line = format!("there is {}, but not its CA {ca}; choose another --dir", file.display());
-            return Err(AdminError::new(line).with_code(code::CONFLICT));
+            bail!(code::CONFLICT, "there is {}, but not its CA {ca}; choose another --dir", file.display());
         }
         let ca = if is_new { CertAuthority::create(&files)? } else { CertAuthority::load(&files)? };
         let state = |is_new| if is_new { "made" } else { "kept" };
@@ -73,18 +72,17 @@ impl Init {
         Ok(code::OK)
     }
 
-    fn subjects(&self) -> Result<Vec<CertSubject>, AdminError> {
+    fn subjects(&self) -> CmdResult<Vec<CertSubject>> {
         let mut all = [self.node.as_slice(), self.client.as_slice()].concat();
         if all.is_empty() {
             all.extend([CertSubject::node(DEFAULT_NODE), CertSubject::client(ROOT)].into_iter().flatten());
         }
-        match all.iter().enumerate().find(|(at, one)| all[..*at].iter().any(|other| other.name == one.name)) {
-            Some((_, twice)) => {
-                let line = format!("the name {} is given twice; each node and each client needs its own", twice.name);
-                Err(AdminError::new(line).with_code(code::USAGE))
-            }
-            None => Ok(all),
+        if let Some((_, twice)) =
+            all.iter().enumerate().find(|(at, one)| all[..*at].iter().any(|it| it.name == one.name))
+        {
+            bail!(code::USAGE, "the name {} is given twice; each node and each client needs its own", twice.name);
         }
+        Ok(all)
     }
 
     fn next_steps(&self, subjects: &[CertSubject]) -> String {
@@ -107,7 +105,7 @@ impl Init {
     }
 }
 
-fn check_no_conflict(dir: &TlsDir, wanted: &CertSubject) -> Result<(), AdminError> {
+fn check_no_conflict(dir: &TlsDir, wanted: &CertSubject) -> CmdResult<()> {
     let pair = dir.pair(&wanted.name);
     if !pair.cert.exists() {
         return Ok(());
@@ -118,7 +116,6 @@ fn check_no_conflict(dir: &TlsDir, wanted: &CertSubject) -> Result<(), AdminErro
         true => format!("the node {} at {}", existing.name, existing.hosts.join(",")),
         false => format!("the client {}", existing.name),
     };
-    let line =
-        format!("{} is there already, for {what}; to replace it, remove it and run this again", pair.cert.display());
-    Err(AdminError::new(line).with_code(code::CONFLICT))
+    let file = pair.cert.display();
+    bail!(code::CONFLICT, "{file} is there already, for {what}; to replace it, remove it and run this again")
 }

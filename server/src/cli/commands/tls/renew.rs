@@ -10,7 +10,7 @@ use super::directory::{TlsDir, read_certificate, read_key, write_certificates, w
 use super::report::{CertRow, OutputArgs, quoted};
 use super::subject::CertSubject;
 use crate::cli::commands::kv::lease::ttl;
-use crate::cli::common::{AdminError, CmdResult, Console, code};
+use crate::cli::common::{CmdResult, Console, bail, code};
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:
@@ -54,15 +54,12 @@ impl Renew {
             (self.drop_old_ca(&dir)?, "Next: give ca.pem to every node and every client.".to_owned())
         } else {
             let ca = CertAuthority::load(&dir.ca())?;
-            let then = if ca.others.is_empty() {
-                String::new()
-            } else {
-                format!(" When all have them:\n  {renew} --drop-old-ca")
+            let then = match ca.others.is_empty() {
+                true => String::new(),
+                false => format!(" When all have them:\n  {renew} --drop-old-ca"),
             };
-            (
-                self.sign(&dir, &ca)?,
-                format!("Next: give the new files to their holders; a running node takes them by itself.{then}"),
-            )
+            let next = format!("Next: give the new files to their holders; a running node takes them by itself.{then}");
+            (self.sign(&dir, &ca)?, next)
         };
         self.output.print(&rows, &next, console)?;
         Ok(code::OK)
@@ -73,29 +70,24 @@ impl Renew {
     }
 
     /// Nothing is written before all is signed.
-    fn sign(&self, dir: &TlsDir, ca: &CertAuthority) -> Result<Vec<CertRow>, AdminError> {
+    fn sign(&self, dir: &TlsDir, ca: &CertAuthority) -> CmdResult<Vec<CertRow>> {
         let names = if self.names.is_empty() { dir.names()? } else { self.names.clone() };
         let mut signed = Vec::new();
         for name in &names {
             let pair = dir.pair(name);
             let file = pair.cert.display();
             if !pair.cert.exists() {
-                return Err(AdminError::new(format!("there is no {file}; `quorate tls init` makes it"))
-                    .with_code(code::NOT_FOUND));
+                bail!(code::NOT_FOUND, "there is no {file}; `quorate tls init` makes it");
             }
             // Whoever can put a file here must not get it signed unless it was signed before, with the name of the file.
             let old = read_certificate(&pair.cert)?;
             let is_ours = CertAuthority::has_signed(&dir.ca(), &pair.cert)?;
             if old.is_ca || !is_ours || old.common_name.as_ref() != Some(name) {
-                let line =
-                    format!("{file} was not made by `quorate tls init` with this CA; move it away, or name the others");
-                return Err(AdminError::new(line).with_code(code::CONFLICT));
+                let advice = "move it away, or name the others";
+                bail!(code::CONFLICT, "{file} was not made by `quorate tls init` with this CA; {advice}");
             }
             if !self.new_keys && !pair.key.exists() {
-                return Err(AdminError::new(format!(
-                    "{} is missing; put it back, or add --new-keys",
-                    pair.key.display()
-                )));
+                bail!("{} is missing; put it back, or add --new-keys", pair.key.display());
             }
             let key = if self.new_keys { new_key()? } else { read_key(&pair.key)? };
             signed.push((ca.sign(&CertSubject::of(&old), &key, Duration::from_secs(self.valid_for))?, key, pair));
@@ -112,15 +104,14 @@ impl Renew {
         Ok(rows)
     }
 
-    fn drop_old_ca(&self, dir: &TlsDir) -> Result<Vec<CertRow>, AdminError> {
+    fn drop_old_ca(&self, dir: &TlsDir) -> CmdResult<Vec<CertRow>> {
         let (files, ca) = (dir.ca(), CertAuthority::load(&dir.ca())?);
         for file in dir.names()?.iter().map(|name| dir.pair(name).cert) {
             let issuer = read_certificate(&file)?.issuer;
             if ca.others.iter().any(|old| old.subject == issuer) {
                 let (file, renew) = (file.display(), self.command());
-                let line =
-                    format!("{file} is signed by an old CA; run `{renew}` first, or remove it to shut its holder out");
-                return Err(AdminError::new(line).with_code(code::CONFLICT));
+                let advice = format!("run `{renew}` first, or remove it to shut its holder out");
+                bail!(code::CONFLICT, "{file} is signed by an old CA; {advice}");
             }
         }
         ca.drop_others(&files)?;
@@ -130,13 +121,10 @@ impl Renew {
     }
 }
 
-fn new_ca(dir: &TlsDir) -> Result<Vec<CertRow>, AdminError> {
+fn new_ca(dir: &TlsDir) -> CmdResult<Vec<CertRow>> {
     let files = dir.ca();
     if !files.cert.exists() {
-        return Err(AdminError::new(format!(
-            "there is no {}; `quorate tls init` makes the first CA",
-            files.cert.display()
-        )));
+        bail!("there is no {}; `quorate tls init` makes the first CA", files.cert.display());
     }
     let ca = CertAuthority::create(&files)?;
     let kept = ca.others.into_iter().map(|old| CertRow::new(&files.cert, old, "kept"));

@@ -8,7 +8,7 @@ use quorate::inside::tls::Certificate;
 use serde_json::json;
 
 use crate::cli::commands::kv::item::one_line;
-use crate::cli::common::{AdminError, Colour, Console, OutputFormat, table};
+use crate::cli::common::{CmdResult, Colour, Console, OutputFormat, table};
 use crate::util::units;
 
 #[derive(Clone, Debug, Args)]
@@ -63,8 +63,8 @@ impl CertRow {
     fn json(&self) -> serde_json::Value {
         let Certificate { common_name, issuer, names, not_before, not_after, serial, .. } = &self.certificate;
         json!({
-            "file": self.file.to_string_lossy(), "kind": self.kind(), "name": common_name, "hosts": names, "issuer": issuer,
-            "serial": serial, "not_before": date(*not_before), "not_after": date(*not_after),
+            "file": self.file.to_string_lossy(), "kind": self.kind(), "name": common_name, "hosts": names,
+            "issuer": issuer, "serial": serial, "not_before": date(*not_before), "not_after": date(*not_after),
             "seconds_left": self.seconds_left(), "state": if self.problem.is_some() { "bad" } else { self.state },
             "problem": self.problem,
         })
@@ -73,7 +73,7 @@ impl CertRow {
 
 impl OutputArgs {
     /// `next` is for people: what they may want to do now.
-    pub(super) fn print(&self, rows: &[CertRow], next: &str, console: &mut Console) -> Result<(), AdminError> {
+    pub(super) fn print(&self, rows: &[CertRow], next: &str, console: &mut Console) -> CmdResult<()> {
         match self.output {
             OutputFormat::Json => rows.iter().try_for_each(|row| console.line(row.json().to_string())),
             OutputFormat::Raw => rows.iter().try_for_each(|row| console.line(row.file.as_os_str().as_encoded_bytes())),

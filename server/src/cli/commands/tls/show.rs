@@ -9,7 +9,7 @@ use quorate::inside::tls::{self, Certificate};
 
 use super::directory::certificates_in;
 use super::report::{CertRow, OutputArgs};
-use crate::cli::common::{AdminError, CA_FILE, CmdResult, Console, cert_files_in, code, duration};
+use crate::cli::common::{AdminError, CA_FILE, CmdResult, Console, bail, cert_files_in, code, duration};
 use crate::util::units;
 
 #[derive(Clone, Debug, Args)]
@@ -37,10 +37,7 @@ impl Show {
         for path in &self.paths {
             let files = if path.is_dir() { certificates_in(path)? } else { vec![path.clone()] };
             if files.is_empty() {
-                return Err(AdminError::new(format!(
-                    "{} has no certificates; `quorate tls init` makes some",
-                    path.display()
-                )));
+                bail!("{} has no certificates; `quorate tls init` makes some", path.display());
             }
             for file in &files {
                 let certificates = Certificate::read(file).map_err(AdminError::new)?;
@@ -48,11 +45,8 @@ impl Show {
             }
         }
         let is_good = rows.iter().all(|row| row.problem.is_none());
-        self.output.print(
-            &rows,
-            if is_good { "" } else { "`quorate tls renew --help` says how to get new ones." },
-            console,
-        )?;
+        let next = if is_good { "" } else { "`quorate tls renew --help` says how to get new ones." };
+        self.output.print(&rows, next, console)?;
         Ok(if is_good { code::OK } else { code::TLS })
     }
 

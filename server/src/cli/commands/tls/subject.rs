@@ -23,9 +23,7 @@ impl CertSubject {
         let (name, hosts) = text.split_once('=').map_or((text, None), |(name, hosts)| (name, Some(hosts)));
         let name = Self::client(name)?.name;
         if name == ROOT {
-            return Err(
-                "the name in a certificate is a user, and root may do everything; choose another name".to_owned()
-            );
+            return Err("the name in a certificate is a user, and root may do everything; choose another name".into());
         }
         let all: Vec<_> = match hosts {
             Some(hosts) => hosts.split(',').map(host).collect::<Result<_, _>>()?,

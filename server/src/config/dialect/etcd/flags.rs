@@ -1,5 +1,7 @@
 //! Every flag of etcd 3.4 to 3.6, and what becomes of it here.
 
+use FlagSupport::{Ignored, Rejected, Supported};
+
 /// What becomes of a flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FlagSupport {
@@ -50,7 +52,7 @@ impl EtcdFlag {
 /// Each flag is `name` or `name=default`.
 const FLAGS: &[(FlagSupport, &str)] = &[
     (
-        FlagSupport::Supported,
+        Supported,
         "config-file name=default data-dir
          listen-client-urls=http://localhost:2379 listen-client-http-urls listen-metrics-urls advertise-client-urls
          listen-peer-urls=http://localhost:2380 initial-advertise-peer-urls
@@ -63,80 +65,80 @@ const FLAGS: &[(FlagSupport, &str)] = &[
          peer-cert-file peer-key-file peer-trusted-ca-file peer-client-cert-auth=false
          peer-client-cert-file peer-client-key-file cipher-suites tls-min-version tls-max-version",
     ),
-    (FlagSupport::Ignored("the log is in the data directory"), "wal-dir"),
-    (FlagSupport::Ignored("every write is synced"), "unsafe-no-fsync=false"),
+    (Ignored("the log is in the data directory"), "wal-dir"),
+    (Ignored("every write is synced"), "unsafe-no-fsync=false"),
     (
-        FlagSupport::Ignored("it tunes etcd's storage, and Quorate has its own"),
+        Ignored("it tunes etcd's storage, and Quorate has its own"),
         "snapshot-count snapshot-catchup-entries max-snapshots max-wals backend-bbolt-freelist-type
          backend-batch-interval backend-batch-limit compaction-batch-limit compaction-sleep-interval memory-mlock=false
          txn-mode-write-with-shared-buffer=true bootstrap-defrag-threshold-megabytes stop-grpc-service-on-defrag=false",
     ),
     (
-        FlagSupport::Ignored("Quorate always checks its checksums, and compares the states of the members"),
+        Ignored("Quorate always checks its checksums, and compares the states of the members"),
         "initial-corrupt-check=false corrupt-check-time compact-hash-check-enabled=false compact-hash-check-time",
     ),
     (
-        FlagSupport::Ignored("Quorate has its own rules for elections and for the time of leases"),
+        Ignored("Quorate has its own rules for elections and for the time of leases"),
         "pre-vote=true initial-election-tick-advance=true enable-lease-checkpoint=false
          enable-lease-checkpoint-persist=false",
     ),
     (
-        FlagSupport::Ignored("Quorate has its own limits and options for connections"),
+        Ignored("Quorate has its own limits and options for connections"),
         "max-concurrent-streams grpc-keepalive-min-time grpc-keepalive-interval grpc-keepalive-timeout
          raft-read-timeout raft-write-timeout socket-reuse-port=false socket-reuse-address=false",
     ),
-    (FlagSupport::Ignored("pages of other origins cannot read answers"), "cors"),
-    (FlagSupport::Ignored("Quorate times whole requests; set --warning-unary-request-duration"), "warning-apply-duration"),
+    (Ignored("pages of other origins cannot read answers"), "cors"),
+    (Ignored("Quorate times whole requests; set --warning-unary-request-duration"), "warning-apply-duration"),
     (
-        FlagSupport::Ignored("Quorate has its own log lines and metrics, and no profiles or traces"),
+        Ignored("Quorate has its own log lines and metrics, and no profiles or traces"),
         "logger log-package-levels metrics enable-pprof=false
          enable-distributed-tracing=false distributed-tracing-address distributed-tracing-service-name
          distributed-tracing-instance-id distributed-tracing-sampling-rate",
     ),
     (
-        FlagSupport::Ignored("Quorate only appends to a log file; rotate it with logrotate's copytruncate"),
+        Ignored("Quorate only appends to a log file; rotate it with logrotate's copytruncate"),
         "enable-log-rotation=false log-rotation-config-json",
     ),
     (
-        FlagSupport::Ignored("it is about differences between releases of etcd"),
+        Ignored("it is about differences between releases of etcd"),
         "feature-gates v2-deprecation downgrade-check-time next-cluster-version-compatible=false",
     ),
     (
-        FlagSupport::Ignored("etcd ignores it, too"),
+        Ignored("etcd ignores it, too"),
         "cluster-active-size=false cluster-remove-delay=false cluster-sync-interval=false config=false force=false
          max-result-buffer=false max-retry-attempts=false peer-heartbeat-interval=false peer-election-timeout=false
          retry-interval=false snapshot=false v=false vv=false",
     ),
     // etcd's own sample configurations set these.
-    (FlagSupport::Ignored("Quorate has no v2 API; let clients use v3"), "enable-v2=false"),
-    (FlagSupport::Ignored("the certificate of --auto-tls does not expire"), "self-signed-cert-validity"),
-    (FlagSupport::Ignored("Quorate's gateway is no client of its own node"), "client-cert-file client-key-file"),
-    (FlagSupport::Ignored("Quorate has its own rules for the names of peers"), "peer-skip-client-san-verification=false"),
+    (Ignored("Quorate has no v2 API; let clients use v3"), "enable-v2=false"),
+    (Ignored("the certificate of --auto-tls does not expire"), "self-signed-cert-validity"),
+    (Ignored("Quorate's gateway is no client of its own node"), "client-cert-file client-key-file"),
+    (Ignored("Quorate has its own rules for the names of peers"), "peer-skip-client-san-verification=false"),
     (
-        FlagSupport::Ignored("Quorate has its own tokens, and hashes with argon2id"),
+        Ignored("Quorate has its own tokens, and hashes with argon2id"),
         "auth-token bcrypt-cost",
     ),
     (
-        FlagSupport::Rejected("Quorate reads no lists of revoked certificates; replace the CA, which needs no restart"),
+        Rejected("Quorate reads no lists of revoked certificates; replace the CA, which needs no restart"),
         "client-crl-file peer-crl-file",
     ),
     (
-        FlagSupport::Rejected("Quorate has no list of the names of peers; give the peers a CA of their own"),
+        Rejected("Quorate has no list of the names of peers; give the peers a CA of their own"),
         "peer-cert-allowed-cn peer-cert-allowed-hostname",
     ),
     (
-        FlagSupport::Rejected("peers always check each other; make their certificates with `quorate tls init`"),
+        Rejected("peers always check each other; make their certificates with `quorate tls init`"),
         "peer-auto-tls=false",
     ),
     (
-        FlagSupport::Rejected("Quorate has no discovery; list the members in --initial-cluster"),
+        Rejected("Quorate has no discovery; list the members in --initial-cluster"),
         "discovery discovery-srv discovery-srv-name discovery-fallback=proxy discovery-proxy discovery-endpoints
          discovery-token discovery-dial-timeout=2s discovery-request-timeout=5s discovery-keepalive-time=2s
          discovery-keepalive-timeout=6s discovery-insecure-transport=true discovery-insecure-skip-tls-verify=false
          discovery-cert discovery-key discovery-cacert discovery-user discovery-password",
     ),
     (
-        FlagSupport::Rejected("Quorate has no v2 API and no v2 proxy; let clients use v3"),
+        Rejected("Quorate has no v2 API and no v2 proxy; let clients use v3"),
         "enable-v2v3 proxy=off proxy-failure-wait=5000 proxy-refresh-interval=30000
          proxy-dial-timeout=1000 proxy-write-timeout=5000 proxy-read-timeout=0",
     ),

@@ -9,12 +9,12 @@ use quorate_core::bootstrap::{self, DEFAULT_TOKEN};
 use super::values::FlagValues;
 use crate::config::dialect::resolve_data_dir;
 use crate::config::flags::go;
-use crate::config::flags::node::NodeSettings;
-use crate::config::{ConfigError, IgnoredSetting, NAME_RULE, is_name};
+use crate::config::flags::node::{NodeSettings, parse_state};
+use crate::config::{ConfigResult, NAME_RULE, is_name};
 use crate::util::address::Address;
 use crate::util::url::Url;
 
-pub(super) fn settings(flags: &mut FlagValues) -> Result<NodeSettings, ConfigError> {
+pub(super) fn settings(flags: &mut FlagValues) -> ConfigResult<NodeSettings> {
     let name = flags.text("name").to_owned();
     if !is_name(&name) {
         return Err(flags.invalid("name", NAME_RULE));
@@ -25,8 +25,8 @@ pub(super) fn settings(flags: &mut FlagValues) -> Result<NodeSettings, ConfigErr
     let list = initial_cluster(flags)?;
     let listed: Vec<_> = list.iter().filter(|(listed, _)| *listed == name).map(|(_, url)| url.clone()).collect();
     if bootstraps && listed.is_empty() && !list.is_empty() {
-        return Err(flags
-            .invalid("initial-cluster", &format!("this node, {name:?}, is not in the list; add it, or set --name")));
+        let why = format!("this node, {name:?}, is not in the list; add it, or set --name");
+        return Err(flags.invalid("initial-cluster", &why));
     }
     let peer_listen = peer_listen_addrs(flags)?;
     Ok(NodeSettings {
@@ -49,21 +49,13 @@ pub(super) fn token(flags: &FlagValues, state: InitialState) -> Option<&str> {
     Some(if token == "etcd-cluster" || state == InitialState::Existing { DEFAULT_TOKEN } else { token })
 }
 
-fn parse_state(text: &str) -> Result<InitialState, &'static str> {
-    match text {
-        "new" => Ok(InitialState::New),
-        "existing" => Ok(InitialState::Existing),
-        _ => Err("write new or existing"),
-    }
-}
-
 /// A node that has only waited so far has data, too, but none of these files.
 fn has_cluster(dir: &Path) -> bool {
     [bootstrap::FILE_NAME, bootstrap::FORMER_FILE_NAME, admission::FILE_NAME].iter().any(|name| dir.join(name).exists())
 }
 
 /// A member is listed once for each of its URLs. `member add` prints no name for another member that has not started.
-fn initial_cluster(flags: &FlagValues) -> Result<Vec<(String, Address)>, ConfigError> {
+fn initial_cluster(flags: &FlagValues) -> ConfigResult<Vec<(String, Address)>> {
     let mut list: Vec<(String, Address)> = Vec::new();
     for entry in flags.list("initial-cluster").filter(|entry| !entry.starts_with('=')) {
         let bad = |why: &str| flags.invalid("initial-cluster", &format!("{entry:?}: {why}"));
@@ -80,7 +72,7 @@ fn initial_cluster(flags: &FlagValues) -> Result<Vec<(String, Address)>, ConfigE
 }
 
 /// Test fixtures start a single node at port 0. No other host can know that port.
-fn peer_listen_addrs(flags: &FlagValues) -> Result<Vec<Address>, ConfigError> {
+fn peer_listen_addrs(flags: &FlagValues) -> ConfigResult<Vec<Address>> {
     match flags.addresses("listen-peer-urls")?.as_slice() {
         [only] if only.port() == 0 => Ok(vec![only.dialled()]),
         urls if urls.iter().any(|url| url.port() == 0) => {
@@ -96,7 +88,7 @@ fn peer_advertise_addrs(
     listed: Vec<Address>,
     listen: &[Address],
     bootstraps: bool,
-) -> Result<Vec<Address>, ConfigError> {
+) -> ConfigResult<Vec<Address>> {
     let explicit: Vec<_> = flags.addresses("initial-advertise-peer-urls")?.iter().map(Address::dialled).collect();
     match (explicit.is_empty(), listed.is_empty()) {
         (true, true) => Ok(listen.iter().map(reachable).collect()),
@@ -104,7 +96,7 @@ fn peer_advertise_addrs(
         // etcd accepts a name in one place and its address in the other.
         (false, false) if bootstraps && explicit != listed => {
             let why = "--initial-cluster has other URLs for this node, and the cluster is bootstrapped with those";
-            flags.ignored.push(IgnoredSetting::new(flags.source("initial-advertise-peer-urls"), why));
+            flags.ignore(flags.source("initial-advertise-peer-urls"), why);
             Ok(listed)
         }
         (false, _) => Ok(explicit),

@@ -22,16 +22,13 @@ use self::values::FlagValues;
 use crate::config::flags::node::{CommonArgs, invalid_flag};
 use crate::config::flags::security::check_distinct;
 use crate::config::flags::{go, parser};
-use crate::config::{ConfigError, EtcdConfig, LogFormat, LogLevel, LogOutput, ServerConfig};
+use crate::config::{ConfigResult, EtcdConfig, LogFormat, LogLevel, LogOutput, ServerConfig};
 use crate::util::url::Url;
 
 /// The configuration that a command line, without the program's name, and these variables make.
-pub(crate) fn config(
-    args: &[OsString],
-    variables: impl IntoIterator<Item = (OsString, OsString)>,
-) -> Result<ServerConfig, ConfigError> {
+pub(crate) fn config(args: &[OsString], env: impl Iterator<Item = (OsString, OsString)>) -> ConfigResult<ServerConfig> {
     let (mut flags, own) = (FlagValues::default(), native_flags());
-    argv::read_env(&mut flags, variables)?;
+    argv::read_env(&mut flags, env)?;
     let native_args = argv::read_flags(&mut flags, args, &own)?;
     flags.check()?;
     if let Some(path) = flags.get("config-file").map(str::to_owned) {
@@ -70,14 +67,14 @@ pub(super) fn native_flags() -> Command {
 }
 
 /// etcd draws its timeouts between the flag's value and twice as much.
-fn timing(flags: &FlagValues) -> Result<Timing, ConfigError> {
+fn timing(flags: &FlagValues) -> ConfigResult<Timing> {
     let ms = |name| flags.parsed(name, go::integer::<u32>).map(u64::from);
     let (heartbeat, election) = (ms("heartbeat-interval")?, ms("election-timeout")?);
     Timing::new(heartbeat, election, 2 * election)
         .map_err(|error| flags.invalid("election-timeout", &format!("{error}; change it or --heartbeat-interval")))
 }
 
-fn set_clients(flags: &FlagValues, config: &mut ServerConfig) -> Result<(), ConfigError> {
+fn set_clients(flags: &FlagValues, config: &mut ServerConfig) -> ConfigResult<()> {
     let (all, http) = (flags.urls("listen-client-urls")?, flags.urls("listen-client-http-urls")?);
     check_distinct(all.iter().chain(&http))?;
     let mut listen_at = |name, urls: Vec<Url>| {
@@ -103,7 +100,7 @@ fn set_clients(flags: &FlagValues, config: &mut ServerConfig) -> Result<(), Conf
     Ok(())
 }
 
-fn set_log(flags: &FlagValues, config: &mut ServerConfig) -> Result<(), ConfigError> {
+fn set_log(flags: &FlagValues, config: &mut ServerConfig) -> ConfigResult<()> {
     config.log_level = match flags.get("log-level") {
         _ if flags.parsed("debug", go::boolean)? => LogLevel::Debug,
         None => config.log_level,

@@ -6,7 +6,7 @@ use quorate_kv::Retention;
 
 use super::values::FlagValues;
 use crate::config::flags::go;
-use crate::config::{ConfigError, IgnoredSetting, REQUEST_BYTES_MAX};
+use crate::config::{ConfigResult, REQUEST_BYTES_MAX};
 use crate::service::{InitialSettings, StoreOptions};
 
 /// What a quota of 0 means in etcd.
@@ -14,7 +14,7 @@ const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;
 /// etcd raises a shorter interval to this.
 const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
-pub(super) fn options(flags: &mut FlagValues) -> Result<StoreOptions, ConfigError> {
+pub(super) fn options(flags: &mut FlagValues) -> ConfigResult<StoreOptions> {
     let (seconds, revisions) = match flags.text("auto-compaction-mode") {
         "periodic" => (flags.parsed("auto-compaction-retention", retention_seconds)?, 0),
         "revision" => (0, flags.parsed("auto-compaction-retention", go::integer)?),
@@ -56,11 +56,11 @@ fn retention_seconds(text: &str) -> Result<u64, &'static str> {
 }
 
 /// Many set a limit far above what they write. They can start, and a longer write gets its error.
-fn request_bytes_max(flags: &mut FlagValues) -> Result<usize, ConfigError> {
+fn request_bytes_max(flags: &mut FlagValues) -> ConfigResult<usize> {
     let bytes: usize = flags.parsed("max-request-bytes", go::integer)?;
     if bytes > REQUEST_BYTES_MAX {
         let setting = format!("{} above {REQUEST_BYTES_MAX}", flags.source("max-request-bytes"));
-        flags.ignored.push(IgnoredSetting::new(setting, "Quorate takes no longer writes"));
+        flags.ignore(setting, "Quorate takes no longer writes");
     }
     Ok(bytes.min(REQUEST_BYTES_MAX))
 }

@@ -8,11 +8,11 @@ use quorate::{PeerMode, Storage};
 use super::values::FlagValues;
 use crate::config::flags::go;
 use crate::config::flags::security::SecurityArgs;
-use crate::config::{ConfigError, IgnoredSetting, ServerConfig};
+use crate::config::{ConfigResult, IgnoredSetting, ServerConfig};
 use crate::util::url::Url;
 
 /// Puts etcd's files in the place of our own flags. Returns whether the node is to make its certificate.
-pub(super) fn set_files(flags: &FlagValues, storage: &Storage, own: &mut SecurityArgs) -> Result<bool, ConfigError> {
+pub(super) fn set_files(flags: &FlagValues, storage: &Storage, own: &mut SecurityArgs) -> ConfigResult<bool> {
     for (name, file) in [
         ("cert-file", &mut own.cert_file),
         ("key-file", &mut own.key_file),
@@ -40,12 +40,8 @@ pub(super) fn set_files(flags: &FlagValues, storage: &Storage, own: &mut Securit
 }
 
 /// What is demanded of clients, once their addresses are known.
-pub(super) fn set_clients(
-    flags: &mut FlagValues,
-    config: &mut ServerConfig,
-    is_self_signed: bool,
-) -> Result<(), ConfigError> {
-    let choice = tls_policy(flags)?;
+pub(super) fn set_clients(flags: &mut FlagValues, config: &mut ServerConfig, self_signed: bool) -> ConfigResult<()> {
+    let policy = tls_policy(flags)?;
     let security = &mut config.security;
     let http_listen = config.etcd.iter().flat_map(|etcd| &etcd.http_listen);
     let is_used = config.api_listen.iter().chain(http_listen).any(|address| security.has_tls_at(address))
@@ -59,13 +55,10 @@ pub(super) fn set_clients(
         tls.cn_is_user = tls.certificates == ClientCerts::Required;
         tls.certificates = ClientCerts::Required;
     }
-    (tls.is_self_signed, tls.allowed_hosts, tls.policy) = (is_self_signed, allowed_hosts, choice);
+    (tls.is_self_signed, tls.allowed_hosts, tls.policy) = (self_signed, allowed_hosts, policy);
     if !is_used {
         security.clients = None;
-        flags.ignored.push(IgnoredSetting::new(
-            "TLS for clients",
-            "no URL for clients begins with https://, so all get in without it",
-        ));
+        flags.ignore("TLS for clients", "no URL for clients begins with https://, so all get in without it");
     } else if tls.certificates == ClientCerts::Required {
         let open = security.plain.iter().map(|address| format!("the check of certificates at http://{address}"));
         flags.ignored.extend(open.map(|check| IgnoredSetting::new(check, "that URL has no TLS")));
@@ -74,7 +67,7 @@ pub(super) fn set_clients(
 }
 
 /// What is demanded of peers.
-pub(super) fn set_peers(flags: &mut FlagValues, config: &mut ServerConfig) -> Result<(), ConfigError> {
+pub(super) fn set_peers(flags: &mut FlagValues, config: &mut ServerConfig) -> ConfigResult<()> {
     let security = &mut config.security;
     for name in ["listen-peer-urls", "initial-advertise-peer-urls", "initial-cluster"] {
         security.check_peers(&flags.source(name), flags.text(name))?;
@@ -83,31 +76,31 @@ pub(super) fn set_peers(flags: &mut FlagValues, config: &mut ServerConfig) -> Re
     let urls = flags.urls("listen-peer-urls")?;
     let plain = urls.iter().filter(|url| url.is_tls == Some(false)).count();
     if security.peer_tls.is_none() && checks_peers {
-        flags.ignored.push(IgnoredSetting::new(flags.source("peer-client-cert-auth"), "there is no --peer-cert-file"));
+        flags.ignore(flags.source("peer-client-cert-auth"), "there is no --peer-cert-file");
     }
     if security.peer_tls.is_some() && security.peer_mode.is_none() && plain > 0 {
         security.peer_mode = Some(if plain == urls.len() { PeerMode::Accept } else { PeerMode::Prefer });
         let why =
             "--listen-peer-urls has http://, so peers without TLS get in; write https://, or set --peer-tls require";
-        flags.ignored.push(IgnoredSetting::new("the check of peers' certificates", why));
+        flags.ignore("the check of peers' certificates", why);
     }
     Ok(())
 }
 
-fn tls_policy(flags: &FlagValues) -> Result<TlsPolicy, ConfigError> {
+fn tls_policy(flags: &FlagValues) -> ConfigResult<TlsPolicy> {
     let is_13 = |name, default| match flags.text(name) {
         "" => Ok(default),
         "TLS1.2" => Ok(false),
         "TLS1.3" => Ok(true),
         _ => Err(flags.invalid(name, "write TLS1.2 or TLS1.3")),
     };
-    let (without_12, without_13) = (is_13("tls-min-version", false)?, !is_13("tls-max-version", true)?);
-    if without_12 && without_13 {
+    let (disable_tls12, disable_tls13) = (is_13("tls-min-version", false)?, !is_13("tls-max-version", true)?);
+    if disable_tls12 && disable_tls13 {
         return Err(flags.invalid("tls-max-version", "this is below --tls-min-version; change one of them"));
     }
-    let suites_12: Vec<_> = flags.list("cipher-suites").map(str::to_owned).collect();
-    if suites_12.iter().any(|name| !name.starts_with("TLS_")) {
+    let tls12_suites: Vec<_> = flags.list("cipher-suites").map(str::to_owned).collect();
+    if tls12_suites.iter().any(|name| !name.starts_with("TLS_")) {
         return Err(flags.invalid("cipher-suites", "write names such as TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"));
     }
-    Ok(TlsPolicy { disable_tls12: without_12, disable_tls13: without_13, tls12_suites: suites_12 })
+    Ok(TlsPolicy { disable_tls12, disable_tls13, tls12_suites })
 }

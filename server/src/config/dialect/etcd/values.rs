@@ -6,7 +6,7 @@ use std::fmt::Display;
 use super::flags::{EtcdFlag, FlagSupport};
 use crate::config::flags::go;
 use crate::config::flags::node::invalid_flag;
-use crate::config::{ConfigError, IgnoredSetting};
+use crate::config::{ConfigError, ConfigResult, IgnoredSetting};
 use crate::util::address::{Address, AddressError};
 use crate::util::url::Url;
 
@@ -47,8 +47,13 @@ impl FlagValues {
         };
     }
 
+    /// Records that a setting has no effect.
+    pub(super) fn ignore(&mut self, setting: impl Into<String>, why: &str) {
+        self.ignored.push(IgnoredSetting::new(setting, why));
+    }
+
     /// Names all that is unknown or refused in one error. It has no values: some are secrets.
-    pub(super) fn check(&self) -> Result<(), ConfigError> {
+    pub(super) fn check(&self) -> ConfigResult<()> {
         let mut rejected = BTreeMap::<_, Vec<_>>::new();
         for value in self.values.values().filter(|value| !value.is_default()) {
             let FlagSupport::Rejected(why) = value.flag.support else { continue };
@@ -86,7 +91,7 @@ impl FlagValues {
         self.get(name).unwrap_or_else(|| EtcdFlag::named(name).expect("only flags of the table are read").default)
     }
 
-    pub(super) fn parsed<T, E: Display>(&self, name: &str, parse: fn(&str) -> Result<T, E>) -> Result<T, ConfigError> {
+    pub(super) fn parsed<T, E: Display>(&self, name: &str, parse: fn(&str) -> Result<T, E>) -> ConfigResult<T> {
         parse(self.text(name)).map_err(|why| self.invalid(name, &why.to_string()))
     }
 
@@ -95,7 +100,7 @@ impl FlagValues {
     }
 
     /// Sorted and each once, as etcd has them. Empty only if the default is.
-    pub(super) fn urls(&self, name: &str) -> Result<Vec<Url>, ConfigError> {
+    pub(super) fn urls(&self, name: &str) -> ConfigResult<Vec<Url>> {
         let urls: Result<Vec<Url>, AddressError> = self.list(name).map(str::parse).collect();
         let mut urls = urls.map_err(|error| self.invalid(name, &error.to_string()))?;
         if urls.is_empty() && self.get(name).is_some() {
@@ -107,7 +112,7 @@ impl FlagValues {
     }
 
     /// The same without their schemes.
-    pub(super) fn addresses(&self, name: &str) -> Result<Vec<Address>, ConfigError> {
+    pub(super) fn addresses(&self, name: &str) -> ConfigResult<Vec<Address>> {
         let mut addresses: Vec<_> = self.urls(name)?.into_iter().map(|url| url.address).collect();
         addresses.dedup();
         Ok(addresses)
