@@ -84,7 +84,7 @@ enum CliCommand {
   quorate lock --help")]
 struct Cli {
     #[command(subcommand)]
-    task: Option<CliCommand>,
+    subcommand: Option<CliCommand>,
 
     #[command(flatten)]
     node: NodeArgs,
@@ -143,9 +143,9 @@ impl Command {
     }
 
     fn parse_args(args: Vec<OsString>) -> Result<Self, ConfigError> {
-        let task = subcommand_of(&args);
+        let subcommand = subcommand_of(&args);
         if let Some(dialect) = dialect_of(&args) {
-            return match (task, args.get(2)) {
+            return match (subcommand, args.get(2)) {
                 (Some("restore"), Some(file)) if !file.as_encoded_bytes().starts_with(b"-") => {
                     let flags = [&args[..1], &args[3..]].concat();
                     Ok(Self::Restore { file: file.into(), config: Box::new(dialect::config(dialect, &flags)?) })
@@ -156,9 +156,9 @@ impl Command {
                 _ => Ok(Self::Serve(Box::new(dialect::config(dialect, &args)?))),
             };
         }
-        let cli: Cli = parse(Cli::command(), normalize_flags(&args), task)?;
+        let cli: Cli = parse(Cli::command(), normalize_flags(&args), subcommand)?;
         let admin = |operation| Self::Admin(Request { operation: Box::new(operation), cli: Cli::command });
-        Ok(match cli.task {
+        Ok(match cli.subcommand {
             Some(CliCommand::Inspect { dir, records }) => Self::Inspect { dir, records },
             Some(CliCommand::Operation(operation)) => admin(operation),
             Some(CliCommand::Backup { file: dir, stale, keep: Some(keep), api }) => {
@@ -217,8 +217,8 @@ mod tests {
         let Ok(Command::Restore { file, config }) = Command::parse(words.split(' ')) else { panic!("no restore") };
         assert_eq!(file, PathBuf::from("f"));
         assert!(matches!(&config.storage, quorate::Storage::Dir(dir) if dir.as_os_str() == "/d"));
-        let refused = Command::parse("quorate restore --dialect etcd f".split(' '));
-        assert!(matches!(refused, Err(ConfigError::Usage(line)) if line.contains("file first")));
+        let rejected = Command::parse("quorate restore --dialect etcd f".split(' '));
+        assert!(matches!(rejected, Err(ConfigError::Usage(line)) if line.contains("file first")));
     }
 
     #[test]

@@ -45,13 +45,13 @@ impl Secret {
     pub(crate) async fn prompt(prompt: &str) -> Result<Option<Self>, String> {
         let terminal = io::stderr().is_terminal().then(|| OpenOptions::new().read(true).write(true).open("/dev/tty"));
         let Some(Ok(terminal)) = terminal else { return Ok(None) };
-        let asked = async {
-            let mut quiet = EchoGuard::new(terminal)?;
-            write!(quiet.terminal, "{prompt}: ")?;
-            let terminal = quiet.terminal.try_clone()?;
+        let read = async {
+            let mut no_echo = EchoGuard::new(terminal)?;
+            write!(no_echo.terminal, "{prompt}: ")?;
+            let terminal = no_echo.terminal.try_clone()?;
             blocking(move || first_line(BufReader::new(terminal))).await
         };
-        asked.await.map(Some).map_err(|error| format!("cannot read the password: {error}"))
+        read.await.map(Some).map_err(|error| format!("cannot read the password: {error}"))
     }
 }
 
@@ -64,9 +64,9 @@ struct EchoGuard {
 impl EchoGuard {
     fn new(terminal: File) -> io::Result<Self> {
         let before = tcgetattr(&terminal)?;
-        let mut quiet = before.clone();
-        quiet.local_modes.remove(LocalModes::ECHO);
-        tcsetattr(&terminal, OptionalActions::Now, &quiet)?;
+        let mut no_echo = before.clone();
+        no_echo.local_modes.remove(LocalModes::ECHO);
+        tcsetattr(&terminal, OptionalActions::Now, &no_echo)?;
         Ok(Self { terminal, before })
     }
 }

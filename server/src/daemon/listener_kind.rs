@@ -29,9 +29,9 @@ impl ListenerKind {
     pub(super) fn all(config: &ServerConfig) -> Vec<(&Address, Self, bool)> {
         let api = config.api_listen().iter().map(|address| (address, Self::Api));
         let http = config.etcd.iter().flat_map(|etcd| &etcd.http_listen).map(|address| (address, Self::Http));
-        let front = config.dialect.iter().map(|front| (&front.listen, Self::Dialect(front.dialect)));
+        let dialect = config.dialect.iter().map(|it| (&it.listen, Self::Dialect(it.dialect)));
         let all =
-            api.chain(http).chain(front).map(|(address, kind)| (address, kind, config.security.has_tls_at(address)));
+            api.chain(http).chain(dialect).map(|(address, kind)| (address, kind, config.security.has_tls_at(address)));
         all.chain(config.metrics_listen.iter().map(|url| (&url.address, Self::Metrics, url.is_https()))).collect()
     }
 

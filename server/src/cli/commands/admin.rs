@@ -135,8 +135,8 @@ pub async fn ready(api: &Endpoints) -> Result<String, AdminError> {
 }
 
 /// A name as one segment of a path.
-pub(super) fn path_segment(who: &str) -> String {
-    percent::encode(who.as_bytes()).replace('/', "%2F")
+pub(super) fn path_segment(name: &str) -> String {
+    percent::encode(name.as_bytes()).replace('/', "%2F")
 }
 
 async fn list(api: &Endpoints, output: OutputFormat) -> CmdResult<String> {

@@ -33,18 +33,18 @@ pub(crate) struct ManPages {
 }
 
 impl Completions {
-    pub(super) fn run(self, mut program: Command, console: &mut Console) -> CmdResult {
+    pub(super) fn run(self, mut cli: Command, console: &mut Console) -> CmdResult {
         let mut script = Vec::new();
-        clap_complete::generate(self.shell, &mut program, "quorate", &mut script);
+        clap_complete::generate(self.shell, &mut cli, "quorate", &mut script);
         console.write(script)?;
         Ok(code::OK)
     }
 }
 
 impl ManPages {
-    pub(super) fn run(self, mut program: Command, console: &mut Console) -> CmdResult {
-        program.build();
-        let written = fs::create_dir_all(&self.dir).and_then(|()| self.write(&program));
+    pub(super) fn run(self, mut cli: Command, console: &mut Console) -> CmdResult {
+        cli.build();
+        let written = fs::create_dir_all(&self.dir).and_then(|()| self.write(&cli));
         let pages = written.map_err(|error| AdminError::new(format!("{}: {error}", self.dir.display())))?;
         console.line(format!("{}: {pages} pages", self.dir.display()))?;
         Ok(code::OK)
@@ -58,8 +58,8 @@ impl ManPages {
         man.render(&mut page)?;
         examples(command).to_writer(&mut page)?;
         fs::write(self.dir.join(man.get_filename()), page)?;
-        let below = command.get_subcommands().filter(|below| !below.is_hide_set());
-        Ok(1 + below.map(|below| self.write(below)).sum::<std::io::Result<usize>>()?)
+        let subcommand = command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set());
+        Ok(1 + subcommand.map(|subcommand| self.write(subcommand)).sum::<std::io::Result<usize>>()?)
     }
 }
 

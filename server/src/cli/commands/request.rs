@@ -82,8 +82,8 @@ impl Request {
 
     pub(crate) fn on_signal(&self) -> SignalPolicy {
         match &*self.operation {
-            AdminCmd::Kv(task) => task.on_signal(),
-            AdminCmd::Lock(task) => task.on_signal(),
+            AdminCmd::Kv(command) => command.on_signal(),
+            AdminCmd::Lock(command) => command.on_signal(),
             AdminCmd::LockGuard(_) => SignalPolicy::Handle,
             _ => SignalPolicy::Fail,
         }
@@ -91,20 +91,20 @@ impl Request {
 
     pub(crate) async fn run_on(self, console: &mut Console) -> CmdResult {
         let text = match *self.operation {
-            AdminCmd::Kv(task) => return task.run(console).await,
-            AdminCmd::Lock(task) => return task.run(console).await,
-            AdminCmd::LockGuard(task) => return task.run().await,
-            AdminCmd::Verify(task) => return task.run(console).await,
-            AdminCmd::Status(task) => return task.run(console).await,
-            AdminCmd::Member(task) => return task.run(console).await,
-            AdminCmd::Leader(task) => task.run().await?,
-            AdminCmd::Import(task) => task.run().await?,
-            AdminCmd::BackupRotation(task) => task.run().await?,
-            AdminCmd::Diagnostics(task) => return task.run(console).await,
-            AdminCmd::Tls(task) => return task.run(console),
-            AdminCmd::Rbac(task) => return task.run(console).await,
-            AdminCmd::Completions(task) => return task.run((self.cli)(), console),
-            AdminCmd::Man(task) => return task.run((self.cli)(), console),
+            AdminCmd::Kv(command) => return command.run(console).await,
+            AdminCmd::Lock(command) => return command.run(console).await,
+            AdminCmd::LockGuard(command) => return command.run().await,
+            AdminCmd::Verify(command) => return command.run(console).await,
+            AdminCmd::Status(command) => return command.run(console).await,
+            AdminCmd::Member(command) => return command.run(console).await,
+            AdminCmd::Leader(command) => command.run().await?,
+            AdminCmd::Import(command) => command.run().await?,
+            AdminCmd::BackupRotation(command) => command.run().await?,
+            AdminCmd::Diagnostics(command) => return command.run(console).await,
+            AdminCmd::Tls(command) => return command.run(console),
+            AdminCmd::Rbac(command) => return command.run(console).await,
+            AdminCmd::Completions(command) => return command.run((self.cli)(), console),
+            AdminCmd::Man(command) => return command.run((self.cli)(), console),
         };
         console.write(text)?;
         Ok(code::OK)

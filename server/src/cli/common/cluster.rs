@@ -36,7 +36,7 @@ struct FailedAttempts {
     is_running: bool,
     may_be_applied: bool,
     /// Whether some connection has ended without an answer, and whether some node has answered.
-    has_hung_up: bool,
+    has_disconnected: bool,
     has_responded: bool,
     /// Whether TLS has failed at some node, and whether some node has put off the login.
     has_tls_error: bool,
@@ -162,7 +162,7 @@ impl FailedAttempts {
             failed.as_ref().map_or(is_sent, |response| !response.is_not_applied() && !response.is_throttled());
         self.has_tls_error |= matches!(failed, Err(Tls(..)));
         self.is_throttled |= failed.as_ref().is_ok_and(RestResponse::is_throttled);
-        self.has_hung_up |= matches!(failed, Err(Disconnected(..)));
+        self.has_disconnected |= matches!(failed, Err(Disconnected(..)));
         self.has_responded |= failed.is_ok();
         match failed {
             Ok(response) => drop(self.lines.insert(at, format!("{node}: {}", response.detail()))),
@@ -186,7 +186,7 @@ impl FailedAttempts {
             (true, true) => (code::UNAVAILABLE, "nothing was changed; `quorate status` tells more"),
             (true, false) => (code::UNAVAILABLE, "`quorate status` tells more"),
         };
-        let hint = (self.has_hung_up && !self.has_responded).then(|| client::PEER_PORT_HINT.to_owned());
+        let hint = (self.has_disconnected && !self.has_responded).then(|| client::PEER_PORT_HINT.to_owned());
         let parts: Vec<_> = self.lines.into_values().chain(hint).chain([advice.to_owned()]).collect();
         AdminError::new(parts.join("; ")).with_code(code)
     }

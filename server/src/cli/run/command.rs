@@ -13,15 +13,15 @@ use crate::daemon::signals::{interrupted, interrupted_again};
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs a task that returns what to print.
-pub(super) fn run_and_print<E: Into<AdminError>>(task: impl Future<Output = Result<String, E>>) -> ExitCode {
+pub(super) fn run_and_print<E: Into<AdminError>>(command: impl Future<Output = Result<String, E>>) -> ExitCode {
     run(SignalPolicy::Fail, async {
-        Console::stdout().write(task.await.map_err(Into::<AdminError>::into)?)?;
+        Console::stdout().write(command.await.map_err(Into::<AdminError>::into)?)?;
         Ok(code::OK)
     })
 }
 
 /// Runs a task. A signal drops it, and it then removes its temporary files.
-pub(super) fn run(on_signal: SignalPolicy, task: impl Future<Output = CmdResult>) -> ExitCode {
+pub(super) fn run(on_signal: SignalPolicy, command: impl Future<Output = CmdResult>) -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return fail(&error, code::FAILED),
@@ -37,7 +37,7 @@ pub(super) fn run(on_signal: SignalPolicy, task: impl Future<Output = CmdResult>
                 SignalPolicy::Succeed => Ok(code::OK),
                 _ => Err(AdminError::new(format!("stopped by {signal}"))),
             },
-            ended = task => ended,
+            ended = command => ended,
         }
     });
     // A thread may still wait for the standard input.

@@ -41,14 +41,14 @@ fn raftstarter_takes_its_address_from_its_peers() {
 
 #[test]
 fn raftstarter_peers_override_advertise_flags() {
-    for (flags, unused) in [
+    for (flags, ignored) in [
         ("--raft-advertise-addr 10.0.0.1", &["RAFT_ADVERTISE_ADDR"][..]),
         ("--raft-advertise-port 2", &["RAFT_ADVERTISE_PORT"]),
         ("--raft-advertise-addr H --raft-advertise-port 1", &[]),
     ] {
         let config = parse(&format!("--dialect raftstarter --node-id a --peers a@h:1,b@g:1 {flags}")).expect(flags);
         assert_eq!(config.node_config(&[]).peer_addrs, ["h:1"]);
-        assert_eq!(config.ignored.iter().map(|unused| unused.setting.as_str()).collect::<Vec<_>>(), unused);
+        assert_eq!(config.ignored.iter().map(|ignored| ignored.setting.as_str()).collect::<Vec<_>>(), ignored);
     }
 }
 
@@ -103,7 +103,7 @@ fn hraftd_sends_join_request_to_join_address() {
     assert_eq!(config.initial_state, InitialState::New);
     let config =
         parse("--dialect hraftd -haddr localhost:11001 -raddr localhost:12001 -join :11000 -inmem d").expect("valid");
-    let (to, request) = config.dialect.as_ref().and_then(|front| front.join.clone()).expect("it joins");
+    let (to, request) = config.dialect.as_ref().and_then(|listener| listener.join.clone()).expect("it joins");
     assert_eq!(to.to_string(), "0.0.0.0:11000");
     assert_eq!(request, r#"{"addr":"localhost:12001","id":"localhost:12001"}"#);
     let config = config.node_config(&[]);

@@ -76,8 +76,8 @@ pub(crate) struct Login {
 impl AuthCmd {
     pub(super) async fn run(self, console: &mut Console) -> CmdResult<()> {
         match self {
-            Self::Enable(task) => task.run(console).await,
-            Self::Login(task) => task.run(console).await,
+            Self::Enable(command) => command.run(console).await,
+            Self::Login(command) => command.run(console).await,
             Self::Disable(args) => {
                 let mut client = AuthClient::new(&args, console);
                 if client.is_enabled().await? {

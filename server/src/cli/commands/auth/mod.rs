@@ -27,9 +27,9 @@ pub(crate) enum RbacCmd {
 impl RbacCmd {
     pub(super) async fn run(self, console: &mut Console) -> CmdResult {
         match self {
-            Self::Auth(task) => task.run(console).await,
-            Self::User(task) => task.run(console).await,
-            Self::Role(task) => task.run(console).await,
+            Self::Auth(command) => command.run(console).await,
+            Self::User(command) => command.run(console).await,
+            Self::Role(command) => command.run(console).await,
         }?;
         Ok(code::OK)
     }

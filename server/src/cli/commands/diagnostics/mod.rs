@@ -28,11 +28,11 @@ pub(crate) enum DiagnosticsCmd {
 impl DiagnosticsCmd {
     pub(crate) async fn run(self, console: &mut Console) -> CmdResult {
         match self {
-            Self::Slow(task) => task.run(console).await,
-            Self::Clients(task) => task.run(console).await,
-            Self::Usage(task) => task.run(console).await,
-            Self::Who(task) => task.run(console).await,
-            Self::LogLevel(task) => task.run(console).await,
+            Self::Slow(command) => command.run(console).await,
+            Self::Clients(command) => command.run(console).await,
+            Self::Usage(command) => command.run(console).await,
+            Self::Who(command) => command.run(console).await,
+            Self::LogLevel(command) => command.run(console).await,
         }?;
         Ok(code::OK)
     }

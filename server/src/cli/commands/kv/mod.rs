@@ -51,14 +51,14 @@ impl KvCmd {
 
     pub(super) async fn run(self, console: &mut Console) -> CmdResult {
         match self {
-            Self::Get(task) => task.run(console).await,
-            Self::Put(task) => task.run(console).await,
-            Self::Del(task) => task.run(console).await,
-            Self::List(task) => task.run(console).await,
-            Self::History(task) => task.run(console).await,
-            Self::Txn(task) => task.run(console).await,
-            Self::Watch(task) => task.run(console).await,
-            Self::Lease(task) => task.run(console).await,
+            Self::Get(command) => command.run(console).await,
+            Self::Put(command) => command.run(console).await,
+            Self::Del(command) => command.run(console).await,
+            Self::List(command) => command.run(console).await,
+            Self::History(command) => command.run(console).await,
+            Self::Txn(command) => command.run(console).await,
+            Self::Watch(command) => command.run(console).await,
+            Self::Lease(command) => command.run(console).await,
         }
     }
 }

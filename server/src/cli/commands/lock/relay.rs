@@ -23,9 +23,9 @@ impl SignalRelay {
 
     pub(super) async fn next(&mut self) -> Signal {
         poll_fn(|context| {
-            let has_come =
+            let is_pending =
                 |(signal, stream): &mut (Signal, unix::Signal)| stream.poll_recv(context).is_ready().then_some(*signal);
-            self.0.iter_mut().find_map(has_come).map_or(Poll::Pending, Poll::Ready)
+            self.0.iter_mut().find_map(is_pending).map_or(Poll::Pending, Poll::Ready)
         })
         .await
     }

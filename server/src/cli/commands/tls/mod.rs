@@ -37,9 +37,9 @@ pub(crate) enum TlsCmd {
 impl TlsCmd {
     pub(super) fn run(self, console: &mut Console) -> CmdResult {
         match self {
-            Self::Init(task) => task.run(console),
-            Self::Renew(task) => task.run(console),
-            Self::Show(task) => task.run(console),
+            Self::Init(command) => command.run(console),
+            Self::Renew(command) => command.run(console),
+            Self::Show(command) => command.run(console),
         }
     }
 }

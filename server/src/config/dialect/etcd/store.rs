@@ -20,7 +20,7 @@ pub(super) fn options(flags: &mut FlagValues) -> ConfigResult<StoreOptions> {
         "revision" => (0, flags.parsed("auto-compaction-retention", go::integer)?),
         _ => return Err(flags.invalid("auto-compaction-mode", "write periodic or revision")),
     };
-    let first = InitialSettings {
+    let initial = InitialSettings {
         retention: Retention { seconds, ..Retention::UNLIMITED },
         quota_bytes: match flags.parsed("quota-backend-bytes", go::integer::<i64>)? {
             0 => DEFAULT_QUOTA_BYTES,
@@ -42,7 +42,7 @@ pub(super) fn options(flags: &mut FlagValues) -> ConfigResult<StoreOptions> {
             0 => StoreOptions::default().token_ttl,
             seconds => Duration::from_secs(seconds.into()),
         },
-        initial: Some(first),
+        initial: Some(initial),
         ..StoreOptions::default()
     })
 }

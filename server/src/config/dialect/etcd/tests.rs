@@ -33,8 +33,8 @@ fn with_file(test: &str, text: &str, line: &str) -> Result<ServerConfig, ConfigE
     config
 }
 
-fn unused(config: &ServerConfig) -> Vec<&str> {
-    config.ignored.iter().map(|unused| unused.setting.as_str()).collect()
+fn ignored(config: &ServerConfig) -> Vec<&str> {
+    config.ignored.iter().map(|ignored| ignored.setting.as_str()).collect()
 }
 
 #[track_caller]
@@ -94,7 +94,7 @@ fn every_flag_is_classified_once_and_accepts_its_default() {
             let line = format!("{source}={value}");
             match support {
                 FlagSupport::Supported => {}
-                FlagSupport::Ignored(_) => assert_eq!(unused(&parse(&line).expect(name)), [&source]),
+                FlagSupport::Ignored(_) => assert_eq!(ignored(&parse(&line).expect(name)), [&source]),
                 FlagSupport::Rejected(why) => assert_rejected(parse(&line), &format!("refused: {source} ({why})")),
             }
         }
@@ -108,7 +108,7 @@ fn last_flag_overrides_earlier_flags_and_environment() {
     assert_eq!((config.name.as_str(), config.force_new_cluster, config.reserve_bytes), ("-c", true, 40 << 20));
     assert_eq!(Ok(config.timing), Timing::new(100, 512, 1024));
     let config = parse("ETCD_DATADIR=d ETCD_SERVICE_HOST=h ETCD_CERT_FILE= --auto-tls --auto-tls=F").expect("valid");
-    assert_eq!(unused(&config), ["ETCD_DATADIR"]);
+    assert_eq!(ignored(&config), ["ETCD_DATADIR"]);
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn store_flags_map_to_options() {
             txn_ops_max: 9,
         }),
     };
-    assert_eq!((config.options, unused(&config)), (expected, vec!["--max-request-bytes above 10485760"]));
+    assert_eq!((config.options, ignored(&config)), (expected, vec!["--max-request-bytes above 10485760"]));
     assert!(config.node_config(&[]).command_bytes_max > 10 << 20);
     for (retention, seconds, revisions) in
         [("5m", 300, None), ("1ms", 1, None), ("8 --auto-compaction-mode revision", 0, Some(8))]
@@ -167,7 +167,7 @@ fn kubeadm_flags_are_accepted() {
          --peer-trusted-ca-file=ca.crt --snapshot-count=10000 --trusted-ca-file=ca.crt --watch-progress-notify-interval=5s",
     );
     let config = config.expect("valid");
-    assert_eq!(unused(&config), ["--feature-gates", "--snapshot-count"]);
+    assert_eq!(ignored(&config), ["--feature-gates", "--snapshot-count"]);
     let node = config.node_config(config.api_listen());
     assert_eq!([node.api_addrs, node.peer_addrs], [["https://10.0.0.1:2379"], ["10.0.0.1:2380"]]);
     assert_eq!(
@@ -184,12 +184,12 @@ fn url_scheme_selects_tls_and_ca_file_requires_client_certs() {
                 client-transport-security: {cert-file: c, key-file: k, trusted-ca-file: a}\n\
                 peer-transport-security: {cert-file: c, key-file: k, trusted-ca-file: a, client-cert-auth: true}";
     let config = with_file("tls", text, "").expect("valid");
-    assert_eq!(unused(&config), ["the check of certificates at http://a:1", "the check of peers' certificates"]);
+    assert_eq!(ignored(&config), ["the check of certificates at http://a:1", "the check of peers' certificates"]);
     let node = config.node_config(config.api_listen());
     assert_eq!((node.api_addrs.join(" ").as_str(), node.peer_mode), ("a:1 https://a:2", PeerMode::Accept));
     let clients = config.security.clients.expect("it has TLS");
     assert_eq!((clients.certificates, clients.cn_is_user), (ClientCerts::Required, false));
-    assert_eq!(unused(&parse("--cert-file c --key-file k").expect("valid")), ["TLS for clients"]);
+    assert_eq!(ignored(&parse("--cert-file c --key-file k").expect("valid")), ["TLS for clients"]);
 }
 
 #[test]
@@ -238,7 +238,7 @@ fn config_file_overrides_all_flags() {
                 experimental-watch-progress-notify-interval: 5000000000\nmax-wals: 5\n\
                 peer-transport-security:\n  cert-file:\n  auto-tls: false\n";
     let config = with_file("alone", text, "--data-dir d ETCD_LOG_LEVEL=debug").expect("valid");
-    assert_eq!(unused(&config), ["max-wals in --config-file", "--data-dir", "ETCD_LOG_LEVEL"]);
+    assert_eq!(ignored(&config), ["max-wals in --config-file", "--data-dir", "ETCD_LOG_LEVEL"]);
     assert_eq!((config.storage, config.log_level), (Storage::Dir("a.etcd".into()), LogLevel::Info));
     assert_eq!((config.log_outputs.len(), config.options.strict_reconfig), (2, false));
     assert_eq!(config.options.progress_interval, Duration::from_secs(5));
