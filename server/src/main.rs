@@ -1,6 +1,6 @@
-//! The `quorate` server.
+//! The `quorate` binary.
 
-/// A request makes some dozens of short-lived allocations, which are often freed by another thread than made them.
+/// A request makes dozens of short-lived allocations, which another thread often frees.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

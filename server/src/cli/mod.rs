@@ -1,4 +1,4 @@
-//! Parses command lines. One starts a node, perhaps with a dialect, or runs a task such as `backup`.
+//! The command line (CLI) of the binary. It starts a node, perhaps in a dialect, or runs a subcommand such as `backup`.
 //!
 //! A long flag may be written with one dash, as Go programs do: `-name n1` is `--name n1`.
 
@@ -22,7 +22,7 @@ use crate::config::flags::node::{DialectName, NodeArgs};
 use crate::config::flags::parser::{normalize_flag, normalize_flags, parse};
 use crate::config::{ConfigError, ServerConfig, dialect};
 
-/// What the program can do besides running a node.
+/// The subcommands.
 #[derive(Debug, Subcommand)]
 enum CliCommand {
     #[command(flatten)]
@@ -30,37 +30,37 @@ enum CliCommand {
     /// Write a backup of a running cluster to a new file
     #[command(after_help = "Examples:\n  quorate backup monday.backup\n  quorate backup - | zstd > monday.backup.zst")]
     Backup {
-        /// The file to create; - is the standard output
+        /// The file to create; - is standard output
         file: PathBuf,
-        /// Back up what one node has, for a cluster that has lost its quorum; the newest writes may be missing
+        /// Back up one node's local state, for a cluster without a quorum; the newest writes may be missing
         #[arg(long)]
         stale: bool,
-        /// Take FILE as a directory: write a backup there that is named by the time, then remove all but the newest N
+        /// Treat FILE as a directory: write a timestamped backup there, then remove all but the newest N
         #[arg(long, value_name = "N")]
         keep: Option<NonZeroUsize>,
         #[command(flatten)]
         api: ApiFlag,
     },
-    /// Check whether a node is ready: prints one line, and exits with 0 if it is. For health checks in images without a shell
+    /// Check whether a node is ready: prints one line and exits with 0 if so. For health checks without a shell
     #[command(after_help = "Examples:\n  quorate ready --api localhost:8081")]
     Ready {
         #[command(flatten)]
         api: ApiFlag,
     },
-    /// Print what a data directory holds and whether it is intact, without changing anything
+    /// Print the contents and the integrity of a data directory, without changing it
     #[command(after_help = "Examples:\n  quorate inspect ./data")]
     Inspect {
         /// The data directory
         dir: PathBuf,
-        /// Also print every record of the log
+        /// Also print every log record
         #[arg(long)]
         records: bool,
     },
-    /// Put load on a running cluster, and print how fast it answers
+    /// Benchmark a running cluster
     #[command(after_help = "Examples:\n  quorate bench --clients 64 --reads 50")]
     Bench(Bench),
-    /// Create the data directory of a node from a backup; the node is then the only member of a new cluster, which others may
-    /// join. Takes the same flags and variables as the node
+    /// Create a node's data directory from a backup, as the only member of a new cluster that others may join. Takes
+    /// the same flags and variables as the node
     #[command(after_help = "Examples:\n  quorate restore monday.backup --name n1 --data-dir /var/lib/quorate")]
     Restore {
         /// A file that `quorate backup` or `quorate import` wrote
@@ -72,8 +72,8 @@ enum CliCommand {
 
 /// A durable, linearizable JSON key-value store over REST.
 ///
-/// Without any flag it starts a single node whose data is in ./data and whose API is at http://127.0.0.1:8080.
-/// An address is written http://host:port, host:port or :port (every interface). Long flags may be written with one dash.
+/// Without flags, it starts a single node with its data in ./data and its API at http://127.0.0.1:8080. An address is
+/// http://host:port, host:port or :port (every interface). Long flags may be written with one dash.
 #[derive(Debug, Parser)]
 #[command(name = "quorate", version, max_term_width = 120, allow_negative_numbers = true)]
 #[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
@@ -90,7 +90,7 @@ struct Cli {
     node: NodeArgs,
 }
 
-/// What the program is asked to do.
+/// A parsed command line.
 #[derive(Clone, Debug)]
 pub enum Command {
     /// Run a node.
@@ -106,31 +106,31 @@ pub enum Command {
     Admin(Request),
     /// `quorate backup`: get a backup from a running cluster.
     Backup {
-        /// The file to create, or `-` for the standard output.
+        /// The file to create, or `-` for standard output.
         file: PathBuf,
-        /// The APIs of some nodes. The first one that answers is used.
+        /// The API addresses. The first that responds is used.
         api: Endpoints,
-        /// Whether to back up what that node has, which needs no quorum.
+        /// Whether to back up that node's local state, which needs no quorum.
         stale: bool,
     },
     /// `quorate ready`: check whether a node is ready.
     Ready {
-        /// Its API.
+        /// The node's API address.
         api: Endpoints,
     },
-    /// `quorate bench`: put load on a running cluster.
+    /// `quorate bench`: benchmark a running cluster.
     Bench(Bench),
     /// `quorate restore`: create the data directory of a node from a backup.
     Restore {
         /// The backup.
         file: PathBuf,
-        /// The configuration of that node.
+        /// The configuration of the node.
         config: Box<ServerConfig>,
     },
 }
 
 impl Command {
-    /// Parses a command line, the program's name first. A flag that is missing is read from its environment variable.
+    /// Parses a command line, starting with the binary's name. A missing flag is read from its environment variable.
     ///
     /// # Errors
     /// See [`ConfigError`].
@@ -174,7 +174,7 @@ impl Command {
 }
 
 impl ServerConfig {
-    /// Parses the flags of a node, the program's name first. A flag that is missing is read from its environment variable.
+    /// Parses a node's flags, starting with the binary's name. A missing flag is read from its environment variable.
     ///
     /// # Errors
     /// See [`ConfigError`].
@@ -186,12 +186,12 @@ impl ServerConfig {
     }
 }
 
-/// The task that the command line asks for, if any. The variables of a node do not apply to a task.
+/// The subcommand, if any. A node's variables do not apply to a subcommand.
 fn subcommand_of(args: &[OsString]) -> Option<&str> {
     args.get(1).and_then(|word| word.to_str()).filter(|word| CliCommand::has_subcommand(word))
 }
 
-/// The words behind `--` belong to another program.
+/// Ignores the arguments after `--`, which belong to another program.
 fn dialect_of(args: &[OsString]) -> Option<DialectName> {
     let is_subcommand = subcommand_of(args).is_some();
     let own = args.iter().position(|word| is_subcommand && word == "--").map_or(args, |end| &args[..end]);
@@ -230,7 +230,7 @@ mod tests {
         }
     }
 
-    /// The words of an example up to the first one that a shell would take for itself.
+    /// The words of an example, up to the first shell operator.
     fn split_example(example: &str) -> Vec<String> {
         let (mut words, mut quote) = (vec![String::new()], None);
         for c in example.chars() {
@@ -265,7 +265,7 @@ mod tests {
         let parsed = Command::parse("quorate lock a -ojson -ttl 5 -- ls -la --dialect etcd".split(' '));
         let Ok(Command::Admin(request)) = parsed else { panic!("{parsed:?}") };
         assert!(format!("{request:?}").contains(r#"["ls", "-la", "--dialect", "etcd"]"#), "{request:?}");
-        // Programs spawn it.
+        // Library users spawn the future.
         let _: Box<dyn Send> = Box::new(request.run());
     }
 

@@ -1,4 +1,4 @@
-//! Whom a command trusts, and who it is.
+//! Client credentials: trusted CAs, the client certificate, and the password or token.
 
 use std::panic::RefUnwindSafe;
 use std::path::PathBuf;
@@ -14,19 +14,19 @@ use tokio::time::sleep;
 
 use super::secret::Secret;
 
-/// A key and its certificate are replaced one after the other. In between they do not match.
+/// A key and its certificate are replaced one after the other, and do not match in between.
 const RELOAD_RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// What the user has said. No file is read before a request needs it.
+/// The credentials as configured. No file is read until a request needs it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Credentials {
-    /// Without it, the CAs of the system: those in `SSL_CERT_FILE`, or at the usual places.
+    /// Defaults to the system's CAs: `SSL_CERT_FILE` or the standard locations.
     pub(crate) cacert: Option<PathBuf>,
     pub(crate) certificate: Option<CertFiles>,
     pub(crate) auth: Option<AuthMethod>,
 }
 
-/// The files of a certificate.
+/// A certificate file and its key file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CertFiles {
     pub(crate) cert: PathBuf,
@@ -35,9 +35,9 @@ pub(crate) struct CertFiles {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum AuthMethod {
-    /// It goes with every request, so nothing ends however long a command runs.
+    /// Sent with every request, so nothing expires however long a command runs.
     Password { user: String, password: PasswordSource },
-    /// The file is read for every request, so that another process can replace a token that has ended.
+    /// The file is read for every request, so that another process can replace an expired token.
     Token(PathBuf),
 }
 
@@ -60,7 +60,7 @@ impl PasswordSource {
     }
 }
 
-/// [`Credentials`], and what was read of them. All connections of a command share one, so that it asks for a password once.
+/// [`Credentials`] with their loaded contents. All connections of a command share one, so it prompts only once.
 #[derive(Debug, Default)]
 pub(crate) struct ClientAuth {
     pub(super) credentials: Credentials,
@@ -76,7 +76,7 @@ impl ClientAuth {
         Arc::new(Self { credentials, ..Self::default() })
     }
 
-    /// It follows the changes of its files, so a long command survives a renewal.
+    /// The TLS configuration. It reloads changed files, so a long-running command survives a renewal.
     pub(super) async fn tls(&self, protocol: &[u8]) -> Result<&ClientTls, String> {
         let Credentials { cacert, certificate, .. } = &self.credentials;
         let own = certificate.as_ref().map(|pair| (pair.cert.as_path(), pair.key.as_path()));
@@ -93,7 +93,7 @@ impl ClientAuth {
         self.tls.get_or_init(load).await.as_ref().map_err(String::clone)
     }
 
-    /// The header `Authorization`, if there is a login.
+    /// The `Authorization` header, if a password or token is configured.
     pub(super) async fn authorization(&self) -> Result<Option<HeaderValue>, String> {
         let Some(auth) = &self.credentials.auth else { return Ok(None) };
         match auth {

@@ -1,4 +1,4 @@
-//! One node as a command reaches it: its address, with or without TLS, and as whom.
+//! One node as a client sees it: its address, whether it uses TLS, and the credentials.
 
 use std::error::Error;
 use std::fmt;
@@ -21,7 +21,7 @@ pub(crate) trait ClientIo: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> ClientIo for S {}
 
-/// It is shown as its address.
+/// Displays as its address.
 #[derive(Clone, Debug)]
 pub(crate) struct Endpoint {
     address: Address,
@@ -30,7 +30,7 @@ pub(crate) struct Endpoint {
 }
 
 impl Endpoint {
-    /// An address without a scheme has TLS if there is a file for TLS.
+    /// An address without a scheme uses TLS if any TLS file is configured.
     pub(crate) fn new(url: Url, auth: Arc<ClientAuth>) -> Self {
         let has_files = auth.credentials.cacert.is_some() || auth.credentials.certificate.is_some();
         Self { address: url.address, is_tls: url.is_tls.unwrap_or(has_files), auth }
@@ -44,7 +44,7 @@ impl Endpoint {
         self.is_tls
     }
 
-    /// What means this node in `--api`, together with the same flags.
+    /// The `--api` value that selects this node, given the same other flags.
     pub(crate) fn to_flag_value(&self) -> String {
         let implied = Self::new(Url { address: self.address.clone(), is_tls: None }, self.auth.clone());
         match (self.is_tls, implied.is_tls) {
@@ -54,12 +54,12 @@ impl Endpoint {
         }
     }
 
-    /// The header `Authorization`, if there is a login. The first call may wait for somebody to type a password.
+    /// The `Authorization` header, if any. The first call may prompt for a password.
     pub(crate) async fn authorization(&self) -> Result<Option<HeaderValue>, ClientError> {
         self.auth.authorization().await.map_err(ClientError::Credentials)
     }
 
-    /// Connects. `protocol` is the name of the version of HTTP in ALPN.
+    /// Connects. `protocol` is the ALPN name of the HTTP version.
     pub(crate) async fn open(&self, protocol: &[u8]) -> Result<Box<dyn ClientIo>, ClientError> {
         let unconnected = |error| ClientError::Connect(self.address.clone(), error);
         let tls = match self.is_tls {
@@ -68,7 +68,7 @@ impl Endpoint {
         };
         let dialled = self.address.dialled().to_string();
         let stream = quorate::inside::tokio::connect(&dialled).await.map_err(unconnected)?;
-        // Requests are small, and there is only one at a time.
+        // Requests are small, and only one is in flight.
         stream.set_nodelay(true).map_err(unconnected)?;
         let Some(tls) = tls else { return Ok(Box::new(stream)) };
         let name = server_name(&dialled).map_err(|error| self.tls_error(error.to_string()))?;
@@ -76,7 +76,7 @@ impl Endpoint {
             Ok(stream) => Ok(Box::new(stream)),
             Err(error) => Err(match handshake::cause(&error) {
                 Some(cause) => self.tls_error(handshake::explain(cause, &self.auth.credentials)),
-                // A node that stops, or has too many connections, does this, too. So it is tried again.
+                // A node that is stopping or at its connection limit does the same, so this is retried.
                 None => unconnected(io::Error::new(
                     io::ErrorKind::ConnectionAborted,
                     format!("it has ended the handshake of TLS ({error}); is this a port for clients, with TLS?"),
@@ -85,7 +85,7 @@ impl Endpoint {
         }
     }
 
-    /// The refusal of TLS that this error of a connection stands for, if any. The node has then read no request.
+    /// The certificate rejection behind a connection error, if any. The node has then read no request.
     pub(crate) fn tls_rejection(&self, error: &(dyn Error + 'static)) -> Option<ClientError> {
         let cause = handshake::cause(error).filter(|cause| handshake::is_cert_rejected(cause))?;
         Some(self.tls_error(handshake::explain(cause, &self.auth.credentials)))

@@ -1,14 +1,14 @@
-//! Why a request has no answer.
+//! Why a request got no response.
 
 use std::io;
 use std::time::Duration;
 
 use crate::util::address::Address;
 
-/// Only after `Disconnected`, `Timeout` and `Sink` may the request have been carried out.
+/// The request may have been applied only after `Disconnected` or `Timeout`.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ClientError {
-    /// No other node would get it either.
+    /// The request is malformed, so trying another node is pointless.
     #[error("the request cannot be sent: {0}; a key can have {max} bytes at most", max = quorate_kv::KEY_BYTES_MAX)]
     InvalidRequest(axum::http::Error),
     /// A password or a token cannot be read.
@@ -16,7 +16,7 @@ pub(crate) enum ClientError {
     Credentials(String),
     #[error("cannot connect to {0}: {1}")]
     Connect(Address, io::Error),
-    /// One side does not accept the other, speaks no TLS, or has bad files for it. The text has the way out.
+    /// A certificate is rejected, the TLS settings mismatch, or the TLS files are invalid. The text names the remedy.
     #[error("{0}: {1}")]
     Tls(Address, String),
     #[error("no answer from {0}: {1}")]

@@ -1,4 +1,4 @@
-//! One HTTP/2 connection for calls of etcd's API.
+//! A gRPC client for etcd's API, used by `import` and `bench`.
 
 use std::io;
 use std::time::Duration;
@@ -30,12 +30,12 @@ pub(crate) trait Proto: Message + Default + Clone + 'static {}
 
 impl<M: Message + Default + Clone + 'static> Proto for M {}
 
-/// See the module. Clones share the connection.
+/// One HTTP/2 connection. Clones share it.
 #[derive(Clone)]
 pub(crate) struct GrpcChannel {
     origin: Uri,
     sender: SendRequest<Body>,
-    /// A longer message is refused before it is in memory.
+    /// A longer message is rejected before it is buffered.
     message_bytes_max: usize,
 }
 
@@ -46,7 +46,7 @@ impl GrpcChannel {
         let origin = origin.parse::<Uri>().map_err(io::Error::other).map_err(failed)?;
         let handshake = http2::handshake(TokioExecutor::new(), TokioIo::new(to.open(b"h2").await?)).await;
         let (sender, connection) = handshake.map_err(io::Error::other).map_err(failed)?;
-        // It ends when the sender is dropped. The requests get its errors.
+        // The task ends when the sender is dropped. Its errors reach the requests.
         tokio::spawn(connection);
         Ok(Self { origin, sender, message_bytes_max })
     }

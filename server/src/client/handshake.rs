@@ -1,4 +1,4 @@
-//! Failures of TLS, each with the flag or the command that mends it.
+//! Explains TLS handshake failures, each with the flag or command that fixes it.
 
 use std::error::Error;
 use std::io;
@@ -14,13 +14,13 @@ pub(super) const TLS_REQUIRED: &str =
 pub(super) const TLS_UNSUPPORTED: &str =
     "this port speaks no TLS; write http:// before the address, or give the node a certificate";
 
-/// The error of TLS that has caused this one, if any.
+/// The TLS error in the source chain of `error`, if any.
 pub(super) fn cause<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a Tls> {
     let mut causes = std::iter::successors(Some(error), |error: &&'a (dyn Error + 'static)| (*error).source());
     causes.find_map(|error| error.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref())
 }
 
-/// Whether the node refuses our certificate, or the lack of one. In TLS 1.3 a client learns this in place of the first answer.
+/// Whether the node rejects our certificate or requires one. In TLS 1.3 the alert replaces the first response.
 pub(super) fn is_cert_rejected(error: &Tls) -> bool {
     use Alert::*;
     let Tls::AlertReceived(alert) = error else { return false };
@@ -66,7 +66,7 @@ fn explain_server_cert(bad: &Bad, credentials: &Credentials) -> String {
             "its certificate is signed by a CA that this system does not know; add --cacert or --tls-dir".to_owned()
         }
         (Bad::NotValidForNameContext { expected, presented }, _) => {
-            // They come as `DnsName("n1")` and `IpAddress(::1)`, and from a stranger.
+            // The names are untrusted, and formatted as `DnsName("n1")` or `IpAddress(::1)`.
             let bare = |name: &String| {
                 let inner = name.split_once('(').map_or(name.as_str(), |(_, inner)| inner);
                 inner.trim_matches(['"', ')']).escape_debug().to_string()

@@ -1,4 +1,4 @@
-//! A client for the REST API of running nodes.
+//! The HTTP and gRPC client with which commands reach running nodes. Failover is in `cli::common`.
 
 mod auth;
 mod endpoint;
@@ -28,21 +28,21 @@ pub(crate) use self::secret::Secret;
 use crate::util::address::Address;
 use crate::util::url::Url;
 
-/// How long to wait for an answer: longer than a node takes for any request except a snapshot.
+/// How long to wait for a response: longer than a node takes for any request except a snapshot.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
-/// How long the task of a connection that has failed may take to end.
+/// How long to wait for the task of a failed connection to end.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
 const BODY_BYTES_MAX: usize = 64 << 20;
 
-/// How long a node has to answer before the next one is tried.
+/// How long a node has to respond to a probe before the next one is tried.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// For an address that takes connections, and ends them without an answer.
+/// The hint for an address that accepts connections and closes them without a response.
 pub(crate) const PEER_PORT_HINT: &str = "is this the peer port? --api needs the port of --api-addr";
 
 type ClientResult<T> = Result<T, ClientError>;
 
-/// The addresses of the REST API of some nodes of one cluster, at least one.
+/// The REST API addresses of one or more nodes of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoints(Vec<Endpoint>);
 
@@ -66,7 +66,7 @@ impl Endpoints {
         &self.0
     }
 
-    /// The first address that answers. If none does, the first of all: a request to it then returns the error.
+    /// The first address that responds, or else the first address: a request to it then returns the error.
     pub(crate) async fn first_reachable(&self) -> Endpoint {
         for address in self.0.iter().filter(|_| self.0.len() > 1) {
             if is_live(address).await {
@@ -76,7 +76,7 @@ impl Endpoints {
         self.0[0].clone()
     }
 
-    /// All addresses that answer. If none does, all addresses.
+    /// All addresses that respond, or else all addresses.
     pub(crate) async fn reachable(&self) -> Vec<Endpoint> {
         let mut reached = Vec::new();
         for address in self.0.iter().filter(|_| self.0.len() > 1) {
@@ -88,7 +88,7 @@ impl Endpoints {
     }
 }
 
-/// Whether a node answers. A connection is not enough: a node that hangs still accepts them.
+/// Whether a node responds. Connecting is not enough: a hung node still accepts connections.
 async fn is_live(address: &Endpoint) -> bool {
     send(address, &RestRequest::get("/livez").anonymous(), PROBE_TIMEOUT).await.is_ok()
 }
@@ -100,7 +100,7 @@ pub(crate) struct RestRequest {
     target: String,
     headers: Vec<(&'static str, String)>,
     body: Bytes,
-    /// Whether the body of a successful answer is read piece by piece.
+    /// Whether the body of a successful response is streamed.
     is_streamed: bool,
     is_anonymous: bool,
     is_write: bool,
@@ -116,7 +116,7 @@ impl RestRequest {
         Self::new(Method::GET, target)
     }
 
-    /// A write that is applied once, at however many nodes it arrives: it has an `Idempotency-Key`.
+    /// A write with an `Idempotency-Key`: it is applied once, however many nodes receive it.
     pub(crate) fn idempotent(method: Method, target: impl Into<String>) -> Self {
         Self::new(method, target).header("idempotency-key", format!("{:032x}", rand::random::<u128>()))
     }
@@ -138,17 +138,17 @@ impl RestRequest {
         Self { is_streamed: true, ..self }
     }
 
-    /// For a route that needs no login: no password is asked for, and none is sent.
+    /// For a route that needs no authentication: neither prompts for nor sends a password.
     pub(crate) fn anonymous(self) -> Self {
         Self { is_anonymous: true, ..self }
     }
 
-    /// For a POST after which nobody needs to know whether it has arrived.
+    /// Marks a POST whose unknown outcome does not matter.
     pub(crate) fn read_only(self) -> Self {
         Self { is_write: false, ..self }
     }
 
-    /// The header `Authorization`. Somebody may have to type a password first, so no time runs before this has returned once.
+    /// The `Authorization` header. The first call may prompt for a password, so make it before starting a timeout.
     pub(crate) async fn authorization(&self, to: &Endpoint) -> Result<Option<HeaderValue>, ClientError> {
         if self.is_anonymous { Ok(None) } else { to.authorization().await }
     }
@@ -158,11 +158,11 @@ impl RestRequest {
     }
 }
 
-/// The answer of a node.
+/// The response of a node.
 pub(crate) struct RestResponse {
     pub(crate) status: u16,
     pub(crate) headers: HeaderMap,
-    /// Empty if it is streamed.
+    /// Empty if the body is streamed.
     pub(crate) body: Bytes,
     stream: Option<(Address, Incoming)>,
 }
@@ -172,44 +172,44 @@ impl RestResponse {
         (200..300).contains(&self.status)
     }
 
-    /// Whether a write was applied, also if the response is an error because it is too large. Older nodes give that no `outcome`.
+    /// Whether a write was applied, even if its response was too large to cache. Older nodes then send no `outcome`.
     pub(crate) fn is_applied(&self) -> bool {
         self.is_success() || self.kind() == "answer-not-kept"
     }
 
-    /// Whether the change may have been made, although the answer is an error.
+    /// Whether the write may have been applied despite the error.
     pub(crate) fn is_outcome_unknown(&self) -> bool {
         self.problem()["outcome"] == "unknown"
     }
 
-    /// Whether the node promises that the change was not made. A proxy in front of it promises nothing.
+    /// Whether the node guarantees that the write was not applied. An error from a proxy guarantees nothing.
     pub(crate) fn is_not_applied(&self) -> bool {
         self.problem()["outcome"] == "not-applied"
     }
 
-    /// Whether the node has not looked at the request, because of failed logins. They may be those of others.
+    /// Whether the login rate limit rejected the request. The failed logins may be those of other clients.
     pub(crate) fn is_throttled(&self) -> bool {
         self.kind() == "too-many-logins"
     }
 
-    /// Whether the request failed as it does without a quorum.
+    /// Whether the error is typical of a lost quorum.
     pub(crate) fn lacks_quorum(&self) -> bool {
         ["no-leader", "timeout"].contains(&self.kind().as_str())
     }
 
-    /// The last part of the type of the problem, such as `no-leader`. Empty if the answer is no problem.
+    /// The last part of the problem type, such as `no-leader`. Empty if the response is not a problem.
     pub(crate) fn kind(&self) -> String {
         let problem = self.problem();
         problem["type"].as_str().and_then(|kind| kind.strip_prefix("urn:quorate:problem:")).unwrap_or("").to_owned()
     }
 
-    /// What went wrong, for people: the detail of a problem, or the whole body.
+    /// The error message: the problem's detail, or the whole body.
     pub(crate) fn detail(&self) -> String {
         let text = String::from_utf8_lossy(&self.body);
         self.problem()["detail"].as_str().unwrap_or_else(|| text.trim()).to_owned()
     }
 
-    /// The next piece of a body that is streamed, or `None` at its end.
+    /// The next chunk of a streamed body, or `None` at its end.
     pub(crate) async fn next_chunk(&mut self, limit: Duration) -> Result<Option<Bytes>, ClientError> {
         let Some((from, stream)) = &mut self.stream else { return Ok(None) };
         let frame = timeout(limit, stream.frame()).await.map_err(|_| ClientError::Timeout(from.clone(), limit))?;
@@ -217,13 +217,13 @@ impl RestResponse {
         Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
     }
 
-    /// A value that is stored may look like a problem, too.
+    /// Ignores successful responses, because a stored value may look like a problem.
     fn problem(&self) -> serde_json::Value {
         if self.is_success() { serde_json::Value::Null } else { serde_json::from_slice(&self.body).unwrap_or_default() }
     }
 }
 
-/// Sends one request with a JSON body, or with none, on a connection of its own.
+/// Sends one request with an optional JSON body on a new connection.
 pub(crate) async fn send_json(
     to: &Endpoint,
     method: Method,
@@ -233,7 +233,7 @@ pub(crate) async fn send_json(
     send(to, &RestRequest::new(method, target).json(body.unwrap_or_default()), TIMEOUT).await
 }
 
-/// Sends one request on a connection of its own. The time is for all of the answer that is not streamed.
+/// Sends one request on a new connection. `limit` covers the whole response, except for a streamed body.
 pub(crate) async fn send(to: &Endpoint, spec: &RestRequest, limit: Duration) -> Result<RestResponse, ClientError> {
     let head = Request::builder().method(&spec.method).uri(&spec.target).header(header::HOST, to.to_string());
     let head = head.header(header::USER_AGENT, concat!("quorate/", env!("CARGO_PKG_VERSION")));
@@ -264,11 +264,11 @@ async fn read_response(from: &Address, response: Response<Incoming>, is_streamed
     Ok(RestResponse { status: head.status.as_u16(), headers: head.headers, body, stream })
 }
 
-/// A connection for one request after another. It ends when this is dropped, and the last answer is read or dropped.
+/// An HTTP/1.1 connection for sequential requests. It closes once it is dropped and the last response is consumed.
 pub(crate) struct Connection {
     to: Endpoint,
     sender: SendRequest<Body>,
-    /// What sends and receives. `None` when its end has been seen.
+    /// The I/O task. `None` after it has been joined.
     task: Option<JoinHandle<hyper::Result<()>>>,
 }
 
@@ -290,7 +290,7 @@ impl Connection {
             Ok(response) => read_response(self.to.address(), response, is_streamed).await?,
             Err(error) => return Err(self.explain(&error).await),
         };
-        // So a node answers a request without TLS, and so do Go's server and nginx.
+        // This is how a node, Go's server and nginx respond to plaintext on a TLS port.
         let asks_for_tls = || response.status == 400 && response.detail().to_ascii_lowercase().contains("https");
         match !self.to.is_tls() && response.kind().is_empty() && asks_for_tls() {
             true => Err(self.to.tls_error(handshake::TLS_REQUIRED)),
@@ -298,7 +298,7 @@ impl Connection {
         }
     }
 
-    /// What has ended the connection before the request was written is an error of the task, and not of the request.
+    /// If the connection failed before the request was written, the cause is in the task's error, not the request's.
     async fn explain(&mut self, error: &hyper::Error) -> ClientError {
         let ended = match self.task.take() {
             Some(task) => timeout(CLOSE_TIMEOUT, task).await.ok().and_then(|ended| ended.ok()?.err()),

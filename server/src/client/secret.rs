@@ -1,4 +1,4 @@
-//! Passwords and tokens, from where people keep them: a file, a variable, or their head. Never from a command line, which others can read.
+//! Reads passwords and tokens from a file, a variable or a prompt. Never from arguments, which others can read.
 
 use std::fmt;
 use std::fs::{File, OpenOptions};
@@ -7,10 +7,10 @@ use std::path::Path;
 
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 
-/// More than any password or token has. It keeps a wrong file out of memory.
+/// Longer than any password or token. Keeps a wrong file out of memory.
 const BYTES_MAX: u64 = 16 << 10;
 
-/// Text that `Debug` does not show.
+/// Text that `Debug` redacts.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Secret(String);
 
@@ -25,12 +25,12 @@ impl Secret {
         &self.0
     }
 
-    /// A variable that is empty counts as not set.
+    /// An empty variable counts as unset.
     pub(crate) fn from_env(name: &str) -> Option<Self> {
         std::env::var(name).ok().filter(|text| !text.is_empty()).map(Self)
     }
 
-    /// The first line of a file; `-` is the standard input. `what` it is goes into the error.
+    /// Reads the first line of a file; `-` is standard input. `what` names the secret in the error.
     pub(crate) async fn read(what: &str, path: &Path) -> Result<Self, String> {
         let (is_input, file) = (path == Path::new("-"), path.to_owned());
         let first = move || {
@@ -41,7 +41,7 @@ impl Secret {
         read.map_err(|error| format!("cannot read the {what} from {name}: {error}"))
     }
 
-    /// Asks at the terminal, which does not show what is typed. `None` if nobody is there to ask.
+    /// Prompts on the terminal without echo. `None` if there is no terminal.
     pub(crate) async fn prompt(prompt: &str) -> Result<Option<Self>, String> {
         let terminal = io::stderr().is_terminal().then(|| OpenOptions::new().read(true).write(true).open("/dev/tty"));
         let Some(Ok(terminal)) = terminal else { return Ok(None) };
@@ -55,7 +55,7 @@ impl Secret {
     }
 }
 
-/// A terminal without its echo. Dropping this gives it back, also when a signal ends the command.
+/// Disables the terminal's echo until it is dropped, which also happens when a signal ends the command.
 struct EchoGuard {
     terminal: File,
     before: Termios,
@@ -78,12 +78,12 @@ impl Drop for EchoGuard {
     }
 }
 
-/// On a thread of its own, so that a signal ends the wait.
+/// Reads on a blocking thread, so that a signal can end the wait.
 async fn blocking(read: impl FnOnce() -> io::Result<Secret> + Send + 'static) -> io::Result<Secret> {
     tokio::task::spawn_blocking(read).await?
 }
 
-/// Blanks are part of a password. The end of the line is not.
+/// Spaces are part of a password. The line ending is not.
 fn first_line(from: impl BufRead) -> io::Result<Secret> {
     let mut line = String::new();
     if from.take(BYTES_MAX).read_line(&mut line)? as u64 == BYTES_MAX {

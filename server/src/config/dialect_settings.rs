@@ -1,10 +1,10 @@
-//! The dialects, and what the rest of the server has to know about the dialect of a node.
+//! The dialect of a node, and the names of its flags for use in messages.
 
 use clap::ValueEnum;
 
 use crate::util::address::Address;
 
-/// Another system whose flags and REST API a node can have.
+/// Another system whose flags and REST API a node can emulate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Dialect {
     /// raft-starter: settings as variables, `/key` with any JSON
@@ -16,7 +16,7 @@ pub enum Dialect {
 }
 
 impl Dialect {
-    /// Its name, as `--dialect` takes it.
+    /// The value of `--dialect`.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Raftstarter => "raftstarter",
@@ -26,7 +26,7 @@ impl Dialect {
     }
 }
 
-/// The flags or variables that set where a node listens and where its data is, as they are named in messages.
+/// The names that messages use for the flags or variables of a node's addresses, name and data directory.
 #[derive(Clone, Copy, Debug)]
 pub struct FlagNames {
     /// Sets where the node listens for clients.
@@ -42,7 +42,7 @@ pub struct FlagNames {
 }
 
 impl FlagNames {
-    /// The settings of a node with etcd's flags.
+    /// The names in the etcd dialect.
     pub(crate) const ETCD: Self = Self {
         clients: "--listen-client-urls",
         peers: "--listen-peer-urls",
@@ -51,7 +51,7 @@ impl FlagNames {
         name: "--name",
     };
 
-    /// The settings of a dialect, or of a node without one.
+    /// The names in another dialect, or without a dialect.
     pub(crate) const fn of(dialect: Option<Dialect>) -> Self {
         let (clients, peers, data) = match dialect {
             None => ("--api-addr and --client-url", "--peer-url", "--data-dir"),
@@ -68,11 +68,11 @@ impl FlagNames {
     }
 }
 
-/// The dialect of a node, and its address.
+/// The dialect of a node, and the address that serves its routes.
 #[derive(Clone, Debug)]
 pub(crate) struct DialectListener {
     pub(crate) dialect: Dialect,
     pub(crate) listen: Address,
-    /// The node that is asked to add this one to its cluster, once this one runs: its address, and the body of the request.
+    /// The address and the body of the join request that the node sends once it runs.
     pub(crate) join: Option<(Address, String)>,
 }

@@ -1,4 +1,4 @@
-//! The configuration of the server.
+//! The validated configuration of a node, built from its native `flags` or from those of a `dialect`.
 
 pub(crate) mod dialect;
 mod dialect_settings;
@@ -23,17 +23,17 @@ use crate::service::{RootPassword, StoreOptions, memory};
 use crate::util::address::Address;
 use crate::util::url::Url;
 
-/// A command is not this much longer than the request that it is made of.
+/// An upper bound on how much longer a command is than its request.
 const COMMAND_OVERHEAD_BYTES: usize = 64 << 10;
 
 /// The least severe level that is logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum LogLevel {
-    /// Failures that need a person.
+    /// Failures that need an operator.
     Error,
-    /// Events that may need a person.
+    /// Events that may need an operator.
     Warn,
-    /// Events in the life of the node, such as its start and a new leader.
+    /// Lifecycle events, such as startup and a leader change.
     Info,
     /// The decisions of the node, and the events of openraft.
     Debug,
@@ -46,7 +46,7 @@ pub enum LogLevel {
 pub enum LogFormat {
     /// One JSON object on each line.
     Json,
-    /// Text for people.
+    /// Human-readable text.
     Text,
 }
 
@@ -58,7 +58,7 @@ pub(crate) enum LogOutput {
     File(PathBuf),
 }
 
-/// A setting that was given and has no effect. The log says so.
+/// A setting that has no effect, which is logged at startup.
 #[derive(Clone, Debug)]
 pub(crate) struct IgnoredSetting {
     /// As the user wrote it.
@@ -72,18 +72,18 @@ impl IgnoredSetting {
     }
 }
 
-/// The configuration of the server. Only [`ServerConfig::parse`] creates it, and makes sure that
+/// The configuration of the server. Only [`ServerConfig::parse`] creates it, and guarantees that
 /// 1. the name is not empty and has no `=`, `,` or control character;
-/// 2. every address that others dial has a port and does not mean every interface;
-/// 3. in a new cluster the initial members include this node, with the address it advertises, and no address is repeated;
-/// 4. the timing is one that works ([`Timing`]).
+/// 2. every address that others dial has a port and is not a wildcard;
+/// 3. a new cluster's initial members include this node with its advertised address, and no address occurs twice;
+/// 4. the timing is valid ([`Timing`]).
 #[derive(Clone, Debug)]
 pub struct ServerConfig {
     pub(crate) name: String,
     pub(crate) storage: Storage,
     pub(crate) api_listen: Vec<Address>,
     pub(crate) api_advertise: Vec<Url>,
-    /// Where only `/metrics` and the probes are served; with TLS only if the URL says so.
+    /// The addresses that serve only `/metrics` and the probes; with TLS only for `https://`.
     pub(crate) metrics_listen: Vec<Url>,
     pub(crate) security: Security,
     pub(crate) root_password: Option<RootPassword>,
@@ -91,24 +91,24 @@ pub struct ServerConfig {
     pub(crate) allowed_hosts: Vec<String>,
     pub(crate) peer_listen: Vec<Address>,
     pub(crate) peer_advertise: Vec<Address>,
-    /// A member is in it once for each of its addresses.
+    /// One entry per address of each member.
     pub(crate) initial_cluster: Vec<(String, Address)>,
-    /// Whether that list was not given: it names this node alone.
+    /// Whether that list was defaulted to this node alone.
     pub(crate) is_single_node: bool,
     pub(crate) initial_cluster_state: InitialState,
     pub(crate) initial_cluster_token: String,
     pub(crate) join: Vec<Address>,
     pub(crate) force_new_cluster: bool,
-    /// The data directory that a node in memory does not use.
+    /// The data directory that an in-memory node does not use.
     pub(crate) unused_dir: Option<PathBuf>,
     pub(crate) reserve_bytes: u64,
-    /// `None`: what the host gives.
+    /// `None` derives the limit from the cgroup or the host.
     pub(crate) memory_limit_bytes: Option<u64>,
     pub(crate) timing: Timing,
     pub(crate) log_level: LogLevel,
     pub(crate) log_format: LogFormat,
     pub(crate) log_outputs: BTreeSet<LogOutput>,
-    /// From this time on a request is slow; zero if none is.
+    /// The threshold of the slow request log; zero disables it.
     pub(crate) slow_threshold: Duration,
     pub(crate) dialect: Option<DialectListener>,
     pub(crate) etcd: Option<EtcdConfig>,
@@ -122,18 +122,18 @@ impl ServerConfig {
         &self.api_listen
     }
 
-    /// The address that this node reports to its peers, if other hosts cannot dial it although the node listens for them.
+    /// The advertised peer address, if it is loopback although the node listens on every interface.
     pub(crate) fn advertised_loopback(&self) -> Option<&Address> {
         let is_hidden = self.peer_advertise.iter().all(Address::is_loopback);
         self.peer_advertise.first().filter(|_| is_hidden && self.peer_listen.iter().any(Address::is_wildcard))
     }
 
-    /// The memory that this node may use.
+    /// The memory limit in bytes.
     pub(crate) fn memory_limit(&self) -> u64 {
         self.memory_limit_bytes.unwrap_or_else(memory::default_limit)
     }
 
-    /// What messages call the settings of this node.
+    /// The names that messages use for this node's settings.
     pub(crate) fn flag_names(&self) -> FlagNames {
         match self.etcd {
             Some(_) => FlagNames::ETCD,
@@ -162,16 +162,16 @@ impl ServerConfig {
         self.log_format
     }
 
-    /// The configuration of the node itself. `api_bound` are the addresses that the API is bound to. The node reports them to
-    /// others, unless `--advertise-client-url` is set; an address that means every interface gets the host that peers dial.
-    /// One with TLS is reported with `https://`.
+    /// The configuration of the Raft node. `api_bound` are the API's bound addresses, which the node advertises unless
+    /// `--advertise-client-url` is set. A wildcard address gets the host that peers dial, and an address with TLS is
+    /// advertised with `https://`.
     pub fn node_config(&self, api_bound: &[Address]) -> NodeConfig {
         let advertised = |url: Url| match self.peer_advertise.first() {
             Some(peer) if url.address.is_wildcard() => Url { address: url.address.at_host_of(peer), ..url }.to_string(),
             _ => url.to_string(),
         };
         let texts = |addresses: &[Address]| addresses.iter().map(Address::to_string).collect::<Vec<_>>();
-        // Port 0 has become another one, so the place in the list tells which address it is.
+        // Port 0 has been replaced by the assigned port, so addresses are matched by index.
         let has_tls = |index: usize| self.api_listen.get(index).map(|listen| self.security.has_tls_at(listen));
         let bound = |(index, address): (usize, &Address)| Url { address: address.clone(), is_tls: has_tls(index) };
         let explicit = |url: &Url| Url { address: url.address.clone(), is_tls: url.is_tls.or(has_tls(0)) };
@@ -204,13 +204,13 @@ impl ServerConfig {
     }
 }
 
-/// Why there is no configuration.
+/// Why parsing produced no configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
-    /// The user asked for this text (`--help`, `--version`): print it to stdout and exit with 0.
+    /// The output of `--help` or `--version`: print it to stdout and exit with 0.
     #[error("{0}")]
     Information(String),
-    /// A flag or a variable is wrong: one line that names it, the reason, and what to do. Exit with 2.
+    /// A flag or variable is invalid: one line with its name, the reason and the remedy. Exit with 2.
     #[error("{0}")]
     Usage(String),
 }

@@ -1,4 +1,4 @@
-//! How a node keeps strangers from its ports.
+//! The TLS and peer authentication settings of a node.
 
 use std::collections::BTreeSet;
 
@@ -7,34 +7,33 @@ use quorate::{PeerMode, PeerToken, TlsFiles};
 
 use crate::util::address::Address;
 
-/// See the [module](self).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Security {
     pub(crate) clients: Option<ListenerTls>,
-    /// The addresses for clients that stay without TLS all the same.
+    /// The client addresses that are explicitly without TLS.
     pub(crate) plain: BTreeSet<Address>,
     pub(crate) peer_tls: Option<TlsFiles>,
     pub(crate) peer_token: Option<PeerToken>,
-    /// `None` if it was not given.
+    /// `None` if `--peer-tls` is not set.
     pub(crate) peer_mode: Option<PeerMode>,
 }
 
-/// The TLS of the addresses for clients.
+/// The TLS settings of the client listeners.
 #[derive(Clone, Debug)]
 pub(crate) struct ListenerTls {
     pub(crate) files: TlsFiles,
-    /// Whether the node makes the files itself if they are missing.
+    /// Whether the node generates the files if they are missing.
     pub(crate) is_self_signed: bool,
     pub(crate) certificates: ClientCerts,
-    /// Whether the common name of a client's certificate is its user.
+    /// Whether the common name of a client certificate is the user.
     pub(crate) cn_is_user: bool,
-    /// If there are any, a client's certificate must be valid for one of them.
+    /// If not empty, a client certificate must be valid for one of these hosts.
     pub(crate) allowed_hosts: Vec<String>,
     pub(crate) policy: TlsPolicy,
 }
 
 impl Security {
-    /// Whether this address for clients has TLS.
+    /// Whether this client address uses TLS.
     pub(crate) fn has_tls_at(&self, address: &Address) -> bool {
         self.clients.is_some() && !self.plain.contains(address)
     }

@@ -1,4 +1,4 @@
-//! Tells in the log how far a node that joins has got. The transfer of a snapshot has lines of its own.
+//! Logs the catch-up progress of a joining node. Snapshot transfers log their own progress.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use quorate::Node;
 
 const LOG_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Ends when the node votes, or serves as a learner. One that gets there quickly logs nothing.
+/// Ends when the node is a voter or a caught-up learner. Logs nothing if that happens quickly.
 pub(super) async fn log_progress(node: Node) {
     let mut logged = None;
     loop {

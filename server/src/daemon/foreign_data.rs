@@ -1,4 +1,4 @@
-//! Recognises the data directories of other systems. An empty store beside their files would look as if all data were lost.
+//! Detects the data directories of other systems. An empty store next to their files would look like total data loss.
 
 use std::fs;
 use std::path::Path;
@@ -11,7 +11,7 @@ const IMPORT_ADVICE: &str = "start etcd on it again, copy its keys with `quorate
 const REWRITE_ADVICE: &str =
     "start with an empty directory, and write the keys again through the API (`quorate import` reads only etcd's data)";
 
-/// Refuses a directory with the data of another system, unless it has that of a node, too. The start reports one that cannot be read.
+/// Rejects a directory that holds only another system's data. An unreadable directory is reported later, at startup.
 pub(super) fn check(storage: &Storage) -> Result<(), StartError> {
     let Storage::Dir(dir) = storage else { return Ok(()) };
     if has_data(dir).unwrap_or(true) {

@@ -1,4 +1,4 @@
-//! The clock, the disk and the certificates of this machine.
+//! Host information for the health report: the clock, disk space and certificates.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -12,12 +12,12 @@ use crate::config::{Security, ServerConfig};
 use crate::http::AcceptorTls;
 use crate::service::{CertValidity, HostInfo, VolumeSpace};
 
-/// The unit of a file's blocks, whatever the file system has.
+/// The unit of `st_blocks`, whatever the file system's block size.
 const BLOCK_BYTES: u64 = 512;
-/// The log and the store have a folder each. What is deeper is not the node's.
+/// The log and the store have one directory each. Deeper files are not the node's.
 const DEPTH_MAX: u32 = 2;
 
-/// The machine of a node that keeps its data there.
+/// The host that this node runs on.
 pub(super) struct LocalHost {
     storage: Storage,
     security: Security,
@@ -37,7 +37,7 @@ impl HostInfo for LocalHost {
 
     fn disk_space(&self) -> Option<VolumeSpace> {
         let Storage::Dir(dir) = &self.storage else { return None };
-        // Some network file systems say that they have no blocks.
+        // Some network file systems report zero blocks.
         let system = rustix::fs::statvfs(dir).ok().filter(|system| system.f_blocks > 0)?;
         Some(VolumeSpace {
             free_bytes: system.f_bavail.saturating_mul(system.f_frsize),
@@ -63,7 +63,7 @@ impl HostInfo for LocalHost {
     }
 }
 
-/// Of the own certificate, and of one CA: that which has signed it, else that which lasts longest.
+/// The validity of the node's certificate and of one CA: its issuer, or else the CA that expires last.
 fn validities(kind: &str, status: TlsStatus) -> impl Iterator<Item = CertValidity> + use<> {
     let TlsStatus { certificate, trusted, problem } = status;
     let issuer = certificate.as_ref().map(|own| &own.issuer);
@@ -79,7 +79,7 @@ fn validities(kind: &str, status: TlsStatus) -> impl Iterator<Item = CertValidit
     own.into_iter().chain(ca.map(|ca| validity(format!("{kind}-ca"), ca, None)))
 }
 
-/// Files come and go meanwhile: one that cannot be read counts as nothing.
+/// Files may disappear during the scan, so an unreadable one counts as empty.
 fn disk_usage(dir: &Path, depth: u32) -> u64 {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let bytes = entries.map(|entry| match entry.metadata() {

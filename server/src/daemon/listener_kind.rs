@@ -1,4 +1,4 @@
-//! What is served at an address.
+//! The kinds of client listener, and the routes that each serves.
 
 use axum::Router;
 use axum::extract::Request;
@@ -12,20 +12,19 @@ use crate::config::{Dialect, FlagNames, ServerConfig};
 use crate::service::origin::MetricsListener;
 use crate::util::address::Address;
 
-/// See the [module](self).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ListenerKind {
     /// The REST API and etcd's.
     Api,
     /// The same without gRPC.
     Http,
-    /// `/metrics` and the probes. Such an address is often open to more hosts than the API.
+    /// `/metrics` and the probes. This address is often reachable from more hosts than the API.
     Metrics,
     Dialect(Dialect),
 }
 
 impl ListenerKind {
-    /// Every address for clients, those of the API first, and whether it has TLS.
+    /// Every client address, those of the API first, with its kind and whether it uses TLS.
     pub(super) fn all(config: &ServerConfig) -> Vec<(&Address, Self, bool)> {
         let api = config.api_listen().iter().map(|address| (address, Self::Api));
         let http = config.etcd.iter().flat_map(|etcd| &etcd.http_listen).map(|address| (address, Self::Http));
@@ -35,7 +34,7 @@ impl ListenerKind {
         all.chain(config.metrics_listen.iter().map(|url| (&url.address, Self::Metrics, url.is_https()))).collect()
     }
 
-    /// For the log.
+    /// The name in log lines.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Api => "quorate",
@@ -56,7 +55,7 @@ impl ListenerKind {
         }
     }
 
-    /// That part of `api` which is served here.
+    /// Restricts `api` to the routes that this listener serves.
     pub(super) fn restrict(self, api: Router, config: &ServerConfig) -> Router {
         let has_gateway = config.etcd.as_ref().is_none_or(|etcd| etcd.has_gateway);
         if self == Self::Api && has_gateway {

@@ -1,4 +1,4 @@
-//! The process of a node: listeners, the node, and an orderly stop.
+//! The server process: binds the listeners, starts the node, reports readiness, and shuts down gracefully on a signal.
 
 mod catch_up;
 mod foreign_data;
@@ -40,37 +40,37 @@ use crate::service::Store;
 use crate::service::memory::MemoryShares;
 use crate::util::address::Address;
 
-/// Longest time of an orderly stop. A supervisor may kill the process after half a minute.
+/// The limit of a graceful shutdown. A supervisor may kill the process after 30 seconds.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(19);
 
-/// Why the server ended without being asked to, or not in an orderly way. Each error is one line.
+/// Why the server stopped unexpectedly or failed to shut down gracefully. Each error is one line.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    /// An address of the API is in use, or does not belong to this host.
+    /// An API address is in use, or does not belong to this host.
     #[error("cannot listen at {address}: {error}; {}", listen_advice(error, setting))]
     Bind {
         /// The address.
         address: Address,
-        /// What the operating system says.
+        /// The operating system's error.
         error: io::Error,
         /// The flag or variable that sets the address.
         setting: &'static str,
     },
-    /// The operating system does not let the process handle signals.
+    /// The signal handlers cannot be installed.
     #[error("cannot handle signals: {0}")]
     Signals(io::Error),
-    /// A second signal came while the server was stopping.
+    /// A second signal arrived during the shutdown.
     #[error("stopped at once by a second {0}: requests under way were aborted; all acknowledged writes are durable")]
     Hurried(&'static str),
     /// The node did not start.
     #[error("cannot start: {error}{}", advice(error, settings))]
     Start {
-        /// Why.
+        /// The cause.
         error: StartError,
         /// The flags or variables that set its addresses and its directory.
         settings: FlagNames,
     },
-    /// The node stopped itself, or could not stop in an orderly way.
+    /// The node stopped itself, or could not shut down cleanly.
     #[error("the node failed: {0}")]
     Node(StopError),
 }
@@ -88,18 +88,18 @@ impl ServeError {
 
 /// Serves until SIGINT or SIGTERM, or until the node stops by itself (it failed, or was removed from the cluster).
 ///
-/// Sockets are bound before the node starts, so that a port in use is reported before anything is changed. The start takes long
-/// if the node has to get its state from others; probes then find it live and not ready. On a signal the server accepts no more
-/// connections, transfers the leadership, answers the clients that are connected (for ten seconds at most), and stops the node,
-/// which flushes its log. All this takes 19 seconds at most. A second signal stops the process at once.
+/// Sockets are bound before the node starts, so a port in use is reported before anything changes. Startup is slow if
+/// the node must fetch its state from peers; probes then find it live but not ready. On a signal the server stops
+/// accepting connections, transfers the leadership, drains its clients (for at most ten seconds), and stops the node,
+/// which flushes its log. This takes at most 19 seconds. A second signal stops the process immediately.
 ///
 /// # Errors
 /// See [`ServeError`].
-// In a box, so that the future is compiled with this crate, and not once more with the program.
+// Boxed, so that the future is compiled with this crate and not again with the binary.
 pub fn serve(config: &ServerConfig) -> Pin<Box<dyn Future<Output = Result<(), ServeError>> + '_>> {
     Box::pin(async move {
         match run(config).await {
-            // etcd ends with 0 then, so that its units do not start it again.
+            // etcd exits with 0 in this case, so that its units do not restart it.
             Err(ServeError::Node(why @ StopError::Removed(_))) if config.etcd.is_some() => {
                 tracing::warn!(%why, "the member has been permanently removed from the cluster");
                 Ok(())
@@ -133,7 +133,7 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
     let started = tokio::select! {
         biased;
         node = starting => Some(node),
-        // The start may wait for other nodes of the cluster.
+        // Startup may wait for other nodes of the cluster.
         name = signals.recv() => {
             tracing::info!(signal = name, "stopped before the node had started");
             None
@@ -172,8 +172,8 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
     servers.stop();
     let late = ended.clone().and(Err(StopError::Storage("the disk does not answer".to_owned())));
     let stopped = timeout(SHUTDOWN_TIMEOUT, async {
-        // This comes first: a slow client must not keep a leader that takes no requests. Until the last client has its answer, this
-        // node goes on, and forwards writes to the next leader.
+        // Resign first: a slow client must not prolong a leader that accepts no requests. While the clients drain, this
+        // node keeps running and forwards writes to the next leader.
         node.resign().await;
         servers.stopped().await;
         // An earlier failure says more than an error of the shutdown.
@@ -186,7 +186,7 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
     }
 }
 
-/// Lets clients in to a node that has started.
+/// Starts the background tasks, and switches the listeners from the startup router to the API.
 fn start_serving(servers: &mut Servers, config: &ServerConfig, store: Store<TokioPlatform>, machine: Arc<CountingKv>) {
     let (node, limits) = (store.node().clone(), Limits::default());
     if let Some(root) = config.root_password.clone() {
@@ -213,7 +213,7 @@ fn start_serving(servers: &mut Servers, config: &ServerConfig, store: Store<Toki
     }
 }
 
-/// What to do about the error. The library that reports it does not know the flags of the server.
+/// The remedy for a startup error. The library that reports it does not know the server's flags.
 fn advice(error: &StartError, FlagNames { peers, data, .. }: &FlagNames) -> String {
     match error {
         StartError::Listen { error, .. } => format!("; {}", listen_advice(error, peers)),
@@ -232,7 +232,7 @@ fn advice(error: &StartError, FlagNames { peers, data, .. }: &FlagNames) -> Stri
     }
 }
 
-/// What to do if the process cannot listen at an address.
+/// The remedy for a failure to bind an address.
 fn listen_advice(error: &io::Error, setting: &str) -> String {
     match error.kind() {
         io::ErrorKind::AddrInUse => format!("stop the process that listens there, or set {setting}"),

@@ -1,4 +1,4 @@
-//! Tells those who wait for the node that it is ready: systemd, and scripts that read etcd's log.
+//! Readiness notification for systemd, and for scripts that read etcd's log.
 
 use std::time::Duration;
 
@@ -12,12 +12,12 @@ use crate::service::Store;
 use crate::util::url::Url;
 
 const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// The same, after the start is over.
+/// The poll interval after startup.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// A node without data has found the cluster of its list by then, if there is one.
+/// How long a node without data needs to discover an existing cluster among its initial members.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// As in etcd, a node is ready when it is a member, has a leader, and has caught up. The words of the lines are etcd's.
+/// As in etcd, a node is ready when it is a member, has a leader and has caught up. The log messages are etcd's.
 pub(super) async fn notify_as_etcd<P: Platform>(store: Store<P>, urls: Vec<Url>) {
     while store.node().health().ready.is_err() || store.view(Consistency::Linearizable).await.is_err() {
         sleep(STARTUP_POLL_INTERVAL).await;
@@ -38,16 +38,16 @@ pub(super) async fn notify_as_etcd<P: Platform>(store: Store<P>, urls: Vec<Url>)
     }
 }
 
-/// Whether the node, if it has no data, bootstraps a cluster together with others.
+/// Whether the node, if it has no data, bootstraps a cluster together with peers.
 pub(super) fn bootstraps_with_peers(config: &ServerConfig) -> bool {
     config.initial_cluster_state == InitialState::New
         && config.initial_cluster.iter().any(|(name, _)| *name != config.name)
 }
 
-/// Tells systemd when the start is over, and at every change what `/readyz` says.
+/// Notifies systemd when startup completes, and whenever the result of `/readyz` changes.
 ///
-/// The start of a member is over when it has caught up: only then may a rolling restart stop the next one. The start of a node that waits
-/// to bootstrap a cluster is over without that. No quorum counts on it, and whoever has started it may start the next node only afterwards.
+/// A member has started once it has caught up: only then may a rolling restart stop the next one. A node that waits to
+/// bootstrap counts as started earlier: no quorum depends on it, and the next node may be started only afterwards.
 pub(super) async fn notify_systemd<P: Platform>(systemd: Systemd, node: Node<P>, has_peers: bool) {
     let start = Instant::now();
     let (mut has_started, mut has_caught_up, mut sent) = (false, false, String::new());

@@ -1,4 +1,4 @@
-//! The servers of all addresses of the API. They answer before the node has started, and until every client has its answer.
+//! The client listeners and their server tasks. They serve from before the node starts until all clients are drained.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::http::{AcceptorTls, HttpServer};
 use crate::util::address::Address;
 use crate::util::url::Url;
 
-/// See the [module](self).
+/// The listeners, and the background tasks that stop with them.
 #[derive(Debug)]
 pub(super) struct Servers {
     all: Vec<ClientListener>,
@@ -65,18 +65,18 @@ impl Servers {
         servers
     }
 
-    /// Where the REST API is served.
+    /// The bound addresses of the REST API.
     pub(super) fn api_addresses(&self) -> Vec<Address> {
         self.all.iter().filter(|server| server.kind == ListenerKind::Api).map(|server| server.address.clone()).collect()
     }
 
-    /// The same, and whether each has TLS.
+    /// The same addresses with their schemes.
     pub(super) fn api_urls(&self) -> Vec<Url> {
         let api = self.all.iter().filter(|server| server.kind == ListenerKind::Api);
         api.map(|server| Url { address: server.address.clone(), is_tls: Some(server.tls.is_some()) }).collect()
     }
 
-    /// The node has started: the clients of each address are served by the app for its offer.
+    /// Installs the router for each listener, once the node has started.
     pub(super) fn open(&self, app_for: impl Fn(ListenerKind) -> Router) {
         for ClientListener { address, kind, tls, router } in &self.all {
             let scheme = if tls.is_some() { "https" } else { "http" };
@@ -100,14 +100,14 @@ impl Servers {
         });
     }
 
-    /// No more clients are accepted. Those that are connected get their answers.
+    /// Stops accepting connections. Connected clients still get their responses.
     pub(super) fn stop(&self) {
         self.stop.send_replace(true);
-        // Requests that wait for a node that does not start are refused at once. All other doors are open.
+        // Rejects the requests that wait for startup. A router that is already installed stays.
         self.all.iter().for_each(|server| drop(server.router.set(None)));
     }
 
-    /// Waits until every client has its answer, but not for longer than [`DRAIN_TIMEOUT`](crate::http::DRAIN_TIMEOUT).
+    /// Waits until all clients are drained, for at most [`DRAIN_TIMEOUT`](crate::http::DRAIN_TIMEOUT).
     pub(super) async fn stopped(mut self) {
         while self.tasks.join_next().await.is_some() {}
     }
@@ -115,7 +115,7 @@ impl Servers {
     fn stopping(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut stop = self.stop.subscribe();
         async move {
-            // The sender lives longer than this. If it were dropped, it would be right to stop, too.
+            // The sender outlives this future. If it were dropped, stopping would be correct too.
             let _ = stop.wait_for(|stop| *stop).await;
         }
     }

@@ -1,4 +1,4 @@
-//! The signals that ask the process to end.
+//! Handling of the termination signals, for the server and for commands.
 
 use std::io;
 use std::sync::LazyLock;
@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// One request to end may come as several signals: from the terminal to all of its processes, and from a supervisor that
-/// passes it on. They come within this time.
+/// One termination request may arrive as several signals within this time: from the terminal to its whole process
+/// group, and from a supervisor that forwards it.
 const DEBOUNCE: Duration = Duration::from_millis(250);
 
-/// Whether the process was started with this signal ignored, as `nohup` does it. Ask before any signal is handled.
+/// Whether the process was started with this signal ignored, as under `nohup`. Call it before installing any handler.
 pub(crate) fn was_ignored(signal: rustix::process::Signal) -> bool {
-    // A handler takes its signal out of the mask, so that is read only once.
+    // Installing a handler clears its bit, so the mask is read only once.
     static MASK: LazyLock<u64> = LazyLock::new(|| {
         let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
         let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
@@ -21,19 +21,18 @@ pub(crate) fn was_ignored(signal: rustix::process::Signal) -> bool {
     *MASK & (1 << (signal.as_raw() - 1)) != 0
 }
 
-/// The signals that a server is sent.
+/// The signal handlers of a server.
 #[derive(Debug)]
 pub(crate) struct ShutdownSignals {
     interrupt: Signal,
     terminate: Signal,
     hang_up: Signal,
-    /// Never read. While there is a handler for SIGXFSZ, a write beyond `ulimit -f` returns an error, which says what to do.
-    /// Without one the process would be killed.
+    /// Never read. With a SIGXFSZ handler, a write beyond `ulimit -f` returns an error instead of killing the process.
     _file_size: Signal,
 }
 
 impl ShutdownSignals {
-    /// Handles these signals: from now on none of them ends the process by itself.
+    /// Installs the handlers, so that none of these signals kills the process.
     pub(crate) fn listen() -> io::Result<Self> {
         Ok(Self {
             interrupt: signal(SignalKind::interrupt())?,
@@ -43,8 +42,8 @@ impl ShutdownSignals {
         })
     }
 
-    /// Waits for the next signal that asks the process to end. SIGHUP does not: it comes when a terminal is closed from which a
-    /// server was started in the background, and from programs that rotate logs. There is no configuration to read again.
+    /// Waits for SIGINT or SIGTERM. SIGHUP is ignored: it comes from log rotation, or from closing the terminal of a
+    /// background server, and there is no configuration to reload.
     pub(crate) async fn recv(&mut self) -> &'static str {
         loop {
             tokio::select! {
@@ -57,7 +56,7 @@ impl ShutdownSignals {
         }
     }
 
-    /// Waits for a second request to end, from a user who does not want to wait.
+    /// Waits for a second termination request, which aborts a graceful shutdown.
     pub(crate) async fn recv_second(&mut self) -> &'static str {
         let first = Instant::now();
         loop {
@@ -69,11 +68,11 @@ impl ShutdownSignals {
     }
 }
 
-/// Waits for a signal that asks the process to end, and returns its name. This is for tasks, which SIGHUP ends, too, unless they run
+/// Waits for a termination signal and returns its name. This is for commands, which SIGHUP also ends unless they run
 /// under `nohup`.
 ///
 /// # Errors
-/// The operating system does not let the process handle signals.
+/// The signal handlers cannot be installed.
 pub async fn interrupted() -> io::Result<&'static str> {
     let handles_hup = !was_ignored(rustix::process::Signal::HUP);
     let mut signals = ShutdownSignals::listen()?;
@@ -85,12 +84,12 @@ pub async fn interrupted() -> io::Result<&'static str> {
     })
 }
 
-/// Waits for a second request to end, after [`interrupted`] has returned.
+/// Waits for a second termination request, after [`interrupted`] has returned.
 ///
 /// # Errors
-/// The operating system does not let the process handle signals.
+/// The signal handlers cannot be installed.
 pub async fn interrupted_again() -> io::Result<&'static str> {
-    // What comes before is the same request.
+    // Earlier signals belong to the first request.
     tokio::time::sleep(DEBOUNCE).await;
     interrupted().await
 }

@@ -1,4 +1,4 @@
-//! The first lines of a node's log: its name, and where its data is.
+//! A node's first log lines: its name, its data directory, and warnings about its configuration.
 
 use std::path::{Path, absolute};
 
@@ -9,8 +9,7 @@ use super::listener_kind::ListenerKind;
 use crate::config::{IgnoredSetting, ServerConfig};
 use crate::util::address::Address;
 
-/// Logs which node starts, and whether its data directory has data. An operator who starts it in the wrong directory, or with
-/// a wrong flag, sees that it begins without data.
+/// Logs which node starts and whether it has data, so that an operator notices a wrong directory or flag.
 pub(super) fn log_startup(config: &ServerConfig) {
     let (version, name) = (env!("CARGO_PKG_VERSION"), config.name.as_str());
     let memory_limit_mib = config.memory_limit() >> 20;

@@ -1,4 +1,4 @@
-//! Answers to requests while the node starts.
+//! The router that handles requests while the node starts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,10 +18,10 @@ use crate::http::CallInfo;
 /// How long a request waits for the node to start.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What serves clients once the node has started; `None` if the process stops before that.
+/// The router to use once the node has started; `None` if the process stops first.
 pub(super) type RouterCell = Arc<SetOnce<Option<Router>>>;
 
-/// Answers while the node starts. Probes find it live and not ready; all other requests wait for the `door`.
+/// Reports the node as live but not ready. All other requests wait for `cell` to be set.
 pub(super) fn startup_router(cell: RouterCell, is_api: bool) -> Router {
     let response = move |request| respond_while_starting(cell.clone(), is_api, request);
     Router::new().fallback(response).layer(MapResponseLayer::new(uncached))

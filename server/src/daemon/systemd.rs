@@ -1,30 +1,30 @@
-//! Messages to systemd: see sd_notify(3).
+//! systemd notifications: see sd_notify(3).
 
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
-/// How soon a message is sent again if systemd's queue is full.
+/// The retry delay when systemd's queue is full.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-/// The socket at which systemd listens.
+/// systemd's notification socket.
 pub(super) struct Systemd(OsString);
 
 impl Systemd {
-    /// `None` unless a unit of `Type=notify` has started this process.
+    /// `None` unless a `Type=notify` unit started this process.
     pub(super) fn find() -> Option<Self> {
         std::env::var_os("NOTIFY_SOCKET").filter(|socket| !socket.is_empty()).map(Self)
     }
 
-    /// Tries once: nothing may delay a stop, and systemd will see the process end.
+    /// Tries once: nothing may delay a shutdown, and systemd sees the process exit anyway.
     pub(super) fn notify_stopping() {
         if let Some(systemd) = Self::find() {
             let _ = systemd.send("STOPPING=1\nSTATUS=stopping");
         }
     }
 
-    /// Returns whether the message was sent. If not, the log says why.
+    /// Returns whether the message was sent, and logs a failure.
     pub(super) async fn notify(&self, message: &str) -> bool {
         loop {
             match self.send(message) {
@@ -51,8 +51,8 @@ impl Systemd {
     }
 }
 
-/// The line that `systemctl status` shows. The text may come from a peer: a line end would begin another command, and systemd drops a
-/// message of more than 4 KiB.
+/// The line that `systemctl status` shows. The text may come from a peer, so it is sanitized: a newline would inject a
+/// command, and systemd drops messages over 4 KiB.
 pub(super) fn status(text: &str) -> String {
     let shown: String = text.chars().take(500).map(|c| if c.is_control() { ' ' } else { c }).collect();
     format!("STATUS={shown}")

@@ -1,4 +1,4 @@
-//! Loads the TLS of the addresses for clients.
+//! Loads the TLS configuration of the client listeners.
 
 use std::fs::{DirBuilder, OpenOptions};
 use std::io::{self, Write};
@@ -26,7 +26,7 @@ pub(super) fn load(config: &ServerConfig) -> Result<Option<AcceptorTls>, StartEr
     Ok(Some(AcceptorTls { files, allowed_hosts: tls.allowed_hosts.as_slice().into(), cn_is_user: tls.cn_is_user }))
 }
 
-/// Makes a certificate that no CA has signed. It is written last, so that it is never there without its key.
+/// Generates a self-signed certificate. The certificate is written last, so it never exists without its key.
 fn self_sign(files: &TlsFiles, hosts: Vec<String>) -> io::Result<()> {
     let hosts = hosts.iter().map(|host| host.trim_matches(['[', ']'])).chain(["localhost", "127.0.0.1"]);
     let made =

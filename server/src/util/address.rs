@@ -1,14 +1,14 @@
-//! Addresses as they are written on the command line.
+//! Network addresses as written on the command line.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::str::FromStr;
 
-/// A host and a port. Read from `http://host:port`, `host:port` or `:port`; written as `host:port`, in one
-/// canonical form: host names in lower case and without a dot at their end.
+/// A host and a port. Parsed from `http://host:port`, `host:port` or `:port`, and displayed in the canonical form
+/// `host:port`, with host names in lower case and without a trailing dot.
 ///
-/// `:port`, `0.0.0.0:port` and `[::]:port` mean every interface, for IPv4 and IPv6. An IPv6 address stands in brackets.
-/// Host names are allowed. They are resolved when the address is used, not here.
+/// `:port`, `0.0.0.0:port` and `[::]:port` are wildcards: every interface, for IPv4 and IPv6. An IPv6 address is
+/// written in brackets. Host names are resolved when the address is used, not here.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Address {
     /// A name, an IPv4 address, or an IPv6 address in brackets.
@@ -16,7 +16,7 @@ pub struct Address {
     port: u16,
 }
 
-/// Why a text is not an [`Address`], and what to write instead.
+/// Why a string is not an [`Address`]. The message shows the valid forms.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
     /// The port is missing, or is not a number up to 65535.
@@ -25,7 +25,7 @@ pub enum AddressError {
     /// A scheme other than http.
     #[error("the scheme {0}:// is not supported; write http://host:port, host:port or :port")]
     Scheme(String),
-    /// There is also a path, a query, or a user.
+    /// The address also has a path, a query or a user.
     #[error("there is more than a host and a port; write http://host:port, host:port or :port")]
     More,
     /// A host that is neither a name nor an IP address.
@@ -43,12 +43,12 @@ impl Address {
         Self { host, port: socket.port() }
     }
 
-    /// This port of this machine's loopback interface.
+    /// This port on the loopback interface.
     pub fn loopback(port: u16) -> Self {
         Self { host: "127.0.0.1".to_owned(), port }
     }
 
-    /// This port of every interface.
+    /// This port on every interface.
     pub fn every(port: u16) -> Self {
         Self { host: "0.0.0.0".to_owned(), port }
     }
@@ -63,12 +63,12 @@ impl Address {
         self.port
     }
 
-    /// Whether it means every interface. Such an address is for listening, and cannot be dialled.
+    /// Whether the address means every interface. Such an address can be bound but not dialled.
     pub fn is_wildcard(&self) -> bool {
         self.ip().is_some_and(|ip| ip.is_unspecified())
     }
 
-    /// Whether it can be dialled: the port is not 0, and it does not mean every interface.
+    /// Whether the address can be dialled: it is not a wildcard, and its port is not 0.
     pub fn is_dialable(&self) -> bool {
         !self.is_wildcard() && self.port != 0
     }
@@ -78,7 +78,7 @@ impl Address {
         self.host == "localhost" || self.ip().is_some_and(|ip| ip.to_canonical().is_loopback())
     }
 
-    /// Whether the host is an IP address, and not a name.
+    /// Whether the host is an IP address rather than a name.
     pub fn is_ip(&self) -> bool {
         self.ip().is_some()
     }
@@ -87,10 +87,10 @@ impl Address {
         self.host.trim_start_matches('[').trim_end_matches(']').parse().ok()
     }
 
-    /// This port at the address under which other hosts probably reach this one: the source address of its default route.
-    /// `None` if there is no such route.
+    /// This port at the source address of the default route, where other hosts can probably reach this one. `None` if
+    /// there is no default route.
     pub fn of_this_host(port: u16) -> Option<Self> {
-        // Connecting a UDP socket sends nothing. These networks are for documentation (RFC 5737, RFC 3849).
+        // Connecting a UDP socket sends nothing. These networks are reserved for documentation (RFC 5737, RFC 3849).
         let source_ip = |from: &str, to: &str| {
             let socket = UdpSocket::bind(from).ok()?;
             socket.connect(to).ok()?;
@@ -100,7 +100,7 @@ impl Address {
         Some(Self::from_socket(SocketAddr::new(ip, port)))
     }
 
-    /// The address that a client on this host dials: for an address that means every interface, the loopback interface.
+    /// The address that a local client dials: loopback for a wildcard, otherwise the address itself.
     #[must_use]
     pub fn dialled(&self) -> Self {
         if self.is_wildcard() { self.at_loopback() } else { self.clone() }
@@ -118,7 +118,7 @@ impl Address {
         Self { host: other.host.clone(), port: self.port }
     }
 
-    /// The same port at this machine's loopback interface.
+    /// The same port on the loopback interface.
     #[must_use]
     pub fn at_loopback(&self) -> Self {
         Self::loopback(self.port)

@@ -1,16 +1,15 @@
-//! Lists as they are written in flags, variables and queries.
+//! Comma-separated lists in flags, variables and queries.
 
 use std::fmt::Display;
 use std::str::FromStr;
 
-/// Items with commas between them. Blanks and line ends may be around each item, and a comma behind the last.
+/// Comma-separated items. Whitespace around items and a trailing comma are ignored.
 ///
-/// An empty item is an error, and so is an empty list: a variable in a script was probably not set. The name of a flag's value ends
-/// with [`LIST_SUFFIX`] if it is a list.
+/// An empty item or list is an error, because it is usually an unset variable in a script.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CommaList<T>(pub(crate) Vec<T>);
 
-/// See [`CommaList`].
+/// The end of the value name of every flag that takes a list.
 pub(crate) const LIST_SUFFIX: &str = ",…";
 
 impl<T: FromStr<Err: Display>> FromStr for CommaList<T> {

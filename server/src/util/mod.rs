@@ -1,4 +1,4 @@
-//! Small parsers and formatters.
+//! Parsers and formatters that the CLI, the configuration and the APIs share: addresses, lists, URL encoding, units.
 
 pub(crate) mod address;
 pub(crate) mod comma_list;

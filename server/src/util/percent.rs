@@ -1,4 +1,4 @@
-//! Keys in URLs: any bytes, percent-encoded (RFC 3986 §2.1).
+//! Percent-encoding of keys in URLs (RFC 3986 §2.1), and pagination cursors.
 
 use std::fmt::Write as _;
 
@@ -7,8 +7,7 @@ use std::fmt::Write as _;
 #[error("the % at offset {0} is not followed by two hexadecimal digits")]
 pub(crate) struct BadEscape(usize);
 
-/// The bytes that `text` stands for. Everything but `%` stands for itself: `/` is the same byte as `%2F`, and `+` is a
-/// plus.
+/// Decodes `text`. Only `%` is special: `/` is the same byte as `%2F`, and `+` is a plus.
 pub(crate) fn decode(text: &str) -> Result<Vec<u8>, BadEscape> {
     let bytes = text.as_bytes();
     let mut decoded = Vec::with_capacity(bytes.len());
@@ -27,10 +26,10 @@ pub(crate) fn decode(text: &str) -> Result<Vec<u8>, BadEscape> {
     Ok(decoded)
 }
 
-/// `bytes` in the form that this API writes: letters, digits and `-._~/` as they are, everything else escaped in
-/// upper case. The result can be used in a path and in a query as it is.
+/// Encodes `bytes` in this API's canonical form: letters, digits and `-._~/` are kept, and everything else is escaped
+/// in upper case. The result is valid in both a path and a query.
 ///
-/// Slashes next to a `.` or `..` are escaped, too: many clients would shorten `a/../b` to `b` (RFC 3986 §5.2.4), which is
+/// Slashes next to `.` or `..` are escaped too: many clients would shorten `a/../b` to `b` (RFC 3986 §5.2.4), which is
 /// another key.
 pub(crate) fn encode(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
@@ -54,12 +53,12 @@ fn encode_part(bytes: &[u8], text: &mut String) {
     }
 }
 
-/// The first character of a cursor in hexadecimal digits. No other `after` begins with it.
+/// The first character of a hexadecimal cursor. No other `after` value begins with it.
 const HEXADECIMAL: u8 = b'~';
 
-/// The position from which a listing continues. It has only characters that percent-encoding does not change (or that decoding
-/// restores), so that a client may encode it or not. It is the key if that has only such bytes, else `~` and hexadecimal digits.
-/// In a listing that is pinned, a dot and the revision follow the digits.
+/// The cursor from which a listing continues. It decodes to the same value whether or not a client percent-encodes it.
+/// It is the key if that needs no escapes, otherwise `~` and hexadecimal digits. In a pinned listing, a dot and the
+/// revision follow the digits.
 pub(crate) fn cursor(key: &[u8], revision: Option<u64>) -> String {
     let mut text = encode(key);
     if revision.is_some() || text.contains('%') || text.as_bytes().first() == Some(&HEXADECIMAL) {
@@ -70,7 +69,7 @@ pub(crate) fn cursor(key: &[u8], revision: Option<u64>) -> String {
     text
 }
 
-/// The key and the revision that `after` stands for: it is either a result of [`cursor`], or any key that does not begin with `~`.
+/// The key and revision in `after`, which is a result of [`cursor`] or any key that does not begin with `~`.
 pub(crate) fn from_cursor(after: &[u8]) -> Option<(Vec<u8>, Option<u64>)> {
     let Some((&HEXADECIMAL, rest)) = after.split_first() else { return Some((after.to_vec(), None)) };
     let rest = std::str::from_utf8(rest).ok()?;

@@ -1,4 +1,4 @@
-//! What the terminal can show, if there is one.
+//! Detects terminal capabilities.
 
 use std::env;
 use std::io::IsTerminal;
@@ -13,6 +13,6 @@ pub(crate) fn has_colours(stream: &impl IsTerminal) -> bool {
     supports_ansi(stream) && env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
 }
 
-/// Why a backup is not written to the standard output, if that is a terminal.
+/// The error for writing a backup to a terminal.
 pub(crate) const BINARY_TO_TERMINAL: &str =
     "a backup is binary, and the standard output is a terminal; redirect it, or name a file";

@@ -1,11 +1,11 @@
-//! Numbers as people read them.
+//! Human-readable dates, sizes and ages.
 
 use std::time::{Duration, SystemTime};
 
-/// The last second of the year 9999, which is the last that RFC 3339 has.
+/// The last second of the year 9999, the limit of RFC 3339.
 const DATE_S_MAX: u64 = 253_402_300_799;
 
-/// Seconds since 1970 as RFC 3339, in UTC.
+/// Formats Unix time as RFC 3339, in UTC.
 pub(crate) fn date(time_s: u64) -> String {
     humantime::format_rfc3339_seconds(SystemTime::UNIX_EPOCH + Duration::from_secs(time_s.min(DATE_S_MAX))).to_string()
 }
@@ -19,7 +19,7 @@ pub(crate) fn bytes(bytes: u64) -> String {
     }
 }
 
-/// "90 s", "3 h": the largest unit of which it has two or more.
+/// "90 s", "3 h": uses the largest unit that gives at least 2.
 pub(crate) fn age(seconds: u64) -> String {
     let units = [(86_400, "days"), (3600, "h"), (60, "min")];
     let (length, unit) = units.into_iter().find(|(length, _)| seconds >= 2 * length).unwrap_or((1, "s"));

@@ -1,4 +1,4 @@
-//! Addresses that say whether TLS is spoken there.
+//! Addresses with an optional scheme that selects TLS.
 
 use std::fmt;
 use std::str::FromStr;
@@ -32,14 +32,14 @@ impl FromStr for Url {
     }
 }
 
-/// As members report it: only TLS has a scheme.
+/// The form that members advertise: only TLS has a scheme.
 impl fmt::Display for Url {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}{}", if self.is_https() { "https://" } else { "" }, self.address)
     }
 }
 
-/// The URL of an address that a member reports.
+/// Adds `http://` to an advertised address without a scheme.
 pub(crate) fn with_scheme(reported: &str) -> String {
     if reported.contains("://") { reported.to_owned() } else { format!("http://{reported}") }
 }

@@ -1,4 +1,4 @@
-//! `quorate member …` and `quorate leader …`: requests of an operator to a running cluster, through any of its nodes.
+//! `quorate member …`, `quorate leader …` and `quorate ready`: cluster administration through any node's REST API.
 
 use std::time::Duration;
 
@@ -17,10 +17,10 @@ use crate::util::percent;
 
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum MemberCmd {
-    /// Print every member: its id, name, status, and its addresses for peers and for clients
+    /// List the members: id, name, status, peer addresses and client addresses
     #[command(after_help = "Examples:\n  quorate member list\n  quorate member list -o json")]
     List {
-        /// How to print the members: for people, as JSON, or only their names
+        /// Output format: a table, JSON, or only the names
         #[arg(short, long, value_name = "FORMAT", default_value = "text")]
         output: OutputFormat,
         #[command(flatten)]
@@ -34,10 +34,10 @@ pub(crate) enum MemberCmd {
         /// Address at which peers reach the node
         #[arg(value_name = "PEER_ADDR", required = true)]
         peer_addrs: Vec<CommaList<Address>>,
-        /// Add it as a learner: it receives the log and never votes
+        /// Add the node as a learner, which receives the log but never votes
         #[arg(long)]
         learner: bool,
-        /// Wait until it has caught up, and show how far it has got
+        /// Wait until the node has caught up, and show its progress
         #[arg(long)]
         wait: bool,
         #[command(flatten)]
@@ -48,13 +48,13 @@ pub(crate) enum MemberCmd {
     Remove {
         /// Name or id of the member
         member: String,
-        /// Remove it even if the remaining voters that can be reached are no quorum
+        /// Remove the member even if the remaining reachable voters are not a quorum
         #[arg(long)]
         force: bool,
         #[command(flatten)]
         api: ApiFlag,
     },
-    /// Make a voter of a learner that has caught up
+    /// Promote a learner that has caught up to a voter
     #[command(after_help = "Examples:\n  quorate member promote n4")]
     Promote {
         /// Name or id of the learner
@@ -69,14 +69,14 @@ pub(crate) enum LeaderCmd {
     /// Transfer the leadership to another voter
     #[command(after_help = "Examples:\n  quorate leader transfer\n  quorate leader transfer n2")]
     Transfer {
-        /// Name or id of the new leader [default: the voter that has most of the log]
+        /// Name or id of the new leader [default: the voter with the longest log]
         to: Option<String>,
         #[command(flatten)]
         api: ApiFlag,
     },
 }
 
-/// For how long `member add --wait` repeats a request.
+/// How long `member add --wait` retries a request.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl MemberCmd {
@@ -116,14 +116,14 @@ impl LeaderCmd {
     }
 }
 
-/// Asks a node whether it is ready. Returns what to print.
+/// Checks a node's readiness probe. Returns the text to print.
 ///
 /// # Errors
-/// The node is not ready, or does not answer.
+/// The node is not ready, or does not respond.
 pub async fn ready(api: &Endpoints) -> Result<String, AdminError> {
     let response =
         client::send(&api.first_reachable().await, &RestRequest::get("/readyz").anonymous(), client::TIMEOUT).await;
-    // A health check of Docker may end with 0 or 1 only.
+    // A Docker health check may only exit with 0 or 1.
     let response = response.map_err(|error| match AdminError::from_credentials(&error) {
         Some(_) => AdminError::new(error),
         None => AdminError::new(format!("{error}; set --api to the API of the node")),
@@ -134,7 +134,7 @@ pub async fn ready(api: &Endpoints) -> Result<String, AdminError> {
     }
 }
 
-/// A name as one segment of a path.
+/// Percent-encodes a name as one path segment.
 pub(super) fn path_segment(name: &str) -> String {
     percent::encode(name.as_bytes()).replace('/', "%2F")
 }
@@ -191,15 +191,13 @@ fn warning(member: &NodeJson) -> Option<String> {
     (!parts.is_empty()).then(|| format!("{}: {}", member.name, parts.join("; ")))
 }
 
-/// Advice for a change without an answer.
 const UNKNOWN_OUTCOME_HINT: &str =
     "the change may have been made, or may still be made: check with quorate member list";
 
-/// Advice for what failed as it does without a quorum.
 const NO_QUORUM_HINT: &str = "if a majority of the nodes is down, start them again; if their disks are lost permanently, start \
                             one of the nodes that are left with --force-new-cluster";
 
-/// One line for each member, in columns, and then the problems of members.
+/// One row per member, followed by the warnings.
 fn table(nodes: &NodesResponse) -> String {
     let address = |addresses: &[String]| if addresses.is_empty() { "-".to_owned() } else { addresses.join(",") };
     let row = |NodeJson { id, name, status, peer_addrs, api_addrs, .. }: &NodeJson| {

@@ -1,11 +1,11 @@
-//! A file that appears under its name only when it is complete and durable.
+//! Atomic file creation: a file appears under its name only when it is complete and durable.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 
-/// The file is removed when this is dropped before [`AtomicFile::commit`].
+/// A temporary file that [`AtomicFile::commit`] renames into place. Dropping it earlier removes it.
 pub(super) struct AtomicFile {
     pub(super) file: File,
     partial: PathBuf,
@@ -20,19 +20,19 @@ impl AtomicFile {
         Self::temp_for(name)
     }
 
-    /// A file that takes the place of this one, if there is one, with its owner. A link stays, and what it leads to is replaced.
+    /// Replaces the file, if any, and keeps its owner. For a symbolic link, replaces the target.
     pub(super) fn replacing(name: &Path) -> io::Result<Self> {
         let Ok(old) = name.metadata() else { return Self::temp_for(name) };
         if !old.is_file() {
             return Err(io::Error::other("this is no regular file; choose another name"));
         }
         let new = Self::temp_for(&name.canonicalize()?)?;
-        // Only root can give a file away.
+        // Only root can change the owner.
         let _ = fchown(&new.file, Some(old.uid()), Some(old.gid()));
         Ok(new)
     }
 
-    /// A file without a name, in the directory of this one. It is gone with the process, however that ends.
+    /// An unlinked file in the directory of `beside`. It disappears however the process ends.
     pub(super) fn scratch(beside: &Path) -> io::Result<File> {
         Self::temp_for(beside)?.file.try_clone()
     }
@@ -46,9 +46,9 @@ impl AtomicFile {
 
     fn temp_for(name: &Path) -> io::Result<Self> {
         let mut partial = name.as_os_str().to_owned();
-        // A name of its own: two backups may be written to the same file name at once.
+        // The name must be unique: two backups may be written to the same path concurrently.
         partial.push(format!(".{:016x}.part", rand::random::<u64>()));
-        // A backup has all data of all clients, so that only this user may read it.
+        // A backup holds all client data, so only the owner may read it.
         let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&partial)?;
         Ok(Self { file, partial: partial.into(), name: name.to_owned() })
     }

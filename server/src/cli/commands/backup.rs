@@ -1,4 +1,4 @@
-//! `quorate backup` and `quorate restore`.
+//! `quorate backup` and `quorate restore`: download a snapshot, and create a data directory from it.
 
 use std::fs::File;
 use std::io::{self, IsTerminal, Read, Write};
@@ -20,31 +20,30 @@ use crate::config::ServerConfig;
 use crate::util::address::Address;
 use crate::util::{terminal, units};
 
-/// How many bytes of a backup are read at once.
 const CHUNK_BYTES: usize = 1 << 20;
 /// How long to wait for the start of a snapshot. The node first has to make its state durable.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(90);
 
 pub(super) type BackupResult<T> = Result<T, WithExitCode<BackupError>>;
 
-/// Why a backup was not made or not restored: one line, and an exit code.
+/// Why a backup or a restore failed: a one-line message and an exit code.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// The file exists already, or cannot be read or written.
+    /// The file already exists, or cannot be read or written.
     #[error("{}: {error}", path.display())]
     File {
         /// The file.
         path: PathBuf,
-        /// What went wrong.
+        /// The cause.
         error: io::Error,
     },
-    /// No node answers at the address.
+    /// No node responds at the address.
     #[error("{0}; set --api to the API of a running node")]
     NoAnswer(String),
-    /// The node refused to give a backup.
+    /// The node rejected the request for a backup.
     #[error("{0}")]
     Refused(String),
-    /// The node sent a backup that is incomplete or damaged.
+    /// The node sent an incomplete or corrupt backup.
     #[error("the backup that {0} sent is incomplete or damaged: {1}; try again")]
     NotWhole(Address, String),
     /// The backup cannot be restored.
@@ -62,8 +61,8 @@ impl BackupError {
     }
 }
 
-/// Writes a backup from a node to a new file, which appears under its name only when it is complete and durable. If `to` is
-/// `-`, the backup goes to the standard output. If `stale`, it has what that node has, and needs no quorum. Returns what to print.
+/// Downloads a backup to a new file, which appears under its name only when it is complete and durable. `-` is standard
+/// output. A `stale` backup has one node's local state and needs no quorum. Returns the text to print.
 ///
 /// # Errors
 /// See [`BackupError`].
@@ -81,7 +80,7 @@ pub(crate) async fn save(api: &Endpoints, to: &Path, stale: bool) -> BackupResul
         }
         let summary = download(api, stale, &mut io::stdout(), to).await?;
         io::stdout().flush().map_err(failed)?;
-        // Standard output has the backup.
+        // Standard output carries the backup.
         eprint_line(&summary);
         return Ok(String::new());
     }
@@ -94,10 +93,10 @@ pub(crate) async fn save(api: &Endpoints, to: &Path, stale: bool) -> BackupResul
     Ok(format!("{}: {summary}\n", to.display()))
 }
 
-/// Writes a backup as it arrives, and returns a description of it. After an error, what was written is not a complete backup.
+/// Writes a backup as it arrives, and returns a summary. After an error, the output is incomplete.
 async fn download(api: &Endpoint, stale: bool, file: &mut impl Write, path: &Path) -> BackupResult<String> {
     let request_failed = |error| WithExitCode::from_client(error, BackupError::Refused, BackupError::NoAnswer);
-    // No line of progress may overwrite the question for a password.
+    // Prompt for the password before a progress line could overwrite the prompt.
     api.authorization().await.map_err(request_failed)?;
     let incomplete = |error: SnapshotError| match error {
         SnapshotError::UnknownVersion { .. } => BackupError::Refused(format!("the backup that {api} sent: {error}")),
@@ -136,7 +135,7 @@ pub(super) fn file_error(path: &Path) -> impl Fn(io::Error) -> BackupError + Cop
     move |error| BackupError::File { path: path.to_owned(), error }
 }
 
-/// Counts the keys of clients in a backup. Its other pairs are the history, leases, and the store's own.
+/// Verifies a backup and counts its client keys, excluding history, leases and internal rows.
 #[derive(Default)]
 struct BackupKeyCounter {
     verifier: BackupVerifier,
@@ -153,11 +152,11 @@ impl BackupKeyCounter {
     }
 }
 
-/// Creates the data directory of a node from a backup. The node is the only member of a new cluster. Returns what to print.
+/// Creates a node's data directory from a backup, as the only member of a new cluster. Returns the text to print.
 ///
 /// # Errors
 /// See [`BackupError`].
-// In a box for the same reason as `serve`.
+// Boxed for the same reason as `serve`.
 pub fn restore_from<'a>(
     path: &'a Path,
     config: &'a ServerConfig,
@@ -175,7 +174,7 @@ async fn restore(path: &Path, config: &ServerConfig) -> Result<String, BackupErr
     let mut count = BackupKeyCounter::default();
     let chunks = stream::try_unfold(file, next_chunk).inspect_ok(|chunk| {
         read.fetch_add(chunk.len() as u64, Relaxed);
-        // The restore finds the same damage, and reports it.
+        // The restore detects and reports the same corruption.
         let _ = count.push(chunk);
     });
     let line = || match read.load(Relaxed) {
@@ -193,7 +192,7 @@ async fn restore(path: &Path, config: &ServerConfig) -> Result<String, BackupErr
     ))
 }
 
-/// Reads on another thread: the file may be a pipe whose writer is slow. A backup that ends too early lacks its trailer, and is refused for that.
+/// Reads on a blocking thread, because the file may be a slow pipe. A truncated backup fails for lack of its trailer.
 async fn next_chunk(file: File) -> io::Result<Option<(Bytes, File)>> {
     let read = tokio::task::spawn_blocking(move || {
         let mut chunk = Vec::with_capacity(CHUNK_BYTES);

@@ -1,4 +1,4 @@
-//! `quorate backup DIR --keep N`: backups that are named by their time, of which the newest stay. For timers, and for images without a shell.
+//! `quorate backup DIR --keep N`: rotation of timestamped backups, for timers and for images without a shell.
 
 use std::fs;
 use std::io;
@@ -10,12 +10,11 @@ use super::backup::{BackupResult, file_error, save};
 use crate::client::Endpoints;
 use crate::util::units::date;
 
-/// The name of a backup, with 0 for each digit. So the order of the names is that of the times. No other file is ever removed.
+/// The file name pattern, with 0 for each digit. Names sort by time. No other file is ever removed.
 const NAME: &str = "quorate-0000-00-00T000000Z.backup";
-/// A part of a backup that has not grown for this long was left by a process that was killed.
+/// A partial file that has not grown for this long was left by a killed process.
 const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
 
-/// See the [module](self).
 #[derive(Clone, Debug)]
 pub(crate) struct BackupRotation {
     pub(crate) dir: PathBuf,
@@ -25,14 +24,14 @@ pub(crate) struct BackupRotation {
 }
 
 impl BackupRotation {
-    /// Adds a backup. Old ones are removed only when it is complete and durable. Returns what to print.
+    /// Adds a backup, and removes old ones only when it is complete and durable. Returns the text to print.
     pub(crate) async fn run(&self) -> BackupResult<String> {
         let failed = file_error(&self.dir);
         if !self.dir.is_dir() {
             let why = "with --keep this must be a directory; create it, or mount its volume";
             return Err(failed(io::Error::other(why)).into());
         }
-        // First, since they may have filled the disk.
+        // Partial files go first, because they may have filled the disk.
         remove_abandoned(&self.dir).map_err(failed)?;
         if self.dir.join(name_now()).exists() {
             tokio::time::sleep(Duration::from_secs(1)).await;
@@ -58,7 +57,7 @@ fn is_rotated_name(name: &str) -> bool {
     name.bytes().map(|byte| if byte.is_ascii_digit() { b'0' } else { byte }).eq(NAME.bytes())
 }
 
-/// The backups to remove. The `new` one always stays, also if the clock was set back.
+/// The backups to remove. `new` is always kept, even if the clock was set back.
 fn expired(mut names: Vec<String>, new: &str, keep: NonZeroUsize) -> Vec<String> {
     names.retain(|name| is_rotated_name(name) && name != new);
     names.sort();
@@ -81,7 +80,7 @@ fn names_in(dir: &Path) -> io::Result<Vec<String>> {
     fs::read_dir(dir)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
 }
 
-/// Another process that adds to the series may have been faster.
+/// A concurrent rotation may already have removed the file.
 fn remove(path: &Path) -> io::Result<()> {
     fs::remove_file(path).or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }

@@ -1,4 +1,4 @@
-//! `quorate completions` and `quorate man`: the definition of the command line, in the forms that shells and `man` read.
+//! `quorate completions` and `quorate man`: shell completions and man pages, generated from the clap definition.
 
 use std::fs;
 use std::path::PathBuf;
@@ -10,7 +10,7 @@ use clap_mangen::roff::{Roff, roman};
 
 use crate::cli::common::{AdminError, CmdResult, Console, code};
 
-/// Makes the definition of the whole command line.
+/// Builds the definition of the whole command line.
 pub(crate) type CommandBuilder = fn() -> Command;
 
 #[derive(Clone, Debug, Args)]
@@ -28,7 +28,7 @@ pub(crate) struct Completions {
   quorate man ~/.local/share/man/man1
   man quorate-lock")]
 pub(crate) struct ManPages {
-    /// The directory for the pages; it is created, and older pages in it are replaced
+    /// Directory for the pages; created if missing. Existing pages are replaced
     dir: PathBuf,
 }
 
@@ -50,7 +50,7 @@ impl ManPages {
         Ok(code::OK)
     }
 
-    /// Writes the page of a command and those of the commands below it. Returns how many these are.
+    /// Writes the pages of a command and its subcommands. Returns their number.
     fn write(&self, command: &Command) -> std::io::Result<usize> {
         let source = concat!("quorate ", env!("CARGO_PKG_VERSION"));
         let man = Man::new(command.clone().after_help(None::<&str>)).source(source).manual("Quorate");
@@ -63,7 +63,7 @@ impl ManPages {
     }
 }
 
-/// The end of `--help`, line by line. `man` would fill it as one paragraph.
+/// The end of `--help`, line by line. `man` would otherwise fill it as one paragraph.
 fn examples(command: &Command) -> Roff {
     let mut roff = Roff::new();
     for line in command.get_after_help().map(ToString::to_string).unwrap_or_default().lines() {

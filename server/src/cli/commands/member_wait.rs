@@ -1,4 +1,4 @@
-//! `quorate member add --wait`: follows a new member until it has caught up.
+//! `quorate member add --wait`: polls a new member until it has caught up.
 
 use std::time::Duration;
 
@@ -9,12 +9,12 @@ use crate::service::{ClusterHealth, MemberHealth};
 use crate::util::units;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// For so long a member may be missing, or not answer.
+/// How long the member may be missing or unreachable.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Under writes no member is ever level with the leader.
+/// Under a write load, no member is ever level with the leader.
 const LEARNER_LAG_MAX: u64 = 100;
 
-/// Returns what to print.
+/// Returns the text to print.
 pub(super) async fn wait(mut cluster: ClusterClient, name: &str, stays_learner: bool) -> CmdResult<String> {
     let (mut progress, mut seen) = (ProgressLine::new(), Instant::now());
     while seen.elapsed() < UNREACHABLE_TIMEOUT {

@@ -1,4 +1,4 @@
-//! What the program can do besides running a node. Most tasks send requests to running nodes.
+//! The subcommands of the binary. Most of them send requests to running nodes.
 
 pub(crate) mod admin;
 mod atomic_file;

@@ -1,7 +1,7 @@
-//! A command that this process runs, with all processes that descend from it.
+//! A child command and all its descendants.
 //!
-//! The command stays in our process group, so that it can use the terminal. Its descendants are found in `/proc`. None of them escapes, not
-//! even into a session of its own: this process adopts the orphans.
+//! The command stays in our process group, so that it can use the terminal. Descendants are found through `/proc`. None
+//! escapes, even with `setsid`, because this process is a subreaper and adopts the orphans.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,12 +13,12 @@ use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, getpid, kill_process
 use tokio::signal::unix::{self, SignalKind};
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// A process may start another one just before it is killed. So they are killed until none is left.
+/// A process may fork just before it is killed, so SIGKILL is repeated until none is left.
 const KILL_INTERVAL: Duration = Duration::from_millis(20);
-/// A process of another user, or one that waits for a disk, cannot be killed. After so many rounds it is left.
+/// A process of another user, or one in uninterruptible I/O, cannot be killed. Give up after this many rounds.
 const KILL_ROUNDS: u32 = 100;
 
-/// There is only one at a time in a process: it reaps all children. Dropping it asks a command that still runs to end.
+/// Reaps all children, so a process has only one at a time. Dropping it sends SIGTERM to a running command.
 pub(super) struct ProcessTree {
     root: Pid,
     /// `None` while the command runs.
@@ -27,7 +27,7 @@ pub(super) struct ProcessTree {
 }
 
 impl ProcessTree {
-    /// Without `input`, the command reads our standard input.
+    /// Without `input`, the command inherits standard input.
     pub(super) fn start(mut command: Command, input: Option<Vec<u8>>) -> io::Result<Self> {
         if fs::read_link("/proc/self").ok() != Some(getpid().as_raw_nonzero().to_string().into()) {
             let why = "/proc does not show this process, so its children could not be ended; mount /proc";
@@ -43,7 +43,7 @@ impl ProcessTree {
         Ok(Self { root: Pid::from_child(&child), status: None, sigchld })
     }
 
-    /// Waits for the end of the command itself, and returns its exit code.
+    /// Waits for the command itself. Returns its exit code, or 128 plus the signal number, as a shell does.
     pub(super) async fn wait(&mut self) -> u8 {
         loop {
             self.reap();
@@ -55,20 +55,20 @@ impl ProcessTree {
         }
     }
 
-    /// Whether a signal has ended the command itself.
+    /// Whether a signal terminated the command itself.
     pub(super) fn was_killed(&self) -> bool {
         self.status.is_some_and(|status| status.terminating_signal().is_some())
     }
 
-    /// Sends the signal to the command and to all its descendants, as to a process group.
+    /// Sends the signal to the command and all its descendants, as to a process group.
     pub(super) fn signal(&self, signal: Signal) {
         for pid in descendants() {
-            // It may have ended meanwhile.
+            // The process may already have exited.
             let _ = kill_process(pid, signal);
         }
     }
 
-    /// Sends SIGTERM, and at `kill_at` SIGKILL to those that are left. Returns when all are gone.
+    /// Sends SIGTERM, then SIGKILL at `kill_at`. Returns when all processes have exited.
     pub(super) async fn terminate(&mut self, kill_at: Instant) {
         self.signal(Signal::TERM);
         self.signal(Signal::CONT);
@@ -110,7 +110,7 @@ impl Drop for ProcessTree {
     }
 }
 
-/// Whether the keys of a terminal send their signals to our process group, and so to the command itself.
+/// Whether we are the terminal's foreground process group, so that keyboard signals reach the command directly.
 pub(super) fn is_in_foreground() -> bool {
     io::stdin().is_terminal() && stat("self").is_some_and(|stat| stat.group == stat.foreground)
 }
@@ -121,7 +121,7 @@ struct ProcStat {
     foreground: i32,
 }
 
-/// See proc_pid_stat(5). The name in brackets may have any bytes.
+/// See proc_pid_stat(5). The name in parentheses may contain any bytes.
 fn stat(process: &str) -> Option<ProcStat> {
     let stat = fs::read(format!("/proc/{process}/stat")).ok()?;
     let stat = String::from_utf8_lossy(&stat);

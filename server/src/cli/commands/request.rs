@@ -1,7 +1,7 @@
-//! The commands that [`Command::Admin`](crate::Command::Admin) stands for.
+//! The commands behind [`Command::Admin`](crate::Command::Admin).
 //!
-//! Programs match `Command` exhaustively, so it gets no more variants. A new command is a variant of [`AdminCmd`] instead, which they cannot see,
-//! and an arm in [`Request::run_on`].
+//! Library users match `Command` exhaustively, so it gets no new variants. A new command is instead a variant of the
+//! private [`AdminCmd`] and an arm in [`Request::run_on`].
 
 use clap::Subcommand;
 
@@ -18,7 +18,7 @@ use super::tls::{self, TlsCmd};
 use super::verify::Verify;
 use crate::cli::common::{AdminError, CmdResult, Console, SignalPolicy, code};
 
-/// A request of an operator, as the command line gave it.
+/// A parsed administrative command.
 #[derive(Clone, Debug)]
 pub struct Request {
     pub(crate) operation: Box<AdminCmd>,
@@ -29,11 +29,11 @@ pub struct Request {
 pub(crate) enum AdminCmd {
     #[command(flatten)]
     Kv(KvCmd),
-    /// Run a command while holding a lock; the command is ended if the lock is lost
+    /// Run a command while holding a lock; the command is terminated if the lock is lost
     Lock(Lock),
     #[command(hide = true)]
     LockGuard(LockWatchdog),
-    /// Say how the cluster is, what may be stopped, and what to do next
+    /// Show the cluster's health, which members are safe to stop, and what to do next
     Status(Status),
     /// List, add, remove or promote members of a running cluster
     #[command(subcommand, disable_help_subcommand = true, arg_required_else_help = false)]
@@ -45,30 +45,30 @@ pub(crate) enum AdminCmd {
     Leader(LeaderCmd),
     #[command(flatten)]
     Diagnostics(DiagnosticsCmd),
-    /// Make, renew or show certificates for nodes and clients
+    /// Create, renew or show certificates for nodes and clients
     #[command(subcommand, disable_help_subcommand = true, arg_required_else_help = false, after_help = tls::EXAMPLES)]
     Tls(TlsCmd),
     #[command(flatten)]
     Rbac(RbacCmd),
-    /// Write the keys and leases of a running etcd to a new file, which `quorate restore` takes
+    /// Write the keys and leases of a running etcd to a new file for `quorate restore`
     Import(ImportCmd),
     /// `quorate backup --keep`
     #[command(skip)]
     BackupRotation(BackupRotation),
-    /// Check all checksums of a backup without restoring it, and print what it holds
+    /// Verify all checksums of a backup without restoring it, and print a summary
     Verify(Verify),
-    /// Print the script with which a shell completes commands and flags
+    /// Print a shell completion script
     Completions(Completions),
     /// Write the man pages to a directory
     Man(ManPages),
 }
 
 impl Request {
-    /// Carries out the request, and returns what to print. One that takes long writes its progress to the standard error.
+    /// Runs the command and returns the text to print. A long-running command writes its progress to stderr.
     ///
     /// # Errors
-    /// See [`AdminError`]. A result for which the program would end with another exit code than 0 is an error, too. So are `watch`, `lock`
-    /// and `lease keep`: they need the signals and the output of a process of their own.
+    /// See [`AdminError`]. Any result with a non-zero exit code is an error. So are `watch`, `lock` and `lease keep`,
+    /// which need the signals and the output of their own process.
     pub async fn run(self) -> Result<String, AdminError> {
         if self.on_signal() != SignalPolicy::Fail {
             return Err(AdminError::usage("this command runs only in the program quorate"));

@@ -1,4 +1,4 @@
-//! `quorate status`: the verdict on a cluster, on one screen.
+//! `quorate status`: the health of a cluster on one screen.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::client::{self, ClientError, Endpoint, Endpoints, RestRequest};
 use crate::service::{BackupStatus, ClusterHealth, HealthStatus, MemberHealth, Safety};
 use crate::util::units::{age, bytes};
 
-/// After a node has said "down", the others have so long to say something better: that node may be cut off.
+/// How long to wait for the other nodes after one reports "down": that node may be partitioned.
 const OTHER_NODES_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, Args)]
@@ -24,7 +24,7 @@ Examples:
   quorate status n2 --api 10.0.0.1:8080,10.0.0.2:8080
   quorate status -o json")]
 pub(crate) struct Status {
-    /// Say what happens if this member stops or is lost: a name or an id [default: the node that answers]
+    /// Show what happens if this member stops or is lost: a name or an id [default: the responding node]
     member: Option<String>,
     #[command(flatten)]
     args: ClientArgs,
@@ -57,7 +57,7 @@ fn exit_code(verdict: HealthStatus) -> u8 {
     }
 }
 
-/// Asks all nodes at once, so that one that hangs delays nothing.
+/// Queries all nodes concurrently, so that a hung node causes no delay.
 async fn best_response(api: &Endpoints, timeout: Duration) -> CmdResult<(ClusterHealth, Bytes)> {
     let mut pending: FuturesUnordered<_> = api.addresses().iter().map(|node| query_node(node, timeout)).collect();
     let mut failures: Vec<AdminError> = Vec::new();
@@ -67,7 +67,7 @@ async fn best_response(api: &Endpoints, timeout: Duration) -> CmdResult<(Cluster
             Some(Ok(response)) => return Ok(response),
             Some(Err(failure)) => failures.push(failure),
             None => {
-                // A node that does not let us in is not down, and may know better.
+                // A node that denies access is not down, and may know better.
                 if let Some(at) = failures.iter().position(|it| it.is_auth_failure() || it.exit_code() == code::USAGE) {
                     return Err(failures.swap_remove(at));
                 }
@@ -88,7 +88,7 @@ async fn best_response(api: &Endpoints, timeout: Duration) -> CmdResult<(Cluster
     Ok(down)
 }
 
-/// A node that has lost its data knows nothing of the cluster.
+/// A node that has lost its data knows nothing about the cluster.
 fn is_from_member(health: &ClusterHealth) -> bool {
     health.members.iter().any(|member| member.name == health.node)
 }
@@ -132,7 +132,7 @@ fn painted(verdict: HealthStatus, console: &Console) -> String {
     console.paint(colour, label(verdict))
 }
 
-/// The verdict, the members, the answers to an operator's questions, and the findings that the verdict has not told.
+/// Renders the verdict, the members, the summary and the remaining findings.
 fn render(health: &ClusterHealth, member: Option<&MemberHealth>, console: &Console) -> String {
     let next = health.next_step.as_ref().map_or_else(String::new, |step| format!("Next: {step}\n"));
     let mut parts = vec![format!("{}: {}\n{next}", painted(health.verdict, console), health.reason)];
@@ -200,7 +200,7 @@ fn summary_rows(health: &ClusterHealth, member: Option<&MemberHealth>, console: 
     lines
 }
 
-/// For each member, the first of its certificates to expire.
+/// Each member's earliest certificate expiry.
 fn certificates(health: &ClusterHealth) -> String {
     let first = |member: &MemberHealth| health.certificates.iter().find(|one| one.node == member.name);
     let ends = health.members.iter().filter_map(first).map(|one| {

@@ -28,14 +28,14 @@ Exit codes:
   1  the file cannot be read
   3  it is damaged or incomplete, or a newer program has written it")]
 pub(crate) struct Verify {
-    /// The backup; - is the standard input
+    /// The backup; - is standard input
     file: PathBuf,
-    /// How to print the result: for people, as JSON, or only the revision
+    /// Output format: text, JSON, or only the revision
     #[arg(short, long, env = "QUORATE_OUTPUT", value_name = "FORMAT", default_value = "text")]
     output: OutputFormat,
 }
 
-/// Takes a backup piece by piece.
+/// Verifies a backup incrementally.
 #[derive(Default)]
 struct BackupCheck {
     parts: PartReader,
@@ -43,7 +43,7 @@ struct BackupCheck {
     manifest: Manifest,
     contents: Contents,
     bytes: u64,
-    /// Of all bytes before `tail`. `etcdctl snapshot save` writes such a hash at the end.
+    /// The hash of all bytes before `tail`. `etcdctl snapshot save` appends such a hash.
     hash: Sha256,
     tail: Vec<u8>,
 }
@@ -92,7 +92,7 @@ impl Verify {
                 Err(error) => return Err(failed(&error)),
             }
             progress.show(|| format!("checked {}", bytes_progress(check.bytes, all)));
-            // A signal can end the task here.
+            // Lets a signal cancel the command.
             tokio::task::yield_now().await;
         }
         check.finish().map_err(corrupt)?;

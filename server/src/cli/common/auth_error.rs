@@ -1,4 +1,4 @@
-//! Failures that mean the same for every command: it is not let in. Each has its way out in its line.
+//! Authentication, permission and TLS failures, which all commands report alike, with a remedy.
 
 use super::error::{AdminError, code};
 use crate::client::{ClientError, RestResponse};
@@ -6,7 +6,7 @@ use crate::client::{ClientError, RestResponse};
 const WHOAMI_HINT: &str = "`quorate auth whoami` shows your rights";
 
 impl AdminError {
-    /// For an answer that demands a login, or a right.
+    /// The error for a response that requires authentication or denies permission.
     pub(crate) fn from_auth_failure(response: &RestResponse) -> Option<Self> {
         let (code, advice) = match response.kind().as_str() {
             "unauthenticated" => {
@@ -19,18 +19,18 @@ impl AdminError {
         Some(Self::denied(&response.detail(), advice, code))
     }
 
-    /// For a watch that a node has ended with these words, because its right is gone.
+    /// The error for a watch that a node cancelled because its permission was revoked.
     pub(crate) fn permission_revoked(detail: &str) -> Self {
         Self::denied(&format!("the watch has ended: {detail}"), WHOAMI_HINT, code::FORBIDDEN)
     }
 
-    /// The node's own advice names headers and routes, so ours takes its place.
+    /// Replaces the node's advice, which names headers and routes.
     fn denied(detail: &str, advice: &str, code: u8) -> Self {
         let end = [": send ", "; GET "].into_iter().filter_map(|start| detail.find(start)).min();
         Self::new(format!("{}; {advice}", &detail[..end.unwrap_or(detail.len())])).with_code(code)
     }
 
-    /// For a request that was not made because of TLS, or because a file with credentials cannot be read.
+    /// The error for a request that was not sent because of TLS or an unreadable credentials file.
     pub(crate) fn from_credentials(error: &ClientError) -> Option<Self> {
         match error {
             ClientError::Tls(..) => Some(Self::new(error).with_code(code::TLS)),
@@ -45,7 +45,7 @@ impl AdminError {
     }
 }
 
-/// An error of a public type, which has no room for an exit code, with the exit code of a denial if it is one.
+/// Adds an exit code to a public error type that has no field for one.
 #[derive(Debug)]
 pub(crate) struct WithExitCode<E> {
     pub(crate) error: E,
@@ -53,7 +53,7 @@ pub(crate) struct WithExitCode<E> {
 }
 
 impl<E> WithExitCode<E> {
-    /// The line of `failure` in the variant that `wrap` makes.
+    /// Puts the message of `failure` into the variant `wrap`, and keeps its exit code.
     pub(crate) fn of(failure: &AdminError, wrap: impl FnOnce(String) -> E) -> Self {
         Self { error: wrap(failure.to_string()), code: failure.exit_code() }
     }

@@ -1,4 +1,4 @@
-//! The flags with which a command trusts a node, and says who it is.
+//! The TLS and authentication flags of client commands.
 
 use std::env;
 use std::ffi::OsStr;
@@ -10,38 +10,38 @@ use quorate_kv::auth::ROOT;
 
 use crate::client::{AuthMethod, CertFiles, Credentials, PasswordSource, Secret};
 
-/// It has no flag: other users of a host can read its command lines.
+/// The password has no flag, because other users of a host can read command lines.
 pub(crate) const PASSWORD_VARIABLE: &str = "QUORATE_PASSWORD";
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct AuthFlags {
-    /// Directory of `quorate tls init`: trust its ca.pem, and show the certificate of --user, or of root, if it has that
+    /// Directory of `quorate tls init`: trust its ca.pem, and present the certificate of --user (or root) if it exists
     #[arg(long, env = "QUORATE_TLS_DIR", value_name = "DIR", help_heading = HEADING)]
     tls_dir: Option<PathBuf>,
-    /// The CAs that may have signed the certificates of the nodes [default: those of the system]
+    /// CA certificates that verify the nodes' certificates [default: the system's]
     #[arg(long, env = "QUORATE_CACERT", value_name = "FILE", help_heading = HEADING)]
     cacert: Option<PathBuf>,
-    /// A client certificate; without --user and --token-file, its common name is the user
+    /// Client certificate; without --user and --token-file, its common name is the user
     #[arg(long, env = "QUORATE_CERT", value_name = "FILE", requires = "cert_key", help_heading = HEADING)]
     cert: Option<PathBuf>,
-    /// The private key of --cert
+    /// Private key of --cert
     #[arg(long = "key", alias = "key-file", env = "QUORATE_KEY", value_name = "FILE", requires = "cert")]
     #[arg(help_heading = HEADING)]
     cert_key: Option<PathBuf>,
-    /// Log in as this user; the password is that of --password-file or QUORATE_PASSWORD, or is asked for
+    /// Authenticate as this user; the password comes from --password-file, QUORATE_PASSWORD or a prompt
     #[arg(long, env = "QUORATE_USER", value_name = "NAME", value_parser = UserNameParser, help_heading = HEADING)]
     user: Option<String>,
-    /// A file whose first line is the password of --user; - is the standard input
+    /// File whose first line is the password of --user; - is standard input
     #[arg(long, env = "QUORATE_PASSWORD_FILE", value_name = "FILE", help_heading = HEADING)]
     password_file: Option<PathBuf>,
-    /// A file with a token of `quorate auth login`; it is used if there is no --user
+    /// File with a token from `quorate auth login`; used if --user is not set
     #[arg(long, env = "QUORATE_TOKEN_FILE", value_name = "FILE", help_heading = HEADING)]
     token_file: Option<PathBuf>,
 }
 
 const HEADING: &str = "TLS and login";
 
-/// Reads the name of a user. The error for etcdctl's `NAME:PASSWORD` does not repeat it.
+/// Parses a user name. The error for etcdctl's `NAME:PASSWORD` form does not echo the password.
 #[derive(Clone)]
 pub(crate) struct UserNameParser;
 
@@ -70,7 +70,7 @@ impl AuthFlags {
             (Some(user), password) => Some(AuthMethod::Password { user: user.clone(), password }),
             (None, _) => self.token_file.clone().map(AuthMethod::Token),
         };
-        // In the environment of a node, which may have no other certificate than its own.
+        // In a node's environment, the node's own certificate may be the only one.
         let of_node = || in_dir(&env::var("QUORATE_NAME").ok()?);
         Credentials {
             cacert: self.cacert.clone().or_else(|| Some(self.tls_dir.as_ref()?.join(CA_FILE))),
@@ -92,7 +92,7 @@ impl AuthFlags {
         self.token_file.as_deref()
     }
 
-    /// The same flags for TLS, and no password or token.
+    /// The same TLS flags, without a password or token.
     #[must_use]
     pub(crate) fn tls_only(self) -> Self {
         let Credentials { cacert, certificate, .. } = self.credentials();
@@ -100,7 +100,7 @@ impl AuthFlags {
         Self { tls_dir: None, cacert, cert, cert_key, user: None, password_file: None, token_file: None }
     }
 
-    /// Lets a `quorate` that this command starts reach the cluster in the same way. It gets the names of files, and no password.
+    /// Passes these flags to a nested `quorate` as variables. Exports file names, never the password.
     pub(crate) fn export_to(&self, command: &mut Command) {
         command.env_remove(PASSWORD_VARIABLE).envs(self.user.iter().map(|user| ("QUORATE_USER", user)));
         for (variable, path) in [
@@ -111,7 +111,7 @@ impl AuthFlags {
             ("QUORATE_PASSWORD_FILE", &self.password_file),
             ("QUORATE_TOKEN_FILE", &self.token_file),
         ] {
-            // The command may change its directory. A pipe has been read already.
+            // The command may change its working directory. A pipe has already been consumed.
             let reusable = path.as_ref().filter(|path| path.is_file() || path.is_dir());
             match reusable.and_then(|path| std::path::absolute(path).ok()) {
                 Some(path) => command.env(variable, path),
@@ -121,7 +121,7 @@ impl AuthFlags {
     }
 }
 
-/// The CAs in a directory of `quorate tls init`.
+/// The CA bundle in a `quorate tls init` directory.
 pub(crate) const CA_FILE: &str = "ca.pem";
 
 /// The files of a node or a user in such a directory.
@@ -129,7 +129,7 @@ pub(crate) fn cert_files_in(dir: &Path, name: &str) -> CertFiles {
     CertFiles { cert: dir.join(format!("{name}.pem")), key: dir.join(format!("{name}-key.pem")) }
 }
 
-/// How to reach the node in whose environment this command runs, if its variables give it a certificate.
+/// The TLS files of the node in whose environment this command runs, if its variables set a certificate.
 pub(super) fn local_node_credentials() -> Option<Credentials> {
     let path = |name| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let pair = CertFiles { cert: path("QUORATE_CERT_FILE")?, key: path("QUORATE_KEY_FILE")? };

@@ -1,4 +1,4 @@
-//! Sends a request to the nodes of a cluster, one after another, until one of them serves it.
+//! Failover for client commands: retries and hedges a request across the nodes until one serves it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind::{ConnectionAborted, TimedOut};
@@ -11,15 +11,15 @@ use tokio::time::{Instant, sleep_until};
 use super::error::{AdminError, CmdResult, bail, code};
 use crate::client::{self, ClientError, Endpoint, Endpoints, RestRequest, RestResponse};
 
-/// How long a node has to answer before the next one is asked, too. Its answer still counts, so that a slow cluster gets its time.
+/// How long to wait before also trying the next node. A late response still counts, so a slow cluster can succeed.
 const HEDGE_DELAY: Duration = Duration::from_secs(1);
-/// The pause after a failure, once there were as many as nodes. It doubles each time.
+/// The exponential backoff, which starts after as many failures as there are nodes.
 const BACKOFF_MIN: Duration = Duration::from_millis(25);
 const BACKOFF_MAX: Duration = Duration::from_millis(400);
 
 pub(crate) const OUTCOME_UNKNOWN: &str = "the change may have been made, or may still be made";
 
-/// The nodes that a command knows. It stays with the one that has answered last.
+/// A client for a list of nodes. It sticks to the node that responded last.
 #[derive(Clone, Debug)]
 pub(crate) struct ClusterClient {
     nodes: Vec<Endpoint>,
@@ -27,18 +27,18 @@ pub(crate) struct ClusterClient {
     timeout: Duration,
 }
 
-/// What has gone wrong with a request so far.
+/// The failures of one request so far.
 #[derive(Default)]
 struct FailedAttempts {
-    /// The last failure at each node, by its place in the list.
+    /// The last failure of each node, by index.
     lines: BTreeMap<usize, String>,
-    /// Whether some node has taken a connection.
+    /// Whether any node accepted a connection.
     is_running: bool,
     may_be_applied: bool,
-    /// Whether some connection has ended without an answer, and whether some node has answered.
+    /// Whether any connection closed without a response, and whether any node responded.
     has_disconnected: bool,
     has_responded: bool,
-    /// Whether TLS has failed at some node, and whether some node has put off the login.
+    /// Whether TLS failed at any node, and whether any node throttled the login.
     has_tls_error: bool,
     is_throttled: bool,
     count: usize,
@@ -49,13 +49,13 @@ impl ClusterClient {
         Self { nodes: api.addresses().to_vec(), current: 0, timeout }
     }
 
-    /// The same nodes, with at most this time for each request.
+    /// Lowers the timeout of each request to at most `timeout`.
     #[must_use]
     pub(crate) fn with_timeout(self, timeout: Duration) -> Self {
         Self { timeout: timeout.min(self.timeout), ..self }
     }
 
-    /// Goes on with the node that has answered a copy of this.
+    /// Switches to the current node of a clone.
     pub(crate) fn adopt_node(&mut self, copy: &Self) {
         self.current = copy.current;
     }
@@ -64,7 +64,7 @@ impl ClusterClient {
         &self.nodes
     }
 
-    /// The node that has answered last, and is asked first.
+    /// The node that responded last, which is tried first.
     pub(crate) fn node(&self) -> &Endpoint {
         &self.nodes[self.current]
     }
@@ -73,12 +73,12 @@ impl ClusterClient {
         self.current = (self.current + 1) % self.nodes.len();
     }
 
-    /// The successful answer to a GET.
+    /// The successful response to a GET.
     pub(crate) async fn get(&mut self, target: &str) -> CmdResult<RestResponse> {
         self.call(&RestRequest::get(target)).await
     }
 
-    /// The answer, if it is a success. The exit code of the error says which kind of refusal it was.
+    /// The successful response. Any other becomes an error with the exit code of its problem type.
     pub(crate) async fn call(&mut self, request: &RestRequest) -> CmdResult<RestResponse> {
         let response = self.send(request).await?;
         if response.is_success() { Ok(response) } else { Err(AdminError::from(&response)) }
@@ -90,7 +90,7 @@ impl ClusterClient {
         self.parse(&response.body)
     }
 
-    /// The first answer that another node would give, too: a success or a refusal.
+    /// The first final response: a success, or a rejection that any node would give.
     pub(crate) async fn send(&mut self, request: &RestRequest) -> CmdResult<RestResponse> {
         request.authorization(self.node()).await.map_err(AdminError::usage)?;
         let (deadline, count) = (Instant::now() + self.timeout, self.nodes.len());
@@ -102,14 +102,14 @@ impl ClusterClient {
                 biased;
                 Some((at, result)) = in_flight.next() => {
                     pending.remove(&at);
-                    // A full disk or quota mostly stays so until somebody acts.
+                    // A full disk or quota usually persists until an operator acts.
                     let may_be_applied = failures.may_be_applied || !pending.is_empty();
                     let is_final = |status| status < 500 || status == 507 && !may_be_applied;
                     let result: Result<RestResponse, ClientError> = result;
                     match result {
                         Ok(response) if is_final(response.status) && !response.is_throttled() => {
                             self.current = at;
-                            // That this attempt is not let in says nothing about an earlier one.
+                            // A denial of this attempt says nothing about an earlier attempt.
                             let is_ambiguous = request.is_write() && may_be_applied;
                             return match AdminError::from_auth_failure(&response).filter(|_| is_ambiguous) {
                                 Some(denial) => bail!(code::UNKNOWN, "{denial}; {OUTCOME_UNKNOWN}"),
@@ -120,7 +120,7 @@ impl ClusterClient {
                         Err(error @ ClientError::Credentials(_)) if !may_be_applied => bail!(code::USAGE, "{error}"),
                         failed => failures.add(at, &self.nodes[at], failed),
                     }
-                    // A wrong address is told at once.
+                    // Report wrong addresses immediately.
                     if failures.lines.len() == count && !failures.is_running {
                         break;
                     }
@@ -139,7 +139,7 @@ impl ClusterClient {
         Err(failures.into_error(request))
     }
 
-    /// The JSON of an answer of [`Self::node`].
+    /// Parses a JSON response of [`Self::node`].
     pub(crate) fn parse<T: DeserializeOwned>(&self, json: &[u8]) -> CmdResult<T> {
         serde_json::from_slice(json).map_err(|error| AdminError::bad_response(self.node(), error))
     }
@@ -148,7 +148,7 @@ impl ClusterClient {
 impl FailedAttempts {
     fn backoff(&self, nodes: usize) -> Duration {
         let Some(doublings) = self.count.checked_sub(nodes) else { return Duration::ZERO };
-        // Clients that failed together do not come back together.
+        // Jitter keeps clients that failed together from retrying together.
         BACKOFF_MAX.min(BACKOFF_MIN * (1_u32 << doublings.min(8))).mul_f64(0.5 + rand::random::<f64>())
     }
 
@@ -166,7 +166,7 @@ impl FailedAttempts {
         self.has_responded |= failed.is_ok();
         match failed {
             Ok(response) => drop(self.lines.insert(at, format!("{node}: {}", response.detail()))),
-            // What a node has said before tells more than that the time is over.
+            // A node's earlier error is more informative than a timeout.
             Err(error @ Timeout(..)) => drop(self.lines.entry(at).or_insert(error.to_string())),
             Err(error) => drop(self.lines.insert(at, error.to_string())),
         }
@@ -174,7 +174,7 @@ impl FailedAttempts {
 
     fn into_error(self, request: &RestRequest) -> AdminError {
         if self.has_tls_error && !self.is_running {
-            // Mostly all nodes fail for one reason, which is long.
+            // Usually all nodes fail with the same long message.
             let mut lines: Vec<_> = self.lines.into_values().collect();
             lines.dedup_by_key(|line| line.split_once(": ").map(|(_, why)| why.to_owned()));
             return AdminError::new(lines.join("; ")).with_code(code::TLS);
@@ -202,7 +202,7 @@ impl From<&RestResponse> for AdminError {
             "precondition-failed" | "locked" => code::CONFLICT,
             "compacted" => code::COMPACTED,
             "disk-full" => return Self::no_space(response.detail()),
-            // The node's own words name a header.
+            // The node's message names a header.
             "future-revision" => {
                 return Self::new("the store has not reached this revision; `quorate status` shows the current one");
             }

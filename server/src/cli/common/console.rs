@@ -5,9 +5,9 @@ use std::io::{self, Write};
 use super::error::{AdminError, CmdResult};
 use crate::util::terminal;
 
-/// The standard output, or a buffer in its place.
+/// Standard output, or a buffer in its place.
 ///
-/// Output that cannot be written is a failure, unless the reader has closed its pipe: that reader has all that it wants.
+/// A write error fails the command, except for a broken pipe: that reader has all it wants.
 #[derive(Debug)]
 pub(crate) struct Console {
     buffer: Option<Vec<u8>>,
@@ -29,7 +29,7 @@ impl Console {
         Self { buffer: None, has_colours: terminal::has_colours(&io::stdout()), is_closed: false }
     }
 
-    /// Keeps the output for [`Self::into_text`].
+    /// Collects the output for [`Self::into_text`].
     pub(crate) fn buffer() -> Self {
         Self { buffer: Some(Vec::new()), has_colours: false, is_closed: false }
     }
@@ -38,7 +38,7 @@ impl Console {
         String::from_utf8_lossy(&self.buffer.unwrap_or_default()).into_owned()
     }
 
-    /// Writes at once, and adds nothing.
+    /// Writes and flushes, without adding a newline.
     pub(crate) fn write(&mut self, bytes: impl AsRef<[u8]>) -> CmdResult<()> {
         if let Some(buffer) = &mut self.buffer {
             buffer.extend_from_slice(bytes.as_ref());
@@ -57,24 +57,24 @@ impl Console {
         self.write([line.as_ref(), b"\n"].concat())
     }
 
-    /// Writes JSON as one line. A line end in JSON is never in a string, so that a blank can stand for it.
+    /// Writes JSON as one line. A raw newline cannot occur inside a JSON string, so a space can replace it.
     pub(crate) fn json(&mut self, json: impl AsRef<[u8]>) -> CmdResult<()> {
         let blank = |byte: &u8| if matches!(byte, b'\n' | b'\r') { b' ' } else { *byte };
         self.line(json.as_ref().trim_ascii().iter().map(blank).collect::<Vec<_>>())
     }
 
-    /// Whether nobody reads any more. A command that only prints should then end.
+    /// Whether the reader has closed the pipe. A command that only prints should then exit.
     pub(crate) fn is_closed(&self) -> bool {
         self.is_closed
     }
 
-    /// The text in a colour, if the output shows colours.
+    /// Colours the text if the output supports colours.
     pub(crate) fn paint(&self, colour: Colour, text: &str) -> String {
         if self.has_colours { format!("\x1b[{}m{text}\x1b[0m", colour as u8) } else { text.to_owned() }
     }
 }
 
-/// Prints a line to the standard error. A command goes on if nobody reads that.
+/// Prints a line to stderr, ignoring write errors.
 pub(crate) fn eprint_line(line: &str) {
     let _ = io::stderr().write_all(format!("{line}\n").as_bytes());
 }

@@ -1,8 +1,8 @@
-//! How a command ends.
+//! The errors and exit codes of commands.
 
 use std::fmt::Display;
 
-/// The exit code of a command that has said all that there is to say, or why it failed.
+/// The result of a command, by default its exit code after all output is printed.
 pub(crate) type CmdResult<T = u8> = Result<T, AdminError>;
 
 /// Returns an [`AdminError`] with a formatted message: `bail!("…")`, or `bail!(code::USAGE, "…")` with an exit code.
@@ -14,18 +14,18 @@ macro_rules! bail {
 }
 pub(crate) use bail;
 
-/// What a signal that asks the process to end does to a command.
+/// How a command reacts to a termination signal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SignalPolicy {
     /// The command is dropped, and fails.
     Fail,
-    /// The command is dropped. It runs until it is stopped, so that is no failure.
+    /// The command is dropped and succeeds, because it runs until it is stopped.
     Succeed,
     /// The command handles signals itself.
     Handle,
 }
 
-/// Exit codes of commands. 3 to 6 are those of a node, 10 to 12 are the verdicts of `quorate status`.
+/// The exit codes of commands. A node uses 3 to 6, and `quorate status` uses 10 to 12.
 pub(crate) mod code {
     pub(crate) const OK: u8 = 0;
     pub(crate) const FAILED: u8 = quorate::exit_code::FAILED;
@@ -38,19 +38,19 @@ pub(crate) mod code {
     pub(crate) const UNAVAILABLE: u8 = 22;
     /// The write may have been applied, or may still be.
     pub(crate) const UNKNOWN: u8 = 23;
-    /// The history no longer has the revision.
+    /// The revision has been compacted.
     pub(crate) const COMPACTED: u8 = 24;
-    /// The lock that a write was fenced by is no longer held. Nothing was changed.
+    /// The lock that fences the write is no longer held. Nothing was changed.
     pub(crate) const FENCED: u8 = 25;
-    /// The cluster demands a login, or refuses this one. Nothing was changed.
+    /// Authentication is required or has failed. Nothing was changed.
     pub(crate) const UNAUTHENTICATED: u8 = 26;
-    /// The user has no right to this. Nothing was changed.
+    /// Permission is denied. Nothing was changed.
     pub(crate) const FORBIDDEN: u8 = 27;
-    /// A node and the command do not agree on TLS, or on a certificate. Nothing was changed.
+    /// The TLS handshake failed, or a certificate is invalid. Nothing was changed.
     pub(crate) const TLS: u8 = 28;
 }
 
-/// Why a request of an operator failed: one line, and an exit code.
+/// Why a command failed: a one-line message and an exit code.
 #[derive(Debug, thiserror::Error)]
 #[error("{line}")]
 pub struct AdminError {
@@ -60,7 +60,7 @@ pub struct AdminError {
 }
 
 impl AdminError {
-    /// A failure that has no exit code of its own.
+    /// An error with the generic exit code.
     pub(crate) fn new(line: impl ToString) -> Self {
         Self { line: line.to_string(), code: code::FAILED, is_no_space: false }
     }
@@ -78,7 +78,7 @@ impl AdminError {
         Self { code, ..self }
     }
 
-    /// A disk is full, or the quota is reached. That may pass: a leader with a full disk hands over.
+    /// A disk is full or the quota is exceeded. This may be transient: a leader with a full disk transfers leadership.
     pub(super) fn no_space(line: String) -> Self {
         Self { is_no_space: true, ..Self::new(line) }
     }
@@ -92,7 +92,7 @@ impl AdminError {
         self.is_no_space || [code::UNAVAILABLE, code::UNKNOWN].contains(&self.code)
     }
 
-    /// Whether the command is not let in. That stays so until somebody acts.
+    /// Whether access is denied, which persists until an operator acts.
     pub(crate) fn is_auth_failure(&self) -> bool {
         [code::UNAUTHENTICATED, code::FORBIDDEN, code::TLS].contains(&self.code)
     }

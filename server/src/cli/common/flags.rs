@@ -1,4 +1,4 @@
-//! Flags that many commands have.
+//! Flags shared by many commands.
 
 use std::time::Duration;
 
@@ -11,14 +11,14 @@ use crate::util::address::Address;
 use crate::util::comma_list::{CommaList, items};
 use crate::util::url::Url;
 
-/// No flag needs a longer time, and the clock can add this one.
+/// Longer than any flag needs, and small enough to add to an `Instant`.
 const DURATION_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
-/// Which node is asked.
+/// The target nodes and the credentials.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ApiFlag {
-    /// Address of the REST API of any node; of several, separated by commas, the first that answers is used. Without a scheme it is
-    /// https:// if a file for TLS is given [default: the port of QUORATE_API_ADDR on this host, or 127.0.0.1:8080]
+    /// Comma-separated REST API addresses; the first that responds is used. The default scheme is https:// if a TLS
+    /// file is given [default: the port of QUORATE_API_ADDR on this host, or 127.0.0.1:8080]
     #[arg(long, alias = "endpoints", env = "QUORATE_API", value_name = "ADDR,…")]
     api: Vec<CommaList<Url>>,
     #[command(flatten)]
@@ -29,7 +29,7 @@ impl From<ApiFlag> for Endpoints {
     fn from(ApiFlag { api, auth }: ApiFlag) -> Self {
         let (mut urls, mut credentials) = (items(api), auth.credentials());
         if urls.is_empty() {
-            // In the environment of a node, for instance in its container, the default is that node.
+            // In a node's environment, such as its container, the default is that node.
             let own = std::env::var("QUORATE_API_ADDR").ok().and_then(|address| address.parse::<Url>().ok());
             let mut url = own.unwrap_or(Url { address: Address::loopback(8080), is_tls: None });
             if let Some(node) = auth_flags::local_node_credentials() {
@@ -46,24 +46,24 @@ impl From<ApiFlag> for Endpoints {
 /// How a command prints its result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum OutputFormat {
-    // For people.
+    // Human-readable.
     Text,
     // One line of JSON for each result.
     Json,
-    // Only what was asked for: no heading and no colour.
+    // Only the requested data, without headings or colours.
     Raw,
 }
 
-/// Which nodes a command asks, for how long, and how it prints the answer.
+/// The target nodes, the timeout and the output format of a command.
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Common options")]
 pub(crate) struct ClientArgs {
     #[command(flatten)]
     pub(crate) api: ApiFlag,
-    /// For how long a request is repeated, at this node and at the others: 500ms, 10s, 2m
+    /// How long a request is retried, across all nodes: 500ms, 10s, 2m
     #[arg(long, env = "QUORATE_TIMEOUT", value_name = "TIME", default_value = "10s", value_parser = positive_duration)]
     pub(crate) timeout: Duration,
-    /// How to print the result: for people, as JSON, or only the value
+    /// Output format: text, JSON, or only the value
     #[arg(short, long, env = "QUORATE_OUTPUT", value_name = "FORMAT", default_value = "text")]
     pub(crate) output: OutputFormat,
 }
@@ -74,7 +74,7 @@ impl ClientArgs {
     }
 }
 
-/// A number with one of the units `ms`, `s`, `m`, `h` and `d`. Without a unit it is seconds.
+/// Parses a number with the unit `ms`, `s`, `m`, `h` or `d`. The default unit is seconds.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let units = [("ms", 0.001), ("", 1.0), ("s", 1.0), ("m", 60.0), ("h", 3600.0), ("d", 86400.0)];

@@ -1,4 +1,4 @@
-//! What all commands share: their flags, the way to the cluster, their output, and how they fail.
+//! What all commands share: flags, the failover client, output, errors and exit codes.
 
 mod auth_error;
 mod auth_flags;

@@ -1,4 +1,4 @@
-//! How far a long task has got, on the standard error.
+//! Progress output of long-running commands, on stderr.
 
 use std::io::{self, Write};
 use std::pin::pin;
@@ -11,10 +11,10 @@ use crate::util::{terminal, units};
 
 const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 const LINE_INTERVAL: Duration = Duration::from_secs(2);
-/// Goes to the beginning of the line, and clears it.
+/// Moves to the start of the line and clears it.
 const ERASE: &str = "\r\x1b[K";
 
-/// A terminal shows one line that changes, and is erased at the end. Anything else gets a line every few seconds. A quick task shows nothing.
+/// On a terminal, one line that is redrawn and finally erased; otherwise a line every few seconds. Silent at first.
 pub(crate) struct ProgressLine {
     is_redrawn: bool,
     is_shown: bool,
@@ -36,13 +36,13 @@ impl ProgressLine {
         }
         (self.next, self.is_shown) = (Instant::now() + self.interval(), true);
         match self.is_redrawn {
-            // The terminal must not wrap the line meanwhile: only one row is erased.
+            // Disable line wrapping, because only one row is erased.
             true => drop(io::stderr().write_all(format!("{ERASE}\x1b[?7l{}\x1b[?7h", line()).as_bytes())),
             false => eprint_line(&line()),
         }
     }
 
-    /// Shows lines until the work is done, also while that only waits.
+    /// Shows progress until the work completes, even while it only waits.
     pub(crate) async fn during<T>(work: impl Future<Output = T>, line: impl Fn() -> String) -> T {
         let (mut progress, mut work) = (Self::new(), pin!(work));
         loop {
@@ -72,7 +72,7 @@ pub(crate) fn pluralize(count: u64, thing: &str) -> String {
     format!("{count} {thing}{}", if count == 1 { "" } else { "s" })
 }
 
-/// `12.3 MiB of 24.6 MiB (50 %)`, or only the first if `all` is 0.
+/// `12.3 MiB of 24.6 MiB (50 %)`, or only the first size if `all` is 0.
 pub(crate) fn bytes_progress(bytes: u64, all: u64) -> String {
     let Some(percent) = bytes.saturating_mul(100).checked_div(all) else { return units::bytes(bytes) };
     format!("{} of {} ({percent} %)", units::bytes(bytes), units::bytes(all))

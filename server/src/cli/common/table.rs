@@ -1,6 +1,6 @@
-//! Text in columns.
+//! Aligned text tables.
 
-/// One line for the head, unless that is empty, and one for each row. Cells may have colours.
+/// Renders the header, unless it is empty, and one line per row. Cells may contain colour sequences.
 pub(crate) fn table<R: AsRef<[String]>>(head: &[&str], rows: &[R]) -> String {
     let head: Vec<_> = head.iter().map(|&name| name.to_owned()).collect();
     let head = Some(head.as_slice()).filter(|head| !head.is_empty());
@@ -15,7 +15,7 @@ pub(crate) fn table<R: AsRef<[String]>>(head: &[&str], rows: &[R]) -> String {
     rows.iter().map(line).collect()
 }
 
-/// The characters of a cell, without the sequences that set colours.
+/// The number of characters in a cell, excluding colour sequences.
 fn width(cell: &str) -> usize {
     let mut parts = cell.split('\x1b');
     let first = parts.next().unwrap_or_default();

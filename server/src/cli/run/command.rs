@@ -1,4 +1,4 @@
-//! Runs a command: its runtime, its signals, and its last line.
+//! Runs a subcommand: its runtime, signal handling and final error message.
 
 use std::fmt::Display;
 use std::io::Write;
@@ -9,10 +9,10 @@ use std::time::Duration;
 use crate::cli::common::{AdminError, CmdResult, Console, SignalPolicy, code};
 use crate::daemon::signals::{interrupted, interrupted_again};
 
-/// How long a task may take to end after a signal.
+/// How long a command may take to exit after a signal.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs a task that returns what to print.
+/// Runs a command that returns the text to print.
 pub(super) fn run_and_print<E: Into<AdminError>>(command: impl Future<Output = Result<String, E>>) -> ExitCode {
     run(SignalPolicy::Fail, async {
         Console::stdout().write(command.await.map_err(Into::<AdminError>::into)?)?;
@@ -20,14 +20,14 @@ pub(super) fn run_and_print<E: Into<AdminError>>(command: impl Future<Output = R
     })
 }
 
-/// Runs a task. A signal drops it, and it then removes its temporary files.
+/// Runs a command. A signal drops its future, which removes its temporary files.
 pub(super) fn run(on_signal: SignalPolicy, command: impl Future<Output = CmdResult>) -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return fail(&error, code::FAILED),
     };
     if on_signal != SignalPolicy::Handle {
-        // Without this thread, a task that hangs is ended by SIGKILL only.
+        // Without this thread, only SIGKILL could end a blocked command.
         let _ = thread::Builder::new().name("signals".to_owned()).spawn(exit_watchdog);
     }
     let ended = runtime.block_on(async {
@@ -40,13 +40,13 @@ pub(super) fn run(on_signal: SignalPolicy, command: impl Future<Output = CmdResu
             ended = command => ended,
         }
     });
-    // A thread may still wait for the standard input.
+    // A thread may still be blocked on standard input.
     runtime.shutdown_background();
     ended.map_or_else(|error| fail(&error, error.exit_code()), ExitCode::from)
 }
 
-/// Ends the process some seconds after a signal, or at a second one. A task does not end by itself while it writes to a pipe that
-/// nobody reads, or to a disk that hangs.
+/// Exits some seconds after a signal, or on a second signal. A command cannot exit by itself while it is blocked on a
+/// full pipe or a hung disk.
 fn exit_watchdog() {
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return };
     runtime.block_on(async {
@@ -58,7 +58,7 @@ fn exit_watchdog() {
     });
 }
 
-/// Prints to stdout. If that works, the process ends with this code.
+/// Prints to stdout, and returns `code` if that succeeds.
 pub(super) fn print(text: &str, code: u8) -> ExitCode {
     Console::stdout().write(text).map_or_else(|error| fail(&error, error.exit_code()), |()| ExitCode::from(code))
 }

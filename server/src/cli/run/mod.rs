@@ -1,4 +1,4 @@
-//! The program `quorate`: runs what its command line asks for, and makes an exit code of the result.
+//! The entry point of the `quorate` binary: runs the parsed command and maps its result to an exit code.
 
 mod command;
 mod node;
@@ -16,7 +16,7 @@ use super::common::{AdminError, Console, code};
 use crate::cli::Command;
 use crate::config::ConfigError;
 
-/// All of the program `quorate` but its allocator: reads the command line of this process, and runs a node or a command.
+/// The whole `quorate` binary except its allocator: parses the process's arguments, and runs a node or a command.
 pub fn main() -> ExitCode {
     let with_code = |error: BackupError| AdminError::new(&error).with_code(error.exit_code());
     match Command::parse(std::env::args_os()) {

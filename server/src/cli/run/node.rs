@@ -1,4 +1,4 @@
-//! Runs a node: its log, and its runtime.
+//! Sets up logging and the runtime, and runs a node.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use super::command::{error_line, fail};
 use crate::config::ServerConfig;
 use crate::service::memory::MemoryShares;
 
-/// How long the process waits at its end until the last lines of the log are read.
+/// How long the process waits at exit for the log to drain.
 const LOG_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) fn serve(config: &ServerConfig) -> ExitCode {
@@ -25,11 +25,11 @@ pub(super) fn serve(config: &ServerConfig) -> ExitCode {
     ended.map_or_else(|(_, code)| ExitCode::from(code), |()| ExitCode::SUCCESS)
 }
 
-/// Runs the node. The error is the reason why it ended, and the exit code for it.
+/// Runs the node. The error holds the message and the exit code.
 fn run(config: &ServerConfig) -> Result<(), (String, u8)> {
     crate::cli::warn_of_unknown_variables();
     if !MemoryShares::of(config.memory_limit()).allow_huge_pages() {
-        // If the kernel refuses, they stay enabled.
+        // If this fails, huge pages stay enabled.
         let _ = rustix::thread::disable_transparent_huge_pages(true);
     }
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
@@ -40,8 +40,8 @@ fn run(config: &ServerConfig) -> Result<(), (String, u8)> {
     runtime.block_on(crate::daemon::serve(config)).map_err(|error| (error.to_string(), error.exit_code()))
 }
 
-/// One core is left for consensus, the disk threads and the kernel's part of the network. When all cores are busy, moving a task from one
-/// worker to another costs more than it gains.
+/// Leaves one core for consensus, the disk threads and the kernel's network stack. When all cores are busy, work
+/// stealing costs more than it gains.
 fn workers() -> usize {
     std::thread::available_parallelism().map_or(1, |cores| cores.get() - 1).max(1)
 }

@@ -1,4 +1,4 @@
-//! hraftd: a node may ask a member to add it to the cluster.
+//! The hraftd dialect: a node joins by asking a member to add it.
 
 use std::path::PathBuf;
 
@@ -46,7 +46,7 @@ pub(crate) struct Args {
 impl Args {
     pub(crate) fn config(self) -> ConfigResult<ServerConfig> {
         check_dialable("--raddr", &self.raddr)?;
-        // In Go an empty text is a flag that is not set, and scripts write -join "$JOIN".
+        // In Go an empty string means an unset flag, and scripts write -join "$JOIN".
         let address =
             |text: String| text.parse::<Address>().map_err(|error| invalid_flag("--join", &text, &error.to_string()));
         let join = self.join.filter(|text| !text.is_empty()).map(address).transpose()?;

@@ -1,4 +1,4 @@
-//! The flags of other systems' nodes. The routes of these systems are in `rest/dialect`.
+//! Dialects: the flags of other systems, translated to a [`ServerConfig`]. Their routes are in `api/rest/dialect`.
 
 mod etcd;
 mod hraftd;
@@ -19,8 +19,8 @@ use super::flags::node::DialectName;
 use super::flags::parser::{self, normalize_flag};
 use crate::config::{ConfigResult, IgnoredSetting, ServerConfig};
 
-/// The dialect that the command line names. For a node, else that of `QUORATE_DIALECT`, or `etcd` if the program has this name.
-/// `None` also if the name is unknown.
+/// The dialect of `--dialect`. For a node, falls back to `QUORATE_DIALECT`, then to `etcd` if the binary has that name.
+/// `None` also for an unknown name.
 pub(crate) fn detect(args: &[OsString], is_subcommand: bool) -> Option<DialectName> {
     let words: Vec<_> = args.iter().map(|arg| normalize_flag(arg.clone()).to_string_lossy().into_owned()).collect();
     let flag = words.windows(2).rev().find_map(|pair| match pair[0].as_str() {
@@ -32,7 +32,7 @@ pub(crate) fn detect(args: &[OsString], is_subcommand: bool) -> Option<DialectNa
     DialectName::from_str(&flag.or(variable.or(program).filter(|_| !is_subcommand))?, false).ok()
 }
 
-/// The configuration that a command line makes in a dialect.
+/// Builds the configuration from a command line in a dialect.
 pub(crate) fn config(dialect: DialectName, args: &[OsString]) -> ConfigResult<ServerConfig> {
     let mut config = match dialect {
         DialectName::Etcd => etcd::config(args.get(1..).unwrap_or_default(), env::vars_os()),
@@ -44,7 +44,7 @@ pub(crate) fn config(dialect: DialectName, args: &[OsString]) -> ConfigResult<Se
     Ok(config)
 }
 
-/// The flags that clap reads in a dialect.
+/// The flags that clap parses in a dialect.
 pub(crate) fn flags(dialect: DialectName) -> Command {
     match dialect {
         DialectName::Etcd => etcd::native_flags(),
@@ -54,14 +54,14 @@ pub(crate) fn flags(dialect: DialectName) -> Command {
     }
 }
 
-/// As in Go, the last value of a flag counts.
+/// As in Go, the last value of a flag wins.
 fn parse<A: Parser>(args: &[OsString]) -> ConfigResult<A> {
     let command = A::command().args_override_self(true);
     let usage = command.get_name().to_owned();
     parser::parse(command.bin_name(usage), args.iter().cloned().map(normalize_flag), None)
 }
 
-/// Where the data directory of a dialect is. A relative one that cannot be in the working directory, as in the image, is below `QUORATE_DATA_DIR`.
+/// Moves a relative data directory below `QUORATE_DATA_DIR` if it cannot be in the working directory, as in the image.
 fn resolve_data_dir(dir: PathBuf) -> PathBuf {
     let first = dir.components().find(|part| *part != Component::CurDir);
     let is_absent = matches!(first, Some(Component::Normal(first)) if Path::new(first).symlink_metadata().is_err());
@@ -73,7 +73,7 @@ fn data_dir_from_env() -> Option<PathBuf> {
     env::var_os("QUORATE_DATA_DIR").filter(|dir| !dir.is_empty()).map(PathBuf::from)
 }
 
-/// The variables that are set, and that only a node without a dialect reads.
+/// The variables that are set but apply only to a node without a dialect.
 fn ignored_env_vars(config: &ServerConfig) -> Vec<IgnoredSetting> {
     let settings = config.flag_names();
     let own = "its own settings (see --help)";

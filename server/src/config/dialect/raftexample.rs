@@ -1,4 +1,4 @@
-//! etcd's raftexample: nodes have numbers, which are their places in one list of addresses.
+//! The dialect of etcd's raftexample: a node's id is its position in one list of addresses.
 
 use std::path::PathBuf;
 
@@ -15,7 +15,7 @@ use crate::util::comma_list::CommaList;
 #[derive(Debug, Parser)]
 #[command(name = "quorate --dialect raftexample", version, max_term_width = 120, mut_arg("join", go::switch))]
 pub(crate) struct Args {
-    /// Number of this node: its place in --cluster, from 1
+    /// Id of this node: its position in --cluster, starting at 1
     #[arg(long, default_value_t = 1, value_parser = go::integer::<u64>)]
     id: u64,
 
@@ -61,7 +61,7 @@ impl Args {
             storage: Storage::Dir(super::resolve_data_dir(PathBuf::from(format!("raftexample-{}", self.id)))),
             peer_listen: vec![own.clone()],
             peer_advertise: vec![own],
-            // A list of one is how the first node of a cluster is started that others join.
+            // A list of one starts the first node of a cluster that others join.
             initial_cluster: match self.join || others.is_empty() {
                 true => Vec::new(),
                 false => (1..).zip(cluster).map(|(id, address): (u64, _)| (id.to_string(), address)).collect(),

@@ -1,4 +1,4 @@
-//! raft-starter: settings come from the environment, and the peers are known in advance.
+//! The raft-starter dialect: settings come from the environment, and the peers are static.
 
 use std::fs;
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -19,11 +19,11 @@ enum StoreBackend {
     Memory,
 }
 
-/// A node with the settings and the REST interface of raft-starter. Without any variable it is a cluster of one.
+/// A node with the settings and the REST interface of raft-starter. By default it is a single-node cluster.
 #[derive(Debug, Parser)]
 #[command(name = "quorate --dialect raftstarter", version, max_term_width = 120)]
 pub(crate) struct Args {
-    /// Name of this node on the list of peers [default: the host's name]
+    /// Name of this node in the list of peers [default: the host name]
     #[arg(long, env = "NODE_ID", value_name = "NAME")]
     node_id: Option<String>,
 
@@ -51,7 +51,7 @@ pub(crate) struct Args {
     #[arg(long, env = "RAFT_PORT", value_name = "PORT", default_value_t = 12000)]
     raft_port: u16,
 
-    /// Host that peers dial, without PEERS [default: the IPv4 address of the host's name]
+    /// Host that peers dial, without PEERS [default: the IPv4 address of the host name]
     #[arg(long, env = "RAFT_ADVERTISE_ADDR", value_name = "HOST")]
     raft_advertise_addr: Option<String>,
 
@@ -59,7 +59,7 @@ pub(crate) struct Args {
     #[arg(long, env = "RAFT_ADVERTISE_PORT", value_name = "PORT")]
     raft_advertise_port: Option<u16>,
 
-    /// Every node of the cluster: node1@10.1.1.1:12000,node2@10.1.1.2:12000,… [default: this node alone]
+    /// Every node of the cluster: node1@10.1.1.1:12000,node2@10.1.1.2:12000,… [default: only this node]
     #[arg(long, env = "PEERS", value_name = "NAME@ADDR,…")]
     peers: Option<String>,
 
@@ -98,7 +98,7 @@ impl Args {
         Ok(ServerConfig { ignored, ..config })
     }
 
-    /// The address that peers dial. In raft-starter that is the entry in `peers`, whatever the node advertises.
+    /// The address that peers dial. In raft-starter the entry in `peers` overrides what the node advertises.
     fn advertised(&self, name: &str, peers: &[(String, Address)]) -> ConfigResult<Address> {
         if let Some((_, listed)) = peers.iter().find(|(peer, _)| peer == name) {
             return Ok(listed.clone());
@@ -113,7 +113,7 @@ impl Args {
         Ok(explicit)
     }
 
-    /// The variables that name another address than the one that peers dial.
+    /// The advertise variables that differ from the address that peers dial.
     fn overridden_by(&self, dialled: &Address) -> Vec<IgnoredSetting> {
         let is_other = |host: &&String| address("RAFT_ADVERTISE_ADDR", host, dialled.port()).as_ref() != Ok(dialled);
         let host = self.raft_advertise_addr.as_ref().filter(is_other).map(|_| "RAFT_ADVERTISE_ADDR");

@@ -1,4 +1,4 @@
-//! A node's flags for the first user, and for the audit log.
+//! A node's authentication flags: the root password and the audit log.
 
 use std::fmt::Display;
 use std::path::PathBuf;
@@ -8,18 +8,20 @@ use clap::Args;
 use crate::config::{ConfigError, ConfigResult};
 use crate::service::RootPassword;
 
-/// See the [module](self).
+/// The flags for the root user and the audit log.
 #[derive(Debug, Args)]
 pub(crate) struct UserArgs {
-    /// File with a password. A cluster that has never had users gets the user root with it, and requires a login from its first request on
+    /// File with a password. A cluster that has never had users creates the user root with it, and requires
+    /// authentication from its first request on
     #[arg(long, env = "QUORATE_ROOT_PASSWORD_FILE", value_name = "FILE")]
     root_password_file: Option<PathBuf>,
 
-    /// If the password of root is lost: set that of --root-password-file at this start, and require a login. Remove the flag afterwards
+    /// For a lost root password: set it from --root-password-file at this start, and enable authentication. Remove the
+    /// flag afterwards
     #[arg(long, env = "QUORATE_RESET_ROOT_PASSWORD")]
     reset_root_password: bool,
 
-    /// File to which logins and administrative requests at this node are appended, as lines of JSON; - is stdout
+    /// File to which this node appends logins and administrative requests as JSON lines; - is stdout
     #[arg(long, env = "QUORATE_AUDIT_LOG", value_name = "FILE")]
     pub(crate) audit_log: Option<PathBuf>,
 }

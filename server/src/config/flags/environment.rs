@@ -1,7 +1,7 @@
-//! The variables that stand in for flags: `--data-dir` is `QUORATE_DATA_DIR`.
+//! The environment variables for flags: `--data-dir` is `QUORATE_DATA_DIR`.
 //!
-//! A variable that is set but empty counts as not set: Compose files and unit files leave such variables. A misspelt
-//! variable would have no effect, and a node could start without its data: so each unknown variable is logged.
+//! An empty variable counts as unset, because Compose files and unit files leave such variables. Each unknown variable
+//! is logged, because a misspelt one has no effect and could start a node without its data.
 
 use clap::{Arg, Command};
 
@@ -10,10 +10,10 @@ use crate::util::comma_list::LIST_SUFFIX;
 
 const PREFIX: &str = "QUORATE_";
 
-/// `command` without the variables that are empty. If there is a `task`, the variables of a node are left out, too.
+/// Removes the empty variables from `command`. With a `subcommand`, also removes the variables of a node.
 ///
 /// # Errors
-/// The value of a variable that is used has quotes or blanks around it, which would become part of a path or a name.
+/// A variable in use has surrounding quotes or whitespace, which would become part of a path or a name.
 pub(crate) fn apply(command: Command, subcommand: Option<&str>) -> ConfigResult<Command> {
     let read = subcommand.map_or(Some(&command), |subcommand| command.find_subcommand(subcommand));
     for arg in read.into_iter().flat_map(Command::get_arguments) {
@@ -50,7 +50,7 @@ fn check(name: &str, value: &str) -> ConfigResult<()> {
     Err(ConfigError::Usage(text))
 }
 
-/// Adds the name of the variable to an error about a flag that was set by a variable, and not on the command line.
+/// Adds the variable's name to an error about a flag whose value came from the environment.
 pub(crate) fn annotate_error(command: &Command, error: ConfigError, args: &[String]) -> ConfigError {
     let ConfigError::Usage(line) = &error else { return error };
     let words = line.split(|c: char| !c.is_ascii_alphanumeric() && c != '-');
@@ -65,7 +65,7 @@ pub(crate) fn annotate_error(command: &Command, error: ConfigError, args: &[Stri
     }
 }
 
-/// The variables in `set` that have our prefix and are unknown, each with the known variable that is spelt most like it.
+/// The unknown variables with our prefix in `set`, each with the closest known variable.
 pub(crate) fn unknown(set: impl IntoIterator<Item = String>, known: &[String]) -> Vec<(String, String)> {
     // `quorate lock` and `quorate watch` set these for their commands.
     let is_exported = |name: &str| name.starts_with("QUORATE_LOCK_") || name.starts_with("QUORATE_EVENT_");
@@ -84,16 +84,15 @@ pub(crate) fn known_variables(command: &Command) -> Vec<String> {
     own.chain(command.get_subcommands().flat_map(known_variables)).collect()
 }
 
-/// Whether Kubernetes or Docker has set the variable. They describe every service to each container, in variables named after
-/// the service. For a service called `quorate`, or `quorate-…`, these are `QUORATE_SERVICE_HOST`, `QUORATE_PORT` or
-/// `QUORATE_PORT_8080_TCP_ADDR`.
+/// Whether the variable is a Kubernetes or Docker service link. For a service named `quorate` or `quorate-…`, each
+/// container gets variables such as `QUORATE_SERVICE_HOST`, `QUORATE_PORT` and `QUORATE_PORT_8080_TCP_ADDR`.
 pub(crate) fn is_service_link(rest: &str) -> bool {
     let rest = format!("_{rest}");
     let is_port = |after: &str| after.is_empty() || after.starts_with('_');
     rest.ends_with("_SERVICE_HOST") || rest.contains("_SERVICE_PORT") || rest.split("_PORT").skip(1).any(is_port)
 }
 
-/// How many letters have to be put in, taken out or changed (Levenshtein).
+/// The Levenshtein distance.
 fn edit_distance(a: &str, b: &str) -> usize {
     let mut row: Vec<usize> = (0..=b.len()).collect();
     for (i, x) in a.bytes().enumerate() {

@@ -1,10 +1,10 @@
-//! Values as Go's standard library reads them.
+//! Parses flag values as Go's standard library does.
 
 use std::time::Duration;
 
 use clap::{Arg, ArgAction};
 
-/// Lets a switch be written `--join`, `--join=true` or `--join=false`. The next word is never its value.
+/// Lets a switch be written `--join`, `--join=true` or `--join=false`. The next argument is never its value.
 pub(crate) fn switch(arg: Arg) -> Arg {
     let arg = arg.action(ArgAction::Set).num_args(0..=1).require_equals(true).value_name("BOOL");
     arg.default_value("false").default_missing_value("true").value_parser(boolean)
@@ -19,7 +19,7 @@ pub(crate) fn boolean(text: &str) -> Result<bool, &'static str> {
     }
 }
 
-/// A number of the package `flag`: `0x10`, `0o20`, `020`, `0b10000` and `1_6` are 16.
+/// An integer as in the `flag` package: `0x10`, `0o20`, `020`, `0b10000` and `1_6` are all 16.
 pub(crate) fn integer<N: TryFrom<i128>>(text: &str) -> Result<N, &'static str> {
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text).replace('_', "").to_ascii_lowercase();
     let (digits, radix) = match unsigned.split_at_checked(2) {
@@ -33,14 +33,14 @@ pub(crate) fn integer<N: TryFrom<i128>>(text: &str) -> Result<N, &'static str> {
     N::try_from(if text.starts_with('-') { -number } else { number }).map_err(|_| "the number is negative or too large")
 }
 
-/// `time.ParseDuration`, without negative times.
+/// `time.ParseDuration`, without negative durations.
 pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
     let (mut rest, mut sum) = (text.strip_prefix('+').unwrap_or(text), Duration::ZERO);
     if rest == "0" {
         return Ok(sum);
     }
     loop {
-        // Go has nanoseconds in 63 bits. A clock can add that much.
+        // Go stores nanoseconds in 63 bits. Adding that much to an `Instant` cannot overflow.
         let more = take_duration(&mut rest).and_then(|part| sum.checked_add(part));
         sum = more
             .filter(|sum| i64::try_from(sum.as_nanos()).is_ok())
@@ -51,7 +51,7 @@ pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
     }
 }
 
-/// Takes a number and its unit from the beginning of `text`.
+/// Consumes a number and its unit from the start of `text`.
 fn take_duration(text: &mut &str) -> Option<Duration> {
     let is_of_number = |c: char| c.is_ascii_digit() || c == '.';
     let (number, rest) = text.split_at(text.find(|c| !is_of_number(c))?);

@@ -1,4 +1,4 @@
-//! The flags.
+//! A node's native flags and their environment variables, validated into a [`ServerConfig`](super::ServerConfig).
 
 pub(crate) mod auth;
 pub(crate) mod environment;

@@ -22,7 +22,7 @@ use crate::util::address::{Address, is_host};
 use crate::util::comma_list::{CommaList, items};
 use crate::util::url::Url;
 
-/// What `--dialect` takes. All but etcd have routes of their own, and are a [`Dialect`](crate::config::Dialect).
+/// The values of `--dialect`. All except etcd have their own routes, and are a [`Dialect`](crate::config::Dialect).
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum DialectName {
     /// etcd 3.4 to 3.6: its flags, variables and configuration file
@@ -44,7 +44,7 @@ enum StoreKind {
 /// The flags of a node without a dialect.
 #[derive(Debug, clap::Args)]
 pub(crate) struct NodeArgs {
-    /// Name of this node, for people and for --initial-cluster. Its identity is another thing, created once per data directory
+    /// Name of this node, for display and for --initial-cluster. Its id is separate, created once per data directory
     #[arg(long, env = "QUORATE_NAME", default_value = "default")]
     name: String,
 
@@ -60,8 +60,8 @@ pub(crate) struct NodeArgs {
     #[arg(long, env = "QUORATE_ADVERTISE_PEER_URL", value_name = "ADDR")]
     advertise_peer_url: Option<Url>,
 
-    /// The nodes that bootstrap the cluster, the same list on each: n1=http://10.0.0.1:2380,n2=… If one of three is
-    /// missing for long, the others bootstrap the cluster, and it joins later [default: this node alone]
+    /// The nodes that bootstrap the cluster, the same list on each: n1=http://10.0.0.1:2380,n2=… If one of three stays
+    /// absent, the others bootstrap the cluster, and it joins later [default: only this node]
     #[arg(long, env = "QUORATE_INITIAL_CLUSTER", value_name = "NAME=ADDR,…")]
     initial_cluster: Option<String>,
 
@@ -74,8 +74,8 @@ pub(crate) struct NodeArgs {
     #[arg(long, env = "QUORATE_JOIN", value_name = "ADDR,…", conflicts_with = "initial_cluster")]
     join: Vec<CommaList<Url>>,
 
-    /// For a node that is left after a majority was lost permanently: continue as the only member of a new cluster, with the
-    /// data of this node. Writes that only the lost nodes have are lost. Takes effect once: remove the flag afterwards
+    /// After the permanent loss of a majority: continue as the only member of a new cluster, with this node's data.
+    /// Writes that only the lost nodes had are lost. Takes effect once: remove the flag afterwards
     #[arg(long, env = "QUORATE_FORCE_NEW_CLUSTER")]
     force_new_cluster: bool,
 
@@ -87,10 +87,10 @@ pub(crate) struct NodeArgs {
     common: CommonArgs,
 }
 
-/// The flags that every node has, whatever dialect it speaks.
+/// The flags that every node has, in any dialect.
 #[derive(Debug, clap::Args)]
 pub(crate) struct CommonArgs {
-    /// Take the flags of another system, and serve its API: add --help to see them
+    /// Accept the flags of another system and serve its API; add --help to list them
     #[arg(long, env = "QUORATE_DIALECT")]
     dialect: Option<DialectName>,
 
@@ -102,15 +102,16 @@ pub(crate) struct CommonArgs {
     #[arg(long, env = "QUORATE_CLIENT_URL", value_name = "ADDR")]
     client_url: Option<Url>,
 
-    /// Address of the REST API that this node reports to clients and peers [default: the addresses at which it listens]
+    /// REST API address that this node advertises to clients and peers [default: its listen addresses]
     #[arg(long, env = "QUORATE_ADVERTISE_CLIENT_URL", value_name = "ADDR")]
     advertise_client_url: Option<Url>,
 
-    /// Address at which only /metrics and the probes are served, without TLS and without a login
+    /// Address that serves only /metrics and the probes, without TLS or authentication
     #[arg(long, env = "QUORATE_METRICS_ADDR", value_name = "ADDR")]
     metrics_addr: Option<Address>,
 
-    /// More host names for this node, for browsers and for HTTP on loopback without authentication. Pages of these hosts may also write
+    /// Additional host names of this node, for browsers and for unauthenticated HTTP on loopback. Pages from these
+    /// hosts may also write
     #[arg(long, env = "QUORATE_ALLOWED_HOSTS", value_name = "HOST,…")]
     allowed_hosts: Vec<CommaList<String>>,
 
@@ -118,13 +119,14 @@ pub(crate) struct CommonArgs {
     #[arg(long, env = "QUORATE_INITIAL_CLUSTER_TOKEN", value_name = "TOKEN", default_value = DEFAULT_TOKEN)]
     initial_cluster_token: String,
 
-    /// Disk space to reserve in the data directory, in MiB: with it, a node whose disk is full keeps running and refuses writes
+    /// Disk space to reserve in the data directory, in MiB, so that a node with a full disk keeps running and rejects
+    /// writes
     #[arg(long, env = "QUORATE_RESERVE_MIB", value_name = "MIB", default_value_t = 64,
           value_parser = clap::value_parser!(u64).range(32..=1_048_576))]
     reserve_mib: u64,
 
-    /// Memory that the node may use, in MiB: caches, requests, responses, watchers and connections get shares of it
-    /// [default: the limit of its cgroup, or else half of the host's memory]
+    /// Memory limit in MiB, divided among caches, requests, responses, watchers and connections
+    /// [default: the cgroup's limit, or else half of the host's memory]
     #[arg(long, env = "QUORATE_MEMORY_LIMIT_MIB", value_name = "MIB",
           value_parser = clap::value_parser!(u64).range(crate::service::memory::LIMIT_MIB_MIN..=16_777_216))]
     memory_limit_mib: Option<u64>,
@@ -134,7 +136,8 @@ pub(crate) struct CommonArgs {
           value_parser = clap::value_parser!(u64).range(1..=60_000))]
     heartbeat_ms: u64,
 
-    /// Shortest time without a heartbeat before a node starts an election, in milliseconds; at least 3 times --heartbeat-ms
+    /// Shortest time without a heartbeat before a node starts an election, in milliseconds; at least 3 times
+    /// --heartbeat-ms
     #[arg(long, env = "QUORATE_ELECTION_TIMEOUT_MIN_MS", value_name = "MS", default_value_t = 200,
           value_parser = clap::value_parser!(u64).range(1..=600_000))]
     election_timeout_min_ms: u64,
@@ -153,7 +156,7 @@ pub(crate) struct CommonArgs {
     #[arg(long, env = "QUORATE_LOG_FORMAT", value_name = "FORMAT", ignore_case = true, default_value = "json")]
     log_format: LogFormat,
 
-    /// A request that takes this long is logged with where its time went, and `quorate slow` shows it; in milliseconds, 0 for never
+    /// Threshold of the slow request log and of `quorate slow`, in milliseconds; 0 disables it
     #[arg(long, env = "QUORATE_SLOW_REQUEST_MS", value_name = "MS", default_value_t = 300,
           value_parser = clap::value_parser!(u64).range(0..=600_000))]
     slow_request_ms: u64,
@@ -165,13 +168,13 @@ pub(crate) struct CommonArgs {
     users: UserArgs,
 }
 
-/// What differs between dialects. The code that creates it checks the names and addresses as [`ServerConfig`] promises.
+/// The settings that differ between dialects. The creator validates names and addresses as [`ServerConfig`] requires.
 pub(crate) struct NodeSettings {
     pub(crate) name: String,
     pub(crate) storage: Storage,
     pub(crate) peer_listen: Vec<Address>,
     pub(crate) peer_advertise: Vec<Address>,
-    /// Empty for this node alone.
+    /// Empty for a single node.
     pub(crate) initial_cluster: Vec<(String, Address)>,
     pub(crate) initial_state: InitialState,
     pub(crate) join: Vec<Address>,
@@ -187,7 +190,7 @@ impl CommonArgs {
         Ok(config)
     }
 
-    /// The same for a dialect that adds addresses for clients, and has its own rules for them.
+    /// [`Self::into_config`] without the listener checks, for a dialect that adds and checks its own client addresses.
     pub(crate) fn base_config(self, node: NodeSettings) -> ConfigResult<ServerConfig> {
         self.advertise_client_url.iter().try_for_each(|url| check_dialable("--advertise-client-url", &url.address))?;
         let timing = timing(&self)?;
@@ -321,7 +324,7 @@ impl NodeArgs {
     }
 }
 
-/// What to write instead of an address that others cannot dial, if this host knows its own address.
+/// Suggests this host's address, if known, in place of one that others cannot dial.
 fn address_hint(port: u16) -> String {
     Address::of_this_host(port).map_or_else(String::new, |here| format!(", perhaps {here}"))
 }
@@ -343,7 +346,7 @@ pub(crate) fn check_dialable(flag: &str, address: &Address) -> ConfigResult<()> 
     if address.is_dialable() { Ok(()) } else { Err(invalid_flag(flag, address, why)) }
 }
 
-/// The members in a list of `name=address`. `between` is the character between name and address.
+/// Parses a list of `name=address` entries, with `sep` between name and address.
 pub(crate) fn initial_members(flag: &str, list: &str, sep: char) -> ConfigResult<Vec<(String, Address)>> {
     let mut members: Vec<(String, Address)> = Vec::new();
     let CommaList::<String>(entries) = list.parse().map_err(|why: String| invalid_flag(flag, list, &why))?;

@@ -1,4 +1,4 @@
-//! Lets clap read a command line, and makes one line of its errors.
+//! Runs clap on a command line, and condenses its errors to one line.
 
 use std::ffi::OsString;
 
@@ -8,7 +8,7 @@ use clap::{Command, FromArgMatches};
 use super::environment;
 use crate::config::{ConfigError, ConfigResult};
 
-/// The flags of `command`, or one line that says what is wrong with them. `task` is the subcommand that `args` name.
+/// Parses the flags of `command`. `subcommand` is the subcommand that `args` name.
 pub(crate) fn parse<A: FromArgMatches>(
     command: Command,
     args: impl IntoIterator<Item = impl Into<OsString> + Clone>,
@@ -23,8 +23,8 @@ pub(crate) fn parse<A: FromArgMatches>(
     parsed.map_err(|error| to_config_error(&error, &program, tip(&error, &program, late_subcommand)))
 }
 
-/// `-name` and `-name=x` become `--name` and `--name=x`. So does everything else that begins with one dash and a letter
-/// and is longer than a short flag, so that an error shows the whole name of the flag.
+/// Turns `-name` and `-name=x` into `--name` and `--name=x`. This applies to any argument that starts with one dash and
+/// a letter and is longer than a short flag, so that an error shows the whole flag.
 pub(crate) fn normalize_flag(arg: OsString) -> OsString {
     match arg.to_str().and_then(|text| text.strip_prefix('-')) {
         Some(text) if text.len() > 1 && text.starts_with(|c: char| c.is_ascii_alphabetic()) => {
@@ -34,7 +34,7 @@ pub(crate) fn normalize_flag(arg: OsString) -> OsString {
     }
 }
 
-/// [`normalize_flag`] for all words before `--`, but not for the one short flag that has a value.
+/// Applies [`normalize_flag`] to all arguments before `--`, except `-o` with an attached value.
 pub(crate) fn normalize_flags(args: &[OsString]) -> Vec<OsString> {
     let (own, rest) = args.split_at(args.iter().position(|word| word == "--").unwrap_or(args.len()));
     let is_format = |word: &str| ["text", "json", "raw"].contains(&word.trim_start_matches('='));
@@ -43,7 +43,7 @@ pub(crate) fn normalize_flags(args: &[OsString]) -> Vec<OsString> {
     own.chain(rest.iter().cloned()).collect()
 }
 
-/// The way out of a common mistake, for which clap would name a word that is merely spelt alike. `late_task` is a command behind other words.
+/// A tip for a common mistake, where clap would suggest a lookalike. `late_subcommand` is one that follows flags.
 fn tip(error: &clap::Error, program: &str, late_subcommand: Option<&str>) -> Option<String> {
     let word = match error.kind() {
         ErrorKind::UnknownArgument => error.get(ContextKind::InvalidArg)?.to_string(),
@@ -88,7 +88,7 @@ fn to_config_error(error: &clap::Error, program: &str, tip: Option<String>) -> C
     ConfigError::Usage(format!("{line} ({help})"))
 }
 
-/// Flags that people who know etcd try, and that are merely spelt like others of ours.
+/// etcd flags that users try and their native equivalents, where clap would suggest a lookalike.
 const ETCD_FLAGS: [(&str, &str); 4] = [
     ("--listen-client-urls", "--api-addr"),
     ("--advertise-client-urls", "--advertise-client-url"),

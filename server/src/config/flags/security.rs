@@ -1,4 +1,4 @@
-//! The flags for TLS and for the token of peers, which every dialect has. The files of TLS are read when the node starts.
+//! The TLS and peer token flags, which every dialect has. The TLS files are read when the node starts.
 
 use std::path::PathBuf;
 
@@ -9,48 +9,48 @@ use crate::config::{ConfigError, ConfigResult, ListenerTls, Security, ServerConf
 use crate::util::address::Address;
 use crate::util::url::Url;
 
-/// See the [module](self).
+/// The flags for TLS and peer authentication.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SecurityArgs {
-    /// TLS for clients and peers, with the files of `quorate tls init`: DIR/ca.pem, DIR/NAME.pem and DIR/NAME-key.pem. The flags
-    /// below replace single files. All are read again when they change
+    /// TLS for clients and peers, with the files of `quorate tls init`: DIR/ca.pem, DIR/NAME.pem and DIR/NAME-key.pem.
+    /// The flags below override single files. All files are reloaded when they change
     #[arg(long, env = "QUORATE_TLS_DIR", value_name = "DIR")]
     pub(crate) tls_dir: Option<PathBuf>,
 
-    /// Certificate that this node shows to clients. With it, the API has TLS at every address that does not begin with http://
+    /// Server certificate for clients. Enables TLS at every API address that does not begin with http://
     #[arg(long, env = "QUORATE_CERT_FILE", value_name = "FILE")]
     pub(crate) cert_file: Option<PathBuf>,
 
-    /// The key of --cert-file
+    /// Private key of --cert-file
     #[arg(long, env = "QUORATE_KEY_FILE", value_name = "FILE")]
     pub(crate) key_file: Option<PathBuf>,
 
-    /// CAs whose certificates clients may show. The common name of such a certificate is the client's user
+    /// CAs that verify client certificates. The common name of a client certificate is the user
     #[arg(long, env = "QUORATE_TRUSTED_CA_FILE", value_name = "FILE")]
     pub(crate) trusted_ca_file: Option<PathBuf>,
 
-    /// Refuse clients without such a certificate
+    /// Reject clients without such a certificate
     #[arg(long, env = "QUORATE_CLIENT_CERT_AUTH")]
     pub(crate) client_cert_auth: bool,
 
-    /// Certificate that this node shows to its peers. With it, peers use TLS, and check each other
+    /// Certificate for peer connections. Enables mutual TLS between peers
     #[arg(long, env = "QUORATE_PEER_CERT_FILE", value_name = "FILE")]
     pub(crate) peer_cert_file: Option<PathBuf>,
 
-    /// The key of --peer-cert-file
+    /// Private key of --peer-cert-file
     #[arg(long, env = "QUORATE_PEER_KEY_FILE", value_name = "FILE")]
     pub(crate) peer_key_file: Option<PathBuf>,
 
-    /// CAs whose certificates peers must show
+    /// CAs that verify peer certificates
     #[arg(long, env = "QUORATE_PEER_TRUSTED_CA_FILE", value_name = "FILE")]
     pub(crate) peer_trusted_ca_file: Option<PathBuf>,
 
-    /// To give a running cluster TLS or a token, restart all nodes with `accept`, then with `prefer`, then with `require`
+    /// To enable TLS or a token in a running cluster, restart all nodes with `accept`, then `prefer`, then `require`
     /// [default: require]
     #[arg(long, env = "QUORATE_PEER_TLS", value_name = "STEP")]
     pub(crate) peer_tls: Option<PeerMode>,
 
-    /// File with a secret of at least 16 bytes, the same on all nodes: peers without TLS must prove that they know it
+    /// File with a shared secret of at least 16 bytes, the same on all nodes, which authenticates peers without TLS
     #[arg(long, env = "QUORATE_PEER_TOKEN_FILE", value_name = "FILE")]
     pub(crate) peer_token_file: Option<PathBuf>,
 }
@@ -104,7 +104,7 @@ impl SecurityArgs {
 }
 
 impl Security {
-    /// Takes note of an address for clients, which `flag` has set.
+    /// Registers a client address that `flag` sets.
     pub(crate) fn listen_at(&mut self, flag: &str, url: Url) -> ConfigResult<Address> {
         if url.is_https() && self.clients.is_none() {
             return Err(needs(&format!("{flag} {url}"), "--cert-file and --key-file, or --tls-dir"));
@@ -115,8 +115,8 @@ impl Security {
         Ok(url.address)
     }
 
-    /// Refuses a value of `flag` that promises TLS between peers if there is none. `http://` promises nothing: the lists of a
-    /// cluster stay as they are when it gets TLS.
+    /// Rejects `https://` in the value of `flag` if peers have no TLS. `http://` implies nothing, so that a cluster's
+    /// lists need no change when it enables TLS.
     pub(crate) fn check_peers(&self, flag: &str, value: &str) -> ConfigResult<()> {
         if self.peer_tls.is_none() && value.to_ascii_lowercase().contains("https://") {
             let files = "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file, or --tls-dir";
@@ -126,7 +126,7 @@ impl Security {
     }
 }
 
-/// Refuses a list with one address both with TLS and without.
+/// Rejects an address that is listed both with and without TLS.
 pub(crate) fn check_distinct<'a>(urls: impl IntoIterator<Item = &'a Url> + Clone) -> ConfigResult<()> {
     let is_plain = |url: &&Url| url.is_tls == Some(false);
     let has_twin = |url: &&Url| urls.clone().into_iter().any(|other| other.is_https() && other.address == url.address);
@@ -136,7 +136,7 @@ pub(crate) fn check_distinct<'a>(urls: impl IntoIterator<Item = &'a Url> + Clone
     }
 }
 
-/// Refuses settings that would not protect clients as they seem to.
+/// Rejects settings that appear to protect clients but do not.
 pub(crate) fn check_listeners(config: &ServerConfig) -> ConfigResult<()> {
     let Some(tls) = &config.security.clients else { return Ok(()) };
     let Some(plain) = config.security.plain.first() else { return Ok(()) };

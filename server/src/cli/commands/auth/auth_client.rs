@@ -1,4 +1,4 @@
-//! The requests and the output of one of these commands.
+//! The requests and the output of the `auth`, `user` and `role` commands.
 
 use axum::http::Method;
 use serde::de::DeserializeOwned;
@@ -22,7 +22,7 @@ impl<'a> AuthClient<'a> {
         Self { cluster: args.cluster(), format: args.output, console }
     }
 
-    /// Whether the cluster demands logins, as JSON. Anybody may ask this.
+    /// The response of `GET /auth`, which needs no credentials.
     pub(super) async fn status(&mut self) -> CmdResult<Value> {
         match self.call(&RestRequest::get("/auth").anonymous()).await {
             Err(error) if error.is_not_found() => {
@@ -47,13 +47,13 @@ impl<'a> AuthClient<'a> {
         }
     }
 
-    /// For a request that may be repeated.
+    /// Sends a request that is safe to retry.
     pub(super) async fn call<T: DeserializeOwned>(&mut self, request: &RestRequest) -> CmdResult<T> {
         let response = self.cluster.send(request).await?;
         if response.is_success() { self.cluster.parse(&response.body) } else { Err(to_error(&response)) }
     }
 
-    /// Sends a change once, to a node that has just answered. A repeat would find that the user exists, or that its own password is wrong.
+    /// Sends a write once, to a node that has just responded. A retry could fail because the first attempt succeeded.
     pub(super) async fn send_once(&mut self, method: Method, target: &str, body: Option<Value>) -> CmdResult<()> {
         self.status().await?;
         let request = body.into_iter().fold(RestRequest::new(method, target), |it, body| it.json(body.to_string()));
@@ -69,7 +69,7 @@ impl<'a> AuthClient<'a> {
         }
     }
 
-    /// Prints the one of the three that `-o` asks for. `text` and `raw` have their line ends.
+    /// Prints the form that `-o` selects. `text` and `raw` include their newlines.
     pub(super) fn print(&mut self, text: &str, json: &Value, raw: &str) -> CmdResult<()> {
         match self.format {
             OutputFormat::Text => self.console.write(text),
@@ -78,7 +78,7 @@ impl<'a> AuthClient<'a> {
         }
     }
 
-    /// Says what was changed.
+    /// Reports a completed change.
     pub(super) fn print_done(&mut self, line: &str, json: &Value) -> CmdResult<()> {
         self.print(&format!("{line}\n"), json, "")
     }
@@ -103,7 +103,7 @@ pub(super) fn role_path(name: &str) -> String {
     format!("/auth/roles/{}", path_segment(name))
 }
 
-/// A name from the cluster, for a terminal.
+/// Escapes a stored name for the terminal.
 pub(super) fn escape(name: &str) -> String {
     one_line(name.as_bytes())
 }

@@ -1,4 +1,4 @@
-//! `quorate auth …`.
+//! `quorate auth …`: enables and disables authentication, and obtains tokens.
 
 use std::io::Write;
 use std::path::Path;
@@ -30,25 +30,25 @@ const AUTH_DISABLED: &str = "logins are off: whoever reaches a node may do every
 
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum AuthCmd {
-    /// Demand a login from now on; makes the user root, and asks for its password, if need be
+    /// Enable authentication; creates the user root and prompts for its password if necessary
     #[command(after_help = "Examples:
   quorate auth enable
   quorate auth enable --new-password-file root.password
   quorate auth enable --tls-dir tls --no-password")]
     Enable(Enable),
-    /// Let everybody do everything again; users and roles are kept
+    /// Disable authentication; users and roles are kept
     #[command(after_help = "Examples:\n  quorate auth disable --user root")]
     Disable(ClientArgs),
-    /// Print whether a login is demanded
+    /// Print whether authentication is enabled
     #[command(after_help = "Examples:\n  quorate auth status")]
     Status(ClientArgs),
-    /// Get a token for a password: write it to --token-file, or else print it
+    /// Exchange a password for a token, and write it to --token-file or print it
     #[command(after_help = "Examples:
   quorate auth login alice --token-file token
   quorate get shop/mode --token-file token
   token=$(quorate auth login alice)")]
     Login(Login),
-    /// Print as which user the cluster takes you, and what you may do
+    /// Print the authenticated user and its permissions
     #[command(after_help = "Examples:\n  quorate auth whoami --user alice\n  quorate auth whoami --tls-dir tls")]
     Whoami(ClientArgs),
 }
@@ -57,7 +57,7 @@ pub(crate) enum AuthCmd {
 pub(crate) struct Enable {
     #[command(flatten)]
     password: NewPasswordArgs,
-    /// Give root no password: it comes with a client certificate, which this command must show
+    /// Give root no password: it authenticates with a client certificate, which this command must present
     #[arg(long, conflicts_with = "new_password_file")]
     no_password: bool,
     #[command(flatten)]
@@ -66,7 +66,7 @@ pub(crate) struct Enable {
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Login {
-    /// The name of the user [default: that of --user]
+    /// User name [default: --user]
     #[arg(value_parser = UserNameParser)]
     name: Option<String>,
     #[command(flatten)]
@@ -107,7 +107,7 @@ impl AuthCmd {
 }
 
 impl Enable {
-    /// Each step may be done already, so this goes on where an earlier attempt has stopped.
+    /// Skips the steps that are already done, so it resumes an interrupted attempt.
     async fn run(self, console: &mut Console) -> CmdResult<()> {
         let mut args = self.args.clone();
         args.api.auth = args.api.auth.tls_only();
@@ -137,7 +137,7 @@ impl Enable {
         client.print_done(&format!("logins are on; root may do everything, with {how}\n{next}"), &on)
     }
 
-    /// Who has a password at hand for the login means that one.
+    /// A login password from a file or a variable also serves as root's new password.
     async fn new_password(&self) -> CmdResult<Secret> {
         let auth = &self.args.api.auth;
         let is_for_root = auth.user().is_none_or(|user| user == ROOT) && self.password.new_password_file.is_none();

@@ -1,4 +1,4 @@
-//! `quorate user …`, `quorate role …` and `quorate auth …`: who may do what. Each is thin over the routes under `/auth`.
+//! `quorate user …`, `quorate role …` and `quorate auth …`: authentication and RBAC, over the `/auth` routes.
 
 mod auth_client;
 mod authentication;
@@ -13,13 +13,13 @@ use crate::cli::common::{CmdResult, Console, code};
 
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum RbacCmd {
-    /// Turn logins on or off, log in, or see who you are
+    /// Enable or disable authentication, log in, or show the current user
     #[command(subcommand, disable_help_subcommand = true, arg_required_else_help = false, after_help = authentication::EXAMPLES)]
     Auth(authentication::AuthCmd),
     /// Add, list or delete users, and set their passwords and roles
     #[command(subcommand, disable_help_subcommand = true, arg_required_else_help = false, after_help = user::EXAMPLES)]
     User(user::UserCmd),
-    /// Add, list or delete roles, and set which keys they may read and write
+    /// Add, list or delete roles, and set their permissions
     #[command(subcommand, disable_help_subcommand = true, arg_required_else_help = false, after_help = role::EXAMPLES)]
     Role(role::RoleCmd),
 }

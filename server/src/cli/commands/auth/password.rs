@@ -1,4 +1,4 @@
-//! A password that is being set.
+//! Reads a new password from a file or the terminal.
 
 use std::path::PathBuf;
 
@@ -9,7 +9,7 @@ use crate::client::Secret;
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct NewPasswordArgs {
-    /// A file whose first line is the new password; - is the standard input [default: ask for it]
+    /// File whose first line is the new password; - is standard input [default: prompt]
     #[arg(long, value_name = "FILE")]
     pub(super) new_password_file: Option<PathBuf>,
 }

@@ -1,4 +1,4 @@
-//! The keys that a role may use.
+//! The key range of a permission: its flags, and how it is displayed.
 
 use clap::Args;
 use quorate_kv::auth::ROOT;
@@ -9,7 +9,7 @@ use crate::cli::commands::kv::input;
 use crate::cli::commands::kv::item::key_text;
 use crate::cli::common::{AdminError, CmdResult};
 
-/// Keys as the command line names them.
+/// The flags that select a key range.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct KeyFlags {
     /// The key; with --prefix, '' means all keys
@@ -18,7 +18,7 @@ pub(crate) struct KeyFlags {
     /// All keys that begin with KEY
     #[arg(long)]
     prefix: bool,
-    /// All keys from KEY up to this one, without it
+    /// All keys from KEY up to END, exclusive
     #[arg(long, value_name = "END", value_parser = input::key(), conflicts_with = "prefix")]
     to: Option<String>,
     /// KEY and all keys after it
@@ -65,7 +65,7 @@ impl PermissionKeys {
 impl RoleInfo {
     pub(super) const HEAD: [&'static str; 3] = ["ROLE", "ACCESS", "TO"];
 
-    /// At least one.
+    /// At least one row.
     pub(super) fn rows(&self) -> Vec<[String; 3]> {
         let row = |access: &str, keys: &str| [escape(&self.name), access.to_owned(), keys.to_owned()];
         match self.permissions.as_slice() {

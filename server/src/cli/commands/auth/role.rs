@@ -1,4 +1,4 @@
-//! `quorate role …`.
+//! `quorate role …`: manages roles and their permissions.
 
 use axum::http::Method;
 use clap::builder::NonEmptyStringValueParser;
@@ -21,7 +21,7 @@ Exit codes:
 
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum RoleCmd {
-    /// Create a role that may do nothing yet
+    /// Create a role without permissions
     #[command(after_help = "Examples:\n  quorate role add shop")]
     Add(RoleArgs),
     /// Print all roles with their permissions
@@ -30,19 +30,19 @@ pub(crate) enum RoleCmd {
     /// Print the permissions of a role
     #[command(alias = "get", after_help = "Examples:\n  quorate role show shop")]
     Show(RoleArgs),
-    /// Delete a role; its users lose it
+    /// Delete a role and revoke it from its users
     #[command(after_help = "Examples:\n  quorate role delete shop")]
     Delete(RoleArgs),
-    /// Let a role read or write a key, a prefix or a range
+    /// Grant a role access to a key, a prefix or a range
     #[command(after_help = "Examples:
   quorate role grant shop readwrite shop/ --prefix
   quorate role grant shop read config/mode
   quorate role grant archive read logs/2024 --to logs/2026")]
     Grant {
-        /// The name of the role
+        /// Role name
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         role: String,
-        /// What it may do
+        /// Type of access
         #[arg(value_parser = ["read", "write", "readwrite"])]
         access: String,
         #[command(flatten)]
@@ -50,10 +50,10 @@ pub(crate) enum RoleCmd {
         #[command(flatten)]
         args: ClientArgs,
     },
-    /// Take a permission from a role; name the keys as they were granted
+    /// Revoke a permission from a role; specify the keys as they were granted
     #[command(after_help = "Examples:\n  quorate role revoke shop shop/ --prefix")]
     Revoke {
-        /// The name of the role
+        /// Role name
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         role: String,
         #[command(flatten)]
@@ -65,7 +65,7 @@ pub(crate) enum RoleCmd {
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct RoleArgs {
-    /// The name of the role
+    /// Role name
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     role: String,
     #[command(flatten)]

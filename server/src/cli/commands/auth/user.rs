@@ -1,4 +1,4 @@
-//! `quorate user …`.
+//! `quorate user …`: manages users, their passwords and their roles.
 
 use axum::http::Method;
 use clap::builder::NonEmptyStringValueParser;
@@ -25,7 +25,7 @@ Exit codes:
 
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum UserCmd {
-    /// Create a user; asks for the password
+    /// Create a user; prompts for the password
     #[command(after_help = "Examples:
   quorate user add alice --role shop
   quorate user add deploy --new-password-file deploy.password
@@ -34,13 +34,13 @@ pub(crate) enum UserCmd {
     /// Print all users with their roles
     #[command(after_help = "Examples:\n  quorate user list")]
     List(ClientArgs),
-    /// Print the roles of a user, and what they allow
+    /// Print the roles and permissions of a user
     #[command(alias = "get", after_help = "Examples:\n  quorate user show alice")]
     Show(UserNameArgs),
     /// Delete a user
     #[command(after_help = "Examples:\n  quorate user delete alice")]
     Delete(UserNameArgs),
-    /// Set the password of a user, and end the tokens of that user
+    /// Set a user's password and revoke the user's tokens
     #[command(after_help = "Examples:\n  quorate user passwd alice --user root\n  quorate user passwd --user alice")]
     Passwd {
         #[command(flatten)]
@@ -48,25 +48,25 @@ pub(crate) enum UserCmd {
         #[command(flatten)]
         user: OptionalUserArgs,
     },
-    /// Give a role to a user
+    /// Grant a role to a user
     #[command(alias = "grant-role", after_help = "Examples:\n  quorate user grant alice shop")]
     Grant(UserRoleArgs),
-    /// Take a role from a user
+    /// Revoke a role from a user
     #[command(alias = "revoke-role", after_help = "Examples:\n  quorate user revoke alice shop")]
     Revoke(UserRoleArgs),
-    /// End all tokens of a user; the password stays
+    /// Revoke all tokens of a user; the password is unchanged
     #[command(after_help = "Examples:\n  quorate user logout alice\n  quorate user logout --token-file token")]
     Logout(OptionalUserArgs),
 }
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct AddUser {
-    /// A role of the user; may be repeated
+    /// Role to grant; may be repeated
     #[arg(long = "role", value_name = "ROLE", value_parser = NonEmptyStringValueParser::new())]
     roles: Vec<String>,
     #[command(flatten)]
     password: NewPasswordArgs,
-    /// The user has no password, and comes with a client certificate of this name
+    /// Set no password: the user authenticates with a client certificate of this name
     #[arg(long, conflicts_with = "new_password_file")]
     no_password: bool,
     #[command(flatten)]
@@ -75,7 +75,7 @@ pub(crate) struct AddUser {
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct UserNameArgs {
-    /// The name of the user
+    /// User name
     #[arg(value_parser = UserNameParser)]
     name: String,
     #[command(flatten)]
@@ -84,7 +84,7 @@ pub(crate) struct UserNameArgs {
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct OptionalUserArgs {
-    /// The name of the user [default: yourself]
+    /// User name [default: the current user]
     #[arg(value_parser = UserNameParser)]
     name: Option<String>,
     #[command(flatten)]
@@ -93,10 +93,10 @@ pub(crate) struct OptionalUserArgs {
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct UserRoleArgs {
-    /// The name of the user
+    /// User name
     #[arg(value_parser = UserNameParser)]
     name: String,
-    /// The name of the role; root may do everything
+    /// Role name; root has all permissions
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     role: String,
     #[command(flatten)]
@@ -159,7 +159,7 @@ impl UserCmd {
 impl AddUser {
     async fn run(self, client: &mut AuthClient<'_>) -> CmdResult<()> {
         let name = &self.user.name;
-        // Before anybody types a password in vain, and before half of the work is done.
+        // Validate before prompting for a password and before any change.
         if client.find::<UserInfo>(&user_path(name)).await?.is_some() {
             bail!(
                 code::CONFLICT,
@@ -181,7 +181,7 @@ impl AddUser {
 }
 
 impl OptionalUserArgs {
-    /// Logs in first, so that the question for a new password is the last one.
+    /// Authenticates first, so that the prompt for a new password comes last.
     async fn name(self, client: &mut AuthClient<'_>) -> CmdResult<String> {
         let me = if client.is_enabled().await? { Some(client.get::<UserInfo>("/auth/me").await?.name) } else { None };
         self.name.or(me).ok_or_else(|| AdminError::usage("logins are off, so you are nobody; name the user"))
@@ -194,7 +194,7 @@ impl UserInfo {
         [escape(&self.name), if self.has_password == Some(true) { "yes" } else { "no" }.to_owned(), roles]
     }
 
-    /// The name, and all that its roles allow.
+    /// The user's name and the permissions of all its roles.
     pub(super) async fn describe(&self, client: &mut AuthClient<'_>) -> CmdResult<String> {
         let mut rows = Vec::new();
         for role in &self.roles {

@@ -1,5 +1,5 @@
-//! The load that Kubernetes puts on etcd's API: updates on the condition of a key's revision, a watcher with previous values at each node, and
-//! whole lists in pages at one revision.
+//! The Kubernetes workload on etcd's API: updates conditional on a key's revision, one watcher with previous values per
+//! node, and full paginated lists at one revision.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
@@ -21,31 +21,31 @@ use crate::api::etcd::messages::{CompactionRequest, WatchCreate, WatchKind, Watc
 use crate::cli::common::{AdminError, eprint_line};
 use crate::client::{Endpoint, GrpcChannel};
 
-/// The least key after all that have the prefix.
+/// The end of the prefix's key range.
 const PREFIX_END: &str = "bench.";
 const PAGE_KEYS: i64 = 500;
-/// The keys are first written in transactions of so many keys, or about so many bytes.
+/// The initial fill uses transactions of at most this many keys, or about this many bytes.
 const FILL_KEYS: usize = 32;
 const FILL_BYTES: usize = 512 << 10;
-/// So long after the last update, watchers and a list may still finish.
+/// How long watchers and a list may continue after the last update.
 const GRACE: Duration = Duration::from_secs(5);
 /// The revision of each key is kept in memory.
 const KEYS_MAX: u64 = 100_000_000;
-/// So often one of those sent again to a node that is overloaded.
+/// How often a fill transaction is retried on an overloaded node.
 const FILL_RETRIES: usize = 100;
 
-/// What all clients share.
+/// The state that all clients share.
 struct KubernetesLoad {
     bench: Arc<Bench>,
     nodes: Vec<NodeChannels>,
-    /// The revision that last changed each key, as far as it is known, and the newest of all.
+    /// The last known `mod_revision` of each key, and the highest revision seen.
     revisions: Vec<AtomicI64>,
     newest: AtomicI64,
-    /// A value begins with the microseconds from then to its request.
+    /// Each value starts with the microseconds from this instant to its request.
     started: Instant,
 }
 
-/// The connections to one node. As in Kubernetes, watches and lists do not share the flow control of updates.
+/// The connections to one node. As in Kubernetes, watches and lists do not share flow control with updates.
 struct NodeChannels {
     updates: GrpcChannel,
     watches: GrpcChannel,
@@ -76,7 +76,7 @@ pub(super) async fn start(bench: &Arc<Bench>, api: &[Endpoint]) -> BenchResult<(
 
     let (stats, mut clients) = (bench.start_stats(), ClientTasks::new());
     let (ends, after) = (stats.end, load.newest.load(Relaxed));
-    // Work with an operation has to finish after the run; other work is dropped at its end.
+    // Work with an operation must finish within the grace period. Other work is dropped when the run ends.
     let mut spawn = |finishes: Option<BenchOp>, work: futures_util::future::BoxFuture<'static, ()>| {
         let (stats, until) = (stats.clone(), if finishes.is_some() { ends + GRACE } else { ends });
         clients.spawn(async move {
@@ -121,7 +121,7 @@ impl KubernetesLoad {
         Ok(())
     }
 
-    /// At a fixed rate, the latency of an update counts from the time when it was due, so that a stall is not hidden.
+    /// At a fixed rate, latency counts from an update's scheduled time, which avoids coordinated omission.
     async fn update(self: Arc<Self>, client: usize, stats: Arc<BenchStats>) {
         let mut rng = SmallRng::seed_from_u64(client as u64);
         for number in (client as u64..).step_by(self.bench.clients as usize) {
@@ -132,7 +132,7 @@ impl KubernetesLoad {
             let (key, start) = (rng.random_range(0..self.revisions.len()), due.unwrap_or_else(Instant::now));
             match self.update_key(client, key).await {
                 Ok(true) => stats.record(BenchOp::Update, start, Ok(())),
-                // Another client was faster.
+                // Another client updated the key first.
                 Ok(false) => {}
                 Err(error) => {
                     stats.record(BenchOp::Update, start, Err(status_text(&error)));
@@ -142,7 +142,7 @@ impl KubernetesLoad {
         }
     }
 
-    /// Returns whether the key had the revision that was known.
+    /// Returns whether the key still had its last known revision.
     async fn update_key(&self, client: usize, number: usize) -> Result<bool, Status> {
         let (key, known) = (Bytes::from(self.bench.key(number as u64)), &self.revisions[number]);
         let (target, operand) = (CompareTarget::Mod.into(), Some(Operand::ModRevision(known.load(Relaxed))));
@@ -174,7 +174,7 @@ impl KubernetesLoad {
         Ok(response)
     }
 
-    /// Ends when it has all updates of the run.
+    /// Ends after receiving all updates of the run.
     async fn watch(self: Arc<Self>, node: usize, after: i64, stats: Arc<BenchStats>) {
         let (key, range_end) = (PREFIX.into(), PREFIX_END.into());
         let create = WatchCreate { key, range_end, start_revision: after + 1, prev_kv: true, ..WatchCreate::default() };
@@ -213,7 +213,7 @@ impl KubernetesLoad {
         }
     }
 
-    /// As Kubernetes does, each compaction drops what was there at the one before.
+    /// As in Kubernetes, each compaction targets the revision that was current at the previous one.
     async fn compact(self: Arc<Self>, every: Duration, stats: Arc<BenchStats>) {
         loop {
             let node = &self.nodes[0];

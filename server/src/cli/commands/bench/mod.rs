@@ -1,4 +1,4 @@
-//! `quorate bench`: measures how fast a running cluster responds to many clients, each with one request under way.
+//! `quorate bench`: measures the throughput and latency of a running cluster. Each client has one request in flight.
 
 mod kubernetes;
 mod rest;
@@ -21,35 +21,35 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// The prefix of every key.
 const PREFIX: &str = "bench-";
 
-/// The tasks of a load. One fails if its client is not let in: measuring that is of no use.
+/// The client tasks. An authentication, permission or TLS failure aborts the benchmark.
 type ClientTasks = JoinSet<CmdResult<()>>;
 type BenchResult<T> = Result<T, WithExitCode<BenchError>>;
 
-/// The load, and the nodes that get it.
+/// The options of a benchmark: the workload and the target nodes.
 #[derive(Clone, Debug, Args)]
 pub struct Bench {
-    /// Addresses of the API, separated by commas; the clients are spread over them
+    /// Comma-separated API addresses; the clients are spread over them
     #[arg(long, env = "QUORATE_API", value_name = "ADDR,…", default_value = "127.0.0.1:8080")]
     api: Vec<CommaList<Url>>,
-    /// What the clients do
+    /// The workload
     #[arg(long, value_enum, default_value_t = WorkloadKind::Rest)]
     load: WorkloadKind,
-    /// Clients: each has one request under way
+    /// Number of clients, each with one request in flight
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = value_parser!(u32).range(1..=10_000))]
     clients: u32,
     /// How long to measure, in seconds
     #[arg(long, value_name = "S", default_value_t = 10, value_parser = value_parser!(u64).range(1..=86_400))]
     seconds: u64,
-    /// How long the clients work before anything is counted, in seconds
+    /// Warm-up time before the measurement, in seconds
     #[arg(long, value_name = "S", default_value_t = 2, value_parser = value_parser!(u64).range(0..=3_600))]
     warm_up: u64,
-    /// Share of reads among the operations, in percent; if it is not 0, all keys are written first
+    /// Percentage of reads; if not 0, all keys are written first
     #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = value_parser!(u32).range(0..=100))]
     reads: u32,
     /// Consistency of the reads
     #[arg(long, value_enum, default_value_t = ReadConsistency::Linearizable)]
     consistency: ReadConsistency,
-    /// Number of keys, all equally likely; they are called bench-… and stay in the store
+    /// Number of keys, chosen uniformly; they are named bench-… and remain in the store
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = value_parser!(u64).range(1..))]
     keys: u64,
     /// Size of a key, in bytes
@@ -58,13 +58,13 @@ pub struct Bench {
     /// Size of a value, a JSON string, in bytes
     #[arg(long, value_name = "BYTES", default_value_t = 256, value_parser = value_parser!(u32).range(2..=(64 << 20)))]
     value_bytes: u32,
-    /// With --load kubernetes: updates in a second, instead of as many as possible
+    /// With --load kubernetes: updates per second, instead of as many as possible
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
     rate: Option<u32>,
-    /// With --load kubernetes: the pause between two lists, in seconds; 0 is no lists
+    /// With --load kubernetes: pause between lists, in seconds; 0 disables lists
     #[arg(long, value_name = "S", default_value_t = 10)]
     list_every: u16,
-    /// With --load kubernetes: compact the history of the whole store this often, in seconds
+    /// With --load kubernetes: interval between compactions of the whole store, in seconds
     #[arg(long, value_name = "S", value_parser = value_parser!(u16).range(1..))]
     compact_every: Option<u16>,
     /// Print JSON instead of a table
@@ -76,9 +76,9 @@ pub struct Bench {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum WorkloadKind {
-    /// Puts and gets by REST, on a connection for each client
+    /// REST puts and gets, with one connection per client
     Rest,
-    /// As Kubernetes uses etcd's API: conditional updates, a watcher at each node, and whole lists in pages of 500
+    /// etcd's API as Kubernetes uses it: conditional updates, one watcher per node, full lists in pages of 500
     Kubernetes,
 }
 
@@ -88,19 +88,19 @@ enum ReadConsistency {
     Stale,
 }
 
-/// Why there is no result.
+/// Why a benchmark has no result.
 #[derive(Debug, thiserror::Error)]
 pub enum BenchError {
     /// A node cannot be reached.
     #[error("{0}; set --api to the API of running nodes")]
     Unreachable(String),
-    /// No operation succeeded. With the first error.
+    /// No operation succeeded. Holds the first error.
     #[error("no operation succeeded: {0}")]
     Nothing(String),
 }
 
 impl Bench {
-    /// Runs the load, prints its progress on stderr, and returns what to print at the end.
+    /// Runs the benchmark, prints its progress on stderr, and returns the result table or JSON.
     ///
     /// # Errors
     /// See [`BenchError`].
@@ -131,7 +131,7 @@ impl Bench {
         Ok(if bench.json { serde_json::to_string(&rows).expect("rows are JSON") + "\n" } else { table(&rows) })
     }
 
-    /// The warm-up begins now.
+    /// Starts the warm-up.
     fn start_stats(&self) -> Arc<BenchStats> {
         Arc::new(BenchStats::new(Duration::from_secs(self.warm_up), Duration::from_secs(self.seconds)))
     }

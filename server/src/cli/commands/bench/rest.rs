@@ -1,4 +1,4 @@
-//! The load of puts and gets by REST.
+//! The REST workload: puts and gets.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -18,7 +18,7 @@ pub(super) async fn start(bench: &Arc<Bench>, api: &[Endpoint]) -> BenchResult<(
     let mut connections = Vec::new();
     for client in 0..bench.clients as usize {
         let mut opened = BenchClient::open(&api[client % api.len()]).await.map_err(not_connected)?;
-        // Each node checks the password once, and not for all clients at the same time.
+        // Let each node verify the password once, instead of for all clients concurrently.
         if client < api.len() && opened.authorization.is_some() {
             let denial =
                 opened.exchange(&Method::GET, "/auth/me", None).await.err().filter(AdminError::is_auth_failure);
@@ -81,7 +81,7 @@ impl BenchClient {
         Ok(Self { to: to.clone(), connection: Connection::open(to).await?, authorization })
     }
 
-    /// Sends a request, and reads the whole answer.
+    /// Sends a request and reads the whole response.
     async fn exchange(&mut self, method: &Method, target: &str, body: Option<&str>) -> CmdResult<()> {
         let body = body.map_or_else(Body::empty, |body| Body::from(body.to_owned()));
         let request = Request::builder().method(method).uri(target).header("host", self.to.to_string());

@@ -1,4 +1,4 @@
-//! Counts the operations of a benchmark and their latencies, and prints them.
+//! Operation counts and latency histograms of a benchmark, and their output.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -13,20 +13,20 @@ use crate::cli::common::eprint_line;
 /// Precision of the latencies: 0.1 %.
 const SIGNIFICANT_DIGITS: u8 = 3;
 
-/// In the order of the result's rows.
+/// In the order of the result rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum BenchOp {
     Put,
     Get,
     Update,
-    /// From the request of an update until a watcher has it.
+    /// From sending an update until a watcher receives it.
     Event,
     /// All pages of a list.
     List,
     Compact,
 }
 
-/// What happened after the warm-up.
+/// The measurements after the warm-up.
 pub(super) struct BenchStats {
     pub(super) start: Instant,
     warm_up_end: Instant,
@@ -40,7 +40,6 @@ struct BenchState {
     first_error: Option<String>,
 }
 
-/// What happened to one kind of operation.
 struct OpStats {
     /// Latencies of the operations that succeeded, in microseconds.
     latencies: Histogram<u64>,
@@ -95,7 +94,7 @@ impl BenchStats {
         Self { start, warm_up_end: start + warm_up, end: start + warm_up + measured, state: Mutex::default() }
     }
 
-    /// Notes an operation that has just ended, unless it began in the warm-up.
+    /// Records an operation that has just ended, unless it started during the warm-up.
     pub(super) fn record(&self, operation: BenchOp, started: Instant, outcome: Result<(), String>) {
         if started >= self.warm_up_end {
             self.add(operation, started.elapsed(), outcome);
@@ -106,7 +105,7 @@ impl BenchStats {
         let state = &mut *lock(&self.state);
         let op = state.by_op.entry(operation).or_insert_with(OpStats::new);
         match outcome {
-            // Never fails: the histogram grows by itself.
+            // Cannot fail: the histogram resizes automatically.
             Ok(()) => drop(op.latencies.record(latency.as_micros().try_into().unwrap_or(u64::MAX))),
             Err(error) => {
                 op.errors += 1;
@@ -120,7 +119,7 @@ impl BenchStats {
     }
 
     /// # Errors
-    /// Why no operation succeeded.
+    /// No operation succeeded. The error is the reason.
     pub(super) fn rows(&self, clients: u32) -> Result<Vec<BenchRow>, String> {
         let state = lock(&self.state);
         if state.by_op.values().all(|op| op.latencies.is_empty()) {

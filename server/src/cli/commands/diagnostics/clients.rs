@@ -1,4 +1,4 @@
-//! `quorate clients`.
+//! `quorate clients`: request rates by client.
 
 use clap::Args;
 
@@ -10,7 +10,7 @@ use crate::service::ClientRates;
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  quorate clients\n  quorate clients --limit 100\n  quorate clients -o json")]
 pub(crate) struct Clients {
-    /// Show so many, the loudest first; JSON has all
+    /// Maximum number of clients, busiest first; JSON output has all
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
     #[command(flatten)]

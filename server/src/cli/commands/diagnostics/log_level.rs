@@ -1,4 +1,4 @@
-//! `quorate log-level`.
+//! `quorate log-level`: reads or sets the log level of running nodes.
 
 use axum::http::Method;
 use clap::Args;
@@ -18,7 +18,7 @@ const TARGET: &str = "/cluster/log-level";
   quorate log-level debug
   quorate log-level info --api 10.0.0.1:8080,10.0.0.2:8080")]
 pub(crate) struct LogLevelCmd {
-    /// The new level of every node in --api, until that node starts again
+    /// New level for every node in --api, until the node restarts
     #[arg(ignore_case = true)]
     level: Option<LogLevel>,
     #[command(flatten)]
@@ -26,7 +26,7 @@ pub(crate) struct LogLevelCmd {
 }
 
 impl LogLevelCmd {
-    /// Each node has its own level, so none stands in for another. One that fails does not keep the others from their change.
+    /// Each node has its own level, so there is no failover. A failure at one node does not stop the others.
     pub(super) async fn run(self, console: &mut Console) -> CmdResult<()> {
         let mut result = Ok(());
         for address in Endpoints::from(self.args.api.clone()).addresses() {

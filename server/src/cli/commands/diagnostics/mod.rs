@@ -1,4 +1,4 @@
-//! The commands that look for the cause of a trouble.
+//! The troubleshooting commands, over the diagnostics routes under `/cluster`.
 
 mod clients;
 mod log_level;
@@ -13,15 +13,15 @@ use crate::cli::common::{CmdResult, Console, code};
 
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum DiagnosticsCmd {
-    /// Show the latest slow requests of all nodes, and what they waited for
+    /// Show the latest slow requests of all nodes, and where they spent their time
     Slow(slow::Slow),
-    /// Show which clients send the most
+    /// Show the busiest clients
     Clients(clients::Clients),
-    /// Show which prefixes are large, and which grow
+    /// Show the size and growth of key prefixes
     Usage(usage::Usage),
-    /// Show which client has changed a key last
+    /// Show which client last changed a key
     Who(who::Who),
-    /// Show or change the level of a running node's log
+    /// Show or change the log level of a running node
     LogLevel(log_level::LogLevelCmd),
 }
 

@@ -1,11 +1,11 @@
-//! What these commands have in common.
+//! Requests and output shared by the diagnostics commands.
 
 use serde::de::DeserializeOwned;
 
 use crate::cli::common::{ClientArgs, CmdResult, Console, OutputFormat, eprint_line, table};
 use crate::util::units;
 
-/// The answer of a route; `None` if it was printed as JSON.
+/// The response of a route, or `None` if it was printed as JSON.
 pub(super) async fn fetch<T: DeserializeOwned>(
     args: &ClientArgs,
     target: &str,
@@ -19,7 +19,7 @@ pub(super) async fn fetch<T: DeserializeOwned>(
     }
 }
 
-/// For people a table with a sentence below it. Else only the rows, with tabs between their cells.
+/// A table followed by `sentence`, or only tab-separated rows in raw output.
 pub(super) fn rows<const N: usize>(args: &ClientArgs, head: [&str; N], rows: &[[String; N]], sentence: &str) -> String {
     match args.output {
         OutputFormat::Raw => rows.iter().map(|row| row.join("\t") + "\n").collect(),

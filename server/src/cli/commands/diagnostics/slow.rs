@@ -1,4 +1,4 @@
-//! `quorate slow`.
+//! `quorate slow`: the slow request log of all nodes.
 
 use clap::Args;
 
@@ -10,7 +10,7 @@ use crate::service::{PhaseTime, SlowRequest};
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  quorate slow\n  quorate slow --limit 100\n  quorate slow -o json")]
 pub(crate) struct Slow {
-    /// Show so many, the newest first; JSON has all
+    /// Maximum number of requests, newest first; JSON output has all
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
     #[command(flatten)]

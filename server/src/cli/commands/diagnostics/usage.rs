@@ -1,4 +1,4 @@
-//! `quorate usage`.
+//! `quorate usage`: storage use by key prefix.
 
 use std::ffi::OsString;
 
@@ -14,12 +14,12 @@ use crate::util::{percent, units};
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  quorate usage\n  quorate usage /registry/\n  quorate usage --timeout 2m -o json")]
 pub(crate) struct Usage {
-    /// Show the prefixes that go on from this one up to the next / [default: all keys]
+    /// Group the keys under this prefix up to the next / [default: all keys]
     prefix: Option<OsString>,
-    /// Show so many, those that grow most first; JSON has up to 1000
+    /// Maximum number of prefixes, fastest growing first; JSON output has up to 1000
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
-    /// Read the node's own state, which needs no quorum
+    /// Read the node's local state, which needs no quorum
     #[arg(long)]
     stale: bool,
     #[command(flatten)]

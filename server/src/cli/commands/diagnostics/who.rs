@@ -1,4 +1,4 @@
-//! `quorate who`.
+//! `quorate who`: the client that last changed a key.
 
 use std::ffi::OsString;
 
@@ -15,9 +15,9 @@ use crate::util::percent;
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  quorate who config/db\n  quorate who config/db -o json")]
 pub(crate) struct Who {
-    /// The key; it may be deleted, if the history still has that
+    /// The key; a deleted key works while its deletion is in the history
     key: OsString,
-    /// Read the node's own state, which needs no quorum
+    /// Read the node's local state, which needs no quorum
     #[arg(long)]
     stale: bool,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! Why an import fails.
+//! The errors of an import, and their exit codes.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use quorate_kv::NotImported;
 use crate::cli::common::{AdminError, code};
 use crate::util::address::Address;
 
-/// One line, with the way out.
+/// Each message is one line and names the remedy.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ImportError {
     #[error("{}: {}", .0.display(), .1)]

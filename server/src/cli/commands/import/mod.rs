@@ -1,10 +1,10 @@
-//! `quorate import`: makes a backup from the keys and leases of a running etcd.
+//! `quorate import`: migration from etcd. Creates a backup from the keys and leases of a running etcd.
 //!
 //! ```text
 //! source ──pages at one revision, then leases──► rows of the state ──► sorter ──► backup
 //! ```
 //!
-//! A backup has its rows in order, and those that attach keys to leases come first. So nothing can be written before all is read.
+//! The rows of a backup are sorted, and lease attachments come first, so all input is read before any output.
 
 mod error;
 mod pages;
@@ -38,9 +38,9 @@ use crate::client::{CertFiles, ClientAuth, Credentials, Endpoint, PasswordSource
 use crate::util::url::Url;
 use crate::util::{terminal, units};
 
-/// So many bytes of rows are sorted in memory.
+/// The size of a run that is sorted in memory.
 const RUN_BYTES: usize = 16 << 20;
-/// Each lease takes a request of its own.
+/// Each lease needs a separate request.
 const LEASE_CONCURRENCY: usize = 32;
 
 #[derive(Clone, Debug, Args)]
@@ -48,31 +48,31 @@ const LEASE_CONCURRENCY: usize = 32;
   quorate import etcd.backup --from https://10.0.0.1:2379 --cacert ca.crt --cert client.crt --key client.key
   quorate import etcd.backup --from 10.0.0.1:2379 --user root")]
 pub(crate) struct ImportCmd {
-    /// The file to create; - is the standard output
+    /// The file to create; - is standard output
     file: PathBuf,
-    /// Client address of one member of the etcd cluster. It is only read; its users and roles are not imported
+    /// Client address of one etcd member. It is only read; users and roles are not imported
     #[arg(long, value_name = "ADDR", value_parser = source_address)]
     from: Url,
-    // These have no variables: what is set for a cluster of Quorate must not be sent to another system.
-    /// The CAs that may have signed etcd's certificate [default: those of the system]
+    // These flags have no variables: credentials for a Quorate cluster must not be sent to another system.
+    /// CA certificates that verify etcd's certificate [default: the system's]
     #[arg(long, value_name = "FILE")]
     cacert: Option<PathBuf>,
-    /// A client certificate for etcd
+    /// Client certificate for etcd
     #[arg(long, value_name = "FILE", requires = "key")]
     cert: Option<PathBuf>,
-    /// The private key of --cert
+    /// Private key of --cert
     #[arg(long, alias = "key-file", value_name = "FILE", requires = "cert")]
     key: Option<PathBuf>,
-    /// Log in as this user of etcd, who must be allowed to read all keys
+    /// Authenticate as this etcd user, who needs permission to read all keys
     #[arg(long, value_name = "NAME", value_parser = UserNameParser)]
     user: Option<String>,
-    /// A file whose first line is the password of --user [default: ask for it]
+    /// File whose first line is the password of --user [default: prompt]
     #[arg(long, value_name = "FILE", requires = "user")]
     password_file: Option<PathBuf>,
 }
 
 impl ImportCmd {
-    /// Returns what to print.
+    /// Returns the text to print.
     pub(super) async fn run(self) -> Result<String, ImportError> {
         if self.file == Path::new("-") {
             if io::stdout().is_terminal() {
@@ -116,7 +116,7 @@ fn source_address(text: &str) -> Result<Url, String> {
     })
 }
 
-/// Makes all rows of what the source had when it answered with the header `at`.
+/// Converts the source's state at the revision of `at` into rows.
 async fn read(source: &EtcdSource, at: ResponseHeader, rows: &mut ExternalSorter) -> Result<ImportReport, ImportError> {
     let import = Import::new(at.cluster_id, at.revision)?;
     rows.extend(import.store()).map_err(ImportError::Scratch)?;
@@ -135,7 +135,7 @@ async fn read(source: &EtcdSource, at: ResponseHeader, rows: &mut ExternalSorter
     Ok(report)
 }
 
-/// Leases have no history, so these are the present ones, and those that the keys have.
+/// Leases have no history, so this reads the current leases and those that the keys refer to.
 async fn read_leases(
     source: &EtcdSource,
     in_use: &BTreeSet<i64>,
@@ -147,7 +147,7 @@ async fn read_leases(
     for some in ids.chunks(LEASE_CONCURRENCY) {
         let ttls = try_join_all(some.iter().map(|id| source.granted_ttl_s(*id))).await?;
         for (id, ttl_s) in some.iter().zip(ttls) {
-            // One that has ended meanwhile took its keys along. So it does in the new cluster, as soon as that runs.
+            // A lease that has since ended deleted its keys. The minimum TTL has that effect in the new cluster.
             let Some(ttl_s) = ttl_s.or(in_use.contains(id).then_some(TTL_S_MIN)) else { continue };
             rows.extend(Import::lease(*id, ttl_s)?).map_err(ImportError::Scratch)?;
             report.leases += 1;
@@ -167,7 +167,7 @@ async fn write_backup(rows: ExternalSorter, to: &mut impl Write) -> io::Result<(
         while chunks.is_full() {
             to.write_all(&chunks.finish_chunk().unwrap_or_default())?;
             progress.show(|| format!("wrote {}", units::bytes(bytes)));
-            // A signal can end the task here.
+            // Lets a signal cancel the command.
             tokio::task::yield_now().await;
         }
     }
@@ -176,7 +176,7 @@ async fn write_backup(rows: ExternalSorter, to: &mut impl Write) -> io::Result<(
     to.flush()
 }
 
-/// A restore replaces the member. It only learns from it which version of the state machine these rows need.
+/// A restore replaces the member, and only reads from it the state machine version that the rows need.
 fn manifest() -> Manifest {
     let record = BootstrapRecord::single_node("", "import", NodeId(1), &[]).with_versions(Kv.version(), FEATURE_LEVEL);
     Manifest { membership: StoredMembership { log_id: None, membership: record.membership() }, ..Manifest::default() }

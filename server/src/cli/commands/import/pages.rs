@@ -1,7 +1,7 @@
-//! All keys of the source at one revision, in pages.
+//! Reads all keys of the source at one revision, in pages.
 //!
-//! etcd limits a page by its number of keys, not by bytes. Small pages are no way out, since it counts all remaining keys for each. So the number
-//! follows the sizes that were seen, and a page that turns out too large is asked for again with fewer keys.
+//! etcd limits a page by key count, not by bytes, and small pages are slow because it counts all remaining keys for
+//! each. So the limit adapts to the observed sizes, and an oversized page is requested again with fewer keys.
 
 use bytes::Bytes;
 use prost::Message;
@@ -10,19 +10,19 @@ use quorate_kv::api::{KeyValue, RangeRequest, RangeResponse};
 use super::error::ImportError;
 use super::source::EtcdSource;
 
-/// The size that a page should have.
+/// The target size of a page.
 const PAGE_BYTES: usize = 4 << 20;
 const FIRST_PAGE_KEYS: usize = 16;
 const PAGE_KEYS_MAX: usize = 10_000;
-/// As a key it is the least one. As the end of a range it means that there is no end.
+/// The smallest key. As a range end, it means no upper bound.
 const ZERO: Bytes = Bytes::from_static(b"\0");
 
 pub(super) struct RangePager {
     revision: i64,
-    /// Where the next page begins; `None` after the last one.
+    /// The first key of the next page; `None` after the last page.
     from: Option<Bytes>,
     limit: usize,
-    /// How many keys there are, as the first page says.
+    /// The total key count, as reported by the first page.
     keys: Option<u64>,
     keys_read: u64,
 }
@@ -44,12 +44,11 @@ impl RangePager {
         Ok(None)
     }
 
-    /// How many keys all pages have.
     pub(super) fn keys(&self) -> u64 {
         self.keys.unwrap_or(0)
     }
 
-    /// Checks a page, since nobody would notice a key that is missing from the backup, and moves on behind it.
+    /// Validates a page, because a key missing from the backup would go unnoticed, and advances past it.
     fn accept(&mut self, page: RangeResponse) -> Result<Vec<KeyValue>, ImportError> {
         let begins_there = page.kvs.first().is_none_or(|first| Some(&first.key) >= self.from.as_ref());
         if !begins_there || !page.kvs.is_sorted_by(|one, next| one.key < next.key) {

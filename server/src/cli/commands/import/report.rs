@@ -1,20 +1,19 @@
-//! What an import tells the operator.
+//! The summary and the warnings of an import.
 
 use quorate_kv::api::KeyValue;
 
 use crate::cli::common::pluralize;
 
-/// The longest request of etcd's API, unless a flag has raised it.
+/// etcd's default request size limit.
 const REQUEST_BYTES_MAX: usize = 1536 << 10;
 
-/// What was read.
 #[derive(Debug, Default)]
 pub(super) struct ImportReport {
     pub(super) revision: i64,
-    /// The revision of the source at the end.
+    /// The source's revision when the import ended.
     pub(super) last_revision: i64,
     pub(super) keys: u64,
-    /// Those that no request could write again.
+    /// Keys too large for any request to write again.
     pub(super) large_keys: u64,
     pub(super) leases: u64,
 }

@@ -1,6 +1,6 @@
-//! Sorts more rows than fit into memory: sorted *runs* go to a file, one after the other, and are merged from there.
+//! External merge sort: sorted runs are appended to a file and then merged from it.
 //!
-//! In the file, each key and each value follows its length, a little-endian `u32`.
+//! In the file, each key and each value is prefixed with its length as a little-endian `u32`.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-/// About what a row takes in memory besides its key and its value.
+/// The approximate memory overhead of a row.
 const ROW_BYTES: usize = 160;
 
 pub(super) struct ExternalSorter {
@@ -59,15 +59,14 @@ impl ExternalSorter {
     }
 }
 
-/// The rows in the order of their keys.
+/// The rows in key order.
 pub(super) struct MergedRuns {
     runs: Vec<BufReader<SortedRun>>,
-    /// The next key of each run, with the number of the run. Its value, which may be large, is still in the file.
+    /// The next key of each run, with the run's index. The value, which may be large, stays in the file.
     next: BinaryHeap<Reverse<(Bytes, usize)>>,
 }
 
 impl MergedRuns {
-    /// The next key and its value.
     pub(super) fn next_row(&mut self) -> io::Result<Option<(Bytes, Bytes)>> {
         let Some(Reverse((key, run))) = self.next.pop() else { return Ok(None) };
         let value = read_field(&mut self.runs[run])?;
@@ -83,7 +82,7 @@ impl MergedRuns {
     }
 }
 
-/// What is left to read of a run.
+/// The unread part of a run.
 struct SortedRun {
     file: Arc<File>,
     at: u64,

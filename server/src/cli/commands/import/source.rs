@@ -1,4 +1,4 @@
-//! The etcd that is imported: a client for the methods that log in, and read its keys and leases.
+//! A gRPC client for the source etcd: authentication, ranges and leases.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::util::address::Address;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
-/// An election in the source does not end an import.
+/// Retries let an import survive an election in the source.
 const RETRIES: u32 = 4;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -25,7 +25,7 @@ pub(super) struct EtcdSource {
     address: Address,
     channel: GrpcChannel,
     credentials: Option<AuthenticateProto>,
-    /// Has the token, once there is one.
+    /// Holds the token after authentication.
     metadata: Mutex<HeaderMap>,
 }
 
@@ -47,7 +47,7 @@ impl EtcdSource {
         Ok(Self { credentials: Some(login), ..self })
     }
 
-    /// The cluster, and a revision that has every write that it has acknowledged.
+    /// The cluster id, and a revision that includes every acknowledged write.
     pub(super) async fn current_header(&self) -> Result<ResponseHeader, ImportError> {
         let response =
             self.range(RangeRequest { key: "\0".into(), count_only: true, ..RangeRequest::default() }).await?;
@@ -93,7 +93,7 @@ impl EtcdSource {
                 Ok(response) => return Ok(response),
                 Err(status) => status,
             };
-            // etcd ends a token after some minutes, and when any right changes.
+            // etcd invalidates a token after some minutes, and when any permission changes.
             let is_expired = status.code() == Code::Unauthenticated || status.message().ends_with("auth store is old");
             match &self.credentials {
                 Some(login) if is_expired && retries.next().is_some() => self.authenticate(login).await?,
@@ -112,14 +112,14 @@ impl EtcdSource {
                 ImportError::Unauthenticated(address, why.to_owned())
             }
             (_, Some(_)) => ImportError::Rejected(address, text),
-            // The limit of this client, and that of the server.
+            // The message size limit of this client, or of the server.
             (Code::OutOfRange | Code::ResourceExhausted, None) => ImportError::TooLarge(text),
             (_, None) => ImportError::NoResponse(address, text),
         }
     }
 }
 
-// Of etcd's messages, the fields that are needed here.
+// Unlike their twins in `api::etcd::messages`, these have no `Debug`, so secrets cannot be logged.
 
 #[derive(Clone, Message)]
 #[prost(skip_debug)]

@@ -1,4 +1,4 @@
-//! Imports from a Quorate node, which answers as etcd does. `tests/clients/import` has etcd itself.
+//! Imports from a Quorate node through etcd's API. `tests/clients/import` uses a real etcd.
 
 use std::fs;
 use std::time::Duration;
@@ -30,7 +30,7 @@ impl Dir {
         self.0.join(name).display().to_string()
     }
 
-    /// With many short runs.
+    /// A sorter with many short runs.
     fn sorter(&self) -> ExternalSorter {
         ExternalSorter::new(AtomicFile::scratch(&self.0.join("backup")).expect("a file"), 1_000)
     }
@@ -38,7 +38,7 @@ impl Dir {
     async fn import(&self, from: &str) -> Result<String, String> {
         let command = Command::parse(["quorate", "import", &self.path("backup"), "--from", from]);
         let Command::Admin(request) = command.map_err(|error| error.to_string())? else { panic!("another command") };
-        // Programs may spawn a request.
+        // Library users may spawn a request.
         tokio::spawn(request.run()).await.expect("no panic").map_err(|error| error.to_string())
     }
 
@@ -59,7 +59,7 @@ impl Drop for Dir {
     }
 }
 
-/// A node with etcd's API at a port.
+/// A node that serves etcd's API on a port.
 struct ServedNode {
     node: Node,
     address: String,
@@ -127,7 +127,7 @@ async fn import_preserves_keys_and_leases_and_revisions_increase() {
         old.apply(KvCommand::LeaseGrant { id, ttl_s: 1_000 + id }).await;
     }
     for n in 0..150 {
-        // Each of these keys is the very next one after another: pages must not skip it.
+        // Each key is the immediate successor of another: pagination must not skip it.
         old.put(vec![0; 1 + n % 100], n.to_string(), [0, 7, -5][n % 3]).await;
     }
     old.put(vec![0xff; KEY_BYTES_MAX], vec![0xfe; 600_000], 7).await;

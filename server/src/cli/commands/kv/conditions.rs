@@ -1,4 +1,4 @@
-//! The conditions of `put` and `del`. A write that has any is a transaction.
+//! The conditions of `put` and `del`. A conditional write is sent as a transaction.
 
 use std::ffi::OsString;
 
@@ -24,7 +24,7 @@ pub(super) struct Conditions {
     /// Only if the key exists
     #[arg(long)]
     if_exists: bool,
-    /// Only while this lock is held: KEY@TOKEN, which `quorate lock` gives to its command in QUORATE_LOCK_FENCE
+    /// Only while this lock is held: KEY@TOKEN, which `quorate lock` passes in QUORATE_LOCK_FENCE
     #[arg(long, value_name = "FENCE")]
     fence: Option<FencingToken>,
 }
@@ -39,7 +39,7 @@ impl Conditions {
         self.if_revision.is_none() && self.if_value.is_none() && !self.if_exists && self.fence.is_none()
     }
 
-    /// Carries out one operation of a transaction if the conditions hold for the key.
+    /// Executes one operation in a transaction if the conditions hold for the key.
     pub(super) async fn write(&self, cluster: &mut ClusterClient, key: &str, operation: Value) -> CmdResult<TxnOutput> {
         let mut compares = Vec::new();
         compares.extend(self.fence.iter().map(|fence| json!({ "key": fence.key, "create_revision": fence.token })));
@@ -57,7 +57,7 @@ impl Conditions {
     fn conflict_error(&self, key: &str, done: &TxnOutput) -> AdminError {
         let holder = done.results.iter().flat_map(TxnOpOutput::items).next().map(|item| item.create_revision);
         if let Some(fence) = self.fence.as_ref().filter(|fence| holder != Some(fence.token)) {
-            // A response that was not kept does not show the holder.
+            // A retry whose response was not cached has no results, so the holder is unknown.
             let caveat = if done.results.is_empty() { ", or another condition does not hold" } else { "" };
             return AdminError::new(format!("nothing was changed: the lock {fence} is no longer held{caveat}"))
                 .with_code(code::FENCED);

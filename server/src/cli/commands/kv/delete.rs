@@ -1,4 +1,4 @@
-//! `quorate del`.
+//! `quorate del`: deletes a key or a prefix.
 
 use axum::http::Method;
 use clap::Args;

@@ -1,11 +1,11 @@
-//! The proof that a lock is held, as one word.
+//! Fencing tokens: proof that a lock is held, as one command-line argument.
 
 use std::fmt;
 use std::str::FromStr;
 
 use crate::util::percent;
 
-/// `KEY@TOKEN`. The lock is held for as long as the key exists and the token is the revision that created it.
+/// `KEY@TOKEN`. The lock is held while the key exists and its `create_revision` equals the token.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Deserialize)]
 pub(crate) struct FencingToken {
     /// Percent-encoded.
@@ -24,7 +24,7 @@ impl FromStr for FencingToken {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let parts = text.rsplit_once('@').filter(|(key, _)| !key.is_empty() && percent::decode(key).is_ok());
-        // Token 0 would hold for every key that does not exist.
+        // Token 0 would match every key that does not exist.
         let fence = parts.and_then(|(key, token)| Some(Self { key: key.to_owned(), token: token.parse().ok()? }));
         let fence = fence.filter(|fence| fence.token > 0);
         fence.ok_or("it must be KEY@TOKEN, as `quorate lock` gives it in QUORATE_LOCK_FENCE")

@@ -1,4 +1,4 @@
-//! `quorate get`.
+//! `quorate get`: reads one key.
 
 use clap::Args;
 use quorate_kv::api::KeyValue;
@@ -25,7 +25,7 @@ pub(crate) struct Get {
     key: String,
     #[command(flatten)]
     read: ReadArgs,
-    /// Print the revision of the last change and a blank before the value, for `put --if-revision`
+    /// Print the revision of the last change and a space before the value, for `put --if-revision`
     #[arg(long)]
     with_revision: bool,
     #[command(flatten)]
@@ -45,7 +45,7 @@ impl Get {
         match self.args.output {
             OutputFormat::Raw => console.write(&found.value)?,
             OutputFormat::Text => console.write(item::lines(&found.value))?,
-            // As a listing shows it. To ask for one would need the right to all keys that begin with this one.
+            // The format of a listing. Requesting a listing would need permission for the whole prefix.
             OutputFormat::Json => console.json(serde_json::to_vec(&KvJson::of(&found)).expect("an item is JSON"))?,
         }
         Ok(code::OK)

@@ -1,4 +1,4 @@
-//! `quorate history`.
+//! `quorate history`: the MVCC history of one key.
 
 use clap::{Args, value_parser};
 use serde::Deserialize;
@@ -22,7 +22,7 @@ pub(crate) struct History {
     /// The key
     #[arg(value_parser = input::key())]
     key: String,
-    /// Print at most so many changes
+    /// Maximum number of changes
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     limit: Option<u64>,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! Keys and values as the user gives them.
+//! Reads keys and values from arguments, files and standard input.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -12,32 +12,31 @@ use clap::builder::{OsStringValueParser, TypedValueParser};
 use crate::cli::common::{AdminError, CmdResult, eprint_line};
 use crate::util::percent;
 
-/// More than any node takes. It keeps an endless input out of memory.
+/// More than any node accepts. Keeps endless input out of memory.
 const INPUT_BYTES_MAX: u64 = 64 << 20;
 
-/// Reads a key or a prefix, which is any bytes, and gives it percent-encoded.
+/// Parses a key or prefix of arbitrary bytes into its percent-encoded form.
 pub(crate) fn prefix() -> impl TypedValueParser<Value = String> {
     OsStringValueParser::new().map(|bytes: OsString| percent::encode(bytes.as_encoded_bytes()))
 }
 
-/// As [`prefix`], but not empty. An empty word is mostly a variable that was not set.
+/// Like [`prefix`], but rejects an empty key, which is usually an unset shell variable.
 pub(crate) fn key() -> impl TypedValueParser<Value = String> {
     prefix().try_map(|key: String| if key.is_empty() { Err("it is empty") } else { Ok(key) })
 }
 
-/// Which state is read.
+/// The revision and consistency of a read.
 #[derive(Clone, Debug, Args)]
 pub(super) struct ReadArgs {
-    /// Read what the store had at this revision
+    /// Read at this revision
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub(super) revision: Option<u64>,
-    /// Read what one node has: it needs no quorum, and may be behind
+    /// Read one node's local state, which needs no quorum and may be out of date
     #[arg(long)]
     pub(super) stale: bool,
 }
 
 impl ReadArgs {
-    /// The parameters of a query.
     pub(super) fn query(&self) -> String {
         let revision = self.revision.map(|revision| format!("&revision={revision}")).unwrap_or_default();
         format!("consistency={}{revision}", consistency(self.stale))
@@ -48,13 +47,13 @@ pub(crate) fn consistency(stale: bool) -> &'static str {
     if stale { "stale" } else { "linearizable" }
 }
 
-/// All of a file, or of the standard input.
+/// Reads a whole file, or standard input.
 pub(super) async fn read(what: &str, file: Option<PathBuf>) -> CmdResult<Bytes> {
     let name = file.as_ref().map_or("the standard input".into(), |file| file.display().to_string());
     if file.is_none() && io::stdin().is_terminal() {
         eprint_line(&format!("type the {what}, and end it with Ctrl-D"));
     }
-    // On a thread of its own, so that a signal ends the wait.
+    // On a blocking thread, so that a signal can end the wait.
     let read = tokio::task::spawn_blocking(move || {
         let from: Box<dyn Read> = match file {
             Some(file) => Box::new(File::open(file)?),

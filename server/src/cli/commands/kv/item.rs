@@ -1,4 +1,4 @@
-//! A key with its value, as the REST API renders it, and how people see both.
+//! Decodes key-value pairs from REST responses, and escapes them for the terminal.
 
 use std::fmt::Write as _;
 
@@ -9,14 +9,14 @@ use serde_json::value::RawValue;
 
 use crate::util::percent;
 
-/// A table shows so many characters of a value.
+/// How many characters of a value a table shows.
 const CELL_CHARS_MAX: usize = 100;
 
-/// A key, or a change of it.
+/// A key-value pair, or an event.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct KvItem {
-    /// Of a change: `put` or `delete`.
+    /// For an event: `put` or `delete`.
     #[serde(rename = "type")]
     pub(super) kind: String,
     /// Percent-encoded.
@@ -29,19 +29,19 @@ pub(super) struct KvItem {
     pub(super) prev: Option<Box<KvItem>>,
 }
 
-/// `null` is a value, too.
+/// Keeps JSON `null` as a value.
 fn present<'de, D: Deserializer<'de>>(json: D) -> Result<Option<Box<RawValue>>, D::Error> {
     Box::deserialize(json).map(Some)
 }
 
 impl KvItem {
-    /// Empty if there is none.
+    /// Empty if the item has no value.
     pub(super) fn value(&self) -> Vec<u8> {
         let decoded = || BASE64_STANDARD.decode(self.value_base64.as_deref()?).ok();
         decoded().or_else(|| self.value.as_ref().map(|json| json.get().into())).unwrap_or_default()
     }
 
-    /// The beginning of the value, for a table.
+    /// The value, truncated for a table.
     pub(super) fn cell(&self) -> String {
         let value = self.value();
         let mut text = one_line(&value[..value.len().min(CELL_CHARS_MAX * 4 + 4)]);
@@ -57,17 +57,17 @@ pub(crate) fn key_bytes(key: &str) -> Vec<u8> {
     percent::decode(key).unwrap_or_else(|_| key.into())
 }
 
-/// A percent-encoded key for people.
+/// A percent-encoded key as display text.
 pub(crate) fn key_text(key: &str) -> String {
     one_line(&key_bytes(key))
 }
 
-/// Bytes as text without control characters: what is stored must not give orders to a terminal.
+/// Escapes control characters and invalid UTF-8, so that stored data cannot inject terminal sequences.
 pub(crate) fn one_line(bytes: &[u8]) -> String {
     escaped(bytes, &[])
 }
 
-/// As [`one_line`], but with its lines and tabs, and with one line end after the last line.
+/// Like [`one_line`], but keeps newlines and tabs, and ends with a newline.
 pub(super) fn lines(bytes: &[u8]) -> String {
     escaped(bytes.strip_suffix(b"\n").unwrap_or(bytes), &['\n', '\t']) + "\n"
 }

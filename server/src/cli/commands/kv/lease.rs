@@ -1,4 +1,4 @@
-//! `quorate lease …`, and the requests for leases that other commands need.
+//! `quorate lease …`, and the lease requests that other commands share.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ pub(super) const EXAMPLES: &str = r#"Examples:
 Exit codes:
   20  the lease does not exist, or has ended"#;
 
-/// So often a lease is renewed in its time to live. It then survives two renewals that fail.
+/// Renewals per TTL. A lease survives two failed renewals.
 pub(crate) const RENEWALS_PER_TTL: u32 = 4;
 
 #[derive(Clone, Debug, Subcommand)]
@@ -31,7 +31,7 @@ pub(crate) enum LeaseCmd {
     /// Create a lease, and print its id
     #[command(after_help = "Examples:\n  lease=$(quorate lease grant 30s -o raw)")]
     Grant {
-        /// For how long it lives without a renewal: 30s, 5m, 2h
+        /// Time to live without a renewal: 30s, 5m, 2h
         #[arg(value_parser = ttl)]
         ttl: u64,
         #[command(flatten)]
@@ -43,20 +43,20 @@ pub(crate) enum LeaseCmd {
     /// Print the remaining time and the keys of a lease
     #[command(after_help = "Examples:\n  quorate lease show 694d8f2c1a7e0b35")]
     Show(LeaseArgs),
-    /// Give a lease its whole time again
+    /// Renew a lease for its full time to live
     #[command(after_help = "Examples:\n  quorate lease renew 694d8f2c1a7e0b35")]
     Renew(LeaseArgs),
-    /// Renew a lease again and again, until this command is stopped or the lease has ended
+    /// Keep a lease alive until this command is stopped or the lease ends
     #[command(alias = "keep-alive", after_help = "Examples:\n  quorate lease keep 694d8f2c1a7e0b35 &")]
     Keep(LeaseArgs),
-    /// End a lease now, and delete its keys
+    /// Revoke a lease and delete its keys
     #[command(after_help = "Examples:\n  quorate lease revoke 694d8f2c1a7e0b35")]
     Revoke(LeaseArgs),
 }
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct LeaseArgs {
-    /// The id of the lease
+    /// Lease id
     #[arg(value_parser = id)]
     id: String,
     #[command(flatten)]
@@ -66,7 +66,7 @@ pub(crate) struct LeaseArgs {
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) struct LeaseInfo {
     pub(crate) id: String,
-    /// In seconds, as `remaining`.
+    /// In seconds, like `remaining`.
     pub(crate) ttl: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     remaining: Option<i64>,
@@ -80,7 +80,7 @@ struct LeasePage {
     next: Option<String>,
 }
 
-/// Reads a time to live, in seconds.
+/// Parses a time to live into seconds.
 pub(crate) fn ttl(text: &str) -> Result<u64, String> {
     let seconds = Some(duration(text)?).filter(|time| time.subsec_nanos() == 0 && !time.is_zero());
     seconds.map(|time| time.as_secs()).ok_or_else(|| "a time to live is whole seconds, at least one".to_owned())
@@ -96,7 +96,7 @@ pub(crate) async fn grant(cluster: &mut ClusterClient, ttl_s: u64) -> CmdResult<
     cluster.fetch(&RestRequest::idempotent(Method::POST, "/leases").json(json!({ "ttl": ttl_s }).to_string())).await
 }
 
-/// A renewal may be applied twice, so it needs no `Idempotency-Key`.
+/// A renewal is idempotent, so it needs no `Idempotency-Key`.
 pub(crate) async fn renew(cluster: &mut ClusterClient, id: &str) -> CmdResult<LeaseInfo> {
     cluster.fetch(&RestRequest::new(Method::POST, format!("/leases/{id}/renew"))).await
 }
@@ -181,7 +181,7 @@ impl LeaseArgs {
         let (mut cluster, mut is_failing) = (cluster.with_timeout(every), false);
         loop {
             sleep(if is_failing { every.min(Duration::from_secs(1)) / 2 } else { every }).await;
-            // A cluster without a leader lets no lease end, so it is never too late to try.
+            // Leases do not expire while the cluster has no leader, so a retry is never too late.
             let error = renew(&mut cluster, &self.id).await.err();
             let was_failing = std::mem::replace(&mut is_failing, error.is_some());
             match error {

@@ -1,4 +1,4 @@
-//! `quorate list`. It holds one page at a time, and any node can give the next one.
+//! `quorate list`: lists keys page by page. Any node can serve the next page.
 
 use clap::{Args, value_parser};
 use serde::Deserialize;
@@ -28,10 +28,10 @@ pub(crate) struct List {
     /// Print no values
     #[arg(long)]
     keys_only: bool,
-    /// Print one line in place of all keys that are the same up to the next /
+    /// Group keys that are equal up to the next / into one line
     #[arg(long)]
     folders: bool,
-    /// Print at most so many lines
+    /// Maximum number of lines
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     limit: Option<u64>,
     #[command(flatten)]
@@ -58,7 +58,7 @@ struct ListEntry {
 impl List {
     pub(super) async fn run(self, console: &mut Console) -> CmdResult {
         let (mut cluster, mut left, mut after) = (self.args.cluster(), self.limit.unwrap_or(u64::MAX), None);
-        // A store may have no history yet, and it takes a quorum to begin one.
+        // Pinning a revision may have to start the history, which needs a quorum.
         let mut pin = if self.read.revision.is_some() || self.read.stale { "" } else { "&revision=now" };
         loop {
             let page: KeysPage = cluster.fetch(&RestRequest::get(self.target(left, after.as_deref()) + pin)).await?;
@@ -99,7 +99,7 @@ impl List {
     }
 }
 
-/// Keys and folders in one order.
+/// Merges keys and folders in key order.
 fn entries(cluster: &ClusterClient, page: &KeysPage) -> CmdResult<Vec<ListEntry>> {
     let folder =
         |key: &String| ListEntry { key: item::key_bytes(key), json: json!({ "prefix": key }).to_string(), item: None };

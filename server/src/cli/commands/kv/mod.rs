@@ -1,4 +1,4 @@
-//! The commands for keys, transactions, watches and leases. Each is thin over one route of the REST API.
+//! The commands for keys, transactions, watches and leases: thin wrappers around the REST API.
 
 mod conditions;
 mod delete;
@@ -30,13 +30,13 @@ pub(crate) enum KvCmd {
     /// Print keys and their values, all at one revision
     #[command(alias = "ls")]
     List(list::List),
-    /// Print the changes of a key, the newest first
+    /// Print the changes of a key, newest first
     History(history::History),
-    /// Compare, then read and write several keys in one atomic step
+    /// Compare, then read and write several keys atomically
     Txn(txn::Txn),
-    /// Print changes when they happen, or run a command for each
+    /// Print changes as they happen, or run a command for each
     Watch(watch::Watch),
-    /// Grant, show, renew or revoke leases: keys that have one are deleted when it ends
+    /// Grant, show, renew or revoke leases; attached keys are deleted when a lease ends
     #[command(subcommand, disable_help_subcommand = true, arg_required_else_help = false, after_help = lease::EXAMPLES)]
     Lease(lease::LeaseCmd),
 }

@@ -1,4 +1,4 @@
-//! `quorate put`.
+//! `quorate put`: writes one key.
 
 use std::ffi::OsString;
 
@@ -33,13 +33,13 @@ pub(crate) struct Put {
     /// The key
     #[arg(value_parser = input::key())]
     key: String,
-    /// The value: JSON, text or any bytes; JSON loses the white space around it [default: the standard input]
+    /// The value: JSON, text or any bytes; whitespace around JSON is trimmed [default: standard input]
     #[arg(allow_negative_numbers = true)]
     value: Option<OsString>,
-    /// Refuse a value that is not JSON
+    /// Reject a value that is not JSON
     #[arg(long)]
     json: bool,
-    /// Keep every byte, also the white space around JSON
+    /// Store the exact bytes, including whitespace around JSON
     #[arg(long, conflicts_with = "json")]
     bytes: bool,
     /// Delete the key after this time: 30s, 5m, 2h
@@ -105,7 +105,7 @@ impl Put {
         let done = conditions.write(cluster, &self.key, json!({ "put": put })).await;
         let is_rejected = done.as_ref().is_err_and(|error| [code::CONFLICT, code::FENCED].contains(&error.exit_code()));
         if let Some(id) = lease.as_ref().filter(|_| is_rejected && self.ttl.is_some()) {
-            // If this fails, the lease ends by itself.
+            // If this fails, the lease expires anyway.
             let _ = lease::revoke(cluster, id).await;
         }
         Ok(PutOutput { revision: done?.revision, lease })

@@ -1,4 +1,4 @@
-//! The changes of a watch, from any number of connections one after another: none is missing, and none comes twice.
+//! A watch that resumes across reconnects and delivers each event exactly once.
 
 use std::time::Duration;
 
@@ -9,10 +9,10 @@ use tokio::time::sleep;
 use crate::cli::common::{AdminError, ClusterClient, CmdResult, bail, code, eprint_line};
 use crate::client::{RestRequest, RestResponse};
 
-/// A node tells of its progress every few seconds. One that is silent for this time hangs, or is cut off.
+/// A node sends progress notifications every few seconds. After this much silence it is hung or partitioned.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(7);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-/// More than a change with its previous value can have.
+/// Larger than any event with its previous value.
 const LINE_BYTES_MAX: usize = 64 << 20;
 
 pub(super) struct ResumingWatch {
@@ -21,11 +21,11 @@ pub(super) struct ResumingWatch {
     position: ResumeCursor,
     connection: RestResponse,
     unread: BytesMut,
-    /// So many bytes of `unread` have no line end.
+    /// The length of the prefix of `unread` that is known to have no newline.
     searched: usize,
 }
 
-/// A line of a watch, as far as it tells where the watch is.
+/// The fields of a watch message that determine the position.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct WatchLine {
@@ -36,19 +36,19 @@ struct WatchLine {
     problem: Option<serde_json::Value>,
 }
 
-/// A connection begins with a whole revision, whose changes have the same order on all nodes.
+/// The position of a watch. A connection starts at a revision boundary; events have the same order on all nodes.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct ResumeCursor {
-    /// The first revision that is not complete. `None` until the first node has said where the watch begins.
+    /// The first incomplete revision. `None` until the first node reports where the watch starts.
     next: Option<u64>,
-    /// So many of its changes were handed on.
+    /// How many events of that revision were delivered.
     delivered: u64,
-    /// So many of its changes have come on this connection.
+    /// How many events of that revision arrived on this connection.
     seen: u64,
 }
 
 impl ResumeCursor {
-    /// Returns whether the line is a change that is new.
+    /// Returns whether the line is an event that was not yet delivered.
     fn advance(&mut self, parsed: &WatchLine) -> bool {
         match parsed.r#type.as_str() {
             "put" | "delete" => {
@@ -86,7 +86,7 @@ impl ResumingWatch {
         Ok(Self { cluster, target, position, connection, unread: BytesMut::new(), searched: 0 })
     }
 
-    /// The JSON of the next change. It waits for as long as no node serves the watch.
+    /// The JSON of the next event. Waits indefinitely while no node serves the watch.
     pub(super) async fn next(&mut self) -> CmdResult<Bytes> {
         loop {
             let why = match self.line().await {
@@ -99,7 +99,7 @@ impl ResumingWatch {
                             Some("urn:quorate:problem:forbidden") => {
                                 return Err(AdminError::permission_revoked(detail));
                             }
-                            // If the problem lasts, the next node refuses the request.
+                            // If the problem persists, the next node rejects the request.
                             _ => detail.to_owned(),
                         }
                     }
@@ -111,7 +111,7 @@ impl ResumingWatch {
         }
     }
 
-    /// The error says why the connection is of no more use.
+    /// The error says why the connection is unusable.
     async fn line(&mut self) -> Result<Bytes, String> {
         loop {
             if let Some(end) = self.unread[self.searched..].iter().position(|byte| *byte == b'\n') {
@@ -134,7 +134,7 @@ impl ResumingWatch {
             sleep(RETRY_DELAY).await;
             match self.cluster.send(&self.position.request(&self.target)).await {
                 Ok(response) if response.is_success() => break response,
-                // A node that is behind does not have the revision yet.
+                // A lagging node does not have the revision yet.
                 Ok(response) if response.kind() != "future-revision" => return Err(AdminError::from(&response)),
                 Err(error) if !error.is_transient() => return Err(error),
                 _ => {}

@@ -1,4 +1,4 @@
-//! `quorate txn`.
+//! `quorate txn`, and the transaction request that conditional writes share.
 
 use std::path::PathBuf;
 
@@ -27,7 +27,7 @@ Exit codes:
   21  a comparison does not hold, so "else" was carried out
   23  no node has answered in time, and the transaction may have been applied"#)]
 pub(crate) struct Txn {
-    /// A file with the transaction as JSON, the body of POST /txn [default: the standard input]
+    /// File with the transaction as JSON, the body of POST /txn [default: standard input]
     file: Option<PathBuf>,
     #[command(flatten)]
     args: ClientArgs,

@@ -1,4 +1,4 @@
-//! `quorate watch`.
+//! `quorate watch`: prints events, or runs a command for each.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
@@ -37,16 +37,16 @@ pub(crate) struct Watch {
     /// Watch all keys that begin with KEY
     #[arg(long)]
     prefix: bool,
-    /// Begin with the changes of this revision [default: the next one]
+    /// Start at this revision [default: the next one]
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     from_revision: Option<u64>,
-    /// Also print the value before the change
+    /// Also print the previous value
     #[arg(long)]
     prev: bool,
-    /// End after so many changes
+    /// Exit after this many changes
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     count: Option<u64>,
-    /// Run this with `sh -c` for each change, one at a time. Its standard input is the value, or with -o json the change
+    /// Run this with `sh -c` for each change, one at a time. Its standard input is the value, or the event with -o json
     #[arg(long, value_name = "COMMAND")]
     exec: Option<OsString>,
     #[command(flatten)]
@@ -90,7 +90,7 @@ fn text(change: &KvItem, console: &Console) -> String {
 
 async fn exec(script: &OsStr, auth: &AuthFlags, change: &KvItem, input: Vec<u8>) -> CmdResult<()> {
     let (key, revision) = (key_bytes(&change.key), change.mod_revision);
-    // No variable can hold a zero byte.
+    // An environment variable cannot hold a zero byte.
     let key = if key.contains(&0) { change.key.clone().into_bytes() } else { key };
     let mut shell = Command::new("sh");
     shell.arg("-c").arg(script).env("QUORATE_EVENT_TYPE", &change.kind);

@@ -1,8 +1,8 @@
-//! `quorate lock`: runs a command while it holds a lock.
+//! `quorate lock`: runs a command while holding a distributed lock.
 //!
 //! ```text
-//! quorate lock            waits in the queue, renews the lease, ends all below it when the lock is lost
-//! └─ quorate lock-guard   ends all below it when `quorate lock` is killed
+//! quorate lock            waits in the queue, renews the lease, terminates its descendants if the lock is lost
+//! └─ quorate lock-guard   terminates its descendants if `quorate lock` is killed
 //!    └─ the command, and its children
 //! ```
 
@@ -28,7 +28,7 @@ use super::process_tree::{self, ProcessTree};
 use crate::cli::common::{AdminError, ClientArgs, CmdResult, Console, OutputFormat, SignalPolicy, code, duration};
 use crate::client::Endpoint;
 
-/// The exit codes of `quorate lock` itself. They are those of `timeout` and of shells, which commands avoid.
+/// The exit codes of `quorate lock` itself, in the range that `timeout` and shells use and commands avoid.
 const LOST: u8 = 123;
 const BUSY: u8 = 124;
 const FAILED: u8 = 125;
@@ -56,22 +56,22 @@ Exit codes:
   126  the command cannot be run
   127  the command was not found"#)]
 pub(crate) struct Lock {
-    /// The name of the lock; it is the same lock as that of `etcdctl lock`
+    /// Lock name; `etcdctl lock` uses the same locks
     #[arg(value_parser = input::key())]
     name: String,
-    /// The command and its arguments [default: print the fence, and hold the lock until a signal comes]
+    /// The command and its arguments [default: print the fence and hold the lock until a signal arrives]
     #[arg(last = true)]
     command: Vec<OsString>,
-    /// For how long the lock outlives a holder that has crashed or is cut off
+    /// How long the lock outlives a crashed or partitioned holder
     #[arg(long, value_name = "TIME", default_value = "15s", value_parser = lease::ttl)]
     ttl: u64,
-    /// Give up after this time; 0 only tries [default: no limit]
+    /// Give up after this time; 0 tries once [default: no limit]
     #[arg(long, value_name = "TIME", value_parser = duration)]
     wait: Option<Duration>,
-    /// What others are told about this holder [default: the host and the process id]
+    /// Description of this holder for other clients [default: host name and process id]
     #[arg(long, value_name = "TEXT")]
     holder: Option<String>,
-    /// Only print who holds the lock, and how many wait; the exit code is 20 if it is free
+    /// Only print the holder and the number of waiters; exits with 20 if the lock is free
     #[arg(long, conflicts_with_all = ["command", "wait", "holder"])]
     show: bool,
     #[command(flatten)]
@@ -146,7 +146,7 @@ impl Lock {
             why = held.keep_alive() => Err(why),
             code = forward_signals(&mut tree, relay, grace) => Ok(code),
         };
-        // The command may have ended while this process was paused, or just after the lock was taken from it.
+        // The command may have exited while this process was paused, or just after the lock was lost.
         let why = match ended {
             Ok(code) => match held.confirm().await {
                 Ok(()) => return Ok(code),
@@ -192,7 +192,7 @@ impl Lock {
     }
 }
 
-/// Passes signals on until the command ends. After a signal to end, its children do not outlive it.
+/// Forwards signals until the command exits. After a termination signal, its children do not outlive it.
 async fn forward_signals(tree: &mut ProcessTree, relay: &mut SignalRelay, grace: Duration) -> u8 {
     let mut is_ending = false;
     let code = loop {
@@ -206,7 +206,7 @@ async fn forward_signals(tree: &mut ProcessTree, relay: &mut SignalRelay, grace:
             tree.signal(signal);
         }
     };
-    // The guard tells the end of its command by an exit code. If a signal has ended the guard itself, the command still runs.
+    // The watchdog reports its command's end as an exit code. If a signal killed the watchdog, the command still runs.
     if is_ending || tree.was_killed() {
         tree.terminate(Instant::now() + grace).await;
     }

@@ -1,4 +1,4 @@
-//! The signals that `quorate lock` passes on to its command.
+//! The signals that `quorate lock` forwards to its command.
 
 use std::future::poll_fn;
 use std::io;
@@ -14,7 +14,7 @@ const RELAYED: [Signal; 6] = [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TE
 pub(super) struct SignalRelay(Vec<(Signal, unix::Signal)>);
 
 impl SignalRelay {
-    /// From now on none of these signals ends the process. One that is ignored, as under `nohup`, stays so, also for the command.
+    /// Installs the handlers. A signal that is ignored, as under `nohup`, stays ignored, also for the command.
     pub(super) fn listen() -> io::Result<Self> {
         let handled = RELAYED.into_iter().filter(|signal| !was_ignored(*signal));
         let listen = |signal: Signal| Ok((signal, unix::signal(SignalKind::from_raw(signal.as_raw()))?));
@@ -31,7 +31,7 @@ impl SignalRelay {
     }
 }
 
-/// What a shell reports for a process that this signal has ended.
+/// The exit code that a shell reports for a process killed by this signal.
 pub(super) fn exit_code(signal: Signal) -> u8 {
     u8::try_from(128 + signal.as_raw()).unwrap_or(u8::MAX)
 }

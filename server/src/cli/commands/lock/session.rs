@@ -1,7 +1,7 @@
-//! Takes a lock, and proves again and again that it is held.
+//! Acquires a lock and periodically verifies that it is still held.
 //!
-//! A lease does not end earlier than its time to live after a renewal was *sent*. If the lock has our token after that renewal, it is ours
-//! until then, unless somebody takes it away by force.
+//! A lease lasts at least its TTL from the time a renewal was *sent*. If the lock has our fencing token after that
+//! renewal, it is ours until then, unless it is released by force.
 //!
 //! ```text
 //! renewal sent                                    SIGTERM       SIGKILL  lease may end
@@ -20,12 +20,11 @@ use crate::cli::commands::kv::lease::{self, RENEWALS_PER_TTL};
 use crate::cli::common::{AdminError, ClusterClient, CmdResult, code, eprint_line};
 use crate::client::{self, RestRequest};
 
-/// So long it takes at most to notice that the lock was taken away, or that a node hangs.
+/// The longest time to detect that the lock was taken away or that a node hangs.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(2);
 const GRACE_MAX: Duration = Duration::from_secs(5);
-/// Between two attempts that have failed.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// A request that waits for the lock is sent again after this time, and keeps its place.
+/// A waiting request is sent again after this time, and keeps its queue position.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// The response of `GET /locks/NAME`.
@@ -35,7 +34,7 @@ pub(super) struct LockState {
     pub(super) waiting: u64,
 }
 
-/// The holder, as a node shows it.
+/// The holder of a lock, as a node reports it.
 #[derive(Deserialize)]
 pub(super) struct HolderInfo {
     #[serde(flatten)]
@@ -44,22 +43,22 @@ pub(super) struct HolderInfo {
     pub(super) holder: Option<String>,
 }
 
-/// A place in the queue of a lock. It goes with its lease.
+/// A position in a lock's queue, tied to a lease.
 #[derive(Clone)]
 pub(super) struct LockSession {
     cluster: ClusterClient,
     target: String,
     ttl: Duration,
-    /// Empty until one is granted.
+    /// Empty until a lease is granted.
     lease: String,
     has_warned: bool,
 }
 
-/// A lock that was ours at the last proof.
+/// A lock that was held at the last verification.
 pub(super) struct HeldLock {
     session: LockSession,
     fence: FencingToken,
-    /// When the renewal of that proof was sent.
+    /// When the renewal of that verification was sent.
     verified_at: Instant,
 }
 
@@ -69,19 +68,18 @@ impl LockSession {
         Self { cluster, target, ttl, lease: String::new(), has_warned: false }
     }
 
-    /// Gets a lease.
     pub(super) async fn grant_lease(&mut self) -> CmdResult<()> {
         let lease = lease::grant(&mut self.cluster, self.ttl.as_secs()).await?;
         (self.lease, self.ttl) = (lease.id, Duration::from_secs(lease.ttl));
         Ok(())
     }
 
-    /// Waits for the lock, also while the cluster is down. One that `only_tries` fails in both cases.
+    /// Waits for the lock, even while the cluster is down. With `no_wait`, fails in both cases.
     pub(super) async fn acquire(&mut self, holder: &str, no_wait: bool) -> CmdResult<HeldLock> {
         loop {
             let error = match self.attempt(holder, no_wait).await {
                 Ok(held) => return Ok(held),
-                // The lease has ended, or its place was deleted.
+                // The lease ended, or the queue entry was deleted.
                 Err(error) if error.is_not_found() => {
                     self.release().await;
                     let Err(error) = self.grant_lease().await else { continue };
@@ -104,7 +102,7 @@ impl LockSession {
         let request = RestRequest::idempotent(Method::POST, &self.target).json(body.to_string());
         let fence = if no_wait { self.cluster.fetch(&request).await? } else { self.wait(&request).await? };
         let mut held = HeldLock { session: self.clone(), fence, verified_at: Instant::now() };
-        // The answer may be old: this process may have been paused since.
+        // The response may be stale: this process may have been paused.
         loop {
             held.verify().await?;
             if Instant::now() + self.renew_interval() < held.valid_until() {
@@ -113,7 +111,7 @@ impl LockSession {
         }
     }
 
-    /// A node that lets us wait says nothing, just as one that hangs. So the request follows the renewals from node to node.
+    /// A waiting request is as silent as a hung node, so it follows the renewals from node to node.
     async fn wait(&mut self, request: &RestRequest) -> CmdResult<FencingToken> {
         loop {
             let node = self.cluster.node().clone();
@@ -181,12 +179,12 @@ impl HeldLock {
         &self.session.lease
     }
 
-    /// The time that a command has between SIGTERM and SIGKILL.
+    /// The time between SIGTERM and SIGKILL.
     pub(super) fn grace(&self) -> Duration {
         GRACE_MAX.min(self.session.ttl / 5)
     }
 
-    /// When a command has to be killed that is asked to end now. The margin is for clocks that differ in speed, and for the killing.
+    /// The SIGKILL deadline for a command that gets SIGTERM now. The margin covers clock drift and the kill itself.
     pub(super) fn kill_at(&self) -> Instant {
         (self.valid_until() + self.grace()).min(Instant::now() + self.grace())
     }
@@ -195,7 +193,7 @@ impl HeldLock {
         self.verified_at + (self.session.ttl - self.session.ttl / 10 - self.grace())
     }
 
-    /// Keeps the lock for as long as it can. Returns why it cannot.
+    /// Keeps the lock as long as possible. Returns why it was lost.
     pub(super) async fn keep_alive(&mut self) -> String {
         let mut next = self.verified_at + self.session.renew_interval();
         let mut why = "no node has answered, or this process was paused".to_owned();
@@ -204,7 +202,7 @@ impl HeldLock {
             match timeout_at(self.valid_until(), self.verify()).await {
                 Ok(Ok(())) => next = self.verified_at + self.session.renew_interval(),
                 Ok(Err(error)) if error.is_not_found() => return error.to_string(),
-                // The certificates of the nodes may be mended in time. A right that was taken away is meant to be gone.
+                // Node certificates may be repaired in time. A revoked permission is final.
                 Ok(Err(error)) if error.is_auth_failure() && error.exit_code() != code::TLS => {
                     return error.to_string();
                 }
@@ -216,7 +214,7 @@ impl HeldLock {
         }
     }
 
-    /// Whether the lock was held until now. If no node answers, the last proof counts.
+    /// Checks that the lock was held until now. If no node responds, the last verification counts.
     pub(super) async fn confirm(&mut self) -> Result<(), String> {
         let is_valid = Instant::now() < self.valid_until();
         match self.check().await {
@@ -233,7 +231,7 @@ impl HeldLock {
         Ok(())
     }
 
-    /// Fails with [`code::NOT_FOUND`] if another one has the lock, or nobody.
+    /// Fails with [`code::NOT_FOUND`] if the lock is free or has another holder.
     async fn check(&mut self) -> CmdResult<()> {
         let LockSession { cluster, target, .. } = &mut self.session;
         match cluster.fetch::<LockState>(&RestRequest::get(target.as_str())).await?.holder {

@@ -1,4 +1,4 @@
-//! The process between `quorate lock` and its command. When `quorate lock` is killed, nobody renews the lease: this one then ends the command.
+//! The process between `quorate lock` and its command. It terminates the command if `quorate lock` is killed.
 
 use std::ffi::OsString;
 use std::io::ErrorKind;
@@ -15,7 +15,7 @@ use super::relay::SignalRelay;
 use crate::cli::commands::process_tree::ProcessTree;
 use crate::cli::common::{AdminError, CmdResult, code};
 
-/// The lease may be near its end, so there is little time between SIGTERM and SIGKILL.
+/// The lease may be about to expire, so SIGKILL follows SIGTERM quickly.
 const GRACE: Duration = Duration::from_millis(100);
 const CANNOT_RUN: u8 = 126;
 const NOT_FOUND: u8 = 127;
@@ -28,7 +28,7 @@ pub(crate) struct LockWatchdog {
 }
 
 impl LockWatchdog {
-    /// What starts a guard for this process. The link still works when an upgrade has replaced the program's file.
+    /// The command that starts a watchdog. `/proc/self/exe` works even after an upgrade has replaced the binary.
     pub(super) fn command(guarded: &[OsString]) -> Command {
         let mut watchdog = Command::new("/proc/self/exe");
         watchdog.arg0("quorate").args(["lock-guard", &std::process::id().to_string(), "--"]).args(guarded);

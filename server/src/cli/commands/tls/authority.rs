@@ -1,4 +1,4 @@
-//! A CA: makes one, and signs with it. All keys are ECDSA on P-256, which every client and browser takes.
+//! Creates a CA and signs certificates. All keys are ECDSA P-256, which every client and browser accepts.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime};
@@ -20,32 +20,32 @@ use crate::cli::common::{AdminError, CmdResult, bail};
 use crate::client::CertFiles;
 
 const CA_VALIDITY: Duration = Duration::from_secs(3650 * 24 * 3600);
-/// A certificate is valid from so long ago, for hosts whose clocks are behind.
+/// How far `not_before` is backdated, for hosts whose clocks are behind.
 const BACKDATED: Duration = Duration::from_secs(3600);
 
 pub(super) struct CertAuthority {
     issuer: Issuer<'static, KeyPair>,
     der: CertificateDer<'static>,
     pub(super) certificate: Certificate,
-    /// The other CAs of its file. They are trusted, and do not sign.
+    /// The other CAs in the file, which are trusted but do not sign.
     pub(super) others: Vec<Certificate>,
 }
 
 impl CertAuthority {
-    /// Makes a CA. Those that the file has already stay in it.
+    /// Creates a CA. The CAs that are already in the file remain.
     pub(super) fn create(files: &CertFiles) -> CmdResult<Self> {
         let (key, mut params) = (new_key()?, params(&format!("Quorate CA {:08x}", rand::random::<u32>()), CA_VALIDITY));
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let new = params.self_signed(&key).map_err(failed)?.pem();
         let old = if files.cert.exists() { bundle(files)? } else { Vec::new() };
-        // In this order a crash leaves at worst a CA that has signed nothing.
+        // In this order, a crash leaves at worst a CA that has signed nothing.
         write_certificates(&files.cert, &std::iter::once(new).chain(old.iter().map(pem)).collect::<String>())?;
         write_key(&files.key, &key)?;
         Self::load(files)
     }
 
-    /// The CA that the key belongs to.
+    /// Loads the CA that matches the private key.
     pub(super) fn load(files: &CertFiles) -> CmdResult<Self> {
         let (cert, key_file) = (files.cert.display(), files.key.display());
         if let Some(missing) = [&files.cert, &files.key].into_iter().find(|file| !file.exists()) {
@@ -71,7 +71,7 @@ impl CertAuthority {
         Ok(Self { issuer: Issuer::from_ca_cert_der(&der, key).map_err(failed)?, der, certificate, others })
     }
 
-    /// A certificate in PEM. It does not outlast the CA.
+    /// Returns a PEM certificate that expires no later than the CA.
     pub(super) fn sign(&self, subject: &CertSubject, key: &KeyPair, validity: Duration) -> CmdResult<String> {
         let mut params = params(&subject.name, validity);
         let ca_not_after = Duration::from_secs(self.certificate.not_after.try_into().unwrap_or(0));
@@ -80,13 +80,13 @@ impl CertAuthority {
         params.is_ca = IsCa::ExplicitNoCa;
         params.use_authority_key_identifier_extension = true;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        // A node is the client of its peers.
+        // A node is also a client of its peers.
         params.extended_key_usages.extend(subject.is_node().then_some(ExtendedKeyUsagePurpose::ServerAuth));
         params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth);
         Ok(params.signed_by(key, &self.issuer).map_err(failed)?.pem())
     }
 
-    /// Whether a CA of the file has signed the first certificate at `path`, however long ago.
+    /// Whether a CA in the file signed the first certificate at `path`, ignoring expiry.
     pub(super) fn has_signed(files: &CertFiles, path: &Path) -> CmdResult<bool> {
         let der = CertificateDer::from_pem_file(path).map_err(path_error(path))?;
         let Ok((_, signed)) = parse_x509_certificate(&der) else { return Ok(false) };
@@ -96,7 +96,7 @@ impl CertAuthority {
         Ok(bundle(files)?.iter().any(is_signer))
     }
 
-    /// Makes this CA the only one that is trusted.
+    /// Makes this CA the only trusted one.
     pub(super) fn drop_others(&self, files: &CertFiles) -> CmdResult<()> {
         write_certificates(&files.cert, &pem(&self.der))
     }
@@ -111,7 +111,7 @@ fn params(name: &str, validity: Duration) -> CertificateParams {
     let now = rcgen::date_time_ymd(1970, 1, 1) + since_1970;
     let mut params = CertificateParams::default();
     (params.not_before, params.not_after) = (now - BACKDATED, now + validity);
-    // The default is made from the key, which a renewal keeps. Browsers refuse a number that comes twice.
+    // The default serial derives from the key, which a renewal keeps. Browsers reject a duplicate serial.
     params.serial_number = Some((rand::random::<u128>() >> 2 | 1 << 126).to_be_bytes().to_vec().into());
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
@@ -119,7 +119,7 @@ fn params(name: &str, validity: Duration) -> CertificateParams {
 }
 
 fn bundle(files: &CertFiles) -> CmdResult<Vec<CertificateDer<'static>>> {
-    // For its words, if the file is no good.
+    // Only for its error message if the file is invalid.
     Certificate::read(&files.cert).map_err(AdminError::new)?;
     CertificateDer::pem_file_iter(&files.cert).and_then(Iterator::collect).map_err(path_error(&files.cert))
 }
@@ -130,7 +130,7 @@ fn has_key(certificate: &CertificateDer<'_>, key: &KeyPair) -> bool {
 }
 
 fn pem(certificate: &CertificateDer<'_>) -> String {
-    // 48 bytes make the 64 characters of a line.
+    // 48 bytes encode to one line of 64 characters.
     let lines: String = certificate.chunks(48).map(|bytes| STANDARD.encode(bytes) + "\n").collect();
     format!("-----BEGIN CERTIFICATE-----\n{lines}-----END CERTIFICATE-----\n")
 }

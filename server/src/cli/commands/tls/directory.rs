@@ -1,4 +1,4 @@
-//! The files of a CA. Nodes read them at any time, so each appears whole.
+//! The files of a CA. Nodes may read them at any time, so each is replaced atomically.
 
 use std::ffi::OsStr;
 use std::fmt::Display;
@@ -14,7 +14,7 @@ use crate::cli::commands::atomic_file::AtomicFile;
 use crate::cli::common::{AdminError, CmdResult, cert_files_in};
 use crate::client::CertFiles;
 
-/// A directory that no other `quorate tls` changes meanwhile.
+/// A directory, locked against concurrent `quorate tls` commands.
 pub(super) struct TlsDir {
     path: PathBuf,
     _lock: File,
@@ -42,7 +42,7 @@ impl TlsDir {
         cert_files_in(&self.path, name)
     }
 
-    /// The names of all certificates but the CA's.
+    /// The names of all certificates except the CA's.
     pub(super) fn names(&self) -> CmdResult<Vec<String>> {
         let files = certificates_in(&self.path)?;
         let names = files.iter().filter_map(|file| file.file_name()?.to_str()?.strip_suffix(".pem"));
@@ -50,7 +50,7 @@ impl TlsDir {
     }
 }
 
-/// The files in a directory that are named as certificates are, in order.
+/// The files in a directory that have certificate file names, sorted.
 pub(super) fn certificates_in(dir: &Path) -> CmdResult<Vec<PathBuf>> {
     let is_certificate = |name: &str| name.ends_with(".crt") || name.ends_with(".pem") && !name.ends_with("key.pem");
     // A user may be called "monkey".
@@ -81,7 +81,7 @@ pub(super) fn write_certificates(path: &Path, pem: &str) -> CmdResult<()> {
     write(path, pem, 0o644).map_err(path_error(path))
 }
 
-/// A file that is replaced keeps its owner and its mode: root may renew what a node reads as another user.
+/// A replaced file keeps its owner and mode: root may renew files that a node reads as another user.
 fn write(path: &Path, text: &str, mode: u32) -> io::Result<()> {
     let mut new = AtomicFile::replacing(path)?;
     new.file.write_all(text.as_bytes())?;

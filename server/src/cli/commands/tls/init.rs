@@ -1,4 +1,4 @@
-//! `quorate tls init`.
+//! `quorate tls init`: creates a CA and the missing certificates.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use super::subject::CertSubject;
 use crate::cli::commands::kv::lease::ttl;
 use crate::cli::common::{CmdResult, Console, bail, code};
 
-/// The name of a node that was given none.
+/// The default of a node's `--name`.
 const DEFAULT_NODE: &str = "default";
 
 #[derive(Clone, Debug, Args)]
@@ -25,16 +25,16 @@ const DEFAULT_NODE: &str = "default";
 Exit codes:
   21  a certificate of this name is there, and is for something else; nothing was written")]
 pub(crate) struct Init {
-    /// The directory; it is created
+    /// The directory; created if missing
     #[arg(long, alias = "tls-dir", env = "QUORATE_TLS_DIR", value_name = "DIR", default_value = "tls")]
     dir: PathBuf,
-    /// A node: its --name, and all hosts at which peers and clients reach it [default hosts: NAME, localhost, 127.0.0.1, ::1]
+    /// A node: its --name and all hosts that peers and clients dial [default hosts: NAME, localhost, 127.0.0.1, ::1]
     #[arg(long, value_name = "NAME[=HOST,…]", value_parser = CertSubject::node)]
     node: Vec<CertSubject>,
-    /// A client: the name of its user [default, if there is no --node either: the node default and the client root]
+    /// A client: its user name [default without --node and --client: the node default and the client root]
     #[arg(long, value_name = "USER", value_parser = CertSubject::client)]
     client: Vec<CertSubject>,
-    /// For how long the certificates are valid; a CA is for 10 years
+    /// Validity period of the certificates; a CA is valid for 10 years
     #[arg(long, value_name = "TIME", default_value = "365d", value_parser = ttl)]
     valid_for: u64,
     #[command(flatten)]
@@ -59,7 +59,7 @@ impl Init {
             let pair = dir.pair(&subject.name);
             let is_new = !pair.cert.exists();
             if is_new {
-                // A key without a certificate is left by a crash, or by somebody who wants other hosts.
+                // A key without a certificate remains after a crash, or when the operator wants other hosts.
                 if !pair.key.exists() {
                     write_key(&pair.key, &new_key()?)?;
                 }

@@ -1,10 +1,10 @@
-//! `quorate tls …`: a small CA in a directory, for those who have no other.
+//! `quorate tls …`: a minimal certificate authority in a directory, for deployments without a PKI.
 //!
 //! ```text
-//! DIR/ca.pem       the CAs that are trusted: one, and two while the CA is changed
-//! DIR/ca-key.pem   the key of the one that signs; no node needs it
-//! DIR/NAME.pem     the certificate of a node or a user, and
-//! DIR/NAME-key.pem its key
+//! DIR/ca.pem       the trusted CAs: one, or two during a CA rotation
+//! DIR/ca-key.pem   the key of the signing CA; no node needs it
+//! DIR/NAME.pem     the certificate of a node or a user
+//! DIR/NAME-key.pem its private key
 //! ```
 
 mod authority;
@@ -26,11 +26,11 @@ pub(super) const EXAMPLES: &str = "Examples:
 
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum TlsCmd {
-    /// Make a CA, and certificates for nodes and clients; run it again to add more. It overwrites nothing
+    /// Create a CA and certificates for nodes and clients; run it again to add more. Never overwrites a file
     Init(init::Init),
-    /// Sign the certificates of a directory anew, or change its CA; running nodes take the new files by themselves
+    /// Renew the certificates in a directory, or rotate its CA; running nodes reload the files automatically
     Renew(renew::Renew),
-    /// Print what certificates are for, and until when
+    /// Print the subjects and expiry dates of certificates
     Show(show::Show),
 }
 

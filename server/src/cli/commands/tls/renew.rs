@@ -1,4 +1,4 @@
-//! `quorate tls renew`.
+//! `quorate tls renew`: certificate renewal and CA rotation.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -28,16 +28,16 @@ pub(crate) struct Renew {
     /// The directory of `quorate tls init`
     #[arg(long, alias = "tls-dir", env = "QUORATE_TLS_DIR", value_name = "DIR", default_value = "tls")]
     dir: PathBuf,
-    /// For how long the certificates are valid
+    /// Validity period of the certificates
     #[arg(long, value_name = "TIME", default_value = "365d", value_parser = ttl)]
     valid_for: u64,
-    /// Make new private keys, too
+    /// Also generate new private keys
     #[arg(long)]
     new_keys: bool,
-    /// Only make a new CA, which signs from now on; ca.pem then has it and the old one
+    /// Only create a new signing CA; ca.pem then holds both the new and the old CA
     #[arg(long, conflicts_with_all = ["names", "valid_for", "new_keys", "drop_old_ca"])]
     new_ca: bool,
-    /// Only take the old CAs out of ca.pem; refused while a certificate in the directory needs one of them
+    /// Only remove the old CAs from ca.pem; fails while a certificate in the directory needs one of them
     #[arg(long, conflicts_with_all = ["names", "valid_for", "new_keys"])]
     drop_old_ca: bool,
     #[command(flatten)]
@@ -69,7 +69,7 @@ impl Renew {
         format!("quorate tls renew --dir {}", quoted(&self.dir.to_string_lossy()))
     }
 
-    /// Nothing is written before all is signed.
+    /// Writes nothing until all certificates are signed.
     fn sign(&self, dir: &TlsDir, ca: &CertAuthority) -> CmdResult<Vec<CertRow>> {
         let names = if self.names.is_empty() { dir.names()? } else { self.names.clone() };
         let mut signed = Vec::new();
@@ -79,7 +79,7 @@ impl Renew {
             if !pair.cert.exists() {
                 bail!(code::NOT_FOUND, "there is no {file}; `quorate tls init` makes it");
             }
-            // Whoever can put a file here must not get it signed unless it was signed before, with the name of the file.
+            // Write access to the directory must not suffice: sign only what was signed before, under its file name.
             let old = read_certificate(&pair.cert)?;
             let is_ours = CertAuthority::has_signed(&dir.ca(), &pair.cert)?;
             if old.is_ca || !is_ours || old.common_name.as_ref() != Some(name) {
@@ -94,7 +94,7 @@ impl Renew {
         }
         let mut rows = Vec::new();
         for (certificate, key, pair) in signed {
-            // A node goes on with its old pair until the new files match.
+            // A node keeps using its old pair until the new files match.
             if self.new_keys {
                 write_key(&pair.key, &key)?;
             }

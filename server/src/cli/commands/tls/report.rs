@@ -1,4 +1,4 @@
-//! How the commands for certificates print them.
+//! The output of the `tls` commands.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -13,12 +13,12 @@ use crate::util::units;
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct OutputArgs {
-    /// How to print the certificates: for people, as JSON, or only their files
+    /// Output format: a table, JSON, or only the file names
     #[arg(short, long, env = "QUORATE_OUTPUT", value_name = "FORMAT", default_value = "text")]
     output: OutputFormat,
 }
 
-/// A certificate, and what has happened to it or is wrong with it.
+/// A certificate with its state or its problem.
 pub(super) struct CertRow {
     pub(super) file: PathBuf,
     pub(super) certificate: Certificate,
@@ -72,7 +72,7 @@ impl CertRow {
 }
 
 impl OutputArgs {
-    /// `next` is for people: what they may want to do now.
+    /// `next` suggests the next steps, in text output only.
     pub(super) fn print(&self, rows: &[CertRow], next: &str, console: &mut Console) -> CmdResult<()> {
         match self.output {
             OutputFormat::Json => rows.iter().try_for_each(|row| console.line(row.json().to_string())),
@@ -86,7 +86,7 @@ impl OutputArgs {
     }
 }
 
-/// A word as a shell reads it.
+/// Quotes a word for the shell.
 pub(super) fn quoted(word: &str) -> String {
     let is_plain = word.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c));
     if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }

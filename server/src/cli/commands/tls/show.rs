@@ -1,4 +1,4 @@
-//! `quorate tls show`.
+//! `quorate tls show`: lists and checks certificates.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -21,10 +21,10 @@ use crate::util::units;
 Exit codes:
   28  a certificate has expired, ends within --valid-for, or does not fit its key or the ca.pem beside it")]
 pub(crate) struct Show {
-    /// Files in PEM, or directories that have such files
+    /// PEM files, or directories that contain them
     #[arg(value_name = "PATH", env = "QUORATE_TLS_DIR", default_value = "tls")]
     paths: Vec<PathBuf>,
-    /// Fail unless all are valid for this much longer: 30d
+    /// Fail unless all certificates remain valid for this long: 30d
     #[arg(long, value_name = "TIME", value_parser = duration)]
     valid_for: Option<Duration>,
     #[command(flatten)]
@@ -60,7 +60,7 @@ impl Show {
     }
 }
 
-/// What a node would say of a certificate whose key is beside it, as `quorate tls init` puts it.
+/// The error that a node would report for a certificate with its key next to it, as `quorate tls init` places it.
 fn mismatch(file: &Path) -> Option<String> {
     let (dir, name) = (file.parent()?, file.file_name()?.to_str()?.strip_suffix(".pem")?);
     let pair = Some(cert_files_in(dir, name)).filter(|pair| std::fs::File::open(&pair.key).is_ok())?;

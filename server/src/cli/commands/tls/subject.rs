@@ -1,4 +1,4 @@
-//! Whom a certificate is for.
+//! The subject of a certificate: its common name and its hosts.
 
 use std::net::IpAddr;
 
@@ -13,12 +13,12 @@ const NAME_CHARS_MAX: usize = 64;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct CertSubject {
     pub(super) name: String,
-    /// Names and IP addresses. A user has none.
+    /// DNS names and IP addresses. Empty for a user.
     pub(super) hosts: Vec<String>,
 }
 
 impl CertSubject {
-    /// Reads `NAME` or `NAME=HOST,HOST`.
+    /// Parses `NAME` or `NAME=HOST,HOST`.
     pub(super) fn node(text: &str) -> Result<Self, String> {
         let (name, hosts) = text.split_once('=').map_or((text, None), |(name, hosts)| (name, Some(hosts)));
         let name = Self::client(name)?.name;
@@ -57,14 +57,14 @@ impl CertSubject {
         !self.hosts.is_empty()
     }
 
-    /// Whether a certificate for this one also does for `wanted`.
+    /// Whether a certificate for this subject is also valid for `wanted`.
     pub(super) fn covers(&self, wanted: &Self) -> bool {
         let has_hosts = wanted.hosts.iter().all(|host| self.hosts.contains(host));
         self.name == wanted.name && self.is_node() == wanted.is_node() && has_hosts
     }
 }
 
-/// A host in the form that a certificate has.
+/// Normalizes a host for a certificate.
 fn host(text: &str) -> Result<String, String> {
     let text = text.trim();
     let name = text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();

@@ -1,4 +1,4 @@
-//! Reads the command line as Go's package `flag` does, and the variables `ETCD_…`.
+//! Parses the command line as Go's `flag` package does, and reads the `ETCD_…` variables.
 
 use std::ffi::{OsStr, OsString};
 
@@ -10,7 +10,7 @@ use super::values::{FlagValues, HELP};
 use crate::config::flags::environment::is_service_link;
 use crate::config::{ConfigError, ConfigResult};
 
-/// Unknown variables are no error, as in etcd: images and charts have many with this prefix.
+/// As in etcd, unknown variables are not an error: images and charts set many with this prefix.
 pub(super) fn read_env(flags: &mut FlagValues, vars: impl Iterator<Item = (OsString, OsString)>) -> ConfigResult<()> {
     for (name, value) in vars.filter(|(_, value)| !value.is_empty()) {
         let name = name.to_string_lossy().into_owned();
@@ -24,7 +24,7 @@ pub(super) fn read_env(flags: &mut FlagValues, vars: impl Iterator<Item = (OsStr
     Ok(())
 }
 
-/// Returns the flags that are not etcd's but those of `own`.
+/// Returns the arguments that are Quorate's native flags, which `own` defines.
 pub(super) fn read_flags(flags: &mut FlagValues, args: &[OsString], own: &Command) -> ConfigResult<Vec<String>> {
     let words: Vec<_> = args.iter().map(|arg| text("the argument", arg)).collect::<Result<_, _>>()?;
     if let Some(proxy @ (&"gateway" | &"grpc-proxy")) = words.first() {

@@ -8,10 +8,9 @@ use yaml_rust2::{Yaml, YamlLoader};
 use super::flags::EtcdFlag;
 use super::values::FlagValues;
 
-/// A longer file was named by mistake.
+/// A larger file was specified by mistake.
 const BYTES_MAX: u64 = 1 << 20;
 
-/// The error says what is wrong with the file.
 pub(super) fn read(flags: &mut FlagValues, path: &str) -> Result<(), String> {
     let text = File::open(path).and_then(|file| io::read_to_string(file.take(BYTES_MAX + 1)));
     let text = text.map_err(|error| format!("{error}; name a text file that this user may read"))?;
@@ -38,13 +37,13 @@ fn read_section(flags: &mut FlagValues, section: Option<&str>, keys: &Yaml) -> R
         let source = format!("{path} in --config-file");
         match (EtcdFlag::named(&flag_name(section, &key)), text(value)) {
             (Some(flag), Some(text)) if flag.is_switch() => flags.set(flag, source, switch(&text)),
-            // Go reads a time from a file as a number of nanoseconds.
+            // Go reads a duration in a file as nanoseconds.
             (Some(flag), Some(text)) if flag.name == "watch-progress-notify-interval" && value.as_i64().is_some() => {
                 flags.set(flag, source, &format!("{text}ns"));
             }
             (Some(flag), Some(text)) => flags.set(flag, source, &text),
             (Some(_), None) => return Err(format!("{path} must have a value, or a list of values")),
-            // Templates have keys of many releases, and leave them empty.
+            // Templates list the keys of many releases and leave them empty.
             (None, Some(text)) if text.is_empty() => {}
             (None, _) => flags.unknown.push(source),
         }
@@ -67,7 +66,7 @@ fn flag_name(section: Option<&str>, key: &str) -> String {
     format!("{prefix}{key}")
 }
 
-/// The value as it would stand on a command line.
+/// The value in command-line form.
 fn text(value: &Yaml) -> Option<String> {
     match value {
         Yaml::Array(items) => Some(items.iter().map(scalar).collect::<Option<Vec<_>>>()?.join(",")),

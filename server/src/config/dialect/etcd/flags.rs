@@ -1,30 +1,28 @@
-//! Every flag of etcd 3.4 to 3.6, and what becomes of it here.
+//! The table of all flags of etcd 3.4 to 3.6, and whether Quorate supports each.
 
 use FlagSupport::{Ignored, Rejected, Supported};
 
-/// What becomes of a flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FlagSupport {
     Supported,
-    /// It does no harm to run without it, for this reason.
+    /// The flag is safe to ignore, for this reason.
     Ignored(&'static str),
-    /// It is an error unless it has its default, for this reason.
+    /// Any value but the default is an error, for this reason.
     Rejected(&'static str),
 }
 
-/// A flag of etcd.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EtcdFlag {
     pub(super) name: &'static str,
-    /// Of an ignored flag, it is only known if that is a switch.
+    /// For an ignored flag, set only if the flag is a switch.
     pub(super) default: &'static str,
     pub(super) support: FlagSupport,
 }
 
 impl EtcdFlag {
-    /// The flag of this name, or that had this name in an earlier release.
+    /// The flag with this current or former name.
     pub(super) fn named(name: &str) -> Option<Self> {
-        // Each release takes this prefix from some flags.
+        // Each release drops this prefix from some flags.
         let name = match name.strip_prefix("experimental-").unwrap_or(name) {
             "log-output" => "log-outputs",
             "snapshot-catch-up-entries" => "snapshot-catchup-entries",
@@ -33,7 +31,7 @@ impl EtcdFlag {
         Self::all().find(|flag| flag.name == name)
     }
 
-    /// Those with the same fate follow each other.
+    /// All flags, grouped by their support.
     pub(super) fn all() -> impl Iterator<Item = Self> {
         FLAGS.iter().flat_map(|&(support, flags)| {
             flags.split_whitespace().map(move |flag| {
@@ -43,7 +41,7 @@ impl EtcdFlag {
         })
     }
 
-    /// Whether the next word of a command line is not its value.
+    /// Whether the flag is boolean, so that the next argument is not its value.
     pub(super) fn is_switch(self) -> bool {
         matches!(self.default, "true" | "false")
     }

@@ -1,4 +1,4 @@
-//! `--help` and `--version`.
+//! The `--help` and `--version` output of the etcd dialect.
 
 use std::env::consts::{ARCH, OS};
 
@@ -17,7 +17,7 @@ Every flag is also a variable: --data-dir is ETCD_DATA_DIR. A name may begin wit
 The data is in ./<name>.etcd unless --data-dir is set.
 ";
 
-/// Lists etcd's flags by their fates, and then those of `own`.
+/// Lists etcd's flags grouped by support, then the native flags of `own`.
 pub(super) fn usage(own: &Command) -> String {
     let (mut text, mut last) = (HEADER.to_owned(), None);
     for EtcdFlag { name, default, support } in EtcdFlag::all() {
@@ -39,7 +39,7 @@ pub(super) fn usage(own: &Command) -> String {
     text
 }
 
-/// Scripts read the first line, and some count on all four.
+/// Scripts parse the first line, and some expect all four.
 pub(super) fn version() -> String {
     let arch = match ARCH {
         "x86_64" => "amd64",

@@ -1,4 +1,4 @@
-//! The flags that say who the node is, and how it gets into its cluster.
+//! etcd's flags for the node's identity, bootstrap and joining.
 
 use std::path::{Path, PathBuf};
 
@@ -34,7 +34,7 @@ pub(super) fn settings(flags: &mut FlagValues) -> ConfigResult<NodeSettings> {
         storage: Storage::Dir(dir),
         peer_advertise: peer_advertise_addrs(flags, listed, &peer_listen, bootstraps)?,
         peer_listen,
-        // With a list it would ask to be admitted. In etcd only `member add` admits, and decides whether as a learner.
+        // With a list, the node would ask to be admitted. In etcd only `member add` admits and decides the role.
         initial_cluster: if bootstraps || is_member { list } else { Vec::new() },
         initial_state,
         join: Vec::new(),
@@ -43,18 +43,18 @@ pub(super) fn settings(flags: &mut FlagValues) -> ConfigResult<NodeSettings> {
     })
 }
 
-/// The token, if one was given. etcd compares none when a node joins, and Quorate's default is admitted everywhere.
+/// The cluster token, if set. etcd checks none when a node joins, and every cluster accepts Quorate's default.
 pub(super) fn token(flags: &FlagValues, state: InitialState) -> Option<&str> {
     let token = flags.get("initial-cluster-token")?;
     Some(if token == "etcd-cluster" || state == InitialState::Existing { DEFAULT_TOKEN } else { token })
 }
 
-/// A node that has only waited so far has data, too, but none of these files.
+/// A node that has only waited to join has data too, but none of these files.
 fn has_cluster(dir: &Path) -> bool {
     [bootstrap::FILE_NAME, bootstrap::FORMER_FILE_NAME, admission::FILE_NAME].iter().any(|name| dir.join(name).exists())
 }
 
-/// A member is listed once for each of its URLs. `member add` prints no name for another member that has not started.
+/// A member is listed once per URL. `member add` prints no name for another member that has not started.
 fn initial_cluster(flags: &FlagValues) -> ConfigResult<Vec<(String, Address)>> {
     let mut list: Vec<(String, Address)> = Vec::new();
     for entry in flags.list("initial-cluster").filter(|entry| !entry.starts_with('=')) {
@@ -71,7 +71,7 @@ fn initial_cluster(flags: &FlagValues) -> ConfigResult<Vec<(String, Address)>> {
     Ok(list)
 }
 
-/// Test fixtures start a single node at port 0. No other host can know that port.
+/// Test fixtures start a single node on port 0. No other host can know that port.
 fn peer_listen_addrs(flags: &FlagValues) -> ConfigResult<Vec<Address>> {
     match flags.addresses("listen-peer-urls")?.as_slice() {
         [only] if only.port() == 0 => Ok(vec![only.dialled()]),
@@ -82,7 +82,7 @@ fn peer_listen_addrs(flags: &FlagValues) -> ConfigResult<Vec<Address>> {
     }
 }
 
-/// What peers dial. etcd lets a node advertise `0.0.0.0`, which leads to the loopback interface.
+/// The addresses that peers dial. etcd lets a node advertise `0.0.0.0`, which resolves to loopback.
 fn peer_advertise_addrs(
     flags: &mut FlagValues,
     listed: Vec<Address>,

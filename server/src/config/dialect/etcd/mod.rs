@@ -1,6 +1,6 @@
-//! etcd: its flags, its variables and its configuration file. It needs no routes, since the ordinary API includes etcd's.
+//! The etcd dialect: etcd's flags, variables and configuration file. It needs no routes: the normal API has etcd's.
 //!
-//! clap does not read these: it stops at the first flag that it does not know, and whoever moves over wants to see all at once.
+//! clap does not parse these flags: it stops at the first unknown one, and a migration should see all errors at once.
 
 mod argv;
 mod file;
@@ -25,7 +25,7 @@ use crate::config::flags::{go, parser};
 use crate::config::{ConfigResult, EtcdConfig, LogFormat, LogLevel, LogOutput, ServerConfig};
 use crate::util::url::Url;
 
-/// The configuration that a command line, without the program's name, and these variables make.
+/// Builds the configuration from the arguments, without the binary's name, and the environment.
 pub(crate) fn config(args: &[OsString], env: impl Iterator<Item = (OsString, OsString)>) -> ConfigResult<ServerConfig> {
     let (mut flags, own) = (FlagValues::default(), native_flags());
     argv::read_env(&mut flags, env)?;
@@ -56,17 +56,17 @@ pub(crate) fn config(args: &[OsString], env: impl Iterator<Item = (OsString, OsS
     Ok(config)
 }
 
-/// The flags that every node has, with etcd's timing.
+/// The flags that every node has, with etcd's default timing.
 pub(super) fn native_flags() -> Command {
     CommonArgs::augment_args(Command::new("quorate --dialect etcd").no_binary_name(true).args_override_self(true))
-        // The image sets this variable to every interface. That must not open a store whose URLs are on loopback.
+        // The image sets this variable to every interface, which must not expose a store whose URLs are on loopback.
         .mut_arg("api_addr", |arg| arg.env(None::<&'static str>))
         .mut_arg("heartbeat_ms", |arg| arg.default_value("100"))
         .mut_arg("election_timeout_min_ms", |arg| arg.default_value("1000"))
         .mut_arg("election_timeout_max_ms", |arg| arg.default_value("2000"))
 }
 
-/// etcd draws its timeouts between the flag's value and twice as much.
+/// etcd randomizes its election timeout between the flag's value and twice that value.
 fn timing(flags: &FlagValues) -> ConfigResult<Timing> {
     let ms = |name| flags.parsed(name, go::integer::<u32>).map(u64::from);
     let (heartbeat, election) = (ms("heartbeat-interval")?, ms("election-timeout")?);
@@ -89,7 +89,7 @@ fn set_clients(flags: &FlagValues, config: &mut ServerConfig) -> ConfigResult<()
     config.api_listen.splice(..0, urls);
     if flags.get("advertise-client-urls").is_some() {
         config.api_advertise = flags.urls("advertise-client-urls")?;
-        // The port that the system chooses is told instead.
+        // For port 0, the assigned port is advertised instead.
         config.api_advertise.retain(|url| url.address.port() != 0);
     }
     config.etcd = Some(EtcdConfig {
@@ -114,7 +114,7 @@ fn set_log(flags: &FlagValues, config: &mut ServerConfig) -> ConfigResult<()> {
         Some("console" | "text") => LogFormat::Text,
         Some(_) => return Err(flags.invalid("log-format", "write json or console")),
     };
-    // In etcd, 0 is the default.
+    // In etcd, 0 selects the default.
     if flags.get("warning-unary-request-duration").is_some()
         && let after = flags.parsed("warning-unary-request-duration", go::duration)?
         && !after.is_zero()

@@ -1,4 +1,4 @@
-//! The flags about the store.
+//! etcd's store flags: compaction, quota and request limits.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ pub(super) fn options(flags: &mut FlagValues) -> ConfigResult<StoreOptions> {
         retention: Retention { seconds, ..Retention::UNLIMITED },
         quota_bytes: match flags.parsed("quota-backend-bytes", go::integer::<i64>)? {
             0 => DEFAULT_QUOTA_BYTES,
-            // A negative quota is none.
+            // A negative value disables the quota.
             bytes => u64::try_from(bytes).unwrap_or(0),
         },
         txn_ops_max: flags.parsed("max-txn-ops", go::integer)?,
@@ -47,7 +47,7 @@ pub(super) fn options(flags: &mut FlagValues) -> ConfigResult<StoreOptions> {
     })
 }
 
-/// A number alone is hours.
+/// A number without a unit is hours.
 fn retention_seconds(text: &str) -> Result<u64, &'static str> {
     match text.parse::<u32>() {
         Ok(hours) => Ok(u64::from(hours) * 3600),
@@ -55,7 +55,7 @@ fn retention_seconds(text: &str) -> Result<u64, &'static str> {
     }
 }
 
-/// Many set a limit far above what they write. They can start, and a longer write gets its error.
+/// Clamps the limit, because many deployments set it far above what they write. A larger write then fails.
 fn request_bytes_max(flags: &mut FlagValues) -> ConfigResult<usize> {
     let bytes: usize = flags.parsed("max-request-bytes", go::integer)?;
     if bytes > REQUEST_BYTES_MAX {

@@ -1,4 +1,4 @@
-//! The flags about TLS. In etcd the scheme of a URL decides whether it is used, and a file of CAs makes certificates required.
+//! etcd's TLS flags. In etcd the URL scheme selects TLS, and a CA file makes client certificates required.
 
 use std::path::{Path, PathBuf};
 
@@ -11,7 +11,7 @@ use crate::config::flags::security::SecurityArgs;
 use crate::config::{ConfigResult, IgnoredSetting, ServerConfig};
 use crate::util::url::Url;
 
-/// Puts etcd's files in the place of our own flags. Returns whether the node is to make its certificate.
+/// Maps etcd's file flags to the native ones. Returns whether the node generates a self-signed certificate.
 pub(super) fn set_files(flags: &FlagValues, storage: &Storage, own: &mut SecurityArgs) -> ConfigResult<bool> {
     for (name, file) in [
         ("cert-file", &mut own.cert_file),
@@ -39,7 +39,7 @@ pub(super) fn set_files(flags: &FlagValues, storage: &Storage, own: &mut Securit
     Ok(is_self_signed)
 }
 
-/// What is demanded of clients, once their addresses are known.
+/// Sets the TLS requirements for clients. Call it after the client addresses are set.
 pub(super) fn set_clients(flags: &mut FlagValues, config: &mut ServerConfig, self_signed: bool) -> ConfigResult<()> {
     let policy = tls_policy(flags)?;
     let security = &mut config.security;
@@ -66,7 +66,7 @@ pub(super) fn set_clients(flags: &mut FlagValues, config: &mut ServerConfig, sel
     Ok(())
 }
 
-/// What is demanded of peers.
+/// Sets the TLS requirements for peers.
 pub(super) fn set_peers(flags: &mut FlagValues, config: &mut ServerConfig) -> ConfigResult<()> {
     let security = &mut config.security;
     for name in ["listen-peer-urls", "initial-advertise-peer-urls", "initial-cluster"] {

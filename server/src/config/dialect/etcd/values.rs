@@ -1,4 +1,4 @@
-//! The values that flags were given: on the command line, by variables, or in a file.
+//! The values of etcd's flags, from the command line, the environment or a configuration file.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -12,11 +12,10 @@ use crate::util::url::Url;
 
 pub(super) const HELP: &str = "quorate --dialect etcd --help lists every flag";
 
-/// See the [module](self).
 #[derive(Debug, Default)]
 pub(super) struct FlagValues {
     values: BTreeMap<&'static str, FlagValue>,
-    /// What is no flag of etcd, as it was written.
+    /// The unknown flags, as written.
     pub(super) unknown: Vec<String>,
     pub(super) ignored: Vec<IgnoredSetting>,
 }
@@ -39,7 +38,7 @@ impl FlagValue {
 }
 
 impl FlagValues {
-    /// The last value counts. An empty one is the default.
+    /// The last value wins. An empty value restores the default.
     pub(super) fn set(&mut self, flag: EtcdFlag, source: String, text: &str) {
         match text {
             "" => self.values.remove(flag.name),
@@ -52,7 +51,7 @@ impl FlagValues {
         self.ignored.push(IgnoredSetting::new(setting, why));
     }
 
-    /// Names all that is unknown or refused in one error. It has no values: some are secrets.
+    /// Reports all unknown and rejected flags in one error. It omits their values, which may be secrets.
     pub(super) fn check(&self) -> ConfigResult<()> {
         let mut rejected = BTreeMap::<_, Vec<_>>::new();
         for value in self.values.values().filter(|value| !value.is_default()) {
@@ -65,14 +64,14 @@ impl FlagValues {
         if all.is_empty() { Ok(()) } else { Err(ConfigError::Usage(all.join("; "))) }
     }
 
-    /// Drops all values, since a file is read instead.
+    /// Discards all values, because the configuration file replaces them.
     pub(super) fn discard_for_config_file(&mut self) {
         let others = std::mem::take(&mut self.values).into_values().filter(|value| value.flag.name != "config-file");
         self.ignored
             .extend(others.map(|value| IgnoredSetting::new(value.source, "as in etcd, only --config-file counts")));
     }
 
-    /// All that has no effect.
+    /// All settings that have no effect.
     pub(super) fn into_ignored(self) -> Vec<IgnoredSetting> {
         let ignored = self.values.into_values().filter_map(|value| match value.flag.support {
             FlagSupport::Ignored(why) => Some(IgnoredSetting::new(value.source, why)),
@@ -81,7 +80,7 @@ impl FlagValues {
         ignored.chain(self.ignored).collect()
     }
 
-    /// The value, if one was given.
+    /// The value, if set.
     pub(super) fn get(&self, name: &str) -> Option<&str> {
         self.values.get(name).map(|value| value.text.as_str())
     }
@@ -99,7 +98,7 @@ impl FlagValues {
         self.text(name).split(',').map(str::trim).filter(|item| !item.is_empty())
     }
 
-    /// Sorted and each once, as etcd has them. Empty only if the default is.
+    /// Sorted and deduplicated, as in etcd. Empty only if the default is empty.
     pub(super) fn urls(&self, name: &str) -> ConfigResult<Vec<Url>> {
         let urls: Result<Vec<Url>, AddressError> = self.list(name).map(str::parse).collect();
         let mut urls = urls.map_err(|error| self.invalid(name, &error.to_string()))?;
@@ -111,7 +110,7 @@ impl FlagValues {
         Ok(urls)
     }
 
-    /// The same without their schemes.
+    /// [`Self::urls`] without their schemes.
     pub(super) fn addresses(&self, name: &str) -> ConfigResult<Vec<Address>> {
         let mut addresses: Vec<_> = self.urls(name)?.into_iter().map(|url| url.address).collect();
         addresses.dedup();
