@@ -4,7 +4,6 @@ use std::fmt::{Display, Write};
 use std::io;
 use std::path::Path;
 
-use quorate_core::LogId;
 use quorate_core::admission::{self, Admission};
 use quorate_core::bootstrap::{self, BootstrapRecord, Claim, PROMISE_FILE_NAME, Promise, RecordFileError};
 use quorate_core::disk::{Disk, File, OpenMode, read_file};
@@ -13,11 +12,11 @@ use quorate_core::log::LogCorruption;
 use quorate_core::log::format::{BatchKind, LogIdentity, parse_segment_name, segment_name};
 use quorate_core::log::record::{Base, Record};
 use quorate_core::log::recovery::{CorruptionKind, Found, FoundBatch, Recovered, SegmentFacts, Tail, recover};
+use quorate_core::{LogId, Membership};
 
 use crate::node::{RESTORE_MARKER, RealDisk};
 use crate::raft::log_store::scan_dir;
-use crate::store::StoreError;
-use crate::store::open;
+use crate::store::{StoreError, open};
 
 /// What [`inspect`] found.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,10 +70,8 @@ pub fn inspect_on<D: Disk>(disk: &D, dir: &Path, records: bool) -> io::Result<In
     }
     let identity = report.identity(disk, dir)?;
     report.bootstrap(disk, dir)?;
-    if ![bootstrap::FILE_NAME, bootstrap::FORMER_FILE_NAME, admission::FILE_NAME]
-        .iter()
-        .any(|file| names.iter().any(|name| name == file))
-    {
+    let cluster_files = [bootstrap::FILE_NAME, bootstrap::FORMER_FILE_NAME, admission::FILE_NAME];
+    if !names.iter().any(|name| cluster_files.contains(&name.as_str())) {
         report.promise(disk, dir)?;
     }
     report.admission(disk, dir)?;
@@ -121,6 +118,12 @@ impl InspectReport {
         let mark = if is_newer { "" } else { "DAMAGED: " };
         self.line(what, format_args!("{mark}{text}"));
         self.corruption.get_or_insert_with(|| text.to_string());
+    }
+
+    fn members(&mut self, label: &str, membership: &Membership) {
+        for (id, member) in &membership.members {
+            self.line("", format_args!("{label} {} is node {id} at {}", member.name, member.peer_addrs.join(" ")));
+        }
     }
 
     fn in_use<D: Disk>(&mut self, disk: &D, dir: &Path, names: &[String]) {
@@ -171,12 +174,7 @@ impl InspectReport {
                 if let Some(claim) = record.doubt.as_ref().and_then(|doubt| doubt.claim.as_ref()) {
                     self.line("", format_args!("refuses all requests: {}", describe_claim(claim)));
                 }
-                for (id, member) in record.membership().members {
-                    self.line(
-                        "",
-                        format_args!("initial member {} is node {id} at {}", member.name, member.peer_addrs.join(" ")),
-                    );
-                }
+                self.members("initial member", &record.membership());
             }
             Some(Err(error)) => self.bad_record("bootstrap", &path, &error),
         }
@@ -191,17 +189,14 @@ impl InspectReport {
         let path = dir.join(PROMISE_FILE_NAME);
         match read_if_exists(disk, &path)?.map(|bytes| Promise::from_file(&bytes)) {
             None => {}
-            Some(Ok(promise)) => match (promise.record(), &promise.claim) {
-                (Some(record), _) => {
-                    self.line("promise", format_args!("accepted the bootstrap of {}", record.cluster_id()));
-                }
-                (None, Some(claim)) => {
-                    self.line("promise", format_args!("bootstraps no cluster: {}", describe_claim(claim)));
-                }
-                (None, None) => {
-                    self.line("promise", "made while bootstrapping a cluster; no bootstrap is accepted yet")
-                }
-            },
+            Some(Ok(promise)) => {
+                let text = match (promise.record(), &promise.claim) {
+                    (Some(record), _) => format!("accepted the bootstrap of {}", record.cluster_id()),
+                    (None, Some(claim)) => format!("bootstraps no cluster: {}", describe_claim(claim)),
+                    (None, None) => "made while bootstrapping a cluster; no bootstrap is accepted yet".to_owned(),
+                };
+                self.line("promise", text);
+            }
             Some(Err(error)) => self.bad_record("promise", &path, &error),
         }
         Ok(())
@@ -227,21 +222,13 @@ impl InspectReport {
                 Ok(Some(None))
             }
             Ok(Some(store)) => {
-                let applied = store.manifest.applied;
-                self.line(
-                    "store",
-                    format_args!("{}: {} pairs, every block is whole", store.path.display(), store.pairs),
-                );
+                let (applied, path) = (store.manifest.applied, store.path.display());
+                self.line("store", format_args!("{path}: {} pairs, every block is whole", store.pairs));
                 match applied {
                     Some(applied) => self.line("snapshot", format_args!("the store at entry {applied}")),
                     None => self.line("snapshot", "none yet: all data is in the log"),
                 }
-                for (id, member) in store.manifest.membership.membership.members {
-                    self.line(
-                        "",
-                        format_args!("member {} is node {id} at {}", member.name, member.peer_addrs.join(" ")),
-                    );
-                }
+                self.members("member", &store.manifest.membership.membership);
                 Ok(Some(applied))
             }
             Err(StoreError::Io { file, source }) => {
@@ -253,10 +240,8 @@ impl InspectReport {
             }
             Err(error) => {
                 self.corrupt("store", error);
-                self.line(
-                    "next start",
-                    "checks again, and rebuilds the store: from the log if that is complete, else from a peer",
-                );
+                let plan = "checks again, and rebuilds the store: from the log if that is complete, else from a peer";
+                self.line("next start", plan);
                 Ok(None)
             }
         }
@@ -284,7 +269,7 @@ impl InspectReport {
         };
         match recovered {
             Ok(recovered) => self.recovered(&recovered),
-            Err(damage) => self.unusable("log", damage.kind.is_newer(), format_args!("{}/{damage}", dir.display())),
+            Err(error) => self.unusable("log", error.kind.is_newer(), format_args!("{}/{error}", dir.display())),
         }
         Ok(())
     }
@@ -305,15 +290,9 @@ impl InspectReport {
             (Some(first), Some(last)) => format!("entries {first} to {last}"),
             _ => "no entries".to_owned(),
         };
-        self.line(
-            "segment",
-            format_args!(
-                "{}, {len} bytes: {} batches up to offset {}, behind them {tail}; {holds}",
-                segment_name(facts.segment),
-                facts.batches.len(),
-                facts.end()
-            ),
-        );
+        let (name, batches, end) = (segment_name(facts.segment), facts.batches.len(), facts.end());
+        let text = format!("{name}, {len} bytes: {batches} batches up to offset {end}, behind them {tail}; {holds}");
+        self.line("segment", text);
         if let Err(error) = &facts.header {
             self.line("", format_args!("header: {error}"));
         }
@@ -332,15 +311,13 @@ impl InspectReport {
             BatchKind::Data => "data",
             BatchKind::Seal => "seal",
         };
-        self.line(
-            "",
-            format_args!("offset {:>10}  {kind} {}, {} bytes", header.offset, header.sequence, header.body_len),
-        );
+        let (offset, sequence) = (header.offset, header.sequence);
+        self.line("", format_args!("offset {offset:>10}  {kind} {sequence}, {} bytes", header.body_len));
         if let (BatchKind::Base, Some(base)) = (header.kind, base) {
-            self.line("", format_args!(
-                "                   boot epoch {}, needs segments from {}, vote {}, committed {}, purged {}, last {}",
-                base.boot_epoch, base.first_segment, or_none(base.vote), or_none(base.committed), or_none(base.purged), or_none(base.last)
-            ));
+            let [committed, purged, last] = [base.committed, base.purged, base.last].map(or_none);
+            let start = format!("boot epoch {}, needs segments from {}", base.boot_epoch, base.first_segment);
+            let state = format!("vote {}, committed {committed}, purged {purged}, last {last}", or_none(base.vote));
+            self.line("", format_args!("                   {start}, {state}"));
         }
         for found in &batch.records {
             let text = match found {
@@ -359,26 +336,20 @@ impl InspectReport {
     }
 
     fn recovered(&mut self, recovered: &Recovered) {
-        let base = &recovered.resume.base;
-        self.line(
-            "log",
-            format_args!(
-                "{} entries, last {}, purged up to {}, committed at least up to {}",
-                recovered.entries.len(),
-                or_none(base.last),
-                or_none(base.purged),
-                or_none(base.committed)
-            ),
-        );
+        let (base, count) = (&recovered.resume.base, recovered.entries.len());
+        let [last, purged, committed] = [base.last, base.purged, base.committed].map(or_none);
+        let text = format!("{count} entries, last {last}, purged up to {purged}, committed at least up to {committed}");
+        self.line("log", text);
         self.line("vote", or_none(base.vote));
         self.line("starts", base.boot_epoch);
         if let Some((id, ..)) = recovered.entries.iter().rfind(|(_, _, membership)| *membership) {
             self.line("membership", format_args!("last changed by entry {id}"));
         }
         if let Some((segment, offset)) = recovered.cut {
+            let name = segment_name(segment);
             self.line(
                 "next start",
-                format_args!("cuts {} at offset {offset}: a flush that was never acknowledged", segment_name(segment)),
+                format_args!("cuts {name} at offset {offset}: a flush that was never acknowledged"),
             );
         }
         if recovered.reset {

@@ -73,15 +73,10 @@ impl<D: Disk> Drop for QueueHandle<D> {
 
 /// A queue of closures that do synchronous disk I/O, and the [`Worker`] that runs them in order of arrival and priority, each in one step.
 /// Cheap to clone; the worker finishes the queue and stops when the last clone is dropped.
+#[derive(Clone)]
 pub struct Jobs<D: Disk> {
     handle: Arc<QueueHandle<D>>,
     priority: Priority,
-}
-
-impl<D: Disk> Clone for Jobs<D> {
-    fn clone(&self) -> Self {
-        self.with_priority(self.priority)
-    }
 }
 
 impl<D: Disk> fmt::Debug for Jobs<D> {

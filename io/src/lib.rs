@@ -97,6 +97,7 @@
 #[cfg(not(target_os = "linux"))]
 compile_error!("quorate runs on Linux only: it reads with preadv2, and reserves disk space with fallocate");
 
+mod compat;
 mod error;
 mod inspect;
 mod jobs;
@@ -125,6 +126,7 @@ pub use bytes::Bytes;
 pub use quorate_core::bootstrap::{BootstrapError, InitialCluster};
 pub use quorate_core::config::{Timing, TimingError};
 pub use quorate_core::log::writer::LogOptions;
+pub use quorate_core::wire::{Reason, WriteError};
 pub use quorate_core::{
     ClusterId, Context, Layout, LogId, Member, MemberStatus, MeteredState, NodeId, NodeStatus, StateMachine, StateMut,
     StateRef, Value, Work,
@@ -137,7 +139,6 @@ pub use node::{
     Metrics, MissingPeer, NewMember, Node, NodeConfig, PeerMetrics, RestoreError, Restored, StartError, StopError,
     Storage, exit_code, restore, restore_with_layout,
 };
-pub use quorate_core::wire::{Reason, WriteError};
 pub use raft::config::CompactionConfig;
 pub use raft::log_store::{LogConfig, OpenError};
 pub use raft::state_machine::StoreConfig;
@@ -154,10 +155,8 @@ pub use view::View;
 pub mod inside {
     pub use crate::inspect::{has_data, inspect_on};
     pub use crate::jobs::{Jobs, JobsStopped, lock};
-    pub use crate::node::{FanoutError, read_bootstrap};
-    pub use crate::node::{SlowForwarded, Stopwatch, WriteTimes};
+    pub use crate::node::{FanoutError, SlowForwarded, Stopwatch, WriteTimes, read_bootstrap};
     pub use crate::platform::{Moment, Platform, RowMeter};
-    pub use crate::raft::config::raft_config;
     pub use crate::timings::Histogram;
 
     pub mod net {

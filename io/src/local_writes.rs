@@ -4,7 +4,6 @@
 //! response here. So a write whose leader is gone, or does not answer, gets its response all the same.
 
 use std::collections::VecDeque;
-use std::fmt;
 
 use futures_channel::oneshot;
 use quorate_core::{NodeId, Stamp};
@@ -14,12 +13,14 @@ use crate::jobs::lock;
 use crate::sync::{Arc, Mutex};
 
 /// See the [module](self).
+#[derive(Debug)]
 pub(crate) struct LocalWrites {
     origin: NodeId,
     boot_epoch: u64,
     window: Mutex<WriteWindow>,
 }
 
+#[derive(Debug)]
 struct WriteWindow {
     /// The number of the first in the queue: the oldest write that is not answered.
     first: u64,
@@ -34,6 +35,7 @@ impl WriteWindow {
     }
 }
 
+#[derive(Debug)]
 enum WriteState {
     /// Not applied here yet. Tells whoever waits for that.
     InFlight(Option<oneshot::Sender<()>>),
@@ -81,12 +83,6 @@ impl LocalWrites {
             // The write may have got its answer from the leader.
             let _ = waiter.send(());
         }
-    }
-}
-
-impl fmt::Debug for LocalWrites {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LocalWrites").field("open", &lock(&self.window).writes.len()).finish_non_exhaustive()
     }
 }
 

@@ -40,9 +40,9 @@ pub struct SmallFile {
 impl SmallDisk {
     pub fn new(capacity: u64) -> Self {
         let (files, written) = (BTreeMap::new(), None);
-        let space =
+        let state =
             SmallDiskState { capacity, files, written, reserves_nothing: false, sync_fails: false, hangs: false };
-        Self(Arc::new(Mutex::new(space)), Arc::default())
+        Self(Arc::new(Mutex::new(state)), Arc::default())
     }
 
     /// Another program takes space, or gives it back. May be less than what is used.
@@ -65,9 +65,9 @@ impl SmallDisk {
     }
 
     fn copy(&self, path: &Path, offset: u64, len: u64) -> io::Result<()> {
-        let mut space = lock(&self.0);
-        let free = space.capacity.saturating_sub(space.files.values().sum());
-        let Some(written) = space.written.as_mut().map(|files| files.entry(path.to_owned()).or_default()) else {
+        let mut state = lock(&self.0);
+        let free = state.capacity.saturating_sub(state.files.values().sum());
+        let Some(written) = state.written.as_mut().map(|files| files.entry(path.to_owned()).or_default()) else {
             return Ok(());
         };
         if offset < *written && len > free {
@@ -84,14 +84,14 @@ impl SmallDisk {
 
     /// Other programs take all space but this.
     pub fn leave_free(&self, bytes: u64) {
-        let mut space = lock(&self.0);
-        space.capacity = space.files.values().sum::<u64>() + bytes;
+        let mut state = lock(&self.0);
+        state.capacity = state.files.values().sum::<u64>() + bytes;
     }
 
     /// How much space is left.
     pub fn available_bytes(&self) -> u64 {
-        let space = lock(&self.0);
-        space.capacity.saturating_sub(space.files.values().sum())
+        let state = lock(&self.0);
+        state.capacity.saturating_sub(state.files.values().sum())
     }
 
     pub fn fail_syncs(&self) {
@@ -110,8 +110,8 @@ impl SmallDisk {
     }
 
     pub fn len_of(&self, name: &str) -> u64 {
-        let space = lock(&self.0);
-        space.files.iter().filter(|(path, _)| path.ends_with(name)).map(|(_, len)| len).sum()
+        let state = lock(&self.0);
+        state.files.iter().filter(|(path, _)| path.ends_with(name)).map(|(_, len)| len).sum()
     }
 
     fn used_bytes(&self, path: &Path) -> u64 {
@@ -122,13 +122,13 @@ impl SmallDisk {
         if path.components().any(|part| part.as_os_str() == "store") {
             return Ok(());
         }
-        let mut space = lock(&self.0);
-        let before = space.files.get(path).copied().unwrap_or(0);
-        let total: u64 = space.files.values().sum();
-        if len > before && total - before + len > space.capacity {
+        let mut state = lock(&self.0);
+        let before = state.files.get(path).copied().unwrap_or(0);
+        let total: u64 = state.files.values().sum();
+        if len > before && total - before + len > state.capacity {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        space.files.insert(path.to_owned(), len);
+        state.files.insert(path.to_owned(), len);
         Ok(())
     }
 }
@@ -176,8 +176,8 @@ impl File for SmallFile {
     }
     fn sync(&self) -> io::Result<()> {
         let hung = lock(&self.disk.0);
-        let space = self.disk.1.wait_while(hung, |space| space.hangs).unwrap_or_else(PoisonError::into_inner);
-        if space.sync_fails { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
+        let state = self.disk.1.wait_while(hung, |state| state.hangs).unwrap_or_else(PoisonError::into_inner);
+        if state.sync_fails { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
 }
 
@@ -202,9 +202,9 @@ impl Disk for SmallDisk {
     }
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         RealDisk.rename(from, to)?;
-        let mut space = lock(&self.0);
-        if let Some(len) = space.files.remove(from) {
-            space.files.insert(to.to_owned(), len);
+        let mut state = lock(&self.0);
+        if let Some(len) = state.files.remove(from) {
+            state.files.insert(to.to_owned(), len);
         }
         Ok(())
     }

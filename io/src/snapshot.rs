@@ -1,8 +1,7 @@
 //! Snapshots in transfer: a view that is sent, and a store file that is being received.
 
-use std::fmt;
-use std::io;
 use std::sync::{Arc, Mutex};
+use std::{fmt, io};
 
 use bytes::Bytes;
 use quorate_core::disk::Disk;
@@ -226,10 +225,8 @@ impl<P: Platform> SnapshotReceiver<P> {
         layout: Option<Layout>,
     ) -> Self {
         let layout = layout.and_then(|layout| layout_for(&manifest, layout));
-        Self::into(
-            Staging::Disk { store_dir, generation, layout, file: Arc::new(Mutex::new(StagedFile::Absent)) },
-            manifest,
-        )
+        let file = Arc::new(Mutex::new(StagedFile::Absent));
+        Self::into(Staging::Disk { store_dir, generation, layout, file }, manifest)
     }
 
     fn into(staging: Staging<P>, manifest: Manifest) -> Self {
@@ -269,19 +266,19 @@ impl<P: Platform> SnapshotReceiver<P> {
         match &mut self.staging {
             Staging::Memory(map) => map.add(pairs),
             Staging::Disk { store_dir, generation, layout, file } => {
-                let (file, owner, generation, layout) = (file.clone(), store_dir.clone(), *generation, *layout);
-                let added = store_dir.jobs.run(move |disk| {
+                let (file, generation, layout) = (file.clone(), *generation, *layout);
+                let added = store_dir.run(move |disk, dir| {
                     let mut file = lock(&file);
                     let mut building = match std::mem::replace(&mut *file, StagedFile::Lost) {
                         StagedFile::Writing(building) => building,
-                        StagedFile::Absent => Box::new(GenerationBuilder::start(disk, &owner, generation, layout)?),
+                        StagedFile::Absent => Box::new(GenerationBuilder::start(disk, dir, generation, layout)?),
                         StagedFile::Lost | StagedFile::Complete(_) => return Err(StoreError::Stopped),
                     };
-                    building.add(disk, pairs).inspect_err(|error| owner.mark_if_full(error))?;
+                    building.add(disk, pairs).inspect_err(|error| dir.mark_if_full(error))?;
                     *file = StagedFile::Writing(building);
                     Ok(())
                 });
-                added.await.map_err(StoreError::from).flatten().inspect_err(|_| self.is_consumed = true)?;
+                added.await.inspect_err(|_| self.is_consumed = true)?;
             }
         }
         Ok(count)
@@ -301,23 +298,23 @@ impl<P: Platform> SnapshotReceiver<P> {
         let received = match &mut self.staging {
             Staging::Memory(map) => ReceivedSnapshot::Memory(std::mem::take(map), manifest),
             Staging::Disk { store_dir, generation, layout, file } => {
-                let (shared, owner, generation, layout) = (file.clone(), store_dir.clone(), *generation, *layout);
-                let built = store_dir.jobs.run(move |disk| {
+                let (shared, generation, layout) = (file.clone(), *generation, *layout);
+                let built = store_dir.run(move |disk, dir| {
                     let mut file = lock(&shared);
                     let built = match std::mem::replace(&mut *file, StagedFile::Lost) {
                         StagedFile::Complete(built) => built,
                         StagedFile::Writing(building) => {
-                            building.finish(&manifest).inspect_err(|e| owner.mark_if_full(e))?.into()
+                            building.finish(&manifest).inspect_err(|e| dir.mark_if_full(e))?.into()
                         }
                         StagedFile::Absent => {
-                            GenerationBuilder::start(disk, &owner, generation, layout)?.finish(&manifest)?.into()
+                            GenerationBuilder::start(disk, dir, generation, layout)?.finish(&manifest)?.into()
                         }
                         StagedFile::Lost => return Err(StoreError::Stopped),
                     };
                     *file = StagedFile::Complete(built);
                     Ok(())
                 });
-                built.await.map_err(StoreError::from).flatten().inspect_err(|_| self.is_consumed = true)?;
+                built.await.inspect_err(|_| self.is_consumed = true)?;
                 match std::mem::replace(&mut *lock(file), StagedFile::Lost) {
                     StagedFile::Complete(built) => ReceivedSnapshot::File(built),
                     _ => return Err(StoreError::Stopped),

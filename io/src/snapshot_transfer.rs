@@ -23,7 +23,7 @@ use quorate_core::snapshot::{Manifest, ResumePoint};
 use quorate_core::{LogId, NodeId};
 
 use crate::jobs::lock;
-use crate::platform::Platform;
+use crate::platform::{Moment, Platform};
 use crate::snapshot::SnapshotReceiver;
 use crate::store::{ApplyState, BaseView};
 
@@ -216,6 +216,7 @@ impl<R: AsyncRuntime> Drop for SendGuard<R> {
 }
 
 /// Where a store keeps a snapshot that it has received in part. Clones share it.
+#[derive(Clone)]
 pub(crate) struct PartialSnapshots<P: Platform>(Arc<Mutex<PartialState<P>>>);
 
 struct PartialState<P: Platform> {
@@ -229,13 +230,7 @@ struct PartialState<P: Platform> {
 struct PartialSnapshot<P: Platform> {
     from: NodeId,
     receiver: SnapshotReceiver<P>,
-    since: <P::Runtime as AsyncRuntime>::Instant,
-}
-
-impl<P: Platform> Clone for PartialSnapshots<P> {
-    fn clone(&self) -> Self {
-        Self(self.0.clone())
-    }
+    since: Moment<P>,
 }
 
 impl<P: Platform> Default for PartialSnapshots<P> {
@@ -262,8 +257,7 @@ impl<P: Platform> PartialSnapshots<P> {
     /// Keeps a receiver for a while, if it is of use.
     fn park(&self, from: NodeId, mut receiver: SnapshotReceiver<P>) {
         if receiver.resume().is_some() {
-            let since = <P::Runtime as AsyncRuntime>::Instant::now();
-            let partial = PartialSnapshot { from, receiver, since };
+            let partial = PartialSnapshot { from, receiver, since: Moment::<P>::now() };
             let mut state = lock(&self.0);
             let unwanted = if state.is_closed { Some(partial) } else { state.partial.replace(partial) };
             drop(state);
@@ -373,13 +367,8 @@ impl<R: AsyncRuntime> TransferProgress<R> {
         if self.logged_at.elapsed() >= LOG_INTERVAL {
             self.logged_at = R::Instant::now();
             let percent = self.total.map(|total| (self.bytes() * 100 / total.max(1)).min(99));
-            tracing::info!(
-                mib = self.mib(),
-                percent,
-                mib_per_s = self.rate(),
-                "a snapshot {} is on its way",
-                self.direction
-            );
+            let (mib, mib_per_s) = (self.mib(), self.rate());
+            tracing::info!(mib, percent, mib_per_s, "a snapshot {} is on its way", self.direction);
         }
     }
 

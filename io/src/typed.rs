@@ -10,11 +10,12 @@ use std::time::Duration;
 use quorate_core::typed;
 pub use quorate_core::typed::{Cell, EncodeKey, Iter, Key, State, StateMachine, Table, Typed, decode, encode};
 
+use quorate_core::wire::{Reason, WriteError};
+
 use crate::error::{Consistency, ReadError};
 use crate::node::{self, NodeConfig, StartError};
 use crate::platform::Platform;
 use crate::tokio::TokioPlatform;
-use quorate_core::wire::{Reason, WriteError};
 
 /// A [`quorate::Node`](crate::Node) that replicates an `M`. Cheap to clone; all clones are the same node.
 ///

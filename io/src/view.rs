@@ -4,11 +4,11 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_core::wire::Reason;
 use quorate_core::{LogId, Membership, StateRef};
 
 use crate::error::ReadError;
 use crate::store;
-use quorate_core::wire::Reason;
 
 /// The state after some entry: immutable, cheap to clone, and readable for as long as it is held.
 ///

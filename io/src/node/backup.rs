@@ -24,18 +24,19 @@ use futures_util::{Stream, StreamExt};
 use quorate_core::bootstrap::{BootstrapRecord, FILE_NAME};
 use quorate_core::disk::{Disk, File, OpenMode};
 use quorate_core::snapshot::{Manifest, Part, PartReader, SnapshotError};
+use quorate_core::wire::Reason;
 use quorate_core::{ClusterId, FEATURE_LEVEL, Layout, LogId, NodeId, StoredMembership};
 
 use crate::error::{Consistency, ReadError};
 use crate::jobs::Jobs;
+use crate::node::context::run_io;
 use crate::node::start::directory::{RESTORE_MARKER, fresh_identity, lock_dir, open_reserve, store_directory};
 use crate::node::{Node, NodeConfig, StartError, Storage, exit_code};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Watch, WatchOf};
 use crate::raft::log_store::{self, LogDir};
-use crate::reserve::{Reserve, replace_file_reserved};
+use crate::reserve::replace_file_reserved;
 use crate::snapshot::{ChunkReader, ReceivedSnapshot, SnapshotParts, SnapshotReceiver};
 use crate::store::{StoreDirectory, StoreError};
-use quorate_core::wire::Reason;
 
 /// Longest wait for the state to be durable up to where a backup begins.
 const DURABLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -187,29 +188,28 @@ async fn restore_into<P: Platform>(
     jobs: &Jobs<P::Disk>,
     backup: impl Stream<Item = io::Result<Bytes>>,
 ) -> Result<Restored, RestoreError> {
-    let dir = &dir.to_owned();
-    let (target, io_error) = (dir.clone(), |error| StartError::Io { path: dir.clone(), error });
-    let is_ours = jobs.run(move |disk| prepare_dir(disk, &target)).await.map_err(io::Error::other).flatten();
-    if !is_ours.map_err(io_error)? {
-        return Err(RestoreError::NotEmpty(dir.clone()));
+    if !run_io(jobs, dir, prepare_dir).await? {
+        return Err(RestoreError::NotEmpty(dir.to_owned()));
     }
     let reserve = open_reserve::<P>(jobs, dir, config).await?;
     let fresh = fresh_identity::<P>();
     let record =
         BootstrapRecord::single_node(&config.initial_cluster.token, &config.name, fresh.node_id, &config.peer_addrs);
     let store_dir = store_directory(jobs, dir, &reserve, config);
-    let (path, bytes, spent, store) = (dir.join(FILE_NAME), record.to_file(), reserve.clone(), store_dir.dir.clone());
-    let persisted = jobs.run(move |disk| {
-        replace_file_reserved(disk, Some(&spent), &path, &bytes)?;
+    let (bytes, job_reserve, store) = (record.to_file(), reserve.clone(), store_dir.dir.clone());
+    let persisted = run_io(jobs, dir, move |disk, dir| {
+        replace_file_reserved(disk, Some(&job_reserve), &dir.join(FILE_NAME), &bytes)?;
         disk.create_dir_all(&store)
     });
-    persisted.await.map_err(io::Error::other).flatten().map_err(io_error)?;
+    persisted.await?;
     let pairs = import_backup::<P>(&store_dir, layout, dir, &record, backup).await?;
-    create_log(platform, config, dir, &reserve, fresh).await?;
-    let target = dir.clone();
-    let unmarked =
-        jobs.run(move |disk| disk.remove(&target.join(RESTORE_MARKER)).and_then(|()| disk.sync_dir(&target))).await;
-    unmarked.map_err(io::Error::other).flatten().map_err(io_error)?;
+    // Creating the log assigns the directory to the new identity.
+    let readers = Jobs::start(platform.disk(), "log reads");
+    let (durable, _) = WatchOf::<P>::channel(None::<LogId>);
+    let log_dir = LogDir { disk: platform.disk(), jobs: &readers, path: dir, reserve: &reserve };
+    let log = log_store::open::<P>(log_dir, config.log, fresh, None, durable).await.map_err(StartError::from)?;
+    log.store.close().await.map_err(|error| StartError::Io { path: dir.to_owned(), error })?;
+    run_io(jobs, dir, |disk, dir| disk.remove(&dir.join(RESTORE_MARKER)).and_then(|()| disk.sync_dir(dir))).await?;
     Ok(Restored { cluster_id: record.cluster_id(), node_id: fresh.node_id, pairs })
 }
 
@@ -222,8 +222,8 @@ fn prepare_dir<D: Disk>(disk: &D, dir: &Path) -> io::Result<bool> {
         if others.next().is_some() {
             return Ok(false);
         }
-        let mark = disk.open(&dir.join(RESTORE_MARKER), OpenMode::Create)?;
-        mark.sync()?;
+        let marker = disk.open(&dir.join(RESTORE_MARKER), OpenMode::Create)?;
+        marker.sync()?;
         disk.sync_dir(dir)?;
     }
     for name in others {
@@ -278,9 +278,7 @@ async fn import_backup<P: Platform>(
     let Some(ReceivedSnapshot::File(built)) = received else {
         return Err(failed(StoreError::Stopped));
     };
-    let owner = store_dir.clone();
-    let installed = store_dir.jobs.run(move |disk| built.install(disk, &owner).map(drop)).await;
-    installed.map_err(StoreError::from).flatten().map_err(failed)?;
+    store_dir.run(move |disk, dir| built.install(disk, dir).map(drop)).await.map_err(failed)?;
     Ok(pairs)
 }
 
@@ -293,19 +291,4 @@ fn restored_manifest(manifest: &Manifest, record: &BootstrapRecord) -> Manifest 
     let record = record.clone().with_versions(made_by.machine_version(), made_by.feature_level().max(FEATURE_LEVEL));
     let membership = StoredMembership { log_id: applied, membership: record.membership() };
     Manifest { applied, membership, digest: manifest.digest }
-}
-
-/// Makes the log, with the identity of the node that the directory belongs to from now on.
-async fn create_log<P: Platform>(
-    platform: &P,
-    config: &NodeConfig,
-    dir: &Path,
-    reserve: &Reserve<P::Disk>,
-    fresh: quorate_core::log::format::LogIdentity,
-) -> Result<(), StartError> {
-    let readers = Jobs::start(platform.disk(), "log reads");
-    let (durable, _) = WatchOf::<P>::channel(None::<LogId>);
-    let target = LogDir { disk: platform.disk(), jobs: &readers, path: dir, reserve };
-    let log = log_store::open::<P>(target, config.log, fresh, None, durable).await?;
-    log.store.close().await.map_err(|error| StartError::Io { path: dir.to_owned(), error })
 }

@@ -288,10 +288,9 @@ impl NodeConfig {
     pub(crate) fn set_bound_addr(&mut self, addr: &str) {
         let Some(requested) = self.peer_listen.replace(addr.to_owned()) else { return };
         let listed = self.initial_cluster.members.get_mut(&self.name).into_iter().flatten();
-        listed
-            .chain(&mut self.peer_addrs)
-            .filter(|known| **known == requested)
-            .for_each(|known| addr.clone_into(known));
+        for known in listed.chain(&mut self.peer_addrs).filter(|known| **known == requested) {
+            addr.clone_into(known);
+        }
     }
 
     /// Whether peers can dial the addresses that this node advertises.

@@ -1,21 +1,28 @@
 //! What all parts of a node stand on: its settings, consensus, log, store and connections.
 
 use std::io;
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::Bytes;
+use prost::Message;
+use quorate_core::bootstrap::Announcement;
 use quorate_core::disk::Disk;
-use quorate_core::wire::{LeaderHint, Reason};
-use quorate_core::{LogId, Member, NodeId};
+use quorate_core::wire::{LeaderHint, MemberAction, MemberRequest, Reason, RejectCode, Request, Response, WriteError};
+use quorate_core::{ClusterId, LogId, Member, NodeId};
 
-use super::{NodeConfig, StopError, Storage};
+use super::{NodeConfig, StartError, StopError, Storage};
 use crate::jobs::{Jobs, lock};
 use crate::platform::{AsyncRuntime, Platform, Select2, WatchReceiver};
 use crate::raft::consensus::{Consensus, MemberConfig};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::StateMachineStore;
 use crate::reserve::{Reserve, replace_file_reserved};
-use crate::transport::{CertBindings, NodeNames, PeerClient, PeerServer, PeerTarget, SharedIdentity};
+use crate::transport::{CallError, CertBindings, NodeNames, PeerClient, PeerServer, PeerTarget, SharedIdentity};
+
+/// The error text for a response whose type does not match the request.
+pub(crate) const UNEXPECTED_RESPONSE: &str = "an answer to another question";
 
 /// See the [module](self).
 pub(crate) struct NodeContext<P: Platform> {
@@ -45,9 +52,54 @@ pub(crate) struct DataDir<P: Platform> {
 /// The lock of a data directory, until it is released.
 pub(crate) type DirLock<P> = Arc<Mutex<Option<<<P as Platform>::Disk as Disk>::Lock>>>;
 
+/// Why a [ping](NodeContext::ping) returned no announcement.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PingError {
+    #[error(transparent)]
+    Call(#[from] CallError),
+    #[error("{0}")]
+    Malformed(String),
+}
+
+impl PingError {
+    /// Whether the peer rejected the handshake with `code`.
+    pub(crate) fn has_code(&self, code: RejectCode) -> bool {
+        matches!(self, Self::Call(error) if error.handshake_error().is_some_and(|error| error.code == code))
+    }
+}
+
 impl<P: Platform> NodeContext<P> {
     pub(crate) fn node_id(&self) -> NodeId {
         self.identity.get().node_id
+    }
+
+    pub(crate) fn heartbeat(&self) -> Duration {
+        Duration::from_millis(self.config.timing.heartbeat_ms())
+    }
+
+    /// The upper bound of the randomized election timeout.
+    pub(crate) fn election_timeout(&self) -> Duration {
+        Duration::from_millis(self.config.timing.election_timeout_max_ms())
+    }
+
+    /// Rejects a request from a peer in `cluster`, unless this node is a member of the same cluster.
+    pub(crate) fn check_same_cluster(&self, cluster: ClusterId) -> Result<(), WriteError> {
+        let is_same = cluster != ClusterId::NONE && cluster == self.identity.cluster();
+        if is_same { Ok(()) } else { Err(not_ready("not members of the same cluster")) }
+    }
+
+    /// Sends this node's encoded announcement to a peer, and returns the peer's.
+    pub(crate) async fn ping(&self, to: &PeerTarget, own: Bytes, timeout: Duration) -> Result<Announcement, PingError> {
+        match self.transport.call(to, &Request::Bootstrap(own), timeout).await? {
+            Response::Bootstrap(bytes) => Announcement::decode(bytes).map_err(|e| PingError::Malformed(e.to_string())),
+            _ => Err(PingError::Malformed(UNEXPECTED_RESPONSE.to_owned())),
+        }
+    }
+
+    /// A membership request with the configured request timeout.
+    pub(crate) fn member_request(&self, action: MemberAction) -> Request {
+        let deadline_ms = u64::try_from(self.config.request_timeout.as_millis()).unwrap_or(u64::MAX);
+        Request::Member(MemberRequest { deadline_ms, action })
     }
 
     /// Where this node listens for peers.
@@ -88,9 +140,9 @@ impl<P: Platform> NodeContext<P> {
     }
 
     pub(crate) fn leader(&self) -> Option<(NodeId, PeerTarget)> {
-        let roles = self.consensus.soft_state();
-        let id = roles.leader?;
-        let member = roles.members.get(id)?;
+        let state = self.consensus.soft_state();
+        let id = state.leader?;
+        let member = state.members.get(id)?;
         Some((id, PeerTarget { node: Some(id), addrs: member.peer_addrs.clone() }))
     }
 
@@ -108,9 +160,9 @@ impl<P: Platform> NodeContext<P> {
     }
 
     pub(crate) fn leader_hint(&self) -> Option<LeaderHint> {
-        let roles = self.consensus.soft_state();
-        let id = roles.other_leader()?;
-        let member = roles.members.get(id)?.as_ref().clone();
+        let state = self.consensus.soft_state();
+        let id = state.other_leader()?;
+        let member = state.members.get(id)?.as_ref().clone();
         Some(LeaderHint { id, member })
     }
 
@@ -138,4 +190,23 @@ impl<P: Platform> NodeContext<P> {
             Err(_) => Err(Reason::Timeout),
         }
     }
+}
+
+pub(crate) fn not_ready(why: &str) -> WriteError {
+    WriteError::NotApplied(Reason::NotReady(why.to_owned()))
+}
+
+pub(crate) fn invalid(why: impl ToString) -> WriteError {
+    WriteError::NotApplied(Reason::Invalid(why.to_string()))
+}
+
+/// Runs `job` with `path` on a disk worker. An error names `path`.
+pub(crate) async fn run_io<D: Disk, T: Send + 'static>(
+    jobs: &Jobs<D>,
+    path: &Path,
+    job: impl FnOnce(&D, &Path) -> io::Result<T> + Send + 'static,
+) -> Result<T, StartError> {
+    let job_path = path.to_owned();
+    let result = jobs.run(move |disk| job(disk, &job_path)).await.map_err(io::Error::other).flatten();
+    result.map_err(|error| StartError::Io { path: path.to_owned(), error })
 }

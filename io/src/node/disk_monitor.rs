@@ -1,15 +1,11 @@
 //! Notices a disk that hangs or is full, a directory that is gone, and a store that has failed.
 
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::disk::Disk;
 
-use super::context::NodeContext;
-use super::disk::LogCompactor;
-use super::leadership::LeaderState;
-use super::lifecycle::Lifecycle;
+use super::inner::NodeInner;
 use crate::jobs::lock;
 use crate::node::StopError;
 use crate::platform::{AsyncRuntime, Platform};
@@ -19,15 +15,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A disk that has not written an entry after this many looks hangs.
 const STALL_POLLS: u32 = 3;
 
-/// See the [module](self).
-pub(crate) struct DiskMonitor<P: Platform> {
-    pub(super) ctx: Arc<NodeContext<P>>,
-    pub(super) life: Arc<Lifecycle<P>>,
-    pub(super) compaction: Arc<LogCompactor<P>>,
-    pub(super) leaders: Arc<LeaderState<P>>,
-}
-
-impl<P: Platform> DiskMonitor<P> {
+impl<P: Platform> NodeInner<P> {
     /// Hands leadership over while the disk hangs. A leader needs no disk to send heartbeats, nor to commit what the others write:
     /// it would lead permanently, and take no more writes once too many wait for its disk.
     pub(crate) async fn watch_disk_stall(&self) {
@@ -65,8 +53,7 @@ impl<P: Platform> DiskMonitor<P> {
                         self.ctx.log.fence("another process has locked the data directory");
                         self.ctx.store.close().await;
                     }
-                    self.ctx.consensus.shutdown().await;
-                    return;
+                    return self.ctx.consensus.shutdown().await;
                 }
                 // An error proves nothing: the next round checks again.
                 Ok(_) => {}
@@ -109,8 +96,7 @@ impl<P: Platform> DiskMonitor<P> {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => {
                     self.life.fail(StopError::Storage(format!("cannot refill the reserve for a full disk: {error}")));
-                    self.ctx.consensus.shutdown().await;
-                    return;
+                    return self.ctx.consensus.shutdown().await;
                 }
                 Err(_) => return,
             }

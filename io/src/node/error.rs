@@ -4,11 +4,11 @@ use std::io;
 use std::path::PathBuf;
 
 use quorate_core::bootstrap::{BootstrapError, RecordFileError};
+use quorate_core::wire::Reason;
 use quorate_core::{ClusterId, LogId};
 
 use crate::raft::log_store::OpenError;
 use crate::store::StoreError;
-use quorate_core::wire::Reason;
 
 /// Exit codes for a process that runs a node. 0 is a clean stop, 2 is bad usage (from the command line parser).
 pub mod exit_code {

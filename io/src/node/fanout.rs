@@ -21,6 +21,7 @@ use crate::transport::PeerTarget;
 const IN_FLIGHT_MAX: usize = 64;
 /// A handler that takes longer is dropped: whoever asked has given up.
 const HANDLER_TIMEOUT: Duration = Duration::from_secs(10);
+const TIMED_OUT: &str = "its answer takes too long";
 
 /// Why a member has not answered a question.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -37,6 +38,7 @@ pub enum FanoutError {
     Rejected(String),
 }
 
+type QueryResult<T> = Result<T, FanoutError>;
 type FanoutHandler = Arc<dyn Fn(Bytes) -> BoxFuture<'static, Result<Bytes, String>> + Send + Sync>;
 
 /// See the [module](self).
@@ -71,9 +73,8 @@ impl<P: Platform> Fanout<P> {
             return Err("it is answering too many questions".to_owned());
         }
         let handled = self.ctx.platform.on_host(async move { handler(body).await });
-        let response = P::Runtime::timeout(HANDLER_TIMEOUT, handled).await;
-        let response =
-            response.map_err(|_| "its answer takes too long")?.ok_or("its program has failed to answer")??;
+        let response = P::Runtime::timeout(HANDLER_TIMEOUT, handled).await.map_err(|_| TIMED_OUT)?;
+        let response = response.ok_or("its program has failed to answer")??;
         check_length("answer", &response, REPLY_BYTES_MAX).map(|()| response)
     }
 
@@ -81,15 +82,16 @@ impl<P: Platform> Fanout<P> {
         &self,
         query: FanoutQuery,
         timeout: Duration,
-    ) -> BTreeMap<NodeId, Result<Bytes, FanoutError>> {
-        let (roles, query) = (self.ctx.consensus.soft_state(), &query);
-        let others = roles.others().map(|(id, member)| (id, Some(member.peer_addrs.clone())));
+    ) -> BTreeMap<NodeId, QueryResult<Bytes>> {
+        let (state, query) = (self.ctx.consensus.soft_state(), &query);
+        let others = state.others().map(|(id, member)| (id, Some(member.peer_addrs.clone())));
         let queries = others.chain([(self.ctx.node_id(), None)]).map(|(id, addrs)| async move {
             let reply = match addrs {
                 Some(addrs) => self.query_peer(&PeerTarget { node: Some(id), addrs }, query.clone(), timeout).await,
-                None => P::Runtime::timeout(timeout, self.reply(query.clone()))
-                    .await
-                    .map_err(|_| FanoutError::Rejected("its answer takes too long".to_owned())),
+                None => {
+                    let reply = P::Runtime::timeout(timeout, self.reply(query.clone())).await;
+                    Ok(reply.unwrap_or_else(|_| FanoutReply::Refusal(TIMED_OUT.to_owned())))
+                }
             };
             let response = reply.and_then(|reply| match reply {
                 FanoutReply::Answer(response) => Ok(response),
@@ -100,14 +102,9 @@ impl<P: Platform> Fanout<P> {
         join_all(queries.collect::<Vec<_>>()).await.into_iter().collect()
     }
 
-    async fn query_peer(
-        &self,
-        target: &PeerTarget,
-        query: FanoutQuery,
-        timeout: Duration,
-    ) -> Result<FanoutReply, FanoutError> {
+    async fn query_peer(&self, to: &PeerTarget, query: FanoutQuery, timeout: Duration) -> QueryResult<FanoutReply> {
         check_length("question", &query.body, QUERY_BYTES_MAX).map_err(FanoutError::Rejected)?;
-        match self.ctx.transport.call(target, &Request::Bootstrap(query.into_ping()), timeout).await {
+        match self.ctx.transport.call(to, &Request::Bootstrap(query.into_ping()), timeout).await {
             Ok(Response::Bootstrap(payload)) => FanoutReply::in_response(&payload).ok_or(FanoutError::OlderVersion),
             Ok(Response::Failed(failure)) => Err(FanoutError::Rejected(failure.reason().to_string())),
             Ok(_) => Err(FanoutError::Rejected("it sent a response of another kind".to_owned())),

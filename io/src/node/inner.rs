@@ -7,7 +7,6 @@ use quorate_core::bootstrap::Announcement;
 use super::cluster::ClusterFormation;
 use super::context::NodeContext;
 use super::disk::{LogCompactor, SpaceTracker};
-use super::disk_monitor::DiskMonitor;
 use super::fanout::Fanout;
 use super::leadership::LeaderState;
 use super::lifecycle::Lifecycle;
@@ -45,8 +44,6 @@ pub(crate) struct NodeInner<P: Platform> {
     pub(crate) peers: Arc<PeerProber<P>>,
     /// Changes the members.
     pub(crate) members: Arc<MemberChanges<P>>,
-    /// Notices a disk that fails.
-    pub(crate) disk_monitor: Arc<DiskMonitor<P>>,
     /// Asks and answers the questions of the program around it.
     pub(crate) fanout: Fanout<P>,
 }
@@ -64,11 +61,11 @@ impl<P: Platform> NodeInner<P> {
         let life = Arc::new(Lifecycle::new(&ctx));
         let tracker = Arc::new(PeerTracker::new(&ctx, is_new));
         let space = Arc::new(SpaceTracker::new(&ctx, &tracker));
-        let compaction = Arc::new(LogCompactor::new(&ctx, &space, streams));
+        let compaction = Arc::new(LogCompactor::new(ctx.clone(), space.clone(), streams));
         let cluster = Arc::new(ClusterFormation::new(&ctx, &life, &tracker, &space, &compaction, announcement));
         let leaders = Arc::new(LeaderState::new(&ctx, &life, &tracker, &space, &cluster));
         let requests = Arc::new(RequestContext { ctx: ctx.clone(), life: life.clone(), cluster: cluster.clone() });
-        let reads = Arc::new(ReadPath::new(&ctx, &life, &leaders, &requests));
+        let reads = Arc::new(ReadPath::new(leaders.clone(), requests.clone()));
         let writes = Arc::new(WritePath::new(&ctx, &life, &space, &compaction, &leaders, &requests, local_writes));
         let peers = Arc::new(PeerProber {
             ctx: ctx.clone(),
@@ -88,27 +85,7 @@ impl<P: Platform> NodeInner<P> {
             writes: writes.clone(),
             peers: peers.clone(),
         });
-        let disk_monitor = Arc::new(DiskMonitor {
-            ctx: ctx.clone(),
-            life: life.clone(),
-            compaction: compaction.clone(),
-            leaders: leaders.clone(),
-        });
         let fanout = Fanout::new(&ctx);
-        Self {
-            ctx,
-            life,
-            tracker,
-            space,
-            compaction,
-            cluster,
-            leaders,
-            reads,
-            writes,
-            peers,
-            members,
-            disk_monitor,
-            fanout,
-        }
+        Self { ctx, life, tracker, space, compaction, cluster, leaders, reads, writes, peers, members, fanout }
     }
 }

@@ -34,17 +34,13 @@ pub(crate) struct Lifecycle<P: Platform> {
 
 impl<P: Platform> Lifecycle<P> {
     pub(crate) fn new(ctx: &Arc<NodeContext<P>>) -> Self {
-        let (failure, _) = WatchOf::<P>::channel(None);
-        let (sends_last_ping, _) = WatchOf::<P>::channel(false);
-        let (finished, _) = WatchOf::<P>::channel(None);
-        let (shutdown, _) = WatchOf::<P>::channel(false);
         Self {
             stopping: AtomicBool::new(false),
             leaving: AtomicBool::new(false),
-            failure: Mutex::new(failure),
-            sends_last_ping: Mutex::new(sends_last_ping),
-            finished: Mutex::new(finished),
-            shutdown: Mutex::new(shutdown),
+            failure: Mutex::new(WatchOf::<P>::channel(None).0),
+            sends_last_ping: Mutex::new(WatchOf::<P>::channel(false).0),
+            finished: Mutex::new(WatchOf::<P>::channel(None).0),
+            shutdown: Mutex::new(WatchOf::<P>::channel(false).0),
             ctx: ctx.clone(),
         }
     }
@@ -188,10 +184,7 @@ pub(crate) fn stop_cause<P: Platform>(
     if let Some(error) = log.failure() {
         return log_failure(storage, &error);
     }
-    match store.fault() {
-        Some(error) => StopError::from(&error),
-        None => StopError::Raft(raft.to_owned()),
-    }
+    store.fault().map_or_else(|| StopError::Raft(raft.to_owned()), |error| StopError::from(&error))
 }
 
 /// Damage needs an operator; after any other failure of the log a restart may help.

@@ -66,13 +66,12 @@ pub use status::{ClusterStatus, Health, Leadership, LeadershipWatch};
 pub use tracker::MissingPeer;
 pub use writes::{SlowForwarded, Stopwatch, WriteTimes};
 
-use inner::NodeInner;
-use on_tokio::TokioPlatform;
-
 use crate::platform::Platform;
 use crate::raft::consensus::Raft;
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::StateMachineStore;
+use inner::NodeInner;
+use on_tokio::TokioPlatform;
 
 /// A member of a cluster, or a node that is about to bootstrap or join one. Cheap to clone; all clones are the same node.
 ///
@@ -104,33 +103,27 @@ use crate::raft::state_machine::StateMachineStore;
 /// # Ok(())
 /// # }
 /// ```
+#[derive(Clone)]
 pub struct Node<P: Platform = TokioPlatform> {
     inner: Arc<NodeInner<P>>,
     /// `None` in the node's own tasks: they would keep it running.
-    owner: Option<Arc<NodeOwner<P>>>,
+    _owner: Option<Arc<NodeOwner<P>>>,
 }
 
-impl<P: Platform> Clone for Node<P> {
-    fn clone(&self) -> Self {
-        Self { inner: self.inner.clone(), owner: self.owner.clone() }
-    }
-}
-
-/// Stops its node when it is dropped.
-struct NodeOwner<P: Platform>(Arc<NodeInner<P>>);
+/// Stops its node when dropped, unless the node was taken out.
+struct NodeOwner<P: Platform>(Option<Node<P>>);
 
 impl<P: Platform> Drop for NodeOwner<P> {
     fn drop(&mut self) {
-        let node = Node { inner: self.0.clone(), owner: None };
-        if !node.inner.life.is_stopping() {
-            self.0.ctx.platform.spawn(async move { drop(node.stop().await) });
+        if let Some(node) = self.0.take().filter(|node| !node.inner.life.is_stopping()) {
+            node.inner.ctx.platform.clone().spawn(async move { drop(node.stop().await) });
         }
     }
 }
 
 impl<P: Platform> fmt::Debug for Node<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Node({} {})", self.inner.ctx.config.name, self.inner.ctx.identity.get().node_id)
+        write!(f, "Node({} {})", self.name(), self.node_id())
     }
 }
 
@@ -148,8 +141,7 @@ impl<P: Platform> Node<P> {
 
     /// The same node, with a handle that stops it when the last clone is dropped.
     fn owned(self) -> Self {
-        let owner = Some(Arc::new(NodeOwner(self.inner.clone())));
-        Self { owner, ..self }
+        Self { inner: self.inner.clone(), _owner: Some(Arc::new(NodeOwner(Some(self)))) }
     }
 
     /// This node's identity.

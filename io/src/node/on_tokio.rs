@@ -1,20 +1,17 @@
 //! A node on tokio, files and TCP, for production.
 
 use std::io;
-use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::Stream;
-use quorate_core::StateMachine;
-
-pub(crate) use crate::tokio::RealDisk;
-pub(crate) use crate::tokio::{BoundListener, TokioPlatform};
-
-use crate::tokio::{Protection, warn_if_accessible};
+use futures_util::future::BoxFuture;
+use quorate_core::{Layout, StateMachine};
 
 use super::backup::restore_on;
 use super::{Node, NodeConfig, RestoreError, Restored, StartError};
+pub(crate) use crate::tokio::{BoundListener, RealDisk, TokioPlatform};
+use crate::tokio::{Protection, warn_if_accessible};
 
 impl Node {
     /// Opens the data directory, recovers, and starts the node: it bootstraps a cluster with the peers on the list of the initial
@@ -71,7 +68,7 @@ pub async fn restore(
 /// As [`restore`].
 pub async fn restore_with_layout(
     config: &NodeConfig,
-    layout: quorate_core::Layout,
+    layout: Layout,
     backup: impl Stream<Item = io::Result<Bytes>>,
 ) -> Result<Restored, RestoreError> {
     restore_on(&TokioPlatform::default(), config, Some(layout), backup).await
@@ -79,10 +76,7 @@ pub async fn restore_with_layout(
 
 /// Neither generic nor `async`, so that the code of a node is compiled with this crate, and not again with every program that
 /// starts one.
-fn start(
-    config: NodeConfig,
-    machine: Arc<dyn StateMachine>,
-) -> Pin<Box<dyn Future<Output = Result<Node, StartError>> + Send>> {
+fn start(config: NodeConfig, machine: Arc<dyn StateMachine>) -> BoxFuture<'static, Result<Node, StartError>> {
     Box::pin(async move {
         let mut config = config.with_defaults()?;
         // The port is advertised to peers, so it has to be known.

@@ -4,7 +4,6 @@
 //! is taken only from that node itself, and only within the cluster.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::future::ready;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,6 +22,7 @@ use quorate_core::wire::{
 };
 use quorate_core::{ClusterId, LogId, NodeId, Vote};
 
+use super::context::{invalid, not_ready};
 use super::inner::NodeInner;
 use super::leadership::contact::LeaderChangeCause;
 use super::writes::backlog::UncheckedAppends;
@@ -33,21 +33,20 @@ use crate::snapshot::{SnapshotData, SnapshotReceiver};
 use crate::snapshot_transfer::TransferProgress;
 use crate::transport::{PeerIdentity, PeerService};
 
-/// See the [module](self).
+/// How many duplicate processes with this node's identity are logged at most. Each one dials every second.
+const DUPLICATES_LOGGED_MAX: usize = 64;
+
+type Appends = BoxStream<'static, AppendRequest>;
+type Parts = BoxStream<'static, SnapshotPart>;
+type PulledParts = BoxStream<'static, PulledPart>;
+
+/// Dispatches the requests that the peer server receives.
 pub(crate) struct PeerHandler<P: Platform> {
     node: Arc<NodeInner<P>>,
     /// No votes before: a node that has restarted does not remember which leader's lease it acknowledged.
     quiet_until: Moment<P>,
     /// The processes with the identity of this node that have been logged.
     logged_duplicates: Mutex<BTreeSet<u64>>,
-}
-
-fn not_ready(why: &str) -> WriteError {
-    WriteError::NotApplied(Reason::NotReady(why.to_owned()))
-}
-
-fn invalid(why: impl fmt::Display) -> WriteError {
-    WriteError::NotApplied(Reason::Invalid(why.to_string()))
 }
 
 fn storage(e: io::Error) -> WriteError {
@@ -66,10 +65,7 @@ impl<P: Platform> PeerHandler<P> {
 
     /// For a request that `from` sends in the name of `vote`.
     fn consensus_for(&self, from: &PeerIdentity, vote: &Vote) -> Result<&Consensus<P>, WriteError> {
-        let cluster = self.node.ctx.identity.cluster();
-        if cluster == ClusterId::NONE || from.cluster_id != cluster {
-            return Err(not_ready("not members of the same cluster"));
-        }
+        self.node.ctx.check_same_cluster(from.cluster_id)?;
         if vote.node != from.node_id {
             return Err(invalid("the sender is not the candidate or leader that its request names"));
         }
@@ -118,12 +114,7 @@ impl<P: Platform> PeerHandler<P> {
         self.node.leaders.record_change_cause(LeaderChangeCause::Transferred);
         consensus.transfer(request).await.map(Response::TransferLeader)
     }
-}
 
-/// At most this many processes with the identity of this node are logged. Each asks every second.
-const DUPLICATES_LOGGED_MAX: usize = 64;
-
-impl<P: Platform> PeerHandler<P> {
     /// The answer to a node with the id of this one. Of two members on copies of one disk, the other members know which was there
     /// first. Of two that belong to no cluster, one has to stop. Two that are each alone in their cluster both go on, since neither
     /// knows whose data is needed; that keeps them from being ready (`peers/other_clusters.rs`).
@@ -145,12 +136,7 @@ impl<P: Platform> PeerHandler<P> {
     }
 
     /// Receives a snapshot, or the rest of one. If this future is dropped, what has been received is kept for the next attempt.
-    async fn receive(
-        &self,
-        from: NodeId,
-        meta: &SnapshotMeta,
-        parts: &mut BoxStream<'static, SnapshotPart>,
-    ) -> Result<SnapshotData, WriteError> {
+    async fn receive(&self, from: NodeId, meta: &SnapshotMeta, parts: &mut Parts) -> Result<SnapshotData, WriteError> {
         let store = &self.node.ctx.store;
         let Some(cancelled) = store.partial_snapshots().register_sender(from) else {
             return Err(not_ready("an earlier attempt has to end first"));
@@ -158,23 +144,16 @@ impl<P: Platform> PeerHandler<P> {
         let mut receiving = store.receive(from, manifest(meta));
         let mut progress = TransferProgress::start(format!("from node {from}"), receiving.receiver().bytes());
         let chunks = receive_chunks(parts, receiving.receiver(), &mut progress).boxed();
-        let taken = match P::Runtime::select2(cancelled, chunks).await {
+        let received = match P::Runtime::select2(cancelled, chunks).await {
             Select2::First(_) => Err(invalid("another attempt has begun")),
-            Select2::Second(taken) => taken,
+            Select2::Second(received) => received,
         };
-        match &taken {
-            Ok(_) => progress.done(),
-            Err(failure) => progress.abort(failure),
-        }
-        taken
+        received.inspect(|_| progress.done()).inspect_err(|failure| progress.abort(failure))
     }
 
     /// The requests up to the first command that a full disk cannot take, and whether there was such a command. They come no faster than
     /// this node [applies](super::writes::backlog) them.
-    fn until_full(
-        &self,
-        requests: BoxStream<'static, AppendRequest>,
-    ) -> (BoxStream<'static, AppendRequest>, Arc<AtomicBool>) {
+    fn until_full(&self, requests: Appends) -> (Appends, Arc<AtomicBool>) {
         let rejected = Arc::new(AtomicBool::new(false));
         let start = (self.node.clone(), requests, rejected.clone(), UncheckedAppends::new());
         let taken = unfold(start, |(node, mut requests, rejected, mut unchecked)| async move {
@@ -234,21 +213,17 @@ impl<P: Platform> PeerService for PeerHandler<P> {
             Request::ReadIndex => return self.node.reads.handle_read_index().await,
             Request::Bootstrap(payload) => match FanoutQuery::in_ping(&payload) {
                 None => Ok(Response::Bootstrap(self.node.cluster.handle_bootstrap(&from, payload))),
-                Some(_) if !member || from.cluster_id == ClusterId::NONE => {
-                    Err(not_ready("not members of the same cluster"))
-                }
-                Some(query) => Ok(Response::Bootstrap(self.node.fanout.reply(query).await.into_response())),
+                Some(query) => match self.node.ctx.check_same_cluster(from.cluster_id) {
+                    Ok(()) => Ok(Response::Bootstrap(self.node.fanout.reply(query).await.into_response())),
+                    Err(error) => Err(error),
+                },
             },
             Request::Member(request) => Ok(self.node.members.handle_member(&from, request).await),
         };
         result.unwrap_or_else(Response::Failed).into()
     }
 
-    fn append(
-        &self,
-        from: PeerIdentity,
-        requests: BoxStream<'static, AppendRequest>,
-    ) -> BoxStream<'static, AppendResponse> {
+    fn append(&self, from: PeerIdentity, requests: Appends) -> BoxStream<'static, AppendResponse> {
         let (node, cluster, peer) = (self.node.clone(), self.node.ctx.identity.cluster(), from);
         let (requests, rejected) = self.until_full(requests);
         let requests = requests.take_while(move |request| {
@@ -271,11 +246,7 @@ impl<P: Platform> PeerService for PeerHandler<P> {
         self.node.ctx.store.partial_snapshots().resume_point(from.node_id, &manifest(meta))
     }
 
-    async fn snapshot(
-        &self,
-        from: PeerIdentity,
-        mut parts: BoxStream<'static, SnapshotPart>,
-    ) -> Result<Vote, WriteError> {
+    async fn snapshot(&self, from: PeerIdentity, mut parts: Parts) -> Result<Vote, WriteError> {
         let Some(SnapshotPart::Begin { vote, meta }) = parts.next().await else {
             return Err(invalid("a snapshot without a beginning"));
         };
@@ -313,19 +284,14 @@ impl<P: Platform> PeerService for PeerHandler<P> {
         }
     }
 
-    fn pull(
-        &self,
-        from: PeerIdentity,
-        at_least: LogId,
-        partial: Option<PullProgress>,
-    ) -> BoxStream<'static, PulledPart> {
+    fn pull(&self, from: PeerIdentity, at_least: LogId, partial: Option<PullProgress>) -> PulledParts {
         self.node.ctx.serve_pull(&from, at_least, partial)
     }
 }
 
 /// Receives everything after the beginning.
 async fn receive_chunks<P: Platform>(
-    parts: &mut BoxStream<'static, SnapshotPart>,
+    parts: &mut Parts,
     receiver: &mut SnapshotReceiver<P>,
     progress: &mut TransferProgress<P::Runtime>,
 ) -> Result<SnapshotData, WriteError> {

@@ -29,7 +29,7 @@ pub(crate) struct RequestContext<P: Platform> {
 /// The pauses between attempts at one request.
 pub(crate) struct RequestRetry<'a, P: Platform> {
     requests: &'a RequestContext<P>,
-    roles: SoftStateWatch<P>,
+    soft_state: SoftStateWatch<P>,
     /// The leader when the last attempt began.
     leader: Option<NodeId>,
     deadline: Moment<P>,
@@ -49,13 +49,13 @@ impl<P: Platform> RequestRetry<'_, P> {
         }
         tracing::debug!(%reason, "trying again");
         let known = self.leader;
-        let new_leader = self.roles.wait_until(|roles| roles.leader != known);
+        let new_leader = self.soft_state.wait_until(|state| state.leader != known);
         // After the pause without another leader it is tried again as well.
         if let Ok(Err(_)) = P::Runtime::timeout(self.pause.min(left), new_leader).await {
             // Consensus has ended: there will be no other leader, so there is nothing to wait for.
             return Err(WriteError::NotApplied(self.requests.stop_reason(Reason::Stopping)));
         }
-        self.leader = self.roles.newest().leader;
+        self.leader = self.soft_state.newest().leader;
         self.pause = (self.pause * 2).min(RETRY_MAX);
         if self.requests.life.is_stopping() {
             return Err(WriteError::NotApplied(Reason::Stopping));
@@ -70,10 +70,10 @@ impl<P: Platform> RequestContext<P> {
         if self.life.is_stopping() {
             return Err(WriteError::NotApplied(Reason::Stopping));
         }
-        let mut roles = self.ctx.consensus.watch();
-        let leader = roles.newest().leader;
+        let mut soft_state = self.ctx.consensus.watch();
+        let leader = soft_state.newest().leader;
         let deadline = Moment::<P>::now() + self.ctx.config.request_timeout;
-        Ok(RequestRetry { requests: self, roles, leader, deadline, pause: RETRY_MIN })
+        Ok(RequestRetry { requests: self, soft_state, leader, deadline, pause: RETRY_MIN })
     }
 
     /// Waits for the answer to a proposal to `leader`. If the command can be proposed again, not longer than until this node knows of another
@@ -104,13 +104,9 @@ impl<P: Platform> RequestContext<P> {
 
     /// Why this node no longer takes requests, if it has stopped or is about to.
     pub(crate) fn unavailable_reason(&self) -> Option<Reason> {
-        let cluster = self.ctx.identity.cluster();
-        let leaves = || self.life.is_leaving().then_some(Reason::Removed(cluster));
-        self.life
-            .failure()
-            .map(Reason::from)
-            .or_else(leaves)
-            .or_else(|| self.cluster.fenced_reason().map(Reason::NotAdmitted))
+        let removed = || self.life.is_leaving().then(|| Reason::Removed(self.ctx.identity.cluster()));
+        let fenced = || self.cluster.fenced_reason().map(Reason::NotAdmitted);
+        self.life.failure().map(Reason::from).or_else(removed).or_else(fenced)
     }
 
     /// The reason why the node stops, for a request that fails because it does.

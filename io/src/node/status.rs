@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate_core::{ClusterId, MemberStatus, Membership, NodeId, Observation, classify};
 
+use super::inner::NodeInner;
 use super::{MissingPeer, Node, StopError};
 use crate::platform::{AsyncRuntime, Platform};
 use crate::raft::consensus::SoftStateWatch;
@@ -73,15 +74,15 @@ pub struct Leadership {
 
 /// Follows [`Leadership`].
 pub struct LeadershipWatch<P: Platform> {
-    roles: SoftStateWatch<P>,
+    soft_state: SoftStateWatch<P>,
     seen: Leadership,
 }
 
 impl<P: Platform> LeadershipWatch<P> {
     /// As it is now.
     pub fn current(&self) -> Leadership {
-        let roles = self.roles.current();
-        Leadership { term: roles.vote.term, leader: roles.leader, is_local: roles.leads() }
+        let state = self.soft_state.current();
+        Leadership { term: state.vote.term, leader: state.leader, is_local: state.leads() }
     }
 
     /// Waits until it differs from what was returned last; `None` once the node has stopped.
@@ -92,7 +93,7 @@ impl<P: Platform> LeadershipWatch<P> {
                 self.seen = now;
                 return Some(now);
             }
-            self.roles.changed().await.ok()?;
+            self.soft_state.changed().await.ok()?;
         }
     }
 }
@@ -115,8 +116,8 @@ impl<P: Platform> Node<P> {
         let mut observed = BTreeMap::new();
         let (mut unreachable, mut differ) = (BTreeMap::new(), BTreeSet::new());
         for (id, peer) in inner.tracker.members().iter() {
-            if let Some(why) = peer.missing.reason_after(Duration::ZERO).filter(|_| !peer.reachable) {
-                unreachable.insert(*id, why);
+            if let Some(missing) = peer.missing.peer().filter(|_| !peer.reachable) {
+                unreachable.insert(*id, missing.why.clone());
             }
             if peer.diverged_at.is_some() {
                 differ.insert(*id);
@@ -133,27 +134,18 @@ impl<P: Platform> Node<P> {
         let is_member = |peer: &MissingPeer| {
             membership.members.values().any(|m| m.peer_addrs.iter().any(|addr| peer.peer_addrs.contains(addr)))
         };
+        let members_only = |ids: BTreeSet<NodeId>| ids.into_iter().filter(|id| membership.members.contains_key(id));
         ClusterStatus {
             differ,
-            too_slow: self
-                .too_slow(progress.leader())
-                .into_iter()
-                .filter(|id| membership.members.contains_key(id))
-                .collect(),
+            too_slow: members_only(self.too_slow(progress.leader())).collect(),
             unreachable,
             missing: inner.tracker.missing().into_iter().filter(|peer| !is_member(peer)).collect(),
-            cluster_id: inner.ctx.identity.get().cluster_id,
-            node_id: inner.ctx.identity.get().node_id,
+            cluster_id: self.cluster_id(),
+            node_id: self.node_id(),
             term: progress.term(),
             leader: progress.leader(),
             nodes: classify(&membership, progress.leader(), &observed),
-            disk_full: self
-                .inner
-                .space
-                .full_members()
-                .into_iter()
-                .filter(|id| membership.members.contains_key(id))
-                .collect(),
+            disk_full: members_only(inner.space.full_members()).collect(),
         }
     }
 
@@ -175,7 +167,7 @@ impl<P: Platform> Node<P> {
     /// # }
     /// ```
     pub fn leadership(&self) -> LeadershipWatch<P> {
-        LeadershipWatch { roles: self.inner.ctx.consensus.watch(), seen: Leadership::default() }
+        LeadershipWatch { soft_state: self.inner.ctx.consensus.watch(), seen: Leadership::default() }
     }
 
     /// Whether the node works, and whether it can serve. A node whose disk is full is ready as long as it has all that was written: it serves
@@ -193,54 +185,8 @@ impl<P: Platform> Node<P> {
     /// # }
     /// ```
     pub fn health(&self) -> Health {
-        let failed = self.inner.life.failure().map_or(Ok(()), |e| Err(e.to_string()));
-        let live = failed.and_then(|()| match self.inner.life.has_ended() {
-            false if self.inner.ctx.platform.has_ended() => {
-                Err("the runtime that this node was started in has ended, and all of its tasks with it".to_owned())
-            }
-            false => self.check_apply_time(self.inner.ctx.config.request_timeout * STUCK_FACTOR),
-            true => Err("the node has stopped".to_owned()),
-        });
-        let ready = live.clone().and_then(|()| {
-            if self.inner.life.is_stopping() {
-                return Err("the node is stopping".to_owned());
-            }
-            if self.inner.life.is_leaving() {
-                return Err("this node was removed from its cluster".to_owned());
-            }
-            if self.inner.ctx.identity.get().cluster_id == ClusterId::NONE {
-                let waits = self.inner.cluster.awaits_admission().then(|| self.inner.cluster.waiting_reason());
-                let why: &str = match &waits {
-                    Some(why) => why,
-                    None if self.inner.cluster.is_listening() => "this node waits for a moment whether a cluster looks for it, before it bootstraps one alone",
-                    None => "the cluster is not bootstrapped yet: waiting for the others of the initial cluster",
-                };
-                let missing = self.inner.tracker.missing();
-                let missing = missing.iter().map(|peer| format!("; {} is missing: {}", peer.name, peer.why));
-                return Err(why.to_owned() + &missing.collect::<String>());
-            }
-            self.inner.members.check_joined()?;
-            self.check_apply_time(self.inner.ctx.config.request_timeout)?;
-            if self.inner.space.has_dropped_commands() {
-                return Err("the disk of this node is full, and others have written more since: free space there".to_owned());
-            }
-            if self.inner.tracker.has_diverged() {
-                return Err(
-                    "the state of this node differs from that of most others: stop it, remove it from the cluster, and start \
-                     it with an empty data directory and the same program as theirs"
-                        .to_owned(),
-                );
-            }
-            self.inner.cluster.fenced_reason().map_or(Ok(()), Err)?;
-            self.inner.peers.check_majority_cluster()?;
-            self.inner.leaders.check_leader()?;
-            // None during an election, which requests wait for.
-            match self.leadership().current().leader {
-                Some(leader) if leader != self.node_id() => self.check_reachable(leader),
-                _ => Ok(()),
-            }
-        });
-        Health { live, ready }
+        let live = self.check_live();
+        Health { ready: live.clone().and_then(|()| self.check_ready()), live }
     }
 
     /// Waits until this node is ready to serve: it belongs to a cluster that has a leader. That takes a quorum, so start all nodes
@@ -258,11 +204,51 @@ impl<P: Platform> Node<P> {
     pub async fn ready(&self) -> Result<(), StopError> {
         while self.health().ready.is_err() {
             if let Ok(ended) = P::Runtime::timeout(READY_POLL_INTERVAL, self.stopped()).await {
-                ended?;
-                return Err(StopError::Stopped);
+                return ended.and(Err(StopError::Stopped));
             }
         }
         Ok(())
+    }
+
+    fn check_live(&self) -> Result<(), String> {
+        let NodeInner { ctx, life, .. } = &*self.inner;
+        life.failure().map_or(Ok(()), |error| Err(error.to_string()))?;
+        fail_if(life.has_ended(), "the node has stopped")?;
+        let why = "the runtime that this node was started in has ended, and all of its tasks with it";
+        fail_if(ctx.platform.has_ended(), why)?;
+        self.check_apply_time(ctx.config.request_timeout * STUCK_FACTOR)
+    }
+
+    fn check_ready(&self) -> Result<(), String> {
+        let NodeInner { ctx, life, tracker, space, cluster, leaders, peers, members, .. } = &*self.inner;
+        fail_if(life.is_stopping(), "the node is stopping")?;
+        fail_if(life.is_leaving(), "this node was removed from its cluster")?;
+        if self.cluster_id() == ClusterId::NONE {
+            let why = if cluster.awaits_admission() {
+                &cluster.waiting_reason()
+            } else if cluster.is_listening() {
+                "this node waits for a moment whether a cluster looks for it, before it bootstraps one alone"
+            } else {
+                "the cluster is not bootstrapped yet: waiting for the others of the initial cluster"
+            };
+            let missing = tracker.missing().into_iter().map(|peer| format!("; {} is missing: {}", peer.name, peer.why));
+            return Err(why.to_owned() + &missing.collect::<String>());
+        }
+        members.check_joined()?;
+        self.check_apply_time(ctx.config.request_timeout)?;
+        let why = "the disk of this node is full, and others have written more since: free space there";
+        fail_if(space.has_dropped_commands(), why)?;
+        let why = "the state of this node differs from that of most others: stop it, remove it from the cluster, and \
+                   start it with an empty data directory and the same program as theirs";
+        fail_if(tracker.has_diverged(), why)?;
+        cluster.fenced_reason().map_or(Ok(()), Err)?;
+        peers.check_majority_cluster()?;
+        leaders.check_leader()?;
+        // There is no leader during an election; requests wait for the result.
+        match self.leadership().current().leader {
+            Some(leader) if leader != self.node_id() => self.check_reachable(leader),
+            _ => Ok(()),
+        }
     }
 
     fn check_apply_time(&self, limit: Duration) -> Result<(), String> {
@@ -285,18 +271,17 @@ impl<P: Platform> Node<P> {
 
     /// Whether this node can forward requests to the leader, and knows where clients reach it.
     fn check_reachable(&self, leader: NodeId) -> Result<(), String> {
-        let (has_answered, missing) = {
-            let peers = self.inner.tracker.members();
-            let peer = peers.get(&leader);
-            (
-                peer.is_some_and(|it| it.has_responded),
-                peer.and_then(|it| it.missing.reason_after(self.inner.leaders.contact_timeout())),
-            )
-        };
+        let NodeInner { ctx, tracker, leaders, .. } = &*self.inner;
+        let (now, timeout) = (tracker.uptime(), leaders.contact_timeout());
+        let missing = tracker.members().get(&leader).and_then(|peer| peer.missing.reason_after(now, timeout));
         match missing {
-            Some(why) => Err(format!("the leader, {}, does not answer: {why}", self.inner.ctx.display_name(leader))),
-            None if has_answered => Ok(()),
-            None => Err(format!("the leader, {}, has not answered yet", self.inner.ctx.display_name(leader))),
+            Some(why) => Err(format!("the leader, {}, does not answer: {why}", ctx.display_name(leader))),
+            None if tracker.has_responded(leader) => Ok(()),
+            None => Err(format!("the leader, {}, has not answered yet", ctx.display_name(leader))),
         }
     }
+}
+
+fn fail_if(condition: bool, why: &str) -> Result<(), String> {
+    if condition { Err(why.to_owned()) } else { Ok(()) }
 }

@@ -79,20 +79,16 @@ impl<P: Platform> Node<P> {
         if life.mark_stopping() {
             // In a task of its own: a caller that gives up does not leave a half-stopped node.
             let node = self.clone();
-            ctx.platform.spawn(async move { node.finish().await });
+            ctx.platform.spawn(async move { node.inner.life.end(node.shut_down().await) });
         }
         let ended = P::Runtime::select2(life.ended(), ctx.platform.ended()).await;
         if let Select2::Second(()) = ended
             && !life.has_ended()
         {
             // That task has ended with the runtime, or runs in another one and does the same.
-            self.finish().await;
+            life.end(self.shut_down().await);
         }
         life.ended().await
-    }
-
-    async fn finish(&self) {
-        self.inner.life.end(self.shut_down().await);
     }
 
     async fn shut_down(&self) -> Result<(), StopError> {

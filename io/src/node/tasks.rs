@@ -24,19 +24,16 @@ impl<P: Platform> NodeInner<P> {
         self.run(|node| async move { node.members.watch_members().await });
         self.run(|node| async move { node.members.reconcile().await });
         self.run(|node| async move { node.leaders.control_campaigning(quiet).await });
-        self.run(|node| async move { node.disk_monitor.watch_disk_stall().await });
-        self.run(|node| async move { node.disk_monitor.watch_directory().await });
+        self.run(|node| async move { node.watch_disk_stall().await });
+        self.run(|node| async move { node.watch_directory().await });
         if self.ctx.dir.reserve.is_some() {
-            self.run(|node| async move { node.disk_monitor.watch_full_disk().await });
+            self.run(|node| async move { node.watch_full_disk().await });
         }
-        self.run(|node| async move { node.disk_monitor.watch_store().await });
+        self.run(|node| async move { node.watch_store().await });
     }
 
     /// Runs a task until it ends or the node shuts down.
-    pub(crate) fn run<F>(self: &Arc<Self>, task: impl FnOnce(Arc<Self>) -> F)
-    where
-        F: Future<Output = ()> + Send + 'static,
-    {
+    pub(crate) fn run<F: Future<Output = ()> + Send + 'static>(self: &Arc<Self>, task: impl FnOnce(Arc<Self>) -> F) {
         self.life.spawn(task(self.clone()));
     }
 }

@@ -15,15 +15,15 @@
 
 mod deferrable;
 
-use std::fmt;
-use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
+use std::{fmt, io};
 
 use quorate_core::disk::{Disk, File, OpenMode};
 
 use crate::jobs::lock;
+use crate::sync::CountGuard;
 pub(crate) use deferrable::DeferrableFile;
 
 /// Name of the reserve's file in the data directory.
@@ -79,37 +79,16 @@ struct ReserveState<D: Disk> {
     sparse: AtomicBool,
     /// For a sparse one: how much was written by [`DeferrableFile`]s since the last look at the free space.
     written: AtomicU64,
-    /// The number of [`SpendGuard`]s.
-    spenders: AtomicU64,
-}
-
-/// While it lives, a [`DeferrableFile`] finds no space. Otherwise a commit of the store could take each piece of the reserve as it is given back,
-/// before there is enough for a segment of the log.
-struct SpendGuard<'a>(&'a AtomicU64);
-
-impl<'a> SpendGuard<'a> {
-    fn new(spenders: &'a AtomicU64) -> Self {
-        spenders.fetch_add(1, Ordering::AcqRel);
-        Self(spenders)
-    }
-}
-
-impl Drop for SpendGuard<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::AcqRel);
-    }
+    /// How many operations are spending the reserve. Meanwhile a [`DeferrableFile`] finds no space. Otherwise a store
+    /// commit could take each chunk as it is released, before there is enough for a log segment.
+    spenders: AtomicUsize,
 }
 
 /// The reserve of one data directory. Cheap to clone; all clones are one reserve. Everything but
 /// [`is_full`](Self::is_full) and [`mark_full`](Self::mark_full) does I/O, and belongs inside a worker's step.
+#[derive(Clone)]
 pub struct Reserve<D: Disk> {
     inner: Arc<ReserveState<D>>,
-}
-
-impl<D: Disk> Clone for Reserve<D> {
-    fn clone(&self) -> Self {
-        Self { inner: self.inner.clone() }
-    }
 }
 
 impl<D: Disk> fmt::Debug for Reserve<D> {
@@ -137,7 +116,7 @@ impl<D: Disk> Reserve<D> {
             full: AtomicBool::new(false),
             sparse: AtomicBool::new(false),
             written: AtomicU64::new(0),
-            spenders: AtomicU64::new(0),
+            spenders: AtomicUsize::new(0),
         };
         let reserve = Self { inner: Arc::new(inner) };
         reserve.refill()?;
@@ -188,7 +167,7 @@ impl<D: Disk> Reserve<D> {
     }
 
     /// Whether at least a quarter of it is left.
-    pub fn has_quarter_left(&self) -> bool {
+    pub(crate) fn has_quarter_left(&self) -> bool {
         self.remaining() >= self.inner.bytes / 4
     }
 
@@ -206,7 +185,7 @@ impl<D: Disk> Reserve<D> {
     }
 
     /// At most this many bytes must be free before the disk no longer counts as full.
-    pub fn bytes_needed(&self) -> u64 {
+    fn bytes_needed(&self) -> u64 {
         self.inner.bytes.saturating_add(self.inner.margin)
     }
 
@@ -222,7 +201,7 @@ impl<D: Disk> Reserve<D> {
     /// Those of `op`; a lack of space once the reserve is used up.
     pub fn spend<T>(&self, op: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         let mut guard = None;
-        self.retry(op, || _ = guard.get_or_insert_with(|| SpendGuard::new(&self.inner.spenders)))
+        self.retry(op, || _ = guard.get_or_insert_with(|| CountGuard::new(&self.inner.spenders)))
     }
 
     /// As [`spend`](Self::spend), for an operation on a [`DeferrableFile`], which its own [`SpendGuard`] would exclude.
@@ -254,7 +233,7 @@ impl<D: Disk> Reserve<D> {
     ///
     /// # Errors
     /// The disk fails.
-    pub fn lend(&self) -> io::Result<bool> {
+    pub(crate) fn lend(&self) -> io::Result<bool> {
         if self.remaining() < self.inner.bytes / 2 + self.chunk_bytes() {
             return Ok(false);
         }
@@ -299,10 +278,8 @@ impl<D: Disk> Reserve<D> {
                 file.sync()?;
                 self.inner.remaining.store(self.inner.bytes, Ordering::Release);
                 if self.inner.full.swap(false, Ordering::AcqRel) {
-                    tracing::info!(
-                        bytes = self.inner.bytes,
-                        "there is space on the disk again: the reserve is filled up"
-                    );
+                    let bytes = self.inner.bytes;
+                    tracing::info!(bytes, "there is space on the disk again: the reserve is filled up");
                 }
                 Ok(())
             }

@@ -3,12 +3,12 @@
 use std::io;
 use std::path::Path;
 
-use crate::common::{Dir, PAIRS, Pairs, TestNode, addrs, config, run, start, until, with, write_all};
 use bytes::Bytes;
 use futures_util::stream;
-use quorate::{Consistency, NodeConfig, Storage};
-use quorate::{RestoreError, Restored, exit_code, restore};
+use quorate::{Consistency, NodeConfig, RestoreError, Restored, Storage, exit_code, restore};
 use quorate_core::NodeId;
+
+use crate::common::{Dir, PAIRS, Pairs, TestNode, addrs, config, run, start, until, with, write_all};
 
 async fn backup(node: &TestNode) -> Vec<Bytes> {
     let (mut parts, mut all) = (node.backup(Consistency::Linearizable).await.unwrap(), Vec::new());

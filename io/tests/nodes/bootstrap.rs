@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::common::{self, Dir, Pairs, TestNode, addrs, config, run, until, with};
 use openraft_rt::AsyncRuntime;
-use quorate::exit_code;
 use quorate::inside::tokio::TokioRuntime;
-use quorate::{Consistency, InitialState, Node, StartError, Storage};
+use quorate::{Consistency, InitialState, Node, StartError, Storage, exit_code};
 use quorate_core::bootstrap::{Announcement, Bootstrap, Decision, PROMISE_FILE_NAME};
 use quorate_core::{ClusterId, NodeId};
+
+use crate::common::{self, Dir, Pairs, TestNode, addrs, config, run, until, with};
 
 async fn start(n: usize, addrs: &[String], dir: &Dir, grace_ms: u64) -> TestNode {
     let config = with(config(n, addrs, &dir.0), |config| config.bootstrap_grace = Duration::from_millis(grace_ms));

@@ -7,9 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft_rt::AsyncRuntime;
-use quorate::StartError;
 use quorate::inside::tokio::TokioRuntime;
-use quorate::{Node, NodeConfig};
+use quorate::{Node, NodeConfig, StartError};
 use quorate_core::bootstrap::InitialCluster;
 use quorate_core::{Context, LogId, StateMachine, StateMut};
 

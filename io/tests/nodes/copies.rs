@@ -3,12 +3,12 @@
 use std::path::Path;
 use std::time::Duration;
 
-use crate::common::{Dir, Pairs, TestNode, addrs, config, run, start, until, with};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft_rt::AsyncRuntime;
-use quorate::exit_code;
 use quorate::inside::tokio::TokioRuntime;
-use quorate::{Node, StopError, Storage};
+use quorate::{Node, StopError, Storage, exit_code};
+
+use crate::common::{Dir, Pairs, TestNode, addrs, config, run, start, until, with};
 
 fn copy(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();

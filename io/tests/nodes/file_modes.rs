@@ -36,8 +36,7 @@ fn files_are_owner_only_under_any_umask() {
     }
     let dir = Dir::new("umask");
     for umask in ["000", "277"] {
-        let script =
-            format!("umask {umask}; exec \"$0\" --exact modes::only_the_owner_has_rights_whatever_the_umask_is");
+        let script = format!("umask {umask}; exec \"$0\" --exact file_modes::files_are_owner_only_under_any_umask");
         let mut child = Command::new("sh");
         child.args(["-c", &script]).arg(std::env::current_exe().unwrap()).env(IN_CHILD, dir.0.join(umask));
         let output = child.output().unwrap();

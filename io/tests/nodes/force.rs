@@ -4,18 +4,18 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::common::{
-    Dir, PAIRS, Pairs, TestNode, addrs, config, run, snapshot_and_purge, start, until, with, write_all,
-};
-use crate::rebuild::corrupt_store;
-use quorate::exit_code;
 use quorate::inside::tokio::TokioPlatform;
 use quorate::inside::transport::{LocalIdentity, PeerClient, PeerTarget, SharedIdentity, TransportConfig};
-use quorate::{Consistency, Node, NodeConfig, StartError, Storage};
+use quorate::{Consistency, Node, NodeConfig, StartError, Storage, exit_code};
 use quorate_core::bootstrap::{BootstrapRecord, FILE_NAME};
 use quorate_core::process::Process;
 use quorate_core::wire::{RejectCode, Request};
 use quorate_core::{ClusterId, LogId, NodeId};
+
+use crate::common::{
+    Dir, PAIRS, Pairs, TestNode, addrs, config, run, snapshot_and_purge, start, until, with, write_all,
+};
+use crate::rebuild::corrupt_store;
 
 async fn forced(config: &NodeConfig) -> Result<TestNode, StartError> {
     // It looks for the old cluster for so long.

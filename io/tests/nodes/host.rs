@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use quorate::StopError;
-use quorate::{Consistency, Node, NodeConfig, Reason, StartError, WriteError};
+use quorate::{Consistency, Node, NodeConfig, Reason, StartError, StopError, WriteError};
 use quorate_core::{Context, StateMachine, StateMut};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{sleep, timeout};

@@ -5,17 +5,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::common::{Dir, TestNode, addrs, run, until, with};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::stream;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft_rt::AsyncRuntime;
-use quorate::exit_code;
 use quorate::inside::tokio::TokioRuntime;
-use quorate::{Consistency, InitialState, MemberError, NewMember, Node, NodeConfig, StopError, WriteError, restore};
+use quorate::{
+    Consistency, InitialState, MemberError, NewMember, Node, NodeConfig, StopError, WriteError, exit_code, restore,
+};
 use quorate_core::bootstrap::InitialCluster;
 use quorate_core::{Context, NodeId, StateMachine, StateMut};
+
+use crate::common::{Dir, TestNode, addrs, run, until, with};
 
 /// Every command is a key of eight bytes; its value counts how often it came.
 struct Keys;

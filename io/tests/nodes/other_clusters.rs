@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use crate::common::{Dir, Pairs, TestNode, addrs, config, run, start, until, with};
 use openraft_rt::AsyncRuntime;
 use quorate::inside::tokio::TokioRuntime;
-use quorate::{MemberError, NewMember};
-use quorate::{Node, NodeConfig, StopError};
+use quorate::{MemberError, NewMember, Node, NodeConfig, StopError};
 use quorate_core::bootstrap::BootstrapError;
+
+use crate::common::{Dir, Pairs, TestNode, addrs, config, run, start, until, with};
 
 async fn start_with(config: NodeConfig) -> TestNode {
     Node::start(config, Pairs).await.unwrap()

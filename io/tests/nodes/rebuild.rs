@@ -3,19 +3,20 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::common::{Dir, PAIRS, TestNode, addrs, run, snapshot_and_purge, start, until, write_all};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft_rt::AsyncRuntime;
-use quorate::Consistency;
+use quorate::inside::store::store_name;
 use quorate::inside::tokio::TokioRuntime;
-use quorate::{StartError, StopError, exit_code};
+use quorate::{Consistency, StartError, StopError, exit_code};
 use quorate_core::store_file::decode_current;
+
+use crate::common::{Dir, PAIRS, TestNode, addrs, run, snapshot_and_purge, start, until, write_all};
 
 /// The current store file. A stop during a rewrite leaves a second one, which the next start removes.
 fn store_file(dir: &Path, n: usize) -> PathBuf {
     let dir = dir.join(format!("n{n}/store"));
     let generation = decode_current(&std::fs::read(dir.join("CURRENT")).unwrap()).unwrap();
-    dir.join(format!("store-{generation}.db"))
+    dir.join(store_name(generation))
 }
 
 /// A byte of every block, the header's excepted.

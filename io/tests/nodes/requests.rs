@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use crate::common::{Dir, Pairs, addrs, config, run};
 use bytes::Bytes;
 use quorate::{Consistency, Node, NodeConfig, Reason, WriteError};
 use quorate_core::bootstrap::InitialCluster;
 use quorate_core::{Context, StateMachine, StateMut};
+
+use crate::common::{Dir, Pairs, addrs, config, run};
 
 struct Nothing;
 

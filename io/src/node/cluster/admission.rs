@@ -13,15 +13,14 @@ use std::time::Duration;
 use quorate_core::admission::{Admission, FILE_NAME};
 use quorate_core::bootstrap::{BootstrapError, BootstrapRecord, PROMISE_FILE_NAME, Promise};
 use quorate_core::log::format::LogIdentity;
-use quorate_core::wire::{
-    MemberAction, MemberDone, MemberErrorKind, MemberRequest, MembershipError, Reason, Request, Response, WriteError,
-};
-use quorate_core::{ClusterId, LogId, Member};
+use quorate_core::wire::{MemberAction, MemberDone, MemberErrorKind, Reason, Request, Response, WriteError};
+use quorate_core::{ClusterId, LogId};
 use tracing::Level;
 
-use super::ClusterFormation;
 use super::bootstrap::{read_bootstrap, read_record};
+use super::{ClusterFormation, announced_member};
 use crate::jobs::{Jobs, lock};
+use crate::node::context::{UNEXPECTED_RESPONSE, not_ready};
 use crate::node::tracker::missing::call_reason;
 use crate::node::{StartError, StopError};
 use crate::platform::{AsyncRuntime, Platform};
@@ -90,24 +89,13 @@ impl<P: Platform> ClusterFormation<P> {
 
     /// Asks to be admitted.
     pub(crate) fn join_request(&self) -> Request {
-        let announcement = lock(&self.announcement).clone();
-        let member = Member {
-            name: announcement.name,
-            peer_addrs: announcement.peer_addrs,
-            api_addrs: announcement.api_addrs,
-            in_memory: announcement.in_memory,
-            machine_version: announcement.machine_version,
-            feature_level: announcement.feature_level,
-            ..Member::default()
-        };
+        let member = announced_member(lock(&self.announcement).clone());
         let config = &self.ctx.config;
         let listed_as = match config.join.is_empty() && !config.begins_alone {
             true => config.initial_cluster.members.get(&config.name).unwrap_or(&config.peer_addrs).clone(),
             false => Vec::new(),
         };
-        let deadline_ms = u64::try_from(config.request_timeout.as_millis()).unwrap_or(u64::MAX);
-        let action = MemberAction::Join { id: self.ctx.node_id(), member, listed_as };
-        Request::Member(MemberRequest { deadline_ms, action })
+        self.ctx.member_request(MemberAction::Join { id: self.ctx.node_id(), member, listed_as })
     }
 
     /// Sends this request once to each of the nodes. Returns whether this node still waits.
@@ -118,7 +106,7 @@ impl<P: Platform> ClusterFormation<P> {
         bootstrapped: Option<&(String, ClusterId)>,
     ) -> bool {
         for addrs in nodes {
-            let why = match self.request_join(addrs, request, self.ctx.config.request_timeout).await {
+            let why = match self.request_join(addrs, request).await {
                 JoinOutcome::Admitted(done) => {
                     self.admit(done.cluster, done.at).await;
                     return false;
@@ -133,11 +121,8 @@ impl<P: Platform> ClusterFormation<P> {
                 }
                 JoinOutcome::Retry(why) => why,
             };
-            self.tracker.mark_missing(
-                addrs,
-                format!("it does not admit this node to a cluster yet: {why}"),
-                Some(Level::INFO),
-            );
+            let why = format!("it does not admit this node to a cluster yet: {why}");
+            self.tracker.mark_missing(addrs, why, Some(Level::INFO));
             if !self.awaits_admission() {
                 return false;
             }
@@ -162,28 +147,26 @@ impl<P: Platform> ClusterFormation<P> {
         if self.ctx.identity.cluster() == cluster {
             return Response::Member(Ok(MemberDone { cluster, node: self.ctx.node_id(), at }));
         }
-        let why = "this node does not wait to be admitted, or could not make its admission durable".to_owned();
-        Response::Failed(WriteError::NotApplied(Reason::NotReady(why)))
+        Response::Failed(not_ready("this node does not wait to be admitted, or could not make its admission durable"))
     }
 
-    async fn request_join(&self, addrs: &[String], request: &Request, timeout: Duration) -> JoinOutcome {
+    async fn request_join(&self, addrs: &[String], request: &Request) -> JoinOutcome {
         let target = PeerTarget { node: None, addrs: addrs.to_vec() };
-        let response = self.ctx.transport.call(&target, request, timeout).await;
+        let response = self.ctx.transport.call(&target, request, self.ctx.config.request_timeout).await;
         if matches!(response, Ok(Response::Failed(_) | Response::NotLeader(_))) {
             // One name may stand for all nodes, and others of them may have a cluster, or a leader.
             self.ctx.transport.avoid_last_addr(&target);
         }
         match response {
             Ok(Response::Member(Ok(done))) => JoinOutcome::Admitted(done),
-            Ok(Response::Member(Err(MembershipError {
-                kind: MemberErrorKind::Taken | MemberErrorKind::OtherToken,
-                text,
-            }))) => JoinOutcome::Rejected(text),
-            Ok(Response::Member(Err(error))) => JoinOutcome::Retry(error.text),
+            Ok(Response::Member(Err(error))) => match error.kind {
+                MemberErrorKind::Taken | MemberErrorKind::OtherToken => JoinOutcome::Rejected(error.text),
+                _ => JoinOutcome::Retry(error.text),
+            },
             Ok(Response::Failed(WriteError::NotApplied(Reason::NotReady(why)))) => JoinOutcome::Retry(why),
             Ok(Response::Failed(failure)) => JoinOutcome::Retry(failure.to_string()),
             Ok(Response::NotLeader(_)) => JoinOutcome::Retry("no leader is known there".to_owned()),
-            Ok(_) => JoinOutcome::Retry("an answer to another question".to_owned()),
+            Ok(_) => JoinOutcome::Retry(UNEXPECTED_RESPONSE.to_owned()),
             Err(error) => JoinOutcome::Retry(call_reason(&error)),
         }
     }
@@ -206,10 +189,8 @@ impl<P: Platform> ClusterFormation<P> {
                     announcement.waits = false;
                 }
                 this.tracker.retain_missing(|_| false);
-                tracing::info!(
-                    "this node, {}, was admitted to cluster {cluster}",
-                    this.ctx.display_name(this.ctx.node_id())
-                );
+                let name = this.ctx.display_name(this.ctx.node_id());
+                tracing::info!("this node, {name}, was admitted to cluster {cluster}");
             });
         }
         let persisted = async {

@@ -14,11 +14,12 @@ use quorate_core::bootstrap::{
     LeaderAnnouncement, PROMISE_FILE_NAME, RecordFileError,
 };
 use quorate_core::disk::Disk;
-use quorate_core::wire::{RejectCode, Request, Response};
+use quorate_core::wire::RejectCode;
 use tracing::Level;
 
 use super::ClusterFormation;
 use crate::jobs::{Jobs, lock};
+use crate::node::context::{PingError, run_io};
 use crate::node::tracker::missing::call_reason;
 use crate::node::{StartError, StopError};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
@@ -43,19 +44,17 @@ pub(crate) async fn read_record<P: Platform, R: Send + 'static>(
     reserve: &Reserve<P::Disk>,
     decode: fn(&[u8]) -> Result<R, RecordFileError>,
 ) -> Result<Option<R>, StartError> {
-    let (job_path, reserve) = (path.clone(), reserve.clone());
-    let read = jobs.run(move |disk| {
-        let decoded = read_decoded(disk, &job_path, |bytes| decode(bytes).map(|record| (record, bytes.to_vec())))?;
+    let reserve = reserve.clone();
+    let read = run_io(jobs, &path, move |disk, path| {
+        let decoded = read_decoded(disk, path, |bytes| decode(bytes).map(|record| (record, bytes.to_vec())))?;
         if let Ok((_, bytes)) = &decoded {
-            replace_file_reserved(disk, Some(&reserve), &job_path, bytes)?;
+            replace_file_reserved(disk, Some(&reserve), path, bytes)?;
         }
-        io::Result::Ok(decoded.map(|(record, _)| record))
+        Ok(decoded.map(|(record, _)| record))
     });
-    match read.await.unwrap_or_else(|e| Err(io::Error::other(e))) {
-        Ok(Ok(record)) => Ok(Some(record)),
-        Ok(Err(error)) => Err(StartError::Record { path, error }),
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(StartError::Io { path, error }),
+    match read.await {
+        Err(StartError::Io { error, .. }) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        read => read?.map(Some).map_err(|error| StartError::Record { path, error }),
     }
 }
 
@@ -75,14 +74,13 @@ pub async fn read_bootstrap<P: Platform>(
         return Ok(None);
     };
     tracing::info!(dir = %dir.display(), "an earlier release has written this data: {FORMER_FILE_NAME} becomes {FILE_NAME}");
-    let (job_path, reserve, bytes) = (path.clone(), reserve.clone(), record.to_file());
-    let copied = jobs.run(move |disk| {
-        replace_file_reserved(disk, Some(&reserve), &job_path, &bytes)?;
+    let (reserve, bytes) = (reserve.clone(), record.to_file());
+    let copied = run_io(jobs, &path, move |disk, path| {
+        replace_file_reserved(disk, Some(&reserve), path, &bytes)?;
         disk.remove(&former)?;
         former.parent().map_or(Ok(()), |dir| disk.sync_dir(dir))
     });
-    copied.await.map_err(io::Error::other).flatten().map_err(|error| StartError::Io { path, error })?;
-    Ok(Some(record))
+    copied.await.map(|()| Some(record))
 }
 
 impl<P: Platform> ClusterFormation<P> {
@@ -122,8 +120,8 @@ impl<P: Platform> ClusterFormation<P> {
         let started = Moment::<P>::now();
         let (mut waiting_for, mut pause) = (Vec::new(), PAUSE_MIN);
         while !self.life.is_stopping() {
-            bootstrap.handle_time(Moment::<P>::now().saturating_duration_since(started));
-            self.set_announcement(bootstrap.announcement().clone());
+            bootstrap.handle_time(started.elapsed());
+            *lock(&self.announcement) = bootstrap.announcement().clone();
             let result = match bootstrap.decide() {
                 Decision::Ask { missing } => {
                     if missing != waiting_for {
@@ -160,8 +158,7 @@ impl<P: Platform> ClusterFormation<P> {
                 }
             };
             if let Err(error) = result {
-                self.life.fail(error);
-                return;
+                return self.life.fail(error);
             }
         }
     }
@@ -205,18 +202,13 @@ impl<P: Platform> ClusterFormation<P> {
         if initial_members.keys().next() != Some(&self.ctx.node_id()) {
             return;
         }
-        let request = &Request::Bootstrap(self.own_announcement());
+        let own = &self.own_announcement();
         for _ in 0..POLLS_MAX {
             let others = initial_members.iter().filter(|(id, _)| **id != self.ctx.node_id());
             let can_vote = join_all(others.map(|(id, initial_member)| async move {
                 let target = PeerTarget { node: Some(*id), addrs: initial_member.peer_addrs.clone() };
-                let Ok(Response::Bootstrap(announcement)) =
-                    self.ctx.transport.call(&target, request, RPC_TIMEOUT).await
-                else {
-                    return false;
-                };
-                Announcement::decode(announcement)
-                    .is_ok_and(|announcement| announcement.cluster == record.cluster_id().0)
+                let response = self.ctx.ping(&target, own.clone(), RPC_TIMEOUT).await;
+                response.is_ok_and(|announcement| announcement.cluster == record.cluster_id().0)
             }));
             let all_can = can_vote.await.into_iter().all(|can| can);
             if self.ctx.consensus.leader().is_some() || self.life.is_stopping() {
@@ -229,52 +221,38 @@ impl<P: Platform> ClusterFormation<P> {
         }
     }
 
-    fn set_announcement(&self, announcement: Announcement) {
-        *lock(&self.announcement) = announcement;
-    }
-
     /// Asks all peers for their announcements. A peer with a wrong name counts as missing: it notices its mistake by itself, since
     /// one of the listed addresses is its own.
     async fn poll_peers(&self, bootstrap: &mut Bootstrap) -> Result<(), StopError> {
-        let request = Request::Bootstrap(bootstrap.announcement().encode_to_vec().into());
-        let request = &request;
+        let own = &Bytes::from(bootstrap.announcement().encode_to_vec());
         let peers: Vec<_> = bootstrap.peers().map(|(name, addrs)| (name.clone(), addrs.clone())).collect();
         let calls = peers.iter().map(|(_, addrs)| async move {
-            let target = PeerTarget { node: None, addrs: addrs.clone() };
-            self.ctx.transport.call(&target, request, RPC_TIMEOUT).await
+            self.ctx.ping(&PeerTarget { node: None, addrs: addrs.clone() }, own.clone(), RPC_TIMEOUT).await
         });
         let mut rejected = Ok(());
         for ((name, addrs), response) in peers.iter().zip(join_all(calls).await) {
-            let announcement = match response {
-                Ok(Response::Bootstrap(bytes)) => Announcement::decode(bytes).map_err(|error| error.to_string()),
-                Ok(_) => Err("an answer to another question".to_owned()),
-                Err(error) if error.handshake_error().is_some_and(|error| error.code == RejectCode::Itself) => {
-                    let (listed, own) = (name.clone(), self.ctx.config.name.clone());
-                    return Err(BootstrapError::OwnAddress { listed, own }.into());
-                }
-                Err(error) => Err(call_reason(&error)),
-            };
-            match announcement {
+            let (level, why) = match response {
                 Ok(announcement) if announcement.waits && announcement.cluster == 0 => {
                     let why = "it was started to join a cluster (join, or an initial state of existing), not to bootstrap one";
-                    self.tracker.mark_missing(addrs, why.to_owned(), Some(Level::INFO));
-                    bootstrap.handle_silence(name);
+                    (Level::INFO, why.to_owned())
                 }
                 Ok(announcement) => match bootstrap.handle_announcement(name, announcement) {
-                    Err(error @ BootstrapError::OtherName { .. }) => {
-                        self.tracker.mark_missing(addrs, error.to_string(), Some(Level::WARN));
-                        bootstrap.handle_silence(name);
-                    }
+                    Err(error @ BootstrapError::OtherName { .. }) => (Level::WARN, error.to_string()),
                     handled => {
                         self.tracker.mark_found(name);
                         rejected = rejected.and(handled);
+                        continue;
                     }
                 },
-                Err(why) => {
-                    self.tracker.mark_missing(addrs, why, Some(Level::INFO));
-                    bootstrap.handle_silence(name);
+                Err(error) if error.has_code(RejectCode::Itself) => {
+                    let (listed, own) = (name.clone(), self.ctx.config.name.clone());
+                    return Err(BootstrapError::OwnAddress { listed, own }.into());
                 }
-            }
+                Err(PingError::Call(error)) => (Level::INFO, call_reason(&error)),
+                Err(PingError::Malformed(why)) => (Level::INFO, why),
+            };
+            self.tracker.mark_missing(addrs, why, Some(level));
+            bootstrap.handle_silence(name);
         }
         match bootstrap.decide() {
             Decision::Ask { .. } => Ok(rejected?),

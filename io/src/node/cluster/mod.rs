@@ -7,6 +7,7 @@ pub(crate) mod rejoin;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
+use quorate_core::Member;
 use quorate_core::bootstrap::Announcement;
 
 use super::context::NodeContext;
@@ -51,4 +52,10 @@ impl<P: Platform> ClusterFormation<P> {
             compaction: compaction.clone(),
         }
     }
+}
+
+/// The member record of the node that sent `announcement`.
+pub(crate) fn announced_member(announcement: Announcement) -> Member {
+    let Announcement { name, peer_addrs, api_addrs, in_memory, machine_version, feature_level, .. } = announcement;
+    Member { name, peer_addrs, api_addrs, in_memory, machine_version, feature_level, ..Member::default() }
 }

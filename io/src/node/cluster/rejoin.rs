@@ -9,12 +9,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use prost::Message;
-use quorate_core::bootstrap::{
-    Announcement, Bootstrap, BootstrapError, BootstrapRecord, Claim, Doubt, FILE_NAME, PROMISE_FILE_NAME,
-};
+use quorate_core::bootstrap::{Bootstrap, BootstrapError, BootstrapRecord, Claim, Doubt, FILE_NAME, PROMISE_FILE_NAME};
 use quorate_core::predecessor::{ListenResult, Listening, SingleNodeState, Verdict, classify_dial, is_gone};
-use quorate_core::wire::{Contact, DialTarget, Hello, RejectCode, Request, Response};
+use quorate_core::wire::{Contact, DialTarget, Hello, RejectCode};
 use quorate_core::{ClusterId, Member, NodeId};
 
 use super::ClusterFormation;
@@ -77,20 +74,14 @@ impl RejoinState {
 
     /// Takes a verdict over. Returns whether there is something to log or to keep.
     fn apply(&mut self, decision: Verdict, claim: &Claim) -> bool {
+        let is_disputed = |by: &Claim| by.cluster == claim.cluster && by.member != claim.member;
         match decision {
             Verdict::Ignore => false,
             // Only the cluster that looked for this node can have found the other one.
             Verdict::Serve if self.claim().is_none_or(|before| before.cluster != claim.cluster) => false,
             Verdict::Tell => self.logged.len() < REMEMBERED_MAX && self.logged.insert(claim.cluster_id()),
             // Members that disagree must not turn this node off and on all the time.
-            Verdict::Refuse
-                if self
-                    .found_by
-                    .as_ref()
-                    .is_some_and(|by| by.cluster == claim.cluster && by.member != claim.member) =>
-            {
-                false
-            }
+            Verdict::Refuse if self.found_by.as_ref().is_some_and(is_disputed) => false,
             Verdict::Refuse | Verdict::Serve => {
                 let claim = Some(claim.clone());
                 let (fenced, found) = if decision == Verdict::Refuse { (claim, None) } else { (None, claim) };
@@ -307,17 +298,12 @@ impl<P: Platform> ClusterFormation<P> {
 
     /// Whether the cluster of a claim has been gone for a while; `since` is when that began.
     async fn is_cluster_gone(&self, claim: &Claim, since: &mut Option<Moment<P>>) -> bool {
-        let request = &Request::Bootstrap(self.own_announcement());
+        let own = &self.own_announcement();
         let responses = claim.peer_addrs.iter().map(|addr| async move {
             let target = PeerTarget { node: None, addrs: vec![addr.clone()] };
-            match self.ctx.transport.call(&target, request, PING_INTERVAL).await {
-                Ok(Response::Bootstrap(bytes)) => {
-                    Announcement::decode(bytes).ok().map(|announced| ClusterId(announced.cluster))
-                }
-                Err(error) if error.handshake_error().is_some_and(|error| error.code == RejectCode::OtherCluster) => {
-                    Some(claim.cluster_id())
-                }
-                _ => None,
+            match self.ctx.ping(&target, own.clone(), PING_INTERVAL).await {
+                Ok(announcement) => Some(ClusterId(announcement.cluster)),
+                Err(error) => error.has_code(RejectCode::OtherCluster).then(|| claim.cluster_id()),
             }
         });
         let now = Moment::<P>::now();
@@ -422,8 +408,9 @@ impl<P: Platform> ClusterFormation<P> {
             addrs.join(", "),
             DNS_TIMEOUT.as_secs()
         );
+        let is_claimed = |listening: &Listening| matches!(listening.decide(Duration::ZERO), ListenResult::Join(_));
         let claimed = async {
-            while !self.is_claimed_while_listening() {
+            while !lock(&self.rejoin).listening.as_ref().is_some_and(is_claimed) {
                 P::Runtime::sleep(POLL_INTERVAL).await;
             }
         };
@@ -437,14 +424,6 @@ impl<P: Platform> ClusterFormation<P> {
         while self.ctx.platform.net().resolve(addr).await.is_err_and(|error| error.kind() == ErrorKind::TimedOut) {
             P::Runtime::sleep(DNS_SLOW_AFTER).await;
         }
-    }
-
-    fn is_claimed_while_listening(&self) -> bool {
-        let state = lock(&self.rejoin);
-        state
-            .listening
-            .as_ref()
-            .is_some_and(|listening| matches!(listening.decide(Duration::ZERO), ListenResult::Join(_)))
     }
 
     /// Makes it durable whether this node is certain of its cluster.

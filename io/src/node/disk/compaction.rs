@@ -36,17 +36,12 @@ pub(crate) struct LogCompactor<P: Platform> {
 
 impl<P: Platform> LogCompactor<P> {
     pub(crate) fn new(
-        ctx: &Arc<NodeContext<P>>,
-        space: &Arc<SpaceTracker<P>>,
+        ctx: Arc<NodeContext<P>>,
+        space: Arc<SpaceTracker<P>>,
         streams: AppendStreams<P::Runtime>,
     ) -> Self {
-        Self {
-            bytes_max: AtomicUsize::new(ctx.config.compaction.log_bytes_max),
-            streams,
-            slow_followers: SlowFollowers::default(),
-            ctx: ctx.clone(),
-            space: space.clone(),
-        }
+        let bytes_max = AtomicUsize::new(ctx.config.compaction.log_bytes_max);
+        Self { bytes_max, streams, slow_followers: SlowFollowers::new(), ctx, space }
     }
 
     pub(crate) fn bytes_max(&self) -> usize {
@@ -77,10 +72,8 @@ impl<P: Platform> LogCompactor<P> {
                 purgeable.must = purgeable.must.min(log.purge_point(extended));
             }
             self.bytes_max.store(extended, Ordering::Relaxed);
-            requested = match self.purge(purgeable, requested).await {
-                Ok(up_to) => up_to,
-                Err(RaftStopped) => return,
-            };
+            let Ok(up_to) = self.purge(purgeable, requested).await else { return };
+            requested = up_to;
             self.update_slow_followers(bytes_max);
             if has_pressure {
                 let relieved = pressure.wait_until(|high| !*high);

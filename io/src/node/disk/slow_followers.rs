@@ -16,13 +16,11 @@ const RECOVERED_AFTER: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(crate) struct SlowFollowers<I>(Mutex<BTreeMap<NodeId, I>>);
 
-impl<I> Default for SlowFollowers<I> {
-    fn default() -> Self {
+impl<I: Instant> SlowFollowers<I> {
+    pub(crate) fn new() -> Self {
         Self(Mutex::default())
     }
-}
 
-impl<I: Instant> SlowFollowers<I> {
     /// Something that a follower needed was purged. Returns whether it kept up before.
     pub(crate) fn add(&self, follower: NodeId) -> bool {
         lock(&self.0).insert(follower, I::now()).is_none()

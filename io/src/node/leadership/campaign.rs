@@ -20,7 +20,7 @@ impl<P: Platform> LeaderState<P> {
                 P::Runtime::sleep(POLL_INTERVAL).await;
             }
         }
-        let timeout = Duration::from_millis(self.ctx.config.timing.election_timeout_max_ms());
+        let timeout = self.ctx.election_timeout();
         let mut campaigns = quiet.is_none();
         loop {
             self.record_self_contact();

@@ -18,6 +18,7 @@ use super::LeaderState;
 use crate::jobs::lock;
 use crate::node::Node;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
+use LeaderChangeCause::{ProcessEnded, TakenOver, Transferred};
 
 /// For how many of the longest election timeouts a node counts as led without hearing of a leader.
 const CONTACT_TIMEOUTS: u32 = 4;
@@ -61,7 +62,7 @@ impl<P: Platform> Node<P> {
 
 impl<P: Platform> LeaderState<P> {
     pub(crate) fn contact_timeout(&self) -> Duration {
-        Duration::from_millis(self.ctx.config.timing.election_timeout_max_ms()) * CONTACT_TIMEOUTS
+        self.ctx.election_timeout() * CONTACT_TIMEOUTS
     }
 
     /// In how many terms this node has heard of a leader.
@@ -71,7 +72,7 @@ impl<P: Platform> LeaderState<P> {
 
     /// How long this node has not heard of a leader.
     pub(crate) fn since_last_contact(&self) -> Duration {
-        Moment::<P>::now().saturating_duration_since(lock(&self.contact).last_contact)
+        lock(&self.contact).last_contact.elapsed()
     }
 
     /// An append came from a leader that this node follows already. Noted at once, since its answer may take as long as a sync.
@@ -100,53 +101,39 @@ impl<P: Platform> LeaderState<P> {
             contact.leaders_seen += 1;
             (contact.leader.replace((leader, term, now)), silence, contact.change_cause.take())
         };
-        // An end that was expected and did not happen in time is not the reason.
-        let cause = cause
-            .filter(|(_, at)| now.saturating_duration_since(*at) <= self.contact_timeout())
-            .map(|(cause, _)| cause);
         let name = self.ctx.display_name(leader);
-        let why = match (before, cause) {
-            (None, _) => "the first leader since this node started".to_owned(),
-            (Some((before, ..)), Some(LeaderChangeCause::Transferred)) => {
-                format!("{} handed leadership over", self.ctx.display_name(before))
-            }
-            (Some((before, ..)), Some(LeaderChangeCause::ProcessEnded)) => {
-                format!("the process of {} has ended", self.ctx.display_name(before))
-            }
-            (Some((before, ..)), Some(LeaderChangeCause::TakenOver)) if before == self.ctx.node_id() => {
-                "this node handed leadership over".to_owned()
-            }
-            (Some((before, ..)), Some(LeaderChangeCause::TakenOver)) => {
-                format!("the process of {} has ended, or it has handed leadership over", self.ctx.display_name(before))
-            }
-            (Some((before, ..)), None) if before == self.ctx.node_id() => {
-                "elected by others while this node led without a quorum".to_owned()
-            }
-            (Some((before, ..)), None) => {
-                format!("elected after {} was not heard for {} ms", self.ctx.display_name(before), silence.as_millis())
-            }
+        let Some((previous, ..)) = before else {
+            return tracing::info!(term, "{name} leads: the first leader since this node started");
+        };
+        let (was_local, previous) = (previous == self.ctx.node_id(), self.ctx.display_name(previous));
+        let why = match self.recent(cause) {
+            Some(Transferred) => format!("{previous} handed leadership over"),
+            Some(ProcessEnded) => format!("the process of {previous} has ended"),
+            Some(TakenOver) if was_local => "this node handed leadership over".to_owned(),
+            Some(TakenOver) => format!("the process of {previous} has ended, or it has handed leadership over"),
+            None if was_local => "elected by others while this node led without a quorum".to_owned(),
+            None => format!("elected after {previous} was not heard for {} ms", silence.as_millis()),
         };
         tracing::info!(term, "{name} leads: {why}");
     }
 
     /// The current leader will soon no longer lead.
     pub(crate) fn record_change_cause(&self, cause: LeaderChangeCause) {
-        let now = Moment::<P>::now();
         let mut contact = lock(&self.contact);
         // A node that takes over from a process that has ended asks for votes as after a handover: keep the known reason.
-        let is_known = |at| now.saturating_duration_since(at) <= self.contact_timeout();
-        if !matches!(contact.change_cause, Some((LeaderChangeCause::ProcessEnded, at)) if is_known(at)) {
-            contact.change_cause = Some((cause, now));
+        if self.recent(contact.change_cause) != Some(ProcessEnded) {
+            contact.change_cause = Some((cause, Moment::<P>::now()));
         }
+    }
+
+    /// Discards a cause that has expired: an expected change that did not happen in time explains no later change.
+    fn recent(&self, cause: Option<(LeaderChangeCause, Moment<P>)>) -> Option<LeaderChangeCause> {
+        cause.filter(|(_, at)| at.elapsed() <= self.contact_timeout()).map(|(cause, _)| cause)
     }
 
     /// Whether this node has begun to hand leadership over, and no other node leads yet.
     pub(crate) fn is_transferring(&self) -> bool {
-        let now = Moment::<P>::now();
-        let cause = lock(&self.contact).change_cause;
-        cause.is_some_and(|(cause, at)| {
-            cause == LeaderChangeCause::Transferred && now.saturating_duration_since(at) <= self.contact_timeout()
-        })
+        self.recent(lock(&self.contact).change_cause) == Some(Transferred)
     }
 
     /// Whether this node is led, or why not: see the [module](self).
@@ -171,7 +158,6 @@ impl<P: Platform> LeaderState<P> {
 
     /// Logs when there is no quorum any more, and when there is one again.
     pub(crate) async fn watch_leaders(&self) {
-        let interval = Duration::from_millis(self.ctx.config.timing.election_timeout_max_ms());
         let mut watch = self.ctx.consensus.watch();
         let mut lost = None;
         loop {
@@ -182,11 +168,9 @@ impl<P: Platform> LeaderState<P> {
                 // It has no leader to hear of yet.
                 lock(&self.contact).last_contact = now;
             }
+            let is_overdue = || self.ctx.is_leader() || self.since_last_contact() > self.contact_timeout();
             match (self.check_leader(), lost) {
-                (Err(why), None)
-                    if self.is_member()
-                        && (self.ctx.is_leader() || self.since_last_contact() > self.contact_timeout()) =>
-                {
+                (Err(why), None) if self.is_member() && is_overdue() => {
                     tracing::warn!("no quorum: {why}; writes and linearizable reads wait");
                     lost = Some(now);
                 }
@@ -197,7 +181,7 @@ impl<P: Platform> LeaderState<P> {
                 }
                 _ => {}
             }
-            if let Ok(Err(_)) = P::Runtime::timeout(interval, watch.changed()).await {
+            if let Ok(Err(_)) = P::Runtime::timeout(self.ctx.election_timeout(), watch.changed()).await {
                 // Consensus has ended.
                 return;
             }
@@ -215,11 +199,11 @@ impl<P: Platform> LeaderState<P> {
         }
         let (progress, own) = (self.ctx.consensus.progress(), self.ctx.node_id());
         let membership = progress.members().membership();
-        let responses = |id: NodeId| id == own || progress.last_acked(id).is_some_and(|at| !is_late(at));
-        if membership.has_quorum(responses) {
+        let responds = |id: NodeId| id == own || progress.last_acked(id).is_some_and(|at| !is_late(at));
+        if membership.has_quorum(responds) {
             return Ok(());
         }
-        let (ms, silent) = (timeout.as_millis(), silent_voters(&membership, responses));
+        let (ms, silent) = (timeout.as_millis(), silent_voters(&membership, responds));
         Err(format!("this node leads, and has had no answer for more than {ms} ms from {silent}"))
     }
 
@@ -227,15 +211,13 @@ impl<P: Platform> LeaderState<P> {
     fn connectivity_hint(&self) -> String {
         let membership = self.ctx.consensus.members().membership();
         let own = self.ctx.node_id();
-        let responses = |id: NodeId| id == own || self.tracker.is_reachable(id);
-        if !membership.members.is_empty() && !membership.has_quorum(responses) {
-            return format!("; too few voters answer: not {}", silent_voters(&membership, responses));
+        let responds = |id: NodeId| id == own || self.tracker.is_reachable(id);
+        if !membership.members.is_empty() && !membership.has_quorum(responds) {
+            return format!("; too few voters answer: not {}", silent_voters(&membership, responds));
         }
+        let addrs = self.ctx.config.peer_addrs.join(", ");
         match self.is_unreachable() {
-            true => format!(
-                "; other nodes answer this one, so check that they can reach it at {}",
-                self.ctx.config.peer_addrs.join(", ")
-            ),
+            true => format!("; other nodes answer this one, so check that they can reach it at {addrs}"),
             false => String::new(),
         }
     }
@@ -245,7 +227,7 @@ impl<P: Platform> LeaderState<P> {
     }
 }
 
-fn silent_voters(membership: &Membership, responses: impl Fn(NodeId) -> bool) -> String {
-    let silent = membership.members.iter().filter(|(id, _)| membership.is_voter(**id) && !responses(**id));
+fn silent_voters(membership: &Membership, responds: impl Fn(NodeId) -> bool) -> String {
+    let silent = membership.members.iter().filter(|(id, _)| membership.is_voter(**id) && !responds(**id));
     silent.map(|(id, member)| format!("{} ({id})", member.name)).collect::<Vec<_>>().join(", ")
 }

@@ -44,28 +44,25 @@ impl<P: Platform> LeaderState<P> {
             P::Runtime::sleep(PROBE_INTERVAL).await;
         }
         self.record_change_cause(LeaderChangeCause::ProcessEnded);
-        let heartbeat = Duration::from_millis(self.ctx.config.timing.heartbeat_ms());
-        P::Runtime::sleep(heartbeat * STAGGER_HEARTBEATS * rank).await;
+        P::Runtime::sleep(self.ctx.heartbeat() * STAGGER_HEARTBEATS * rank).await;
         if self.followed_leader(peer).is_none_or(|now| now.vote != vote) {
             return;
         }
-        tracing::info!(
-            "the process of the leader, {}, has ended: this node asks for votes",
-            self.ctx.display_name(peer)
-        );
+        let name = self.ctx.display_name(peer);
+        tracing::info!("the process of the leader, {name}, has ended: this node asks for votes");
         self.ctx.consensus.force_election(&vote, self.ctx.node_id()).await;
     }
 
     /// The leadership of this peer, if it leads and this node could take over.
     fn followed_leader(&self, peer: NodeId) -> Option<FollowedLeader> {
         let own = self.ctx.node_id();
-        let roles = self.ctx.consensus.soft_state();
-        if roles.leader != Some(peer) || peer == own || self.life.is_stopping() || self.space.disk_full() {
+        let state = self.ctx.consensus.soft_state();
+        if state.leader != Some(peer) || peer == own || self.life.is_stopping() || self.space.disk_full() {
             return None;
         }
-        let rank = roles.members.voters().filter(|id| *id != peer).position(|id| id == own)?;
-        let addrs = roles.members.get(peer)?.peer_addrs.clone();
+        let rank = state.members.voters().filter(|id| *id != peer).position(|id| id == own)?;
+        let addrs = state.members.get(peer)?.peer_addrs.clone();
         let target = PeerTarget { node: Some(peer), addrs };
-        Some(FollowedLeader { vote: roles.vote, target, rank: u32::try_from(rank).ok()? })
+        Some(FollowedLeader { vote: state.vote, target, rank: u32::try_from(rank).ok()? })
     }
 }

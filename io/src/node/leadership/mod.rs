@@ -10,7 +10,6 @@ mod transfer;
 
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 pub(crate) use change_permit::ChangeOrigin;
 pub use task::Fence;
@@ -66,11 +65,10 @@ impl<P: Platform> LeaderState<P> {
 
     /// Sends heartbeats while this node leads others.
     pub(crate) async fn send_heartbeats(&self) {
-        let every = Duration::from_millis(self.ctx.config.timing.heartbeat_ms());
         let mut watch = self.ctx.consensus.watch();
-        let leads = |roles: &SoftState| roles.is_leader && roles.others().next().is_some();
+        let leads = |state: &SoftState| state.is_leader && state.others().next().is_some();
         while watch.wait_until(leads).await.is_ok() && self.ctx.consensus.send_heartbeat().await.is_ok() {
-            P::Runtime::sleep(every).await;
+            P::Runtime::sleep(self.ctx.heartbeat()).await;
         }
     }
 }

@@ -7,7 +7,7 @@
 //! its tasks first. And voters do not wait for a leader whose machine refuses their connections, as after the end of its process:
 //! if in fact a firewall refuses them, the old leader goes on for up to a heartbeat.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::FutureExt;
@@ -17,6 +17,7 @@ use quorate_core::fenced;
 use super::LeaderState;
 use crate::node::{Node, StopError};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Select2};
+use crate::sync::CountGuard;
 
 /// A fencing token: proves a leadership to systems outside of the cluster.
 ///
@@ -27,15 +28,6 @@ use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Select2};
 pub struct Fence {
     /// Greater with every leadership, also after the cluster was [restored](quorate_core::Context::restores): then the terms begin again.
     pub token: u64,
-}
-
-/// Counts a task that runs.
-struct TaskGuard<'a>(&'a AtomicUsize);
-
-impl Drop for TaskGuard<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Release);
-    }
 }
 
 impl<P: Platform> Node<P> {
@@ -72,8 +64,7 @@ impl<P: Platform> Node<P> {
     {
         loop {
             let fence = self.inner.leaders.wait_for_lease().await?;
-            self.inner.leaders.tasks.fetch_add(1, Ordering::Acquire);
-            let _running = TaskGuard(&self.inner.leaders.tasks);
+            let _running = CountGuard::new(&self.inner.leaders.tasks);
             if let Select2::First(done) = P::Runtime::select2(task(fence), self.inner.leaders.lease_lost(fence)).await {
                 return Ok(done);
             }
@@ -84,23 +75,21 @@ impl<P: Platform> Node<P> {
 impl<P: Platform> LeaderState<P> {
     /// Waits until no task of [`while_leader`](Node::while_leader) runs here, but not for long.
     pub(crate) async fn await_leader_tasks(&self) {
-        let interval = Duration::from_millis(self.ctx.config.timing.heartbeat_ms()) / 4;
         for _ in 0..8 {
             if self.tasks.load(Ordering::Acquire) == 0 {
                 return;
             }
-            P::Runtime::sleep(interval).await;
+            P::Runtime::sleep(self.ctx.heartbeat() / 4).await;
         }
     }
 
     /// Returns when it is no longer certain that this node leads in that term.
     async fn lease_lost(&self, fence: Fence) {
-        let interval = Duration::from_millis(self.ctx.config.timing.heartbeat_ms());
         while let Some((now, left)) = self.leader_lease()
             && now == fence
             && !left.is_zero()
         {
-            P::Runtime::sleep(left.min(interval)).await;
+            P::Runtime::sleep(left.min(self.ctx.heartbeat())).await;
         }
     }
 
@@ -124,19 +113,15 @@ impl<P: Platform> LeaderState<P> {
     /// Waits until this node leads, and a quorum has recently confirmed it.
     async fn wait_for_lease(&self) -> Result<Fence, StopError> {
         let mut stopped = self.life.stopped().boxed();
-        let interval = Duration::from_millis(self.ctx.config.timing.heartbeat_ms());
         loop {
             if let Some((fence, left)) = self.leader_lease()
                 && !left.is_zero()
             {
                 return Ok(fence);
             }
-            match P::Runtime::select2(P::Runtime::sleep(interval), stopped.as_mut()).await {
-                Select2::First(()) => {}
-                Select2::Second(ended) => {
-                    ended?;
-                    return Err(StopError::Stopped);
-                }
+            let pause = P::Runtime::sleep(self.ctx.heartbeat());
+            if let Select2::Second(ended) = P::Runtime::select2(pause, stopped.as_mut()).await {
+                return ended.and(Err(StopError::Stopped));
             }
         }
     }

@@ -4,7 +4,6 @@
 //! [deadline](quorate_core::StateMachine::next_deadline) has come, the leader proposes a *tick*, which is a command that has only the time.
 
 use std::sync::Mutex;
-use std::time::Duration;
 
 use quorate_core::Command;
 use quorate_core::cluster_time::LeaderClock;
@@ -12,8 +11,8 @@ use quorate_core::wire::{Response, ResponseEnvelope};
 
 use super::LeaderState;
 use crate::jobs::lock;
-use crate::platform::{Instant, Moment, Platform};
-use crate::store;
+use crate::platform::{Instant, Platform};
+use crate::store::StoreView;
 use crate::view::View;
 
 /// From this [feature level](quorate_core::FEATURE_LEVEL) on, all members know the time.
@@ -70,16 +69,11 @@ impl<P: Platform> LeaderState<P> {
     }
 
     /// The state with the time by the leader of this term, which a quorum has just confirmed.
-    pub(crate) fn with_time(&self, term: u64, view: store::StoreView) -> View {
+    pub(crate) fn with_time(&self, term: u64, view: StoreView) -> View {
         let local = self.leader_elapsed_ns(term).map(|led_ns| (term, led_ns));
         let (term, led_ns) = local.unwrap_or_else(|| *lock(&self.time.last_reported));
         let now = view.time().estimate(term, led_ns);
         View::new(view).read_at(now)
-    }
-
-    /// For so long after a quorum has confirmed a leader, its time counts.
-    fn confirmation_ttl(&self) -> Duration {
-        Duration::from_millis(self.ctx.config.timing.election_timeout_max_ms())
     }
 
     /// Whether all members know the time. The clock must not count before: it would jump with the first command that has the time.
@@ -89,8 +83,8 @@ impl<P: Platform> LeaderState<P> {
 
     /// How long this node has led in this term, in nanoseconds.
     fn read_clock_ns(&self, term: u64) -> u64 {
-        let time = &self.time;
-        let now = Moment::<P>::now().saturating_duration_since(time.started);
-        lock(&time.clock).read(term, now, self.confirmation_ttl())
+        let now = self.time.started.elapsed();
+        // Time counts for one election timeout after a quorum has confirmed the leader.
+        lock(&self.time.clock).read(term, now, self.ctx.election_timeout())
     }
 }

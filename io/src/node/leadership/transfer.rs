@@ -19,17 +19,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 impl<P: Platform> LeaderState<P> {
     /// Hands leadership over before this node stops. A node that has not heard of the new leader yet forwards to this one, which
     /// answers it to try again.
-    pub(crate) async fn resign(&self, eligible: impl Fn(&NodeId, &PeerState<Moment<P>>, bool) -> bool) {
+    pub(crate) async fn resign(&self, eligible: impl Fn(&NodeId, &PeerState, bool) -> bool) {
         if self.transfer_to_best(eligible).await {
-            P::Runtime::sleep(2 * Duration::from_millis(self.ctx.config.timing.heartbeat_ms())).await;
+            P::Runtime::sleep(2 * self.ctx.heartbeat()).await;
         }
     }
 
     /// Hands leadership over because this node cannot lead well, say because its disk is full. Only to a voter that has the
     /// whole log: any other would refuse, and leave the cluster without a leader until it elects one.
     pub(crate) async fn step_down(&self) {
-        let eligible =
-            |_: &NodeId, peer: &PeerState<Moment<P>>, caught_up: bool| peer.reachable && !peer.disk_full && caught_up;
+        let eligible = |_: &NodeId, peer: &PeerState, caught_up: bool| peer.reachable && !peer.disk_full && caught_up;
         // While there are writes, a follower has the whole log only now and then.
         let until = Moment::<P>::now() + TRANSFER_TIMEOUT / 2;
         while self.pick_transferee(eligible).is_none() && self.ctx.is_leader() && Moment::<P>::now() < until {
@@ -40,10 +39,7 @@ impl<P: Platform> LeaderState<P> {
 
     /// The voter with the longest log, of those that are `fit` by what is known of them and by whether they have the whole
     /// log; `None` if there is none, or if this node does not lead.
-    pub(crate) fn pick_transferee(
-        &self,
-        eligible: impl Fn(&NodeId, &PeerState<Moment<P>>, bool) -> bool,
-    ) -> Option<NodeId> {
+    pub(crate) fn pick_transferee(&self, eligible: impl Fn(&NodeId, &PeerState, bool) -> bool) -> Option<NodeId> {
         let own = self.ctx.node_id();
         let progress = self.ctx.consensus.progress();
         if progress.leader() != Some(own) {
@@ -66,9 +62,9 @@ impl<P: Platform> LeaderState<P> {
         self.record_change_cause(LeaderChangeCause::Transferred);
         self.await_leader_tasks().await;
         let transfer = async {
-            let mut roles = consensus.watch();
+            let mut watch = consensus.watch();
             while consensus.transfer_leader(next).await.is_ok() {
-                let gone = roles.wait_until(|roles| roles.leader != Some(own));
+                let gone = watch.wait_until(|state| state.leader != Some(own));
                 if P::Runtime::timeout(TRANSFER_TIMEOUT / 5, gone).await.is_ok() {
                     return;
                 }
@@ -79,18 +75,15 @@ impl<P: Platform> LeaderState<P> {
 
     /// Hands leadership to the [best voter](Self::pick_transferee), and returns whether there is one. Not while the membership is being changed:
     /// that may remove that voter.
-    async fn transfer_to_best(&self, eligible: impl Fn(&NodeId, &PeerState<Moment<P>>, bool) -> bool) -> bool {
+    async fn transfer_to_best(&self, eligible: impl Fn(&NodeId, &PeerState, bool) -> bool) -> bool {
         let Some(_permit) = self.change_permit(ChangeOrigin::Node, Moment::<P>::now() + TRANSFER_TIMEOUT).await else {
             return false;
         };
         // A node that has just stopped cannot take over.
         let mut gone = BTreeSet::new();
         loop {
-            let Some(next) =
-                self.pick_transferee(|id, peer, caught_up| !gone.contains(id) && eligible(id, peer, caught_up))
-            else {
-                return false;
-            };
+            let next = self.pick_transferee(|id, peer, caught_up| !gone.contains(id) && eligible(id, peer, caught_up));
+            let Some(next) = next else { return false };
             let addrs = self.ctx.member(next).map(|member| member.peer_addrs).unwrap_or_default();
             if !self.ctx.transport.refuses_connections(&PeerTarget { node: Some(next), addrs }).await {
                 self.transfer_to(next, TRANSFER_TIMEOUT).await;

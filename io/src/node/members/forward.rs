@@ -12,11 +12,12 @@ use quorate_core::wire::{
 
 use super::{ChangeAttempt, MemberChangeError, MemberChanges, MemberError};
 use crate::error::Consistency;
+use crate::node::context::UNEXPECTED_RESPONSE;
 use crate::node::requests::RequestRetry;
 use crate::platform::{AsyncRuntime, Platform};
 use crate::raft::consensus::AttemptResult;
-use crate::store;
-use crate::transport::{CallError, PeerTarget};
+use crate::store::StoreView;
+use crate::transport::CallError;
 
 impl<P: Platform> MemberChanges<P> {
     pub(crate) async fn change(&self, action: MemberAction) -> Result<NodeId, MemberError> {
@@ -60,7 +61,7 @@ impl<P: Platform> MemberChanges<P> {
     }
 
     /// A state that has every change of the members that was made before this call.
-    async fn newest_state(&self, timeout: Duration) -> Option<store::StoreView> {
+    async fn newest_state(&self, timeout: Duration) -> Option<StoreView> {
         let read = self.reads.read(Consistency::Linearizable);
         P::Runtime::timeout(timeout, read).await.ok()?.ok()?;
         Some(self.ctx.store.view())
@@ -81,14 +82,11 @@ impl<P: Platform> MemberChanges<P> {
             reason = match self.attempt_change(action, true, retry.left()).await {
                 AttemptResult::Done(done) => return Ok(done),
                 // The earlier attempt may still be under way, or may have succeeded.
-                AttemptResult::Failed(MemberChangeError::Rejected(error))
-                    if error.kind == MemberErrorKind::Conflict =>
-                {
-                    Reason::NotReady(error.text)
-                }
                 AttemptResult::Failed(MemberChangeError::Rejected(error)) => {
-                    let done = self.check_applied(action, retry.left()).await;
-                    return done.ok_or(MemberChangeError::Rejected(error));
+                    if error.kind != MemberErrorKind::Conflict {
+                        return self.check_applied(action, retry.left()).await.ok_or(error.into());
+                    }
+                    Reason::NotReady(error.text)
                 }
                 AttemptResult::Failed(MemberChangeError::Failed(error)) => error.reason().clone(),
                 AttemptResult::Retry(reason) => reason,
@@ -110,22 +108,11 @@ impl<P: Platform> MemberChanges<P> {
         if leader == self.ctx.node_id() {
             return self.lead_change(action, left).await;
         }
-        self.forward_change(leader, &target, action, is_retryable, left).await
-    }
-
-    async fn forward_change(
-        &self,
-        leader: NodeId,
-        target: &PeerTarget,
-        action: &MemberAction,
-        is_retryable: bool,
-        left: Duration,
-    ) -> ChangeAttempt {
         // The leader gets less time than this node has left, so that its answer arrives in time.
         let deadline_ms = u64::try_from((left * 9 / 10).as_millis()).unwrap_or(u64::MAX);
         let request = Request::Member(MemberRequest { deadline_ms, action: action.clone() });
         let unknown = |reason| AttemptResult::Failed(WriteError::Unknown(reason).into());
-        let call = pin!(self.ctx.transport.call(target, &request, left));
+        let call = pin!(self.ctx.transport.call(&target, &request, left));
         match self.requests.await_response(leader, is_retryable, left, call).await {
             Err(reason) => unknown(reason),
             Ok(Ok(Response::Member(Ok(done)))) => AttemptResult::Done(done),
@@ -133,7 +120,7 @@ impl<P: Platform> MemberChanges<P> {
             Ok(Ok(Response::NotLeader(_))) => AttemptResult::Retry(Reason::NoLeader),
             Ok(Ok(Response::Failed(WriteError::Unknown(reason)))) => unknown(reason),
             Ok(Ok(Response::Failed(WriteError::NotApplied(reason)))) => AttemptResult::Retry(reason.of_peer()),
-            Ok(Ok(_)) => unknown(Reason::Invalid("an answer to another question".into())),
+            Ok(Ok(_)) => unknown(Reason::Invalid(UNEXPECTED_RESPONSE.into())),
             Ok(Err(CallError::NotSent(e))) => AttemptResult::Retry(Reason::Unreachable(e.to_string())),
             Ok(Err(CallError::Unknown(e))) => unknown(Reason::Unreachable(e.to_string())),
         }

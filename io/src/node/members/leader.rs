@@ -5,17 +5,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::join_all;
-use prost::Message;
 use quorate_core::bootstrap::{Announcement, DEFAULT_TOKEN};
 use quorate_core::membership::{CAUGHT_UP_ENTRIES, Change, LeaderView, MemberProgress, Proposal, Verdict, find};
-use quorate_core::wire::{
-    MemberAction, MemberDone, MemberErrorKind, MemberRequest, Reason, Request, Response, WriteError,
-};
+use quorate_core::wire::MemberErrorKind::{Conflict, NotFound, OtherToken, Unreachable};
+use quorate_core::wire::{MemberAction, MemberDone, MemberRequest, Reason, Request, WriteError};
 use quorate_core::{LogId, Member, Membership, NodeId};
 
-use super::{ChangeAttempt, MemberChangeError, MemberChanges};
+use super::{ChangeAttempt, ChangeResult, MemberChangeError, MemberChanges, rejected};
 use crate::jobs::lock;
+use crate::node::cluster::announced_member;
 use crate::node::leadership::ChangeOrigin;
 use crate::node::peers::PING_TIMEOUT;
 use crate::node::tracker::PeerState;
@@ -50,9 +50,7 @@ impl<P: Platform> MemberChanges<P> {
         };
         match done {
             Ok(attempt) => attempt,
-            Err(error) if matches!(error, MemberChangeError::Rejected(_)) => {
-                self.confirm_rejection(error, at, deadline).await
-            }
+            Err(error @ MemberChangeError::Rejected(_)) => self.confirm_rejection(error, at, deadline).await,
             Err(error) => AttemptResult::Failed(error),
         }
     }
@@ -68,40 +66,33 @@ impl<P: Platform> MemberChanges<P> {
 
     fn in_flight_error(&self) -> MemberChangeError {
         let why = match self.space.uncommitted_reason(Reason::Timeout) {
-            Reason::DiskFull(whose) => format!(", and waits for disk space at {whose}: free some there"),
+            Reason::DiskFull(names) => format!(", and waits for disk space at {names}: free some there"),
             _ => "; try again when it is done".to_owned(),
         };
-        MemberChangeError::rejected(
-            MemberErrorKind::Conflict,
-            format!("another change of the membership is under way{why}"),
-        )
+        rejected(Conflict, format!("another change of the membership is under way{why}"))
     }
 
     /// A leader that was deposed, and does not know it yet, may refuse what its successor would do; and a node that is refused
     /// its place stops. So a leader that refuses first confirms that it still leads, and that it used the newest membership.
     async fn confirm_rejection(
         &self,
-        rejection: MemberChangeError,
+        error: MemberChangeError,
         at: Option<LogId>,
         deadline: Moment<P>,
     ) -> ChangeAttempt {
         let left = time_left::<P>(deadline);
         if left.is_zero() {
-            return AttemptResult::Failed(rejection);
+            return AttemptResult::Failed(error);
         }
         match self.reads.read_index(left).await {
-            AttemptResult::Done(_) if self.ctx.consensus.members().log_id() == at => AttemptResult::Failed(rejection),
+            AttemptResult::Done(_) if self.ctx.consensus.members().log_id() == at => AttemptResult::Failed(error),
             AttemptResult::Done(_) => AttemptResult::Retry(Reason::LeaderChanged),
             AttemptResult::Retry(reason) => AttemptResult::Retry(reason),
             AttemptResult::Failed(error) => AttemptResult::Failed(error.into()),
         }
     }
 
-    async fn lead_members(
-        &self,
-        action: &MemberAction,
-        deadline: Moment<P>,
-    ) -> Result<ChangeAttempt, MemberChangeError> {
+    async fn lead_members(&self, action: &MemberAction, deadline: Moment<P>) -> ChangeResult<ChangeAttempt> {
         let added = match action {
             MemberAction::Add { name, peer_addrs, stays_learner } => {
                 Some(self.probe_new_member(Some(name), peer_addrs, *stays_learner).await?)
@@ -114,9 +105,8 @@ impl<P: Platform> MemberChanges<P> {
         let (reachable_ids, is_outdated) = match action {
             MemberAction::Moved { .. } => (None, false),
             MemberAction::Join { id, member, .. } => {
-                let (reachable_ids, there) =
-                    futures_util::join!(self.peers.reachable_members(), self.probe_joiner(*id, member));
-                (Some(reachable_ids), there?.cluster != 0)
+                let (ids, joiner) = futures_util::join!(self.peers.reachable_members(), self.probe_joiner(*id, member));
+                (Some(ids), joiner?.cluster != 0)
             }
             _ => (Some(self.peers.reachable_members().await), false),
         };
@@ -139,7 +129,7 @@ impl<P: Platform> MemberChanges<P> {
                     let text =
                         format!("node {node} is no member, and was admitted to a cluster after it asked to join");
                     tracing::info!("refused an outdated request to join: {text}");
-                    return Err(MemberChangeError::rejected(MemberErrorKind::NotFound, text));
+                    return Err(rejected(NotFound, text));
                 }
                 Verdict::Propose(proposal) => Some(proposal),
                 Verdict::Wait if seen.committed => Some(Proposal::Finish),
@@ -169,27 +159,20 @@ impl<P: Platform> MemberChanges<P> {
 
     /// A node that asked to be admitted may be gone when the leader handles its request. Then a node that was started in its place
     /// could not join. Returns the node's current announcement.
-    async fn probe_joiner(&self, id: NodeId, member: &Member) -> Result<Announcement, MemberChangeError> {
+    async fn probe_joiner(&self, id: NodeId, member: &Member) -> ChangeResult<Announcement> {
         // By its address alone: it may have asked before, from another one.
         let target = PeerTarget { node: None, addrs: member.peer_addrs.clone() };
-        let ping = Request::Bootstrap(self.cluster.own_announcement());
-        let why = match self.ctx.transport.call(&target, &ping, PING_TIMEOUT).await {
-            Ok(Response::Bootstrap(bytes)) => match Announcement::decode(bytes) {
-                Ok(announcement) if announcement.node_id == id.0 => {
-                    return self.check_token(&announcement).map(|()| announcement);
-                }
-                Ok(announcement) => format!("node {} answers there", NodeId(announcement.node_id)),
-                Err(error) => error.to_string(),
-            },
-            Ok(_) => "it answers another question".to_owned(),
+        let why = match self.ctx.ping(&target, self.cluster.own_announcement(), PING_TIMEOUT).await {
+            Ok(announced) if announced.node_id == id.0 => return self.check_token(&announced).map(|()| announced),
+            Ok(announced) => format!("node {} answers there", NodeId(announced.node_id)),
             Err(error) => error.to_string(),
         };
         let text = format!("the leader does not reach node {id} at {}: {why}", member.peer_addrs.join(", "));
-        Err(MemberChangeError::rejected(MemberErrorKind::Unreachable, text))
+        Err(rejected(Unreachable, text))
     }
 
     /// Refuses a node that was started with a different initial cluster token, however it asks to join.
-    fn check_token(&self, announcement: &Announcement) -> Result<(), MemberChangeError> {
+    fn check_token(&self, announcement: &Announcement) -> ChangeResult<()> {
         let (own, is_initial_member) = {
             let announcement = lock(&self.cluster.announcement);
             (announcement.token.clone(), announcement.record.is_some())
@@ -204,13 +187,13 @@ impl<P: Platform> MemberChanges<P> {
              it is to be a member",
             announcement.name, announcement.token
         );
-        Err(MemberChangeError::rejected(MemberErrorKind::OtherToken, text))
+        Err(rejected(OtherToken, text))
     }
 
     /// `None` if this node does not lead, or is no longer a member.
     fn member_view(&self) -> Option<MembershipView> {
         // A member that has not answered for this long counts as gone: a follower acknowledges every heartbeat.
-        let silence_max = Duration::from_millis(2 * self.ctx.config.timing.election_timeout_max_ms());
+        let silence_max = 2 * self.ctx.election_timeout();
         let (now, full, own) = (Moment::<P>::now(), self.space.full_members(), self.ctx.node_id());
         let progress = self.ctx.consensus.progress();
         if !progress.replicates() {
@@ -272,24 +255,17 @@ impl<P: Platform> MemberChanges<P> {
         name: Option<&str>,
         peer_addrs: &[String],
         stays_learner: bool,
-    ) -> Result<(NodeId, Member), MemberChangeError> {
-        let conflict = |text: String| Err(MemberChangeError::rejected(MemberErrorKind::Conflict, text));
+    ) -> ChangeResult<(NodeId, Member)> {
+        let conflict = |text: String| Err(rejected(Conflict, text));
         let target = PeerTarget { node: None, addrs: peer_addrs.to_vec() };
         let addrs = peer_addrs.join(", ");
-        let unreachable = |why: String| {
-            let text = format!("no node that could be added answers at {addrs}: {why}; start it first");
-            MemberChangeError::rejected(MemberErrorKind::Unreachable, text)
-        };
         if peer_addrs.iter().any(|addr| self.ctx.config.peer_addrs.contains(addr)) {
             // It would take itself for a process on a copy of its disk.
             return conflict(format!("{addrs} is the address of the leader itself"));
         }
-        let request = Request::Bootstrap(Default::default());
-        let announcement = match self.ctx.transport.call(&target, &request, RPC_TIMEOUT).await {
-            Ok(Response::Bootstrap(bytes)) => Announcement::decode(bytes).map_err(|e| unreachable(e.to_string()))?,
-            Ok(_) => return Err(unreachable("it answers another question".to_owned())),
-            Err(error) => return Err(unreachable(error.to_string())),
-        };
+        let announcement = self.ctx.ping(&target, Bytes::new(), RPC_TIMEOUT).await.map_err(|why| {
+            rejected(Unreachable, format!("no node that could be added answers at {addrs}: {why}; start it first"))
+        })?;
         let id = NodeId(announcement.node_id);
         let name = name.unwrap_or(&announcement.name);
         if announcement.name != name {
@@ -311,17 +287,7 @@ impl<P: Platform> MemberChanges<P> {
             ));
         }
         self.check_token(&announcement)?;
-        let member = Member {
-            name: announcement.name,
-            peer_addrs: peer_addrs.to_vec(),
-            api_addrs: announcement.api_addrs,
-            stays_learner,
-            in_memory: announcement.in_memory,
-            replaces: None,
-            machine_version: announcement.machine_version,
-            feature_level: announcement.feature_level,
-        };
-        Ok((id, member))
+        Ok((id, Member { peer_addrs: peer_addrs.to_vec(), stays_learner, ..announced_member(announcement) }))
     }
 
     /// Tells a new member that it was admitted.
@@ -330,8 +296,8 @@ impl<P: Platform> MemberChanges<P> {
         let action = MemberAction::Admit { cluster: self.ctx.identity.cluster(), at };
         let request = Request::Member(MemberRequest { deadline_ms: RPC_TIMEOUT.as_millis() as u64, action });
         let target = PeerTarget { node: Some(id), addrs: member.peer_addrs };
-        let told = self.ctx.transport.call(&target, &request, RPC_TIMEOUT).await;
-        tracing::debug!(member = %id, ?told, "told a new member that it was admitted");
+        let response = self.ctx.transport.call(&target, &request, RPC_TIMEOUT).await;
+        tracing::debug!(member = %id, told = ?response, "told a new member that it was admitted");
     }
 
     async fn reconcile_once(&self) {
@@ -361,7 +327,7 @@ impl<P: Platform> MemberChanges<P> {
     }
 
     /// Hands leadership over, and waits until another node leads.
-    async fn lead_transfer(&self, to: Option<&str>, deadline: Moment<P>) -> Result<ChangeAttempt, MemberChangeError> {
+    async fn lead_transfer(&self, to: Option<&str>, deadline: Moment<P>) -> ChangeResult<ChangeAttempt> {
         // A change that is under way may remove the new leader: consensus would wait for it permanently.
         let _permit =
             self.leaders.change_permit(ChangeOrigin::Node, deadline).await.ok_or_else(|| self.in_flight_error())?;
@@ -371,32 +337,27 @@ impl<P: Platform> MemberChanges<P> {
         let next = match to {
             Some(who) => find(&seen.membership, who)?,
             None => {
-                let eligible =
-                    |id: &NodeId, peer: &PeerState<Moment<P>>, _| reachable_ids.contains(id) && !peer.disk_full;
-                self.leaders.pick_transferee(eligible).ok_or_else(|| {
-                    MemberChangeError::rejected(MemberErrorKind::Unreachable, "no other voter answers that could lead")
-                })?
+                let eligible = |id: &NodeId, peer: &PeerState, _| reachable_ids.contains(id) && !peer.disk_full;
+                let best = self.leaders.pick_transferee(eligible);
+                best.ok_or_else(|| rejected(Unreachable, "no other voter answers that could lead"))?
             }
         };
         if next == own {
             return Ok(AttemptResult::Done(MemberDone { cluster, node: own, at }));
         }
+        let name = to.unwrap_or_default();
         if !seen.membership.is_voter(next) {
-            let text = format!("{:?} is a learner: promote it first", to.unwrap_or_default());
-            return Err(MemberChangeError::rejected(MemberErrorKind::Conflict, text));
+            return Err(rejected(Conflict, format!("{name:?} is a learner: promote it first")));
         }
         if !reachable_ids.contains(&next) {
-            let text = format!("{:?} does not answer: it cannot lead", to.unwrap_or_default());
-            return Err(MemberChangeError::rejected(MemberErrorKind::Unreachable, text));
+            return Err(rejected(Unreachable, format!("{name:?} does not answer: it cannot lead")));
         }
         let state = seen.progress.get(&next).copied().unwrap_or_default();
         if state.disk_full && !self.space.disk_full() {
-            let text = format!("the disk of {:?} is full: it would refuse writes", to.unwrap_or_default());
-            return Err(MemberChangeError::rejected(MemberErrorKind::Conflict, text));
+            return Err(rejected(Conflict, format!("the disk of {name:?} is full: it would refuse writes")));
         }
         if state.behind.is_some_and(|entries| entries > CAUGHT_UP_ENTRIES) {
-            let text = format!("{:?} has not caught up; try again later", to.unwrap_or_default());
-            return Err(MemberChangeError::rejected(MemberErrorKind::Conflict, text));
+            return Err(rejected(Conflict, format!("{name:?} has not caught up; try again later")));
         }
         self.leaders.transfer_to(next, time_left::<P>(deadline)).await;
         let mut watch = self.ctx.consensus.watch();
@@ -433,11 +394,7 @@ fn time_left<P: Platform>(deadline: Moment<P>) -> Duration {
 }
 
 /// The change of this membership that an action asks for.
-fn change_of(
-    action: &MemberAction,
-    added: Option<&(NodeId, Member)>,
-    membership: &Membership,
-) -> Result<Change, MemberChangeError> {
+fn change_of(action: &MemberAction, added: Option<&(NodeId, Member)>, membership: &Membership) -> ChangeResult<Change> {
     Ok(match (action, added) {
         (_, Some((id, member))) => Change::Add { id: *id, member: member.clone() },
         (MemberAction::Remove { who, force }, _) => Change::Remove { id: find(membership, who)?, force: *force },
@@ -450,11 +407,6 @@ fn change_of(
             machine_version: *machine_version,
             feature_level: *feature_level,
         },
-        _ => {
-            return Err(MemberChangeError::rejected(
-                MemberErrorKind::Conflict,
-                "the request is not a change of the membership",
-            ));
-        }
+        _ => return Err(rejected(Conflict, "the request is not a change of the membership")),
     })
 }

@@ -16,7 +16,7 @@ use quorate_core::{ClusterId, LogId, Member, NodeId};
 
 use super::Node;
 use super::cluster::ClusterFormation;
-use super::context::NodeContext;
+use super::context::{NodeContext, invalid, not_ready};
 use super::disk::SpaceTracker;
 use super::leadership::LeaderState;
 use super::lifecycle::Lifecycle;
@@ -83,10 +83,8 @@ pub(crate) enum MemberChangeError {
     Failed(WriteError),
 }
 
-impl MemberChangeError {
-    fn rejected(kind: MemberErrorKind, text: impl Into<String>) -> Self {
-        Self::Rejected(MembershipError::new(kind, text))
-    }
+fn rejected(kind: MemberErrorKind, text: impl Into<String>) -> MemberChangeError {
+    MemberChangeError::Rejected(MembershipError::new(kind, text))
 }
 
 impl From<MembershipError> for MemberChangeError {
@@ -117,6 +115,7 @@ impl From<MemberChangeError> for MemberError {
     }
 }
 
+type ChangeResult<T> = Result<T, MemberChangeError>;
 type ChangeAttempt = AttemptResult<MemberDone, MemberChangeError>;
 
 impl<P: Platform> Node<P> {
@@ -228,8 +227,8 @@ impl<P: Platform> MemberChanges<P> {
     /// member to be admitted.
     pub(crate) async fn handle_member(&self, from: &PeerIdentity, request: MemberRequest) -> Response {
         let cluster = self.ctx.identity.cluster();
-        let not_ready = |why: &str| Response::Failed(WriteError::NotApplied(Reason::NotReady(why.to_owned())));
-        let invalid = |why: &str| Response::Failed(WriteError::NotApplied(Reason::Invalid(why.to_owned())));
+        let not_ready = |why: &str| Response::Failed(not_ready(why));
+        let invalid = |why: &str| Response::Failed(invalid(why));
         let attempt = match request.action {
             MemberAction::Admit { cluster, at } if from.cluster_id == cluster && cluster != ClusterId::NONE => {
                 return self.cluster.handle_admit(cluster, at).await;
@@ -260,13 +259,10 @@ impl<P: Platform> MemberChanges<P> {
                     member.name,
                     listed_as.join(", ")
                 );
-                AttemptResult::Failed(MemberChangeError::rejected(MemberErrorKind::Conflict, text))
+                AttemptResult::Failed(rejected(MemberErrorKind::Conflict, text))
             }
             MemberAction::Join { id, .. } if from.cluster_id == ClusterId::NONE && from.node_id == id => {
-                match self.submit_change(request.action).await {
-                    Ok(done) => AttemptResult::Done(done),
-                    Err(error) => AttemptResult::Failed(error),
-                }
+                self.submit_change(request.action).await.map_or_else(AttemptResult::Failed, AttemptResult::Done)
             }
             _ if from.cluster_id != cluster => return not_ready("not members of the same cluster"),
             // Its record says which certificates are a member's.
@@ -303,15 +299,15 @@ impl<P: Platform> MemberChanges<P> {
         let (own, listed) = (self.ctx.node_id(), &self.ctx.config.initial_cluster.members);
         let mut before: Option<MemberConfig> = None;
         loop {
-            let roles = watch.newest();
-            self.ctx.bind_certificates(&roles.members);
-            for (id, member) in roles.others() {
+            let state = watch.newest();
+            self.ctx.bind_certificates(&state.members);
+            for (id, member) in state.others() {
                 // Only as further addresses: names are no identities. But the list may be newer than the membership.
                 let listed = listed.get(&member.name).into_iter().flatten();
                 let addrs: Vec<_> = listed.chain(&member.peer_addrs).cloned().collect();
                 self.ctx.transport.add_hint(Some(id), &addrs);
             }
-            let (at, members) = (roles.committed.log_id(), roles.committed);
+            let (at, members) = (state.committed.log_id(), state.committed);
             let newest = self.ctx.identity.update_membership(at);
             let gone =
                 before.iter().flat_map(MemberConfig::all).filter(|(id, _)| *id != own && members.get(*id).is_none());
@@ -341,23 +337,24 @@ impl<P: Platform> MemberChanges<P> {
     /// Whether the cluster knows this node's program, and the node has its final role: voter, unless it is to stay a learner.
     pub(crate) fn check_joined(&self) -> Result<(), String> {
         let members = self.ctx.consensus.members();
-        match members.get(self.ctx.node_id()) {
-            None if self.space.disk_full() => Err(
+        let why = match members.get(self.ctx.node_id()) {
+            None if self.space.disk_full() => {
                 "this node was admitted to its cluster, but its disk is full: it cannot take the data from the leader"
-                    .to_owned(),
-            ),
-            None => Err("this node was admitted to its cluster and has not heard from the leader yet".to_owned()),
-            // Otherwise the next node that is upgraded could make the cluster use what this one does not know.
+            }
+            None => "this node was admitted to its cluster and has not heard from the leader yet",
+            // Otherwise the next upgrade of another node could activate a version that this node does not support.
             Some(member)
                 if member.machine_version > self.ctx.store.machine_version()
                     || member.feature_level > self.ctx.config.feature_level =>
             {
-                Err("the cluster does not know yet that this node has an older program than before".to_owned())
+                "the cluster does not know yet that this node has an older program than before"
             }
-            Some(member) if member.stays_learner => Ok(()),
-            Some(_) if members.voters().any(|id| id == self.ctx.node_id()) => Ok(()),
-            Some(_) => Err("this node is catching up and does not vote yet".to_owned()),
-        }
+            Some(member) if member.stays_learner || members.voters().any(|id| id == self.ctx.node_id()) => {
+                return Ok(());
+            }
+            Some(_) => "this node is catching up and does not vote yet",
+        };
+        Err(why.to_owned())
     }
 
     /// Whether a node that asks because of its initial cluster is also in that of this node, with the same addresses.

@@ -2,13 +2,13 @@
 
 use quorate_core::bootstrap::BootstrapError;
 use quorate_core::membership::correction::{Correction, correction};
-use quorate_core::wire::{LeaderHint, MemberAction, MemberRequest, Request, Response};
+use quorate_core::wire::{LeaderHint, MemberAction, Request, Response};
 use quorate_core::{ClusterId, LogId, Member, NodeId};
 
 use super::{MemberChanges, MemberError};
 use crate::node::StopError;
 use crate::platform::Platform;
-use crate::transport::{CallError, PeerTarget};
+use crate::transport::PeerTarget;
 
 impl<P: Platform> MemberChanges<P> {
     /// Tells the leader this node's addresses, its name and the version of its state machine, if the membership has others.
@@ -25,8 +25,7 @@ impl<P: Platform> MemberChanges<P> {
         let Member { machine_version, feature_level, .. } = actual;
         let action = moved(own, Member { peer_addrs, ..actual });
         if self.ctx.leader().is_none() {
-            self.discover_leader(&action).await;
-            return;
+            return self.discover_leader(&action).await;
         }
         match self.submit_change(action.clone()).await.map_err(MemberError::from) {
             Ok(done) if is_renamed && self.is_name_taken(done.at) => {
@@ -42,16 +41,11 @@ impl<P: Platform> MemberChanges<P> {
             Ok(_) if is_renamed => {
                 tracing::info!("the cluster now knows this node as {}, no longer as {}", config.name, record.name);
             }
-            Ok(_) if is_upgraded => {
-                tracing::info!(
-                    "the cluster now knows that this node has version {machine_version} of the state machine, and feature \
-                     level {feature_level}"
-                );
-            }
-            Ok(_) => {
-                let addrs = config.peer_addrs.join(", ");
-                tracing::info!("the cluster now knows that this node is at {addrs}");
-            }
+            Ok(_) if is_upgraded => tracing::info!(
+                "the cluster now knows that this node has version {machine_version} of the state machine, and feature \
+                 level {feature_level}"
+            ),
+            Ok(_) => tracing::info!("the cluster now knows that this node is at {}", config.peer_addrs.join(", ")),
             Err(error) => {
                 tracing::debug!(%error, "the cluster does not know the new addresses of this node yet");
                 // The leader that this node last heard of may no longer lead.
@@ -84,17 +78,17 @@ impl<P: Platform> MemberChanges<P> {
 
     /// Whether another member has the name that this node was started with, in a membership at least as new as `at`.
     fn is_name_taken(&self, at: LogId) -> bool {
-        let roles = self.ctx.consensus.soft_state();
-        roles.members.log_id() >= Some(at) && roles.others().any(|(_, other)| other.name == self.ctx.config.name)
+        let state = self.ctx.consensus.soft_state();
+        state.members.log_id() >= Some(at) && state.others().any(|(_, other)| other.name == self.ctx.config.name)
     }
 
     /// A leader that does not have this node's address cannot reach it. So this node asks any peer that it can reach for the
     /// leader, and then tells the leader, also if that became a member while this node was away. All members that this node's
     /// log names may have been removed since: so it also asks the addresses in its configuration.
     async fn discover_leader(&self, action: &MemberAction) {
-        let roles = self.ctx.consensus.soft_state();
-        let others = roles.others().map(|(id, member)| PeerTarget { node: Some(id), addrs: member.peer_addrs.clone() });
-        self.send_via_peers(self.member_request(action.clone()), others.chain(self.configured_peers())).await;
+        let state = self.ctx.consensus.soft_state();
+        let others = state.others().map(|(id, member)| PeerTarget { node: Some(id), addrs: member.peer_addrs.clone() });
+        self.send_to_leader(self.ctx.member_request(action.clone()), others.chain(self.configured_peers())).await;
     }
 
     /// For a node that was admitted, and whose log does not have it as a member yet: asks the addresses in its configuration, and
@@ -106,11 +100,11 @@ impl<P: Platform> MemberChanges<P> {
         let request = match self.ctx.config.peer_addrs.is_empty() {
             // It has no address to tell.
             true => Request::Bootstrap(self.cluster.own_announcement()),
-            false => self.member_request(moved(self.ctx.node_id(), self.local_member())),
+            false => self.ctx.member_request(moved(self.ctx.node_id(), self.local_member())),
         };
         let members = self.ctx.consensus.members();
         let members = members.all().map(|(id, member)| PeerTarget { node: Some(id), addrs: member.peer_addrs.clone() });
-        self.send_via_peers(request, self.configured_peers().chain(members)).await;
+        self.send_to_leader(request, self.configured_peers().chain(members)).await;
     }
 
     /// The addresses in this node's configuration: those to join, and those of the initial cluster.
@@ -119,24 +113,9 @@ impl<P: Platform> MemberChanges<P> {
         config.join_peers().chain(config.listed_peers()).map(|addrs| PeerTarget { node: None, addrs })
     }
 
-    /// Tells the leader, which these nodes may know, or stops this node if it was removed.
-    async fn send_via_peers(&self, request: Request, others: impl Iterator<Item = PeerTarget>) {
-        if self.send_to_leader(request, others).await.is_err() {
-            self.life.leave().await;
-        }
-    }
-
-    fn member_request(&self, action: MemberAction) -> Request {
-        let deadline_ms = u64::try_from(self.ctx.config.request_timeout.as_millis()).unwrap_or(u64::MAX);
-        Request::Member(MemberRequest { deadline_ms, action })
-    }
-
-    /// Asks these nodes, and the leader that they name, until one has done it; an error if this node was removed.
-    async fn send_to_leader(
-        &self,
-        request: Request,
-        others: impl Iterator<Item = PeerTarget>,
-    ) -> Result<(), CallError> {
+    /// Tries each of `others`, and the leader that it names, until one handles `request`. Stops this node if it was
+    /// removed.
+    async fn send_to_leader(&self, request: Request, others: impl Iterator<Item = PeerTarget>) {
         let timeout = self.ctx.config.request_timeout;
         for target in others {
             let mut response = self.ctx.transport.call(&target, &request, timeout).await;
@@ -148,12 +127,11 @@ impl<P: Platform> MemberChanges<P> {
                 response = self.ctx.transport.call(&leader, &request, timeout).await;
             }
             match response {
-                Ok(Response::Member(_)) => return Ok(()),
-                Err(error) if error.is_removal() => return Err(error),
+                Ok(Response::Member(_)) => return,
+                Err(error) if error.is_removal() => return self.life.leave().await,
                 _ => {}
             }
         }
-        Ok(())
     }
 }
 

@@ -46,18 +46,18 @@ impl<P: Platform> PeerProber<P> {
         let mut watch = self.ctx.consensus.watch();
         let mut missed = 0;
         loop {
-            let roles = watch.current();
-            let others = roles.others().map(|(id, m)| (id, PeerTarget { node: Some(id), addrs: m.peer_addrs.clone() }));
+            let state = watch.current();
+            let others = state.others().map(|(id, m)| (id, PeerTarget { node: Some(id), addrs: m.peer_addrs.clone() }));
             let peers: Vec<(NodeId, PeerTarget)> = others.collect();
             // There are none until consensus has read them.
-            let is_member = roles.members.all().next().is_some();
+            let is_member = state.members.all().next().is_some();
             self.cluster.update_wanted_peers();
             // Any node answers with its announcement. This node's own says where it is now.
             let ping = Request::Bootstrap(self.cluster.own_announcement());
             let pings = peers.iter().map(|(id, target)| async {
                 let sent = Moment::<P>::now();
                 let response = self.ctx.transport.call(target, &ping, PING_TIMEOUT).await;
-                let took = Moment::<P>::now().saturating_duration_since(sent);
+                let took = sent.elapsed();
                 // At once: another peer may delay the end of this round.
                 self.record_ping(*id, target, &response);
                 if response.is_ok() {
@@ -88,9 +88,9 @@ impl<P: Platform> PeerProber<P> {
             self.ctx.identity.traffic().retain(is_peer);
             P::Runtime::sleep(PING_PAUSE_MIN).await;
             // A new member is asked soon, and so is a leader: until the leader has answered, this node is not ready.
-            let is_missed = watch.wait_until(|roles| {
-                roles.others().any(|(id, _)| !is_peer(&id))
-                    || roles.other_leader().is_some_and(|id| is_peer(&id) && !self.tracker.has_responded(id))
+            let is_missed = watch.wait_until(|state| {
+                state.others().any(|(id, _)| !is_peer(&id))
+                    || state.other_leader().is_some_and(|id| is_peer(&id) && !self.tracker.has_responded(id))
             });
             if let Ok(Err(_)) = P::Runtime::timeout(PING_INTERVAL - PING_PAUSE_MIN, is_missed).await {
                 // Consensus has ended.
@@ -106,9 +106,9 @@ impl<P: Platform> PeerProber<P> {
 
     /// Pings the other members that `select` accepts, and returns those that respond.
     async fn ping_members(&self, select: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
-        let roles = self.ctx.consensus.soft_state();
+        let state = self.ctx.consensus.soft_state();
         let ping = &Request::Bootstrap(self.cluster.own_announcement());
-        let sent = roles.others().filter(|(id, _)| select(*id)).map(|(id, member)| async move {
+        let sent = state.others().filter(|(id, _)| select(*id)).map(|(id, member)| async move {
             let target = PeerTarget { node: Some(id), addrs: member.peer_addrs.clone() };
             self.ctx.transport.call(&target, ping, PING_TIMEOUT).await.is_ok().then_some(id)
         });
@@ -153,10 +153,8 @@ impl<P: Platform> PeerProber<P> {
             Err(error) => {
                 peer.record_missed_ping();
                 let level = if error.is_rejection() { Level::WARN } else { Level::INFO };
-                peer.missing.record_failure(
-                    MissingPeer { name, peer_addrs: target.addrs.clone(), why: call_reason(error) },
-                    Some(level),
-                )
+                let missing = MissingPeer { name, peer_addrs: target.addrs.clone(), why: call_reason(error) };
+                peer.missing.record_failure(self.tracker.uptime(), missing, Some(level))
             }
         };
         let differed = peer.diverged_at.is_some();

@@ -30,10 +30,6 @@ const COPY_ADVICE: &str = "one of the two runs on a copy of the other's data dir
                       image. Each is a cluster of its own. Find out which has the data that is needed, stop the other one, move \
                       its data directory away, and start it again";
 
-fn log_copy(addrs: &[String]) {
-    tracing::error!(?addrs, "a node that this node's configuration names has the same identity: {COPY_ADVICE}");
-}
-
 impl<P: Platform> PeerProber<P> {
     /// Finds out which addresses of the initial cluster, or of `join`, belong to another cluster than this node's, and logs them.
     pub(crate) async fn watch_cluster_ids(&self) {
@@ -42,11 +38,8 @@ impl<P: Platform> PeerProber<P> {
             // At once when it has a cluster: it must not count as ready before it has asked.
             if self.ctx.identity.cluster() != ClusterId::NONE {
                 self.probe_listed_peers().await;
-                pause = if self.tracker.foreign_peers().is_empty() {
-                    PROBE_INTERVAL_MAX.min(pause * 2)
-                } else {
-                    PROBE_INTERVAL
-                };
+                let is_settled = self.tracker.foreign_peers().is_empty();
+                pause = if is_settled { PROBE_INTERVAL_MAX.min(pause * 2) } else { PROBE_INTERVAL };
             }
             let mut waited = Duration::ZERO;
             while waited < pause {
@@ -105,11 +98,14 @@ impl<P: Platform> PeerProber<P> {
         let is_foreign = is_copy || code == Some(RejectCode::OtherCluster);
         self.tracker.mark_missing(addrs, call_reason(error), (!is_foreign).then_some(Level::INFO));
         let Some(error) = error.handshake_error() else { return self.tracker.record_no_response(name) };
-        let found = is_foreign.then(|| ForeignPeer::new(is_copy, &error.text));
+        let found = is_foreign.then(|| ForeignPeer { is_copy, message: error.text.clone(), silent_rounds: 0 });
         let before = self.tracker.set_foreign(name, found);
         if is_foreign && before.is_none_or(|before| before.message != error.text) {
             match is_copy {
-                true => log_copy(addrs),
+                true => tracing::error!(
+                    ?addrs,
+                    "a node that this node's configuration names has the same identity: {COPY_ADVICE}"
+                ),
                 false => self.log_foreign_peer(addrs, &error.text),
             }
         }

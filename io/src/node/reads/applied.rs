@@ -41,7 +41,7 @@ pub struct Applied<P: Platform> {
     applied: AppliedWatch<P>,
     seen: Option<LogId>,
     /// Ends when nothing is applied any more.
-    roles: SoftStateWatch<P>,
+    soft_state: SoftStateWatch<P>,
 }
 
 impl<P: Platform> Applied<P> {
@@ -50,7 +50,7 @@ impl<P: Platform> Applied<P> {
     pub async fn changed(&mut self) -> Option<LogId> {
         let seen = self.seen;
         let changed = self.applied.wait_until(|applied| *applied != seen);
-        let ended = async { while self.roles.changed().await.is_ok() {} };
+        let ended = async { while self.soft_state.changed().await.is_ok() {} };
         match P::Runtime::select2(changed, ended).await {
             Select2::First(Ok(applied)) => self.seen = applied,
             _ => return None,
@@ -62,6 +62,10 @@ impl<P: Platform> Applied<P> {
 impl<P: Platform> Node<P> {
     /// Follows what this node applies. The first [`Applied::changed`] returns at once if anything was applied.
     pub fn applied(&self) -> Applied<P> {
-        Applied { applied: self.inner.ctx.store.applied_watch(), seen: None, roles: self.inner.ctx.consensus.watch() }
+        Applied {
+            applied: self.inner.ctx.store.applied_watch(),
+            seen: None,
+            soft_state: self.inner.ctx.consensus.watch(),
+        }
     }
 }

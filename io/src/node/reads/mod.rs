@@ -13,7 +13,7 @@ use quorate_core::{LogId, StateRef};
 pub use applied::Applied;
 
 use super::Node;
-use super::context::NodeContext;
+use super::context::{NodeContext, UNEXPECTED_RESPONSE};
 use super::leadership::LeaderState;
 use super::lifecycle::Lifecycle;
 use super::requests::RequestContext;
@@ -101,20 +101,9 @@ impl<P: Platform> Node<P> {
 }
 
 impl<P: Platform> ReadPath<P> {
-    pub(crate) fn new(
-        ctx: &Arc<NodeContext<P>>,
-        life: &Arc<Lifecycle<P>>,
-        leaders: &Arc<LeaderState<P>>,
-        requests: &Arc<RequestContext<P>>,
-    ) -> Self {
-        Self {
-            local: SingleFlight::default(),
-            forwarded: SingleFlight::default(),
-            ctx: ctx.clone(),
-            life: life.clone(),
-            leaders: leaders.clone(),
-            requests: requests.clone(),
-        }
+    pub(crate) fn new(leaders: Arc<LeaderState<P>>, requests: Arc<RequestContext<P>>) -> Self {
+        let (ctx, life) = (requests.ctx.clone(), requests.life.clone());
+        Self { local: SingleFlight::default(), forwarded: SingleFlight::default(), ctx, life, leaders, requests }
     }
 
     /// See [`Node::read`].
@@ -167,8 +156,9 @@ impl<P: Platform> ReadPath<P> {
     }
 
     async fn confirm_leadership(&self) -> AttemptResult<LogId> {
-        let read_index = self.ctx.consensus.read_index();
-        P::Runtime::timeout(self.round_timeout(), read_index).await.unwrap_or(AttemptResult::Retry(Reason::Timeout))
+        // Reads that arrive during a round wait for the next one. After an election timeout there is a new leader.
+        let round = P::Runtime::timeout(self.ctx.election_timeout(), self.ctx.consensus.read_index());
+        round.await.unwrap_or(AttemptResult::Retry(Reason::Timeout))
     }
 
     /// The read index, from another node that leads.
@@ -183,20 +173,14 @@ impl<P: Platform> ReadPath<P> {
 
     async fn forward_read_index(&self) -> AttemptResult<LogId> {
         let Some((_, target)) = self.ctx.other_leader() else { return AttemptResult::Retry(Reason::NoLeader) };
-        let response = self.ctx.transport.request(&target, &Request::ReadIndex, self.round_timeout()).await;
+        let response = self.ctx.transport.request(&target, &Request::ReadIndex, self.ctx.election_timeout()).await;
         match response.map(|response| self.leaders.record_leader_time(response)) {
             Ok(Response::ReadIndex(index)) => AttemptResult::Done(index),
             Ok(Response::NotLeader(_)) => AttemptResult::Retry(Reason::NoLeader),
             Ok(Response::Failed(e)) => AttemptResult::Retry(e.reason().clone().of_peer()),
-            Ok(_) => AttemptResult::Retry(Reason::Invalid("an answer to another question".into())),
+            Ok(_) => AttemptResult::Retry(Reason::Invalid(UNEXPECTED_RESPONSE.into())),
             Err(e) => AttemptResult::Retry(Reason::Unreachable(e.to_string())),
         }
-    }
-
-    /// Longest time for one round, since requests that arrive meanwhile wait for the next one. Without an answer for this long
-    /// there is a new leader.
-    fn round_timeout(&self) -> Duration {
-        Duration::from_millis(self.ctx.config.timing.election_timeout_max_ms())
     }
 }
 

@@ -5,16 +5,16 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_core::NodeId;
 use quorate_core::disk::Disk;
 use quorate_core::log::format::LogIdentity;
 use quorate_core::process::Process;
+use quorate_core::{NodeId, StateMachine};
 use rand::Rng;
 
 use crate::jobs::Jobs;
 use crate::local_writes::LocalWrites;
 use crate::node::cluster::admission::ClusterRecords;
-use crate::node::context::DirLock;
+use crate::node::context::{DataDir, DirLock, run_io};
 use crate::node::{NodeConfig, StartError};
 use crate::platform::{AsyncRuntime, Platform};
 use crate::raft::log_store::LogStore;
@@ -38,21 +38,25 @@ pub(crate) struct OpenedStorage<P: Platform> {
     pub(crate) process: Process,
     pub(crate) has_history: bool,
     pub(crate) records: ClusterRecords,
-    pub(crate) jobs: Option<Jobs<P::Disk>>,
-    pub(crate) reserve: Option<Reserve<P::Disk>>,
-    pub(crate) lock: DirLock<P>,
+    pub(crate) dir: DataDir<P>,
+}
+
+/// A locked data directory whose store and log are about to be opened, or whose store must be rebuilt first.
+pub(crate) struct Recovery<'a, P: Platform> {
+    pub(crate) platform: &'a P,
+    pub(crate) config: &'a NodeConfig,
+    pub(crate) dir: &'a Path,
+    pub(crate) store_dir: StoreDirectory<P::Disk>,
+    pub(crate) machine: Arc<dyn StateMachine>,
+    pub(crate) records: ClusterRecords,
+    /// The worker that reads the log.
+    pub(crate) readers: Jobs<P::Disk>,
 }
 
 /// What works in a data directory. The directory is in use until all of it has ended.
 pub(crate) struct DirHandles<P: Platform> {
     pub(crate) lock: DirLock<P>,
     pub(crate) jobs: Vec<Jobs<P::Disk>>,
-}
-
-impl<P: Platform> Default for DirHandles<P> {
-    fn default() -> Self {
-        Self { lock: Arc::default(), jobs: Vec::new() }
-    }
 }
 
 /// Locks a data directory. While another process has it, this tries again for some seconds: a node that is restarted may still be stopping.
@@ -89,12 +93,9 @@ pub(crate) async fn open_reserve<P: Platform>(
     dir: &Path,
     config: &NodeConfig,
 ) -> Result<Reserve<P::Disk>, StartError> {
-    let path = dir.to_owned();
+    let (path, job_dir) = (dir.join(reserve::FILE_NAME), dir.to_owned());
     let (bytes, segment_bytes) = (config.reserve_bytes, config.log.options.segment_bytes);
-    let opened = jobs.run(move |disk| Reserve::open(disk, &path, bytes, segment_bytes)).await;
-    opened
-        .unwrap_or_else(|e| Err(io::Error::other(e)))
-        .map_err(|error| StartError::Io { path: dir.join(reserve::FILE_NAME), error })
+    run_io(jobs, &path, move |disk, _| Reserve::open(disk, &job_dir, bytes, segment_bytes)).await
 }
 
 /// Where the state machine's store is.

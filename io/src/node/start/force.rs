@@ -6,7 +6,6 @@
 //! While it asks it answers others that ask at the same time.
 
 use std::collections::BTreeSet;
-use std::io;
 use std::path::Path;
 use std::time::Duration;
 
@@ -18,6 +17,7 @@ use rand::Rng;
 
 use super::directory::OpenedStorage;
 use crate::node::cluster::admission::ClusterRecords;
+use crate::node::context::run_io;
 use crate::node::{Node, NodeConfig, StartError, Storage};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 use crate::reserve::replace_file_reserved;
@@ -87,15 +87,14 @@ async fn persist<P: Platform>(
     opened: &mut OpenedStorage<P>,
     record: BootstrapRecord,
 ) -> Result<(), StartError> {
-    let Some(jobs) = &opened.jobs else { return Ok(()) };
+    let Some(jobs) = &opened.dir.jobs else { return Ok(()) };
     let admitted = opened.records.admission.is_some().then(|| dir.join(admission::FILE_NAME));
-    let (path, bytes, reserve) = (dir.join(bootstrap::FILE_NAME), record.to_file(), opened.reserve.clone());
-    let job_path = path.clone();
-    let persisted = jobs.run(move |disk| {
-        replace_file_reserved(disk, reserve.as_ref(), &job_path, &bytes)?;
+    let (path, bytes, reserve) = (dir.join(bootstrap::FILE_NAME), record.to_file(), opened.dir.reserve.clone());
+    let persisted = run_io(jobs, &path, move |disk, path| {
+        replace_file_reserved(disk, reserve.as_ref(), path, &bytes)?;
         admitted.map_or(Ok(()), |path| disk.remove(&path))
     });
-    persisted.await.map_err(io::Error::other).flatten().map_err(|error| StartError::Io { path, error })?;
+    persisted.await?;
     opened.records = ClusterRecords { bootstrap: Some(record), ..ClusterRecords::default() };
     Ok(())
 }
@@ -109,10 +108,8 @@ impl<P: Platform> Node<P> {
     pub(crate) async fn should_skip_force(&self) -> Result<bool, StartError> {
         let grace = self.inner.ctx.config.bootstrap_grace;
         let until = Moment::<P>::now() + grace;
-        tracing::warn!(
-            "force a new cluster: looking for the members of the old cluster first, for {} s",
-            grace.as_secs()
-        );
+        let seconds = grace.as_secs();
+        tracing::warn!("force a new cluster: looking for the members of the old cluster first, for {seconds} s");
         loop {
             if let Some(error) = self.inner.life.failure() {
                 // It returns the same error.

@@ -6,7 +6,6 @@ mod force;
 mod open;
 mod rebuild;
 
-use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -17,12 +16,12 @@ use quorate_core::wire::FRAME_BYTES_MAX;
 use rand::Rng;
 
 use super::cluster::rejoin::claimed_error;
-use super::context::{DataDir, NodeContext};
+use super::context::NodeContext;
 use super::inner::NodeInner;
 use super::lifecycle::stop_cause;
 use super::peer_handler::PeerHandler;
 use super::stop::close_storage;
-use super::{InitialState, Node, NodeConfig, StartError, Storage};
+use super::{InitialState, Node, NodeConfig, NodeOwner, StartError, Storage};
 use crate::jobs::lock;
 use crate::platform::{AsyncRuntime, Platform, Select2};
 use crate::raft::config::raft_config;
@@ -48,7 +47,7 @@ struct StartupResources<P: Platform> {
 
 impl<P: Platform> StartupResources<P> {
     fn new() -> Self {
-        Self { handles: DirHandles::default(), data: None, node: None }
+        Self { handles: DirHandles { lock: Arc::default(), jobs: Vec::new() }, data: None, node: None }
     }
 
     async fn release(&mut self) {
@@ -81,8 +80,8 @@ pub(crate) async fn start<P: Platform>(
         match P::Runtime::select2(starting, sender.cancellation()).await {
             Select2::First(Ok(node)) => {
                 drop(resources);
-                // `StartedNode` stops the node if the caller gives up at the last moment.
-                let _ = sender.send(Ok(StartedNode(Some(node))));
+                // `NodeOwner` stops the node if the caller cancels at the last moment.
+                let _ = sender.send(Ok(NodeOwner(Some(node))));
             }
             Select2::First(Err(error)) => {
                 resources.release().await;
@@ -93,19 +92,7 @@ pub(crate) async fn start<P: Platform>(
     });
     let gone = || StartError::Config("the runtime that this node was started in has ended".to_owned());
     let started = receiver.await.unwrap_or_else(|_| Err(gone()));
-    started.and_then(|mut unclaimed| unclaimed.0.take().ok_or_else(gone))
-}
-
-/// A node that its caller does not have yet. Dropping it stops it.
-struct StartedNode<P: Platform>(Option<Node<P>>);
-
-impl<P: Platform> Drop for StartedNode<P> {
-    fn drop(&mut self) {
-        if let Some(node) = self.0.take() {
-            let platform = node.inner.ctx.platform.clone();
-            platform.spawn(async move { drop(node.stop().await) });
-        }
-    }
+    started.and_then(|mut owner| owner.0.take().ok_or_else(gone))
 }
 
 async fn run_startup<P: Platform>(
@@ -128,7 +115,8 @@ async fn run_startup<P: Platform>(
         return Err(StartError::Config(why.to_owned()));
     }
     let run = P::Runtime::thread_rng().next_u64().max(1);
-    let mut attempt = StartAttempt::AsMember(OnCorruption::Rebuild);
+    // At most three attempts: one more to rebuild a corrupt store, and one more to force a new cluster.
+    let (mut has_rebuilt, mut is_forced) = (false, false);
     loop {
         *resources = StartupResources::new();
         let opened = match &config.storage {
@@ -137,42 +125,10 @@ async fn run_startup<P: Platform>(
             }
             Storage::Memory => open_memory(&platform, &config, machine.clone(), run).await?,
         };
-        attempt = match attempt.run(&platform, &config, opened, resources).await? {
-            ControlFlow::Break(node) => return Ok(node),
-            ControlFlow::Continue(next) => next,
-        };
-    }
-}
-
-/// One attempt to start on an opened directory. There are at most three.
-#[derive(Clone, Copy)]
-enum StartAttempt {
-    /// The usual one. A node that is to force a new cluster runs as a member of the old one first, and asks the others.
-    AsMember(OnCorruption),
-    /// They are no quorum: it forces a new cluster.
-    Forced(OnCorruption),
-}
-
-/// What a start does when it finds its store damaged.
-#[derive(Clone, Copy)]
-enum OnCorruption {
-    Rebuild,
-    /// It has rebuilt the store once already.
-    Fail,
-}
-
-impl StartAttempt {
-    /// The node, or the next attempt.
-    async fn run<P: Platform>(
-        self,
-        platform: &P,
-        config: &NodeConfig,
-        opened: OpenedStorage<P>,
-        resources: &mut StartupResources<P>,
-    ) -> Result<ControlFlow<Node<P>, Self>, StartError> {
         let (log, store) = (opened.log.clone(), opened.store.clone());
         resources.data = Some((log.clone(), store.clone()));
-        let probes_first = matches!(self, Self::AsMember(_)) && force::is_pending(config, &opened.records);
+        // Before it forces a new cluster, the node runs as a member of the old one and probes the other members.
+        let probes_first = !is_forced && force::is_pending(&config, &opened.records);
         let (node, plan) = match assemble(platform.clone(), config.clone(), opened, probes_first).await {
             Ok(assembled) => assembled,
             Err(error) => {
@@ -181,26 +137,20 @@ impl StartAttempt {
                 // marked by now, and rebuilt when it is opened again. If the log has failed as well, this process does not know
                 // what is on the disk, and must not go on.
                 let can_rebuild = matches!(store.fault(), Some(StoreError::Damaged { .. })) && log.failure().is_none();
-                return self.after_corruption().filter(|_| can_rebuild).map(ControlFlow::Continue).ok_or(error);
+                if !can_rebuild || has_rebuilt {
+                    return Err(error);
+                }
+                has_rebuilt = true;
+                continue;
             }
         };
         (resources.data, resources.node) = (None, Some(node.clone()));
         node.launch(plan).await?;
-        match self {
-            Self::AsMember(on_corruption) if probes_first && !node.should_skip_force().await? => {
-                node.stop().await.map_err(StartError::Consensus)?;
-                Ok(ControlFlow::Continue(Self::Forced(on_corruption)))
-            }
-            _ => Ok(ControlFlow::Break(node)),
+        if !probes_first || node.should_skip_force().await? {
+            return Ok(node);
         }
-    }
-
-    fn after_corruption(self) -> Option<Self> {
-        match self {
-            Self::AsMember(OnCorruption::Rebuild) => Some(Self::AsMember(OnCorruption::Fail)),
-            Self::Forced(OnCorruption::Rebuild) => Some(Self::Forced(OnCorruption::Fail)),
-            Self::AsMember(OnCorruption::Fail) | Self::Forced(OnCorruption::Fail) => None,
-        }
+        node.stop().await.map_err(StartError::Consensus)?;
+        is_forced = true;
     }
 }
 
@@ -262,7 +212,7 @@ async fn assemble<P: Platform>(
         _ => Announcement { cluster: opened.records.cluster().0, ..own_announcement(&config, &opened) },
     };
     let ctx = NodeContext {
-        dir: DataDir { jobs: opened.jobs, reserve: opened.reserve, lock: opened.lock },
+        dir: opened.dir,
         config,
         platform,
         identity,
@@ -273,7 +223,7 @@ async fn assemble<P: Platform>(
         server: Mutex::new(None),
     };
     let inner = NodeInner::new(ctx, announcement, streams, opened.local_writes, quiet.is_none() && !is_admitted);
-    Ok((Node { inner: Arc::new(inner), owner: None }, LaunchPlan { quiet, mode }))
+    Ok((Node { inner: Arc::new(inner), _owner: None }, LaunchPlan { quiet, mode }))
 }
 
 impl<P: Platform> Node<P> {
@@ -303,14 +253,13 @@ impl<P: Platform> Node<P> {
 }
 
 async fn listen<P: Platform>(node: &Node<P>, quiet: Option<Duration>) -> Result<(), StartError> {
-    let inner = &node.inner;
-    let addr = inner.ctx.config.peer_listen.clone().unwrap_or_default();
-    inner.ctx.bind_certificates(&inner.ctx.consensus.members());
-    let service = Arc::new(PeerHandler::new(inner, quiet));
-    let transport = inner.ctx.config.transport.clone();
-    let server = PeerServer::start(&inner.ctx.platform, &addr, inner.ctx.identity.clone(), transport, service).await;
-    let server = server.map_err(|error| StartError::Listen { addr, error })?;
-    *lock(&inner.ctx.server) = Some(server);
+    let ctx = &node.inner.ctx;
+    let addr = ctx.config.peer_listen.clone().unwrap_or_default();
+    ctx.bind_certificates(&ctx.consensus.members());
+    let service = Arc::new(PeerHandler::new(&node.inner, quiet));
+    let server = PeerServer::start(&ctx.platform, &addr, ctx.identity.clone(), ctx.config.transport.clone(), service);
+    let server = server.await.map_err(|error| StartError::Listen { addr, error })?;
+    *lock(&ctx.server) = Some(server);
     Ok(())
 }
 

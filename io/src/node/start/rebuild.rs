@@ -23,28 +23,25 @@
 //! removed from its cluster, the peers that it asks say so, and it does not start.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream, StreamExt};
+use quorate_core::LogId;
 use quorate_core::bootstrap::BootstrapRecord;
 use quorate_core::process::Process;
 use quorate_core::snapshot::{Manifest, Trailer};
 use quorate_core::wire::{PullProgress, PulledPart, Reason, WriteError};
-use quorate_core::{ClusterId, LogId, Membership, NodeId};
 
+use super::directory::Recovery;
 use super::force;
-use crate::jobs::Jobs;
-use crate::node::cluster::admission::ClusterRecords;
-use crate::node::context::NodeContext;
-use crate::node::{NodeConfig, StartError, StopError};
+use crate::node::context::{NodeContext, not_ready};
+use crate::node::{StartError, StopError};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 use crate::raft::log_store::{self, LogSummary};
 use crate::snapshot::{EncodedPart, ReceivedSnapshot, SnapshotParts, SnapshotReceiver};
 use crate::snapshot_transfer::{SendGuard, TransferProgress};
-use crate::store::StoreError;
-use crate::store::{GenerationBuilder, StoreDirectory, directory};
+use crate::store::{GenerationBuilder, StoreError, directory};
 use crate::transport::{CallError, LocalIdentity, PeerClient, PeerIdentity, PeerTarget, PullStream, SharedIdentity};
 
 /// Between two rounds of asking all peers.
@@ -52,39 +49,22 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a peer that has sent a part is asked for the rest, before other peers are asked, which begin from the start.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What a rebuild needs to know.
-pub(crate) struct Rebuild<'a, P: Platform> {
-    pub(crate) platform: &'a P,
-    pub(crate) config: &'a NodeConfig,
-    /// The data directory.
-    pub(crate) dir: &'a Path,
-    pub(crate) store_dir: &'a StoreDirectory<P::Disk>,
-    pub(crate) layout: quorate_core::Layout,
-    pub(crate) records: &'a ClusterRecords,
-}
-
-impl<P: Platform> Rebuild<'_, P> {
+impl<P: Platform> Recovery<'_, P> {
     /// Replaces a damaged store by a new one. Waits for a peer that has the state for as long as it takes.
-    pub(crate) async fn run(&self, readers: &Jobs<P::Disk>, corruption: StoreError) -> Result<(), StartError> {
-        let Some(log) = log_store::peek(readers, self.dir).await? else {
+    pub(crate) async fn rebuild(&self, corruption: StoreError) -> Result<(), StartError> {
+        let Some(log) = log_store::peek(&self.readers, self.dir).await? else {
             // A store without a log belongs to no node.
             return Err(corruption.into());
         };
-        let store_dir = self.store_dir.clone();
-        let generation = self.store_dir.jobs.run(move |disk| directory::next_generation(disk, &store_dir)).await;
-        let generation = generation.map_err(StoreError::from).flatten()?;
+        let generation = self.store_dir.run(directory::next_generation).await?;
         tracing::warn!(damage = %corruption, "the state machine's store is damaged: this node rebuilds it; the log is intact");
         match log.snapshot {
             None => self.create_empty(generation).await?,
             Some(snapshot) => {
                 let sources = self.sources(&log);
-                if sources.is_empty() {
-                    let (dir, corruption) = (self.dir.to_owned(), Box::new(corruption));
-                    return Err(StartError::StateLost { dir, damage: corruption, snapshot });
-                }
-                if !self.pull_from(&sources, &log, snapshot, generation).await? {
-                    let (dir, corruption) = (self.dir.to_owned(), Box::new(corruption));
-                    return Err(StartError::StateLost { dir, damage: corruption, snapshot });
+                if sources.is_empty() || !self.pull_from(&sources, &log, snapshot, generation).await? {
+                    let (dir, damage) = (self.dir.to_owned(), Box::new(corruption));
+                    return Err(StartError::StateLost { dir, damage, snapshot });
                 }
             }
         }
@@ -94,25 +74,25 @@ impl<P: Platform> Rebuild<'_, P> {
 
     /// Makes an empty store: the log has everything from the first entry on.
     async fn create_empty(&self, generation: u64) -> Result<(), StoreError> {
-        let store_dir = self.store_dir.clone();
-        let made = self.store_dir.jobs.run(move |disk| {
-            directory::remove_others(disk, &store_dir, generation)?;
-            let built = GenerationBuilder::start(disk, &store_dir, generation, None)?.finish(&Manifest::default())?;
-            built.install(disk, &store_dir).map(drop)
+        let created = self.store_dir.run(move |disk, dir| {
+            directory::remove_others(disk, dir, generation)?;
+            let built = GenerationBuilder::start(disk, dir, generation, None)?.finish(&Manifest::default())?;
+            built.install(disk, dir).map(drop)
         });
-        made.await.map_err(StoreError::from).flatten()
+        created.await
     }
 
     /// The nodes that may have the state: the members of the newest known configuration, those of the bootstrap record, and the
     /// addresses of the list of the initial cluster, in this order. None if this node is alone in a forced cluster.
     fn sources(&self, log: &LogSummary) -> Vec<PeerTarget> {
-        if force::is_sole_member(self.config, self.records) {
+        if force::is_sole_member(self.config, &self.records) {
             return Vec::new();
         }
         let own = log.identity.node_id;
         let initial_members = self.records.bootstrap.as_ref().map(BootstrapRecord::membership);
-        let members = log.membership.iter().chain(&initial_members).flat_map(members).filter(|(id, _)| *id != own);
-        let known = members.map(|(id, addrs)| PeerTarget { node: Some(id), addrs });
+        let members = log.membership.iter().chain(&initial_members).flat_map(|membership| &membership.members);
+        let others = members.filter(|(id, _)| **id != own);
+        let known = others.map(|(id, member)| PeerTarget { node: Some(*id), addrs: member.peer_addrs.clone() });
         let mut seen = BTreeSet::new();
         let configured = self.config.listed_peers().chain(self.config.join_peers());
         known
@@ -132,7 +112,7 @@ impl<P: Platform> Rebuild<'_, P> {
         generation: u64,
     ) -> Result<bool, StartError> {
         let started = Moment::<P>::now();
-        let may_give_up = force::is_pending(self.config, self.records);
+        let may_give_up = force::is_pending(self.config, &self.records);
         let identity = SharedIdentity::new(LocalIdentity {
             cluster_id: self.records.cluster(),
             node_id: log.identity.node_id,
@@ -206,23 +186,18 @@ impl<P: Platform> Rebuild<'_, P> {
             // What was received of another snapshot is deleted first: it has the same name.
             *partial = None;
             // Only now: as long as no peer has the state, what is left of the damaged store stays.
-            let store_dir = self.store_dir.clone();
-            let removed =
-                store_dir.jobs.clone().run(move |disk| directory::remove_others(disk, &store_dir, generation)).await;
-            removed.map_err(StoreError::from).flatten()?;
+            self.store_dir.run(move |disk, dir| directory::remove_others(disk, dir, generation)).await?;
         }
-        let fresh = || SnapshotReceiver::into_file(self.store_dir.clone(), generation, manifest, Some(self.layout));
+        let layout = Some(self.machine.layout());
+        let fresh = || SnapshotReceiver::into_file(self.store_dir.clone(), generation, manifest, layout);
         let receiver = partial.get_or_insert_with(fresh);
-        let mut progress =
-            TransferProgress::<P::Runtime>::start(format!("from {}", source.addrs.join(" ")), receiver.bytes());
+        let mut progress = TransferProgress::start(format!("from {}", source.addrs.join(" ")), receiver.bytes());
         let received = receive(&mut stream, receiver, &mut progress).await;
         let ReceivedSnapshot::File(built) = received.inspect_err(|error| progress.abort(error))? else {
             return Err(StoreError::Stopped.into());
         };
         progress.done();
-        let store_dir = self.store_dir.clone();
-        let installed = store_dir.jobs.clone().run(move |disk| built.install(disk, &store_dir).map(drop)).await;
-        Ok(installed.map_err(StoreError::from).flatten()?)
+        Ok(self.store_dir.run(move |disk, dir| built.install(disk, dir).map(drop)).await?)
     }
 }
 
@@ -244,10 +219,6 @@ async fn receive<P: Platform>(
     };
     progress.arrived();
     Ok(receiver.complete(trailer).await?)
-}
-
-fn members(membership: &Membership) -> impl Iterator<Item = (NodeId, Vec<String>)> {
-    membership.members.iter().map(|(id, member)| (*id, member.peer_addrs.clone()))
 }
 
 /// Why a pull did not succeed.
@@ -283,10 +254,9 @@ impl From<StoreError> for PullError {
 }
 
 async fn next_part<R: AsyncRuntime>(stream: &mut PullStream<R>) -> Result<PulledPart, PullError> {
-    match stream.next().await {
-        Ok(PulledPart::Failed(failure)) => Err(peer_error(failure)),
-        Ok(part) => Ok(part),
-        Err(error) => Err(peer_error(error)),
+    match stream.next().await.map_err(peer_error)? {
+        PulledPart::Failed(failure) => Err(peer_error(failure)),
+        part => Ok(part),
     }
 }
 
@@ -339,9 +309,10 @@ impl<P: Platform> NodeContext<P> {
         let (node, from) = (self.clone(), from.clone());
         let parts = async move {
             match node.start_pull(&from, at_least, partial).await {
-                Ok(pulled) => {
-                    stream::unfold(pulled, |pulled| async { P::Runtime::spawn_blocking(|| pulled.next()).await.ok()? })
-                        .boxed()
+                Ok(sender) => {
+                    let next =
+                        |sender: PullSender<_>| async { P::Runtime::spawn_blocking(|| sender.next()).await.ok()? };
+                    stream::unfold(sender, next).boxed()
                 }
                 Err(failure) => stream::iter([PulledPart::Failed(failure)]).boxed(),
             }
@@ -355,11 +326,7 @@ impl<P: Platform> NodeContext<P> {
         at_least: LogId,
         partial: Option<PullProgress>,
     ) -> Result<PullSender<P::Runtime>, WriteError> {
-        let not_ready = |why: &str| WriteError::NotApplied(Reason::NotReady(why.to_owned()));
-        let cluster = self.identity.cluster();
-        if cluster == ClusterId::NONE || from.cluster_id != cluster {
-            return Err(not_ready("not members of the same cluster"));
-        }
+        self.check_same_cluster(from.cluster_id)?;
         let store = &self.store;
         let rest = partial.and_then(|partial| {
             let manifest = Manifest::decode(&partial.manifest).ok()?;

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use tracing::Level;
 
-use crate::platform::Instant;
 use crate::transport::{CallError, NotSentReason};
 
 /// Nodes are started one after another: one that is missing for less than this is not logged.
@@ -24,53 +23,41 @@ pub struct MissingPeer {
     pub why: String,
 }
 
-/// Whether a node is missing, and why.
-pub(crate) struct Absence<I>(Option<AbsenceRecord<I>>);
+/// Whether a node is missing, and why. Times are values of [`PeerTracker::uptime`](super::PeerTracker::uptime).
+#[derive(Default)]
+pub(crate) struct Absence(Option<AbsenceRecord>);
 
-struct AbsenceRecord<I> {
+struct AbsenceRecord {
     peer: MissingPeer,
-    since: I,
+    since: Duration,
     /// The reasons that were logged, without digits: another port or term is no new reason.
     logged: BTreeSet<String>,
 }
 
-impl<I> Default for Absence<I> {
-    fn default() -> Self {
-        Self(None)
-    }
-}
-
-impl<I: Instant> Absence<I> {
+impl Absence {
     /// The peer did not answer, or refused. `told` is the level at which this is logged, `None` if it is logged elsewhere: a
     /// warning is about a peer that is there and refuses.
-    pub(crate) fn record_failure(&mut self, peer: MissingPeer, log_level: Option<Level>) -> AbsenceEvent {
-        let now = I::now();
-        let record =
-            self.0.get_or_insert_with(|| AbsenceRecord { peer: peer.clone(), since: now, logged: BTreeSet::new() });
+    pub(crate) fn record_failure(&mut self, now: Duration, peer: MissingPeer, level: Option<Level>) -> AbsenceEvent {
+        let fresh = || AbsenceRecord { peer: peer.clone(), since: now, logged: BTreeSet::new() };
+        let record = self.0.get_or_insert_with(fresh);
         record.peer = peer;
         let reason: String = record.peer.why.chars().filter(|c| !c.is_ascii_digit()).collect();
-        let is_late = now.saturating_duration_since(record.since) >= LOG_AFTER;
-        let Some(level) = log_level.filter(|_| is_late && record.logged.len() < REASONS_MAX) else {
-            return AbsenceEvent::None;
-        };
-        if record.logged.insert(reason) {
-            AbsenceEvent::Missing(record.peer.clone(), level)
-        } else {
-            AbsenceEvent::None
+        let is_due = now.saturating_sub(record.since) >= LOG_AFTER && record.logged.len() < REASONS_MAX;
+        match level {
+            Some(level) if is_due && record.logged.insert(reason) => AbsenceEvent::Missing(record.peer.clone(), level),
+            _ => AbsenceEvent::None,
         }
     }
 
     /// It is there, or is not expected any more.
     pub(crate) fn clear(&mut self) -> AbsenceEvent {
-        self.0
-            .take()
-            .filter(|record| !record.logged.is_empty())
-            .map_or(AbsenceEvent::None, |record| AbsenceEvent::Back(record.peer.name))
+        let logged = self.0.take().filter(|record| !record.logged.is_empty());
+        logged.map_or(AbsenceEvent::None, |record| AbsenceEvent::Back(record.peer.name))
     }
 
     /// Why it is missing, if that has lasted for `at_least`.
-    pub(crate) fn reason_after(&self, at_least: Duration) -> Option<String> {
-        let record = self.0.as_ref().filter(|record| I::now().saturating_duration_since(record.since) >= at_least);
+    pub(crate) fn reason_after(&self, now: Duration, at_least: Duration) -> Option<String> {
+        let record = self.0.as_ref().filter(|record| now.saturating_sub(record.since) >= at_least);
         record.map(|record| record.peer.why.clone())
     }
 

@@ -16,7 +16,7 @@ pub use missing::MissingPeer;
 
 use super::context::NodeContext;
 use crate::jobs::lock;
-use crate::platform::{Moment, Platform};
+use crate::platform::{Instant, Moment, Platform};
 use missing::{Absence, AbsenceEvent};
 
 /// How often peers are pinged, so that `/cluster/nodes` shows on every node which members can be reached.
@@ -28,16 +28,18 @@ const SILENT_ROUNDS_MAX: u32 = 10;
 
 /// See the [module](self).
 pub(crate) struct PeerTracker<P: Platform> {
-    members: Mutex<BTreeMap<NodeId, PeerState<Moment<P>>>>,
+    started: Moment<P>,
+    members: Mutex<BTreeMap<NodeId, PeerState>>,
     /// Nodes that this node's configuration names and that are no members, by their names or addresses.
-    listed: Mutex<BTreeMap<String, ListedPeer<Moment<P>>>>,
+    listed: Mutex<BTreeMap<String, ListedPeer>>,
     /// Whether every member that could be reached since the start has accepted this node's process.
     is_disk_accepted: AtomicBool,
     ctx: Arc<NodeContext<P>>,
 }
 
 /// What is known of a member.
-pub(crate) struct PeerState<I> {
+#[derive(Default)]
+pub(crate) struct PeerState {
     /// Whether it answered the last ping.
     pub(crate) reachable: bool,
     /// Whether it has answered since this node started.
@@ -47,7 +49,7 @@ pub(crate) struct PeerState<I> {
     /// How many pings it has not answered since it was last heard from.
     missed_pings: u32,
     /// Why it does not answer.
-    pub(crate) missing: Absence<I>,
+    pub(crate) missing: Absence,
     /// Where clients reach it, as it said when it last answered.
     pub(crate) api_addrs: Vec<String>,
     /// How many of its last answers to pings came too late for a heartbeat.
@@ -65,9 +67,9 @@ pub(crate) struct PeerState<I> {
 }
 
 /// What is known of a node that is named and is no member.
-struct ListedPeer<I> {
+struct ListedPeer {
     addrs: Vec<String>,
-    missing: Absence<I>,
+    missing: Absence,
     foreign: Option<ForeignPeer>,
 }
 
@@ -78,35 +80,10 @@ pub(crate) struct ForeignPeer {
     /// The text of its answer.
     pub(crate) message: String,
     /// For how many rounds since then it has not answered.
-    silent_rounds: u32,
+    pub(crate) silent_rounds: u32,
 }
 
-impl ForeignPeer {
-    pub(crate) fn new(is_copy: bool, response: &str) -> Self {
-        Self { is_copy, message: response.to_owned(), silent_rounds: 0 }
-    }
-}
-
-impl<I> Default for PeerState<I> {
-    fn default() -> Self {
-        Self {
-            reachable: false,
-            has_responded: false,
-            had_contact: false,
-            missed_pings: 0,
-            missing: Absence::default(),
-            api_addrs: Vec::new(),
-            slow_pings: 0,
-            leader_unreachable: false,
-            disk_full: false,
-            too_slow: BTreeSet::new(),
-            diverged_at: None,
-            handshake_error: None,
-        }
-    }
-}
-
-impl<I> PeerState<I> {
+impl PeerState {
     pub(crate) fn contact(&self) -> Contact {
         match self.missed_pings {
             LOST_AFTER.. => Contact::Lost,
@@ -129,16 +106,17 @@ impl<I> PeerState<I> {
 impl<P: Platform> PeerTracker<P> {
     /// `is_disk_accepted`: no member can know of another process with this node's disk.
     pub(crate) fn new(ctx: &Arc<NodeContext<P>>, is_disk_accepted: bool) -> Self {
-        Self {
-            members: Mutex::default(),
-            listed: Mutex::default(),
-            is_disk_accepted: AtomicBool::new(is_disk_accepted),
-            ctx: ctx.clone(),
-        }
+        let (started, is_disk_accepted) = (Moment::<P>::now(), AtomicBool::new(is_disk_accepted));
+        Self { started, members: Mutex::default(), listed: Mutex::default(), is_disk_accepted, ctx: ctx.clone() }
+    }
+
+    /// The time since this node started: the clock of every [`Absence`].
+    pub(crate) fn uptime(&self) -> Duration {
+        self.started.elapsed()
     }
 
     /// The members, without this node. Do not ask consensus while this is held: conditions on its watch take this lock.
-    pub(crate) fn members(&self) -> MutexGuard<'_, BTreeMap<NodeId, PeerState<Moment<P>>>> {
+    pub(crate) fn members(&self) -> MutexGuard<'_, BTreeMap<NodeId, PeerState>> {
         lock(&self.members)
     }
 
@@ -162,11 +140,11 @@ impl<P: Platform> PeerTracker<P> {
     }
 
     /// No node of this node's cluster, or one that bootstraps it with this node, is at these addresses. See [`Absence::miss`].
-    pub(crate) fn mark_missing(&self, addrs: &[String], why: String, told: Option<Level>) {
-        let peer = MissingPeer { name: self.ctx.config.name_at(addrs), peer_addrs: addrs.to_vec(), why };
-        let fresh = || ListedPeer { addrs: peer.peer_addrs.clone(), missing: Absence::default(), foreign: None };
-        let event =
-            lock(&self.listed).entry(peer.name.clone()).or_insert_with(fresh).missing.record_failure(peer, told);
+    pub(crate) fn mark_missing(&self, addrs: &[String], why: String, level: Option<Level>) {
+        let (now, name) = (self.uptime(), self.ctx.config.name_at(addrs));
+        let peer = MissingPeer { name: name.clone(), peer_addrs: addrs.to_vec(), why };
+        let fresh = || ListedPeer { addrs: addrs.to_vec(), missing: Absence::default(), foreign: None };
+        let event = lock(&self.listed).entry(name).or_insert_with(fresh).missing.record_failure(now, peer, level);
         event.log();
     }
 
@@ -216,7 +194,7 @@ impl<P: Platform> PeerTracker<P> {
     }
 
     /// Whether some peers are `unfit`, and the voters that are fit and can be reached are no quorum.
-    pub(crate) fn no_quorum_without(&self, is_excluded: impl Fn(&PeerState<Moment<P>>) -> bool) -> bool {
+    pub(crate) fn no_quorum_without(&self, is_excluded: impl Fn(&PeerState) -> bool) -> bool {
         let without: BTreeSet<_> = {
             let peers = self.members();
             if !peers.values().any(&is_excluded) {
@@ -249,8 +227,7 @@ impl<P: Platform> PeerTracker<P> {
         let config = &self.ctx.config;
         let members = self.ctx.consensus.members();
         let is_member = |addr: &String| members.all().any(|(_, member)| member.peer_addrs.contains(addr));
-        let told = config.listed_peers().chain(config.join_peers());
-        told.filter(|addrs| !addrs.iter().any(is_member) && !addrs.iter().any(|addr| config.peer_addrs.contains(addr)))
-            .collect()
+        let is_known = |addr: &String| is_member(addr) || config.peer_addrs.contains(addr);
+        config.listed_peers().chain(config.join_peers()).filter(|addrs| !addrs.iter().any(is_known)).collect()
     }
 }

@@ -19,15 +19,9 @@ const DELAY_MAX: Duration = Duration::from_millis(100);
 /// Writes that were refused because there were too many.
 pub(super) struct OverloadLog<I> {
     /// How many since the last log message about them.
-    rejected: u64,
+    pub(super) rejected: u64,
     /// When that was logged.
-    logged_at: Option<I>,
-}
-
-impl<I> Default for OverloadLog<I> {
-    fn default() -> Self {
-        Self { rejected: 0, logged_at: None }
-    }
+    pub(super) logged_at: Option<I>,
 }
 
 impl<P: Platform> WritePath<P> {
@@ -74,10 +68,7 @@ impl<P: Platform> WritePath<P> {
             let (bytes, bytes_max) = (bytes as u64, bytes_max as u64);
             return Err(WriteError::NotApplied(Reason::TooLarge { bytes, bytes_max }));
         }
-        if let Some(reason) = self.requests.unavailable_reason() {
-            return Err(WriteError::NotApplied(reason));
-        }
-        Ok(())
+        self.requests.unavailable_reason().map_or(Ok(()), |reason| Err(WriteError::NotApplied(reason)))
     }
 
     /// Waits until few enough writes are under way, and then for the [delay](commit_delay).

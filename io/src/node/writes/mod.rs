@@ -23,7 +23,7 @@ use quorate_core::Command;
 use quorate_core::wire::{ForwardWrite, Reason, Request, Response, WriteError};
 
 use super::Node;
-use super::context::NodeContext;
+use super::context::{NodeContext, UNEXPECTED_RESPONSE};
 use super::disk::{LogCompactor, SpaceTracker};
 use super::leadership::LeaderState;
 use super::lifecycle::Lifecycle;
@@ -124,7 +124,7 @@ impl<P: Platform> WritePath<P> {
             local,
             failed: AtomicU64::new(0),
             slow_forwarded: SlowForwarded::default(),
-            overload: Mutex::default(),
+            overload: Mutex::new(OverloadLog { rejected: 0, logged_at: None }),
             is_ticking: AtomicBool::new(false),
             ctx: ctx.clone(),
             life: life.clone(),
@@ -306,6 +306,7 @@ impl<P: Platform> WritePath<P> {
         let has_stamp = command.stamp.is_some();
         let request = Request::Write(ForwardWrite { origin: self.ctx.node_id(), hops: 1, deadline_ms, command });
         let call = pin!(self.ctx.transport.call(&target, &request, left));
+        let unknown = |reason| AttemptResult::Failed(WriteError::Unknown(reason));
         let response = self.requests.await_response(leader, has_stamp, left, call).await;
         match response.unwrap_or_else(|reason| Ok(Response::Failed(WriteError::Unknown(reason)))) {
             Ok(Response::Written { log_id, response }) => AttemptResult::Done((log_id, response)),
@@ -316,14 +317,10 @@ impl<P: Platform> WritePath<P> {
                 }
                 reason => AttemptResult::Retry(reason.of_peer()),
             },
-            Ok(Response::Failed(unknown)) => AttemptResult::Failed(unknown),
-            Ok(_) => {
-                AttemptResult::Failed(WriteError::Unknown(Reason::Invalid("an answer to another question".into())))
-            }
+            Ok(Response::Failed(error)) => AttemptResult::Failed(error),
+            Ok(_) => unknown(Reason::Invalid(UNEXPECTED_RESPONSE.into())),
             Err(CallError::NotSent(e)) => AttemptResult::Retry(Reason::Unreachable(e.to_string())),
-            Err(CallError::Unknown(e)) => {
-                AttemptResult::Failed(WriteError::Unknown(Reason::Unreachable(e.to_string())))
-            }
+            Err(CallError::Unknown(e)) => unknown(Reason::Unreachable(e.to_string())),
         }
     }
 }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use quorate_core::Command;
 
@@ -15,10 +14,9 @@ const POSTPONED_MAX: u32 = 16;
 impl<P: Platform> WritePath<P> {
     /// While this node leads: notes when a quorum confirms it, and proposes a tick when the state waits for one.
     pub(crate) async fn run_ticker(self: &Arc<Self>) {
-        let interval = Duration::from_millis(self.ctx.config.timing.heartbeat_ms());
         let mut watch = self.ctx.consensus.watch();
         let mut postponed = 0;
-        while watch.wait_until(|roles| roles.is_leader).await.is_ok() {
+        while watch.wait_until(|state| state.is_leader).await.is_ok() {
             let due = self.leaders.advance_time();
             postponed = if due.is_some() && self.commits_lag() { (postponed + 1) % POSTPONED_MAX } else { 0 };
             if let Some(term) = due.filter(|_| postponed == 0)
@@ -31,7 +29,7 @@ impl<P: Platform> WritePath<P> {
                     this.is_ticking.store(false, Ordering::Release);
                 });
             }
-            P::Runtime::sleep(interval).await;
+            P::Runtime::sleep(self.ctx.heartbeat()).await;
         }
     }
 

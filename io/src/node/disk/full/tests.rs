@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_core::bootstrap::InitialCluster;
+use quorate_core::wire::{Reason, WriteError};
 use quorate_core::{Context, MemberStatus, NodeStatus, StateMachine, StateMut};
 
 use crate::error::Consistency;
@@ -13,7 +14,6 @@ use crate::platform::AsyncRuntime;
 use crate::raft::log_store::TestDir;
 use crate::small_disk::{SmallDisk, SmallPlatform};
 use crate::tokio::TokioRuntime;
-use quorate_core::wire::{Reason, WriteError};
 
 #[path = "../../../../tests/nodes/ports.rs"]
 mod ports;
@@ -130,8 +130,8 @@ async fn eventually<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
 fn is_rejected(result: Result<(), WriteError>) -> bool {
     match result {
         Ok(()) => false,
-        Err(WriteError::NotApplied(Reason::DiskFull(whose))) => {
-            assert!(whose.starts_with('n') && whose.contains('('), "it says whose: {whose}");
+        Err(WriteError::NotApplied(Reason::DiskFull(names))) => {
+            assert!(names.starts_with('n') && names.contains('('), "it says whose: {names}");
             true
         }
         Err(error) => panic!("{error}"),
@@ -194,8 +194,8 @@ fn full_leader_transfers_leadership_and_does_not_campaign() {
         let (mut leader, mut won) = (cluster.leader().await, 0);
         for _ in 0..3 {
             // A new leader may not have appended its first entry yet.
-            let everybody = |node: &Node<_>| node.log().last_index() == cluster.nodes[leader].log().last_index();
-            eventually("the whole log", || cluster.nodes.iter().all(everybody).then_some(())).await;
+            let is_caught_up = |node: &Node<_>| node.log().last_index() == cluster.nodes[leader].log().last_index();
+            eventually("the whole log", || cluster.nodes.iter().all(is_caught_up).then_some(())).await;
             cluster.nodes[leader].stop().await.unwrap();
             let other = 3 - old - leader;
             let next = eventually("another leader", || {
@@ -288,9 +288,9 @@ fn blocked_write_has_unknown_outcome_and_names_the_full_disks() {
         let mut cluster = Cluster::start(3).await;
         let leader = cluster.leader().await;
         let others = [(leader + 1) % 3, (leader + 2) % 3];
-        let says_whose = |reason: &Reason| {
-            let Reason::DiskFull(whose) = reason else { panic!("{reason:?}") };
-            assert!(others.iter().any(|n| whose.contains(&format!("n{n} ("))), "{whose}");
+        let assert_names_full_disks = |reason: &Reason| {
+            let Reason::DiskFull(names) = reason else { panic!("{reason:?}") };
+            assert!(others.iter().any(|n| names.contains(&format!("n{n} ("))), "{names}");
         };
         others.iter().for_each(|&n| cluster.disks[n].fill());
         let reason = loop {
@@ -305,13 +305,13 @@ fn blocked_write_has_unknown_outcome_and_names_the_full_disks() {
                 }
             }
         };
-        says_whose(&reason);
+        assert_names_full_disks(&reason);
 
         let gone = cluster.nodes[others[0]].node_id().to_string();
         let started = Instant::now();
         let waits = cluster.nodes[leader].remove_member(&gone, true).await;
         let Err(MemberError::Unknown(reason)) = waits else { panic!("{waits:?}") };
-        says_whose(&reason);
+        assert_names_full_disks(&reason);
         assert!(started.elapsed() < Duration::from_secs(6), "after {:?}", started.elapsed());
         let next = cluster.nodes[leader].remove_member(&gone, true).await;
         assert!(matches!(&next, Err(MemberError::Conflict(why)) if why.contains("disk space at n")), "{next:?}");
