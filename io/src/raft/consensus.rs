@@ -5,16 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use openraft::errors::{
-    ChangeMembershipError, ClientWriteError, Fatal, ForwardReason, ForwardToLeader, LinearizableReadError,
-    PreconditionFailed, RaftError,
-};
+use openraft::ChangeMembers::{AddVoterIds, Batch, RemoveNodes, RemoveVoters, SetNodes};
+use openraft::errors::LinearizableReadError::{self, QuorumNotEnough};
+use openraft::errors::PreconditionFailed::LastMembershipLogIdMismatch;
+use openraft::errors::{ChangeMembershipError, ClientWriteError, Fatal, ForwardReason, ForwardToLeader, RaftError};
 use openraft::impls::OneshotResponder;
 use openraft::metrics::{RaftMetrics, RaftServerMetrics};
 use openraft::raft::{ClientWriteResult, Precondition, TransferLeaderRequest};
 use openraft::type_config::alias::{OneshotReceiverOf, WatchReceiverOf, WriteResponderOf};
 use openraft::vote::leader_id_std::CommittedLeaderId;
-use openraft::{ChangeMembers, Config, ReadPolicy, ServerState};
+use openraft::{Config, ReadPolicy, ServerState};
 use quorate_core::membership::Proposal;
 use quorate_core::wire::{Reason, WriteError};
 use quorate_core::{Command, LogId, Member, Membership, NodeId, Vote};
@@ -25,8 +25,11 @@ use super::state_machine::StateMachineStore;
 use super::types::{SharedMember, Types, log_id_from, log_id_to, membership_from, nodes_to, raft, vote_from, vote_to};
 use crate::platform::{AsyncRuntime, Moment, Platform, WatchReceiver};
 
+/// openraft's type configuration for a platform.
+pub(super) type TypesOf<P> = Types<<P as Platform>::Runtime>;
+
 /// openraft's handle over our types.
-pub type Raft<P> = openraft::Raft<Types<<P as Platform>::Runtime>, StateMachineStore<P>>;
+pub type Raft<P> = openraft::Raft<TypesOf<P>, StateMachineStore<P>>;
 
 /// The outcome of one attempt at a request.
 #[derive(Clone)]
@@ -44,13 +47,11 @@ pub(crate) type AppliedCommand = (LogId, Option<Bytes>);
 pub(crate) struct PreparedProposal<P: Platform> {
     term: u64,
     command: Command,
-    responder: WriteResponderOf<Types<P::Runtime>>,
+    responder: WriteResponderOf<TypesOf<P>>,
 }
 
 /// Receives the outcome of a [`PreparedProposal`] command.
-pub(crate) struct PendingProposal<P: Platform>(
-    OneshotReceiverOf<Types<P::Runtime>, ClientWriteResult<Types<P::Runtime>>>,
-);
+pub(crate) struct PendingProposal<P: Platform>(OneshotReceiverOf<TypesOf<P>, ClientWriteResult<TypesOf<P>>>);
 
 /// The outcome of a proposal to change the members.
 pub(crate) enum ConfChangeResult {
@@ -228,52 +229,43 @@ impl<P: Platform> Consensus<P> {
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => {
                 AttemptResult::Retry(forward_reason(&to))
             }
-            Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
-                AttemptResult::Retry(Reason::NoLeader)
-            }
+            Err(RaftError::APIError(QuorumNotEnough(_))) => AttemptResult::Retry(Reason::NoLeader),
             Err(RaftError::Fatal(fatal)) => AttemptResult::Failed(WriteError::NotApplied(fatal_reason(&fatal))),
         }
     }
 
     /// Changes the members, if those of the entry `at` are still the newest.
     pub(crate) async fn change_members(&self, proposal: &Proposal, at: Option<LogId>) -> ConfChangeResult {
+        use ConfChangeResult::{Committed, Failed, Outdated, Retry};
         let changes = match proposal {
-            Proposal::Members { set, drop } => ChangeMembers::Batch(vec![
-                ChangeMembers::SetNodes(nodes_to(set)),
-                ChangeMembers::RemoveNodes(drop.clone()),
-            ]),
+            Proposal::Members { set, drop } => Batch(vec![SetNodes(nodes_to(set)), RemoveNodes(drop.clone())]),
             Proposal::Voters { add, remove } => {
-                let (add, remove): (BTreeSet<_>, _) = (add.iter().copied().collect(), remove.iter().copied().collect());
-                ChangeMembers::Batch(vec![ChangeMembers::AddVoterIds(add), ChangeMembers::RemoveVoters(remove)])
+                Batch(vec![AddVoterIds(add.iter().copied().collect()), RemoveVoters(remove.iter().copied().collect())])
             }
-            Proposal::Finish => ChangeMembers::AddVoterIds(BTreeSet::new()),
+            Proposal::Finish => AddVoterIds(BTreeSet::new()),
         };
         let seen = at.map(log_id_to);
         let precondition = [Precondition::LastMembershipLogId { last_membership_log_id: seen }];
-        let unknown = |reason| ConfChangeResult::Failed(WriteError::Unknown(reason));
-        // `false`: a member that is removed does not stay as a learner.
-        match self.0.change_membership_if(changes, false, precondition).await {
-            Ok(written) => ConfChangeResult::Committed(log_id_from(&written.log_id)),
-            Err(RaftError::Fatal(fatal)) => unknown(fatal_reason(&fatal)),
-            Err(RaftError::APIError(error)) => match error {
-                // The outcome of the first step, or of the second, which completes the first.
-                ClientWriteError::ForwardToLeader(to) if self.members().log_id() == at => {
-                    ConfChangeResult::Retry(forward_reason(&to))
-                }
-                ClientWriteError::PreconditionFailed(PreconditionFailed::LastMembershipLogIdMismatch {
-                    expected,
-                    ..
-                }) if expected == seen => ConfChangeResult::Outdated,
-                ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)) => {
-                    ConfChangeResult::Outdated
-                }
-                ClientWriteError::ChangeMembershipError(e) => {
-                    ConfChangeResult::Failed(WriteError::NotApplied(Reason::Invalid(e.to_string())))
-                }
-                ClientWriteError::ForwardToLeader(_)
-                | ClientWriteError::LogEntryDiscarded(_)
-                | ClientWriteError::PreconditionFailed(_) => unknown(Reason::LeaderChanged),
-            },
+        let unknown = |reason| Failed(WriteError::Unknown(reason));
+        // `false`: a removed voter is not retained as a learner.
+        let error = match self.0.change_membership_if(changes, false, precondition).await {
+            Ok(written) => return Committed(log_id_from(&written.log_id)),
+            Err(RaftError::Fatal(fatal)) => return unknown(fatal_reason(&fatal)),
+            Err(RaftError::APIError(error)) => error,
+        };
+        match error {
+            // The error may come from either step of joint consensus.
+            ClientWriteError::ForwardToLeader(to) if self.members().log_id() == at => Retry(forward_reason(&to)),
+            ClientWriteError::PreconditionFailed(LastMembershipLogIdMismatch { expected, .. }) if expected == seen => {
+                Outdated
+            }
+            ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)) => Outdated,
+            ClientWriteError::ChangeMembershipError(e) => {
+                Failed(WriteError::NotApplied(Reason::Invalid(e.to_string())))
+            }
+            ClientWriteError::ForwardToLeader(_)
+            | ClientWriteError::LogEntryDiscarded(_)
+            | ClientWriteError::PreconditionFailed(_) => unknown(Reason::LeaderChanged),
         }
     }
 }
@@ -364,7 +356,7 @@ impl SoftState {
 }
 
 /// Follows [`SoftState`].
-pub(crate) struct SoftStateWatch<P: Platform>(WatchReceiverOf<Types<P::Runtime>, RaftServerMetrics<Types<P::Runtime>>>);
+pub(crate) struct SoftStateWatch<P: Platform>(WatchReceiverOf<TypesOf<P>, RaftServerMetrics<TypesOf<P>>>);
 
 impl<P: Platform> SoftStateWatch<P> {
     pub(crate) fn current(&self) -> SoftState {
@@ -380,11 +372,8 @@ impl<P: Platform> SoftStateWatch<P> {
         self.0.changed().await.map_err(|_| RaftStopped)
     }
 
-    pub(crate) async fn wait_until(
-        &mut self,
-        condition: impl Fn(&SoftState) -> bool + Send,
-    ) -> Result<(), RaftStopped> {
-        self.0.wait_until(move |metrics| condition(&SoftState::new(metrics))).await.map(drop).map_err(|_| RaftStopped)
+    pub(crate) async fn wait_until(&mut self, check: impl Fn(&SoftState) -> bool + Send) -> Result<(), RaftStopped> {
+        self.0.wait_until(move |metrics| check(&SoftState::new(metrics))).await.map(drop).map_err(|_| RaftStopped)
     }
 
     /// Returns when consensus has ended.
@@ -394,7 +383,7 @@ impl<P: Platform> SoftStateWatch<P> {
 }
 
 /// Follows up to which entry there is a snapshot.
-pub(crate) struct SnapshotWatch<P: Platform>(WatchReceiverOf<Types<P::Runtime>, RaftMetrics<Types<P::Runtime>>>);
+pub(crate) struct SnapshotWatch<P: Platform>(WatchReceiverOf<TypesOf<P>, RaftMetrics<TypesOf<P>>>);
 
 impl<P: Platform> SnapshotWatch<P> {
     /// Waits until there is one with the entry at this index.
@@ -405,7 +394,7 @@ impl<P: Platform> SnapshotWatch<P> {
 }
 
 /// How far consensus is at one moment, and what a leader knows of its followers.
-pub(crate) struct RaftProgress<P: Platform>(RaftMetrics<Types<P::Runtime>>);
+pub(crate) struct RaftProgress<P: Platform>(RaftMetrics<TypesOf<P>>);
 
 impl<P: Platform> RaftProgress<P> {
     /// The newest term that this node has heard of.

@@ -14,7 +14,7 @@
 pub mod config;
 pub(crate) mod consensus;
 pub mod log_store;
-pub mod network;
+pub(crate) mod network;
 mod peer_requests;
 pub mod state_machine;
 pub(crate) mod streams;

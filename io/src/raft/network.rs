@@ -4,25 +4,22 @@
 //! for a sync; a stream of appends has [`TransportConfig::append_idle_ms`](crate::transport::TransportConfig) instead.
 //! Votes, heartbeats and leadership transfers keep openraft's timeouts.
 
-use std::fmt;
-use std::future::Future;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::stream::unfold;
+use futures_util::stream::{empty, unfold};
 use futures_util::{FutureExt, Stream, StreamExt};
 use openraft::StorageError;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{ErrorSource, NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{Backoff, RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult, VoteRequest,
-    VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
+    TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use openraft::raft::{TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse};
 use openraft_rt::{AsyncRuntime, Select2};
 use quorate_core::process::Promises;
 use quorate_core::wire::{
@@ -31,19 +28,22 @@ use quorate_core::wire::{
 };
 use quorate_core::{LogId, NodeId, Vote};
 
-use crate::platform::Platform;
-use crate::raft::state_machine::StateMachineStore;
-use crate::raft::streams::AppendStreams;
-use crate::raft::types::{
+use super::consensus::TypesOf;
+use super::state_machine::{Snapshot, StateMachineStore};
+use super::streams::AppendStreams;
+use super::types::{
     SharedMember, Types, entry_from, log_id_from, log_id_to, raft, stored_membership_from, vote_from, vote_to,
 };
+use crate::platform::Platform;
 use crate::snapshot::{ChunkReader, SnapshotData};
-use crate::snapshot_transfer::{SnapshotSends, TransferProgress};
+use crate::snapshot_transfer::{SendGuard, SnapshotSends, TransferProgress};
 use crate::store::ApplyState;
-use crate::transport::{CallError, NotSentReason, PeerClient, PeerTarget, SnapshotStream, UnknownReason};
+use crate::transport::{
+    CallError, NotSentReason, PeerClient, PeerTarget, SnapshotStream, UnknownReason, check_response,
+};
 
 /// Makes openraft's clients of other members.
-pub struct NetworkFactory<P: Platform> {
+pub(crate) struct NetworkFactory<P: Platform> {
     peers: PeerClient<P>,
     sending: SnapshotSends<P::Runtime>,
     streams: AppendStreams<P::Runtime>,
@@ -51,7 +51,7 @@ pub struct NetworkFactory<P: Platform> {
 
 impl<P: Platform> NetworkFactory<P> {
     /// Clients that share the connections of `peers`, and send snapshots of `store`, and heartbeats so often.
-    pub fn new(peers: PeerClient<P>, store: &StateMachineStore<P>, heartbeat: Duration) -> Self {
+    pub(crate) fn new(peers: PeerClient<P>, store: &StateMachineStore<P>, heartbeat: Duration) -> Self {
         Self { peers, sending: store.sending().clone(), streams: AppendStreams::new(heartbeat) }
     }
 
@@ -74,12 +74,6 @@ impl<P: Platform> NetworkFactory<P> {
     }
 }
 
-impl<P: Platform> fmt::Debug for NetworkFactory<P> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("NetworkFactory").finish_non_exhaustive()
-    }
-}
-
 impl<P: Platform> RaftNetworkFactory<Types<P::Runtime>> for NetworkFactory<P> {
     type Network = RaftClient<P>;
 
@@ -93,7 +87,7 @@ impl<P: Platform> RaftNetworkFactory<Types<P::Runtime>> for NetworkFactory<P> {
 }
 
 /// openraft's client of one member. All clients of a member share its connections.
-pub struct RaftClient<P: Platform> {
+pub(crate) struct RaftClient<P: Platform> {
     peers: PeerClient<P>,
     sending: SnapshotSends<P::Runtime>,
     streams: AppendStreams<P::Runtime>,
@@ -106,13 +100,9 @@ pub struct RaftClient<P: Platform> {
     snapshot_error: Option<WriteError>,
 }
 
-impl<P: Platform> fmt::Debug for RaftClient<P> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Network").field("target", &self.target).finish_non_exhaustive()
-    }
-}
-
-type RpcError<P> = RPCError<Types<<P as Platform>::Runtime>>;
+type RpcError<P> = RPCError<TypesOf<P>>;
+type VoteResult<P> = Result<VoteResponse<TypesOf<P>>, RpcError<P>>;
+type AppendResult<R> = Result<StreamAppendResult<Types<R>>, RPCError<Types<R>>>;
 
 impl<P: Platform> RaftClient<P> {
     /// Converts an error to openraft's. openraft treats the outcome of each as unknown, so only the pace of its retries
@@ -142,31 +132,21 @@ impl<P: Platform> RaftClient<P> {
         self.peers.identity().known().record_promise(self.target_id, promises);
     }
 
-    async fn request_vote(
-        &self,
-        rpc: VoteRequest<Types<P::Runtime>>,
-        option: RPCOption,
-        pre: bool,
-    ) -> Result<VoteResponse<Types<P::Runtime>>, RpcError<P>> {
+    async fn request_vote(&self, rpc: VoteRequest<TypesOf<P>>, option: RPCOption, pre: bool) -> VoteResult<P> {
         let request = WireVoteRequest {
             vote: vote_from(&rpc.vote),
             last_log_id: rpc.last_log_id.as_ref().map(log_id_from),
             leadership_transfer: rpc.leadership_transfer,
         };
         let request = if pre { Request::PreVote(request) } else { Request::Vote(request) };
-        match self.call(request, RPCTypes::Vote, option.hard_ttl()).await? {
-            Response::Vote(response) => {
-                if response.granted && !pre {
-                    self.record_promise(rpc.vote.leader_id.term, None);
-                }
-                Ok(VoteResponse {
-                    vote: vote_to(&response.vote),
-                    vote_granted: response.granted,
-                    last_log_id: response.last_log_id.map(log_id_to),
-                })
-            }
-            _ => Err(unexpected()),
+        let Response::Vote(response) = self.call(request, RPCTypes::Vote, option.hard_ttl()).await? else {
+            return Err(unexpected());
+        };
+        if response.granted && !pre {
+            self.record_promise(rpc.vote.leader_id.term, None);
         }
+        let last_log_id = response.last_log_id.map(log_id_to);
+        Ok(VoteResponse { vote: vote_to(&response.vote), vote_granted: response.granted, last_log_id })
     }
 }
 
@@ -175,7 +155,7 @@ fn unexpected<R: AsyncRuntime>() -> RPCError<Types<R>> {
 }
 
 /// Converts openraft's request to ours. Copies no command bytes.
-pub fn append_from<R: AsyncRuntime>(rpc: &AppendEntriesRequest<Types<R>>) -> AppendRequest {
+fn append_from<R: AsyncRuntime>(rpc: &AppendEntriesRequest<Types<R>>) -> AppendRequest {
     AppendRequest {
         vote: vote_from(&rpc.vote),
         prev: rpc.prev_log_id.as_ref().map(log_id_from),
@@ -188,9 +168,7 @@ fn read_snapshot<R: AsyncRuntime>(e: io::Error) -> StorageError<Types<R>> {
     StorageError::read_snapshot(None, <Types<R> as openraft::RaftTypeConfig>::ErrorSource::from_error(&e))
 }
 
-fn append_result<R: AsyncRuntime>(
-    response: AppendResponse,
-) -> Result<StreamAppendResult<Types<R>>, RPCError<Types<R>>> {
+fn append_result<R: AsyncRuntime>(response: AppendResponse) -> AppendResult<R> {
     match response {
         AppendResponse::Success(matching) => Ok(Ok(matching.map(log_id_to))),
         AppendResponse::Conflict(id) => Ok(Err(StreamAppendError::Conflict(log_id_to(id)))),
@@ -221,8 +199,7 @@ impl<P: Platform> RaftNetworkV2<Types<P::Runtime>> for RaftClient<P> {
         let response = self.call(Request::Append(request), RPCTypes::AppendEntries, option.hard_ttl()).await?;
         let Response::Append(response) = response else { return Err(unexpected()) };
         self.streams.record_contact(self.target_id);
-        crate::transport::check_response(prev, last, &response)
-            .map_err(|why| RPCError::Network(NetworkError::from_string(why)))?;
+        check_response(prev, last, &response).map_err(|why| RPCError::Network(NetworkError::from_string(why)))?;
         if let AppendResponse::Success(matching) = response {
             self.record_promise(term, matching);
         }
@@ -239,25 +216,20 @@ impl<P: Platform> RaftNetworkV2<Types<P::Runtime>> for RaftClient<P> {
         &'s mut self,
         mut input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<Types<P::Runtime>>, RpcError<P>>>, RpcError<P>>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, AppendResult<P::Runtime>>, RpcError<P>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types<P::Runtime>>> + Send + Unpin + 'static,
     {
         if self.heartbeat {
             return stream_append_sequential(self, input, option);
         }
-        let open = async move {
+        Box::pin(async move {
             let config = self.peers.config();
-            let (dial, idle) = (
-                Duration::from_millis(config.connect_ms + config.handshake_ms),
-                Duration::from_millis(config.append_idle_ms),
-            );
+            let dial = Duration::from_millis(config.connect_ms + config.handshake_ms);
+            let idle = Duration::from_millis(config.append_idle_ms);
             // openraft backs off inside its request stream: it must be polled before anything can fail, or a peer that
             // cannot be dialled is tried again without a pause.
-            let Some(first) = input.next().await else {
-                let nothing: BoxStream<'s, _> = Box::pin(futures_util::stream::empty());
-                return Ok(nothing);
-            };
+            let Some(first) = input.next().await else { return Ok(empty().boxed()) };
             // All requests of a stream have the same term.
             let term = first.vote.leader_id.term;
             let (progress, mut ended) = self.streams.open(self.target_id, first.prev_log_id.as_ref().map(log_id_from));
@@ -285,37 +257,22 @@ impl<P: Platform> RaftNetworkV2<Types<P::Runtime>> for RaftClient<P> {
                 };
                 Some((result, (results, ended)))
             });
-            let results: BoxStream<'s, _> = Box::pin(results);
-            Ok(results)
-        };
-        Box::pin(open)
+            Ok(results.boxed())
+        })
     }
 
-    async fn vote(
-        &mut self,
-        rpc: VoteRequest<Types<P::Runtime>>,
-        option: RPCOption,
-    ) -> Result<VoteResponse<Types<P::Runtime>>, RpcError<P>> {
+    async fn vote(&mut self, rpc: VoteRequest<TypesOf<P>>, option: RPCOption) -> VoteResult<P> {
         self.request_vote(rpc, option, false).await
     }
 
-    async fn pre_vote(
-        &mut self,
-        rpc: VoteRequest<Types<P::Runtime>>,
-        option: RPCOption,
-    ) -> Result<VoteResponse<Types<P::Runtime>>, RpcError<P>> {
+    async fn pre_vote(&mut self, rpc: VoteRequest<TypesOf<P>>, option: RPCOption) -> VoteResult<P> {
         self.request_vote(rpc, option, true).await
     }
 
     async fn full_snapshot(
         &mut self,
         leader: raft::Vote,
-        snapshot: openraft::Snapshot<
-            openraft::vote::leader_id_std::CommittedLeaderId<u64>,
-            NodeId,
-            SharedMember,
-            Self::SnapshotData,
-        >,
+        snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types<P::Runtime>>, StreamingError<Types<P::Runtime>>> {
@@ -386,7 +343,7 @@ impl<P: Platform> RaftClient<P> {
         &mut self,
         begin: SnapshotPart,
         mut chunks: ChunkReader,
-        sending: &crate::snapshot_transfer::SendGuard<P::Runtime>,
+        sending: &SendGuard<P::Runtime>,
     ) -> Result<Vote, StreamingError<Types<P::Runtime>>> {
         let config = self.peers.config();
         let dial = Duration::from_millis(config.connect_ms + config.handshake_ms);
@@ -408,63 +365,50 @@ impl<P: Platform> RaftClient<P> {
         }
         self.snapshot_error = None;
         sending.mark_reached();
-        let mut progress =
-            TransferProgress::<P::Runtime>::start(format!("to node {}", self.target_id), chunks.trailer().bytes)
-                .with_total(chunks.base().live_bytes());
+        let progress = TransferProgress::start(format!("to node {}", self.target_id), chunks.trailer().bytes);
+        let mut progress = progress.with_total(chunks.base().live_bytes());
         let sent = Self::send_chunks(stream, chunks, sending, &mut progress).await;
-        match sent {
-            Ok(Ok(vote)) => {
-                progress.done();
-                Ok(vote)
-            }
-            Ok(Err(failure)) => {
-                progress.abort(&failure);
-                Err(Unreachable::new(&failure).into())
-            }
-            Err(SnapshotSendError::Network(error)) => {
-                progress.abort(&error);
-                Err(self.streaming_error(&error))
-            }
-            Err(SnapshotSendError::Read(error)) => {
-                progress.abort(&error);
-                Err(read_snapshot(error).into())
-            }
-        }
+        let vote = sent.inspect_err(|error| progress.abort(error)).map_err(|error| match error {
+            SnapshotSendError::Rejected(failure) => Unreachable::new(&failure).into(),
+            SnapshotSendError::Network(error) => self.streaming_error(&error),
+            SnapshotSendError::Read(error) => read_snapshot(error).into(),
+        })?;
+        progress.done();
+        Ok(vote)
     }
 
     async fn send_chunks(
         mut stream: SnapshotStream<P::Runtime>,
         mut chunks: ChunkReader,
-        sending: &crate::snapshot_transfer::SendGuard<P::Runtime>,
+        sending: &SendGuard<P::Runtime>,
         progress: &mut TransferProgress<P::Runtime>,
-    ) -> Result<Result<Vote, WriteError>, SnapshotSendError> {
+    ) -> Result<Vote, SnapshotSendError> {
         loop {
             let chunk;
-            (chunk, chunks) = chunks.read::<P::Runtime>().await.map_err(SnapshotSendError::Read)?;
+            (chunk, chunks) = chunks.read::<P::Runtime>().await?;
             sending.record_sent(chunks.trailer().bytes);
             let bytes = chunk.as_ref().map_or(0, Bytes::len);
             let part = chunk.map_or_else(|| SnapshotPart::End(chunks.trailer().encode()), SnapshotPart::Chunk);
             match stream.send(&part).await? {
-                Some(SnapshotReply::Installed(vote)) => return Ok(Ok(vote)),
-                Some(SnapshotReply::Failed(failure)) => return Ok(Err(failure)),
+                Some(SnapshotReply::Installed(vote)) => return Ok(vote),
+                Some(SnapshotReply::Failed(failure)) => return Err(failure.into()),
                 _ => progress.add(bytes),
             }
             if matches!(part, SnapshotPart::End(_)) {
                 progress.arrived();
-                return Ok(stream.finish().await?);
+                return Ok(stream.finish().await??);
             }
         }
     }
 }
 
 /// Why sending a snapshot has ended early.
+#[derive(Debug, thiserror::Error)]
 enum SnapshotSendError {
-    Network(CallError),
-    Read(io::Error),
-}
-
-impl From<CallError> for SnapshotSendError {
-    fn from(error: CallError) -> Self {
-        Self::Network(error)
-    }
+    #[error(transparent)]
+    Rejected(#[from] WriteError),
+    #[error(transparent)]
+    Network(#[from] CallError),
+    #[error(transparent)]
+    Read(#[from] io::Error),
 }

@@ -5,7 +5,6 @@
 //! may hold is too slow: its stream is ended, or the log would grow as long as clients write.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -62,12 +61,6 @@ impl<R: AsyncRuntime> Clone for AppendStreams<R> {
     }
 }
 
-impl<R: AsyncRuntime> fmt::Debug for AppendStreams<R> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_map().entries(lock(&self.0).by_id.iter().map(|(to, progress)| (to, progress.next))).finish()
-    }
-}
-
 fn next_index(last: Option<LogId>) -> u64 {
     last.map_or(0, |last| last.index.saturating_add(1))
 }
@@ -93,19 +86,16 @@ impl<R: AsyncRuntime> AppendStreams<R> {
         followers.opened += 1;
         let stream_id = followers.opened;
         let last_contact = followers.by_id.get(&to).map_or_else(R::Instant::now, |before| before.last_contact);
-        followers.by_id.insert(
-            to,
-            FollowerProgress { next: next_index(prev), stream_id, end: Some(end), has_responded: false, last_contact },
-        );
+        let (next, end) = (next_index(prev), Some(end));
+        followers.by_id.insert(to, FollowerProgress { next, stream_id, end, has_responded: false, last_contact });
         (AppendStreamGuard { all: self.clone(), to, stream_id }, ended)
     }
 
     /// The first entry after `gone` that a follower needs which is there, or was a moment ago.
     pub(crate) fn first_needed(&self, purged: Option<u64>) -> Option<u64> {
         let followers = lock(&self.0);
-        let present =
-            followers.by_id.values().filter(|it| it.is_active() || it.last_contact.elapsed() < followers.retain_for);
-        present.map(|progress| progress.next).filter(|next| Some(*next) > purged).min()
+        let is_alive = |it: &&FollowerProgress<R>| it.is_active() || it.last_contact.elapsed() < followers.retain_for;
+        followers.by_id.values().filter(is_alive).map(|it| it.next).filter(|next| Some(*next) > purged).min()
     }
 
     /// The first entry that this follower needs, if it is there.

@@ -74,14 +74,8 @@ impl<R: AsyncRuntime> openraft::RaftTypeConfig for Types<R> {
     type Payload = openraft::EntryPayload<Command, NodeId, SharedMember>;
     type Entry = openraft::Entry<CommittedLeaderId<u64>, Self::Payload>;
     type AsyncRuntime = R;
-    type Responder<T>
-        = openraft::impls::OneshotResponder<Self, T>
-    where
-        T: OptionalSend + 'static;
-    type Batch<T>
-        = openraft::impls::InlineBatch<T>
-    where
-        T: OptionalSend + 'static;
+    type Responder<T: OptionalSend + 'static> = openraft::impls::OneshotResponder<Self, T>;
+    type Batch<T: OptionalSend + 'static> = openraft::impls::InlineBatch<T>;
     type ErrorSource = openraft::impls::BoxedErrorSource;
 }
 
@@ -136,7 +130,7 @@ pub fn membership_from(membership: &raft::Membership) -> Membership {
 }
 
 /// openraft's from ours.
-pub fn nodes_to(members: &BTreeMap<NodeId, Member>) -> BTreeMap<NodeId, SharedMember> {
+pub(super) fn nodes_to(members: &BTreeMap<NodeId, Member>) -> BTreeMap<NodeId, SharedMember> {
     members.iter().map(|(id, member)| (*id, Arc::new(member.clone()))).collect()
 }
 
@@ -145,7 +139,7 @@ pub fn nodes_to(members: &BTreeMap<NodeId, Member>) -> BTreeMap<NodeId, SharedMe
 ///
 /// # Errors
 /// What openraft has against it.
-pub fn membership_to(membership: &Membership) -> Result<raft::Membership, String> {
+pub(crate) fn membership_to(membership: &Membership) -> Result<raft::Membership, String> {
     raft::Membership::new(membership.configs.clone(), nodes_to(&membership.members)).map_err(|e| e.to_string())
 }
 

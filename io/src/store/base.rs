@@ -8,9 +8,9 @@ use bytes::Bytes;
 use quorate_core::snapshot::Manifest;
 use quorate_core::{Digest, LogId, StoredMembership};
 
-use super::StoreError;
+use super::Result;
 use super::bounds::is_empty;
-use super::index::{IndexRow, IndexView};
+use super::index::{IndexRow, IndexSummary, IndexView};
 use super::memory::MemoryBase;
 
 /// The last applied entry, the membership in force there, and the digest of all changes up to it.
@@ -43,11 +43,11 @@ pub(crate) enum BaseView {
     Memory(MemoryBase),
 }
 
-type PairIter<'a, V> = Box<dyn DoubleEndedIterator<Item = Result<(Bytes, V), StoreError>> + 'a>;
+type PairIter<'a, V> = Box<dyn DoubleEndedIterator<Item = Result<(Bytes, V)>> + 'a>;
 
 impl BaseView {
     /// The whole value of a key.
-    pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+    pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         self.row(key)?.map(IndexRow::read).transpose()
     }
 
@@ -57,7 +57,7 @@ impl BaseView {
     }
 
     /// As [`get`](Self::get), without reading the tail.
-    pub(super) fn row(&self, key: &[u8]) -> Result<Option<IndexRow>, StoreError> {
+    pub(super) fn row(&self, key: &[u8]) -> Result<Option<IndexRow>> {
         match self {
             Self::Disk(view) => view.get(key),
             Self::Memory(base) => Ok(base.rows.get(key).cloned().map(IndexRow::from)),
@@ -81,21 +81,25 @@ impl BaseView {
     }
 
     /// The number of rows in a range that is not empty, and how many were visited to find it; `None` if the base keeps no counts.
-    pub(super) fn count(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Option<(u64, u64)>, StoreError> {
+    pub(super) fn count(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Option<(u64, u64)>> {
         match self {
             Self::Disk(view) => view.count(from, to),
             Self::Memory(base) => base.counts.count(base, from, to).map(Some),
         }
     }
 
-    /// About the length of all its pairs, if it keeps count of that.
-    pub(crate) fn live_bytes(&self) -> Option<u64> {
-        let Self::Disk(view) = self else { return None };
-        Some(view.summary.as_ref()?.index_bytes + view.files().map(|used| used.live_bytes).sum::<u64>())
+    /// The index, unless the base is in memory.
+    pub(crate) fn index(&self) -> Option<&IndexView> {
+        if let Self::Disk(index) = self { Some(index) } else { None }
     }
 
-    /// Whether it has value files.
+    /// The approximate size of all key-value pairs, if the base tracks it.
+    pub(crate) fn live_bytes(&self) -> Option<u64> {
+        self.index()?.summary.as_ref().map(IndexSummary::live_bytes)
+    }
+
+    /// Whether the base uses value files.
     pub(super) fn splits_values(&self) -> bool {
-        matches!(self, Self::Disk(view) if view.summary.is_some())
+        self.index().is_some_and(|index| index.summary.is_some())
     }
 }

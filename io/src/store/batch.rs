@@ -8,13 +8,13 @@ use bytes::Bytes;
 use quorate_core::state_keys::stored;
 use quorate_core::{Stamp, StateMut, StateRef, StoredMembership, Value};
 
-use super::StoreError;
+use super::Result;
 use super::base::ApplyState;
 use super::key::LayerKey;
 use super::layer::{MemLayer, SMALL_ROWS_MAX, ScanDirection, WriteSet};
 use super::read_cache::ReadCache;
 use super::system_state::{SystemState, counts_restores};
-use super::tail::{StoreTail, ValueSplitter};
+use super::tail::{StoreTail, split_tail};
 use super::view::{StoreSetup, StoreView, with_values};
 
 /// Entries being applied: their changes, over the newest view. [`publish`](super::Layers::publish) makes all of them visible at once. The
@@ -27,12 +27,12 @@ pub(crate) struct ApplyBatch {
     pub(super) changes: WriteSet,
     /// The active layer with the changes in it, if they are many.
     pub(super) merged: Option<MemLayer>,
-    pub(super) position: ApplyState,
-    pub(super) system: SystemState,
+    pub(crate) position: ApplyState,
+    pub(crate) system: SystemState,
     /// Where the command that is being applied is in memory.
     command: Range<usize>,
     /// Why the machine has given up on the command.
-    failure: Option<String>,
+    pub(crate) failure: Option<String>,
 }
 
 impl ApplyBatch {
@@ -53,11 +53,6 @@ impl ApplyBatch {
     /// The leader of this term had led for so long when it proposed the next command.
     pub(crate) fn advance_time(&mut self, term: u64, led_ns: u64) {
         self.system.time = self.system.time.after(term, led_ns);
-    }
-
-    /// What Quorate keeps beside the machine's pairs.
-    pub(crate) fn system(&self) -> &SystemState {
-        &self.system
     }
 
     /// Whether the command with this stamp is to be applied: it is the first copy of a write.
@@ -97,9 +92,8 @@ impl ApplyBatch {
         if let Some(meter) = hooks.meter {
             meter(Some(key), Some(head.clone()));
         }
-        let splitter = ValueSplitter { layout: *layout, tail_bytes_min: thresholds.tail_bytes_min };
         let tail = tail.or_else(|| {
-            let bytes = splitter.split(self.view.base.splits_values().then_some(key), &mut head)?;
+            let bytes = split_tail(layout, thresholds, self.view.base.splits_values().then_some(key), &mut head)?;
             Some(StoreTail::in_memory(bytes, hooks))
         });
         Value::from_parts(head, tail)
@@ -130,17 +124,8 @@ impl ApplyBatch {
         }
     }
 
-    pub(crate) fn check(&self) -> Result<(), StoreError> {
+    pub(crate) fn check(&self) -> Result<()> {
         self.view.check()
-    }
-
-    /// Why the machine has given up on a command, if it has.
-    pub(crate) fn failure(&self) -> Option<&String> {
-        self.failure.as_ref()
-    }
-
-    pub(crate) fn position_mut(&mut self) -> &mut ApplyState {
-        &mut self.position
     }
 }
 

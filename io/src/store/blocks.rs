@@ -155,7 +155,7 @@ const FENCED: u8 = 2;
 #[derive(Debug)]
 pub(super) struct BlockFile {
     file: Box<dyn File>,
-    generation: u64,
+    pub(super) generation: u64,
     state: Mutex<BlockFileState>,
     unsynced: Mutex<Unsynced>,
     write_state: AtomicU8,
@@ -391,8 +391,7 @@ impl BlockFile {
         })?;
         if std::mem::take(&mut unsynced.trim) {
             let end = block_at(header.blocks().max(1));
-            let longer = self.file.len().map_err(|e| self.classify(e))? > end;
-            if longer {
+            if self.file.len().map_err(|e| self.classify(e))? > end {
                 self.file.set_len(end).map_err(|e| self.classify(e))?;
             }
         }
@@ -403,12 +402,8 @@ impl BlockFile {
     fn put_header(&self, _: &Unsynced, header: &Header) -> io::Result<()> {
         let bytes = header.encode(self.generation);
         for copy in [0, 1] {
-            let written = self.file.write_at(copy * HEADER_BYTES as u64, &bytes).map_err(|e| match self.classify(e) {
-                BlockWriteError::Full => io::Error::from(io::ErrorKind::StorageFull),
-                BlockWriteError::Failed(error) => error,
-            });
-            written?;
-            self.sync().map_err(io::Error::from)?;
+            self.file.write_at(copy * HEADER_BYTES as u64, &bytes).map_err(|e| self.classify(e))?;
+            self.sync()?;
         }
         Ok(())
     }
@@ -486,10 +481,8 @@ impl BlockFile {
     fn start_spill(&self, error: BlockWriteError) -> io::Result<()> {
         match error {
             BlockWriteError::Full if self.spills.load(Ordering::Acquire) => {
-                tracing::warn!(
-                    generation = self.generation,
-                    "no disk space for a commit of the store: it waits in memory"
-                );
+                let generation = self.generation;
+                tracing::warn!(generation, "no disk space for a commit of the store: it waits in memory");
                 lock(&self.state).spill.push(SpillStage::default());
                 Ok(())
             }

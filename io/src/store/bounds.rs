@@ -2,6 +2,8 @@
 
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 
+pub(super) type KeyBounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
+
 /// Whether no key can lie between the bounds. Ordered maps panic when asked for some such ranges.
 pub(super) fn is_empty(from: Bound<&[u8]>, to: Bound<&[u8]>) -> bool {
     match (from, to) {

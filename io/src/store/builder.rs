@@ -14,10 +14,10 @@ use super::blocks::BlockFile;
 use super::directory::{StoreDirectory, remove_if_exists};
 use super::index::{IndexRow, IndexSummary, IndexView};
 use super::redb::{IndexFile, RedbResultExt, open_database};
-use super::tail::ValueSplitter;
+use super::tail::split_tail;
 use super::transaction::IndexTxn;
 use super::values::ValueAppender;
-use super::{FORMAT_2, StoreError};
+use super::{FORMAT_2, Result, StoreError};
 use crate::reserve::DeferrableFile;
 
 /// What [`GenerationBuilder::begin`] takes for the state with this manifest: the layout, unless some member's program reads only format 1.
@@ -41,7 +41,7 @@ pub(crate) struct GenerationBuilder<D: Disk> {
     file: IndexFile,
     store_dir: StoreDirectory<D>,
     /// `None` in format 1.
-    splitter: Option<ValueSplitter>,
+    layout: Option<Layout>,
     appender: ValueAppender,
 }
 
@@ -52,7 +52,7 @@ impl<D: Disk> GenerationBuilder<D> {
         store_dir: &StoreDirectory<D>,
         generation: u64,
         layout: Option<Layout>,
-    ) -> Result<Self, StoreError> {
+    ) -> Result<Self> {
         let path = store_dir.path(generation);
         remove_if_exists(disk, &path)?;
         let made = Self::make(disk, store_dir, generation, layout);
@@ -63,52 +63,36 @@ impl<D: Disk> GenerationBuilder<D> {
         made
     }
 
-    fn make(
-        disk: &D,
-        store_dir: &StoreDirectory<D>,
-        generation: u64,
-        layout: Option<Layout>,
-    ) -> Result<Self, StoreError> {
+    fn make(disk: &D, store_dir: &StoreDirectory<D>, generation: u64, layout: Option<Layout>) -> Result<Self> {
         let path = store_dir.path(generation);
         let file = disk.open(&path, OpenMode::CreateNew).map_err(|e| StoreError::io(&path, e))?;
         let file = DeferrableFile::<D>::new(file, store_dir.reserve.clone());
-        let file = open_database(store_dir, generation, BlockFile::create(Box::new(file), generation))?;
+        let file = open_database(store_dir, BlockFile::create(Box::new(file), generation))?;
         file.set_obsolete(true);
         let writing = file.backing.blocks.write_guard();
         let summary = layout.map(|_| IndexSummary::default());
         let transaction = IndexTxn::begin(&file, summary.as_ref(), store_dir.thresholds.bucket_rows)?;
         drop(writing);
-        let splitter =
-            layout.map(|layout| ValueSplitter { layout, tail_bytes_min: store_dir.thresholds.tail_bytes_min });
         let appender = ValueAppender::new(FileId::first_of(generation));
-        let transaction = Some(transaction);
-        Ok(Self {
-            transaction,
-            row_bytes: 0,
-            checkpoint_bytes: 0,
-            file,
-            store_dir: store_dir.clone(),
-            splitter,
-            appender,
-        })
+        let (transaction, store_dir) = (Some(transaction), store_dir.clone());
+        Ok(Self { transaction, row_bytes: 0, checkpoint_bytes: 0, file, store_dir, layout, appender })
     }
 
     /// Adds whole values.
-    pub(crate) fn add(&mut self, disk: &D, pairs: Vec<(Bytes, Bytes)>) -> Result<(), StoreError> {
+    pub(crate) fn add(&mut self, disk: &D, pairs: Vec<(Bytes, Bytes)>) -> Result<()> {
         self.change(disk, pairs.into_iter().map(|(key, value)| (key, Some(value.into()))).collect())?;
         self.checkpoint_if_due()
     }
 
     /// Sets keys, and removes those without a row. A row with a tail keeps it; any other may be split. The keys must be in ascending order.
-    pub(super) fn change(&mut self, disk: &D, mut rows: Vec<(Bytes, Option<IndexRow>)>) -> Result<(), StoreError> {
+    pub(super) fn change(&mut self, disk: &D, mut rows: Vec<(Bytes, Option<IndexRow>)>) -> Result<()> {
         let transaction = self.transaction.as_mut().ok_or(StoreError::Stopped)?;
-        let value_bytes = transaction.value_bytes();
+        let (store_dir, value_bytes) = (&self.store_dir, transaction.value_bytes());
         for (key, row) in &mut rows {
-            if let (Some(splitter), Some(IndexRow { head, tail: tail @ None })) = (&self.splitter, &mut *row)
-                && let Some(bytes) = splitter.split(machine_key(key).as_deref(), head)
+            if let (Some(layout), Some(IndexRow { head, tail: tail @ None })) = (&self.layout, &mut *row)
+                && let Some(bytes) = split_tail(layout, &store_dir.thresholds, machine_key(key).as_deref(), head)
             {
-                *tail =
-                    Some(self.appender.append(disk, &self.store_dir, value_bytes, (&bytes, crc32c::crc32c(&bytes)))?);
+                *tail = Some(self.appender.append(disk, store_dir, value_bytes, (&bytes, crc32c::crc32c(&bytes)))?);
             }
             self.row_bytes += (key.len() + row.as_ref().map_or(0, |row| row.head.len())) as u64;
         }
@@ -117,7 +101,7 @@ impl<D: Disk> GenerationBuilder<D> {
     }
 
     /// Commits the changes so far if they are many, so that no commit takes long.
-    pub(super) fn checkpoint_if_due(&mut self) -> Result<(), StoreError> {
+    pub(super) fn checkpoint_if_due(&mut self) -> Result<()> {
         if (self.work_bytes() - self.checkpoint_bytes) / CHECKPOINT_STEPS >= self.store_dir.thresholds.step_bytes {
             let _writing = self.file.backing.blocks.write_guard();
             self.transaction = self.transaction.take().map(|it| it.checkpoint(&self.file)).transpose()?;
@@ -131,7 +115,7 @@ impl<D: Disk> GenerationBuilder<D> {
     }
 
     /// Makes the files durable. Their names become so when it is installed.
-    pub(crate) fn finish(self, manifest: &Manifest) -> Result<BuiltGeneration, StoreError> {
+    pub(crate) fn finish(self, manifest: &Manifest) -> Result<BuiltGeneration> {
         let Self { file, transaction, mut appender, .. } = self;
         appender.finish()?;
         // Without a reader, redb would free pages in a second, non-durable commit: see `Writer::write_rows`.
@@ -139,13 +123,8 @@ impl<D: Disk> GenerationBuilder<D> {
         let writing = file.backing.blocks.write_guard();
         let summary = transaction.ok_or(StoreError::Stopped)?.commit(&file, manifest)?;
         drop((writing, reader));
-        Ok(BuiltGeneration {
-            file,
-            manifest: manifest.clone(),
-            summary,
-            next_file: appender.next_file(),
-            is_fresh: true,
-        })
+        let (manifest, next_file) = (manifest.clone(), appender.next_file());
+        Ok(BuiltGeneration { file, manifest, summary, next_file, is_fresh: true })
     }
 }
 
@@ -167,7 +146,7 @@ impl BuiltGeneration {
     }
 
     /// Makes it the current generation. If that fails, it is unknown until the next start which one is current.
-    pub(crate) fn install<D: Disk>(self, disk: &D, store_dir: &StoreDirectory<D>) -> Result<IndexView, StoreError> {
+    pub(crate) fn install<D: Disk>(self, disk: &D, store_dir: &StoreDirectory<D>) -> Result<IndexView> {
         let Self { file, manifest, summary, is_fresh, .. } = self;
         file.set_obsolete(false);
         summary.iter().flat_map(|summary| summary.files.values()).for_each(|used| used.file.set_obsolete(false));

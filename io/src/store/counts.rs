@@ -6,13 +6,13 @@ use std::ops::Bound::{self, Excluded, Included, Unbounded};
 
 use bytes::Bytes;
 
-use super::StoreError;
 use super::bounds::{end_of, start_of};
+use super::{Result, StoreError};
 
 /// The keys of the rows that are counted.
 pub(super) trait KeySource {
     /// Calls `each` for the keys in a range, in order, until it returns `false`.
-    fn each_key(&self, from: &[u8], to: Bound<&[u8]>, each: &mut dyn FnMut(&[u8]) -> bool) -> Result<(), StoreError>;
+    fn each_key(&self, from: &[u8], to: Bound<&[u8]>, each: &mut dyn FnMut(&[u8]) -> bool) -> Result<()>;
 }
 
 /// The counts of an immutable set of rows.
@@ -53,12 +53,7 @@ impl RowCounts {
     }
 
     /// The number of keys in a range that is not empty, and how many were visited to find it.
-    pub(super) fn count(
-        &self,
-        keys: &impl KeySource,
-        from: Bound<&[u8]>,
-        to: Bound<&[u8]>,
-    ) -> Result<(u64, u64), StoreError> {
+    pub(super) fn count(&self, keys: &impl KeySource, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<(u64, u64)> {
         let visit = |from: &[u8], to| {
             let mut visited = 0;
             keys.each_key(from, to, &mut |_| {
@@ -114,7 +109,7 @@ impl RowCountsWriter {
 
     /// Splits the buckets that have grown to more than twice their size, and merges those with less than a quarter into the one before. Returns
     /// each bucket that has changed since the last call, with its rows; `None` if it is gone.
-    pub(super) fn balance(&mut self, keys: &impl KeySource) -> Result<Vec<(Bytes, Option<u64>)>, StoreError> {
+    pub(super) fn balance(&mut self, keys: &impl KeySource) -> Result<Vec<(Bytes, Option<u64>)>> {
         let mut changes = Vec::new();
         while let Some(mut first) = self.changed.pop_last() {
             let mut rows = self.buckets[&first];

@@ -7,7 +7,6 @@
 //! damaged-<n>        generation <n> was found damaged while it was in use; describes the damage as text
 //! ```
 
-use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -15,8 +14,8 @@ use quorate_core::disk::Disk;
 use quorate_core::store_file::{StoreFileError, decode_current, encode_current};
 use quorate_core::store_index::FileId;
 
-use super::StoreError;
 use super::thresholds::Thresholds;
+use super::{Result, StoreError};
 use crate::jobs::Jobs;
 use crate::reread::read_decoded;
 use crate::reserve::{Reserve, replace_file_reserved};
@@ -25,6 +24,7 @@ pub(super) const FIRST_GENERATION: u64 = 1;
 pub(super) const CURRENT: &str = "CURRENT";
 
 /// A store's directory, and the worker that writes there.
+#[derive(Clone, Debug)]
 pub struct StoreDirectory<D: Disk> {
     /// Runs all jobs that write there.
     pub jobs: Jobs<D>,
@@ -38,19 +38,16 @@ pub struct StoreDirectory<D: Disk> {
     pub thresholds: Thresholds,
 }
 
-impl<D: Disk> Clone for StoreDirectory<D> {
-    fn clone(&self) -> Self {
-        Self { jobs: self.jobs.clone(), dir: self.dir.clone(), reserve: self.reserve.clone(), ..*self }
-    }
-}
-
-impl<D: Disk> fmt::Debug for StoreDirectory<D> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "StoreDirectory({})", self.dir.display())
-    }
-}
-
 impl<D: Disk> StoreDirectory<D> {
+    /// Runs `job` with this directory on its worker.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        job: impl FnOnce(&D, &Self) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let dir = self.clone();
+        self.jobs.run(move |disk| job(disk, &dir)).await?
+    }
+
     pub(crate) fn mark_full(&self) {
         if let Some(reserve) = &self.reserve {
             reserve.mark_full();
@@ -58,7 +55,7 @@ impl<D: Disk> StoreDirectory<D> {
     }
 
     /// Takes a little space from the reserve for a commit, after which the log needs less; returns whether there was some left.
-    pub(crate) async fn borrow_reserve(&self) -> Result<bool, StoreError> {
+    pub(crate) async fn borrow_reserve(&self) -> Result<bool> {
         let Some(reserve) = self.reserve.clone() else { return Ok(false) };
         let lent = self.jobs.run(move |_| reserve.lend()).await?;
         lent.map_err(|error| StoreError::io(&self.dir, error))
@@ -71,12 +68,12 @@ impl<D: Disk> StoreDirectory<D> {
         }
     }
 
-    fn replace(&self, disk: &D, path: &Path, content: &[u8]) -> Result<(), StoreError> {
+    fn replace(&self, disk: &D, path: &Path, content: &[u8]) -> Result<()> {
         replace_file_reserved(disk, self.reserve.as_ref(), path, content).map_err(|e| StoreError::io(path, e))
     }
 
     /// Makes `generation` the current one, atomically and durably.
-    pub(super) fn switch(&self, disk: &D, generation: u64) -> Result<(), StoreError> {
+    pub(super) fn switch(&self, disk: &D, generation: u64) -> Result<()> {
         disk.sync_dir(&self.dir).map_err(|e| StoreError::io(&self.dir, e))?;
         self.replace(disk, &self.dir.join(CURRENT), &encode_current(generation))
     }
@@ -84,9 +81,29 @@ impl<D: Disk> StoreDirectory<D> {
     pub(super) fn path(&self, generation: u64) -> PathBuf {
         self.dir.join(store_name(generation))
     }
+
+    pub(super) fn list(&self, disk: &D) -> Result<Vec<String>> {
+        disk.list(&self.dir).map_err(|e| StoreError::io(&self.dir, e))
+    }
+
+    /// The generation in `CURRENT`, if `names` includes that file.
+    pub(super) fn read_current(&self, disk: &D, names: &[String]) -> Result<Option<u64>> {
+        if !names.iter().any(|name| name == CURRENT) {
+            return Ok(None);
+        }
+        let path = self.dir.join(CURRENT);
+        let decoded = read_decoded(disk, &path, decode_current).map_err(|e| StoreError::io(&path, e))?;
+        decoded.map(Some).map_err(|e| decode_error(&path, e))
+    }
+
+    /// Durably marks a generation as corrupt, so that the next start fails with `what`.
+    pub(super) fn mark_corrupt(&self, disk: &D, generation: u64, what: &str) -> Result<()> {
+        self.replace(disk, &self.dir.join(marker_name(generation)), what.as_bytes())
+    }
 }
 
-pub(super) fn store_name(generation: u64) -> String {
+/// The name of a generation's index file.
+pub fn store_name(generation: u64) -> String {
     format!("store-{generation}.db")
 }
 
@@ -103,37 +120,13 @@ pub(super) fn generation_of(name: &str) -> Option<u64> {
     number.parse().ok()
 }
 
-pub(super) fn read_current<D: Disk>(
-    disk: &D,
-    store_dir: &StoreDirectory<D>,
-    names: &[String],
-) -> Result<Option<u64>, StoreError> {
-    if !names.iter().any(|name| name == CURRENT) {
-        return Ok(None);
-    }
-    let path = store_dir.dir.join(CURRENT);
-    let decoded = read_decoded(disk, &path, decode_current).map_err(|e| StoreError::io(&path, e))?;
-    decoded.map(Some).map_err(|e| decode_error(&path, e))
-}
-
-/// Records durably that a generation is damaged: the next start then returns that error.
-pub(crate) fn mark_corrupt<D: Disk>(
-    disk: &D,
-    store_dir: &StoreDirectory<D>,
-    generation: u64,
-    what: &str,
-) -> Result<(), StoreError> {
-    store_dir.replace(disk, &store_dir.dir.join(marker_name(generation)), what.as_bytes())
-}
-
 /// A generation that no file of the directory has, for a store that replaces a damaged one.
-pub(crate) fn next_generation<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>) -> Result<u64, StoreError> {
-    let names = disk.list(&store_dir.dir).map_err(|e| StoreError::io(&store_dir.dir, e))?;
+pub(crate) fn next_generation<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>) -> Result<u64> {
+    let names = store_dir.list(disk)?;
     // `CURRENT` itself may be damaged; then the names of the files decide.
-    let current = read_current(disk, store_dir, &names).ok().flatten();
-    let greatest =
-        names.iter().filter_map(|name| generation_of(name).or_else(|| creator_of(name))).chain(current).max();
-    Ok(greatest.map_or(FIRST_GENERATION, |n| n.saturating_add(1)))
+    let current = store_dir.read_current(disk, &names).ok().flatten();
+    let used = names.iter().filter_map(|name| generation_of(name).or_else(|| creator_of(name))).chain(current);
+    Ok(used.max().map_or(FIRST_GENERATION, |n| n.saturating_add(1)))
 }
 
 /// The generation that created a value file.
@@ -142,8 +135,8 @@ fn creator_of(name: &str) -> Option<u64> {
 }
 
 /// Removes the files of all generations but `keep`: they are damaged, and their space is needed.
-pub(crate) fn remove_others<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>, keep: u64) -> Result<(), StoreError> {
-    let names = disk.list(&store_dir.dir).map_err(|e| StoreError::io(&store_dir.dir, e))?;
+pub(crate) fn remove_others<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>, keep: u64) -> Result<()> {
+    let names = store_dir.list(disk)?;
     let is_other = |name: &&String| match creator_of(name) {
         Some(generation) => generation != keep,
         None => name.starts_with("store-") && **name != store_name(keep),
@@ -165,7 +158,7 @@ pub(super) fn decode_error(path: &Path, error: StoreFileError) -> StoreError {
 }
 
 /// Removes a file that may not exist.
-pub(super) fn remove_if_exists<D: Disk>(disk: &D, path: &Path) -> Result<(), StoreError> {
+pub(super) fn remove_if_exists<D: Disk>(disk: &D, path: &Path) -> Result<()> {
     match disk.remove(path) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => Err(StoreError::io(path, e)),
         _ => Ok(()),

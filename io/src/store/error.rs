@@ -11,6 +11,9 @@ use quorate_core::{LogId, newer_format, store_index};
 use crate::jobs::JobsStopped;
 use crate::reserve::is_full;
 
+/// A result whose error is a [`StoreError`] by default.
+pub(crate) type Result<T, E = StoreError> = std::result::Result<T, E>;
+
 /// Why the state machine store cannot go on. None of these is worth a retry by the same process.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]

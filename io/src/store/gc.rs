@@ -88,7 +88,7 @@ pub(crate) enum RowSizeEstimate {
 /// Whether so many changed rows may be what keeps a noticeable amount of space in use. They free it only when they are committed.
 pub(super) fn may_free_much(view: &IndexView, thresholds: &Thresholds, rows: u64, estimate: RowSizeEstimate) -> bool {
     let Some(summary) = &view.summary else { return false };
-    let bytes = summary.index_bytes + view.files().map(|used| used.live_bytes).sum::<u64>();
+    let bytes = summary.live_bytes();
     let row_bytes = if estimate == RowSizeEstimate::Mean { bytes / summary.counts.rows().max(1) } else { bytes };
     rows.saturating_mul(row_bytes).min(bytes) >= thresholds.garbage_bytes_min / 4
 }

@@ -12,11 +12,11 @@ use quorate_core::snapshot::Manifest;
 use quorate_core::store_file;
 use quorate_core::store_index::{self, FileId, FileUsage, StoredRow};
 
-use super::StoreError;
 use super::counts::{KeySource, RowCounts};
 use super::redb::{COUNTS, IndexFile, META, RedbResultExt, STATE, StoreFile};
 use super::tail::{ReadHooks, StoreTail};
 use super::values::{ValueFile, ValuePointer};
+use super::{Result, StoreError};
 
 /// What a leaf of the index takes for a row beside its bytes.
 const LEAF_ENTRY_BYTES: u64 = 8;
@@ -30,7 +30,7 @@ pub(crate) struct IndexRow {
 
 impl IndexRow {
     /// The whole value.
-    pub(super) fn read(self) -> Result<Bytes, StoreError> {
+    pub(super) fn read(self) -> Result<Bytes> {
         match self.tail {
             None => Ok(self.head),
             Some(tail) if self.head.is_empty() => tail.read(),
@@ -72,6 +72,11 @@ pub(super) struct IndexSummary {
 }
 
 impl IndexSummary {
+    /// The size of all rows and of the tails that they reference.
+    pub(super) fn live_bytes(&self) -> u64 {
+        self.index_bytes + self.files.values().map(|used| used.live_bytes).sum::<u64>()
+    }
+
     pub(super) fn usage(&self) -> FileUsage {
         let live_bytes = self.files.iter().map(|(id, used)| (*id, used.live_bytes)).collect();
         FileUsage { index_bytes: self.index_bytes, live_bytes }
@@ -102,25 +107,18 @@ impl fmt::Debug for IndexView {
 
 impl IndexView {
     /// The view of the newest commit, which has written this manifest and this summary.
-    pub(super) fn new(
-        file: Arc<IndexFile>,
-        manifest: Manifest,
-        summary: Option<IndexSummary>,
-    ) -> Result<Self, StoreError> {
+    pub(super) fn new(file: Arc<IndexFile>, manifest: Manifest, summary: Option<IndexSummary>) -> Result<Self> {
         let table = file.database().begin_read().at(&file.backing)?.open_table(STATE).at(&file.backing)?;
         let index_file_bytes = file.backing.blocks.written_bytes();
         Ok(Self { table, index_file_bytes, file, manifest, summary, is_fresh: false, free_bytes: u64::MAX })
     }
 
     /// The view of the newest commit of a file that was just opened.
-    pub(super) fn load(
-        file: Arc<IndexFile>,
-        open: impl Fn(FileId) -> Result<ValueFile, StoreError>,
-    ) -> Result<Self, StoreError> {
+    pub(super) fn load(file: Arc<IndexFile>, open: impl Fn(FileId) -> Result<ValueFile>) -> Result<Self> {
         let (backing, path) = (&file.backing, &file.backing.path);
         let read = file.database().begin_read().at(backing)?;
         let meta = read.open_table(META).at(backing)?;
-        let field = |key: &str| -> Result<Vec<u8>, StoreError> {
+        let field = |key: &str| -> Result<Vec<u8>> {
             let value = meta.get(key).at(backing)?;
             Ok(value.ok_or_else(|| StoreError::corrupt(path, format!("it has no {key}")))?.value().to_vec())
         };
@@ -178,7 +176,7 @@ impl IndexView {
         index + self.files().map(|used| used.file.len() - used.garbage_bytes()).sum::<u64>()
     }
 
-    pub(super) fn get(&self, key: &[u8]) -> Result<Option<IndexRow>, StoreError> {
+    pub(super) fn get(&self, key: &[u8]) -> Result<Option<IndexRow>> {
         self.table.get(key).at(&self.file.backing)?.map(|row| self.decode(row.value())).transpose()
     }
 
@@ -186,14 +184,14 @@ impl IndexView {
         &'a self,
         from: Bound<&[u8]>,
         to: Bound<&[u8]>,
-    ) -> Result<impl DoubleEndedIterator<Item = Result<(Bytes, IndexRow), StoreError>> + use<'a>, StoreError> {
+    ) -> Result<impl DoubleEndedIterator<Item = Result<(Bytes, IndexRow)>> + use<'a>> {
         Ok(self.table.range((from, to)).at(&self.file.backing)?.map(move |pair| {
             let (key, row) = pair.at(&self.file.backing)?;
             Ok((Bytes::copy_from_slice(key.value()), self.decode(row.value())?))
         }))
     }
 
-    fn decode(&self, bytes: &[u8]) -> Result<IndexRow, StoreError> {
+    fn decode(&self, bytes: &[u8]) -> Result<IndexRow> {
         let Some(summary) = &self.summary else { return Ok(Bytes::copy_from_slice(bytes).into()) };
         let StoredRow { head, tail } = StoredRow::decode(bytes).ok_or_else(|| self.corrupt("a row is malformed"))?;
         let tail = tail.map(|extent| match summary.files.get(&extent.file) {
@@ -208,13 +206,13 @@ impl IndexView {
     }
 
     /// The number of rows in a range that is not empty, and how many were visited to find it; `None` in format 1.
-    pub(super) fn count(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Option<(u64, u64)>, StoreError> {
+    pub(super) fn count(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Option<(u64, u64)>> {
         let keys = TableKeys(&self.table, &self.file.backing);
         self.summary.as_ref().map(|summary| summary.counts.count(&keys, from, to)).transpose()
     }
 
     /// Computes the summary from the rows, and compares it with the one that the commits have kept.
-    pub(crate) fn verify(&self) -> Result<(), StoreError> {
+    pub(crate) fn verify(&self) -> Result<()> {
         let Some(summary) = &self.summary else { return Ok(()) };
         let mut buckets: BTreeMap<_, _> = summary.counts.buckets().map(|(first, _)| (first, 0)).collect();
         let mut usage = FileUsage::default();
@@ -240,7 +238,7 @@ impl IndexView {
 pub(super) struct TableKeys<'a, T>(pub(super) &'a T, pub(super) &'a StoreFile);
 
 impl<T: ReadableTable<&'static [u8], &'static [u8]>> KeySource for TableKeys<'_, T> {
-    fn each_key(&self, from: &[u8], to: Bound<&[u8]>, each: &mut dyn FnMut(&[u8]) -> bool) -> Result<(), StoreError> {
+    fn each_key(&self, from: &[u8], to: Bound<&[u8]>, each: &mut dyn FnMut(&[u8]) -> bool) -> Result<()> {
         for pair in self.0.range((Included(from), to)).at(self.1)? {
             if !each(pair.at(self.1)?.0.value()) {
                 break;

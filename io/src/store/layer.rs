@@ -1,16 +1,17 @@
 //! A layer: the changes of some entries, in memory.
 
 use std::borrow::Cow;
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
-use std::iter::{self, Peekable};
-use std::ops::Bound;
+use std::iter;
 
 use bytes::Bytes;
 use imbl::OrdMap;
 use quorate_core::Value;
 
-use super::StoreError;
+use super::Result;
 use super::bloom::BloomFilter;
+use super::bounds::KeyBounds;
 use super::key::LayerKey;
 use super::tail::StoreTail;
 
@@ -70,12 +71,8 @@ impl MemLayer {
         }
     }
 
-    pub(super) fn range(
-        &self,
-        from: Bound<&[u8]>,
-        to: Bound<&[u8]>,
-    ) -> impl DoubleEndedIterator<Item = Result<LayerEntry<'_>, StoreError>> {
-        self.map.range::<_, [u8]>((from, to)).map(|(key, value)| Ok((Cow::Borrowed(key), value.clone())))
+    pub(super) fn range(&self, bounds: KeyBounds<'_>) -> impl DoubleEndedIterator<Item = Result<LayerEntry<'_>>> {
+        self.map.range::<_, [u8]>(bounds).map(|(key, value)| Ok((Cow::Borrowed(key), value.clone())))
     }
 
     /// Whether dropping it takes a noticeable time.
@@ -107,7 +104,7 @@ impl ScanDirection {
         iter::from_fn(move || if self == Self::Forward { pairs.next() } else { pairs.next_back() })
     }
 
-    fn compare(self, a: &[u8], b: &[u8]) -> std::cmp::Ordering {
+    fn compare(self, a: &[u8], b: &[u8]) -> Ordering {
         if self == Self::Forward { a.cmp(b) } else { b.cmp(a) }
     }
 }
@@ -115,16 +112,15 @@ impl ScanDirection {
 /// `upper` laid over `lower`: both in this order of their keys, and if both have a key, that of `upper` counts.
 pub(super) fn overlay<'a>(
     direction: ScanDirection,
-    upper: impl Iterator<Item = Result<LayerEntry<'a>, StoreError>>,
-    lower: impl Iterator<Item = Result<LayerEntry<'a>, StoreError>>,
-) -> impl Iterator<Item = Result<LayerEntry<'a>, StoreError>> {
-    let mut upper: Peekable<_> = upper.peekable();
-    let mut lower: Peekable<_> = lower.peekable();
+    upper: impl Iterator<Item = Result<LayerEntry<'a>>>,
+    lower: impl Iterator<Item = Result<LayerEntry<'a>>>,
+) -> impl Iterator<Item = Result<LayerEntry<'a>>> {
+    let (mut upper, mut lower) = (upper.peekable(), lower.peekable());
     iter::from_fn(move || match (upper.peek(), lower.peek()) {
         (Some(Ok((up, _))), Some(Ok((low, _)))) => match direction.compare(up, low) {
-            std::cmp::Ordering::Less => upper.next(),
-            std::cmp::Ordering::Greater => lower.next(),
-            std::cmp::Ordering::Equal => {
+            Ordering::Less => upper.next(),
+            Ordering::Greater => lower.next(),
+            Ordering::Equal => {
                 lower.next();
                 upper.next()
             }

@@ -62,13 +62,13 @@ impl Layers {
     /// Whether the durable state should be rewritten. `may_convert` says whether all members can read format 2.
     pub(crate) fn is_rewrite_due(&self, may_convert: bool) -> bool {
         let StoreView { base, setup, .. } = &self.newest;
-        matches!(base, BaseView::Disk(index) if gc::is_due(index, &setup.thresholds, may_convert))
+        base.index().is_some_and(|index| gc::is_due(index, &setup.thresholds, may_convert))
     }
 
     /// Whether a commit may free a noticeable amount of disk space.
     pub(crate) fn may_free_much(&self, estimate: RowSizeEstimate) -> bool {
         let StoreView { base, setup, active, .. } = &self.newest;
-        matches!(base, BaseView::Disk(index) if gc::may_free_much(index, &setup.thresholds, active.map.len() as u64, estimate))
+        base.index().is_some_and(|it| gc::may_free_much(it, &setup.thresholds, active.map.len() as u64, estimate))
     }
 
     /// The memory of the rows that are not durable.
@@ -133,7 +133,7 @@ impl Layers {
 
     /// Takes a rewritten base that has the same state. Does nothing if a commit, an install or another rewrite came in between.
     pub(crate) fn rewritten(&mut self, epoch: u64, index: Arc<IndexView>) {
-        let is_newer = matches!(&self.newest.base, BaseView::Disk(old) if old.generation() < index.generation());
+        let is_newer = self.newest.base.index().is_some_and(|old| old.generation() < index.generation());
         if is_newer && epoch == self.epoch && index.manifest().applied == self.durable.applied {
             self.newest.base = BaseView::Disk(index);
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use imbl::OrdMap;
 
-use super::StoreError;
+use super::Result;
 use super::counts::{KeySource, RowCounts, RowCountsWriter};
 use super::thresholds::Thresholds;
 
@@ -39,7 +39,7 @@ impl MemoryBase {
 }
 
 impl KeySource for MemoryBase {
-    fn each_key(&self, from: &[u8], to: Bound<&[u8]>, each: &mut dyn FnMut(&[u8]) -> bool) -> Result<(), StoreError> {
+    fn each_key(&self, from: &[u8], to: Bound<&[u8]>, each: &mut dyn FnMut(&[u8]) -> bool) -> Result<()> {
         let _ = self.rows.range::<_, [u8]>((Included(from), to)).all(|(key, _)| each(key));
         Ok(())
     }

@@ -2,42 +2,38 @@
 
 use std::io;
 use std::ops::Bound::Unbounded;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ::redb::Database;
 use quorate_core::disk::{Disk, OpenMode, read_file};
 use quorate_core::snapshot::Manifest;
 use quorate_core::state_keys::is_machine_key;
 use quorate_core::store_file::decode_current;
 use quorate_core::store_index::FileId;
 
-use super::StoreError;
 use super::builder::GenerationBuilder;
 use super::directory::{
-    CURRENT, FIRST_GENERATION, StoreDirectory, decode_error, generation_of, marker_name, read_current,
-    remove_if_exists, store_name,
+    CURRENT, FIRST_GENERATION, StoreDirectory, decode_error, generation_of, marker_name, remove_if_exists, store_name,
 };
 use super::index::IndexView;
-use super::redb::{IndexFile, RedbResultExt, StoreFile, open_blocks, open_database, start_redb};
+use super::redb::{IndexFile, RedbResultExt, StoreFile, open_blocks, open_database, start_redb, with_writes};
 use super::values::ValueFile;
+use super::{Result, StoreError};
 use crate::reread::drop_cached;
 
 const INSPECT_CACHE_BYTES: usize = 16 << 20;
 
 /// Opens the current store file, or makes the first; removes what an interrupted commit, transfer or rewrite left.
-pub(crate) fn open<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>) -> Result<IndexView, StoreError> {
+pub(crate) fn open<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>) -> Result<IndexView> {
     let dir = &store_dir.dir;
     disk.create_dir_all(dir).map_err(|e| StoreError::io(dir, e))?;
-    let names = disk.list(dir).map_err(|e| StoreError::io(dir, e))?;
-    let current = read_current(disk, store_dir, &names)?;
+    let current = store_dir.read_current(disk, &store_dir.list(disk)?)?;
     match current {
         // `CURRENT` may not have reached the medium, if an earlier process failed to sync it.
         Some(generation) => store_dir.switch(disk, generation)?,
         None => disk.sync_dir(dir).map_err(|e| StoreError::io(dir, e))?,
     }
-    let names = disk.list(dir).map_err(|e| StoreError::io(dir, e))?;
+    let names = store_dir.list(disk)?;
     for name in &names {
         let path = dir.join(name);
         let is_current = generation_of(name).is_none_or(|n| current == Some(n)) && !name.ends_with(".new");
@@ -65,7 +61,7 @@ pub(crate) fn open<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>) -> Result<I
     Ok(view)
 }
 
-fn open_existing<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>, generation: u64) -> Result<IndexView, StoreError> {
+fn open_existing<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>, generation: u64) -> Result<IndexView> {
     let path = store_dir.path(generation);
     let blocks = open_blocks(disk, &path, generation, OpenMode::Existing, store_dir.reserve.clone())?;
     let synced = match &store_dir.reserve {
@@ -74,7 +70,7 @@ fn open_existing<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>, generation: u
     };
     synced.map_err(|e| StoreError::io(&path, e))?;
     blocks.enable_spill();
-    let file = Arc::new(open_database(store_dir, generation, blocks)?);
+    let file = Arc::new(open_database(store_dir, blocks)?);
     IndexView::load(file, |id| Ok(ValueFile::open(disk, &store_dir.dir, id)?.removed_by(store_dir)))
 }
 
@@ -87,7 +83,7 @@ pub(crate) struct StoreInspection {
 
 /// Reads the store of `dir` and checks every block and every value that counts, without writing: what redb writes stays in memory.
 /// `None` if there is none yet.
-pub(crate) fn inspect<D: Disk>(disk: &D, dir: &Path) -> Result<Option<StoreInspection>, StoreError> {
+pub(crate) fn inspect<D: Disk>(disk: &D, dir: &Path) -> Result<Option<StoreInspection>> {
     let current = dir.join(CURRENT);
     let bytes = match read_file(disk, &current) {
         Ok(bytes) => bytes,
@@ -106,9 +102,9 @@ pub(crate) fn inspect<D: Disk>(disk: &D, dir: &Path) -> Result<Option<StoreInspe
 
 /// Looks again for damage that [`open`] has reported, in everything that counts, on the disk. If there is none, the mark is
 /// removed, and the next open does not report it.
-pub(crate) fn is_intact<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>) -> Result<bool, StoreError> {
-    let names = disk.list(&store_dir.dir).map_err(|e| StoreError::io(&store_dir.dir, e))?;
-    let Ok(Some(generation)) = read_current(disk, store_dir, &names) else { return Ok(false) };
+pub(crate) fn is_intact<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>) -> Result<bool> {
+    let names = store_dir.list(disk)?;
+    let Ok(Some(generation)) = store_dir.read_current(disk, &names) else { return Ok(false) };
     let mut files = names.iter().filter(|name| **name == store_name(generation) || FileId::parse(name).is_some());
     // A file that cannot be read counts as damaged.
     if files.any(|name| drop_cached(disk, &store_dir.dir.join(name)).is_err())
@@ -119,13 +115,15 @@ pub(crate) fn is_intact<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>) -> Res
     remove_if_exists(disk, &store_dir.dir.join(marker_name(generation))).map(|()| true)
 }
 
-fn check<D: Disk>(disk: &D, dir: &Path, generation: u64) -> Result<StoreInspection, StoreError> {
+fn check<D: Disk>(disk: &D, dir: &Path, generation: u64) -> Result<StoreInspection> {
     let path = dir.join(store_name(generation));
     let blocks = open_blocks(disk, &path, generation, OpenMode::Read, None)?;
     let backing = StoreFile { path: path.clone(), blocks: Arc::new(blocks) };
     backing.blocks.keep_in_memory();
     let mut database = start_redb(&backing, INSPECT_CACHE_BYTES)?;
-    check_pages(&backing, &mut database)?;
+    // Reads only the pages of the newest commit: in other blocks, a torn write after a power loss is not corruption.
+    // redb may repair its free-space records in memory, which does not affect the key-value pairs.
+    with_writes(&backing, || database.check_integrity().at(&backing))?;
     let file = Arc::new(IndexFile::read_only(backing, generation, database));
     let view = IndexView::load(file, |id| ValueFile::open(disk, dir, id))?;
     view.verify()?;
@@ -136,13 +134,4 @@ fn check<D: Disk>(disk: &D, dir: &Path, generation: u64) -> Result<StoreInspecti
         pairs += u64::from(is_machine_key(&key));
     }
     Ok(StoreInspection { path, manifest: view.manifest().clone(), pairs })
-}
-
-/// Reads every page that the newest commit refers to. In any other block a power loss may have left half a write, or
-/// a write without its checksum: that is no damage.
-fn check_pages(backing: &StoreFile, database: &mut Database) -> Result<(), StoreError> {
-    let _writing = backing.blocks.write_guard();
-    let checked = catch_unwind(AssertUnwindSafe(|| database.check_integrity().at(backing)));
-    // redb may have repaired, in memory, its records of free space; the pairs do not depend on them.
-    checked.unwrap_or_else(|_| Err(StoreError::corrupt(&backing.path, "redb cannot read it"))).map(drop)
 }

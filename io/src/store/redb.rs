@@ -13,7 +13,7 @@
 //! the newest commit to the one before it, and carry redb's allocator state (quick repair), so that opening after a crash reads a few pages
 //! and not all of them.
 
-use std::io;
+use std::io::{self, ErrorKind};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -23,10 +23,10 @@ use ::redb::{Database, Durability, TableDefinition, WriteTransaction};
 use quorate_core::disk::{Disk, OpenMode};
 use quorate_core::store_file::StoreFileError;
 
-use super::StoreError;
 use super::blocks::{BlockFile, OpenBlocksError, RedbBackend};
 use super::directory::{CURRENT, StoreDirectory, decode_error};
 use super::removal::FileRemover;
+use super::{Result, StoreError};
 use crate::reserve::{DeferrableFile, Reserve};
 
 pub(super) const STATE: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("state");
@@ -35,11 +35,11 @@ pub(super) const META: TableDefinition<'static, &str, &[u8]> = TableDefinition::
 
 /// Names the file in redb's errors.
 pub(super) trait RedbResultExt<T> {
-    fn at(self, backing: &StoreFile) -> Result<T, StoreError>;
+    fn at(self, backing: &StoreFile) -> Result<T>;
 }
 
 impl<T, E: Into<::redb::Error>> RedbResultExt<T> for Result<T, E> {
-    fn at(self, backing: &StoreFile) -> Result<T, StoreError> {
+    fn at(self, backing: &StoreFile) -> Result<T> {
         let path = &backing.path;
         self.map_err(|error| {
             // After the first error redb only reports that there was an earlier one.
@@ -47,9 +47,7 @@ impl<T, E: Into<::redb::Error>> RedbResultExt<T> for Result<T, E> {
                 return StoreError::corrupt(path, what);
             }
             match error.into() {
-                ::redb::Error::Io(e)
-                    if matches!(e.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof) =>
-                {
+                ::redb::Error::Io(e) if matches!(e.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof) => {
                     StoreError::corrupt(path, e.to_string())
                 }
                 ::redb::Error::Io(e) => StoreError::io(path, e),
@@ -118,23 +116,22 @@ impl Drop for IndexFile {
     }
 }
 
-/// Starts redb on blocks; writes, because redb does.
-pub(super) fn start_redb(backing: &StoreFile, cache_bytes: usize) -> Result<Database, StoreError> {
+/// Runs a redb operation that may write. redb reports most corruption as an error, but some as a panic.
+pub(super) fn with_writes<T>(backing: &StoreFile, op: impl FnOnce() -> Result<T>) -> Result<T> {
     let _writing = backing.blocks.write_guard();
-    // redb answers most damage by an error, but some by a panic.
-    let started = catch_unwind(AssertUnwindSafe(|| {
-        let builder = &mut Database::builder();
-        builder.set_cache_size(cache_bytes).create_with_backend(RedbBackend(backing.blocks.clone())).at(backing)
-    }));
-    started.unwrap_or_else(|_| Err(StoreError::corrupt(&backing.path, "redb cannot read it")))
+    let done = catch_unwind(AssertUnwindSafe(op));
+    done.unwrap_or_else(|_| Err(StoreError::corrupt(&backing.path, "redb cannot read it")))
 }
 
-/// A database that is closed by the disk worker.
-pub(super) fn open_database<D: Disk>(
-    store_dir: &StoreDirectory<D>,
-    generation: u64,
-    blocks: BlockFile,
-) -> Result<IndexFile, StoreError> {
+/// Opens redb on a block file. redb writes while it opens.
+pub(super) fn start_redb(backing: &StoreFile, cache_bytes: usize) -> Result<Database> {
+    let backend = RedbBackend(backing.blocks.clone());
+    with_writes(backing, || Database::builder().set_cache_size(cache_bytes).create_with_backend(backend).at(backing))
+}
+
+/// Opens a database that the disk worker will close.
+pub(super) fn open_database<D: Disk>(store_dir: &StoreDirectory<D>, blocks: BlockFile) -> Result<IndexFile> {
+    let generation = blocks.generation;
     let backing = StoreFile { path: store_dir.path(generation), blocks: Arc::new(blocks) };
     let database = start_redb(&backing, store_dir.cache_bytes)?;
     let (remover, path) = (FileRemover::new(store_dir), backing.path.clone());
@@ -160,10 +157,10 @@ pub(super) fn open_blocks<D: Disk>(
     generation: u64,
     mode: OpenMode,
     reserve: Option<Reserve<D>>,
-) -> Result<BlockFile, StoreError> {
+) -> Result<BlockFile> {
     let file = match disk.open(path, mode) {
         Ok(file) => file,
-        Err(e) if e.kind() == io::ErrorKind::NotFound => {
+        Err(e) if e.kind() == ErrorKind::NotFound => {
             return Err(StoreError::corrupt(path, format!("{CURRENT} names it, and it is missing")));
         }
         Err(e) => return Err(StoreError::io(path, e)),
@@ -177,7 +174,7 @@ pub(super) fn open_blocks<D: Disk>(
     })
 }
 
-pub(super) fn begin_write(file: &IndexFile) -> Result<WriteTransaction, StoreError> {
+pub(super) fn begin_write(file: &IndexFile) -> Result<WriteTransaction> {
     let mut write = file.database().begin_write().at(&file.backing)?;
     write.set_durability(Durability::Immediate).at(&file.backing)?;
     write.set_two_phase_commit(true);

@@ -9,12 +9,12 @@ use std::ops::Bound::{Excluded, Unbounded};
 use bytes::Bytes;
 use quorate_core::disk::Disk;
 
-use super::StoreError;
 use super::builder::GenerationBuilder;
 use super::gc::GcPlan;
 use super::index::{IndexRow, IndexView};
 use super::layer::{MemLayer, ROW_BYTES};
 use super::values::ValuePointer;
+use super::{Result, StoreError};
 
 /// Why a rewrite cannot go on.
 #[derive(Debug)]
@@ -25,7 +25,7 @@ pub(super) enum RewriteError {
     Copy(StoreError),
 }
 
-type RowChanges = Vec<(Bytes, Option<IndexRow>)>;
+type RowChange = (Bytes, Option<IndexRow>);
 
 /// See the module.
 pub(super) struct Rewrite<D: Disk> {
@@ -85,11 +85,8 @@ impl<D: Disk> Rewrite<D> {
     }
 
     /// Takes the changes of one step, with the tails in victims read into their rows. Also returns whether those were all.
-    fn take_step(
-        &self,
-        changes: impl Iterator<Item = Result<(Bytes, Option<IndexRow>), StoreError>>,
-    ) -> Result<(RowChanges, bool), StoreError> {
-        let (mut rows, mut bytes) = (RowChanges::new(), 0);
+    fn take_step(&self, changes: impl Iterator<Item = Result<RowChange>>) -> Result<(Vec<RowChange>, bool)> {
+        let (mut rows, mut bytes) = (Vec::new(), 0);
         for change in changes {
             let (key, row) = change?;
             bytes += ROW_BYTES + (key.len() + row.as_ref().map_or(0, |row| row.head.len())) as u64;

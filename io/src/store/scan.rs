@@ -5,7 +5,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 
 use bytes::Bytes;
 
-use super::StoreError;
+use super::Result;
 use super::base::BaseView;
 use super::index::IndexRow;
 use super::values::ValuePointer;
@@ -34,7 +34,7 @@ impl BaseScan {
         &self.base
     }
 
-    pub(crate) fn next_pair(&mut self) -> Result<Option<(Bytes, Bytes)>, StoreError> {
+    pub(crate) fn next_pair(&mut self) -> Result<Option<(Bytes, Bytes)>> {
         if self.current.is_empty() {
             self.current = if self.next.is_empty() { self.prefetch()? } else { std::mem::take(&mut self.next) };
             self.next = self.prefetch()?;
@@ -42,7 +42,7 @@ impl BaseScan {
         self.current.pop_front().map(|(key, row)| Ok((key, row.read()?))).transpose()
     }
 
-    fn prefetch(&mut self) -> Result<VecDeque<(Bytes, IndexRow)>, StoreError> {
+    fn prefetch(&mut self) -> Result<VecDeque<(Bytes, IndexRow)>> {
         let (mut rows, mut bytes) = (VecDeque::new(), 0);
         for pair in self.base.rows(self.after.as_deref().map_or(Unbounded, Excluded), Unbounded).take(BATCH_ROWS) {
             let (key, row) = pair?;

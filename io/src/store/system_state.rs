@@ -9,8 +9,8 @@ use quorate_core::cluster_time::ClusterTime;
 use quorate_core::exactly_once::AppliedWrites;
 use quorate_core::state_keys as keys;
 
-use super::StoreError;
 use super::base::{ApplyState, BaseView};
+use super::{Result, StoreError};
 
 /// From this [feature level](quorate_core::FEATURE_LEVEL) on, all members count [restores](quorate_core::Context::restores).
 const RESTORES_LEVEL: u32 = 3;
@@ -37,7 +37,7 @@ pub(super) fn counts_restores(membership: &StoredMembership) -> bool {
 
 impl SystemState {
     /// What the pairs of a base say.
-    pub(super) fn read(base: &BaseView) -> Result<Self, StoreError> {
+    pub(super) fn read(base: &BaseView) -> Result<Self> {
         let (mut writes, (from, to)) = (AppliedWrites::default(), keys::all_writes());
         for pair in base.range(from, to) {
             let (key, row) = pair?;

@@ -6,8 +6,9 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use quorate_core::{Layout, Value, ValueTail};
 
-use super::StoreError;
+use super::Result;
 use super::fault::StoreFault;
+use super::thresholds::Thresholds;
 use super::values::ValuePointer;
 use crate::platform::RowMeter;
 
@@ -18,19 +19,11 @@ pub(crate) struct ReadHooks {
     pub(crate) meter: Option<RowMeter>,
 }
 
-/// Decides where values are split.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct ValueSplitter {
-    pub(super) layout: Layout,
-    pub(super) tail_bytes_min: usize,
-}
-
-impl ValueSplitter {
-    /// Splits the tail off a value, if it is long enough. `key` is the state machine's; Quorate's own rows stay whole.
-    pub(super) fn split(&self, key: Option<&[u8]>, value: &mut Bytes) -> Option<Bytes> {
-        let head_len = (self.layout.head_len)(key.filter(|_| value.len() >= self.tail_bytes_min)?, value);
-        (value.len().saturating_sub(head_len) >= self.tail_bytes_min.max(1)).then(|| value.split_off(head_len))
-    }
+/// Splits the tail off a value if it is long enough. `key` is the state machine's key; system rows have none, and are
+/// never split.
+pub(super) fn split_tail(layout: &Layout, limits: &Thresholds, key: Option<&[u8]>, value: &mut Bytes) -> Option<Bytes> {
+    let head_len = (layout.head_len)(key.filter(|_| value.len() >= limits.tail_bytes_min)?, value);
+    (value.len().saturating_sub(head_len) >= limits.tail_bytes_min.max(1)).then(|| value.split_off(head_len))
 }
 
 /// See the module.
@@ -71,7 +64,7 @@ impl StoreTail {
         self.memory.as_ref().map_or(0, Bytes::len)
     }
 
-    pub(super) fn bytes(&self) -> Result<Bytes, StoreError> {
+    pub(super) fn bytes(&self) -> Result<Bytes> {
         match (&self.memory, self.stored.get()) {
             (None, Some(stored)) => stored.read(),
             (memory, _) => Ok(memory.clone().unwrap_or_default()),

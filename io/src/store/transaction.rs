@@ -9,10 +9,10 @@ use quorate_core::snapshot::Manifest;
 use quorate_core::store_file;
 use quorate_core::store_index::{self, FileId, StoredRow};
 
-use super::StoreError;
 use super::counts::RowCountsWriter;
 use super::index::{IndexRow, IndexSummary, TableKeys, UsedFile};
 use super::redb::{COUNTS, IndexFile, META, RedbResultExt, STATE, StoreFile, begin_write};
+use super::{Result, StoreError};
 
 /// See the module. Its file must be open to writes during every call. After an error it must be dropped.
 pub(super) struct IndexTxn {
@@ -30,11 +30,7 @@ struct IndexStats {
 
 impl IndexTxn {
     /// `summary` is that of the file's newest commit.
-    pub(super) fn begin(
-        file: &IndexFile,
-        summary: Option<&IndexSummary>,
-        bucket_rows: u64,
-    ) -> Result<Self, StoreError> {
+    pub(super) fn begin(file: &IndexFile, summary: Option<&IndexSummary>, bucket_rows: u64) -> Result<Self> {
         let stats = summary.map(|IndexSummary { counts, files, index_bytes }| IndexStats {
             counts: RowCountsWriter::new(counts, bucket_rows),
             files: files.clone(),
@@ -48,7 +44,7 @@ impl IndexTxn {
         &mut self,
         file: &IndexFile,
         changes: impl IntoIterator<Item = (&'a [u8], Option<&'a IndexRow>)>,
-    ) -> Result<(), StoreError> {
+    ) -> Result<()> {
         let backing = &file.backing;
         let mut state = self.write.open_table(STATE).at(backing)?;
         let Some(stats) = &mut self.stats else {
@@ -90,13 +86,13 @@ impl IndexTxn {
     }
 
     /// Commits the rows so far, without a manifest, and continues. It is for a generation that is being built: a crash discards that.
-    pub(super) fn checkpoint(self, file: &IndexFile) -> Result<Self, StoreError> {
+    pub(super) fn checkpoint(self, file: &IndexFile) -> Result<Self> {
         self.write.commit().at(&file.backing)?;
         Ok(Self { write: begin_write(file)?, stats: self.stats })
     }
 
     /// Every tail that the rows refer to must be durable. The commit is durable unless the file has spilled.
-    pub(super) fn commit(mut self, file: &IndexFile, manifest: &Manifest) -> Result<Option<IndexSummary>, StoreError> {
+    pub(super) fn commit(mut self, file: &IndexFile, manifest: &Manifest) -> Result<Option<IndexSummary>> {
         // Creates the tables of an empty index.
         self.change(file, [])?;
         let summary = self.stats.map(|IndexStats { counts, files, index_bytes }| IndexSummary {
@@ -128,7 +124,7 @@ fn remove_adjacent<'a>(
     stats: &mut IndexStats,
     after: &[u8],
     changes: &mut Peekable<impl Iterator<Item = (&'a [u8], Option<&'a IndexRow>)>>,
-) -> Result<(), StoreError> {
+) -> Result<()> {
     if !matches!(changes.peek(), Some((_, None))) {
         return Ok(());
     }
@@ -156,7 +152,7 @@ impl IndexStats {
     }
 
     /// Notes that a key no longer has its `old` row, and whether it has another.
-    fn replace(&mut self, backing: &StoreFile, key: &[u8], old: Option<&[u8]>, exists: bool) -> Result<(), StoreError> {
+    fn replace(&mut self, backing: &StoreFile, key: &[u8], old: Option<&[u8]>, exists: bool) -> Result<()> {
         self.counts.record(key, old.is_some(), exists);
         if old.is_some_and(|old| self.subtract(key, old).is_none()) {
             return Err(StoreError::corrupt(&backing.path, "its list of value files does not match its rows"));

@@ -15,9 +15,9 @@ use quorate_core::disk::{Disk, File, OpenMode};
 use quorate_core::store_file::BLOCK_BYTES;
 use quorate_core::store_index::{Extent, FileId};
 
-use super::StoreError;
 use super::directory::{StoreDirectory, remove_if_exists};
 use super::removal::FileRemover;
+use super::{Result, StoreError};
 use crate::reread::read_checked;
 use crate::reserve::DeferrableFile;
 
@@ -45,7 +45,7 @@ pub(crate) struct ValueFile {
 
 impl ValueFile {
     /// Opens a file that the index refers to, for reading.
-    pub(super) fn open<D: Disk>(disk: &D, dir: &Path, id: FileId) -> Result<Self, StoreError> {
+    pub(super) fn open<D: Disk>(disk: &D, dir: &Path, id: FileId) -> Result<Self> {
         let path = dir.join(id.name());
         match disk.open(&path, OpenMode::Read).and_then(|file| Ok((file.len()?, file))) {
             Ok((len, file)) => Ok(Self::new(id, path, Box::new(file), len)),
@@ -56,7 +56,7 @@ impl ValueFile {
         }
     }
 
-    fn create<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>, id: FileId) -> Result<Self, StoreError> {
+    fn create<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>, id: FileId) -> Result<Self> {
         let path = store_dir.dir.join(id.name());
         remove_if_exists(disk, &path)?;
         let file = disk.open(&path, OpenMode::CreateNew).map_err(|e| StoreError::io(&path, e))?;
@@ -94,7 +94,7 @@ impl ValueFile {
     }
 
     /// Reads a tail and checks it.
-    pub(super) fn read(&self, Extent { offset, len, crc, .. }: Extent) -> Result<Bytes, StoreError> {
+    pub(super) fn read(&self, Extent { offset, len, crc, .. }: Extent) -> Result<Bytes> {
         let mut bytes = vec![0; len as usize];
         let corrupt =
             |what| io::Error::new(io::ErrorKind::InvalidData, format!("the value at offset {offset}: {what}"));
@@ -135,7 +135,7 @@ pub(crate) struct ValuePointer {
 }
 
 impl ValuePointer {
-    pub(super) fn read(&self) -> Result<Bytes, StoreError> {
+    pub(super) fn read(&self) -> Result<Bytes> {
         self.file.read(self.extent)
     }
 
@@ -177,7 +177,7 @@ impl ValueAppender {
         store_dir: &StoreDirectory<D>,
         store_bytes: u64,
         (bytes, crc): (&[u8], u32),
-    ) -> Result<ValuePointer, StoreError> {
+    ) -> Result<ValuePointer> {
         let len = u32::try_from(bytes.len()).map_err(|_| StoreError::Refused("a value has 4 GiB or more".into()))?;
         if self.end() >= (store_bytes / FILES).max(store_dir.thresholds.file_bytes).min(FILE_BYTES_MAX) {
             self.sync()?;
@@ -206,7 +206,7 @@ impl ValueAppender {
         self.offset + self.buffer.len() as u64
     }
 
-    fn write(&mut self) -> Result<(), StoreError> {
+    fn write(&mut self) -> Result<()> {
         if let Some(file) = self.file.as_ref().filter(|_| !self.buffer.is_empty()) {
             file.file().write_at(self.offset, &self.buffer).map_err(|e| StoreError::io(&file.path, e))?;
             self.unsynced_bytes += self.buffer.len() as u64;
@@ -217,7 +217,7 @@ impl ValueAppender {
         Ok(())
     }
 
-    pub(super) fn sync(&mut self) -> Result<(), StoreError> {
+    pub(super) fn sync(&mut self) -> Result<()> {
         self.write()?;
         if let Some(file) = self.file.as_ref().filter(|_| self.unsynced_bytes > 0) {
             // Even if it reports a lack of space: what was written is unknown, so it is a final failure.
@@ -228,7 +228,7 @@ impl ValueAppender {
     }
 
     /// Makes all tails durable. Returns whether the directory has to be synced, too.
-    pub(super) fn finish(&mut self) -> Result<bool, StoreError> {
+    pub(super) fn finish(&mut self) -> Result<bool> {
         self.sync()?;
         (self.offset, self.buffer) = (self.offset.next_multiple_of(BLOCK_BYTES as u64), Vec::new());
         Ok(!std::mem::take(&mut self.created).is_empty())

@@ -10,16 +10,15 @@ use quorate_core::cluster_time::ClusterTime;
 use quorate_core::state_keys::{INTERNAL_KEYS, machine_key, stored, stored_bound};
 use quorate_core::{Digest, Layout, LogId, StateRef, StoredMembership, Value};
 
-use super::StoreError;
 use super::base::{ApplyState, BaseView};
-use super::bounds::{is_empty, is_within};
+use super::bounds::{KeyBounds, is_empty, is_within};
 use super::key::LayerKey;
-use super::layer::{MemLayer, ScanDirection, WriteSet, overlay};
+use super::layer::ScanDirection::{self, Forward, Reverse};
+use super::layer::{MemLayer, WriteSet, overlay};
 use super::system_state::SystemState;
 use super::tail::ReadHooks;
 use super::thresholds::Thresholds;
-
-type KeyBounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
+use super::{Result, StoreError};
 
 /// To count so many rows takes as long as to pass over one.
 const COUNTED_PER_ROW: u64 = 8;
@@ -94,7 +93,7 @@ impl StoreView {
     ///
     /// # Errors
     /// The store's first failure.
-    pub fn check(&self) -> Result<(), StoreError> {
+    pub fn check(&self) -> Result<()> {
         self.setup.hooks.fault.get().map_or(Ok(()), |error| Err(error.clone()))
     }
 
@@ -102,7 +101,7 @@ impl StoreView {
     ///
     /// # Errors
     /// A pair could not be read.
-    pub fn state_hash(&self) -> Result<u64, StoreError> {
+    pub fn state_hash(&self) -> Result<u64> {
         let mut hash = 0xcbf2_9ce4_8422_2325_u64;
         let mut add = |bytes: &[u8]| {
             for byte in (bytes.len() as u64).to_le_bytes().iter().chain(bytes) {
@@ -126,8 +125,8 @@ impl StoreView {
     ///
     /// # Errors
     /// They differ, or the index cannot be read.
-    pub fn verify(&self) -> Result<(), StoreError> {
-        if let BaseView::Disk(index) = &self.base { index.verify() } else { Ok(()) }
+    pub fn verify(&self) -> Result<()> {
+        self.base.index().map_or(Ok(()), |index| index.verify())
     }
 
     fn record_fault(&self, error: StoreError) {
@@ -146,14 +145,14 @@ impl StoreView {
         let (from, to) = range;
         let is_counted = self.setup.layout.counted.iter().any(|prefix| is_within(prefix, from, to));
         if is_counted && !is_empty(from, to) {
-            match self.count_without_rows(batch, range, charge) {
+            match self.fast_count(batch, range, charge) {
                 Ok(Some(count)) => return count,
                 Ok(None) => {}
                 Err(error) => self.record_fault(error),
             }
         }
         let mut count = 0;
-        self.walk(batch, range, ScanDirection::Forward, charge, &mut |_, value| {
+        self.walk(batch, range, Forward, charge, &mut |_, value| {
             count += 1;
             // In format 1 it has read the whole value.
             (0..=value.parts().0.len() / BYTES_PER_ROW).all(|_| charge())
@@ -162,13 +161,8 @@ impl StoreView {
     }
 
     /// The count of the base, corrected by the keys that were created and removed above it; `None` if the base keeps no counts.
-    fn count_without_rows(
-        &self,
-        batch: &WriteSet,
-        (from, to): KeyBounds<'_>,
-        charge: &dyn Fn() -> bool,
-    ) -> Result<Option<u64>, StoreError> {
-        let (from, to) = (stored_bound(from), stored_bound(to));
+    fn fast_count(&self, batch: &WriteSet, range: KeyBounds<'_>, charge: &dyn Fn() -> bool) -> Result<Option<u64>> {
+        let (from, to) = (stored_bound(range.0), stored_bound(range.1));
         let range = (from.as_ref().map(AsRef::as_ref), to.as_ref().map(AsRef::as_ref));
         let Some((mut count, mut visited)) = self.base.count(range.0, range.1)? else { return Ok(None) };
         if RangeBounds::<[u8]>::contains(&range, &INTERNAL_KEYS.start[..]) {
@@ -198,14 +192,13 @@ impl StoreView {
             return;
         }
         let (from, to) = (stored_bound(from), stored_bound(to));
-        let (from, to) = (from.as_ref().map(AsRef::as_ref), to.as_ref().map(AsRef::as_ref));
-        let changes =
-            changes.rows.range::<[u8], _>((from, to)).map(|(key, value)| Ok((Cow::Borrowed(key), value.clone())));
-        let base = self.base.rows(from, to).map(|pair| {
+        let range: KeyBounds<'_> = (from.as_ref().map(AsRef::as_ref), to.as_ref().map(AsRef::as_ref));
+        let changes = changes.rows.range::<[u8], _>(range).map(|(key, value)| Ok((Cow::Borrowed(key), value.clone())));
+        let base = self.base.rows(range.0, range.1).map(|pair| {
             pair.map(|(key, row)| (Cow::Owned(LayerKey::Shared(key)), Some(row.into_value(&self.setup.hooks))))
         });
         let (changes, base) = (direction.of(changes), direction.of(base));
-        let (active, frozen) = (direction.of(self.active.range(from, to)), direction.of(self.frozen.range(from, to)));
+        let (active, frozen) = (direction.of(self.active.range(range)), direction.of(self.frozen.range(range)));
         let layers = overlay(direction, active, overlay(direction, frozen, base));
         let mut each = only_visible(each);
         for change in overlay(direction, changes, layers) {
@@ -244,7 +237,7 @@ impl StateRef for StoreView {
     }
 
     fn range_back(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
-        self.walk(&WriteSet::default(), (from, to), ScanDirection::Reverse, &|| true, &mut with_values(each));
+        self.walk(&WriteSet::default(), (from, to), Reverse, &|| true, &mut with_values(each));
     }
 
     fn get_value(&self, key: &[u8]) -> Option<Value> {
@@ -253,7 +246,7 @@ impl StateRef for StoreView {
     }
 
     fn range_values(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, Value) -> bool) {
-        self.walk(&WriteSet::default(), (from, to), ScanDirection::Forward, &|| true, each);
+        self.walk(&WriteSet::default(), (from, to), Forward, &|| true, each);
     }
 
     fn count(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> u64 {
@@ -284,13 +277,7 @@ impl StateRef for BoundedView<'_> {
     }
 
     fn range_back(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
-        self.view.walk(
-            &WriteSet::default(),
-            (from, to),
-            ScanDirection::Reverse,
-            &|| self.charge(),
-            &mut with_values(each),
-        );
+        self.view.walk(&WriteSet::default(), (from, to), Reverse, &|| self.charge(), &mut with_values(each));
     }
 
     fn get_value(&self, key: &[u8]) -> Option<Value> {
@@ -298,7 +285,7 @@ impl StateRef for BoundedView<'_> {
     }
 
     fn range_values(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, Value) -> bool) {
-        self.view.walk(&WriteSet::default(), (from, to), ScanDirection::Forward, &|| self.charge(), each);
+        self.view.walk(&WriteSet::default(), (from, to), Forward, &|| self.charge(), each);
     }
 
     fn count(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> u64 {

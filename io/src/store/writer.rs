@@ -11,17 +11,17 @@ use quorate_core::state_keys::machine_key;
 use quorate_core::store_index::FileId;
 use quorate_core::{Layout, Value, ValueTail};
 
-use super::StoreError;
 use super::builder::{BuiltGeneration, GenerationBuilder};
-use super::directory::{StoreDirectory, mark_corrupt};
+use super::directory::StoreDirectory;
 use super::gc::{self, GcMode, GcPlan};
 use super::index::{IndexRow, IndexView};
 use super::layers::FrozenLayer;
 use super::pacer::PacerSchedule;
 use super::rewrite::{Rewrite, RewriteError};
-use super::tail::{StoreTail, ValueSplitter};
+use super::tail::{StoreTail, split_tail};
 use super::transaction::IndexTxn;
 use super::values::{ValueAppender, ValueFile, ValuePointer};
+use super::{Result, StoreError};
 
 /// How a commit ended.
 #[derive(Debug)]
@@ -116,7 +116,7 @@ impl<D: Disk> StoreWriter<D> {
         disk: &D,
         freeze: &FrozenLayer,
         schedule: PacerSchedule,
-    ) -> Result<(CommitResult, Duration), StoreError> {
+    ) -> Result<(CommitResult, Duration)> {
         let is_full = self.store_dir.reserve.as_ref().is_some_and(|reserve| reserve.is_full());
         if is_full || self.rewrite.as_ref().is_some_and(|rewrite| rewrite.plan.mode == GcMode::Thorough) {
             return Ok((self.commit(disk, freeze)?, Duration::ZERO));
@@ -127,7 +127,7 @@ impl<D: Disk> StoreWriter<D> {
     }
 
     /// Writes a frozen layer and its manifest, durably.
-    pub(crate) fn commit(&mut self, disk: &D, freeze: &FrozenLayer) -> Result<CommitResult, StoreError> {
+    pub(crate) fn commit(&mut self, disk: &D, freeze: &FrozenLayer) -> Result<CommitResult> {
         let file = self.newest.file.clone();
         if freeze.epoch != self.epoch {
             return Ok(CommitResult::Superseded);
@@ -144,7 +144,7 @@ impl<D: Disk> StoreWriter<D> {
         committed
     }
 
-    fn write(&mut self, disk: &D, freeze: &FrozenLayer) -> Result<CommitResult, StoreError> {
+    fn write(&mut self, disk: &D, freeze: &FrozenLayer) -> Result<CommitResult> {
         // Also what redb wrote when it was opened. No commit begins on top of one that is not durable.
         if !self.flush()? {
             return Ok(CommitResult::Full);
@@ -162,9 +162,8 @@ impl<D: Disk> StoreWriter<D> {
             if !self.flush()? {
                 return Ok(CommitResult::Full);
             }
-            if let Some(Err(error)) =
-                self.rewrite.as_mut().map(|rewrite| rewrite.replay(disk, &self.newest, &freeze.layer))
-            {
+            let replayed = self.rewrite.as_mut().map(|rewrite| rewrite.replay(disk, &self.newest, &freeze.layer));
+            if let Some(Err(error)) = replayed {
                 let error = self.abandon(error)?;
                 tracing::warn!(cause = %error.cause(), "the rewrite of the store has failed, and starts again");
             }
@@ -173,7 +172,7 @@ impl<D: Disk> StoreWriter<D> {
     }
 
     /// Makes the tails of a layer durable, and leaves its rows in `placed`. After a lack of space it resumes.
-    fn write_tails(&mut self, disk: &D, freeze: &FrozenLayer) -> Result<(), StoreError> {
+    fn write_tails(&mut self, disk: &D, freeze: &FrozenLayer) -> Result<()> {
         let store_bytes = self.newest.file_bytes();
         for (key, change) in freeze.layer.iter().skip(self.staged.len()) {
             let row = change.as_ref().map(|value| self.stage_row(disk, store_bytes, key, value)).transpose()?;
@@ -189,28 +188,22 @@ impl<D: Disk> StoreWriter<D> {
     }
 
     /// The row for a value. Its tail is appended, unless a file of this store has it.
-    fn stage_row(&mut self, disk: &D, store_bytes: u64, key: &[u8], value: &Value) -> Result<IndexRow, StoreError> {
+    fn stage_row(&mut self, disk: &D, store_bytes: u64, key: &[u8], value: &Value) -> Result<IndexRow> {
         let mut head = value.parts().0.clone();
-        let is_split = self.newest.summary.is_some();
+        let (store_dir, is_split) = (&self.store_dir, self.newest.summary.is_some());
         let tail = match StoreTail::of(value) {
             Some(tail) if is_split => Some(match tail.stored().get().filter(|stored| self.has(stored)) {
                 Some(stored) => stored.clone(),
                 None => {
-                    let stored =
-                        self.appender.append(disk, &self.store_dir, store_bytes, (&tail.bytes()?, tail.crc()))?;
+                    let stored = self.appender.append(disk, store_dir, store_bytes, (&tail.bytes()?, tail.crc()))?;
                     let _ = tail.stored().set(stored.clone());
                     stored
                 }
             }),
             Some(tail) => return Ok(IndexRow::from(bytes::Bytes::from([head, tail.bytes()?].concat()))),
-            None if is_split => {
-                let splitter =
-                    ValueSplitter { layout: self.layout, tail_bytes_min: self.store_dir.thresholds.tail_bytes_min };
-                let bytes = splitter.split(machine_key(key).as_deref(), &mut head);
-                bytes
-                    .map(|it| self.appender.append(disk, &self.store_dir, store_bytes, (&it, crc32c::crc32c(&it))))
-                    .transpose()?
-            }
+            None if is_split => split_tail(&self.layout, &store_dir.thresholds, machine_key(key).as_deref(), &mut head)
+                .map(|bytes| self.appender.append(disk, store_dir, store_bytes, (&bytes, crc32c::crc32c(&bytes))))
+                .transpose()?,
             None => None,
         };
         Ok(IndexRow { head, tail })
@@ -222,7 +215,7 @@ impl<D: Disk> StoreWriter<D> {
         used.is_some_and(|used| Arc::ptr_eq(&used.file, &tail.file)) || self.appender.has_created(&tail.file)
     }
 
-    fn write_rows(&mut self, disk: &D, freeze: &FrozenLayer) -> Result<(), StoreError> {
+    fn write_rows(&mut self, disk: &D, freeze: &FrozenLayer) -> Result<()> {
         let (old, rows) = (self.newest.clone(), std::mem::take(&mut self.staged));
         // No reader may end during the commit. redb would then free its pages in a second, non-durable commit, after which readers use the
         // write buffer, and so wait for the pauses of the next commit.
@@ -251,7 +244,7 @@ impl<D: Disk> StoreWriter<D> {
     }
 
     /// Makes the newest commit durable, if it has spilled and there is space now. Returns whether it is durable.
-    fn flush(&mut self) -> Result<bool, StoreError> {
+    fn flush(&mut self) -> Result<bool> {
         let backing = &self.newest.file.backing;
         if backing.blocks.is_spilled() {
             if !backing.blocks.flush().map_err(|e| StoreError::io(&backing.path, e))? {
@@ -264,7 +257,7 @@ impl<D: Disk> StoreWriter<D> {
     }
 
     /// Replaces the state by a snapshot. Returns its view; its generation is the new [`FrozenLayer::epoch`].
-    pub(crate) fn install(&mut self, disk: &D, built: BuiltGeneration) -> Result<Arc<IndexView>, StoreError> {
+    pub(crate) fn install(&mut self, disk: &D, built: BuiltGeneration) -> Result<Arc<IndexView>> {
         self.switch(disk, built)?;
         self.epoch = self.newest.generation();
         self.defragmented = self.defragmented.max(self.epoch);
@@ -272,7 +265,7 @@ impl<D: Disk> StoreWriter<D> {
     }
 
     /// Makes another generation the current one. A crash at any point leaves one or the other.
-    fn switch(&mut self, disk: &D, built: BuiltGeneration) -> Result<(), StoreError> {
+    fn switch(&mut self, disk: &D, built: BuiltGeneration) -> Result<()> {
         let appender = ValueAppender::new(built.next_file);
         let installed = built.install(disk, &self.store_dir);
         // Also if the switch failed: then it is unknown until the next start which generation is current, so neither may change.
@@ -286,7 +279,7 @@ impl<D: Disk> StoreWriter<D> {
     }
 
     /// Does one step of the rewrite that is under way, or of one that the goal needs.
-    pub(crate) fn rewrite(&mut self, disk: &D, goal: RewriteGoal) -> Result<RewriteResult, StoreError> {
+    pub(crate) fn rewrite(&mut self, disk: &D, goal: RewriteGoal) -> Result<RewriteResult> {
         let blocks = &self.newest.file.backing.blocks;
         if blocks.is_fenced() {
             return Err(StoreError::Stopped);
@@ -339,7 +332,7 @@ impl<D: Disk> StoreWriter<D> {
         Ok(Some((built, is_complete && mode == GcMode::Thorough)))
     }
 
-    fn start_rewrite(&mut self, disk: &D, goal: RewriteGoal, mode: GcMode) -> Result<Rewrite<D>, StoreError> {
+    fn start_rewrite(&mut self, disk: &D, goal: RewriteGoal, mode: GcMode) -> Result<Rewrite<D>> {
         let (thresholds, budget) = (self.store_dir.thresholds, self.budget_bytes(disk)?);
         let is_format_1 = self.newest.summary.is_none();
         let is_futile = self.failed_budget.is_some_and(|failed| budget / 9 * 8 <= failed);
@@ -351,15 +344,12 @@ impl<D: Disk> StoreWriter<D> {
         }
         let generation = self.next_generation.fetch_add(1, Ordering::Relaxed);
         let layout = (goal.may_convert || !is_format_1).then_some(self.layout);
-        Ok(Rewrite::new(
-            GenerationBuilder::start(disk, &self.store_dir, generation, layout)?,
-            plan,
-            thresholds.step_bytes,
-        ))
+        let copy = GenerationBuilder::start(disk, &self.store_dir, generation, layout)?;
+        Ok(Rewrite::new(copy, plan, thresholds.step_bytes))
     }
 
     /// How much a rewrite may still write. It leaves what the log needs, so that it does not fill the disk itself.
-    fn budget_bytes(&self, disk: &D) -> Result<u64, StoreError> {
+    fn budget_bytes(&self, disk: &D) -> Result<u64> {
         let reserved = self.store_dir.reserve.as_ref().map_or(0, |reserve| reserve.missing_bytes());
         let free = disk.free_bytes(&self.store_dir.dir).unwrap_or(u64::MAX);
         free.checked_sub(reserved + 2 * self.store_dir.thresholds.step_bytes).ok_or_else(|| self.no_space())
@@ -370,7 +360,7 @@ impl<D: Disk> StoreWriter<D> {
     }
 
     /// Discards the rewrite. The error is the store's own if it could not be read.
-    fn abandon(&mut self, error: RewriteError) -> Result<StoreError, StoreError> {
+    fn abandon(&mut self, error: RewriteError) -> Result<StoreError> {
         self.rewrite = None;
         match error {
             RewriteError::Source(error) => Err(error),
@@ -379,8 +369,8 @@ impl<D: Disk> StoreWriter<D> {
     }
 
     /// Records durably that the store is damaged.
-    pub(crate) fn mark_corrupt(&self, disk: &D, what: &str) -> Result<(), StoreError> {
-        mark_corrupt(disk, &self.store_dir, self.newest.generation(), what)
+    pub(crate) fn mark_corrupt(&self, disk: &D, what: &str) -> Result<()> {
+        self.store_dir.mark_corrupt(disk, self.newest.generation(), what)
     }
 
     /// From now on nothing is written to the current generation.

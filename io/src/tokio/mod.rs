@@ -15,14 +15,6 @@ pub mod tls;
 mod token_file;
 mod worker;
 
-pub use disk::{RealDisk, RealFile};
-pub use net::{BoundListener, TcpListener, TcpNet, connect, listen};
-pub use runtime::TokioRuntime;
-pub use stream::{PeerRead, PeerWrite};
-
-pub(crate) use disk::warn_if_accessible;
-pub(crate) use protect::Protection;
-
 use std::io;
 use std::thread;
 
@@ -31,6 +23,14 @@ use ::tokio::task::JoinSet;
 
 use self::consensus_thread::ConsensusThread;
 use crate::platform::Platform;
+
+pub(crate) use disk::warn_if_accessible;
+pub use disk::{RealDisk, RealFile};
+pub(crate) use net::BoundListener;
+pub use net::{TcpListener, TcpNet, connect, listen};
+pub(crate) use protect::Protection;
+pub use runtime::TokioRuntime;
+pub use stream::{PeerRead, PeerWrite};
 
 /// tokio, files, TCP.
 #[derive(Clone, Debug, Default)]

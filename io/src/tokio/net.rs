@@ -51,7 +51,7 @@ impl TcpNet {
 
 /// A socket that listens before its node starts.
 #[derive(Clone, Debug)]
-pub struct BoundListener {
+pub(crate) struct BoundListener {
     addr: String,
     /// Until the node has taken it.
     listener: Arc<Mutex<Option<std::net::TcpListener>>>,
@@ -62,7 +62,7 @@ impl BoundListener {
     ///
     /// # Errors
     /// An error of the operating system.
-    pub fn bind(addr: &str) -> io::Result<Self> {
+    pub(crate) fn bind(addr: &str) -> io::Result<Self> {
         let listener = std::net::TcpListener::bind(addr)?;
         listener.set_nonblocking(true)?;
         let addr = listener.local_addr()?.to_string();
@@ -70,7 +70,7 @@ impl BoundListener {
     }
 
     /// The address where it listens, with the port that was chosen.
-    pub fn addr(&self) -> &str {
+    pub(crate) fn addr(&self) -> &str {
         &self.addr
     }
 
@@ -107,10 +107,8 @@ impl Net for TcpNet {
     type Listener = TcpListener;
 
     async fn resolve(&self, addr: &str) -> io::Result<Vec<String>> {
-        Ok(interleave_families(resolve(addr).await.map_err(mark_temporary)?)
-            .iter()
-            .map(SocketAddr::to_string)
-            .collect())
+        let found = resolve(addr).await.map_err(mark_temporary)?;
+        Ok(interleave_families(found).iter().map(SocketAddr::to_string).collect())
     }
 
     async fn connect(&self, addr: &str) -> io::Result<(PeerRead, PeerWrite)> {
@@ -203,12 +201,10 @@ fn interleave_families(mut found: Vec<SocketAddr>) -> Vec<SocketAddr> {
 /// An error of the operating system.
 pub async fn listen(addr: &str) -> io::Result<tokio::net::TcpListener> {
     let started = Instant::now();
+    let is_transient = |kind| matches!(kind, io::ErrorKind::AddrInUse | io::ErrorKind::AddrNotAvailable);
     loop {
         match listen_once(addr).await {
-            Err(error)
-                if matches!(error.kind(), io::ErrorKind::AddrInUse | io::ErrorKind::AddrNotAvailable)
-                    && started.elapsed() < BIND_RETRY_MAX =>
-            {
+            Err(error) if is_transient(error.kind()) && started.elapsed() < BIND_RETRY_MAX => {
                 tokio::time::sleep(BIND_RETRY_MAX / 20).await;
             }
             Err(error) => return Err(error),

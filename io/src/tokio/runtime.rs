@@ -1,7 +1,6 @@
 //! openraft's tokio runtime, with two changes: [`TokioRuntime::mpsc_recv_deadline`], and channels of the latest value
 //! ([`OrderedWatch`]).
 
-use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -77,11 +76,7 @@ impl AsyncRuntime for TokioRuntime {
         }
     }
 
-    async fn spawn_blocking<F, T>(f: F) -> Result<T, std::io::Error>
-    where
-        F: FnOnce() -> T + Send + 'static,
-        T: Send + 'static,
-    {
+    async fn spawn_blocking<F: FnOnce() -> T + Send + 'static, T: Send + 'static>(f: F) -> std::io::Result<T> {
         ::tokio::task::spawn_blocking(f).await.map_err(std::io::Error::other)
     }
 
@@ -97,10 +92,7 @@ impl AsyncRuntime for TokioRuntime {
         Self(Inner::new(threads))
     }
 
-    fn block_on<F, T>(&mut self, future: F) -> T
-    where
-        F: Future<Output = T>,
-    {
+    fn block_on<F: Future<Output = T>, T>(&mut self, future: F) -> T {
         self.0.block_on(future)
     }
 }

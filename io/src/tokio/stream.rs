@@ -55,15 +55,11 @@ pub(super) fn plain_halves(stream: TcpStream) -> io::Result<(PeerRead, PeerWrite
     Ok(PeerSocket::of(read, write).into_halves())
 }
 
-/// `certificate` is that of the other end.
-pub(super) fn tls_halves(
-    mut stream: TlsStream<PeerSocket>,
-    certificate: Certificate,
-    tls: &PeerTls,
-) -> (PeerRead, PeerWrite) {
+/// `cert` is the certificate of the remote end.
+pub(super) fn tls_halves(mut stream: TlsStream<PeerSocket>, cert: Certificate, tls: &PeerTls) -> (PeerRead, PeerWrite) {
     stream.get_mut().0.bytes_left = None;
     let stream = SharedTlsStream(Arc::new(Mutex::new(stream)));
-    let read = PeerReadKind::Tls { stream: stream.clone(), certificate: Arc::new(certificate), tls: tls.clone() };
+    let read = PeerReadKind::Tls { stream: stream.clone(), certificate: Arc::new(cert), tls: tls.clone() };
     (PeerRead(read), PeerWrite(PeerWriteKind::Tls(TlsWriteHalf(stream))))
 }
 
@@ -186,10 +182,8 @@ impl PeerSocket {
     }
 
     pub(super) fn into_halves(self) -> (PeerRead, PeerWrite) {
-        (
-            PeerRead(PeerReadKind::Plain { put_back: self.put_back, half: self.read }),
-            PeerWrite(PeerWriteKind::Plain(self.write)),
-        )
+        let Self { put_back, read, write, .. } = self;
+        (PeerRead(PeerReadKind::Plain { put_back, half: read }), PeerWrite(PeerWriteKind::Plain(write)))
     }
 }
 
@@ -201,10 +195,8 @@ impl AsyncRead for PeerSocket {
             return Poll::Ready(Ok(()));
         }
         if self.bytes_left == Some(0) {
-            return Poll::Ready(Err(io::Error::new(
-                io::ErrorKind::PermissionDenied,
-                "its handshake is longer than 64 KiB",
-            )));
+            let error = io::Error::new(io::ErrorKind::PermissionDenied, "its handshake is longer than 64 KiB");
+            return Poll::Ready(Err(error));
         }
         let before = buf.filled().len();
         ready!(Pin::new(&mut self.read).poll_read(cx, buf))?;

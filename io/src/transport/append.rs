@@ -1,9 +1,7 @@
 //! The dialling side of an append stream.
 
 use std::collections::VecDeque;
-use std::fmt;
 use std::future::pending;
-use std::marker::PhantomData;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
@@ -35,7 +33,7 @@ const COMMIT_DELAY: Duration = Duration::from_millis(1);
 /// which carries the same commit index. It does not wait if an answer may be outstanding that commits something. openraft still
 /// expects an answer to the dropped request. So an answer that would match it is not returned before the answer to the request
 /// that replaced it.
-pub struct AppendStream<R: AsyncRuntime, S> {
+pub(crate) struct AppendStream<R: AsyncRuntime, S> {
     outbound: Option<OutboundStream>,
     input: Option<S>,
     /// Pieces of the last request that the window had no room for.
@@ -54,7 +52,6 @@ pub struct AppendStream<R: AsyncRuntime, S> {
     requests_max: usize,
     bytes_max: usize,
     piece_bytes_max: usize,
-    runtime: PhantomData<fn() -> R>,
 }
 
 /// What an answer must fit.
@@ -64,12 +61,6 @@ struct InFlightAppend {
     /// Where the first request ends that this answer is for: that may be one that was dropped.
     first_last: Option<LogId>,
     bytes: usize,
-}
-
-impl<R: AsyncRuntime, S> fmt::Debug for AppendStream<R, S> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("AppendStream").field("unanswered", &self.window.len()).finish_non_exhaustive()
-    }
 }
 
 impl<R: AsyncRuntime, S: Stream<Item = AppendRequest> + Send + Unpin> AppendStream<R, S> {
@@ -88,13 +79,12 @@ impl<R: AsyncRuntime, S: Stream<Item = AppendRequest> + Send + Unpin> AppendStre
             requests_max: config.stream_requests_max,
             bytes_max: config.stream_bytes_max,
             piece_bytes_max: config.append_bytes_max.min(FRAME_BYTES_MAX / 2),
-            runtime: PhantomData,
         }
     }
 
     /// The next answer; `None` when the input has ended and everything is answered. After an error, and after an
     /// answer that is no success, the stream is over.
-    pub async fn next(&mut self) -> Option<Result<AppendResponse, CallError>> {
+    pub(super) async fn next(&mut self) -> Option<Result<AppendResponse, CallError>> {
         let result = self.step().await;
         if !matches!(result, Some(Ok(AppendResponse::Success(_)))) {
             // Ends the stream on the peer.
@@ -105,7 +95,7 @@ impl<R: AsyncRuntime, S: Stream<Item = AppendRequest> + Send + Unpin> AppendStre
     }
 
     /// As a stream.
-    pub fn into_stream(self) -> impl Stream<Item = Result<AppendResponse, CallError>> {
+    pub(crate) fn into_stream(self) -> impl Stream<Item = Result<AppendResponse, CallError>> {
         futures_util::stream::unfold(self, |mut this| async move { this.next().await.map(|item| (item, this)) })
     }
 
@@ -119,9 +109,8 @@ impl<R: AsyncRuntime, S: Stream<Item = AppendRequest> + Send + Unpin> AppendStre
                 return Some(Err(e));
             }
             let outbound = self.outbound.as_ref()?;
-            let mut input = self.input.as_mut().filter(|_| {
-                self.pieces.is_empty() && self.window.len() < self.requests_max && self.window_bytes < self.bytes_max
-            });
+            let may_send = self.pieces.is_empty() && self.has_capacity();
+            let mut input = self.input.as_mut().filter(|_| may_send);
             if input.is_none() && self.window.is_empty() {
                 return None;
             }
@@ -168,12 +157,8 @@ impl<R: AsyncRuntime, S: Stream<Item = AppendRequest> + Send + Unpin> AppendStre
             }
             let (prev, last) = (piece.prev, piece.last());
             self.sent = Some(last);
-            self.window.push_back(InFlightAppend {
-                prev,
-                last,
-                first_last: self.dropped.take().unwrap_or(last),
-                bytes,
-            });
+            let first_last = self.dropped.take().unwrap_or(last);
+            self.window.push_back(InFlightAppend { prev, last, first_last, bytes });
             self.window_bytes += bytes;
         }
         Ok(())
@@ -209,12 +194,11 @@ impl<R: AsyncRuntime, S: Stream<Item = AppendRequest> + Send + Unpin> AppendStre
 
     /// Checks an answer against the request it must belong to.
     fn on_response(&mut self, payload: bytes::Bytes) -> Result<AppendResponse, CallError> {
-        let malformed = |why: String| CallError::Unknown(UnknownReason::Malformed(why));
-        let response = AppendResponse::decode(payload).map_err(|e| malformed(e.to_string()))?;
-        let sent = self.window.pop_front().ok_or_else(|| malformed("an answer to no request".to_owned()))?;
+        let response = AppendResponse::decode(payload).map_err(CallError::malformed)?;
+        let sent = self.window.pop_front().ok_or_else(|| CallError::malformed("a response without a request"))?;
         self.window_bytes -= sent.bytes;
         self.waiting_since = R::Instant::now();
-        check_response(sent.prev, sent.last, &response).map_err(|why| malformed(why.to_owned()))?;
+        check_response(sent.prev, sent.last, &response).map_err(CallError::malformed)?;
         Ok(response)
     }
 }
@@ -321,7 +305,6 @@ mod tests {
                 requests_max: 4,
                 bytes_max: 1 << 20,
                 piece_bytes_max: 1 << 20,
-                runtime: PhantomData,
             }
         };
         // Entry 5 is on its way, is committed meanwhile, and that it is waits to be told.

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 
 use quorate_core::{ClusterId, NodeId};
 
+use super::handshake::PeerIdentity;
 use crate::net::PeerCredential;
 
 /// What a node is known by.
@@ -29,17 +30,11 @@ pub(crate) struct CertBindings {
 }
 
 impl CertBindings {
-    /// Whether the holder of `credential` may speak as the node with this id and name, in this cluster.
-    pub(super) fn check(
-        &self,
-        id: NodeId,
-        name: &str,
-        cluster: ClusterId,
-        credential: &dyn PeerCredential,
-    ) -> Result<(), String> {
-        let is_uninitialized = cluster == ClusterId::NONE;
-        let by_name = || self.all().find(|known| is_uninitialized && known.name == name);
-        match self.members.get(&id).or_else(by_name) {
+    /// Checks that the holder of `credential` may act as `peer`.
+    pub(super) fn check(&self, peer: &PeerIdentity, credential: &dyn PeerCredential) -> Result<(), String> {
+        let is_uninitialized = peer.cluster_id == ClusterId::NONE;
+        let by_name = || self.all().find(|known| is_uninitialized && known.name == peer.name);
+        match self.members.get(&peer.node_id).or_else(by_name) {
             Some(known) if !self.matches(known, credential) => Err(format!(
                 "the certificate ({}) is not that of {name:?} at {}: a member's has its name as CN, or a host of its peer \
                  addresses",

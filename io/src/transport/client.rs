@@ -1,7 +1,6 @@
 //! Dialling peers.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::io::ErrorKind;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -18,7 +17,7 @@ use super::append::AppendStream;
 use super::config::{TransportConfig, ms};
 use super::connection::PeerConnection;
 use super::dial::Dialler;
-use super::handshake::{PeerIdentity, SharedIdentity};
+use super::handshake::SharedIdentity;
 use super::resolver::Resolver;
 use super::snapshot::{PullStream, SnapshotStream};
 use super::{CallError, NotSentReason};
@@ -57,13 +56,12 @@ const HINTS_MAX: usize = 8;
 
 /// The dialling side of the transport: requests and streams to peers. Clones share the connections; the last one that
 /// is dropped closes them.
+#[derive(Clone)]
 pub struct PeerClient<P: Platform>(Arc<PeerClientInner<P>>);
 
 struct PeerClientInner<P: Platform> {
     platform: P,
-    resolver: Resolver<P>,
-    identity: SharedIdentity,
-    config: TransportConfig,
+    dialler: Arc<Dialler<P>>,
     slots: Mutex<BTreeMap<PeerKey, Arc<PeerSlot<P>>>>,
     hints: Mutex<AddressHints>,
     stopped: Arc<AtomicBool>,
@@ -71,7 +69,7 @@ struct PeerClientInner<P: Platform> {
 
 /// The state of the connection to one peer.
 struct PeerSlot<P: Platform> {
-    key: PeerKey,
+    purpose: Purpose,
     state: Mutex<SlotState<P>>,
     stopped: Arc<AtomicBool>,
 }
@@ -86,6 +84,7 @@ struct SlotState<P: Platform> {
     avoided: BTreeSet<String>,
 }
 
+type Connected = Result<Arc<PeerConnection>, CallError>;
 type DialWaiter = oneshot::Sender<Result<Arc<PeerConnection>, NotSentReason>>;
 
 enum DialState<P: Platform> {
@@ -97,18 +96,6 @@ enum DialState<P: Platform> {
     Up(Arc<PeerConnection>),
     /// The last dial failed: until this time all calls fail at once.
     Backoff(Moment<P>, NotSentReason),
-}
-
-impl<P: Platform> Clone for PeerClient<P> {
-    fn clone(&self) -> Self {
-        Self(self.0.clone())
-    }
-}
-
-impl<P: Platform> fmt::Debug for PeerClient<P> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PeerClient").field("slots", &lock(&self.0.slots).len()).finish_non_exhaustive()
-    }
 }
 
 impl<P: Platform> Drop for PeerClientInner<P> {
@@ -130,9 +117,10 @@ impl<P: Platform> PeerClientInner<P> {
 impl<P: Platform> PeerClient<P> {
     /// A new client. Dials no peer yet.
     pub fn new(platform: P, identity: SharedIdentity, config: TransportConfig) -> Self {
-        let (names, slots, hints, stopped) =
-            (Resolver::new(platform.clone()), Mutex::default(), Mutex::default(), Arc::default());
-        Self(Arc::new(PeerClientInner { platform, resolver: names, identity, config, slots, hints, stopped }))
+        let (net, resolver) = (platform.net().clone(), Resolver::new(platform.clone()));
+        let dialler = Arc::new(Dialler { net, resolver, identity, config });
+        let (slots, hints, stopped) = Default::default();
+        Self(Arc::new(PeerClientInner { platform, dialler, slots, hints, stopped }))
     }
 
     /// A peer may be at these addresses, too; without an id, any peer may.
@@ -171,12 +159,12 @@ impl<P: Platform> PeerClient<P> {
 
     /// The limits and delays in force.
     pub fn config(&self) -> &TransportConfig {
-        &self.0.config
+        &self.0.dialler.config
     }
 
     /// This node's identity.
     pub fn identity(&self) -> &SharedIdentity {
-        &self.0.identity
+        &self.0.dialler.identity
     }
 
     /// Sends a request over the control connection and waits at most `timeout` for its response, dialling included.
@@ -198,8 +186,7 @@ impl<P: Platform> PeerClient<P> {
         timeout: Duration,
     ) -> Result<ResponseEnvelope, CallError> {
         let start = Moment::<P>::now();
-        let connection =
-            self.connection(target, Purpose::Control, timeout).await.inspect_err(|_| self.count_failure(target))?;
+        let connection = self.connection(target, Purpose::Control, timeout).await?;
         let response = connection.call::<P::Runtime>(request, timeout.saturating_sub(start.elapsed())).await;
         response.inspect_err(|_| self.count_failure(target))
     }
@@ -209,17 +196,13 @@ impl<P: Platform> PeerClient<P> {
     ///
     /// # Errors
     /// There is no connection.
-    pub async fn open_append_stream<S>(
+    pub(crate) async fn open_append_stream<S: Stream<Item = AppendRequest> + Send + Unpin>(
         &self,
         target: &PeerTarget,
         input: S,
         timeout: Duration,
-    ) -> Result<AppendStream<P::Runtime, S>, CallError>
-    where
-        S: Stream<Item = AppendRequest> + Send + Unpin,
-    {
-        let connection =
-            self.connection(target, Purpose::Control, timeout).await.inspect_err(|_| self.count_failure(target))?;
+    ) -> Result<AppendStream<P::Runtime, S>, CallError> {
+        let connection = self.connection(target, Purpose::Control, timeout).await?;
         Ok(AppendStream::new(connection.open_stream()?, input, self.config()))
     }
 
@@ -227,13 +210,12 @@ impl<P: Platform> PeerClient<P> {
     ///
     /// # Errors
     /// There is no connection.
-    pub async fn open_snapshot_stream(
+    pub(crate) async fn open_snapshot_stream(
         &self,
         target: &PeerTarget,
         timeout: Duration,
     ) -> Result<SnapshotStream<P::Runtime>, CallError> {
-        let connection =
-            self.connection(target, Purpose::Bulk, timeout).await.inspect_err(|_| self.count_failure(target))?;
+        let connection = self.connection(target, Purpose::Bulk, timeout).await?;
         Ok(SnapshotStream::new(connection.open_stream()?, self.config()))
     }
 
@@ -242,25 +224,15 @@ impl<P: Platform> PeerClient<P> {
     ///
     /// # Errors
     /// There is no connection.
-    pub async fn open_pull_stream(
+    pub(crate) async fn open_pull_stream(
         &self,
         target: &PeerTarget,
         at_least: LogId,
-        started: Option<PullProgress>,
+        resume: Option<PullProgress>,
         timeout: Duration,
     ) -> Result<PullStream<P::Runtime>, CallError> {
-        let connection =
-            self.connection(target, Purpose::Bulk, timeout).await.inspect_err(|_| self.count_failure(target))?;
-        PullStream::begin(connection.open_stream()?, self.config(), at_least, started)
-    }
-
-    /// The identity that the peer gave, if a control connection to it is up.
-    pub fn peer_identity(&self, node: NodeId) -> Option<PeerIdentity> {
-        let slot = lock(&self.0.slots).get(&PeerKey::Node(node, Purpose::Control)).cloned()?;
-        match &lock(&slot.state).phase {
-            DialState::Up(connection) if !connection.is_down() => Some(connection.peer.clone()),
-            _ => None,
-        }
+        let connection = self.connection(target, Purpose::Bulk, timeout).await?;
+        PullStream::begin(connection.open_stream()?, self.config(), at_least, resume)
     }
 
     /// Closes the connections to a node that is no longer a member, and forgets it.
@@ -271,7 +243,7 @@ impl<P: Platform> PeerClient<P> {
                 slot.close("the peer was forgotten");
             }
         }
-        self.0.identity.known().forget(node);
+        self.identity().known().forget(node);
     }
 
     /// Closes the connections to a node: another process runs it now.
@@ -286,7 +258,8 @@ impl<P: Platform> PeerClient<P> {
 
     /// The node that answers for this name is of no use. If the name has other addresses, the next call tries these first.
     pub(crate) fn avoid_last_addr(&self, target: &PeerTarget) {
-        let known = target.addrs.iter().filter_map(|addr| self.0.resolver.cached(addr)).map(|known| known.len());
+        let known =
+            target.addrs.iter().filter_map(|addr| self.0.dialler.resolver.cached(addr)).map(|known| known.len());
         let has_others = known.sum::<usize>() > 1;
         if let Some(slot) = self.slot(target, Purpose::Control).ok().filter(|_| has_others) {
             {
@@ -300,13 +273,14 @@ impl<P: Platform> PeerClient<P> {
 
     /// Whether all addresses of a peer refuse connections: the machines are up, and no process listens.
     pub(crate) async fn refuses_connections(&self, target: &PeerTarget) -> bool {
-        let (net, within) = (self.0.platform.net(), ms(self.0.config.connect_ms));
+        let Dialler { net, resolver, config, .. } = &*self.0.dialler;
+        let within = ms(config.connect_ms);
         // Without the addresses at which any member may be: others listen there.
         let names = self.own_addrs(target);
         for name in &names {
-            let known = match self.0.resolver.cached(name) {
+            let known = match resolver.cached(name) {
                 Some(known) => known,
-                None => match P::Runtime::timeout(within, self.0.resolver.resolve(name)).await {
+                None => match P::Runtime::timeout(within, resolver.resolve(name)).await {
                     Ok(found) => found.unwrap_or_default(),
                     Err(_) => return false,
                 },
@@ -331,57 +305,48 @@ impl<P: Platform> PeerClient<P> {
 
     fn count_failure(&self, target: &PeerTarget) {
         if let Some(node) = target.node {
-            self.0.identity.traffic().of(node).failures.fetch_add(1, Ordering::Relaxed);
+            self.identity().traffic().of(node).failures.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    async fn connection(
-        &self,
-        target: &PeerTarget,
-        purpose: Purpose,
-        timeout: Duration,
-    ) -> Result<Arc<PeerConnection>, CallError> {
+    /// Returns the connection to a peer, dialling if necessary. A failure counts in the peer's metrics.
+    async fn connection(&self, target: &PeerTarget, purpose: Purpose, timeout: Duration) -> Connected {
+        self.try_connect(target, purpose, timeout).await.inspect_err(|_| self.count_failure(target))
+    }
+
+    async fn try_connect(&self, target: &PeerTarget, purpose: Purpose, timeout: Duration) -> Connected {
         let waiting = {
             let slot = self.slot(target, purpose)?;
             let mut state = lock(&slot.state);
-            match &mut state.phase {
-                DialState::Up(connection) if !connection.is_down() => {
-                    // A member may have been removed from this address since, and whoever is there now is to hear of it.
-                    let has_wanted = || target.node.is_none() && self.0.identity.wanted(None, &target.addrs).is_some();
-                    let is_current = connection.sent_wanted || !has_wanted();
-                    if connection.local_cluster == self.0.identity.cluster() && is_current {
-                        return Ok(connection.clone());
-                    }
-                    // The peer judges requests by what the handshake said: shake hands again.
-                    connection.close("this node has more to say in the handshake than before");
+            if let DialState::Up(connection) = &state.phase
+                && !connection.is_down()
+            {
+                // The member at this address may have been removed since the handshake; the node there must learn that.
+                let has_wanted = || target.node.is_none() && self.identity().wanted(None, &target.addrs).is_some();
+                let is_current = connection.sent_wanted || !has_wanted();
+                if connection.local_cluster == self.identity().cluster() && is_current {
+                    return Ok(connection.clone());
                 }
-                _ => {}
+                // The peer authorizes requests by the handshake, so a new handshake is needed.
+                connection.close("the handshake is out of date");
             }
+            let (sender, receiver) = oneshot::channel();
             match &mut state.phase {
                 DialState::Backoff(until, e) if Moment::<P>::now() < *until => {
                     return Err(CallError::NotSent(e.clone()));
                 }
                 DialState::Dialling(waiters) => {
-                    let (sender, receiver) = oneshot::channel();
                     waiters.retain(|waiter| !waiter.is_canceled());
                     waiters.push(sender);
-                    receiver
                 }
                 phase => {
-                    let (sender, receiver) = oneshot::channel();
                     *phase = DialState::Dialling(vec![sender]);
                     drop(state);
-                    let dialler = Dialler {
-                        net: self.0.platform.net().clone(),
-                        resolver: self.0.resolver.clone(),
-                        identity: self.0.identity.clone(),
-                        config: self.0.config.clone(),
-                    };
                     let to = PeerTarget { node: target.node, addrs: self.addrs(target) };
-                    self.0.platform.spawn(slot.dial(dialler, to));
-                    receiver
+                    self.0.platform.spawn(slot.dial(self.0.dialler.clone(), to));
                 }
             }
+            receiver
         };
         match P::Runtime::timeout(timeout, waiting).await {
             Ok(Ok(result)) => result.map_err(CallError::NotSent),
@@ -402,10 +367,9 @@ impl<P: Platform> PeerClient<P> {
         if self.0.stopped.load(Ordering::SeqCst) {
             return Err(CallError::NotSent(NotSentReason::Stopped));
         }
-        let stopped = &self.0.stopped;
-        let slot = slots.entry(key).or_insert_with_key(|key| {
+        let slot = slots.entry(key).or_insert_with(|| {
             let state = SlotState { phase: DialState::Idle, failures: 0, last_addr: None, avoided: BTreeSet::new() };
-            Arc::new(PeerSlot { key: key.clone(), state: Mutex::new(state), stopped: stopped.clone() })
+            Arc::new(PeerSlot { purpose, state: Mutex::new(state), stopped: self.0.stopped.clone() })
         });
         Ok(slot.clone())
     }
@@ -420,16 +384,10 @@ impl<P: Platform> PeerSlot<P> {
         }
     }
 
-    fn purpose(&self) -> Purpose {
-        match self.key {
-            PeerKey::Node(_, purpose) | PeerKey::Address(_, purpose) => purpose,
-        }
-    }
-
     /// Dials the peer, and gives the result to all callers that wait.
-    async fn dial(self: Arc<Self>, dialler: Dialler<P>, to: PeerTarget) {
+    async fn dial(self: Arc<Self>, dialler: Arc<Dialler<P>>, to: PeerTarget) {
         let avoided = lock(&self.state).avoided.clone();
-        let connection = dialler.dial(&to, self.purpose(), &avoided).await.map(|(addr, dialled)| {
+        let connection = dialler.dial(&to, self.purpose, &avoided).await.map(|(addr, dialled)| {
             let mut state = lock(&self.state);
             if avoided.contains(&addr) {
                 // No better node was found. The next dial tries all addresses again.
@@ -474,6 +432,23 @@ impl<P: Platform> PeerSlot<P> {
         for waiter in waiters {
             // An error only says that the caller no longer waits.
             let _ = waiter.send(result.clone());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transport::PeerIdentity;
+
+    impl<P: Platform> PeerClient<P> {
+        /// The identity from the peer's handshake, if a control connection is up.
+        pub(in crate::transport) fn peer_identity(&self, node: NodeId) -> Option<PeerIdentity> {
+            let slot = lock(&self.0.slots).get(&PeerKey::Node(node, Purpose::Control)).cloned()?;
+            match &lock(&slot.state).phase {
+                DialState::Up(connection) if !connection.is_down() => Some(connection.peer.clone()),
+                _ => None,
+            }
         }
     }
 }

@@ -56,6 +56,17 @@ struct InFlightTable {
     down: Option<String>,
 }
 
+impl InFlightTable {
+    /// Allocates the id of a new request or stream, unless the connection is down.
+    fn next_id(&mut self) -> Result<u64, CallError> {
+        if let Some(reason) = &self.down {
+            return Err(CallError::NotSent(NotSentReason::Unreachable(reason.clone())));
+        }
+        self.id_last += 1;
+        Ok(self.id_last)
+    }
+}
+
 /// A request that waits for its response.
 struct PendingCall {
     caller: oneshot::Sender<Result<ResponseEnvelope, CallError>>,
@@ -152,11 +163,7 @@ impl PeerConnection {
         let (sender, receiver) = oneshot::channel();
         let id = {
             let mut table = lock(&self.table);
-            if let Some(reason) = &table.down {
-                return Err(CallError::NotSent(NotSentReason::Unreachable(reason.clone())));
-            }
-            table.id_last += 1;
-            let id = table.id_last;
+            let id = table.next_id()?;
             table.calls.insert(id, PendingCall { caller: sender, parts: BytesMut::new() });
             id
         };
@@ -175,11 +182,7 @@ impl PeerConnection {
     pub(super) fn open_stream(self: &Arc<Self>) -> Result<OutboundStream, CallError> {
         let replies = Arc::new(BoundedQueue::new(self.stream_requests_max + 1, usize::MAX));
         let mut table = lock(&self.table);
-        if let Some(reason) = &table.down {
-            return Err(CallError::NotSent(NotSentReason::Unreachable(reason.clone())));
-        }
-        table.id_last += 1;
-        let id = table.id_last;
+        let id = table.next_id()?;
         table.streams.insert(id, replies.clone());
         drop(table);
         Ok(OutboundStream { connection: self.clone(), id, replies, used: false })
@@ -218,8 +221,7 @@ impl PeerConnection {
                         call.parts.freeze()
                     }
                 };
-                let response = ResponseEnvelope::decode(frame.what, payload)
-                    .map_err(|e| CallError::Unknown(UnknownReason::Malformed(e.to_string())));
+                let response = ResponseEnvelope::decode(frame.what, payload).map_err(CallError::malformed);
                 // The caller may have given up.
                 let _ = call.caller.send(response);
             }
@@ -259,9 +261,8 @@ impl PeerConnection {
         let mut closed = self.closed.subscribe();
         let mut silence = Duration::ZERO;
         loop {
-            match R::select2(&mut closed, R::sleep(ping)).await {
-                Select2::First(_) => return,
-                Select2::Second(()) => {}
+            if let Select2::First(_) = R::select2(&mut closed, R::sleep(ping)).await {
+                return;
             }
             silence = if self.has_received.swap(false, Ordering::Relaxed) { Duration::ZERO } else { silence + ping };
             if silence >= silence_max {
@@ -331,10 +332,8 @@ impl OutboundStream {
 
     /// Waits for the next reply. Cancel safe.
     pub(super) async fn recv(&self) -> Result<(u8, Bytes), CallError> {
-        match self.replies.pop().await {
-            Some(reply) => Ok(reply),
-            None => Err(CallError::Unknown(UnknownReason::Disconnected(self.connection.down_reason()))),
-        }
+        let reply = self.replies.pop().await;
+        reply.ok_or_else(|| CallError::Unknown(UnknownReason::Disconnected(self.connection.down_reason())))
     }
 }
 

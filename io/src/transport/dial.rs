@@ -99,8 +99,8 @@ impl<P: Platform> Dialler<P> {
                 Select3::Second((name, Ok(found))) => waiting.add(name, found, avoided),
                 Select3::Second((_, Err(why))) => failed.record(NotSentReason::Unreachable(why)),
                 Select3::Third(()) if attempts.is_empty() => {
-                    failed
-                        .record(NotSentReason::Unreachable(format!("{}: still being looked up", to.addrs.join(", "))));
+                    let why = format!("{}: the DNS lookup is still in progress", to.addrs.join(", "));
+                    failed.record(NotSentReason::Unreachable(why));
                     return Err(failed.into_error());
                 }
                 Select3::Third(()) => is_due = true,

@@ -38,10 +38,9 @@ pub struct LocalIdentity {
 }
 
 /// A handle to [`LocalIdentity`], shared by everything that shakes hands: the cluster may be bootstrapped later.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct SharedIdentity(Arc<IdentityState>);
 
-#[derive(Debug)]
 struct IdentityState {
     local: Mutex<LocalIdentity>,
     known: KnownPeers,
@@ -76,17 +75,12 @@ impl SharedIdentity {
     }
 
     /// Whether the other end of a connection may speak as this peer. Without TLS any may.
-    pub(super) fn check_binding(
-        &self,
-        peer: &PeerIdentity,
-        credential: Option<&dyn PeerCredential>,
-    ) -> Result<(), String> {
-        let Some(credential) = credential else { return Ok(()) };
-        lock(&self.0.bindings).check(peer.node_id, &peer.name, peer.cluster_id, credential)
+    pub(super) fn check_binding(&self, peer: &PeerIdentity, cert: Option<&dyn PeerCredential>) -> Result<(), String> {
+        cert.map_or(Ok(()), |cert| lock(&self.0.bindings).check(peer, cert))
     }
 
     /// What handshakes say from now on about the node that is to be reached: a member, or the removed one that was at an address.
-    pub fn set_wanted(&self, members: BTreeMap<NodeId, DialTarget>, removed: BTreeMap<String, DialTarget>) {
+    pub(crate) fn set_wanted(&self, members: BTreeMap<NodeId, DialTarget>, removed: BTreeMap<String, DialTarget>) {
         *lock(&self.0.wanted) = WantedPeers { members, removed };
     }
 
@@ -104,7 +98,7 @@ impl SharedIdentity {
     }
 
     /// What this node remembers of the processes of its peers.
-    pub fn known(&self) -> &KnownPeers {
+    pub(crate) fn known(&self) -> &KnownPeers {
         &self.0.known
     }
 
@@ -114,7 +108,7 @@ impl SharedIdentity {
     }
 
     /// Waits until a peer refuses this process because of its disk: see [`HandshakeError::is_stale_disk`].
-    pub async fn disk_rejection(&self) -> HandshakeError {
+    pub(crate) async fn disk_rejection(&self) -> HandshakeError {
         loop {
             // An error is how a signal says that it has happened.
             let _ = self.0.rejected.subscribe().await;
@@ -138,12 +132,12 @@ impl SharedIdentity {
 
     /// This node now belongs to a cluster. Handshakes from now on say so; a connection that this node had dialled
     /// before is replaced when it is next used.
-    pub fn set_cluster(&self, cluster_id: ClusterId) {
+    pub(crate) fn set_cluster(&self, cluster_id: ClusterId) {
         lock(&self.0.local).cluster_id = cluster_id;
     }
 
     /// This node knows this committed membership; an older one than before changes nothing. Returns the newest.
-    pub fn update_membership(&self, at: Option<LogId>) -> Option<LogId> {
+    pub(crate) fn update_membership(&self, at: Option<LogId>) -> Option<LogId> {
         let mut identity = lock(&self.0.local);
         identity.membership = identity.membership.max(at);
         identity.membership
@@ -152,15 +146,15 @@ impl SharedIdentity {
 
 /// The identity that the other end gave in the handshake of this connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PeerIdentity {
+pub(crate) struct PeerIdentity {
     /// Its id.
-    pub node_id: NodeId,
+    pub(crate) node_id: NodeId,
     /// Its cluster, or [`ClusterId::NONE`].
-    pub cluster_id: ClusterId,
+    pub(crate) cluster_id: ClusterId,
     /// Which of its processes it is.
-    pub process: Process,
+    pub(crate) process: Process,
     /// Its name, for people.
-    pub name: String,
+    pub(crate) name: String,
 }
 
 /// A frame whose payload is known to be small.

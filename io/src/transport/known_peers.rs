@@ -1,7 +1,6 @@
 //! Which process of each peer this node talks to: applies the rules of [`quorate_core::process`] to open connections.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::{Arc, Mutex};
 
 use quorate_core::NodeId;
@@ -16,7 +15,7 @@ const PEERS_MAX: usize = 1000;
 
 /// What this node remembers of its peers, for as long as it runs. Clones share it.
 #[derive(Clone, Default)]
-pub struct KnownPeers(Arc<Mutex<BTreeMap<NodeId, PeerProcesses>>>);
+pub(crate) struct KnownPeers(Arc<Mutex<BTreeMap<NodeId, PeerProcesses>>>);
 
 struct PeerProcesses {
     known: KnownProcess,
@@ -34,15 +33,9 @@ struct PeerProcesses {
 #[derive(Debug)]
 pub(super) struct PresenceGuard(#[expect(dead_code, reason = "it counts")] Arc<()>);
 
-impl fmt::Debug for KnownPeers {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("KnownPeers").field("peers", &lock(&self.0).len()).finish_non_exhaustive()
-    }
-}
-
 impl KnownPeers {
     /// A peer has reported which votes and entries it has durably.
-    pub fn record_promise(&self, id: NodeId, promises: Promises) {
+    pub(crate) fn record_promise(&self, id: NodeId, promises: Promises) {
         if let Some(peer) = lock(&self.0).get_mut(&id) {
             peer.known.promises = peer.known.promises.with(promises);
         }
@@ -63,9 +56,7 @@ impl KnownPeers {
         }
         let mut peers = lock(&self.0);
         if peers.len() >= PEERS_MAX && !peers.contains_key(&id) {
-            let is_needed =
-                |peer: &PeerProcesses| Arc::strong_count(&peer.presence) > 1 || peer.known.promises.term > 0;
-            peers.retain(|_, peer| is_needed(peer));
+            peers.retain(|_, peer| Arc::strong_count(&peer.presence) > 1 || peer.known.promises.term > 0);
         }
         let peer = peers.entry(id).or_insert_with(|| {
             let known = KnownProcess { process: *process, promises: Promises::default() };
@@ -84,12 +75,12 @@ impl KnownPeers {
     }
 
     /// Whether the caller is to ask the known process of a peer if it runs; `false` if another task does already.
-    pub fn start_probe(&self, id: NodeId) -> bool {
+    pub(crate) fn start_probe(&self, id: NodeId) -> bool {
         lock(&self.0).get_mut(&id).is_some_and(|peer| !std::mem::replace(&mut peer.is_probing, true))
     }
 
     /// The known process was asked, since `other` had shaken hands for the same peer.
-    pub fn finish_probe(&self, id: NodeId, other: &Process, runs: bool) {
+    pub(crate) fn finish_probe(&self, id: NodeId, other: &Process, runs: bool) {
         if let Some(peer) = lock(&self.0).get_mut(&id) {
             peer.is_probing = false;
             peer.duplicate = runs.then_some(other.run).or(peer.duplicate);

@@ -35,15 +35,14 @@ mod traffic;
 
 use quorate_core::wire::{HandshakeError, RejectCode};
 
-pub use append::AppendStream;
 pub(crate) use append::check_response;
 pub(crate) use cert_binding::{CertBindings, NodeNames};
 pub use client::{PeerClient, PeerTarget};
 pub use config::TransportConfig;
-pub use handshake::{LocalIdentity, PeerIdentity, SharedIdentity};
-pub use known_peers::KnownPeers;
-pub use server::{PeerServer, PeerService};
-pub use snapshot::{PullStream, SnapshotStream};
+pub(crate) use handshake::PeerIdentity;
+pub use handshake::{LocalIdentity, SharedIdentity};
+pub(crate) use server::{PeerServer, PeerService};
+pub(crate) use snapshot::{PullStream, SnapshotStream};
 
 /// Why there is no response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -57,6 +56,10 @@ pub enum CallError {
 }
 
 impl CallError {
+    fn malformed(why: impl ToString) -> Self {
+        Self::Unknown(UnknownReason::Malformed(why.to_string()))
+    }
+
     /// The same error for a stream on which other requests have been sent before: these may have arrived.
     fn mid_stream(self) -> Self {
         match self {
@@ -67,12 +70,12 @@ impl CallError {
     }
 
     /// Whether the peer says that this node was removed from the cluster.
-    pub fn is_removal(&self) -> bool {
+    pub(crate) fn is_removal(&self) -> bool {
         self.handshake_error().is_some_and(|error| error.code == RejectCode::Removed)
     }
 
     /// Whether the peer is there, and one of the two does not accept the other.
-    pub fn is_rejection(&self) -> bool {
+    pub(crate) fn is_rejection(&self) -> bool {
         matches!(self, Self::NotSent(NotSentReason::Rejected(_) | NotSentReason::AuthFailed(_)))
     }
 

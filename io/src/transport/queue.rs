@@ -1,7 +1,7 @@
 //! A bounded queue whose producers never wait, a signal, and tasks. Both wake in a fixed order, on any runtime.
 
 use std::collections::VecDeque;
-use std::future::{Future, poll_fn};
+use std::future::poll_fn;
 use std::task::{Context, Poll, Waker};
 
 use futures_channel::oneshot;
@@ -29,11 +29,11 @@ pub(super) enum PushError {
 pub(super) struct BoundedQueue<T> {
     count_max: usize,
     weight_max: usize,
-    state: Mutex<BoundedQueueState<T>>,
+    state: Mutex<QueueState<T>>,
 }
 
 #[derive(Debug)]
-struct BoundedQueueState<T> {
+struct QueueState<T> {
     items: VecDeque<(T, usize)>,
     weight: usize,
     closed: bool,
@@ -43,7 +43,7 @@ struct BoundedQueueState<T> {
 impl<T> BoundedQueue<T> {
     /// An empty queue of at most `count_max` items. It takes items until their weight has reached `weight_max`.
     pub(super) fn new(count_max: usize, weight_max: usize) -> Self {
-        let state = BoundedQueueState { items: VecDeque::new(), weight: 0, closed: false, consumer: None };
+        let state = QueueState { items: VecDeque::new(), weight: 0, closed: false, consumer: None };
         Self { count_max, weight_max, state: Mutex::new(state) }
     }
 
@@ -62,26 +62,17 @@ impl<T> BoundedQueue<T> {
         self.push_if(item, weight, |state| state.items.is_empty())
     }
 
-    fn push_if(
-        &self,
-        item: T,
-        weight: usize,
-        has_capacity: impl FnOnce(&BoundedQueueState<T>) -> bool,
-    ) -> Result<(), PushError> {
+    fn push_if(&self, item: T, weight: usize, fits: impl FnOnce(&QueueState<T>) -> bool) -> Result<(), PushError> {
         let mut state = lock(&self.state);
         if state.closed {
             return Err(PushError::Closed);
         }
-        if !has_capacity(&state) {
+        if !fits(&state) {
             return Err(PushError::Full);
         }
         state.items.push_back((item, weight));
         state.weight += weight;
-        let consumer = state.consumer.take();
-        drop(state);
-        if let Some(consumer) = consumer {
-            consumer.wake();
-        }
+        Self::unlock_and_wake(state);
         Ok(())
     }
 
@@ -94,6 +85,10 @@ impl<T> BoundedQueue<T> {
     pub(super) fn close(&self) {
         let mut state = lock(&self.state);
         state.closed = true;
+        Self::unlock_and_wake(state);
+    }
+
+    fn unlock_and_wake(mut state: MutexGuard<'_, QueueState<T>>) {
         let consumer = state.consumer.take();
         drop(state);
         if let Some(consumer) = consumer {
@@ -101,7 +96,7 @@ impl<T> BoundedQueue<T> {
         }
     }
 
-    fn poll(&self, cx: &mut Context<'_>) -> Poll<Option<MutexGuard<'_, BoundedQueueState<T>>>> {
+    fn poll(&self, cx: &mut Context<'_>) -> Poll<Option<MutexGuard<'_, QueueState<T>>>> {
         let mut state = lock(&self.state);
         if !state.items.is_empty() {
             return Poll::Ready(Some(state));
@@ -115,27 +110,17 @@ impl<T> BoundedQueue<T> {
 
     /// Waits for the next item; `None` when the queue is closed and empty. Cancel safe.
     pub(super) async fn pop(&self) -> Option<T> {
-        poll_fn(|cx| {
-            self.poll(cx).map(|state| {
-                let mut state = state?;
-                let (item, weight) = state.items.pop_front()?;
-                state.weight -= weight;
-                Some(item)
-            })
-        })
-        .await
+        let mut state = poll_fn(|cx| self.poll(cx)).await?;
+        let (item, weight) = state.items.pop_front()?;
+        state.weight -= weight;
+        Some(item)
     }
 
     /// Waits for items and takes them all; `None` when the queue is closed and empty. Cancel safe.
     pub(super) async fn pop_all(&self) -> Option<VecDeque<(T, usize)>> {
-        poll_fn(|cx| {
-            self.poll(cx).map(|state| {
-                let mut state = state?;
-                state.weight = 0;
-                Some(std::mem::take(&mut state.items))
-            })
-        })
-        .await
+        let mut state = poll_fn(|cx| self.poll(cx)).await?;
+        state.weight = 0;
+        Some(std::mem::take(&mut state.items))
     }
 }
 

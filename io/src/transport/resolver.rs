@@ -3,7 +3,6 @@
 //! the name server recovers, so further look-ups of the same name begin beside it, and the first result is used.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::{Arc, Mutex};
 
 use futures_channel::oneshot;
@@ -29,6 +28,7 @@ const NAMES_MAX: usize = 1000;
 type LookupResult = Result<Vec<String>, String>;
 
 /// Looks names up. Clones share what they remember.
+#[derive(Clone)]
 pub(super) struct Resolver<P: Platform>(Arc<ResolverState<P>>);
 
 struct ResolverState<P: Platform> {
@@ -50,18 +50,6 @@ struct DnsEntry<I> {
 impl<I> Default for DnsEntry<I> {
     fn default() -> Self {
         Self { cached: None, cached_at: None, in_flight: Vec::new(), waiting: Vec::new() }
-    }
-}
-
-impl<P: Platform> Clone for Resolver<P> {
-    fn clone(&self) -> Self {
-        Self(self.0.clone())
-    }
-}
-
-impl<P: Platform> fmt::Debug for Resolver<P> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Resolver").field("known", &lock(&self.0.names).len()).finish_non_exhaustive()
     }
 }
 
@@ -133,36 +121,26 @@ impl<P: Platform> Resolver<P> {
                 Ok(found) => found.map_err(|error| error.to_string()),
                 Err(_) => Err("no name server answers".to_owned()),
             };
-            if names.finish_lookup(&addr, started, &found) {
-                names.publish(&addr, found);
-            }
+            names.finish_lookup(&addr, started, &found);
         });
     }
 
-    /// Notes the end of a look-up. Returns whether its result counts: it does not if a later look-up has succeeded.
-    fn finish_lookup(&self, addr: &str, started: Moment<P>, found: &LookupResult) -> bool {
+    /// Caches the result of a lookup and sends it to the waiters, unless a later lookup has already succeeded.
+    fn finish_lookup(&self, addr: &str, started: Moment<P>, found: &LookupResult) {
         let mut names = lock(&self.0.names);
-        let Some(name) = names.get_mut(addr) else { return false };
+        let Some(name) = names.get_mut(addr) else { return };
         name.in_flight.retain(|other| *other != started);
-        let is_current = name.cached_at.is_none_or(|cached_at| cached_at <= started);
-        if is_current && found.is_ok() {
-            name.cached_at = Some(started);
+        if name.cached_at > Some(started) {
+            return;
         }
-        is_current
-    }
-
-    fn publish(&self, addr: &str, found: LookupResult) {
-        let waiting = {
-            let mut names = lock(&self.0.names);
-            let Some(name) = names.get_mut(addr) else { return };
-            if let Ok(found) = &found {
-                name.cached = Some(found.clone());
-            }
-            std::mem::take(&mut name.waiting)
-        };
-        for waiting in waiting {
-            // An error only says that the caller no longer waits.
-            let _ = waiting.send(found.clone());
+        if let Ok(found) = found {
+            (name.cached, name.cached_at) = (Some(found.clone()), Some(started));
+        }
+        let waiting = std::mem::take(&mut name.waiting);
+        drop(names);
+        for waiter in waiting {
+            // The caller may have stopped waiting.
+            let _ = waiter.send(found.clone());
         }
     }
 }

@@ -1,8 +1,6 @@
 //! The accepting side of the transport.
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::future::Future;
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -13,15 +11,15 @@ use futures_util::stream::{BoxStream, StreamExt, unfold};
 use openraft_rt::{AsyncRuntime, Select2, Select3};
 use quorate_core::snapshot::ResumePoint;
 use quorate_core::wire::{
-    AppendRequest, AppendResponse, DialTarget, FRAME_BYTES_MAX, Frame, FrameError, FrameKind, HandshakeError, Hello,
-    PullProgress, PullRequest, PulledPart, Reason, RejectCode, Request, Response, ResponseEnvelope, SnapshotMeta,
-    SnapshotPart, SnapshotReply, Welcome, WriteError, decode_frame, encode_frame,
+    AppendRequest, AppendResponse, DialTarget, FRAME_BYTES_MAX, Frame, FrameKind, HandshakeError, Hello, PullProgress,
+    PullRequest, PulledPart, Reason, RejectCode, Request, Response, ResponseEnvelope, SnapshotMeta, SnapshotPart,
+    SnapshotReply, Welcome, WriteError, decode_frame, encode_frame,
 };
 use quorate_core::{ClusterId, LogId, NodeId, Vote};
 
 use super::config::{TransportConfig, ms};
 use super::connection::{Outbox, write_frames};
-use super::handshake::{PeerIdentity, SharedIdentity, clusters_differ, read_handshake, small_frame};
+use super::handshake::{LocalIdentity, PeerIdentity, SharedIdentity, clusters_differ, read_handshake, small_frame};
 use super::handshake_limit::{HandshakeLimit, RejectionLog};
 use super::known_peers::PresenceGuard;
 use super::queue::{BoundedQueue, Latch, PushError, detach};
@@ -37,7 +35,7 @@ const PART_BYTES_MAX: usize = 1 << 20;
 const BETWEEN_PARTS: Duration = Duration::from_millis(1);
 
 /// What a node does for its peers.
-pub trait PeerService: Send + Sync + 'static {
+pub(crate) trait PeerService: Send + Sync + 'static {
     /// Whether the sender of `hello` may talk to this node at all. Versions, clusters that differ, and an expectation
     /// that this is another node, have been checked; whether one of the two may belong to no cluster, has not.
     ///
@@ -90,7 +88,7 @@ pub trait PeerService: Send + Sync + 'static {
 }
 
 /// Accepts connections until it is shut down or dropped.
-pub struct PeerServer {
+pub(crate) struct PeerServer {
     addr: String,
     shared: Arc<PeerServerState>,
 }
@@ -105,13 +103,7 @@ struct PeerServerState {
 #[derive(Default)]
 struct ConnectionTable {
     id_last: u64,
-    open: BTreeMap<u64, (NodeId, Arc<InboundConnection>)>,
-}
-
-impl fmt::Debug for PeerServer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PeerServer").field("addr", &self.addr).finish_non_exhaustive()
-    }
+    open: BTreeMap<u64, Arc<InboundConnection>>,
 }
 
 impl Drop for PeerServer {
@@ -125,7 +117,7 @@ impl PeerServer {
     ///
     /// # Errors
     /// The address cannot be bound.
-    pub async fn start<P: Platform, S: PeerService>(
+    pub(crate) async fn start<P: Platform, S: PeerService>(
         platform: &P,
         addr: &str,
         identity: SharedIdentity,
@@ -136,31 +128,27 @@ impl PeerServer {
         let addr = listener.local_addr()?;
         let connections = Mutex::default();
         let handshakes = HandshakeLimit::new(config.handshakes_max, platform.net().is_secure());
-        let shared =
-            Arc::new(PeerServerState { closed: Latch::new(), identity: identity.clone(), handshakes, connections });
-        let context = Arc::new(ServeContext { identity, config, service, shared: shared.clone() });
-        detach::<P::Runtime>(accept::<P, S>(platform.net().clone(), listener, context));
+        let shared = Arc::new(PeerServerState { closed: Latch::new(), identity, handshakes, connections });
+        let acceptor = Arc::new(Acceptor { config, service, shared: shared.clone() });
+        detach::<P::Runtime>(acceptor.accept::<P>(platform.net().clone(), listener));
         Ok(Self { addr, shared })
     }
 
     /// The address that is bound.
-    pub fn local_addr(&self) -> &str {
+    pub(crate) fn local_addr(&self) -> &str {
         &self.addr
     }
 
     /// Closes the connections that a node has dialled: it is no longer a member, or another process runs it now.
-    pub fn disconnect(&self, node: NodeId) {
-        let connections = lock(&self.shared.connections);
-        for (id, connection) in connections.open.values() {
-            if *id == node {
-                connection.close();
-            }
+    pub(crate) fn disconnect(&self, node: NodeId) {
+        for connection in lock(&self.shared.connections).open.values().filter(|it| it.peer.node_id == node) {
+            connection.close();
         }
     }
 
     /// Closes the connections of nodes that were not known when they dialled, and do not have the certificate that they are now bound to.
     pub(crate) fn check_bindings(&self) {
-        for (_, connection) in lock(&self.shared.connections).open.values() {
+        for connection in lock(&self.shared.connections).open.values() {
             if self.shared.identity.check_binding(&connection.peer, connection.credential.as_deref()).is_err() {
                 connection.close();
             }
@@ -168,16 +156,16 @@ impl PeerServer {
     }
 
     /// Stops listening and closes all connections. The tasks end.
-    pub fn shutdown(&self) {
+    pub(crate) fn shutdown(&self) {
         self.shared.closed.set();
-        for (_, connection) in lock(&self.shared.connections).open.values() {
+        for connection in lock(&self.shared.connections).open.values() {
             connection.close();
         }
     }
 }
 
-struct ServeContext<S> {
-    identity: SharedIdentity,
+/// Accepts connections and performs their handshakes.
+struct Acceptor<S> {
     config: TransportConfig,
     service: Arc<S>,
     shared: Arc<PeerServerState>,
@@ -192,57 +180,8 @@ impl Drop for InFlightGuard<'_> {
     }
 }
 
-async fn accept<P: Platform, S: PeerService>(
-    net: P::Net,
-    mut listener: <P::Net as Net>::Listener,
-    context: Arc<ServeContext<S>>,
-) {
-    /// Time for file descriptors to become free.
-    const PAUSE_MS: u64 = 50;
-    let mut closed = context.shared.closed.subscribe();
-    let rejections = Arc::new(RejectionLog::<Moment<P>>::new());
-    loop {
-        let (read, write, from) = match P::Runtime::select2(&mut closed, listener.accept()).await {
-            Select2::First(_) => return,
-            Select2::Second(Ok(accepted)) => accepted,
-            Select2::Second(Err(e)) => {
-                tracing::warn!(error = %e, "cannot accept connections at the peer address");
-                P::Runtime::sleep(ms(PAUSE_MS)).await;
-                continue;
-            }
-        };
-        let shared = &context.shared;
-        let full = lock(&shared.connections).open.len() >= context.config.connections_max;
-        let Some(mut permit) = (!full).then(|| shared.handshakes.acquire(&from)).flatten() else {
-            rejections.log(&from, "too many are open");
-            continue;
-        };
-        let (context, net, rejections) = (context.clone(), net.clone(), rejections.clone());
-        detach::<P::Runtime>(async move {
-            let mut closed = context.shared.closed.subscribe();
-            let handshake = async {
-                let (read, write) = net.secure_inbound(read, write).await?;
-                accept_handshake(&context, read, write).await
-            };
-            let handshake = P::Runtime::timeout(ms(context.config.handshake_ms), handshake);
-            let admitted = match P::Runtime::select3(&mut closed, permit.evicted(), handshake).await {
-                Select3::First(_) => return,
-                Select3::Second(()) => return rejections.log(&from, "too many handshakes are under way"),
-                Select3::Third(Ok(Ok(admitted))) => admitted,
-                Select3::Third(Ok(Err(e))) if e.kind() == io::ErrorKind::PermissionDenied => {
-                    return rejections.log(&from, &e.to_string());
-                }
-                Select3::Third(Ok(Err(e))) => return tracing::debug!(from, error = %e, "connection refused"),
-                Select3::Third(Err(_)) => return tracing::debug!(from, "no handshake in time"),
-            };
-            drop(permit);
-            serve::<P::Runtime, S>(context, admitted, from).await;
-        });
-    }
-}
-
 /// A connection after the handshake.
-struct AdmittedConnection<R, W> {
+struct Admitted<R, W> {
     read: R,
     write: W,
     buf: BytesMut,
@@ -250,81 +189,159 @@ struct AdmittedConnection<R, W> {
     presence: PresenceGuard,
 }
 
-/// Shakes hands. A certificate that is not the peer's is [`PermissionDenied`](io::ErrorKind::PermissionDenied).
-async fn accept_handshake<S: PeerService, R: ReadHalf, W: WriteHalf>(
-    context: &ServeContext<S>,
-    mut read: R,
-    mut write: W,
-) -> io::Result<AdmittedConnection<R, W>> {
-    let mut buf = BytesMut::new();
-    let frame = read_handshake(&mut read, &mut buf).await?;
-    if frame.kind != FrameKind::Hello {
-        return Err(io::Error::other("not a handshake"));
-    }
-    let wanted = DialTarget::decode(frame.payload.clone()).map_err(io::Error::other)?;
-    let hello = Hello::decode(frame.payload).map_err(io::Error::other)?;
-    let Hello { cluster_id, node_id, process, .. } = hello;
-    let peer = PeerIdentity { node_id, cluster_id, process, name: hello.name.clone() };
-    // First: judging a hello changes what this node believes of the peer.
-    if let Err(why) = context.identity.check_binding(&peer, read.credential().as_deref()) {
-        write
-            .write(small_frame(FrameKind::Refused, 0, 0, HandshakeError::new(RejectCode::Other, &why).encode()))
-            .await?;
-        return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
-    }
-    let (version, presence) = match check_hello(context, &hello, wanted.as_ref()) {
-        Ok(checked) => checked,
-        Err(error) => {
-            write.write(small_frame(FrameKind::Refused, 0, 0, error.encode())).await?;
-            return Err(io::Error::other(format!("node {} ({}): {error}", hello.node_id, hello.name)));
+impl<S: PeerService> Acceptor<S> {
+    async fn accept<P: Platform>(self: Arc<Self>, net: P::Net, mut listener: <P::Net as Net>::Listener) {
+        /// Time for file descriptors to become free.
+        const PAUSE_MS: u64 = 50;
+        let mut closed = self.shared.closed.subscribe();
+        let rejections = Arc::new(RejectionLog::<Moment<P>>::new());
+        loop {
+            let (read, write, from) = match P::Runtime::select2(&mut closed, listener.accept()).await {
+                Select2::First(_) => return,
+                Select2::Second(Ok(accepted)) => accepted,
+                Select2::Second(Err(e)) => {
+                    tracing::warn!(error = %e, "cannot accept connections at the peer address");
+                    P::Runtime::sleep(ms(PAUSE_MS)).await;
+                    continue;
+                }
+            };
+            let full = lock(&self.shared.connections).open.len() >= self.config.connections_max;
+            let Some(mut permit) = (!full).then(|| self.shared.handshakes.acquire(&from)).flatten() else {
+                rejections.log(&from, "too many are open");
+                continue;
+            };
+            let (this, net, rejections) = (self.clone(), net.clone(), rejections.clone());
+            detach::<P::Runtime>(async move {
+                let mut closed = this.shared.closed.subscribe();
+                let handshake = async {
+                    let (read, write) = net.secure_inbound(read, write).await?;
+                    this.handshake(read, write).await
+                };
+                let handshake = P::Runtime::timeout(ms(this.config.handshake_ms), handshake);
+                let admitted = match P::Runtime::select3(&mut closed, permit.evicted(), handshake).await {
+                    Select3::First(_) => return,
+                    Select3::Second(()) => return rejections.log(&from, "too many handshakes are under way"),
+                    Select3::Third(Ok(Ok(admitted))) => admitted,
+                    Select3::Third(Ok(Err(e))) if e.kind() == io::ErrorKind::PermissionDenied => {
+                        return rejections.log(&from, &e.to_string());
+                    }
+                    Select3::Third(Ok(Err(e))) => return tracing::debug!(from, error = %e, "connection refused"),
+                    Select3::Third(Err(_)) => return tracing::debug!(from, "no handshake in time"),
+                };
+                drop(permit);
+                this.serve::<P::Runtime>(admitted, from).await;
+            });
         }
-    };
-    let local = context.identity.get();
-    let welcome = Welcome {
-        version,
-        cluster_id: local.cluster_id,
-        node_id: local.node_id,
-        process: local.process,
-        name: local.name,
-    };
-    write.write(small_frame(FrameKind::Welcome, 0, 0, welcome.encode())).await?;
-    Ok(AdmittedConnection { read, write, buf, peer, presence })
-}
+    }
 
-/// The protocol version to speak with the sender of a hello, and its place among the known peers.
-fn check_hello<S: PeerService>(
-    context: &ServeContext<S>,
-    hello: &Hello,
-    wanted: Option<&DialTarget>,
-) -> Result<(u32, PresenceGuard), HandshakeError> {
-    let version = hello.version()?;
-    let local = context.identity.get();
-    let expects_other = hello.expect.map_or(wanted.is_some(), |id| id != local.node_id);
-    if expects_other && hello.cluster_id != ClusterId::NONE && hello.cluster_id != local.cluster_id {
-        context.service.on_foreign_hello(hello, wanted);
-    }
-    let differ = clusters_differ(hello.cluster_id, local.cluster_id);
-    let admitted = if differ { Ok(()) } else { context.service.admit(hello) };
-    // A node that was removed long ago may expect old ids, and has to learn of its removal all the same.
-    if let Err(error) = &admitted
-        && error.code == RejectCode::Removed
-    {
-        return Err(error.clone());
-    }
-    if hello.expect.is_some_and(|id| id != local.node_id) {
-        return Err(HandshakeError::new(RejectCode::NotThisNode, format!("this is node {}", local.node_id)));
-    }
-    if differ {
-        let text = format!("it is in cluster {}, and the node that asks is in {}", local.cluster_id, hello.cluster_id);
-        return Err(HandshakeError::new(RejectCode::OtherCluster, text));
-    }
-    admitted?;
-    let presence = context.identity.known().admit(hello.node_id, &hello.process).inspect_err(|error| {
-        if error.code == RejectCode::Busy {
-            context.service.on_duplicate(hello);
+    /// Fails with [`PermissionDenied`](io::ErrorKind::PermissionDenied) if the certificate is not the peer's.
+    async fn handshake<R: ReadHalf, W: WriteHalf>(&self, mut read: R, mut write: W) -> io::Result<Admitted<R, W>> {
+        let mut buf = BytesMut::new();
+        let frame = read_handshake(&mut read, &mut buf).await?;
+        if frame.kind != FrameKind::Hello {
+            return Err(io::Error::other("not a handshake"));
         }
-    })?;
-    Ok((version, presence))
+        let wanted = DialTarget::decode(frame.payload.clone()).map_err(io::Error::other)?;
+        let hello = Hello::decode(frame.payload).map_err(io::Error::other)?;
+        let Hello { cluster_id, node_id, process, .. } = hello;
+        let peer = PeerIdentity { node_id, cluster_id, process, name: hello.name.clone() };
+        // This comes first, because `check_hello` updates what this node knows about the peer.
+        if let Err(why) = self.shared.identity.check_binding(&peer, read.credential().as_deref()) {
+            let error = HandshakeError::new(RejectCode::Other, &why);
+            write.write(small_frame(FrameKind::Refused, 0, 0, error.encode())).await?;
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
+        }
+        let (version, presence) = match self.check_hello(&hello, wanted.as_ref()) {
+            Ok(checked) => checked,
+            Err(error) => {
+                write.write(small_frame(FrameKind::Refused, 0, 0, error.encode())).await?;
+                return Err(io::Error::other(format!("node {} ({}): {error}", hello.node_id, hello.name)));
+            }
+        };
+        let LocalIdentity { cluster_id, node_id, process, name, .. } = self.shared.identity.get();
+        let welcome = Welcome { version, cluster_id, node_id, process, name };
+        write.write(small_frame(FrameKind::Welcome, 0, 0, welcome.encode())).await?;
+        Ok(Admitted { read, write, buf, peer, presence })
+    }
+
+    /// Negotiates the protocol version and registers the sender among the known peers.
+    fn check_hello(&self, hello: &Hello, wanted: Option<&DialTarget>) -> Result<(u32, PresenceGuard), HandshakeError> {
+        let version = hello.version()?;
+        let local = self.shared.identity.get();
+        let expects_other = hello.expect.map_or(wanted.is_some(), |id| id != local.node_id);
+        if expects_other && hello.cluster_id != ClusterId::NONE && hello.cluster_id != local.cluster_id {
+            self.service.on_foreign_hello(hello, wanted);
+        }
+        let differ = clusters_differ(hello.cluster_id, local.cluster_id);
+        let admitted = if differ { Ok(()) } else { self.service.admit(hello) };
+        // A node that was removed long ago may expect old ids, but must still learn of its removal.
+        if let Err(error) = &admitted
+            && error.code == RejectCode::Removed
+        {
+            return Err(error.clone());
+        }
+        if hello.expect.is_some_and(|id| id != local.node_id) {
+            return Err(HandshakeError::new(RejectCode::NotThisNode, format!("this is node {}", local.node_id)));
+        }
+        if differ {
+            let (own, other) = (local.cluster_id, hello.cluster_id);
+            let text = format!("it is in cluster {own}, and the node that asks is in {other}");
+            return Err(HandshakeError::new(RejectCode::OtherCluster, text));
+        }
+        admitted?;
+        let presence = self.shared.identity.known().admit(hello.node_id, &hello.process).inspect_err(|error| {
+            if error.code == RejectCode::Busy {
+                self.service.on_duplicate(hello);
+            }
+        })?;
+        Ok((version, presence))
+    }
+
+    async fn serve<R: AsyncRuntime>(self: Arc<Self>, admitted: Admitted<impl ReadHalf, impl WriteHalf>, from: String) {
+        let Admitted { read, write, buf, peer, presence } = admitted;
+        let (node_id, credential) = (peer.node_id, read.credential());
+        let (read, write) = self.shared.identity.traffic().meter(node_id, read, write);
+        // One response for each accepted request, plus capacity for stream replies.
+        let frames_max = self.config.queue_frames_max.saturating_add(self.config.requests_max);
+        let connection = Arc::new(InboundConnection {
+            peer,
+            credential,
+            outbox: BoundedQueue::new(frames_max, self.config.queue_bytes_max),
+            closed: Latch::new(),
+            presence: Mutex::new(Some(presence)),
+            streams: Mutex::default(),
+            in_flight: AtomicUsize::new(0),
+        });
+        let id = {
+            let mut connections = lock(&self.shared.connections);
+            connections.id_last += 1;
+            let id = connections.id_last;
+            connections.open.insert(id, connection.clone());
+            id
+        };
+        if self.shared.closed.is_set() {
+            connection.close();
+        }
+        let writer = connection.clone();
+        detach::<R>(async move {
+            // The reader logs why the connection broke.
+            let _ = write_frames::<R>(&writer.outbox, &writer.closed, write).await;
+            writer.close();
+        });
+        let dispatcher = Arc::new(Dispatcher { server: self.clone(), connection: connection.clone() });
+        if let Err(reason) = dispatcher.receive::<R>(read, buf).await {
+            tracing::debug!(from, peer = %node_id, reason, "connection closed");
+        }
+        connection.close();
+        let is_gone = {
+            let mut connections = lock(&self.shared.connections);
+            connections.open.remove(&id);
+            connections.open.values().all(|other| other.peer.node_id != node_id)
+        };
+        if is_gone && !self.shared.closed.is_set() {
+            self.service.on_disconnect(node_id);
+        }
+    }
 }
 
 /// The accepting side of one stream.
@@ -401,6 +418,11 @@ impl InboundConnection {
         self.push(small_frame(FrameKind::Response, what, id, payload));
     }
 
+    fn reply_to_snapshot(&self, id: u64, reply: SnapshotReply) {
+        let (what, payload) = reply.encode();
+        self.push(small_frame(FrameKind::StreamReply, what, id, payload));
+    }
+
     fn end_stream(&self, id: u64) {
         let stream = lock(&self.streams).open.remove(&id);
         if let Some(stream) = stream {
@@ -424,284 +446,193 @@ fn take_front(payload: &mut Vec<Bytes>, bytes: usize) -> Vec<Bytes> {
     front
 }
 
-async fn serve<R: AsyncRuntime, S: PeerService>(
-    context: Arc<ServeContext<S>>,
-    admitted: AdmittedConnection<impl ReadHalf, impl WriteHalf>,
-    from: String,
-) {
-    let AdmittedConnection { read, write, buf, peer, presence } = admitted;
-    let credential = read.credential();
-    let (read, write) = context.identity.traffic().meter(peer.node_id, read, write);
-    let connection = Arc::new(InboundConnection {
-        peer: peer.clone(),
-        credential,
-        // An answer for each request that is taken, and room for what streams answer.
-        outbox: BoundedQueue::new(
-            context.config.queue_frames_max.saturating_add(context.config.requests_max),
-            context.config.queue_bytes_max,
-        ),
-        closed: Latch::new(),
-        presence: Mutex::new(Some(presence)),
-        streams: Mutex::default(),
-        in_flight: AtomicUsize::new(0),
-    });
-    let id = {
-        let mut connections = lock(&context.shared.connections);
-        connections.id_last += 1;
-        let id = connections.id_last;
-        connections.open.insert(id, (peer.node_id, connection.clone()));
-        id
-    };
-    if context.shared.closed.is_set() {
-        connection.close();
-    }
-    let writer = connection.clone();
-    detach::<R>(async move {
-        // The reader says why the connection broke.
-        let _ = write_frames::<R>(&writer.outbox, &writer.closed, write).await;
-        writer.close();
-    });
-    if let Err(reason) = receive::<R, S>(&context, &connection, &peer, read, buf).await {
-        tracing::debug!(from, peer = %peer.node_id, reason, "connection closed");
-    }
-    connection.close();
-    let is_gone = {
-        let mut connections = lock(&context.shared.connections);
-        connections.open.remove(&id);
-        connections.open.values().all(|(node, _)| *node != peer.node_id)
-    };
-    if is_gone && !context.shared.closed.is_set() {
-        context.service.on_disconnect(peer.node_id);
-    }
-}
-
-/// Reads frames until the connection breaks; the error says why.
-async fn receive<R: AsyncRuntime, S: PeerService>(
-    context: &Arc<ServeContext<S>>,
-    connection: &Arc<InboundConnection>,
-    peer: &PeerIdentity,
-    mut read: impl ReadHalf,
-    mut buf: BytesMut,
-) -> Result<(), String> {
-    let mut closed = connection.closed.subscribe();
-    let idle_max = ms(context.config.idle_ms_max);
-    loop {
-        while let Some(frame) = decode_frame(&mut buf, FRAME_BYTES_MAX).map_err(|e: FrameError| e.to_string())? {
-            handle::<R, S>(context, connection, peer, frame)?;
-        }
-        match R::select2(&mut closed, R::timeout(idle_max, read.read(&mut buf))).await {
-            Select2::First(_) => return Ok(()),
-            Select2::Second(Ok(Ok(0))) => return Err("closed by the peer".to_owned()),
-            Select2::Second(Ok(Ok(_))) => {}
-            Select2::Second(Ok(Err(e))) => return Err(e.to_string()),
-            Select2::Second(Err(_)) => return Err("the peer is silent".to_owned()),
-        }
-    }
-}
-
-/// Copies a small payload. A command in it may be kept for long, and must not keep the whole buffer that it came in, which
+/// Copies a small payload. A command in it may live long, and must not retain the whole receive buffer, which
 /// heartbeats fill between two writes.
 fn copy_if_small(payload: Bytes) -> Bytes {
     if payload.len() <= SMALL_BYTES_MAX { Bytes::copy_from_slice(&payload) } else { payload }
 }
 
-fn handle<R: AsyncRuntime, S: PeerService>(
-    context: &Arc<ServeContext<S>>,
-    connection: &Arc<InboundConnection>,
-    peer: &PeerIdentity,
-    frame: Frame,
-) -> Result<(), String> {
-    let frame = Frame { payload: copy_if_small(frame.payload), ..frame };
-    match frame.kind {
-        FrameKind::Ping => connection.push(small_frame(FrameKind::Pong, 0, frame.id, vec![])),
-        FrameKind::Request => match Request::decode(frame.what, frame.payload) {
-            Ok(request) => start_call::<R, S>(context, connection, peer, frame.id, request),
-            Err(e) => {
-                tracing::warn!(peer = %peer.node_id, error = %e, "a peer sent an invalid request");
-                let failure = WriteError::NotApplied(Reason::Invalid(e.to_string()));
-                connection.respond(frame.id, &Response::Failed(failure));
-            }
-        },
-        FrameKind::StreamItem => {
-            let stream = match stream_for::<R, S>(context, connection, peer, &frame) {
-                Some(stream) => stream,
-                None => return Ok(()),
-            };
-            let bytes = frame.payload.len();
-            if stream.items.push((frame.what, frame.payload), bytes) == Err(PushError::Full) {
-                return Err("more unanswered requests in a stream than agreed".to_owned());
-            }
-        }
-        FrameKind::StreamEnd => {
-            let stream = lock(&connection.streams).open.remove(&frame.id);
-            if let Some(stream) = stream {
-                stream.end();
-            }
-        }
-        kind => return Err(format!("unexpected frame of kind {kind:?}")),
-    }
-    Ok(())
+/// Dispatches the requests and streams of one connection to the service.
+struct Dispatcher<S> {
+    server: Arc<Acceptor<S>>,
+    connection: Arc<InboundConnection>,
 }
 
-fn start_call<R: AsyncRuntime, S: PeerService>(
-    context: &Arc<ServeContext<S>>,
-    connection: &Arc<InboundConnection>,
-    peer: &PeerIdentity,
-    id: u64,
-    request: Request,
-) {
-    // Raft's own requests are few, and must not starve behind those of clients.
-    let is_raft =
-        !matches!(request, Request::Write(_) | Request::ReadIndex | Request::Bootstrap(_) | Request::Member(_));
-    let in_flight = connection.in_flight.fetch_add(1, Ordering::SeqCst);
-    if !is_raft && in_flight >= context.config.requests_max {
-        connection.in_flight.fetch_sub(1, Ordering::SeqCst);
-        return connection.respond(id, &Response::Failed(WriteError::NotApplied(Reason::Overloaded)));
-    }
-    let (context, connection, peer) = (context.clone(), connection.clone(), peer.clone());
-    detach::<R>(async move {
-        let _guard = InFlightGuard(&connection.in_flight);
-        let mut closed = connection.closed.subscribe();
-        // In memory of its own: it takes kilobytes, which would be moved each time that this task is.
-        let call = Box::pin(context.service.call(peer, request));
-        if let Select2::Second(response) = R::select2(&mut closed, call).await {
-            connection.respond_in_parts::<R>(id, &response).await;
+impl<S: PeerService> Dispatcher<S> {
+    /// Reads frames until the connection closes. The error is the reason why it broke.
+    async fn receive<R: AsyncRuntime>(
+        self: Arc<Self>,
+        mut read: impl ReadHalf,
+        mut buf: BytesMut,
+    ) -> Result<(), String> {
+        let mut closed = self.connection.closed.subscribe();
+        let idle_max = ms(self.server.config.idle_ms_max);
+        loop {
+            while let Some(frame) = decode_frame(&mut buf, FRAME_BYTES_MAX).map_err(|e| e.to_string())? {
+                self.handle::<R>(frame)?;
+            }
+            match R::select2(&mut closed, R::timeout(idle_max, read.read(&mut buf))).await {
+                Select2::First(_) => return Ok(()),
+                Select2::Second(Ok(Ok(0))) => return Err("closed by the peer".to_owned()),
+                Select2::Second(Ok(Ok(_))) => {}
+                Select2::Second(Ok(Err(e))) => return Err(e.to_string()),
+                Select2::Second(Err(_)) => return Err("the peer is silent".to_owned()),
+            }
         }
-    });
-}
-
-/// The stream that a frame belongs to, opened if it is the first; `None` if the stream has ended.
-fn stream_for<R: AsyncRuntime, S: PeerService>(
-    context: &Arc<ServeContext<S>>,
-    connection: &Arc<InboundConnection>,
-    peer: &PeerIdentity,
-    frame: &Frame,
-) -> Option<Arc<InboundStream>> {
-    let (id, config) = (frame.id, &context.config);
-    let mut streams = lock(&connection.streams);
-    if id <= streams.id_last {
-        return streams.open.get(&id).cloned();
     }
-    streams.id_last = id;
-    if streams.open.len() >= config.streams_max {
+
+    fn handle<R: AsyncRuntime>(self: &Arc<Self>, frame: Frame) -> Result<(), String> {
+        let (connection, frame) = (&self.connection, Frame { payload: copy_if_small(frame.payload), ..frame });
+        match frame.kind {
+            FrameKind::Ping => connection.push(small_frame(FrameKind::Pong, 0, frame.id, vec![])),
+            FrameKind::Request => match Request::decode(frame.what, frame.payload) {
+                Ok(request) => self.start_call::<R>(frame.id, request),
+                Err(e) => {
+                    tracing::warn!(peer = %connection.peer.node_id, error = %e, "a peer sent an invalid request");
+                    let failure = WriteError::NotApplied(Reason::Invalid(e.to_string()));
+                    connection.respond(frame.id, &Response::Failed(failure));
+                }
+            },
+            FrameKind::StreamItem => {
+                let Some(stream) = self.stream_for::<R>(&frame) else { return Ok(()) };
+                let bytes = frame.payload.len();
+                if stream.items.push((frame.what, frame.payload), bytes) == Err(PushError::Full) {
+                    return Err("a stream has more requests in flight than its window allows".to_owned());
+                }
+            }
+            FrameKind::StreamEnd => {
+                let stream = lock(&connection.streams).open.remove(&frame.id);
+                if let Some(stream) = stream {
+                    stream.end();
+                }
+            }
+            kind => return Err(format!("unexpected frame of kind {kind:?}")),
+        }
+        Ok(())
+    }
+
+    fn start_call<R: AsyncRuntime>(&self, id: u64, request: Request) {
+        // Raft's own requests are few, and must not starve behind client requests.
+        let is_raft =
+            !matches!(request, Request::Write(_) | Request::ReadIndex | Request::Bootstrap(_) | Request::Member(_));
+        let in_flight = self.connection.in_flight.fetch_add(1, Ordering::SeqCst);
+        if !is_raft && in_flight >= self.server.config.requests_max {
+            self.connection.in_flight.fetch_sub(1, Ordering::SeqCst);
+            return self.connection.respond(id, &Response::Failed(WriteError::NotApplied(Reason::Overloaded)));
+        }
+        let (server, connection) = (self.server.clone(), self.connection.clone());
+        detach::<R>(async move {
+            let _guard = InFlightGuard(&connection.in_flight);
+            let mut closed = connection.closed.subscribe();
+            // Boxed: the future takes kilobytes, which would be copied whenever the task is moved.
+            let call = Box::pin(server.service.call(connection.peer.clone(), request));
+            if let Select2::Second(response) = R::select2(&mut closed, call).await {
+                connection.respond_in_parts::<R>(id, &response).await;
+            }
+        });
+    }
+
+    /// The stream that a frame belongs to; its first frame opens it. `None` if the stream has ended.
+    fn stream_for<R: AsyncRuntime>(self: &Arc<Self>, frame: &Frame) -> Option<Arc<InboundStream>> {
+        let (id, config) = (frame.id, &self.server.config);
+        let mut streams = lock(&self.connection.streams);
+        if id <= streams.id_last {
+            return streams.open.get(&id).cloned();
+        }
+        streams.id_last = id;
+        if streams.open.len() >= config.streams_max {
+            drop(streams);
+            tracing::warn!(peer = %self.connection.peer.node_id, "a peer opened too many streams on a connection");
+            self.connection.push(small_frame(FrameKind::StreamEnd, 0, id, vec![]));
+            return None;
+        }
+        let items = BoundedQueue::new(config.stream_requests_max, config.stream_bytes_max + FRAME_BYTES_MAX);
+        let stream = Arc::new(InboundStream { items, ended: Latch::new() });
+        streams.open.insert(id, stream.clone());
         drop(streams);
-        tracing::warn!(peer = %peer.node_id, "a peer opened too many streams on a connection");
-        connection.push(small_frame(FrameKind::StreamEnd, 0, id, vec![]));
-        return None;
+        let (this, source, what) = (self.clone(), stream.clone(), frame.what);
+        detach::<R>(async move {
+            let (closed, ended) = (this.connection.closed.subscribe(), source.ended.subscribe());
+            let work = async {
+                match what {
+                    0 => this.serve_appends(id, source).await,
+                    what if PullRequest::opens(what) => this.serve_pull(id, source).await,
+                    _ => this.serve_snapshot::<R>(id, source).await,
+                }
+            };
+            R::select3(closed, ended, work).await;
+            this.connection.end_stream(id);
+        });
+        Some(stream)
     }
-    let items = BoundedQueue::new(config.stream_requests_max, config.stream_bytes_max + FRAME_BYTES_MAX);
-    let stream = Arc::new(InboundStream { items, ended: Latch::new() });
-    streams.open.insert(id, stream.clone());
-    drop(streams);
-    let (context, connection, peer, source) = (context.clone(), connection.clone(), peer.clone(), stream.clone());
-    let what = frame.what;
-    detach::<R>(async move {
-        let (closed, ended) = (connection.closed.subscribe(), source.ended.subscribe());
-        let work = async {
-            match what {
-                0 => serve_appends(&context, &connection, peer, id, source).await,
-                what if PullRequest::opens(what) => serve_pull(&context, &connection, peer, id, source).await,
-                _ => serve_snapshot::<R, S>(&context, &connection, peer, id, source).await,
-            }
-        };
-        R::select3(closed, ended, work).await;
-        connection.end_stream(id);
-    });
-    Some(stream)
-}
 
-async fn serve_appends<S: PeerService>(
-    context: &ServeContext<S>,
-    connection: &InboundConnection,
-    peer: PeerIdentity,
-    id: u64,
-    source: Arc<InboundStream>,
-) {
-    let node_id = peer.node_id;
-    let requests = unfold(source, move |source| async move {
-        let (_, payload) = source.items.pop().await?;
-        match AppendRequest::decode(payload) {
-            Ok(request) => Some((request, source)),
-            Err(e) => {
-                tracing::warn!(peer = %node_id, error = %e, "a peer sent an invalid append");
-                None
-            }
+    async fn serve_appends(&self, id: u64, source: Arc<InboundStream>) {
+        let peer = self.connection.peer.node_id;
+        let requests = unfold(source, move |source| async move {
+            let (_, payload) = source.items.pop().await?;
+            let request = AppendRequest::decode(payload);
+            let request = request.inspect_err(|e| tracing::warn!(%peer, error = %e, "a peer sent an invalid append"));
+            Some((request.ok()?, source))
+        });
+        let mut responses = self.server.service.append(self.connection.peer.clone(), requests.boxed());
+        while let Some(response) = responses.next().await {
+            self.connection.push(small_frame(FrameKind::StreamReply, 0, id, response.encode()));
         }
-    });
-    let mut responses = context.service.append(peer, requests.boxed());
-    while let Some(response) = responses.next().await {
-        connection.push(small_frame(FrameKind::StreamReply, 0, id, response.encode()));
     }
-}
 
-async fn serve_snapshot<R: AsyncRuntime, S: PeerService>(
-    context: &Arc<ServeContext<S>>,
-    connection: &Arc<InboundConnection>,
-    peer: PeerIdentity,
-    id: u64,
-    source: Arc<InboundStream>,
-) {
-    let reply = move |connection: &InboundConnection, reply: SnapshotReply| {
-        let (what, payload) = reply.encode();
-        connection.push(small_frame(FrameKind::StreamReply, what, id, payload));
-    };
-    let start = (source, context.clone(), connection.clone(), peer.clone(), None);
-    let parts = unfold(start, move |(source, context, connection, peer, response)| async move {
-        if let Some(response) = response {
-            reply(&connection, response);
-        }
-        let (what, payload) = source.items.pop().await?;
-        let part = SnapshotPart::decode(what, payload);
-        let part = part.inspect_err(|e| tracing::warn!(peer = %peer.node_id, error = %e, "invalid part of a snapshot"));
-        let part = part.ok()?;
-        let response = match &part {
-            // It is taken once the service asks for more: if it refuses, that is the first answer.
-            SnapshotPart::Begin { meta, .. } => {
-                Some(context.service.resume_point(&peer, meta).map_or(SnapshotReply::Taken, SnapshotReply::GoOn))
+    async fn serve_snapshot<R: AsyncRuntime>(self: &Arc<Self>, id: u64, source: Arc<InboundStream>) {
+        let peer = self.connection.peer.node_id;
+        let parts = unfold((source, self.clone(), None), move |(source, this, response)| async move {
+            if let Some(response) = response {
+                this.connection.reply_to_snapshot(id, response);
             }
-            _ => {
-                reply(&connection, SnapshotReply::Taken);
-                None
+            let (what, payload) = source.items.pop().await?;
+            let part = SnapshotPart::decode(what, payload);
+            let part = part.inspect_err(|e| tracing::warn!(%peer, error = %e, "invalid part of a snapshot")).ok()?;
+            let response = match &part {
+                // Acknowledged only when the service polls for more, so that a rejection is the first reply.
+                SnapshotPart::Begin { meta, .. } => {
+                    let point = this.server.service.resume_point(&this.connection.peer, meta);
+                    Some(point.map_or(SnapshotReply::Taken, SnapshotReply::GoOn))
+                }
+                _ => {
+                    this.connection.reply_to_snapshot(id, SnapshotReply::Taken);
+                    None
+                }
+            };
+            Some((part, (source, this, response)))
+        });
+        let mut received = Box::pin(self.server.service.snapshot(self.connection.peer.clone(), parts.boxed()));
+        let last = loop {
+            match R::select2(&mut received, R::sleep(ms(self.server.config.ping_ms))).await {
+                Select2::First(Ok(vote)) => break SnapshotReply::Installed(vote),
+                Select2::First(Err(failure)) => break SnapshotReply::Failed(failure),
+                Select2::Second(()) => self.connection.reply_to_snapshot(id, SnapshotReply::Working),
             }
         };
-        Some((part, (source, context, connection, peer, response)))
-    });
-    let mut received = Box::pin(context.service.snapshot(peer, parts.boxed()));
-    let last = loop {
-        match R::select2(&mut received, R::sleep(ms(context.config.ping_ms))).await {
-            Select2::First(Ok(vote)) => break SnapshotReply::Installed(vote),
-            Select2::First(Err(failure)) => break SnapshotReply::Failed(failure),
-            Select2::Second(()) => reply(connection, SnapshotReply::Working),
-        }
-    };
-    reply(connection, last);
-}
+        self.connection.reply_to_snapshot(id, last);
+    }
 
-/// Ends with the connection, or when the peer wants no more. A peer that asks for no part is busy with those that it got.
-async fn serve_pull<S: PeerService>(
-    context: &ServeContext<S>,
-    connection: &InboundConnection,
-    peer: PeerIdentity,
-    id: u64,
-    source: Arc<InboundStream>,
-) {
-    let mut parts = None;
-    while let Some((what, payload)) = source.items.pop().await {
-        let parts = match (PullRequest::decode(what, payload), &mut parts) {
-            (Ok(PullRequest::Begin { at_least, begun: resume }), None) => {
-                parts.insert(context.service.pull(peer.clone(), at_least, resume))
+    /// Has no timeout: a peer that requests no part is still busy with the parts that it has received.
+    async fn serve_pull(&self, id: u64, source: Arc<InboundStream>) {
+        let (peer, mut parts) = (self.connection.peer.node_id, None);
+        while let Some((what, payload)) = source.items.pop().await {
+            let parts = match (PullRequest::decode(what, payload), &mut parts) {
+                (Ok(PullRequest::Begin { at_least, begun: resume }), None) => {
+                    parts.insert(self.server.service.pull(self.connection.peer.clone(), at_least, resume))
+                }
+                (Ok(PullRequest::Next), Some(parts)) => parts,
+                _ => return tracing::warn!(%peer, "a peer that pulls a snapshot sent an invalid request"),
+            };
+            let Some(part) = parts.next().await else { return };
+            let (what, payload) = part.encode();
+            match encode_frame(FrameKind::StreamReply, what, id, payload) {
+                Ok(frame) => self.connection.push(frame),
+                Err(error) => return tracing::warn!(%peer, %error, "cannot send a part of a snapshot"),
             }
-            (Ok(PullRequest::Next), Some(parts)) => parts,
-            _ => return tracing::warn!(peer = %peer.node_id, "a peer that pulls a snapshot sent an invalid request"),
-        };
-        let Some(part) = parts.next().await else { return };
-        let (what, payload) = part.encode();
-        match encode_frame(FrameKind::StreamReply, what, id, payload) {
-            Ok(frame) => connection.push(frame),
-            Err(error) => return tracing::warn!(peer = %peer.node_id, %error, "cannot send a part of a snapshot"),
-        }
-        if part.is_last() {
-            return;
+            if part.is_last() {
+                return;
+            }
         }
     }
 }

@@ -1,6 +1,5 @@
 //! The dialling side of snapshot streams.
 
-use std::fmt;
 use std::marker::PhantomData;
 
 use openraft_rt::AsyncRuntime;
@@ -17,17 +16,11 @@ use super::{CallError, UnknownReason};
 ///
 /// There is no time limit: the peer regularly reports that it is at work. Every wait ends with an error when
 /// nothing was heard for [`TransportConfig::snapshot_silence_ms`], or when the connection breaks.
-pub struct SnapshotStream<R: AsyncRuntime> {
+pub(crate) struct SnapshotStream<R: AsyncRuntime> {
     outbound: OutboundStream,
     unacknowledged: usize,
     config: TransportConfig,
     runtime: PhantomData<fn() -> R>,
-}
-
-impl<R: AsyncRuntime> fmt::Debug for SnapshotStream<R> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SnapshotStream").field("unacknowledged", &self.unacknowledged).finish_non_exhaustive()
-    }
 }
 
 impl<R: AsyncRuntime> SnapshotStream<R> {
@@ -40,7 +33,7 @@ impl<R: AsyncRuntime> SnapshotStream<R> {
     ///
     /// # Errors
     /// Silence, or the connection broke.
-    pub async fn begin(&mut self, part: &SnapshotPart) -> Result<SnapshotReply, CallError> {
+    pub(crate) async fn begin(&mut self, part: &SnapshotPart) -> Result<SnapshotReply, CallError> {
         self.push(part)?;
         self.reply().await
     }
@@ -49,7 +42,7 @@ impl<R: AsyncRuntime> SnapshotStream<R> {
     ///
     /// # Errors
     /// Silence, or the connection broke.
-    pub async fn send(&mut self, part: &SnapshotPart) -> Result<Option<SnapshotReply>, CallError> {
+    pub(crate) async fn send(&mut self, part: &SnapshotPart) -> Result<Option<SnapshotReply>, CallError> {
         while self.unacknowledged >= self.config.chunks_max {
             match self.reply().await? {
                 SnapshotReply::Taken => {}
@@ -71,7 +64,7 @@ impl<R: AsyncRuntime> SnapshotStream<R> {
     ///
     /// # Errors
     /// Silence, or the connection broke.
-    pub async fn finish(mut self) -> Result<Result<Vote, WriteError>, CallError> {
+    pub(crate) async fn finish(mut self) -> Result<Result<Vote, WriteError>, CallError> {
         loop {
             match self.reply().await? {
                 SnapshotReply::Installed(vote) => return Ok(Ok(vote)),
@@ -83,17 +76,16 @@ impl<R: AsyncRuntime> SnapshotStream<R> {
 
     /// The next answer that is not only a sign of life.
     async fn reply(&mut self) -> Result<SnapshotReply, CallError> {
-        let malformed = |why: String| CallError::Unknown(UnknownReason::Malformed(why));
         loop {
             let received = R::timeout(ms(self.config.snapshot_silence_ms), self.outbound.recv()).await;
             let (what, payload) = received.map_err(|_| CallError::Unknown(UnknownReason::Timeout))??;
-            let reply = SnapshotReply::decode(what, payload).map_err(|e| malformed(e.to_string()))?;
+            let reply = SnapshotReply::decode(what, payload).map_err(CallError::malformed)?;
             match &reply {
                 SnapshotReply::Working => continue,
                 SnapshotReply::Taken | SnapshotReply::GoOn(_) => {
                     let left = self.unacknowledged.checked_sub(1);
-                    let left = left.ok_or_else(|| malformed("more acknowledgements than chunks".to_owned()));
-                    self.unacknowledged = left?;
+                    self.unacknowledged =
+                        left.ok_or_else(|| CallError::malformed("more acknowledgements than chunks"))?;
                 }
                 SnapshotReply::Installed(_) | SnapshotReply::Failed(_) => {}
             }
@@ -104,16 +96,10 @@ impl<R: AsyncRuntime> SnapshotStream<R> {
 
 /// Pulls one snapshot: see [`Peers::open_pull_stream`](super::Peers::open_pull_stream). A few parts are under way at a
 /// time.
-pub struct PullStream<R: AsyncRuntime> {
+pub(crate) struct PullStream<R: AsyncRuntime> {
     outbound: OutboundStream,
     part_ms: u64,
     runtime: PhantomData<fn() -> R>,
-}
-
-impl<R: AsyncRuntime> fmt::Debug for PullStream<R> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PullStream").finish_non_exhaustive()
-    }
 }
 
 impl<R: AsyncRuntime> PullStream<R> {
@@ -140,11 +126,10 @@ impl<R: AsyncRuntime> PullStream<R> {
     ///
     /// # Errors
     /// It did not come within [`TransportConfig::snapshot_silence_ms`], or the connection broke.
-    pub async fn next(&mut self) -> Result<PulledPart, CallError> {
+    pub(crate) async fn next(&mut self) -> Result<PulledPart, CallError> {
         let received = R::timeout(ms(self.part_ms), self.outbound.recv()).await;
         let (what, payload) = received.map_err(|_| CallError::Unknown(UnknownReason::Timeout))??;
-        let part = PulledPart::decode(what, payload);
-        let part = part.map_err(|e| CallError::Unknown(UnknownReason::Malformed(e.to_string())))?;
+        let part = PulledPart::decode(what, payload).map_err(CallError::malformed)?;
         if !part.is_last() {
             self.send(PullRequest::Next)?;
         }

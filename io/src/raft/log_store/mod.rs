@@ -35,12 +35,12 @@ use quorate_core::log::writer::{LogOptions, RecordLocation};
 use quorate_core::process::Promises;
 use quorate_core::{LogId, Vote};
 
+use self::timeline::LogTimeline;
+use self::worker::SegmentPin;
 use crate::jobs::{Jobs, lock};
 use crate::platform::{Instant, Moment, Platform};
-use crate::raft::types::{self, Types, entry_from, log_id_from, log_id_to, raft, vote_from};
+use crate::raft::types::{Types, entry_from, log_id_from, log_id_to, raft, vote_from};
 use crate::timings::{Histogram, Timings};
-use timeline::LogTimeline;
-use worker::SegmentPin;
 
 pub use open::{LogDir, OpenError, OpenedLog, open};
 pub(crate) use open::{LogSummary, peek, scan_dir};
@@ -215,12 +215,20 @@ impl<R: AsyncRuntime> LogStoreState<R> {
         self.last_ticket
     }
 
+    fn failure(&self) -> Option<io::Error> {
+        self.failed.as_ref().map(|(kind, text)| io::Error::new(*kind, text.clone()))
+    }
+
     fn check(&self) -> io::Result<()> {
-        match &self.failed {
-            None if self.closing => Err(io::Error::new(io::ErrorKind::BrokenPipe, "the log store is closed")),
-            None => Ok(()),
-            Some((kind, text)) => Err(io::Error::new(*kind, text.clone())),
-        }
+        let closed = || self.closing.then(|| io::Error::new(io::ErrorKind::BrokenPipe, "the log store is closed"));
+        self.failure().or_else(closed).map_or(Ok(()), Err)
+    }
+
+    /// Subtracts a removed slot from the byte counters.
+    fn subtract(&mut self, slot: &EntrySlot, was_durable: bool) {
+        self.cached_bytes -= slot.cached();
+        self.bytes -= slot.size;
+        self.unflushed_bytes -= if was_durable { 0 } else { slot.size };
     }
 
     fn evict(&mut self, cache_bytes: usize) {
@@ -286,14 +294,9 @@ impl<P: Platform> LogStoreInner<P> {
 }
 
 /// The log store. Cheap to clone; all clones are the same log.
+#[derive(Clone)]
 pub struct LogStore<P: Platform> {
     shared: Arc<LogStoreInner<P>>,
-}
-
-impl<P: Platform> Clone for LogStore<P> {
-    fn clone(&self) -> Self {
-        Self { shared: self.shared.clone() }
-    }
 }
 
 impl<P: Platform> Debug for LogStore<P> {
@@ -333,8 +336,7 @@ impl<P: Platform> LogStore<P> {
 
     /// The first I/O error, if there was one: the log writes nothing any more.
     pub fn failure(&self) -> Option<io::Error> {
-        let state = lock(&self.shared.state);
-        state.failed.as_ref().map(|(kind, text)| io::Error::new(*kind, text.clone()))
+        lock(&self.shared.state).failure()
     }
 
     /// Index of the last entry, durable or not; of the last purged one if there is none.
@@ -372,10 +374,8 @@ impl<P: Platform> LogStore<P> {
                 return None;
             }
             if vote.committed && vote.term == leader.term && vote.node != leader.node {
-                return Some(format!(
-                    "leads in term {}, which node {} led when this one followed it",
-                    vote.term, vote.node
-                ));
+                let Vote { term, node, .. } = vote;
+                return Some(format!("leads in term {term}, which node {node} led when this one followed it"));
             }
         }
         // An installed snapshot is committed before the purge removes the entries that it replaces, which may never have been.
@@ -406,7 +406,7 @@ impl<P: Platform> LogStore<P> {
     }
 
     /// Bytes of entries that were appended and are not durable yet. Large if the disk does not keep up.
-    pub fn unflushed_bytes(&self) -> usize {
+    pub(crate) fn unflushed_bytes(&self) -> usize {
         lock(&self.shared.state).unflushed_bytes
     }
 
@@ -506,22 +506,17 @@ impl<P: Platform> LogStore<P> {
         {
             let mut state = lock(&self.shared.state);
             if state.closing || state.failed.is_some() || self.shared.on_disk.is_none() {
-                return state.failed.as_ref().map_or(Ok(()), |(kind, text)| Err(io::Error::new(*kind, text.clone())));
+                return state.failure().map_or(Ok(()), Err);
             }
             state.closing = true;
             // Waits for a record that changes nothing: the committed id that the log has already.
-            let committed = state.committed.unwrap_or_default();
-            let record = if state.committed.is_some() { Record::Committed(committed) } else { no_op(&state) };
+            let no_op = state.committed.map(Record::Committed).or(state.vote.map(Record::Vote));
+            let record = no_op.unwrap_or(Record::Truncate(state.last()));
             state.push(record, Some(FlushWaiter::Record(sender)));
         }
         self.shared.wake();
         receiver.await.unwrap_or_else(|_| Err(io::ErrorKind::BrokenPipe.into()))
     }
-}
-
-/// A record that changes nothing.
-fn no_op<R: AsyncRuntime>(state: &LogStoreState<R>) -> Record {
-    state.vote.map_or(Record::Truncate(state.last()), Record::Vote)
 }
 
 impl<P: Platform> RaftLogStorage<Types<P::Runtime>> for LogStore<P> {
@@ -533,7 +528,7 @@ impl<P: Platform> RaftLogStorage<Types<P::Runtime>> for LogStore<P> {
     }
 
     async fn get_log_reader(&mut self) -> LogReader<P> {
-        LogReader::new(self.shared.clone())
+        LogReader { shared: self.shared.clone() }
     }
 
     async fn save_vote(&mut self, vote: &raft::Vote) -> io::Result<()> {
@@ -604,13 +599,9 @@ impl<P: Platform> RaftLogStorage<Types<P::Runtime>> for LogStore<P> {
         let after = last_log_id.as_ref().map(log_id_from);
         let mut state = lock(&self.shared.state);
         state.check()?;
-        while state.slots.back().is_some_and(|slot| Some(slot.id.index) > after.map(|id| id.index)) {
-            let durable = state.durable >= state.slots.len();
-            if let Some(slot) = state.slots.pop_back() {
-                state.cached_bytes -= slot.cached();
-                state.bytes -= slot.size;
-                state.unflushed_bytes -= if durable { 0 } else { slot.size };
-            }
+        while let Some(slot) = state.slots.pop_back_if(|slot| Some(slot.id.index) > after.map(|id| id.index)) {
+            let was_durable = state.slots.len() < state.durable;
+            state.subtract(&slot, was_durable);
         }
         let len = state.slots.len();
         state.durable = state.durable.min(len);
@@ -626,15 +617,11 @@ impl<P: Platform> RaftLogStorage<Types<P::Runtime>> for LogStore<P> {
         {
             let mut state = lock(&self.shared.state);
             state.check()?;
-            while state.slots.front().is_some_and(|slot| slot.id.index <= up_to.index) {
-                let durable = state.durable > 0;
-                if let Some(slot) = state.slots.pop_front() {
-                    state.cached_bytes -= slot.cached();
-                    state.bytes -= slot.size;
-                    state.unflushed_bytes -= if durable { 0 } else { slot.size };
-                    state.durable = state.durable.saturating_sub(1);
-                    state.evicted = state.evicted.saturating_sub(1);
-                }
+            while let Some(slot) = state.slots.pop_front_if(|slot| slot.id.index <= up_to.index) {
+                let was_durable = state.durable > 0;
+                state.subtract(&slot, was_durable);
+                state.durable = state.durable.saturating_sub(1);
+                state.evicted = state.evicted.saturating_sub(1);
             }
             state.purged = Some(up_to);
             state.push(Record::Purge(up_to), None);
@@ -644,9 +631,4 @@ impl<P: Platform> RaftLogStorage<Types<P::Runtime>> for LogStore<P> {
         self.shared.wake();
         Ok(())
     }
-}
-
-/// Conversions that the submodules share.
-fn entry_to_raft(entry: quorate_core::Entry) -> io::Result<raft::Entry> {
-    types::entry_to(entry).map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e))
 }

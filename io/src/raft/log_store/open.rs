@@ -111,7 +111,7 @@ pub async fn open<P: Platform>(
     let recovery = move |disk: &P::Disk| recover_dir::<P>(disk, &job_dir, reserve, config, fresh, applied);
     let stopped = |e| OpenError::Io { path: dir.to_owned(), error: io::Error::other(e) };
     let (state, writer, segments, identity) = jobs.run(recovery).await.map_err(stopped)??;
-    let opened_epoch = writer.boot_epoch();
+    let boot_epoch = writer.boot_epoch();
     let has_history = state.vote.is_some() || state.purged.is_some() || !state.slots.is_empty();
     let (term, last) = (state.durable_term, state.last().max(applied));
     let store = LogStore::new(state, config, Some((jobs.clone(), dir.to_owned())), durable);
@@ -119,7 +119,7 @@ pub async fn open<P: Platform>(
     // No other task has the store yet, so nothing was set before.
     let _ = store.shared.wake.set(wake);
     store.start_sealer();
-    Ok(OpenedLog { store, identity, boot_epoch: opened_epoch, has_history, term, last })
+    Ok(OpenedLog { store, identity, boot_epoch, has_history, term, last })
 }
 
 /// What is read from a log before it is opened.
@@ -320,12 +320,9 @@ fn read_exactly<D: Disk>(
     let io_error = |error| OpenError::Io { path: path.to_owned(), error };
     let file = disk.open(path, OpenMode::Read).map_err(io_error)?;
     let mut bytes = vec![0; usize::try_from(len).map_err(|e| io_error(io::Error::other(e)))?];
-    let check = |read: &[u8]| match read.len() as u64 == len && is_intact(read) {
-        true => Ok(()),
-        false => {
-            Err(io::Error::other(format!("the bytes at offset {offset} differ from an earlier read: check the disk")))
-        }
-    };
+    let changed =
+        || io::Error::other(format!("the bytes at offset {offset} differ from an earlier read: check the disk"));
+    let check = |read: &[u8]| if read.len() as u64 == len && is_intact(read) { Ok(()) } else { Err(changed()) };
     read_checked(&file, offset, &mut bytes, check).map_err(io_error)?;
     Ok(bytes)
 }

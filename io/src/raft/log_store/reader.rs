@@ -17,10 +17,10 @@ use quorate_core::log::record::{self, Record};
 use quorate_core::log::writer::RecordLocation;
 
 use super::worker::SegmentPin;
-use super::{LogStoreInner, entry_bytes, entry_to_raft};
+use super::{LogStoreInner, entry_bytes};
 use crate::jobs::lock;
 use crate::platform::Platform;
-use crate::raft::types::{Types, raft, vote_to};
+use crate::raft::types::{Types, entry_to, raft, vote_to};
 use crate::reread::read_checked;
 
 /// Error numbers: too many open files, of this process and of the machine.
@@ -32,17 +32,13 @@ const OPEN_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A reader of the log. Sees every entry as soon as it was appended, durable or not.
 pub struct LogReader<P: Platform> {
-    shared: Arc<LogStoreInner<P>>,
+    pub(super) shared: Arc<LogStoreInner<P>>,
 }
 
 /// An entry to read from disk: its id, and where it is.
 type UncachedEntry = (LogId, RecordLocation, SegmentPin);
 
 impl<P: Platform> LogReader<P> {
-    pub(super) fn new(shared: Arc<LogStoreInner<P>>) -> Self {
-        Self { shared }
-    }
-
     /// Entries of `[start, end)`, at most about `bytes_max` bytes of commands but at least one entry.
     async fn read(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<Vec<raft::Entry>> {
         let mut retries = 0;
@@ -52,15 +48,15 @@ impl<P: Platform> LogReader<P> {
             let Some((jobs, dir)) = self.shared.on_disk.clone() else {
                 return Err(io::Error::other("an in-memory log has no entries on disk"));
             };
-            let error =
-                match jobs.run(move |disk| read_entries(disk, &dir, &uncached)).await.map_err(io::Error::other)? {
-                    // Only the oldest entries leave the cache, so what is read comes before what was found.
-                    Ok(mut entries) => {
-                        entries.append(&mut found);
-                        return Ok(entries);
-                    }
-                    Err(error) => error,
-                };
+            let read = jobs.run(move |disk| read_entries(disk, &dir, &uncached)).await.map_err(io::Error::other)?;
+            let error = match read {
+                // Only the oldest entries leave the cache, so what is read comes before what was found.
+                Ok(mut entries) => {
+                    entries.append(&mut found);
+                    return Ok(entries);
+                }
+                Err(error) => error,
+            };
             if error.kind() == io::ErrorKind::ResourceBusy && retries < OPEN_RETRIES_MAX {
                 retries += 1;
                 P::Runtime::sleep(OPEN_RETRY_DELAY).await;
@@ -133,15 +129,16 @@ fn read_entry(file: &impl File, id: LogId, location: RecordLocation) -> io::Resu
     let failed = |e: io::Error| {
         io::Error::new(e.kind(), format!("{} at offset {}: {e}", segment_name(location.segment), location.offset))
     };
-    let corrupt = |what: String| failed(io::Error::new(io::ErrorKind::InvalidData, what));
+    let invalid = |what: String| io::Error::new(io::ErrorKind::InvalidData, what);
+    let corrupt = |what| failed(invalid(what));
     let mut buf = vec![0; location.len as usize];
     let check = |bytes: &[u8]| match bytes.len() == location.len as usize && record::checksum(bytes) == location.crc {
         true => Ok(()),
-        false => Err(io::Error::new(io::ErrorKind::InvalidData, format!("entry {id} is not what was written"))),
+        false => Err(invalid(format!("entry {id} is not what was written"))),
     };
     read_checked(file, location.offset, &mut buf, check).map_err(failed)?;
     match record::decode_one(&Bytes::from(buf)) {
-        Ok(Record::Entry(entry)) if entry.log_id == id => entry_to_raft(entry),
+        Ok(Record::Entry(entry)) if entry.log_id == id => entry_to(entry).map_err(invalid),
         Ok(_) => Err(corrupt(format!("entry {id} is not where it was written"))),
         Err(e) => Err(corrupt(format!("entry {id} is unreadable: {e}"))),
     }

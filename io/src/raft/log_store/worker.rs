@@ -186,7 +186,7 @@ impl<D: Disk> SegmentFiles<D> {
                     Some(spare) => self.recycle_file(spare, *len)?,
                     None => self.create_file(&path, *len)?,
                 };
-                write(&self.reserve, &file, 0, header)?;
+                self.reserve.spend(|| file.write_at(0, header))?;
                 file.sync()?;
                 if let Some(spare) = spare {
                     self.reserve.spend(|| self.disk.rename(&spare, &path))?;
@@ -196,10 +196,11 @@ impl<D: Disk> SegmentFiles<D> {
                 Ok(())
             }
             WriteStep::Write { segment, offset, bytes } => {
-                // Through a clone: the file is borrowed from `self`.
+                // A copy-on-write file system (btrfs, ZFS) needs new space even to overwrite preallocated data. A sync
+                // that runs out of space is still fatal. The reserve is cloned because `file` borrows `self`.
                 let reserve = self.reserve.clone();
                 let file = self.file(*segment)?;
-                write(&reserve, file, *offset, bytes)
+                reserve.spend(|| file.write_at(*offset, bytes))
             }
             WriteStep::Sync { segment } => self.file(*segment)?.sync(),
             // The space that is reserved after its end is needed when the segment becomes another one.
@@ -219,12 +220,6 @@ impl<D: Disk> SegmentFiles<D> {
             }
         }
     }
-}
-
-/// Writes, with space from the reserve: a file system that copies on write (btrfs, ZFS) needs new space to overwrite data, reserved
-/// or not. A sync that finds no space is still a final failure.
-fn write<D: Disk>(reserve: &Reserve<D>, file: &D::File, offset: u64, bytes: &[u8]) -> io::Result<()> {
-    reserve.spend(|| file.write_at(offset, bytes))
 }
 
 fn with_path(path: &Path, e: &io::Error) -> io::Error {
@@ -314,9 +309,9 @@ impl<P: Platform> Worker for LogWorker<P> {
         if self.failed {
             return Step::Stop;
         }
-        let failure = lock(&shared.state).failed.clone();
-        if let Some((kind, text)) = failure {
-            self.fail(&shared, &io::Error::new(kind, text));
+        let failure = lock(&shared.state).failure();
+        if let Some(error) = failure {
+            self.fail(&shared, &error);
             return Step::Stop;
         }
         let (inbox, seal, closing) = {
@@ -383,10 +378,8 @@ impl<P: Platform> Worker for LogWorker<P> {
             shared.publish(&state);
         }
         lock(&shared.unsealed).send_if_different(if flush.sealed { 0 } else { flush.through });
-        while self.waiting.front().is_some_and(|(ticket, _)| *ticket <= flush.through) {
-            if let Some((_, waiter)) = self.waiting.pop_front() {
-                waiter.notify(Ok(()));
-            }
+        while let Some((_, waiter)) = self.waiting.pop_front_if(|(ticket, _)| *ticket <= flush.through) {
+            waiter.notify(Ok(()));
         }
     }
 }

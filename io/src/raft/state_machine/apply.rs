@@ -16,7 +16,7 @@ use crate::error::Written;
 use crate::jobs::lock;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 use crate::raft::types::{ApplyResponse, Types, log_id_from, membership_from, raft};
-use crate::store::{ApplyBatch, StoreError};
+use crate::store::{ApplyBatch, Result, StoreError};
 
 /// At most this many entries are applied before readers see them and their proposers are answered.
 const PUBLISH_EVERY: usize = 64;
@@ -85,16 +85,13 @@ impl<P: Platform> StateMachineStore<P> {
                 break;
             }
         }
-        let context = context(batch.position_mut().applied.unwrap_or_default(), &mut batch);
+        let context = context(batch.position.applied.unwrap_or_default(), &batch);
         let next_deadline = self.catch_panic(context.log_id, || self.inner.machine.next_deadline(&context, &batch))?;
         batch.check()?;
         batch.finish();
         self.inner.metrics.applies.record(started.elapsed());
-        Ok(UnpublishedBatch {
-            batch,
-            responses: ApplyResponses { proposed_here, own_writes, next_deadline },
-            rest: entries,
-        })
+        let responses = ApplyResponses { proposed_here, own_writes, next_deadline };
+        Ok(UnpublishedBatch { batch, responses, rest: entries })
     }
 
     /// The number of a write that this node has taken, and its response.
@@ -106,9 +103,9 @@ impl<P: Platform> StateMachineStore<P> {
     }
 
     /// Applies one entry to the batch. Readers see all of its changes or none. Returns the machine's response, if it was called.
-    fn apply_entry(&self, batch: &mut ApplyBatch, entry: &raft::Entry) -> Result<Option<Bytes>, StoreError> {
+    fn apply_entry(&self, batch: &mut ApplyBatch, entry: &raft::Entry) -> Result<Option<Bytes>> {
         let at = log_id_from(&entry.log_id);
-        if batch.position_mut().applied >= Some(at) {
+        if batch.position.applied >= Some(at) {
             return Err(StoreError::Refused(format!("entry {at} is already applied")));
         }
         let response = match &entry.payload {
@@ -121,12 +118,12 @@ impl<P: Platform> StateMachineStore<P> {
                 None
             }
         };
-        batch.position_mut().applied = Some(at);
+        batch.position.applied = Some(at);
         // Fails if something that the machine read could not be read from the disk.
         batch.check()?;
         if at.index.is_multiple_of(COMPARE_EVERY) {
             let mut digests = lock(&self.inner.digests);
-            digests.push_back((at.index, batch.position_mut().digest));
+            digests.push_back((at.index, batch.position.digest));
             let over = digests.len().saturating_sub(COMPARED_MAX);
             digests.drain(..over);
         }
@@ -134,7 +131,7 @@ impl<P: Platform> StateMachineStore<P> {
     }
 
     /// Lets the machine do what a command says, as every replica does. Returns the response, if it was called for a client.
-    fn apply_command(&self, batch: &mut ApplyBatch, at: LogId, command: &Command) -> Result<Option<Bytes>, StoreError> {
+    fn apply_command(&self, batch: &mut ApplyBatch, at: LogId, command: &Command) -> Result<Option<Bytes>> {
         if let Some(led_ns) = command.led_ns {
             batch.advance_time(at.term, led_ns);
         }
@@ -148,7 +145,7 @@ impl<P: Platform> StateMachineStore<P> {
         let bytes = &command.bytes;
         batch.set_command(bytes);
         let response = self.call_machine(at, batch, |machine, context, batch| machine.apply(context, bytes, batch))?;
-        batch.position_mut().digest.add_response(at.index, &response);
+        batch.position.digest.add_response(at.index, &response);
         Ok(Some(response))
     }
 
@@ -161,21 +158,21 @@ impl<P: Platform> StateMachineStore<P> {
         at: LogId,
         batch: &mut ApplyBatch,
         call: impl FnOnce(&dyn StateMachine, &Context, &mut ApplyBatch) -> T,
-    ) -> Result<T, StoreError> {
+    ) -> Result<T> {
         // Only when there is a command: a removed node need not be able to apply what comes after its removal.
-        self.record_fault(self.check_compatible(batch.position_mut()))?;
+        self.inner.record_fault(self.check_compatible(&batch.position))?;
         let context = context(at, batch);
         let done = self.catch_panic(at, || call(&*self.inner.machine, &context, batch));
         // If the store could not be read, that is the reason for whatever the machine did.
         batch.check()?;
-        match batch.failure() {
+        match &batch.failure {
             Some(what) => Err(self.machine_failed(at, what.clone())),
             None => done,
         }
     }
 
     /// Calls the machine at an entry. If it panics, that is an error.
-    fn catch_panic<T>(&self, at: LogId, call: impl FnOnce() -> T) -> Result<T, StoreError> {
+    fn catch_panic<T>(&self, at: LogId, call: impl FnOnce() -> T) -> Result<T> {
         catch_unwind(AssertUnwindSafe(call)).map_err(|panic| {
             let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
             self.machine_failed(at, text.unwrap_or("it did not say why").to_owned())
@@ -211,8 +208,7 @@ struct UnpublishedBatch<R: AsyncRuntime> {
 }
 
 /// What the machine is told about an entry.
-fn context(at: LogId, batch: &mut ApplyBatch) -> Context {
-    let version = batch.position_mut().membership.membership.machine_version();
-    let kept = batch.system();
-    Context::new(at).as_version(version).at(kept.time.now()).after_restores(kept.restores)
+fn context(at: LogId, batch: &ApplyBatch) -> Context {
+    let version = batch.position.membership.membership.machine_version();
+    Context::new(at).as_version(version).at(batch.system.time.now()).after_restores(batch.system.restores)
 }

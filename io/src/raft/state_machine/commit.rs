@@ -13,7 +13,7 @@ use crate::jobs::{Priority, lock};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform, WatchReceiver};
 use crate::raft::types::Types;
 use crate::snapshot::SnapshotData;
-use crate::store::{BaseView, CommitResult, FrozenLayer, PacerSchedule, StoreError, StoreWriter};
+use crate::store::{BaseView, CommitResult, FrozenLayer, PacerSchedule, Result, StoreError, StoreWriter};
 
 /// At this many times [`StoreConfig::dirty_bytes_max`](super::StoreConfig::dirty_bytes_max) nothing more is applied until some of it
 /// is durable. Proposals are refused a little earlier.
@@ -49,7 +49,7 @@ pub(super) enum DiskFullPolicy {
 impl<P: Platform> StateMachineStore<P> {
     /// Applied entries are in memory until they are committed to the store. A node cannot limit how many entries the cluster
     /// commits: if its disk does not keep up, it applies no more until some are durable.
-    pub(super) async fn apply_backpressure(&self) -> Result<(), StoreError> {
+    pub(super) async fn apply_backpressure(&self) -> Result<()> {
         if self.dirty_bytes() <= self.inner.dirty_bytes_max.saturating_mul(DIRTY_FACTOR_MAX) {
             return Ok(());
         }
@@ -57,16 +57,13 @@ impl<P: Platform> StateMachineStore<P> {
     }
 
     /// Makes everything durable that is applied now.
-    pub(super) async fn commit_applied(&self, on_full: DiskFullPolicy) -> Result<(), StoreError> {
-        let freeze = lock(&self.inner.layers).freeze();
-        match freeze {
-            Some(freeze) => self.commit(freeze, on_full).await,
-            None => Ok(()),
-        }
+    pub(super) async fn commit_applied(&self, on_full: DiskFullPolicy) -> Result<()> {
+        let Some(freeze) = lock(&self.inner.layers).freeze() else { return Ok(()) };
+        self.commit(freeze, on_full).await
     }
 
     /// Makes a frozen layer durable and puts it into the base. Also returns if something newer was faster.
-    async fn commit(&self, freeze: FrozenLayer, on_full: DiskFullPolicy) -> Result<(), StoreError> {
+    async fn commit(&self, freeze: FrozenLayer, on_full: DiskFullPolicy) -> Result<()> {
         self.check()?;
         let up_to = freeze.to.applied;
         self.inner.durable.clone().wait_until(|durable| *durable >= up_to).await.map_err(|_| StoreError::Stopped)?;
@@ -104,7 +101,7 @@ impl<P: Platform> StateMachineStore<P> {
         disk: &DiskStore<P::Disk>,
         freeze: &FrozenLayer,
         on_full: DiskFullPolicy,
-    ) -> Result<Option<(BaseView, Duration)>, StoreError> {
+    ) -> Result<Option<(BaseView, Duration)>> {
         let (store_dir, mut has_waited) = (&disk.store_dir, false);
         loop {
             let (committed, paused) = self.try_commit(disk, freeze.clone()).await?;
@@ -115,7 +112,7 @@ impl<P: Platform> StateMachineStore<P> {
             }
             // The log comes first: it must write what was under way when the disk became full.
             let log_is_idle = || self.inner.owner.log.as_ref().is_none_or(|log| log.unflushed_bytes() == 0);
-            if has_waited && log_is_idle() && self.record_fault(store_dir.borrow_reserve().await)? {
+            if has_waited && log_is_idle() && self.inner.record_fault(store_dir.borrow_reserve().await)? {
                 continue;
             }
             has_waited = true;
@@ -129,11 +126,7 @@ impl<P: Platform> StateMachineStore<P> {
         }
     }
 
-    async fn try_commit(
-        &self,
-        disk: &DiskStore<P::Disk>,
-        freeze: FrozenLayer,
-    ) -> Result<(CommitResult, Duration), StoreError> {
+    async fn try_commit(&self, disk: &DiskStore<P::Disk>, freeze: FrozenLayer) -> Result<(CommitResult, Duration)> {
         let (store, dirty_bytes_max) = (Arc::downgrade(&self.inner), self.inner.dirty_bytes_max);
         let commit = move |writer: &mut StoreWriter<_>, disk: &P::Disk| {
             let throttled = disk.clone();

@@ -13,7 +13,7 @@ use crate::platform::Platform;
 use crate::snapshot::{ReceivedSnapshot, SnapshotData, SnapshotReceiver, SnapshotSource};
 use crate::snapshot_transfer::{PartialSnapshots, ReceiveGuard};
 use crate::store::{
-    ApplyState, BaseView, GenerationBuilder, Layers, MemoryBase, StoreDirectory, StoreError, layout_for,
+    ApplyState, BaseView, GenerationBuilder, Layers, MemoryBase, Result, StoreDirectory, StoreError, layout_for,
 };
 
 impl<P: Platform> StateMachineStore<P> {
@@ -46,7 +46,7 @@ impl<P: Platform> StateMachineStore<P> {
     }
 
     /// Makes the durable state reach `position`: with the snapshot, unless the entries up to there are applied already.
-    pub(super) async fn install(&self, position: ApplyState, data: SnapshotData) -> Result<(), StoreError> {
+    pub(super) async fn install(&self, position: ApplyState, data: SnapshotData) -> Result<()> {
         self.check()?;
         let (applied, durable) = (self.applied(), self.durable());
         if position.applied <= durable {
@@ -56,12 +56,12 @@ impl<P: Platform> StateMachineStore<P> {
             // The applied state stays; but the log may be purged up to the snapshot now, so the state has to be durable.
             return self.commit_applied(DiskFullPolicy::Wait).await;
         }
-        self.record_fault(self.check_compatible(&position))?;
+        self.inner.record_fault(self.check_compatible(&position))?;
         let received = self.received(&position, data).await?;
         let (epoch, base) = match (&self.inner.disk, received) {
             (Some(disk), ReceivedSnapshot::File(built)) => {
-                let installed =
-                    self.change_files(disk, Priority::Normal, move |writer, disk| writer.install(disk, *built)).await?;
+                let installing = self.change_files(disk, Priority::Normal, |writer, disk| writer.install(disk, *built));
+                let installed = installing.await?;
                 (installed.generation(), BaseView::Disk(installed))
             }
             (None, ReceivedSnapshot::Memory(base, _)) => {
@@ -86,7 +86,7 @@ impl<P: Platform> StateMachineStore<P> {
     }
 
     /// The snapshot that was received for this store, if it covers what openraft's metadata says.
-    async fn received(&self, position: &ApplyState, data: SnapshotData) -> Result<ReceivedSnapshot, StoreError> {
+    async fn received(&self, position: &ApplyState, data: SnapshotData) -> Result<ReceivedSnapshot> {
         let received = match data.0 {
             SnapshotSource::Received(received) => received,
             // A view of another store in this process: nothing was transferred.

@@ -10,7 +10,6 @@ mod open;
 mod rewrite;
 
 use std::collections::VecDeque;
-use std::fmt;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -18,25 +17,27 @@ use std::time::Duration;
 
 use futures_util::Stream;
 use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::vote::leader_id_std::CommittedLeaderId;
 use openraft_rt::OptionalSend;
 use quorate_core::disk::Disk;
 use quorate_core::snapshot::Manifest;
-use quorate_core::{Digest, FEATURE_LEVEL, LogId, StateMachine};
+use quorate_core::{Digest, FEATURE_LEVEL, LogId, NodeId, StateMachine};
 
-pub use commit::SnapshotBuilder;
-pub(crate) use open::OpenedStore;
-
+use super::log_store::LogStore;
+use super::types::{SharedMember, Types, log_id_from, log_id_to, raft, stored_membership_from, stored_membership_to};
 use crate::jobs::{Jobs, Priority, lock};
 use crate::local_writes::LocalWrites;
-use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Watch, WatchOf, WatchSender};
-use crate::raft::log_store::LogStore;
-use crate::raft::types::{Types, log_id_from, log_id_to, raft, stored_membership_from, stored_membership_to};
+use crate::platform::{AsyncRuntime, Instant, Moment, Platform, SenderOf, Watch, WatchOf, WatchSender};
 use crate::snapshot::{ChunkReader, SnapshotData, SnapshotSource};
 use crate::snapshot_transfer::{PartialSnapshots, SnapshotSends};
 use crate::store::{
-    ApplyState, BaseView, Layers, MemLayer, StoreDirectory, StoreError, StoreFault, StoreSetup, StoreView, StoreWriter,
+    ApplyState, BaseView, Layers, MemLayer, Result, StoreDirectory, StoreError, StoreFault, StoreSetup, StoreView,
+    StoreWriter,
 };
 use crate::timings::Histogram;
+
+pub use commit::SnapshotBuilder;
+pub(crate) use open::OpenedStore;
 
 /// Nearly all reads hold their view for less time.
 const READ_GRACE_PERIOD: Duration = Duration::from_millis(100);
@@ -48,15 +49,10 @@ pub type DurableWatch<P> = <WatchOf<P> as Watch>::Receiver<Option<LogId>>;
 pub type PressureWatch<P> = <WatchOf<P> as Watch>::Receiver<bool>;
 
 /// Follows the last entry that is applied and visible.
-pub type AppliedWatch<P> = <WatchOf<P> as Watch>::Receiver<Option<LogId>>;
+pub(crate) type AppliedWatch<P> = <WatchOf<P> as Watch>::Receiver<Option<LogId>>;
 
 /// A snapshot as openraft hands it around.
-pub type Snapshot = openraft::storage::Snapshot<
-    openraft::vote::leader_id_std::CommittedLeaderId<u64>,
-    quorate_core::NodeId,
-    crate::raft::types::SharedMember,
-    SnapshotData,
->;
+pub type Snapshot = openraft::storage::Snapshot<CommittedLeaderId<u64>, NodeId, SharedMember, SnapshotData>;
 
 /// Where a store keeps its base.
 #[derive(Debug)]
@@ -84,6 +80,7 @@ impl Default for StoreConfig {
 
 /// The state of this node: applies entries, serves views, builds and installs snapshots. Cheap to clone; all clones
 /// are one store. Only openraft's state machine worker may apply, freeze and install.
+#[derive(Clone)]
 pub struct StateMachineStore<P: Platform> {
     inner: Arc<StateMachineInner<P>>,
 }
@@ -112,8 +109,8 @@ struct StateMachineInner<P: Platform> {
     durable: DurableWatch<P>,
     owner: StoreOwner<P>,
     // In a mutex because a sender need not be `Sync`.
-    pressure: Mutex<<WatchOf<P> as Watch>::Sender<bool>>,
-    applied: Mutex<<WatchOf<P> as Watch>::Sender<Option<LogId>>>,
+    pressure: Mutex<SenderOf<P, bool>>,
+    applied: Mutex<SenderOf<P, Option<LogId>>>,
     /// Number of the next generation. No number is used twice.
     next_generation: Arc<AtomicU64>,
     /// Whether a rewrite may have begun and not ended.
@@ -136,6 +133,16 @@ struct StateMachineInner<P: Platform> {
     fault: StoreFault,
 }
 
+impl<P: Platform> StateMachineInner<P> {
+    /// Records a failure that leaves the durable state uncertain. A stopped disk worker is expected after closing.
+    fn record_fault<T>(&self, result: Result<T>) -> Result<T> {
+        result.inspect_err(|error| match error {
+            StoreError::Stopped if self.closed.load(Ordering::Acquire) => {}
+            error => self.fault.set(error.clone()),
+        })
+    }
+}
+
 /// The directory of a store, and what writes there.
 struct DiskStore<D: Disk> {
     store_dir: StoreDirectory<D>,
@@ -148,8 +155,8 @@ impl<D: Disk> DiskStore<D> {
     async fn write<T: Send + 'static>(
         &self,
         priority: Priority,
-        job: impl FnOnce(&mut StoreWriter<D>, &D) -> Result<T, StoreError> + Send + 'static,
-    ) -> Result<T, StoreError> {
+        job: impl FnOnce(&mut StoreWriter<D>, &D) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
         let writer = self.writer.clone();
         self.store_dir.jobs.with_priority(priority).run(move |disk| job(&mut lock(&writer), disk)).await?
     }
@@ -161,18 +168,6 @@ pub(crate) struct StoreMetrics {
     pub(crate) applies: Histogram,
     pub(crate) commits: Histogram,
     pub(crate) installs: AtomicU64,
-}
-
-impl<P: Platform> Clone for StateMachineStore<P> {
-    fn clone(&self) -> Self {
-        Self { inner: self.inner.clone() }
-    }
-}
-
-impl<P: Platform> fmt::Debug for StateMachineStore<P> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "StateMachineStore({:?})", self.inner.disk.as_ref().map(|disk| &disk.store_dir))
-    }
 }
 
 impl<P: Platform> StateMachineStore<P> {
@@ -261,7 +256,7 @@ impl<P: Platform> StateMachineStore<P> {
     ///
     /// # Errors
     /// The store cannot be read.
-    pub fn state_hash(&self) -> Result<u64, StoreError> {
+    pub fn state_hash(&self) -> Result<u64> {
         self.view().state_hash()
     }
 
@@ -272,7 +267,7 @@ impl<P: Platform> StateMachineStore<P> {
     }
 
     /// The memory of the rows that are applied but not in the durable state.
-    pub fn dirty_bytes(&self) -> u64 {
+    pub(crate) fn dirty_bytes(&self) -> u64 {
         lock(&self.inner.layers).dirty_bytes()
     }
 
@@ -283,18 +278,12 @@ impl<P: Platform> StateMachineStore<P> {
 
     /// The length of the files of the durable state; 0 in memory. It waits for no disk.
     pub fn file_bytes(&self) -> u64 {
-        match lock(&self.inner.layers).durable().1 {
-            BaseView::Disk(view) => view.file_bytes(),
-            BaseView::Memory(_) => 0,
-        }
+        lock(&self.inner.layers).durable().1.index().map_or(0, |index| index.file_bytes())
     }
 
     /// About the part of [`file_bytes`](Self::file_bytes) that a defragmentation would leave.
     pub fn in_use_bytes(&self) -> u64 {
-        match lock(&self.inner.layers).durable().1 {
-            BaseView::Disk(view) => view.in_use_bytes(),
-            BaseView::Memory(_) => 0,
-        }
+        lock(&self.inner.layers).durable().1.index().map_or(0, |index| index.in_use_bytes())
     }
 
     /// The bytes by which the log may exceed its limit for the receiver of a snapshot.
@@ -342,12 +331,12 @@ impl<P: Platform> StateMachineStore<P> {
         }
     }
 
-    fn check(&self) -> Result<(), StoreError> {
+    fn check(&self) -> Result<()> {
         self.fault().map_or(Ok(()), Err)
     }
 
     /// Whether this program has all that the members agree on at this position.
-    fn check_compatible(&self, position: &ApplyState) -> Result<(), StoreError> {
+    fn check_compatible(&self, position: &ApplyState) -> Result<()> {
         let needed = position.membership.membership.feature_level();
         let has = self.inner.owner.feature_level;
         if needed > has {
@@ -356,32 +345,24 @@ impl<P: Platform> StateMachineStore<P> {
         check_version(&*self.inner.machine, position)
     }
 
-    /// Remembers a failure that leaves the durable state uncertain. After [`close`](Self::close) the disk worker is expected to stop.
-    fn record_fault<T>(&self, result: Result<T, StoreError>) -> Result<T, StoreError> {
-        result.inspect_err(|error| match error {
-            StoreError::Stopped if self.inner.closed.load(Ordering::Acquire) => {}
-            error => self.inner.fault.set(error.clone()),
-        })
-    }
-
     /// Runs a job that changes the store's files, and [remembers](Self::record_fault) its failure before the next job runs. A failure
     /// closes the writer, so the next job could only report [`StoreError::Stopped`], which hides the cause.
     async fn change_files<T: Send + 'static>(
         &self,
         disk: &DiskStore<P::Disk>,
         priority: Priority,
-        job: impl FnOnce(&mut StoreWriter<P::Disk>, &P::Disk) -> Result<T, StoreError> + Send + 'static,
-    ) -> Result<T, StoreError> {
+        job: impl FnOnce(&mut StoreWriter<P::Disk>, &P::Disk) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
         let inner = Arc::downgrade(&self.inner);
         let changed = disk.write(priority, move |writer, disk| {
             let result = job(writer, disk);
             match inner.upgrade() {
-                Some(inner) => Self { inner }.record_fault(result),
+                Some(inner) => inner.record_fault(result),
                 None => result,
             }
         });
         // The worker itself may have stopped.
-        self.record_fault(changed.await)
+        self.inner.record_fault(changed.await)
     }
 
     /// Drops a layer, on the applier's thread if that takes long. Every batch may replace one, so they would pile up behind a commit
@@ -433,13 +414,13 @@ impl<P: Platform> RaftStateMachine<Types<P::Runtime>> for StateMachineStore<P> {
     type SnapshotData = SnapshotData;
     type SnapshotBuilder = SnapshotBuilder<P>;
 
-    async fn applied_state(&mut self) -> Result<(Option<raft::LogId>, raft::StoredMembership), io::Error> {
+    async fn applied_state(&mut self) -> io::Result<(Option<raft::LogId>, raft::StoredMembership)> {
         let view = self.view();
         let membership = stored_membership_to(view.membership()).map_err(io::Error::other)?;
         Ok((view.applied().map(log_id_to), membership))
     }
 
-    async fn apply<Strm>(&mut self, entries: Strm) -> Result<(), io::Error>
+    async fn apply<Strm>(&mut self, entries: Strm) -> io::Result<()>
     where
         Strm: Stream<Item = Result<EntryResponder<Types<P::Runtime>>, io::Error>> + Unpin + OptionalSend,
     {
@@ -451,11 +432,7 @@ impl<P: Platform> RaftStateMachine<Types<P::Runtime>> for StateMachineStore<P> {
         SnapshotBuilder { store: self.clone(), freeze }
     }
 
-    async fn install_snapshot(
-        &mut self,
-        meta: &raft::SnapshotMeta,
-        snapshot: Self::SnapshotData,
-    ) -> Result<(), io::Error> {
+    async fn install_snapshot(&mut self, meta: &raft::SnapshotMeta, snapshot: SnapshotData) -> io::Result<()> {
         let applied = meta.last_log_id.as_ref().map(log_id_from);
         let membership = Arc::new(stored_membership_from(&meta.last_membership));
         // openraft purges the log up to there.
@@ -469,23 +446,19 @@ impl<P: Platform> RaftStateMachine<Types<P::Runtime>> for StateMachineStore<P> {
         }
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         // openraft asks for it at the start, and before every attempt to send one.
         if let Some((position, base)) = self.inner.sending.newest_interrupted() {
             return self.snapshot_of(&position, base).map(Some);
         }
-        match self.durable() {
-            Some(up_to) => {
-                self.inner.sending.record_offer(Some(up_to));
-                self.snapshot().map(Some)
-            }
-            None => Ok(None),
-        }
+        let Some(up_to) = self.durable() else { return Ok(None) };
+        self.inner.sending.record_offer(Some(up_to));
+        self.snapshot().map(Some)
     }
 }
 
 /// Whether this program has the version of the state machine that the members agree on at this position.
-fn check_version(machine: &dyn StateMachine, position: &ApplyState) -> Result<(), StoreError> {
+fn check_version(machine: &dyn StateMachine, position: &ApplyState) -> Result<()> {
     let (needed, has) = (position.membership.membership.machine_version(), machine.version());
     let what = "state machine version";
     if needed > has { Err(StoreError::OldProgram { what, needed, has }) } else { Ok(()) }

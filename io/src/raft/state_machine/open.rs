@@ -6,16 +6,12 @@ use std::sync::{Arc, Mutex};
 use quorate_core::snapshot::Manifest;
 use quorate_core::{LogId, StateMachine};
 
-use super::{
-    DiskStore, DurableWatch, StateMachineInner, StateMachineStore, StoreLocation, StoreMetrics, StoreOwner,
-    check_version,
-};
-use crate::jobs::Jobs;
+use super::{DiskStore, DurableWatch, StateMachineInner, StateMachineStore, StoreLocation, StoreOwner, check_version};
+use crate::jobs::{Jobs, lock};
 use crate::platform::{Platform, Watch, WatchOf};
 use crate::snapshot_transfer::{PartialSnapshots, SnapshotSends};
 use crate::store::{
-    self, ApplyState, BaseView, Layers, MemoryBase, ReadHooks, StoreError, StoreFault, StoreSetup, StoreWriter,
-    Thresholds,
+    self, ApplyState, BaseView, Layers, MemoryBase, ReadHooks, Result, StoreFault, StoreSetup, StoreWriter, Thresholds,
 };
 
 impl<P: Platform> StateMachineStore<P> {
@@ -29,23 +25,14 @@ impl<P: Platform> StateMachineStore<P> {
         dirty_bytes_max: u64,
         machine: Arc<dyn StateMachine>,
         durable: DurableWatch<P>,
-    ) -> Result<Self, StoreError> {
+    ) -> Result<Self> {
         let opened = OpenedStore::open(applier, location, dirty_bytes_max, machine, durable).await?;
         Ok(opened.owned_by(StoreOwner::NONE))
     }
 }
 
 /// The durable state as it was found. Nothing can be applied to it until it has an [`StoreOwner`].
-pub(crate) struct OpenedStore<P: Platform> {
-    layers: Layers,
-    disk: Option<DiskStore<P::Disk>>,
-    setup: Arc<StoreSetup>,
-    next_generation: Arc<AtomicU64>,
-    dirty_bytes_max: u64,
-    machine: Arc<dyn StateMachine>,
-    durable: DurableWatch<P>,
-    applier: Jobs<P::Disk>,
-}
+pub(crate) struct OpenedStore<P: Platform>(StateMachineInner<P>);
 
 impl<P: Platform> OpenedStore<P> {
     /// Opens the store at its durable state, D; openraft applies what the log has above it. Nothing above what
@@ -60,7 +47,7 @@ impl<P: Platform> OpenedStore<P> {
         dirty_bytes_max: u64,
         machine: Arc<dyn StateMachine>,
         durable: DurableWatch<P>,
-    ) -> Result<Self, StoreError> {
+    ) -> Result<Self> {
         let (layout, next_generation) = (machine.layout(), Arc::new(AtomicU64::new(1)));
         let (epoch, base, manifest, disk) = match location {
             StoreLocation::Memory => (0, BaseView::Memory(MemoryBase::default()), Manifest::default(), None),
@@ -76,49 +63,42 @@ impl<P: Platform> OpenedStore<P> {
         let position = ApplyState::from(manifest);
         check_version(&*machine, &position)?;
         let thresholds = disk.as_ref().map_or_else(Thresholds::default, |disk| disk.store_dir.thresholds);
-        let hooks = ReadHooks { fault: StoreFault::default(), meter: P::ROW_METER };
+        let fault = StoreFault::default();
+        let hooks = ReadHooks { fault: fault.clone(), meter: P::ROW_METER };
         let setup = Arc::new(StoreSetup { hooks, layout, thresholds });
-        let layers = Layers::new(epoch, base, position, setup.clone());
-        Ok(Self { layers, disk, setup, next_generation, dirty_bytes_max, machine, durable, applier })
+        Ok(Self(StateMachineInner {
+            applied: Mutex::new(WatchOf::<P>::channel(position.applied).0),
+            pressure: Mutex::new(WatchOf::<P>::channel(false).0),
+            feature_level: position.membership.membership.feature_level().into(),
+            layers: Mutex::new(Layers::new(epoch, base, position, setup.clone())),
+            disk,
+            setup,
+            dirty_bytes_max,
+            machine,
+            durable,
+            owner: StoreOwner::NONE,
+            next_generation,
+            is_rewriting: AtomicBool::new(false),
+            sending: SnapshotSends::default(),
+            partial_snapshots: PartialSnapshots::default(),
+            closed: AtomicBool::new(false),
+            applier,
+            digests: Mutex::default(),
+            next_deadline: Mutex::default(),
+            applying_since: Mutex::default(),
+            metrics: Default::default(),
+            fault,
+        }))
     }
 
     /// The last entry that the state has in it, D.
     pub(crate) fn durable(&self) -> Option<LogId> {
-        self.layers.durable().0.applied
+        lock(&self.0.layers).durable().0.applied
     }
 
     /// The store, ready for entries.
     pub(crate) fn owned_by(self, owner: StoreOwner<P>) -> StateMachineStore<P> {
-        let Self { layers, disk, setup, next_generation, dirty_bytes_max, machine, durable, applier } = self;
-        let ((position, _), fault) = (layers.durable(), setup.hooks.fault.clone());
-        let (applied, _) = WatchOf::<P>::channel(position.applied);
-        let feature_level = position.membership.membership.feature_level().into();
-        let (pressure, _) = WatchOf::<P>::channel(false);
-        StateMachineStore {
-            inner: Arc::new(StateMachineInner {
-                layers: Mutex::new(layers),
-                disk,
-                setup,
-                dirty_bytes_max,
-                machine,
-                durable,
-                owner,
-                pressure: Mutex::new(pressure),
-                applied: Mutex::new(applied),
-                next_generation,
-                is_rewriting: AtomicBool::new(false),
-                sending: SnapshotSends::default(),
-                partial_snapshots: PartialSnapshots::default(),
-                closed: AtomicBool::new(false),
-                applier,
-                digests: Mutex::default(),
-                feature_level,
-                next_deadline: Mutex::default(),
-                applying_since: Mutex::default(),
-                metrics: StoreMetrics::default(),
-                fault,
-            }),
-        }
+        StateMachineStore { inner: Arc::new(StateMachineInner { owner, ..self.0 }) }
     }
 
     /// As [`StateMachineStore::close`].

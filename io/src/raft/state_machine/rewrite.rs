@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::StateMachineStore;
 use crate::jobs::{Priority, lock};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
-use crate::store::{FORMAT_2, RewriteGoal, RewriteResult, RowSizeEstimate, StoreError, StoreWriter};
+use crate::store::{FORMAT_2, Result, RewriteGoal, RewriteResult, RowSizeEstimate, StoreWriter};
 
 /// After each step, a rewrite that nobody waits for pauses so many times as long as the step took.
 const PAUSE_FACTOR: u32 = 3;
@@ -29,7 +29,7 @@ impl<P: Platform> StateMachineStore<P> {
     ///
     /// # Errors
     /// The disk lacks space, or fails. The store can be used on, unless it has a [`fault`](Self::fault).
-    pub async fn rewrite(&self) -> Result<(), StoreError> {
+    pub async fn rewrite(&self) -> Result<()> {
         self.rewrite_until(None).await
     }
 
@@ -37,7 +37,7 @@ impl<P: Platform> StateMachineStore<P> {
     ///
     /// # Errors
     /// As [`rewrite`](Self::rewrite).
-    pub async fn defragment(&self) -> Result<(), StoreError> {
+    pub async fn defragment(&self) -> Result<()> {
         self.rewrite_until(Some(self.inner.next_generation.load(Ordering::Relaxed))).await?;
         if let Some(disk) = &self.inner.disk {
             disk.write(Priority::Low, |_, _| Ok(())).await?;
@@ -50,7 +50,7 @@ impl<P: Platform> StateMachineStore<P> {
         self.feature_level() >= FORMAT_2
     }
 
-    async fn rewrite_until(&self, defragment: Option<u64>) -> Result<(), StoreError> {
+    async fn rewrite_until(&self, defragment: Option<u64>) -> Result<()> {
         while let Some(took) = self.rewrite_step(defragment).await? {
             if defragment.is_none() {
                 P::Runtime::sleep((took * PAUSE_FACTOR).min(PAUSE_MAX)).await;
@@ -64,16 +64,15 @@ impl<P: Platform> StateMachineStore<P> {
     ///
     /// # Errors
     /// As [`rewrite`](Self::rewrite).
-    pub async fn rewrite_step(&self, defragment: Option<u64>) -> Result<Option<Duration>, StoreError> {
+    pub async fn rewrite_step(&self, defragment: Option<u64>) -> Result<Option<Duration>> {
         let Some(disk) = &self.inner.disk else { return Ok(None) };
         self.check()?;
         self.inner.is_rewriting.store(true, Ordering::Relaxed);
         let goal = RewriteGoal { may_convert: self.may_convert(), defragment };
         let step = move |writer: &mut StoreWriter<_>, disk: &_| Ok((Moment::<P>::now(), writer.rewrite(disk, goal)?));
         let (started, rewritten) = self.change_files(disk, Priority::Low, step).await?;
-        self.inner
-            .is_rewriting
-            .store(matches!(rewritten, RewriteResult::Stepped { is_done: false, .. }), Ordering::Relaxed);
+        let continues = matches!(rewritten, RewriteResult::Stepped { is_done: false, .. });
+        self.inner.is_rewriting.store(continues, Ordering::Relaxed);
         match rewritten {
             RewriteResult::Stepped { is_done, epoch, durable } => {
                 lock(&self.inner.layers).rewritten(epoch, durable);

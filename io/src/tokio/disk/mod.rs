@@ -10,6 +10,8 @@ use std::time::Duration;
 use openraft_rt::AsyncRuntime;
 use quorate_core::disk::{Disk, File, OpenMode, Worker};
 use rand::Rng;
+use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
+use rustix::io::{Errno, ReadWriteFlags, preadv2};
 use tokio::runtime::{Handle, RuntimeFlavor, worker_index};
 use tokio::task::block_in_place;
 
@@ -79,7 +81,6 @@ fn is_shared_worker() -> bool {
 
 impl File for RealFile {
     fn read_cached(&self, offset: u64, buf: &mut [u8]) -> usize {
-        use rustix::io::{ReadWriteFlags, preadv2};
         if !is_shared_worker() {
             return 0;
         }
@@ -95,15 +96,12 @@ impl File for RealFile {
     }
 
     fn prefetch(&self, offset: u64, len: u64) -> bool {
-        use rustix::fs::{Advice, fadvise};
-        use rustix::io::{Errno, ReadWriteFlags, preadv2};
         // A file system that cannot tell has another error.
         let is_missing = preadv2(&self.0, &mut [IoSliceMut::new(&mut [0])], offset + len / 2, ReadWriteFlags::NOWAIT);
         is_missing == Err(Errno::AGAIN) && fadvise(&self.0, offset, NonZeroU64::new(len), Advice::WillNeed).is_ok()
     }
 
     fn drop_cached(&self, offset: u64, len: u64) {
-        use rustix::fs::{Advice, fadvise};
         let begin = offset - offset % FOLIO_BYTES;
         let end = offset.saturating_add(len).checked_next_multiple_of(FOLIO_BYTES);
         // Without an end: all of the file. Pages that are not on the disk yet stay; an error changes nothing.
@@ -123,11 +121,10 @@ impl File for RealFile {
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        use rustix::fs::{FallocateFlags, fallocate};
         match fallocate(&self.0, FallocateFlags::empty(), 0, len) {
             Ok(()) => Ok(()),
             // The file system cannot reserve; real zeros do.
-            Err(e) if e == rustix::io::Errno::OPNOTSUPP => {
+            Err(e) if e == Errno::OPNOTSUPP => {
                 let zeros = vec![0; 1 << 20];
                 let mut at = self.len()?;
                 while at < len {
@@ -142,9 +139,8 @@ impl File for RealFile {
     }
 
     fn reserve(&self, len: u64) -> io::Result<()> {
-        use rustix::fs::{FallocateFlags, fallocate};
         match fallocate(&self.0, FallocateFlags::empty(), 0, len) {
-            Err(e) if e == rustix::io::Errno::OPNOTSUPP => self.set_len(self.len()?.max(len)),
+            Err(e) if e == Errno::OPNOTSUPP => self.set_len(self.len()?.max(len)),
             done => Ok(done?),
         }
     }
@@ -156,12 +152,11 @@ impl File for RealFile {
     }
 
     fn clear(&self, len: u64) -> io::Result<()> {
-        use rustix::fs::{FallocateFlags, fallocate};
         if self.len()? > len {
             self.set_len(len)?;
         }
         match fallocate(&self.0, FallocateFlags::ZERO_RANGE, 0, len) {
-            Err(e) if e == rustix::io::Errno::OPNOTSUPP => {
+            Err(e) if e == Errno::OPNOTSUPP => {
                 self.set_len(0)?;
                 self.allocate(len)
             }
@@ -213,7 +208,6 @@ fn is_missing(path: &Path) -> bool {
 
 /// Whether the error says that this directory is never synced, rather than that it was tried and failed.
 fn cannot_be_synced(error: &io::Error) -> bool {
-    use rustix::io::Errno;
     let never = [Errno::ACCESS, Errno::PERM, Errno::INVAL, Errno::ROFS, Errno::NOTSUP, Errno::NOSYS];
     Errno::from_io_error(error).is_some_and(|errno| never.contains(&errno))
 }
@@ -224,23 +218,11 @@ impl Disk for RealDisk {
     type Lock = RealLock;
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<RealFile> {
+        let (create, create_new) = (matches!(mode, OpenMode::Create), matches!(mode, OpenMode::CreateNew));
         let mut options = fs::OpenOptions::new();
-        options.read(true).mode(FILE_MODE);
-        match mode {
-            OpenMode::Read => {}
-            OpenMode::Existing => {
-                options.write(true);
-            }
-            OpenMode::CreateNew => {
-                options.write(true).create_new(true);
-            }
-            OpenMode::Create => {
-                options.write(true).create(true);
-            }
-        }
-        let file = options.open(path)?;
-        let may_be_new = matches!(mode, OpenMode::CreateNew | OpenMode::Create);
-        Ok(RealFile(if may_be_new { undo_umask(file) } else { file }))
+        options.read(true).write(!matches!(mode, OpenMode::Read)).create(create).create_new(create_new);
+        let file = options.mode(FILE_MODE).open(path)?;
+        Ok(RealFile(if create || create_new { undo_umask(file) } else { file }))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {

@@ -71,9 +71,8 @@ async fn receive(socket: &mut PeerSocket) -> io::Result<ChallengeBytes> {
     socket.read_exact(&mut magic).await?;
     if magic != MAGIC {
         socket.put_back(&magic);
-        return Err(denied(
-            read_rejection(socket).await.unwrap_or("it does not prove the peer token: is it a peer?".to_owned()),
-        ));
+        let why = read_rejection(socket).await;
+        return Err(denied(why.as_deref().unwrap_or("it does not prove the peer token: is it a peer?")));
     }
     socket.read_exact(&mut word).await?;
     Ok(word)
@@ -94,10 +93,8 @@ async fn read_rejection(socket: &mut PeerSocket) -> Option<String> {
     let mut buf = BytesMut::new();
     loop {
         if let Some(frame) = decode_frame(&mut buf, HANDSHAKE_BYTES_MAX).ok()? {
-            return HandshakeError::decode(frame.payload)
-                .ok()
-                .filter(|_| frame.kind == FrameKind::Refused)
-                .map(|it| it.text.replace(char::is_control, " "));
+            let error = HandshakeError::decode(frame.payload).ok().filter(|_| frame.kind == FrameKind::Refused)?;
+            return Some(error.text.replace(char::is_control, " "));
         }
         socket.read_buf(&mut buf).await.ok().filter(|count| *count > 0)?;
     }

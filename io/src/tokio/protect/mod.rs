@@ -18,10 +18,10 @@ use std::io;
 
 use tokio::io::AsyncReadExt;
 
+use self::reject::reject;
 use super::stream::{PeerRead, PeerSocket, PeerWrite};
 use super::tls::{PeerTls, TlsError, host_of};
 use crate::security::{PeerMode, PeerToken, TlsFiles};
-use reject::reject;
 
 /// What a node demands of its connections with peers. The default is nothing.
 #[derive(Clone, Debug, Default)]
@@ -76,14 +76,10 @@ impl Protection {
     }
 
     /// For a connection that was made to `name` (`host:port`).
-    pub(super) async fn secure_outbound(
-        &self,
-        name: &str,
-        mut socket: PeerSocket,
-    ) -> io::Result<(PeerRead, PeerWrite)> {
+    pub(super) async fn secure_outbound(&self, to: &str, mut socket: PeerSocket) -> io::Result<(PeerRead, PeerWrite)> {
         let is_on = self.mode != PeerMode::Accept;
         match (&self.tls, &self.token) {
-            (Some(tls), _) if is_on => return mtls::dial(tls, name, socket).await,
+            (Some(tls), _) if is_on => return mtls::dial(tls, to, socket).await,
             (tls, Some(token)) if is_on || tls.is_some() => challenge::dial(token, &mut socket).await?,
             _ => {}
         }

@@ -11,13 +11,13 @@ use crate::tokio::tls::{Certificate, PeerTls, server_name};
 /// The certificate of the other end must be valid for the host of `name`, whichever address that stands for.
 pub(super) async fn dial(tls: &PeerTls, name: &str, socket: PeerSocket) -> io::Result<(PeerRead, PeerWrite)> {
     let name = server_name(name).map_err(|error| denied(error.to_string()))?;
-    let stream =
-        TlsConnector::from(tls.client_config()).connect(name, socket).await.map_err(|error| match error.kind() {
-            io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => denied(
-                "it closes the connection in the TLS handshake: it stops, is busy, or is of a release without TLS",
-            ),
-            _ => tls.explained(error),
-        })?;
+    let connected = TlsConnector::from(tls.client_config()).connect(name, socket).await;
+    let stream = connected.map_err(|error| match error.kind() {
+        io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
+            denied("it closes the connection in the TLS handshake: it stops, is busy, or is of a release without TLS")
+        }
+        _ => tls.explained(error),
+    })?;
     let stream = TlsStream::from(stream);
     let certificate = certificate_of(&stream)?;
     Ok(tls_halves(stream, certificate, tls))

@@ -24,11 +24,15 @@ use x509_parser::x509::X509Version;
 
 use super::certificate::Certificate;
 use super::error::TlsError;
+use super::pem;
+
+type Signature = DigitallySignedStruct;
+type SignatureResult = Result<HandshakeSignatureValid, Error>;
 
 /// The certificates of a trusted file. As a verifier, it checks servers.
 #[derive(Debug)]
 pub(super) struct Anchors {
-    path: PathBuf,
+    pub(super) path: PathBuf,
     anchors: Vec<Anchor>,
     subjects: Vec<DistinguishedName>,
     provider: Arc<CryptoProvider>,
@@ -58,11 +62,14 @@ pub(super) struct CertChain<'a> {
 }
 
 impl Anchors {
-    /// Skips certificates that cannot be parsed: the bundles of systems have some.
-    pub(super) fn new(path: &Path, certificates: Vec<CertificateDer<'static>>, provider: Arc<CryptoProvider>) -> Self {
-        let anchors: Vec<Anchor> = certificates.into_iter().filter_map(Anchor::parse).collect();
+    /// Parses a PEM bundle. Skips certificates that cannot be parsed, because system bundles contain some.
+    pub(super) fn parse(path: &Path, bytes: &[u8], provider: Arc<CryptoProvider>) -> Result<Self, TlsError> {
+        let anchors: Vec<Anchor> = pem::certificates(path, bytes)?.into_iter().filter_map(Anchor::parse).collect();
+        if anchors.is_empty() {
+            return Err(TlsError::of(path, "has no valid X.509 certificate: copy the CA's certificate again"));
+        }
         let subjects = store_of(&anchors).subjects();
-        Self { path: path.to_owned(), anchors, subjects, provider }
+        Ok(Self { path: path.to_owned(), anchors, subjects, provider })
     }
 
     pub(super) fn certificates(&self) -> Vec<Certificate> {
@@ -109,8 +116,8 @@ impl Anchors {
         let CertChain { leaf, intermediates, role, now } = chain;
         match role {
             TlsRole::Server => {
-                let (leaf, algorithms) =
-                    (ParsedCertificate::try_from(leaf)?, self.provider.signature_verification_algorithms.all);
+                let algorithms = self.provider.signature_verification_algorithms.all;
+                let leaf = ParsedCertificate::try_from(leaf)?;
                 verify_server_cert_signed_by_trust_anchor(&leaf, &roots, intermediates, now, algorithms)
             }
             TlsRole::Client => {
@@ -137,21 +144,11 @@ impl ServerCertVerifier for Anchors {
         Ok(ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        leaf: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
+    fn verify_tls12_signature(&self, message: &[u8], leaf: &CertificateDer<'_>, signed: &Signature) -> SignatureResult {
         verify_tls12_signature(message, leaf, signed, &self.provider.signature_verification_algorithms)
     }
 
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        leaf: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
+    fn verify_tls13_signature(&self, message: &[u8], leaf: &CertificateDer<'_>, signed: &Signature) -> SignatureResult {
         verify_tls13_signature(message, leaf, signed, &self.provider.signature_verification_algorithms)
     }
 
@@ -179,21 +176,11 @@ impl ClientCertVerifier for ClientVerifier {
         Ok(ClientCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        leaf: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
+    fn verify_tls12_signature(&self, message: &[u8], leaf: &CertificateDer<'_>, signed: &Signature) -> SignatureResult {
         self.anchors.verify_tls12_signature(message, leaf, signed)
     }
 
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        leaf: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
+    fn verify_tls13_signature(&self, message: &[u8], leaf: &CertificateDer<'_>, signed: &Signature) -> SignatureResult {
         self.anchors.verify_tls13_signature(message, leaf, signed)
     }
 

@@ -60,7 +60,7 @@ pub fn server_name(addr: &str) -> Result<ServerName<'static>, TlsError> {
 
 pub(super) fn config(material: &TlsMaterial, alpn: &[Vec<u8>]) -> Result<Arc<ClientConfig>, TlsError> {
     let no_ca = || TlsError("this system has no bundle of CAs: name the file of the CA to trust".to_owned());
-    let anchors = material.trust.as_ref().ok_or_else(no_ca)?.anchors.clone();
+    let anchors = material.trust.clone().ok_or_else(no_ca)?;
     let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(|error| TlsError(error.to_string()))?

@@ -5,11 +5,10 @@ use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::UnixTime;
-use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::CertifiedKey;
 use rustls::{CertificateError, InconsistentKeys};
 
-use super::anchors::{Anchors, CertChain, ClientVerifier, TlsRole};
+use super::anchors::{Anchors, CertChain, TlsRole};
 use super::certificate::Certificate;
 use super::error::TlsError;
 use super::explain;
@@ -36,7 +35,7 @@ pub fn check(files: &TlsFiles) -> Result<Certificate, TlsError> {
     let (cert, key) = (pem::read_file(&files.cert)?, pem::read_file(&files.key)?);
     let own = TlsIdentity::parse((&files.cert, &cert), (&files.key, &key), CertUsage::Any)?;
     if let Some(path) = &files.trusted_ca {
-        TrustBundle::parse(path, &pem::read_file(path)?)?.verify(&own)?;
+        own.verify(&Anchors::parse(path, &pem::read_file(path)?, provider())?)?;
     }
     Ok(own.certificate)
 }
@@ -68,28 +67,20 @@ impl TlsIdentity {
         let ((path, cert), (key_path, key)) = (cert, key);
         let chain = pem::certificates(path, cert)?;
         let certificate = Certificate::parse(&chain[0]).map_err(|error| TlsError::of(path, error))?;
-        let key =
-            CertifiedKey::from_der(chain, pem::key(key_path, key)?, &provider()).map_err(|error| match error {
-                rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
-                    let cert = path.display();
-                    let why = format!(
-                        "the key does not match the first certificate in {cert}: use the key that it was made with"
-                    );
-                    TlsError::of(key_path, why)
-                }
-                rustls::Error::InvalidCertificate(error) => {
-                    TlsError::of(path, format_args!("the certificate {}", explain::certificate_error(&error, None)))
-                }
-                _ => TlsError::of(
-                    key_path,
-                    "the key cannot be used: make one of ECDSA P-256 or P-384, Ed25519, or RSA with 2048 to 4096 bits",
-                ),
-            })?;
+        let key = CertifiedKey::from_der(chain, pem::key(key_path, key)?, &provider());
+        let key = key.map_err(|error| match error {
+            rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
+                let why = format!("the key does not match the first certificate in {}", path.display());
+                TlsError::of(key_path, format_args!("{why}: use the key that it was made with"))
+            }
+            rustls::Error::InvalidCertificate(error) => invalid(path, explain::certificate_error(&error, None)),
+            _ => TlsError::of(
+                key_path,
+                "the key cannot be used: make one of ECDSA P-256 or P-384, Ed25519, or RSA with 2048 to 4096 bits",
+            ),
+        })?;
         if let Err(why) = certificate.check_time() {
-            return Err(TlsError::of(
-                path,
-                format_args!("the certificate {why}: renew it, or correct this machine's clock"),
-            ));
+            return Err(invalid(path, format!("{why}: renew it, or correct this machine's clock")));
         }
         let (lacks, user) = match usage {
             CertUsage::Server if !certificate.for_servers => ("serverAuth", "a server"),
@@ -98,62 +89,33 @@ impl TlsIdentity {
             CertUsage::Peer if !certificate.for_clients => ("clientAuth", "a peer"),
             _ => return Ok(Self { path: path.to_owned(), certificate, key: Arc::new(key) }),
         };
-        Err(TlsError::of(
-            path,
-            format_args!("the certificate lacks the usage {lacks}, which {user} needs: issue one that has it"),
-        ))
+        Err(invalid(path, format!("lacks the usage {lacks}, which {user} needs: issue one that has it")))
+    }
+
+    /// Checks that an endpoint that trusts these CAs accepts the certificate.
+    pub(super) fn verify(&self, trust: &Anchors) -> Result<(), TlsError> {
+        let role = if self.certificate.for_servers { TlsRole::Server } else { TlsRole::Client };
+        let (leaf, intermediates) = (&self.key.cert[0], &self.key.cert[1..]);
+        let why = match trust.verify(CertChain { leaf, intermediates, role, now: UnixTime::now() }) {
+            Ok(()) => return Ok(()),
+            Err(rustls::Error::InvalidCertificate(error)) => {
+                let why = explain::certificate_error(&error, Some(&trust.path));
+                let is_untrusted = matches!(error, CertificateError::UnknownIssuer | CertificateError::BadSignature);
+                if is_untrusted { format!("(issuer {}) {why}", self.certificate.issuer) } else { why }
+            }
+            Err(other) => format!("cannot be verified: {other}"),
+        };
+        Err(invalid(&self.path, why))
     }
 }
 
-/// The CAs of a bundle.
-#[derive(Clone)]
-pub(super) struct TrustBundle {
-    pub(super) path: PathBuf,
-    pub(super) certificates: Vec<Certificate>,
-    pub(super) anchors: Arc<Anchors>,
-}
-
-impl TrustBundle {
-    pub(super) fn parse(path: &Path, bytes: &[u8]) -> Result<Self, TlsError> {
-        let anchors = Anchors::new(path, pem::certificates(path, bytes)?, provider());
-        let certificates = anchors.certificates();
-        if certificates.is_empty() {
-            return Err(TlsError::of(path, "has no valid X.509 certificate: copy the CA's certificate again"));
-        }
-        Ok(Self { path: path.to_owned(), certificates, anchors: Arc::new(anchors) })
-    }
-
-    /// Checks the certificates of clients.
-    pub(super) fn verifier(&self, is_required: bool) -> Arc<dyn ClientCertVerifier> {
-        Arc::new(ClientVerifier { anchors: self.anchors.clone(), is_required })
-    }
-
-    /// Whether an end that trusts these CAs accepts the certificate.
-    pub(super) fn verify(&self, own: &TlsIdentity) -> Result<(), TlsError> {
-        let role = if own.certificate.for_servers { TlsRole::Server } else { TlsRole::Client };
-        let chain = CertChain { leaf: &own.key.cert[0], intermediates: &own.key.cert[1..], role, now: UnixTime::now() };
-        self.anchors.verify(chain).map_err(|error| {
-            let why = match &error {
-                rustls::Error::InvalidCertificate(
-                    error @ (CertificateError::UnknownIssuer | CertificateError::BadSignature),
-                ) => {
-                    format!(
-                        "(issuer {}) {}",
-                        own.certificate.issuer,
-                        explain::certificate_error(error, Some(&self.path))
-                    )
-                }
-                rustls::Error::InvalidCertificate(error) => explain::certificate_error(error, Some(&self.path)),
-                other => format!("cannot be verified: {other}"),
-            };
-            TlsError::of(&own.path, format_args!("the certificate {why}"))
-        })
-    }
+fn invalid(path: &Path, why: String) -> TlsError {
+    TlsError::of(path, format_args!("the certificate {why}"))
 }
 
 /// All that one end has.
 #[derive(Clone, Default)]
 pub(super) struct TlsMaterial {
     pub(super) own: Option<TlsIdentity>,
-    pub(super) trust: Option<TrustBundle>,
+    pub(super) trust: Option<Arc<Anchors>>,
 }

@@ -8,6 +8,7 @@ use rustls::{ClientConfig, ServerConfig};
 use super::certificate::Certificate;
 use super::error::TlsError;
 use super::material::CertUsage;
+use super::policy::TlsPolicy;
 use super::reload::{TlsPaths, TlsReloader};
 use super::server::ClientCerts;
 use super::{client, server};
@@ -30,20 +31,19 @@ impl PeerTls {
     /// Reads the files, and checks that a peer with the same CAs accepts the certificate.
     pub(crate) fn load(files: &TlsFiles) -> Result<Self, TlsError> {
         if files.trusted_ca.is_none() {
-            return Err(TlsError(
-                "peers check each other's certificates: name the file of the CAs to trust".to_owned(),
-            ));
+            let why = "peers check each other's certificates: name the file of the CAs to trust";
+            return Err(TlsError(why.to_owned()));
         }
         let own = Some((files.cert.clone(), files.key.clone()));
         let paths = TlsPaths { own, trusted_ca: files.trusted_ca.clone(), usage: CertUsage::Peer };
         let reloader = TlsReloader::load(paths, |material| {
             let alpn = [ALPN.to_vec()];
-            let accepting = server::config(material, ClientCerts::Required, &alpn)?;
+            let accepting = server::config(material, ClientCerts::Required, &alpn, &TlsPolicy::default())?;
             Ok(PeerTlsConfigs { server: accepting, client: client::config(material, &alpn)? })
         })?;
         let material = reloader.material();
         if let (Some(own), Some(trust)) = (&material.own, &material.trust) {
-            trust.verify(own)?;
+            own.verify(trust)?;
         }
         Ok(Self(reloader))
     }

@@ -27,8 +27,8 @@ pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, TlsError> {
 
 /// At least one certificate.
 pub(super) fn certificates(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let found: Vec<_> =
-        CertificateDer::pem_slice_iter(bytes).collect::<Result<_, _>>().map_err(|_| invalid_pem(path))?;
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(bytes).collect();
+    let found = found.map_err(|_| invalid_pem(path))?;
     if !found.is_empty() {
         return Ok(found);
     }
@@ -44,10 +44,8 @@ pub(super) fn certificates(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateD
 /// The first private key.
 pub(super) fn key(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, TlsError> {
     if has(bytes, "BEGIN ENCRYPTED PRIVATE KEY") || has(bytes, "Proc-Type: 4,ENCRYPTED") {
-        return Err(TlsError::of(
-            path,
-            "the key is encrypted: decrypt it with `openssl pkey`, into a file of mode 0600",
-        ));
+        let why = "the key is encrypted: decrypt it with `openssl pkey`, into a file of mode 0600";
+        return Err(TlsError::of(path, why));
     }
     PrivateKeyDer::from_pem_slice(bytes).map_err(|error| match error {
         pem::Error::NoItemsFound if has(bytes, "BEGIN CERTIFICATE") => {

@@ -13,10 +13,11 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
+use super::anchors::Anchors;
 use super::certificate::{date, now};
 use super::error::TlsError;
 use super::explain;
-use super::material::{CertUsage, TlsIdentity, TlsMaterial, TlsStatus, TrustBundle};
+use super::material::{CertUsage, TlsIdentity, TlsMaterial, TlsStatus, provider};
 use super::pem::read_file;
 use crate::jobs::lock;
 
@@ -81,9 +82,9 @@ impl TlsPaths {
         TlsIdentity::parse((cert_path, &cert?), (key_path, &key?), self.usage).map(Some)
     }
 
-    fn trust(&self, contents: &TlsContents) -> Result<Option<TrustBundle>, TlsError> {
+    fn trust(&self, contents: &TlsContents) -> Result<Option<Arc<Anchors>>, TlsError> {
         let (Some(path), Some(bytes)) = (&self.trusted_ca, contents.trusted_ca.clone()) else { return Ok(None) };
-        TrustBundle::parse(path, &bytes?).map(Some)
+        Ok(Some(Arc::new(Anchors::parse(path, &bytes?, provider())?)))
     }
 }
 
@@ -116,7 +117,7 @@ impl<T: Clone + Send + 'static> TlsReloader<T> {
         let current = lock(&self.shared.current);
         TlsStatus {
             certificate: current.material.own.as_ref().map(|own| own.certificate.clone()),
-            trusted: current.material.trust.as_ref().map(|trust| trust.certificates.clone()).unwrap_or_default(),
+            trusted: current.material.trust.as_ref().map(|trust| trust.certificates()).unwrap_or_default(),
             problem: current.problem.as_ref().map(TlsError::to_string),
         }
     }
@@ -195,10 +196,11 @@ impl<T> ReloaderState<T> {
             tracing::info!("uses the new certificate in {}, valid until {until}", own.path.display());
         }
         if let Some(trust) = material.trust.as_ref().filter(|_| is_trust_new) {
-            tracing::info!(count = trust.certificates.len(), "trusts the CAs that are now in {}", trust.path.display());
+            let count = trust.certificates().len();
+            tracing::info!(count, "trusts the CAs that are now in {}", trust.path.display());
         }
         if let (CertUsage::Peer, Some(own), Some(trust)) = (self.paths.usage, &material.own, &material.trust)
-            && let Err(error) = trust.verify(own)
+            && let Err(error) = own.verify(trust)
         {
             tracing::warn!("peers with the same CAs will refuse this node: {error}");
         }
@@ -214,11 +216,10 @@ impl<T> ReloaderState<T> {
             *warned = None;
         } else if warned.replace(days) != Some(days) {
             let (path, end) = (path.display(), date(certificate.not_after));
-            match left < 0 {
-                true => {
-                    tracing::error!("the certificate in {path} expired on {end}, so new connections fail: renew it")
-                }
-                false => tracing::warn!("the certificate in {path} expires on {end}: renew it"),
+            if left < 0 {
+                tracing::error!("the certificate in {path} expired on {end}, so new connections fail: renew it");
+            } else {
+                tracing::warn!("the certificate in {path} expires on {end}: renew it");
             }
         }
     }

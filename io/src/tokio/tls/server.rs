@@ -7,6 +7,7 @@ use rustls::ServerConfig;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
 
+use super::anchors::ClientVerifier;
 use super::error::TlsError;
 use super::material::{CertUsage, TlsMaterial, TlsStatus};
 use super::policy::TlsPolicy;
@@ -50,7 +51,7 @@ impl ServerTls {
         let own = Some((files.cert.clone(), files.key.clone()));
         let paths = TlsPaths { own, trusted_ca: files.trusted_ca.clone(), usage: CertUsage::Server };
         let alpn: Vec<_> = alpn.iter().map(|name| name.to_vec()).collect();
-        TlsReloader::load(paths, move |material| config_with(material, clients, &alpn, &policy)).map(Self)
+        TlsReloader::load(paths, move |material| config(material, clients, &alpn, &policy)).map(Self)
     }
 
     /// For one connection. It reads no file.
@@ -81,24 +82,16 @@ pub(super) fn config(
     material: &TlsMaterial,
     clients: ClientCerts,
     alpn: &[Vec<u8>],
-) -> Result<Arc<ServerConfig>, TlsError> {
-    config_with(material, clients, alpn, &TlsPolicy::default())
-}
-
-fn config_with(
-    material: &TlsMaterial,
-    clients: ClientCerts,
-    alpn: &[Vec<u8>],
     policy: &TlsPolicy,
 ) -> Result<Arc<ServerConfig>, TlsError> {
     let own = material.own.as_ref().ok_or_else(|| TlsError("a server needs a certificate".to_owned()))?;
-    let verifier = match (clients, &material.trust) {
+    let is_required = clients == ClientCerts::Required;
+    let verifier = match (clients, material.trust.clone()) {
         (ClientCerts::None, _) => WebPkiClientVerifier::no_client_auth(),
-        (_, Some(trust)) => trust.verifier(clients == ClientCerts::Required),
+        (_, Some(anchors)) => Arc::new(ClientVerifier { anchors, is_required }),
         (_, None) => {
-            return Err(TlsError(
-                "certificates of clients cannot be checked without a file of trusted CAs: name one".to_owned(),
-            ));
+            let why = "certificates of clients cannot be checked without a file of trusted CAs: name one";
+            return Err(TlsError(why.to_owned()));
         }
     };
     let mut config = policy
