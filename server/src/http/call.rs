@@ -16,8 +16,8 @@ use crate::api::etcd::{gateway, panicked};
 use crate::api::problem::{BodyReadError, Outcome, Problem, ProblemType};
 use crate::api::watch_format::WatchFormat;
 
-const RESPONSE_DROPPED: &str = "etcdserver: the node is busy: the request was carried out, but there is no memory for its answer; \
-                      read again later, or at another node";
+const RESPONSE_DROPPED: &str = "etcdserver: the node is busy: the request was executed, but there is no memory for its \
+                                response; read again later, or at another node";
 
 /// The API that a request is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -148,7 +148,7 @@ impl CallInfo {
 fn message(why: BodyReadError) -> &'static str {
     match why {
         BodyReadError::Overloaded => {
-            "etcdserver: the node is busy: requests and answers under way use all the memory that it allows them; \
+            "etcdserver: the node is busy: requests and responses in flight use all the memory that it allows them; \
              try again later, or at another node"
         }
         // Clients compare this text.

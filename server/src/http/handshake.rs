@@ -166,7 +166,8 @@ impl AcceptorTls {
 async fn reject_plaintext(mut tcp: TcpStream) -> TlsFailure {
     let length = TLS_REQUIRED.len();
     let response = format!(
-        "HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-type: text/plain\r\ncontent-length: {length}\r\n\r\n{TLS_REQUIRED}"
+        "HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-type: text/plain\r\n\
+         content-length: {length}\r\n\r\n{TLS_REQUIRED}"
     );
     // The response fits into the empty socket buffer.
     let sent = tcp.write_all(response.as_bytes()).await;

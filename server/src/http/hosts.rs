@@ -81,8 +81,8 @@ impl HostPolicy {
         if !self.is_known(&host) && (is_browser || !self.authenticates(request)) {
             let why = if is_browser { "from a browser" } else { "on loopback without authentication" };
             let detail = format!(
-                "this node does not know the host name {host:?}, and accepts only known names {why}; if the name is yours, \
-                 start the node with --allowed-hosts {host}, or use the node's IP address"
+                "this node does not know the host name {host:?}, and accepts only known names {why}; if the name is \
+                 yours, start the node with --allowed-hosts {host}, or use the node's IP address"
             );
             return Err(ProblemType::Forbidden.problem(detail));
         }
@@ -102,13 +102,13 @@ impl HostPolicy {
             return Ok(());
         }
         let detail = format!(
-            "a browser sent this request for a page of {origin}, which may not change data here; if the page is yours, start \
-             the node with --allowed-hosts and the page's host"
+            "a browser sent this request for a page of {origin}, which may not change data here; if the page is yours, \
+             start the node with --allowed-hosts and the page's host"
         );
         Err(ProblemType::Forbidden.problem(detail))
     }
 
-    /// Whether no attacker can let this name point to the node: it is an IP address, a name that public name servers do not
+    /// Whether no attacker can point this name to the node: it is an IP address, a name that public DNS does not
     /// resolve, or a name in the configuration or the certificate.
     fn is_known(&self, host: &str) -> bool {
         let is_address = host.starts_with('[') || host.parse::<std::net::Ipv4Addr>().is_ok();

@@ -29,11 +29,16 @@ pub(crate) enum Error {
     #[error(transparent)]
     Service(#[from] ServiceError),
     /// The response to a read exceeds the memory pool for reads.
-    #[error("the response exceeds {} MiB, the most that this node's memory limit allows; read in pages, or raise --memory-limit-mib", bytes_max >> 20)]
+    #[error(
+        "the response exceeds {} MiB, the most that this node's memory limit allows; read in pages, or raise \
+         --memory-limit-mib",
+        bytes_max >> 20
+    )]
     ResponseTooLarge { bytes_max: usize },
     /// The request exceeds the memory pool for decoding. Nothing changed.
     #[error(
-        "request not applied: decoding it takes {} MiB, and this node's memory limit allows {} MiB; send fewer operations at once, or raise --memory-limit-mib",
+        "request not applied: decoding it takes {} MiB, and this node's memory limit allows {} MiB; send fewer \
+         operations at once, or raise --memory-limit-mib",
         bytes.div_ceil(1 << 20), bytes_max >> 20
     )]
     RequestTooComplex { bytes: usize, bytes_max: usize },
@@ -61,7 +66,8 @@ pub(crate) enum IdempotencyError {
     KeyReused,
     /// Also occurs without an idempotency key, if a transaction's response exceeds its limit.
     #[error(
-        "the write was applied at revision {revision}{}, but its response is too large; do not retry it, read the keys at that revision",
+        "the write was applied at revision {revision}{}, but its response is too large; do not retry it, read the keys \
+         at that revision",
         branch(*succeeded)
     )]
     ResponseDropped { revision: u64, succeeded: Option<bool> },
@@ -101,10 +107,11 @@ pub(crate) enum ServiceError {
     AuthNotEnabled,
     #[error("etcdserver: authentication failed, invalid user ID or password")]
     WrongPassword,
-    #[error("too many logins from this address have failed, or are under way; try again in some seconds")]
+    #[error("too many logins from this address have failed or are in flight; try again in a few seconds")]
     TooManyLogins,
     #[error(
-        "root has no password, and could not log in; give root one, or send this with a certificate whose common name is root"
+        "root has no password, and could not log in; give root one, or send this with a certificate whose common name \
+         is root"
     )]
     RootCannotLogIn,
     #[error("a hash must be a PHC string of argon2id with m up to 65536 and t up to 10; or send the password itself")]
@@ -137,7 +144,7 @@ impl Error {
     }
 
     pub(crate) fn unexpected_response() -> Self {
-        Self::Internal("an answer to another question".to_owned())
+        Self::Internal("the state machine returned a response of the wrong type".to_owned())
     }
 }
 

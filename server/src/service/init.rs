@@ -87,7 +87,7 @@ impl<P: Platform> Store<P> {
         }
         match self.load_identity(&self.read_timed(Consistency::Linearizable).await?)? {
             true => Ok(()),
-            false => Err(Error::NotApplied(Reason::NotReady("this node is no member of the cluster".to_owned()))),
+            false => Err(Error::NotApplied(Reason::NotReady("this node is not a member of the cluster".to_owned()))),
         }
     }
 
@@ -149,8 +149,8 @@ impl<P: Platform> Store<P> {
                 quota_bytes = settings.quota_bytes,
                 txn_ops_max = settings.txn_ops_max,
                 keep_seconds = retention.seconds,
-                "the cluster has these settings, and this node's flags have others: flags only give the first ones. Change them \
-                 with PUT /cluster/limits and PUT /cluster/history"
+                "this node's flags differ from these settings of the cluster: flags only set the initial values. \
+                 Change them with PUT /cluster/limits and PUT /cluster/history"
             );
         }
         Ok(())

@@ -47,7 +47,7 @@ impl<P: Platform> Store<P> {
         self.count_usage(Consistency::Linearizable).await.map_err(Error::after_write)
     }
 
-    /// Counts the data that a large store held before its first settings, if still needed. The quota applies from then on.
+    /// Counts what a large store held before its first settings, if still needed. The quota applies from then on.
     pub(super) async fn count_usage(&self, consistency: Consistency) -> Result<()> {
         let view = self.node.read(consistency).await?;
         let usage = view.query(|state| quorate_kv::usage(state))?;

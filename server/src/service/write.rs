@@ -110,7 +110,7 @@ impl<P: Platform> Store<P> {
             // A node that has just started may not know its cluster's version.
             let view = Box::pin(self.node.read(Consistency::Linearizable)).await?;
             if let Some(old) = view.membership().members.values().find(|member| member.machine_version < version) {
-                let why = "runs an older program, which does not know this request: upgrade all members";
+                let why = "runs an older version, which does not support this request: upgrade all members";
                 return Err(Error::NotReady(format!("member {:?} {why}", old.name)));
             }
         }

@@ -18,7 +18,7 @@ async fn send(server: &TestServer, method: &str, rest: &str) -> TcpStream {
 async fn read_until(client: &mut TcpStream, end: &str) {
     let mut response = Vec::new();
     while !response.ends_with(end.as_bytes()) {
-        let bytes = client.read_buf(&mut response).await.expect("an answer");
+        let bytes = client.read_buf(&mut response).await.expect("a response");
         assert!(bytes > 0, "no {end:?} after {:?}", String::from_utf8_lossy(&response));
     }
 }

@@ -7,7 +7,7 @@ use super::*;
 /// Everything that the server sends in response to `request`.
 async fn response_to(server: &TestServer, request: &str) -> String {
     let mut client = server.connect().await;
-    client.write_all(request.as_bytes()).await.expect("the server reads what it refuses");
+    client.write_all(request.as_bytes()).await.expect("the server reads what it rejects");
     client.shutdown().await.expect("it is connected");
     read_all(&mut client).await
 }
@@ -48,7 +48,7 @@ async fn a_head_that_cannot_be_parsed_gets_a_problem_that_names_the_cause() {
         assert_problem(&response_to(&server, &request).await, status, name, cause);
         // The response to the preceding request is unaffected.
         let both = response_to(&server, &(get("/", "") + &request)).await;
-        assert_problem(both.split_once("\r\n\r\nhere").expect("the first answer").1, status, name, cause);
+        assert_problem(both.split_once("\r\n\r\nhere").expect("the first response").1, status, name, cause);
     }
     wait_until(10, "all connections end", || server.http.limit.connections().is_empty()).await;
 }

@@ -88,7 +88,7 @@ impl TestServer {
         client.write_all(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n").await.expect("it is connected");
         let mut response = Vec::new();
         while !response.ends_with(b"\r\n\r\nhere") {
-            assert!(client.read_buf(&mut response).await.expect("an answer") > 0, "the connection was closed");
+            assert!(client.read_buf(&mut response).await.expect("a response") > 0, "the connection was closed");
         }
     }
 }
@@ -160,7 +160,7 @@ async fn half_closed_client_gets_a_response_and_closed_one_is_released() {
     client.write_all(b"GET /slow HTTP/1.1\r\nHost: a\r\n\r\n").await.expect("it is connected");
     client.shutdown().await.expect("it is connected");
     let mut response = String::new();
-    client.read_to_string(&mut response).await.expect("an answer");
+    client.read_to_string(&mut response).await.expect("a response");
     assert!(response.starts_with("HTTP/1.1 200") && response.ends_with("late"), "{response:?}");
     let mut gone = server.connect().await;
     server.get(&mut gone).await;
@@ -323,8 +323,8 @@ async fn no_client_can_block_shutdown() {
     for (client, sent, quiet, more, within, ends) in [
         ("says nothing", nothing, 0, nothing, 450..=600, ""),
         ("has said nothing for long", b"", 5, b"", 0..=100, ""),
-        ("had an answer just now", GET, 0, b"", 450..=600, "here"),
-        ("had an answer long ago", GET, 5, b"", 0..=100, "here"),
+        ("had a response just now", GET, 0, b"", 450..=600, "here"),
+        ("had a response long ago", GET, 5, b"", 0..=100, "here"),
         ("asks on an old connection", old, 5, old, 0..=700, "here"),
         ("sends half a request", upload, 0, b"", 4_000..=7_000, "\"not-applied\""),
         ("sends for long", long, 0, [b'1'; 64 << 10].as_slice(), 8_000..=9_000, "\"not-applied\""),

@@ -16,7 +16,7 @@ async fn router_gets_client_address_over_http1_and_http2() {
     tokio::spawn(connection);
     let request = Request::get("http://localhost/").body(()).expect("a request");
     let (response, _) = client.ready().await.expect("it is connected").send_request(request, true).expect("it is sent");
-    let body = response.await.expect("an answer").into_body().data().await.expect("a body").expect("it is whole");
+    let body = response.await.expect("a response").into_body().data().await.expect("a body").expect("it is whole");
     assert_eq!(body, "Some(127.0.0.1) here");
 }
 
@@ -27,7 +27,7 @@ async fn long_request_head_is_charged_until_the_response() {
     let mut client = server.connect().await;
     let head = format!("GET / HTTP/1.0\r\nLong: {}", "x".repeat(40 << 10));
     client.write_all(head.as_bytes()).await.expect("it is connected");
-    wait_until(20, "it counts", || held() >= 40 << 10).await;
+    wait_until(20, "it is charged", || held() >= 40 << 10).await;
     client.write_all(b"\r\n\r\n").await.expect("it is connected");
     assert!(read_all(&mut client).await.ends_with("here"));
     assert_eq!(held(), 0);

@@ -57,7 +57,7 @@ async fn write_response_over_budget_reports_unknown_outcome() {
     let server = serving_rest(40 << 20).await;
     let txn = "POST /txn HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n";
     let _reads_nothing = send(&server, txn).await;
-    wait_until(20, "it counts", || server.http.limit.budget.used.bytes(BudgetKind::Http1) >= 40 << 20).await;
+    wait_until(20, "it is charged", || server.http.limit.budget.used.bytes(BudgetKind::Http1) >= 40 << 20).await;
     let response = read_all(&mut send(&server, txn).await).await;
     assert!(response.starts_with("HTTP/1.1 504") && response.contains(r#""outcome":"unknown""#), "{response:.300}");
 }

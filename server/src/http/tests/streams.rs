@@ -38,7 +38,7 @@ pub(super) async fn read(response: ResponseFuture) -> Result<(usize, Option<toni
     let mut bytes = 0;
     while let Some(piece) = body.data().await {
         let len = piece.map_err(|error| error.reason())?.len();
-        body.flow_control().release_capacity(len).expect("so much has come");
+        body.flow_control().release_capacity(len).expect("this much was received");
         bytes += len;
     }
     let trailers = body.trailers().await.ok().flatten().unwrap_or(head.headers);
@@ -70,7 +70,7 @@ async fn shutdown_completes_a_large_response() {
     let server = serving_like_etcd().await;
     let client = connect(&server).await;
     let (response, _) = call(&client, "etcdserverpb.KV/Range", EMPTY, true).await;
-    wait_until(20, "it has begun", || server.http.limit.budget.used.bytes(BudgetKind::Responses) > 0).await;
+    wait_until(20, "the response has started", || server.http.limit.budget.used.bytes(BudgetKind::Responses) > 0).await;
     server.stop.send(()).expect("it serves");
     sleep(Duration::from_millis(300)).await;
     assert_eq!(read(response).await, Ok((LARGE, None)));
@@ -81,7 +81,7 @@ async fn cancelled_streams_release_their_memory() {
     let server = serving_like_etcd().await;
     let client = connect(&server).await;
     for method in ["v3lockpb.Lock/Lock", "etcdserverpb.Watch/Watch", "v3electionpb.Election/Observe", "v3/kv/range"] {
-        let (_answer, mut out) = call(&client, method, EMPTY, true).await;
+        let (_response, mut out) = call(&client, method, EMPTY, true).await;
         sleep(Duration::from_secs(1)).await;
         assert!(server.http.limit.budget.used.bytes(BudgetKind::Streams) > 0, "{method}");
         out.send_reset(Reason::CANCEL);
@@ -124,7 +124,7 @@ async fn unresponsive_client_is_disconnected() {
     for preface in [&b"PRI * HT"[..], b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0"] {
         let mut client = server.connect().await;
         client.write_all(preface).await.expect("it is connected");
-        wait_until(1, "it has a place", || !server.http.limit.connections().is_empty()).await;
+        wait_until(1, "it is admitted", || !server.http.limit.connections().is_empty()).await;
         wait_until(35, "it is cut off", || server.http.limit.connections().is_empty()).await;
     }
 }

@@ -23,7 +23,7 @@ pub(crate) fn set_level(new: LogLevel) -> Option<LogLevel> {
     let mut current = lock(&LEVEL);
     let (level, filter) = current.as_mut()?;
     let (from, to) = (name_of(*level), name_of(new));
-    let log_change = || tracing::warn!(from, to, "the level of this log is changed, until the next start");
+    let log_change = || tracing::warn!(from, to, "changed the log level until the next start");
     // At `error`, the line would not be shown after the change.
     if new == LogLevel::Error {
         log_change();

@@ -103,6 +103,6 @@ impl<P: Platform> Collector for MetricSources<P> {
 
 impl<P: Platform> fmt::Debug for MetricSources<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Sources({:?})", self.store.node())
+        write!(f, "MetricSources({:?})", self.store.node())
     }
 }

@@ -28,7 +28,7 @@ pub(super) fn write<P: Platform>(page: &mut MetricsPage<'_>, node: &Node<P>) -> 
 
 fn identity(page: &mut MetricsPage<'_>, id: &str) -> fmt::Result {
     let minor = ETCD_VERSION.rsplit_once('.').map_or(ETCD_VERSION, |(minor, _)| minor);
-    page.text("quorate_build_info", "The version of this program.", "version", env!("CARGO_PKG_VERSION"))?;
+    page.text("quorate_build_info", "The version of this binary.", "version", env!("CARGO_PKG_VERSION"))?;
     page.text("etcd_server_version", "The release of etcd whose API is served.", "server_version", ETCD_VERSION)?;
     page.text("etcd_cluster_version", "The minor release of etcd whose API is served.", "cluster_version", minor)?;
     page.text("etcd_server_id", "The id of this member.", "server_id", id)
@@ -44,7 +44,7 @@ fn leadership<P: Platform>(page: &mut MetricsPage<'_>, node: &Node<P>, metrics: 
     let (now, has_contact) = (node.leadership().current(), node.has_leader());
     let (has_leader, leads) = (has_contact && now.leader.is_some(), has_contact && now.is_local);
     page.gauge(&["quorate_ready"], "1 if this node can serve.", node.health().ready.is_ok())?;
-    page.gauge(&["quorate_has_leader", "etcd_server_has_leader"], "1 if this node hears of a leader.", has_leader)?;
+    page.gauge(&["quorate_has_leader", "etcd_server_has_leader"], "1 if this node has a leader.", has_leader)?;
     page.gauge(&["quorate_is_leader", "etcd_server_is_leader"], "1 if this node leads a quorum.", leads)?;
     page.gauge(&["quorate_is_learner", "etcd_server_is_learner"], "1 if this member has no vote.", metrics.is_learner)?;
     page.gauge(&["quorate_term"], "The newest term that this node has seen.", now.term)?;
@@ -60,7 +60,7 @@ fn entries(page: &mut MetricsPage<'_>, metrics: &Metrics) -> fmt::Result {
     page.gauge(&names, "The last entry that is applied.", metrics.applied_index)?;
     page.gauge(&["quorate_snapshot_index"], "The last entry in the durable state.", metrics.snapshot_index)?;
     let names = ["quorate_writes_pending", "etcd_server_proposals_pending"];
-    page.gauge(&names, "Writes under way, with those that were forwarded to this node.", metrics.writes_pending)?;
+    page.gauge(&names, "Writes in flight, including those forwarded to this node.", metrics.writes_pending)?;
     let names = ["quorate_writes_failed_total", "etcd_server_proposals_failed_total"];
     page.counter(&names, "Writes that were not committed, or whose outcome is unknown.", metrics.writes_failed)
 }
@@ -84,7 +84,7 @@ fn members(page: &mut MetricsPage<'_>, cluster: &ClusterStatus) -> fmt::Result {
         page.family(&[name], help, series)
     };
     mark("quorate_member_voter", "1 if it votes.", &|it| it.voter)?;
-    mark("quorate_member_unreachable", "1 if it does not answer.", &|it| it.status == NodeStatus::Unreachable)?;
+    mark("quorate_member_unreachable", "1 if it is unreachable.", &|it| it.status == NodeStatus::Unreachable)?;
     mark("quorate_member_disk_full", "1 if its disk is full.", &|it| cluster.disk_full.contains(&it.id))?;
     mark("quorate_member_too_slow", "1 if it cannot keep up.", &|it| cluster.too_slow.contains(&it.id))?;
     mark("quorate_member_state_differs", "1 if its state is not this node's.", &|it| cluster.differ.contains(&it.id))
@@ -109,9 +109,9 @@ impl PeerSeries<'_> {
         let names = ["quorate_peer_received_bytes_total", "etcd_network_peer_received_bytes_total"];
         self.family(page, names, "From", "Bytes received from a peer.", |it| ConstCounter::new(it.received_bytes))?;
         let names = ["quorate_peer_failures_total", "etcd_network_peer_sent_failures_total"];
-        self.family(page, names, "To", "Requests that a peer did not answer.", |it| ConstCounter::new(it.failures))?;
+        self.family(page, names, "To", "Requests to a peer that failed.", |it| ConstCounter::new(it.failures))?;
         let names = ["quorate_peer_round_trip_seconds", "etcd_network_peer_round_trip_time_seconds"];
-        self.family(page, names, "To", "From a ping to its answer.", |it| SecondsHistogram(it.round_trips.clone()))?;
+        self.family(page, names, "To", "Round-trip time of pings.", |it| SecondsHistogram(it.round_trips.clone()))?;
         let sent = self.all().map(|(member, peer)| (labels(member), ConstCounter::new(peer.snapshots_sent)));
         page.family(&["quorate_peer_snapshots_sent_total"], "Snapshots sent to a follower.", sent)?;
         let matched = self.all().filter_map(|(it, peer)| Some((labels(it), ConstGauge::new(peer.matched_index?))));

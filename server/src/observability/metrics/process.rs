@@ -25,7 +25,7 @@ pub(super) fn write(page: &mut MetricsPage<'_>) -> fmt::Result {
         ("process_threads", "Threads.", field_value(&status, "Threads:")),
         ("process_open_fds", "Open files and connections.", open),
         ("process_max_fds", "The limit of open files and connections.", getrlimit(Resource::Nofile).current),
-        ("process_start_time_seconds", "When the process started, since 1970.", started),
+        ("process_start_time_seconds", "Unix time at which the process started.", started),
     ];
     for (name, help, value) in gauges {
         value.map_or(Ok(()), |value| page.gauge(&[name], help, value))?;

@@ -42,7 +42,7 @@ impl Server {
 
     async fn send(&self, method: &str, path: &str, body: impl Into<Body>) -> Response {
         let request = Request::builder().method(method).uri(path).body(body.into()).expect("a request");
-        self.app.clone().oneshot(request).await.expect("an answer")
+        self.app.clone().oneshot(request).await.expect("a response")
     }
 
     /// Returns the sizes of the request and the response.
@@ -51,7 +51,7 @@ impl Server {
         let frame = [&[0][..], &length, &message.encode_to_vec()].concat();
         let request = Request::post(format!("/etcdserverpb.KV/{method}")).header("content-type", "application/grpc");
         let response = self.app.clone().oneshot(request.body(Body::from(frame.clone())).expect("a request")).await;
-        (frame.len(), bytes(response.expect("an answer")).await.len())
+        (frame.len(), bytes(response.expect("a response")).await.len())
     }
 
     async fn page(&self) -> String {
@@ -67,7 +67,7 @@ impl Server {
 }
 
 async fn bytes(response: Response) -> Bytes {
-    response.into_body().collect().await.expect("a whole answer").to_bytes()
+    response.into_body().collect().await.expect("a whole response").to_bytes()
 }
 
 fn put(key: &'static str, value_bytes: usize) -> PutRequest {

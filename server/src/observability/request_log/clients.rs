@@ -239,7 +239,7 @@ mod tests {
         let (stats, slow) = (Arc::new(ClientStats::new()), Arc::new(SlowLog::new("n1", Duration::ZERO)));
         let connection = TrackedConnection::new(&stats, "[::ffff:10.0.0.7]:4000".parse().expect("an address"), slow);
         for number in 0..3 * CLIENTS_MAX {
-            let agent = if number % 100 == 99 { "loud".to_owned() } else { number.to_string() };
+            let agent = if number % 100 == 99 { "busy".to_owned() } else { number.to_string() };
             connection.start_request(
                 &Request::get("/").header("user-agent", agent).body(()).expect("a request"),
                 false,
@@ -248,7 +248,7 @@ mod tests {
             assert!(lock(&stats.table).rows.len() < CLIENTS_MAX);
         }
         let clients = stats.clients("n1");
-        assert_eq!((&*clients[0].address, &*clients[0].agent), ("10.0.0.7", "loud"));
+        assert_eq!((&*clients[0].address, &*clients[0].agent), ("10.0.0.7", "busy"));
         assert_eq!((clients.len(), &*clients[REPORTED_MAX].address), (REPORTED_MAX + 1, OTHERS));
         assert_eq!(clients.iter().map(|client| client.connections).sum::<u64>(), 1);
         assert_eq!(sum(lock(&stats.table).rows.values().flatten().copied()).requests, 3 * CLIENTS_MAX as u64);

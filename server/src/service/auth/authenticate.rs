@@ -171,7 +171,7 @@ fn is_auth_enabled(view: &View) -> Result<bool> {
 }
 
 pub(super) fn unconfirmed_error() -> Error {
-    let why = "this node does not accept the login, and cannot ask a leader whether it is newer than what it knows; check it, or \
-               try another node";
+    let why = "this node does not accept the credentials, and cannot reach a leader to check for newer ones; check \
+               them, or try another node";
     Error::NotReady(why.to_owned())
 }

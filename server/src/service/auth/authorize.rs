@@ -99,7 +99,8 @@ impl<P: Platform> Store<P> {
 
     /// Fails until this node has set root's password.
     pub(crate) fn check_has_root(&self) -> Result<()> {
-        let why = "this node has --root-password-file, and serves nobody until a quorum has given root that password; its log says more";
+        let why = "this node has --root-password-file, and serves no clients until a quorum has set root's password; \
+                   see its log";
         if self.auth.awaits_root.load(Ordering::Acquire) { Err(Error::NotReady(why.to_owned())) } else { Ok(()) }
     }
 

@@ -63,7 +63,7 @@ impl PasswordPool {
     async fn run<P: Platform, T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
         let permit = self.0.acquire::<P>().await;
         let done = P::Runtime::spawn_blocking(move || (work(), permit)).await;
-        done.map(|(result, _)| result).map_err(|error| Error::Internal(format!("a hash ended by itself: {error}")))
+        done.map(|(result, _)| result).map_err(|error| Error::Internal(format!("password hashing failed: {error}")))
     }
 }
 

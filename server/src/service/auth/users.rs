@@ -139,7 +139,7 @@ impl<P: Platform> Store<P> {
         let mut logged = None;
         while let Err(error) = self.set_up_root(&root).await {
             if matches!(error, Error::NotReady(_)) && logged.as_ref() != Some(&error) {
-                tracing::warn!("the user root cannot be made yet, and no client is served until then: {error}");
+                tracing::warn!("the user root cannot be created yet, and no client is served until then: {error}");
                 logged = Some(error);
             }
             P::Runtime::sleep(RETRY_INTERVAL).await;
@@ -163,10 +163,13 @@ impl<P: Platform> Store<P> {
             login = edited.login;
         }
         if *resets {
-            tracing::warn!("--reset-root-password acts at every start, and ends the tokens of root: remove it now");
+            tracing::warn!(
+                "--reset-root-password applies at every start, and revokes the tokens of root: remove it now"
+            );
         } else if !login.is_required {
             tracing::warn!(
-                "this cluster has had users, so --root-password-file does nothing, and NO LOGIN IS REQUIRED: run `quorate auth enable`"
+                "this cluster has had users, so --root-password-file does nothing, and AUTHENTICATION IS DISABLED: run \
+                 `quorate auth enable`"
             );
         }
         Ok(())

@@ -76,7 +76,7 @@ impl<P: Platform> Store<P> {
         topic: FanoutTopic,
         query: impl Serialize,
     ) -> Vec<MemberResponse<A>> {
-        let query = encode(&query).expect("a question has no map whose keys are not text");
+        let query = encode(&query).expect("a query has only string keys");
         let responses = self.node.fanout_query(topic.name, self.signed(query), FANOUT_TIMEOUT).await;
         let members = self.node.cluster().nodes;
         let results = responses.into_iter().map(|(id, response)| {
@@ -113,5 +113,5 @@ fn encode(message: &impl Serialize) -> Result<Bytes, String> {
 }
 
 fn decode<T: DeserializeOwned>(bytes: &Bytes) -> Result<T, String> {
-    serde_json::from_slice(bytes).map_err(|error| format!("the two programs do not understand each other: {error}"))
+    serde_json::from_slice(bytes).map_err(|error| format!("the two versions are incompatible: {error}"))
 }

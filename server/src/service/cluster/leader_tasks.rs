@@ -64,7 +64,8 @@ impl<P: Platform> Store<P> {
         }
         for node in table.nodes_to_remove() {
             self.node.remove_member(&node.to_string(), false).await?;
-            tracing::warn!(%node, "removed a node whose member id was removed while it joined; to add it again, empty its data directory");
+            tracing::warn!(%node, "removed a node whose member id was removed while it joined; to add it again, \
+                                   empty its data directory");
         }
         let tries = table.reserved().map(|slot| async move {
             let error = self.admit_node(slot).await.err()?;

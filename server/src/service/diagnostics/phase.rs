@@ -64,12 +64,12 @@ impl RequestPhase {
     const fn describe(self) -> (&'static str, &'static str) {
         match self {
             Self::Body => ("body", "for its own body: the client or its network is slow"),
-            Self::Queue => ("queue", "behind other writes: more come than the cluster can take"),
-            Self::Leader => ("leader", "for a leader: there was none, or it did not answer"),
+            Self::Queue => ("queue", "behind other writes: more arrive than the cluster can handle"),
+            Self::Leader => ("leader", "for a leader: there was none, or it did not respond"),
             Self::LogSync => ("log_sync", "for the disk to sync the log"),
             Self::Quorum => ("quorum", "for a quorum: other voters, their disks or the network are slow, or down"),
             Self::Apply => ("apply", "to be applied: it is large, or behind a large write"),
-            Self::Forwarded => ("forwarded", "for the leader's answer"),
+            Self::Forwarded => ("forwarded", "for the leader's response"),
             Self::Writes => ("writes", "for writes, none of which was slow by itself"),
             Self::ReadIndex => ("read_index", "for a quorum to confirm the leader, and for the node to catch up"),
             Self::Scan => ("scan", "for a read of many keys: ask for fewer at a time"),

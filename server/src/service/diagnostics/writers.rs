@@ -90,7 +90,7 @@ impl ClusterWriters {
             self.items.iter().filter(|(_, known)| is(known.begins_after)).map(|(name, _)| name.clone()).collect()
         };
         let gaps = [
-            (self.missing.clone(), "does not answer"),
+            (self.missing.clone(), "does not respond"),
             (names(&|begins| begins.is_some_and(|after| revision <= after)), "has started since"),
             (names(&|begins| begins.is_none()), "does not remember writers"),
         ];
@@ -104,7 +104,7 @@ impl ClusterWriters {
             reasons.insert(0, format!("the lease {lease} has expired"));
         }
         if reasons.is_empty() {
-            return "its client got no answer, or it came through a node that is no longer a member".to_owned();
+            return "its client got no response, or it came through a node that is no longer a member".to_owned();
         }
         reasons.join(", or ")
     }

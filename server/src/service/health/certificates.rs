@@ -42,7 +42,7 @@ fn finding(node: &str, certificate: &CertValidity, now_s: u64) -> Option<HealthF
         EXPIRY_THRESHOLDS.into_iter().find(|(_, before_s, parts)| left_s <= (life_s / parts).min(*before_s));
     let (what, step) = match kind.strip_suffix("-ca") {
         Some(kind) => (format!("The CA that {node} trusts for {kind}s"), REPLACE_CA),
-        None => (format!("The certificate that {node} shows to {kind}s"), RENEW),
+        None => (format!("The certificate that {node} presents to {kind}s"), RENEW),
     };
     let (verdict, reason) = match (threshold, problem) {
         (Some((verdict, ..)), _) if left_s == 0 => (verdict, format!("{what} expired on {}.", date(*until_s))),

@@ -20,7 +20,7 @@ pub(super) fn of(facts: &ClusterFacts) -> Vec<HealthFinding> {
     if let Some(why) = &facts.not_member {
         let step =
             "Start the other nodes of its cluster. If they run, add it with `quorate member add NAME PEER_ADDR`.";
-        return vec![finding(Down, format!("{} is no member of a cluster: {why}.", facts.node), step)];
+        return vec![finding(Down, format!("{} is not a member of a cluster: {why}.", facts.node), step)];
     }
     let mut all: Vec<_> = quorum(facts).into_iter().collect();
     all.extend(facts.members.iter().filter_map(|member| member_finding(facts, member)));
@@ -44,8 +44,8 @@ fn other_cluster(facts: &ClusterFacts, peer: &MissingPeer, verdict: HealthStatus
     let reason =
         format!("The flags of {node} name {name}, which is in another cluster: your data may be there, and not here.");
     let step = format!(
-        "Compare `quorate member list` at both, and see \"Several clusters instead of one\" in the manual. If {name} was removed on \
-         purpose, take it out of --initial-cluster and --join, and restart {node}."
+        "Compare `quorate member list` at both, and see \"Several clusters instead of one\" in the manual. If {name} \
+         was removed on purpose, take it out of --initial-cluster and --join, and restart {node}."
     );
     finding(verdict, reason, step)
 }
@@ -73,8 +73,8 @@ fn quorum(facts: &ClusterFacts) -> Option<HealthFinding> {
     if !facts.has_leader && !lost.is_empty() && !facts.has_quorum(|member| !member.has_lost_data()) {
         let reason =
             format!("There is no quorum: the data of {} is lost, and new nodes run in their place.", names(&lost));
-        let step = "If the old disks still exist, start the nodes with them. If not, run `quorate backup --stale FILE` here, and see \
-                    \"The majority is lost\" in the manual.";
+        let step = "If the old disks still exist, start the nodes with them. If not, run `quorate backup --stale FILE` \
+                    here, and see \"The majority is lost\" in the manual.";
         Some(finding(Down, reason, step))
     } else if !facts.has_leader && !facts.has_quorum(MemberFacts::is_reachable) {
         let stopped = names(&facts.voters(|member| !member.is_reachable() && !member.has_lost_data()));
@@ -82,22 +82,25 @@ fn quorum(facts: &ClusterFacts) -> Option<HealthFinding> {
             (&facts.node, names(&unreachable), reachable.len(), reachable.len() + unreachable.len());
         let reason = format!("There is no quorum: {node} reaches {reachable} of {all} voters, and not {unreachable}.");
         let step = format!(
-            "Start {stopped} again. If only {node} is cut off, `quorate status --api ADDR` at another node shows that. If their disks \
-             are lost permanently, see \"Disaster recovery\" in the manual."
+            "Start {stopped} again. If only {node} is cut off, `quorate status --api ADDR` at another node shows that. \
+             If their disks are lost permanently, see \"Disaster recovery\" in the manual."
         );
         Some(finding(Down, reason, step))
     } else if !facts.has_leader {
-        let step = "Run `quorate status` again: an election takes seconds. If it lasts, check the network between all voters, and their logs.";
-        Some(finding(Down, "A quorum of voters answers, but it follows no leader.", step))
+        let step = "Run `quorate status` again: an election takes seconds. If it lasts, check the network between all \
+                    voters, and their logs.";
+        Some(finding(Down, "A quorum of voters responds, but it follows no leader.", step))
     } else if !full.is_empty() && !facts.has_quorum(|member| member.is_reachable() && !member.is_full) {
-        let reason = format!("Writes are refused, and reads go on: there is no space on the disk of {}.", names(&full));
+        let reason =
+            format!("Writes are rejected, and reads continue: there is no space on the disk of {}.", names(&full));
         Some(finding(Down, reason, FREE_SPACE))
     } else {
         None
     }
 }
 
-const FREE_SPACE: &str = "Free space there, or make the volume larger, and check with `quorate status`. Delete nothing in the data directory.";
+const FREE_SPACE: &str = "Free space there, or make the volume larger, and check with `quorate status`. Delete nothing \
+                          in the data directory.";
 
 /// Why a member is not [healthy](MemberFacts::is_healthy).
 fn member_finding(facts: &ClusterFacts, member: &MemberFacts) -> Option<HealthFinding> {
@@ -109,14 +112,15 @@ fn member_finding(facts: &ClusterFacts, member: &MemberFacts) -> Option<HealthFi
             true => format!("Run `quorate member remove {name}`, and see \"Replace a machine\" in the manual."),
             false => "First get a quorum back, and check with `quorate status`.".to_owned(),
         };
-        (format!("{name} has lost its data: a node with another id answers at its address."), step)
+        (format!("{name} has lost its data: a node with another id responds at its address."), step)
     } else if let Some(why) = &member.unreachable {
         let step =
             format!("Start {name} again. If it is lost, run `quorate member remove {name}`, and add a new node.");
-        (format!("{name} does not answer ({why})."), step)
+        (format!("{name} does not respond ({why})."), step)
     } else if member.has_diverged {
         let step = format!(
-            "Run `quorate backup FILE` at {name} and at another node, and report this bug. Then run `quorate member remove {name}`, and add a new node."
+            "Run `quorate backup FILE` at {name} and at another node, and report this bug. Then run `quorate member \
+             remove {name}`, and add a new node."
         );
         return Some(finding(AtRisk, format!("The state of {name} differs from that of other members."), step));
     } else if member.is_full {
@@ -165,9 +169,12 @@ fn low_disk_space(facts: &ClusterFacts, member: &MemberFacts) -> Option<HealthFi
 }
 
 fn alarm(alarm: Alarm) -> HealthFinding {
-    let refused = if alarm.kind == Alarm::CORRUPT { "reads and writes" } else { "puts" };
-    let reason =
-        format!("Somebody has raised the alarm {} for member {:x}: {refused} are refused.", alarm.name(), alarm.member);
+    let rejected = if alarm.kind == Alarm::CORRUPT { "reads and writes" } else { "puts" };
+    let reason = format!(
+        "The alarm {} was raised manually for member {:x}: {rejected} are rejected.",
+        alarm.name(),
+        alarm.member
+    );
     finding(Down, reason, "When its cause is gone, run `etcdctl alarm disarm`.")
 }
 
@@ -175,16 +182,18 @@ fn quota(facts: &ClusterFacts) -> Option<HealthFinding> {
     let (used, quota) = (facts.used_bytes?, facts.quota_bytes);
     let percent = (u128::from(used) * 100).checked_div(quota.into())?;
     let (_, verdict) = QUOTA_THRESHOLDS.into_iter().find(|(from, _)| percent >= u128::from(*from))?;
-    let effect = if verdict == Down { "puts are refused" } else { "at 100 %, puts are refused" };
-    let step = "See what is large with `quorate usage`. Delete keys and shorten the history (PUT /cluster/history), or raise the quota (PUT /cluster/limits).";
+    let effect = if verdict == Down { "puts are rejected" } else { "at 100 %, puts are rejected" };
+    let step = "See what is large with `quorate usage`. Delete keys and shorten the history (PUT /cluster/history), or \
+                raise the quota (PUT /cluster/limits).";
     Some(finding(verdict, format!("The store uses {percent} % of its quota of {}: {effect}.", bytes(quota)), step))
 }
 
 /// The failures that the topology cannot survive, even if all members are healthy.
 fn topology(facts: &ClusterFacts) -> Option<HealthFinding> {
     if facts.membership.is_joint() {
-        let step = "Run `quorate status` again: the change ends by itself when a quorum of the old voters and one of the new voters answer.";
-        return Some(finding(Degraded, "A change of the voters is under way.", step));
+        let step = "Run `quorate status` again: the change completes when a quorum of the old voters and a quorum of \
+                    the new voters respond.";
+        return Some(finding(Degraded, "A change of the voters is in progress.", step));
     }
     let learner = facts.members.iter().find(|member| !facts.is_voter(member));
     let promote = learner.map(|learner| format!("Run `quorate member promote {}`, or start", learner.name));
@@ -217,11 +226,11 @@ fn hints(facts: &ClusterFacts) -> Vec<HealthFinding> {
     let older = facts.outdated();
     if !older.is_empty() {
         let reason =
-            format!("An older program runs on {}: some requests need the newer one on all members.", names(&older));
+            format!("An older version runs on {}: some requests need the newer one on all members.", names(&older));
         hints.push(finding(Healthy, reason, "Upgrade one node at a time, and run `quorate status` before each."));
     }
     for peer in facts.missing.iter().filter(|peer| !is_in_other_cluster(peer)) {
-        let reason = format!("The flags of {} name {}, which is no member ({}).", facts.node, peer.name, peer.why);
+        let reason = format!("The flags of {} name {}, which is not a member ({}).", facts.node, peer.name, peer.why);
         let step = "Start it, or correct --initial-cluster or --join. `quorate member list` shows the members.";
         hints.push(finding(Healthy, reason, step));
     }

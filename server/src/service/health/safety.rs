@@ -26,9 +26,9 @@ pub(super) fn if_stopped(facts: &ClusterFacts, member: &MemberFacts) -> Safety {
     } else if !facts.has_leader {
         not_safe("There is no leader, and an election may need it.")
     } else if !facts.survives_without(member) {
-        not_safe("The other voters that work and reach each other are no quorum: writes stop until it is back.")
+        not_safe("The other voters that work and reach each other are not a quorum: writes stop until it is back.")
     } else if !member.is_reachable() {
-        safe(format!("It is away already. {} are a quorum.", names(&facts.voters(remains))))
+        safe(format!("It is already down. {} are a quorum.", names(&facts.voters(remains))))
     } else {
         let first = if member.role == NodeStatus::Leader { "Another node takes the lead. " } else { "" };
         safe(format!("{first}The cluster goes on with {}.", names(&facts.voters(remains))))
@@ -53,11 +53,11 @@ pub(super) fn if_lost(facts: &ClusterFacts, member: &MemberFacts) -> Safety {
     } else if facts.voters(|_| true).len() == 1 {
         not_safe("It is the only voter: a learner may lack the newest writes.")
     } else if copies.is_empty() {
-        not_safe("No other voter that answers is known to have all writes.")
+        not_safe("No other reachable voter is known to have all writes.")
     } else if facts.has_quorum(is_left) {
         safe(format!("Every write stays on {holders}{memory}."))
     } else {
-        safe(format!("Every write stays on {holders}{memory}. That is no quorum: it may need --force-new-cluster."))
+        safe(format!("Every write stays on {holders}{memory}. That is not a quorum: it may need --force-new-cluster."))
     }
 }
 

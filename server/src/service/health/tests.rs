@@ -77,7 +77,7 @@ fn expect(facts: &ClusterFacts, verdict: HealthStatus, part: &str) -> ClusterHea
         assert!(!commands.is_empty(), "{finding:?} names no command");
         for command in commands.into_iter().filter(|command| command.starts_with("quorate")) {
             let line = command.replace("PEER_ADDR", "a:1").replace("URL", "a:2").replace("ADDR", "a:3");
-            assert!(crate::Command::parse(line.split(' ')).is_ok(), "{command} is no command");
+            assert!(crate::Command::parse(line.split(' ')).is_ok(), "{command} is not a command");
         }
     }
     health
@@ -92,12 +92,12 @@ fn member_states_determine_health_status_and_safe_operations() {
         ("vf", AtRisk, 0, "-", "-", false, "nearly full: 1.0 GiB of 100.0 GiB"),
         ("vF", Down, 0, "-", "-", false, "no space on the disk of n1"),
         ("v l", Healthy, 0, "-+", "-+", false, "Only n1 votes"),
-        ("v lx", Degraded, 0, "-+", "-+", false, "n2 does not answer"),
+        ("v lx", Degraded, 0, "-+", "-+", false, "n2 does not respond"),
         ("v v", AtRisk, 0, "--", "++", false, "two voters"),
         ("v vx", Down, 0, "--", "--", false, "reaches 1 of 2 voters"),
         ("v v l", AtRisk, 0, "--+", "+++", false, "two voters"),
         ("v v v", Healthy, 1, "+++", "+++", true, "any one of them may fail"),
-        ("v v vx", AtRisk, 0, "--+", "+++", false, "n3 does not answer (refused). One more"),
+        ("v v vx", AtRisk, 0, "--+", "+++", false, "n3 does not respond (refused). One more"),
         ("v vx vx", Down, 0, "---", "---", false, "and not n2 and n3"),
         ("v v vw", AtRisk, 0, "--+", "+++", false, "n3 has lost its data"),
         ("v vw vw", Down, 0, "---", "---", false, "the data of n2 and n3 is lost"),
@@ -113,21 +113,21 @@ fn member_states_determine_health_status_and_safe_operations() {
         ("v v vf", Degraded, 1, "+++", "+++", true, "n3 is nearly full"),
         ("v vf vf", AtRisk, 1, "+++", "+++", true, "n2 is nearly full"),
         ("v v3 v", AtRisk, 0, "-++", "+++", false, "n2 does not reach n3"),
-        ("v3 v3 vx", AtRisk, 0, "--+", "+++", false, "n3 does not answer"),
+        ("v3 v3 vx", AtRisk, 0, "--+", "+++", false, "n3 does not respond"),
         ("v v3 v2 v v", Degraded, 1, "+++++", "+++++", true, "n2 does not reach n3"),
-        ("v v v lx", Degraded, 1, "++++", "++++", false, "n4 does not answer"),
+        ("v v v lx", Degraded, 1, "++++", "++++", false, "n4 does not respond"),
         ("v v v lb", Degraded, 1, "++++", "++++", false, "n4 is behind"),
-        ("v va vA", Healthy, 1, "+++", "+++", true, "older program runs on n2 and n3"),
+        ("v va vA", Healthy, 1, "+++", "+++", true, "older version runs on n2 and n3"),
         ("vm vm vm", Healthy, 1, "+++", "+++", true, "only in the memory of n1, n2 and n3"),
         ("v v v v", Healthy, 1, "++++", "++++", true, "any one of them"),
         ("v v vx vx", Down, 0, "----", "----", false, "2 of 4"),
         ("v v v v v", Healthy, 2, "+++++", "+++++", true, "any 2 of them"),
-        ("v v v v vx", Degraded, 1, "+++++", "+++++", false, "n5 does not answer"),
+        ("v v v v vx", Degraded, 1, "+++++", "+++++", false, "n5 does not respond"),
         ("v v v v vd", AtRisk, 1, "+++++", "+++++", false, "differs"),
-        ("v v v vx vx", AtRisk, 0, "---++", "+++++", false, "n4 does not answer"),
+        ("v v v vx vx", AtRisk, 0, "---++", "+++++", false, "n4 does not respond"),
         ("v v vx vx vx", Down, 0, "-----", "-----", false, "2 of 5"),
         ("v v o n", Degraded, 1, "++++", "++++", false, "change of the voters"),
-        ("v v ox n", AtRisk, 0, "--++", "++++", false, "n3 does not answer"),
+        ("v v ox n", AtRisk, 0, "--++", "++++", false, "n3 does not respond"),
         ("v o o nx nx", Down, 0, "-----", "-----", false, "3 of 5"),
     ];
     for (members, verdict, tolerates, stopped, lost, upgrade, part) in table {
@@ -163,9 +163,9 @@ fn quota_alarms_and_leadership_affect_health_status() {
         (
             ClusterFacts { not_member: Some("it waits".to_owned()), ..ClusterFacts::default() },
             Down,
-            "no member of a cluster: it waits",
+            "not a member of a cluster: it waits",
         ),
-        (ClusterFacts { missing: vec![missing], ..three() }, Healthy, "name n4, which is no member"),
+        (ClusterFacts { missing: vec![missing], ..three() }, Healthy, "name n4, which is not a member"),
         (three(), Healthy, "No backup"),
     ] {
         expect(&facts, verdict, part);

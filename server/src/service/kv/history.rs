@@ -57,8 +57,8 @@ impl<P: Platform> Store<P> {
                 revision,
                 begins,
                 keep_bytes = retention.bytes,
-                "the history's size limit has overtaken a client's own compaction: its lists and watches may fail as compacted. Raise \
-                 keep_bytes with PUT /cluster/history"
+                "the history's size limit has overtaken a client's own compaction: its lists and watches may fail as \
+                 compacted. Raise keep_bytes with PUT /cluster/history"
             );
         }
     }

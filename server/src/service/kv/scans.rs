@@ -193,7 +193,7 @@ impl<P: Platform> Store<P> {
         let found = P::Runtime::spawn_blocking(move || {
             (read(&view), matches!(consumer, ScanConsumer::Request).then_some(permit))
         });
-        found.await.map_err(|error| ReadError(Reason::Failed(format!("the read ended by itself: {error}"))))?.0
+        found.await.map_err(|error| ReadError(Reason::Failed(format!("the read failed: {error}"))))?.0
     }
 }
 

@@ -116,7 +116,7 @@ mod tests {
         let mut waiting = Box::pin(pool.reserve(2048));
         assert!((&mut waiting).now_or_never().is_none() && !second.try_grow(1024));
         first.shrink(1024);
-        let third = waiting.now_or_never().expect("there is room now");
+        let third = waiting.now_or_never().expect("there is capacity now");
         drop((first, second, third));
         assert_eq!(pool.free_bytes(), pool.bytes());
     }

@@ -154,17 +154,17 @@ struct ActiveSeries<'a>(Vec<(&'a SeriesName, &'a SeriesCounts)>);
 
 impl ActiveSeries<'_> {
     fn write_http(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
-        page.family(&["quorate_http_requests_started_total"], "Requests that have begun.", self.started())?;
-        page.family(&["quorate_http_requests_total"], "Requests that have ended; 499: the client left.", self.ended())?;
-        page.family(&["quorate_http_request_duration_seconds"], "Until the answer begins.", self.latency())?;
-        page.counter(&["quorate_http_received_bytes_total"], "Bodies of requests.", self.sum(|it| &it.received_bytes))?;
-        page.counter(&["quorate_http_sent_bytes_total"], "Bodies of answers.", self.sum(|it| &it.sent_bytes))
+        page.family(&["quorate_http_requests_started_total"], "Requests started.", self.started())?;
+        page.family(&["quorate_http_requests_total"], "Requests completed; 499: the client left.", self.ended())?;
+        page.family(&["quorate_http_request_duration_seconds"], "Time until the response starts.", self.latency())?;
+        page.counter(&["quorate_http_received_bytes_total"], "Request bodies.", self.sum(|it| &it.received_bytes))?;
+        page.counter(&["quorate_http_sent_bytes_total"], "Response bodies.", self.sum(|it| &it.sent_bytes))
     }
 
     fn write_grpc(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
-        page.family(&["grpc_server_started_total"], "Calls that have begun.", self.started())?;
-        page.family(&["grpc_server_handled_total"], "Calls that have ended.", self.ended())?;
-        page.family(&["grpc_server_handling_seconds"], "Until the status is sent.", self.latency())?;
+        page.family(&["grpc_server_started_total"], "Calls started.", self.started())?;
+        page.family(&["grpc_server_handled_total"], "Calls completed.", self.ended())?;
+        page.family(&["grpc_server_handling_seconds"], "Time until the status is sent.", self.latency())?;
         let names = ["quorate_grpc_received_bytes_total", "etcd_network_client_grpc_received_bytes_total"];
         page.counter(&names, "Messages from clients.", self.sum(|it| &it.received_bytes))?;
         let names = ["quorate_grpc_sent_bytes_total", "etcd_network_client_grpc_sent_bytes_total"];
