@@ -1,20 +1,20 @@
-//! openraft's settings. Several of its defaults lose data or stall with our storage and transport. Each line that
-//! departs from a default says why, and a test checks it.
+//! openraft's configuration. Several of its defaults lose data or stall with our storage and transport. Each override
+//! gives its reason, and a test checks it.
 
 use openraft::{Config, SnapshotPolicy};
 use quorate_core::NodeId;
 use quorate_core::config::Timing;
 
-/// How much of the log is kept and when snapshots are made.
+/// Log compaction: when snapshots are taken, and how much of the log is retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompactionConfig {
-    /// A snapshot is made after this many entries, or up to half as many more: the number differs between nodes, so that not all
-    /// make one at once.
+    /// The number of entries between snapshots. Each node adds up to half as many again, so that nodes do not all take
+    /// a snapshot at once.
     pub snapshot_every_entries: u64,
-    /// How many entries before the snapshot's last one stay in the log, for followers that are a little behind. All entries after
-    /// a snapshot that is being sent stay, too.
+    /// How many entries before the end of the snapshot stay in the log for lagging followers. All entries after a
+    /// snapshot in transfer stay too.
     pub keep_entries: u64,
-    /// When the log has more bytes than this, it is purged to about half of them, whatever the other settings are.
+    /// A log that exceeds this size is purged to about half of it, regardless of the other settings.
     pub log_bytes_max: usize,
 }
 
@@ -24,43 +24,42 @@ impl Default for CompactionConfig {
     }
 }
 
-/// More than there is ever to be applied, and no more than tokio's channels allow, also where pointers have 32 bits.
+/// Above any apply backlog, and within the limit of tokio's channels on 32-bit targets.
 const CHANNEL_MAX: u64 = 1 << 28;
 
 /// openraft's configuration for node `id`. `quiet` starts it without campaigning.
 ///
 /// # Errors
-/// openraft refuses the combination, which [`Timing`] should have prevented.
+/// openraft rejects the settings, which [`Timing`] should have prevented.
 pub fn raft_config(id: NodeId, timing: &Timing, compaction: &CompactionConfig, quiet: bool) -> Result<Config, String> {
     let jitter = compaction.snapshot_every_entries / 16 * (id.0 % 9);
     let lease = timing.election_timeout_max_ms();
     let config = Config {
         cluster_name: "quorate".to_owned(),
-        // openraft waits for the answer to a heartbeat only until the next one is due: nodes whose round trip takes longer
-        // would have a new leader every second. So this is the time for the answer, and the node triggers heartbeats
-        // in between: see `LeaderState::send_heartbeats`.
+        // openraft waits for a heartbeat response only until the next heartbeat is due, so a longer round trip would
+        // cause constant elections. This value is therefore the response timeout, and the node triggers the heartbeats
+        // in between: see `send_heartbeats`.
         heartbeat_interval: timing.rpc_timeout_ms(),
         election_timeout_min: timing.election_timeout_min_ms(),
         election_timeout_max: lease,
-        // A restored leader would go on in its old term. It replicates before its own flush, so after a power loss it
-        // could put another entry under an id that its followers have already committed. Its clock would begin again in that term, too.
+        // A restored leader would resume its old term. It replicates before its own flush, so after a power loss it
+        // could reuse an id that its followers have committed. Its clock would also restart within that term.
         enable_leader_restore: Some(false),
-        // Without it a node that was cut off comes back with a high term and deposes a working leader.
+        // Otherwise a partitioned node returns with a high term and deposes a working leader.
         enable_pre_vote: Some(true),
-        // Without it a leader whose messages still go out, but that gets no answers, keeps its followers permanently.
+        // Otherwise a leader that can send but not receive keeps its followers forever (CheckQuorum).
         quorum_loss_probe_interval: Some(2 * lease),
-        // A follower that lost its log must not simply get it again: it needs a new identity.
+        // A follower that lost its log must rejoin with a new identity.
         allow_log_reversion: Some(false),
-        // A restarted node may have acknowledged a leader's lease; it campaigns only after that has run out.
+        // A restarted node may have acknowledged a leader lease, and campaigns only after it has expired.
         enable_elect: !quiet,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(compaction.snapshot_every_entries.saturating_add(jitter)),
         // openraft would purge entries that the receiver of a snapshot needs next, and then send another snapshot,
-        // repeatedly. So the node purges the log: see `node/disk/compaction.rs`.
+        // repeatedly. So the node purges the log itself: see `node/disk/compaction.rs`.
         max_in_snapshot_log_to_keep: u64::MAX,
         max_payload_entries: 1024,
-        // openraft's core waits when the channel to the state machine is full, or the one on which it hears of what was applied, and
-        // sends no heartbeats meanwhile. So they never are: `node/writes/backlog.rs` limits what is to be applied. Room that is not used takes
-        // no memory.
+        // openraft's core blocks, and sends no heartbeats, while the state machine or notification channel is full. So
+        // they must never fill: `node/writes/backlog.rs` bounds the apply backlog. Unused capacity takes no memory.
         state_machine_channel_size: Some(CHANNEL_MAX),
         notification_channel_size: Some(CHANNEL_MAX),
         ..Config::default()
@@ -72,7 +71,6 @@ pub fn raft_config(id: NodeId, timing: &Timing, compaction: &CompactionConfig, q
 mod tests {
     use super::*;
 
-    /// The settings that openraft's own defaults get wrong for us.
     #[test]
     fn unsafe_openraft_defaults_are_overridden() {
         let timing = Timing::default();

@@ -1,5 +1,5 @@
-//! The one door to openraft: who leads, in which term, and who the members are; what a node proposes, and what it asks of consensus. What other
-//! members ask of this one is in [`peer_requests`](super::peer_requests). A node names nothing else of openraft.
+//! The node's only interface to openraft: leader, term, membership, proposals and read indexes. Requests from other
+//! members are handled in [`peer_requests`](super::peer_requests).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,52 +28,52 @@ use crate::platform::{AsyncRuntime, Moment, Platform, WatchReceiver};
 /// openraft's type configuration for a platform.
 pub(super) type TypesOf<P> = Types<<P as Platform>::Runtime>;
 
-/// openraft's handle over our types.
+/// openraft's handle with our types.
 pub type Raft<P> = openraft::Raft<TypesOf<P>, StateMachineStore<P>>;
 
 /// The outcome of one attempt at a request.
 #[derive(Clone)]
 pub(crate) enum AttemptResult<T, E = WriteError> {
     Done(T),
-    /// Certainly not applied; can be tried again.
+    /// Definitely not applied; may be retried.
     Retry(Reason),
     Failed(E),
 }
 
-/// The entry of a command that was applied, and the response; `None` if another copy had been applied before.
+/// The log id and the response of an applied command; no response if it was a duplicate.
 pub(crate) type AppliedCommand = (LogId, Option<Bytes>);
 
-/// A command on its way to consensus.
+/// A command that is ready to be submitted.
 pub(crate) struct PreparedProposal<P: Platform> {
     term: u64,
     command: Command,
     responder: WriteResponderOf<TypesOf<P>>,
 }
 
-/// Receives the outcome of a [`PreparedProposal`] command.
+/// Receives the outcome of a [`PreparedProposal`].
 pub(crate) struct PendingProposal<P: Platform>(OneshotReceiverOf<TypesOf<P>, ClientWriteResult<TypesOf<P>>>);
 
-/// The outcome of a proposal to change the members.
+/// The outcome of a proposed membership change.
 pub(crate) enum ConfChangeResult {
     Committed(LogId),
-    /// Nothing was done: the membership had changed meanwhile, or the last change is not committed.
+    /// Not applied: the membership changed meanwhile, or the previous change is not committed.
     Outdated,
     Retry(Reason),
     Failed(WriteError),
 }
 
-/// Consensus has ended, and the node stops.
+/// Consensus has stopped, and the node is stopping.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RaftStopped;
 
-/// The consensus of a node.
+/// A node's Raft instance.
 pub(crate) struct Consensus<P: Platform>(Raft<P>);
 
 impl<P: Platform> Consensus<P> {
-    /// Replays the log, and goes on.
+    /// Replays the log and starts Raft.
     ///
     /// # Errors
-    /// openraft's own text; an error of the storage is clearer.
+    /// openraft's error text. If the storage has failed, its own error is clearer.
     pub(crate) async fn start(
         id: NodeId,
         config: Config,
@@ -85,29 +85,28 @@ impl<P: Platform> Consensus<P> {
         raft.map(Self).map_err(|error| error.to_string())
     }
 
-    /// For what this interface does not cover: tests, and the simulator.
+    /// The raw handle, for peer requests, tests and the simulator.
     pub(crate) fn raft(&self) -> &Raft<P> {
         &self.0
     }
 
-    /// Ends it, whether it works or not.
     pub(crate) async fn shutdown(&self) {
-        // It may have ended already, which is fine.
+        // Raft may have stopped already.
         let _ = self.0.shutdown().await;
     }
 
-    /// Why it has ended by itself.
+    /// Why Raft stopped by itself.
     pub(crate) fn stop_cause(&self) -> String {
         let state = self.0.metrics().borrow_watched().running_state.clone();
         state.err().map_or_else(|| "it panicked".to_owned(), |error| error.to_string())
     }
 
-    /// Follows who leads, and who the members are.
+    /// Watches the leader and the membership.
     pub(crate) fn watch(&self) -> SoftStateWatch<P> {
         SoftStateWatch(self.0.server_metrics())
     }
 
-    /// Who leads, and who the members are.
+    /// The current leader and membership.
     pub(crate) fn soft_state(&self) -> SoftState {
         self.watch().current()
     }
@@ -124,41 +123,40 @@ impl<P: Platform> Consensus<P> {
         (metrics.current_leader == Some(metrics.id)).then_some(metrics.vote.leader_id.term)
     }
 
-    /// Whether this is the vote that this node has given last: it follows its leader.
+    /// Whether `vote` is this node's current vote, so that it follows that leader.
     pub(crate) fn has_vote(&self, vote: &Vote) -> bool {
         self.0.server_metrics().borrow_watched().vote == vote_to(vote)
     }
 
-    /// The newest members that this node knows of.
+    /// The newest known membership.
     pub(crate) fn members(&self) -> MemberConfig {
         MemberConfig(self.0.server_metrics().borrow_watched().membership_config.clone())
     }
 
-    /// How far it is.
     pub(crate) fn progress(&self) -> RaftProgress<P> {
         RaftProgress(self.0.metrics().borrow_watched().clone())
     }
 
-    /// Makes these the first members of a new cluster, as all of them do. Nothing happens if there are members.
+    /// Sets the initial membership of a new cluster, on each of its members. No-op if there is a membership.
     pub(crate) async fn initialize(&self, members: &BTreeMap<NodeId, Member>) {
         if let Err(error) = self.0.initialize(nodes_to(members)).await {
             tracing::debug!(%error, "consensus was initialized before");
         }
     }
 
-    /// Asks for votes now.
+    /// Starts an election now.
     pub(crate) async fn campaign(&self) {
         if let Err(error) = self.0.trigger().elect(true).await {
             tracing::debug!(%error, "no election");
         }
     }
 
-    /// Whether this node may ask for votes when it hears of no leader.
+    /// Sets whether this node campaigns after an election timeout.
     pub(crate) fn enable_elections(&self, enabled: bool) {
         self.0.runtime_config().elect(enabled);
     }
 
-    /// Asks for votes as if the leader of this vote had handed over to this node.
+    /// Campaigns as if the leader of `from` had transferred leadership to this node.
     pub(crate) async fn force_election(&self, from: &Vote, local_id: NodeId) {
         let request = TransferLeaderRequest::new(vote_to(from), local_id, None);
         if let Err(error) = self.0.handle_transfer_leader(request).await {
@@ -166,7 +164,7 @@ impl<P: Platform> Consensus<P> {
         }
     }
 
-    /// Asks a follower to lead.
+    /// Transfers leadership to a follower.
     pub(crate) async fn transfer_leader(&self, follower: NodeId) -> Result<(), RaftStopped> {
         self.0.trigger().transfer_leader(follower).await.map_err(|_| RaftStopped)
     }
@@ -175,22 +173,22 @@ impl<P: Platform> Consensus<P> {
         self.0.trigger().heartbeat().await.map_err(|_| RaftStopped)
     }
 
-    /// Makes what is applied durable, and a snapshot of it.
+    /// Makes the applied state durable as a snapshot.
     pub(crate) async fn trigger_snapshot(&self) -> Result<(), RaftStopped> {
         self.0.trigger().snapshot().await.map_err(|_| RaftStopped)
     }
 
-    /// Waits until there is a snapshot with this entry.
+    /// Watches the last index of the newest snapshot.
     pub(crate) fn snapshots(&self) -> SnapshotWatch<P> {
         SnapshotWatch(self.0.metrics())
     }
 
-    /// Removes entries from the log that a snapshot has.
+    /// Removes log entries that a snapshot covers.
     pub(crate) async fn purge(&self, up_to: u64) -> Result<(), RaftStopped> {
         self.0.trigger().purge_log(up_to).await.map_err(|_| RaftStopped)
     }
 
-    /// Prepares a command that is committed and applied if this node leads in `term`, once it is [submitted](Self::submit).
+    /// Prepares a command for [`submit`](Self::submit). It is committed only if this node leads in `term`.
     pub(crate) fn prepare(term: u64, command: Command) -> (PreparedProposal<P>, PendingProposal<P>) {
         let (responder, response) = OneshotResponder::new_pair();
         (PreparedProposal { term, command, responder }, PendingProposal(response))
@@ -222,7 +220,7 @@ impl<P: Platform> Consensus<P> {
         fatal_reason(&state.err().unwrap_or(Fatal::Stopped))
     }
 
-    /// Asks a quorum whether this node leads. What is committed up to the entry that is returned was committed before.
+    /// Confirms leadership with a quorum, and returns the read index, which covers all earlier commits.
     pub(crate) async fn read_index(&self) -> AttemptResult<LogId> {
         match self.0.get_read_log_id(ReadPolicy::ReadIndex).await {
             Ok((index, _)) => AttemptResult::Done(log_id_from(index.log_id())),
@@ -234,7 +232,7 @@ impl<P: Platform> Consensus<P> {
         }
     }
 
-    /// Changes the members, if those of the entry `at` are still the newest.
+    /// Changes the membership, provided that the one at entry `at` is still the newest.
     pub(crate) async fn change_members(&self, proposal: &Proposal, at: Option<LogId>) -> ConfChangeResult {
         use ConfChangeResult::{Committed, Failed, Outdated, Retry};
         let changes = match proposal {
@@ -272,7 +270,7 @@ impl<P: Platform> Consensus<P> {
 
 fn forward_reason<R: AsyncRuntime>(to: &ForwardToLeader<Types<R>>) -> Reason {
     match to.reason {
-        // A leader that has lost its quorum does not lead.
+        // A leader that has lost its quorum counts as no leader.
         ForwardReason::NotLeader | ForwardReason::LeaseExpired => Reason::NoLeader,
         ForwardReason::LeadershipTransfer => Reason::LeaderChanged,
     }
@@ -285,12 +283,12 @@ fn fatal_reason<R: AsyncRuntime>(fatal: &Fatal<Types<R>>) -> Reason {
     }
 }
 
-/// The members of the cluster, as one entry of the log has them. Cheap to clone.
+/// The membership that one log entry defines. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MemberConfig(Arc<raft::StoredMembership>);
 
 impl MemberConfig {
-    /// The entry that has them.
+    /// The entry that defines this membership.
     pub(crate) fn log_id(&self) -> Option<LogId> {
         self.0.log_id().as_ref().map(log_id_from)
     }
@@ -312,18 +310,18 @@ impl MemberConfig {
     }
 }
 
-/// Who leads, and who the members are, at one moment.
+/// A snapshot of the leader and the membership.
 #[derive(Clone, Debug)]
 pub(crate) struct SoftState {
     local_id: NodeId,
-    /// The last vote of this node. It names the leader that the node follows.
+    /// This node's last vote, which names the leader that it follows.
     pub(crate) vote: Vote,
     /// The leader, as far as this node knows.
     pub(crate) leader: Option<NodeId>,
-    /// Whether this node acts as the leader: not before it has won an election since it started.
+    /// Whether this node acts as the leader, which requires an election win since its start.
     pub(crate) is_leader: bool,
     pub(crate) members: MemberConfig,
-    /// The last ones that are certain to stay.
+    /// The last committed membership.
     pub(crate) committed: MemberConfig,
 }
 
@@ -349,13 +347,13 @@ impl SoftState {
         self.leader.filter(|id| *id != self.local_id)
     }
 
-    /// The members without this node.
+    /// The members other than this node.
     pub(crate) fn others(&self) -> impl Iterator<Item = (NodeId, &SharedMember)> {
         self.members.all().filter(|(id, _)| *id != self.local_id)
     }
 }
 
-/// Follows [`SoftState`].
+/// Watches the [`SoftState`].
 pub(crate) struct SoftStateWatch<P: Platform>(WatchReceiverOf<TypesOf<P>, RaftServerMetrics<TypesOf<P>>>);
 
 impl<P: Platform> SoftStateWatch<P> {
@@ -363,7 +361,7 @@ impl<P: Platform> SoftStateWatch<P> {
         SoftState::new(&*self.0.borrow_watched())
     }
 
-    /// As they are now. [`changed`](Self::changed) then waits for newer ones.
+    /// Returns the current state and marks it as seen for [`changed`](Self::changed).
     pub(crate) fn newest(&mut self) -> SoftState {
         SoftState::new(&*self.0.borrow_and_update())
     }
@@ -376,28 +374,28 @@ impl<P: Platform> SoftStateWatch<P> {
         self.0.wait_until(move |metrics| check(&SoftState::new(metrics))).await.map(drop).map_err(|_| RaftStopped)
     }
 
-    /// Returns when consensus has ended.
+    /// Waits until consensus has stopped.
     pub(crate) async fn stopped(mut self) {
         while self.0.changed().await.is_ok() {}
     }
 }
 
-/// Follows up to which entry there is a snapshot.
+/// Watches the last index of the newest snapshot.
 pub(crate) struct SnapshotWatch<P: Platform>(WatchReceiverOf<TypesOf<P>, RaftMetrics<TypesOf<P>>>);
 
 impl<P: Platform> SnapshotWatch<P> {
-    /// Waits until there is one with the entry at this index.
+    /// Waits until a snapshot covers `index`.
     pub(crate) async fn wait_for(&mut self, index: Option<u64>) -> Result<(), RaftStopped> {
         let reached = self.0.wait_until(|metrics| metrics.snapshot.as_ref().map(|id| id.index) >= index);
         reached.await.map(drop).map_err(|_| RaftStopped)
     }
 }
 
-/// How far consensus is at one moment, and what a leader knows of its followers.
+/// A snapshot of Raft's progress, including the followers' on a leader.
 pub(crate) struct RaftProgress<P: Platform>(RaftMetrics<TypesOf<P>>);
 
 impl<P: Platform> RaftProgress<P> {
-    /// The newest term that this node has heard of.
+    /// The highest term that this node has seen.
     pub(crate) fn term(&self) -> u64 {
         self.0.current_term
     }
@@ -407,7 +405,6 @@ impl<P: Platform> RaftProgress<P> {
         self.0.current_leader
     }
 
-    /// Whether this node asks for votes.
     pub(crate) fn is_candidate(&self) -> bool {
         self.0.state == ServerState::Candidate
     }
@@ -416,22 +413,21 @@ impl<P: Platform> RaftProgress<P> {
         MemberConfig(self.0.membership_config.clone())
     }
 
-    /// Whether the newest members are certain to stay.
+    /// Whether the newest membership is committed.
     pub(crate) fn is_config_committed(&self) -> bool {
         self.0.membership_config == self.0.committed_membership_config
     }
 
-    /// The last entry of the log.
     pub(crate) fn last_index(&self) -> Option<u64> {
         self.0.last_log_index
     }
 
-    /// The last entry that the newest snapshot has.
+    /// The last index of the newest snapshot.
     pub(crate) fn snapshot(&self) -> Option<u64> {
         self.0.snapshot.as_ref().map(|id| id.index)
     }
 
-    /// The last entry that was removed from the log.
+    /// The last purged index.
     pub(crate) fn purged(&self) -> Option<u64> {
         self.0.purged.as_ref().map(|id| id.index)
     }
@@ -441,12 +437,12 @@ impl<P: Platform> RaftProgress<P> {
         self.0.current_leader == Some(self.0.id) && self.0.replication.is_some() && self.0.heartbeat.is_some()
     }
 
-    /// The last entry that a follower is known to have.
+    /// A follower's match index.
     pub(crate) fn matched(&self, follower: NodeId) -> Option<u64> {
         self.0.replication.as_ref()?.get(&follower)?.as_ref().map(|id| id.index)
     }
 
-    /// When the last request was sent that a follower has answered.
+    /// When the last request that a follower acknowledged was sent.
     pub(crate) fn last_acked(&self, follower: NodeId) -> Option<Moment<P>> {
         self.0.heartbeat.as_ref()?.get(&follower)?.as_deref().copied()
     }

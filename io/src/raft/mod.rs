@@ -1,13 +1,13 @@
-//! openraft's side of a node: implements the traits that openraft requires, and asks it for what a node needs.
+//! The adapter to openraft: implements the traits that it requires, and wraps the calls that a node makes.
 //!
 //! ```text
-//!   a node   ──► consensus      who leads, the members, proposals, read indexes
+//!   a node   ──► consensus      leader, membership, proposals, read indexes
 //!   its peers ─► peer_requests  votes, entries, snapshots
-//!   openraft ──► log_store      entries and the vote, in flush batches
-//!            ──► state_machine  applies entries to the store, makes and installs snapshots
-//!            ──► network        to the peers, over the transport
-//!            ◄── config         its settings, with a reason for each departure from a default
-//!            ◄── streams        what followers need of the log
+//!   openraft ──► log_store      the WAL: entries and the vote, with group commit
+//!            ──► state_machine  applies entries to the store, builds and installs snapshots
+//!            ──► network        RPCs to peers, over the transport
+//!            ◄── config         its settings, with a reason for each changed default
+//!            ◄── streams        which log entries followers still need
 //!                types          conversions between its types and ours
 //! ```
 

@@ -1,8 +1,8 @@
-//! openraft's network, over `crate::transport`.
+//! Implements openraft's network traits over `crate::transport`.
 //!
-//! Timeouts: openraft's timeout for an append is the heartbeat interval. That is too short for an answer that waits
-//! for a sync; a stream of appends has [`TransportConfig::append_idle_ms`](crate::transport::TransportConfig) instead.
-//! Votes, heartbeats and leadership transfers keep openraft's timeouts.
+//! openraft's append timeout is the heartbeat interval, which is too short for a response that waits for a sync. Append
+//! streams use [`append_idle_ms`](crate::transport::TransportConfig::append_idle_ms) instead. Votes, heartbeats and
+//! leadership transfers keep openraft's timeouts.
 
 use std::io;
 use std::sync::Arc;
@@ -42,7 +42,7 @@ use crate::transport::{
     CallError, NotSentReason, PeerClient, PeerTarget, SnapshotStream, UnknownReason, check_response,
 };
 
-/// Makes openraft's clients of other members.
+/// Creates openraft's clients for other members.
 pub(crate) struct NetworkFactory<P: Platform> {
     peers: PeerClient<P>,
     sending: SnapshotSends<P::Runtime>,
@@ -50,12 +50,12 @@ pub(crate) struct NetworkFactory<P: Platform> {
 }
 
 impl<P: Platform> NetworkFactory<P> {
-    /// Clients that share the connections of `peers`, and send snapshots of `store`, and heartbeats so often.
+    /// The clients share the connections of `peers` and send snapshots of `store`. `heartbeat` is the interval.
     pub(crate) fn new(peers: PeerClient<P>, store: &StateMachineStore<P>, heartbeat: Duration) -> Self {
         Self { peers, sending: store.sending().clone(), streams: AppendStreams::new(heartbeat) }
     }
 
-    /// The append streams of all of its clients.
+    /// The append streams of all clients.
     pub(crate) fn streams(&self) -> &AppendStreams<P::Runtime> {
         &self.streams
     }
@@ -86,7 +86,7 @@ impl<P: Platform> RaftNetworkFactory<Types<P::Runtime>> for NetworkFactory<P> {
     }
 }
 
-/// openraft's client of one member. All clients of a member share its connections.
+/// openraft's client for one member. All clients of a member share its connections.
 pub(crate) struct RaftClient<P: Platform> {
     peers: PeerClient<P>,
     sending: SnapshotSends<P::Runtime>,
@@ -94,9 +94,9 @@ pub(crate) struct RaftClient<P: Platform> {
     id: NodeId,
     target: PeerTarget,
     target_id: NodeId,
-    /// For heartbeats: each of its streams has one request, which is sent as a single call.
+    /// A heartbeat client's streams have one request each, which is sent as a single call.
     heartbeat: bool,
-    /// Why the member refused the last snapshot.
+    /// Why the member rejected the last snapshot.
     snapshot_error: Option<WriteError>,
 }
 
@@ -105,8 +105,7 @@ type VoteResult<P> = Result<VoteResponse<TypesOf<P>>, RpcError<P>>;
 type AppendResult<R> = Result<StreamAppendResult<Types<R>>, RPCError<Types<R>>>;
 
 impl<P: Platform> RaftClient<P> {
-    /// Converts an error to openraft's. openraft treats the outcome of each as unknown, so only the pace of its retries
-    /// depends on the kind.
+    /// Converts an error. openraft treats every outcome as unknown, so the kind only affects its retry delay.
     fn error(&self, e: &CallError, action: RPCTypes, timeout: Duration) -> RpcError<P> {
         match e {
             CallError::NotSent(NotSentReason::Timeout) | CallError::Unknown(UnknownReason::Timeout) => {
@@ -125,7 +124,7 @@ impl<P: Platform> RaftClient<P> {
         }
     }
 
-    /// Notes that the peer has durably voted or followed in this term, and has everything up to `last`: see
+    /// Records that the peer has durably voted or followed in `term`, and has the log up to `last`: see
     /// [`quorate_core::process`].
     fn record_promise(&self, term: u64, last: Option<LogId>) {
         let promises = Promises { term, committed: None, acknowledged: last.map(|last| (term, last)) };
@@ -177,7 +176,7 @@ fn append_result<R: AsyncRuntime>(response: AppendResponse) -> AppendResult<R> {
     }
 }
 
-/// The kind of error at which openraft backs off before it sends the same entries again. Heartbeats go on.
+/// An error that makes openraft back off before resending the entries. Heartbeats continue.
 fn disk_full<R: AsyncRuntime>() -> RPCError<Types<R>> {
     RPCError::Unreachable(Unreachable::new(&WriteError::NotApplied(Reason::DiskFull(String::new()))))
 }
@@ -227,8 +226,8 @@ impl<P: Platform> RaftNetworkV2<Types<P::Runtime>> for RaftClient<P> {
             let config = self.peers.config();
             let dial = Duration::from_millis(config.connect_ms + config.handshake_ms);
             let idle = Duration::from_millis(config.append_idle_ms);
-            // openraft backs off inside its request stream: it must be polled before anything can fail, or a peer that
-            // cannot be dialled is tried again without a pause.
+            // openraft backs off inside its request stream. Poll it before anything can fail, or an unreachable peer is
+            // retried without a pause.
             let Some(first) = input.next().await else { return Ok(empty().boxed()) };
             // All requests of a stream have the same term.
             let term = first.vote.leader_id.term;
@@ -338,7 +337,7 @@ impl<P: Platform> RaftClient<P> {
         self.error(error, RPCTypes::InstallSnapshot, silence).into()
     }
 
-    /// Sends a snapshot, and returns the vote of the receiver.
+    /// Sends a snapshot and returns the receiver's vote.
     async fn send_snapshot(
         &mut self,
         begin: SnapshotPart,
@@ -354,7 +353,7 @@ impl<P: Platform> RaftClient<P> {
             SnapshotReply::GoOn(point) => chunks.resume_from(point),
             SnapshotReply::Installed(vote) => return Ok(vote),
             SnapshotReply::Failed(failure) => {
-                // openraft tries several times a second; the same refusal is logged once.
+                // openraft retries several times a second; log each distinct rejection once.
                 if self.snapshot_error.as_ref() != Some(&failure) {
                     tracing::warn!(to = %self.target_id, %failure, "a member refuses a snapshot");
                 }
@@ -402,7 +401,7 @@ impl<P: Platform> RaftClient<P> {
     }
 }
 
-/// Why sending a snapshot has ended early.
+/// Why sending a snapshot failed.
 #[derive(Debug, thiserror::Error)]
 enum SnapshotSendError {
     #[error(transparent)]

@@ -1,5 +1,5 @@
-//! What other members ask of this node's consensus: votes, entries, snapshots, and to take leadership over. openraft panics on requests that a
-//! correct peer never sends, so the caller has checked who asks.
+//! Raft RPCs from other members: votes, appends, snapshots and leadership transfers. openraft panics on requests that a
+//! correct peer never sends, so the caller must have authorized the sender.
 
 use std::fmt;
 use std::future::ready;
@@ -21,7 +21,7 @@ use crate::platform::{AsyncRuntime, Platform};
 use crate::snapshot::SnapshotData;
 
 impl<P: Platform> Consensus<P> {
-    /// Votes, or says how this node would vote.
+    /// Handles a vote or pre-vote request.
     pub(crate) async fn vote(&self, request: VoteRequest, pre: bool) -> Result<VoteResponse, WriteError> {
         let request = RaftVoteRequest {
             vote: vote_to(&request.vote),
@@ -37,7 +37,7 @@ impl<P: Platform> Consensus<P> {
         })
     }
 
-    /// Takes entries, or a heartbeat.
+    /// Handles an append or a heartbeat.
     pub(crate) async fn append(&self, request: AppendRequest) -> Result<AppendResponse, WriteError> {
         let (prev, last) = (request.prev, request.last());
         let request = append_to(request).map_err(|why| WriteError::NotApplied(Reason::Invalid(why)))?;
@@ -48,16 +48,16 @@ impl<P: Platform> Consensus<P> {
         Ok(append_response(response.into_stream_result(prev.map(log_id_to), last.map(log_id_to))))
     }
 
-    /// Takes entries for as long as the leader sends them. A request that cannot be taken ends it.
+    /// Handles a stream of appends. An invalid request ends the stream.
     pub(crate) fn append_all(&self, requests: BoxStream<'static, AppendRequest>) -> BoxStream<'static, AppendResponse> {
         let requests = requests.map(|request| append_to(request).ok()).take_while(|request| ready(request.is_some()));
         let results = self.raft().stream_append(requests.filter_map(ready));
-        // An error ends the stream: there is no answer to give.
+        // An error ends the stream, because there is no response to send.
         let results = results.take_while(|result| ready(result.is_ok())).filter_map(|result| ready(result.ok()));
         results.map(append_response).boxed()
     }
 
-    /// Replaces the state by a snapshot of the leader's. Returns the vote that this node follows.
+    /// Installs the leader's snapshot, and returns this node's vote.
     pub(crate) async fn install(
         &self,
         vote: &Vote,
@@ -72,7 +72,7 @@ impl<P: Platform> Consensus<P> {
         Ok(vote_from(&installed.map_err(stopped_error)?.vote))
     }
 
-    /// The leader hands over, to this node or another.
+    /// Handles a leadership transfer to this node or another.
     pub(crate) async fn transfer(&self, request: TransferLeader) -> Result<Result<(), TransferError>, WriteError> {
         let last_log_id = request.last_log_id.map(log_id_to);
         let request = TransferLeaderRequest::new(vote_to(&request.from), request.to, last_log_id);

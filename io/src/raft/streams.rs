@@ -1,8 +1,8 @@
-//! The streams on which followers get the entries of this node's log, and what each follower still needs.
+//! Tracks the replication streams to followers, and which log entries each follower still needs.
 //!
-//! openraft purges the log up to a wanted index, or not at all: not while a stream needs one of these entries. If that stream ends, all of
-//! them count as purged, and its follower gets a snapshot. So a node asks only for what no stream needs. A follower that needs more than a log
-//! may hold is too slow: its stream is ended, or the log would grow as long as clients write.
+//! openraft postpones a whole purge while a stream needs any of its entries. If that stream ends, all of them count as
+//! purged and its follower gets a snapshot. So a node requests only purges that no stream blocks. A follower that needs
+//! more than the log may hold is too slow: its stream is ended, or the log would grow without bound.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -14,9 +14,9 @@ use quorate_core::{LogId, NodeId};
 
 use crate::jobs::lock;
 
-/// How long entries stay at least that a follower needs whose stream has ended: it may only have lost its connection.
+/// The minimum retention of a follower's entries after its stream ends: it may only have lost its connection.
 const RETAIN_FOR: Duration = Duration::from_millis(500);
-/// After so many heartbeats without an answer a follower is gone.
+/// A follower counts as down after this many missed heartbeats.
 const HEARTBEATS: u32 = 3;
 
 /// The append streams of a node. Clones share them.
@@ -24,21 +24,21 @@ pub(crate) struct AppendStreams<R: AsyncRuntime>(Arc<Mutex<FollowerTable<R>>>);
 
 struct FollowerTable<R: AsyncRuntime> {
     retain_for: Duration,
-    /// How many streams there have been.
+    /// The number of streams opened so far.
     opened: u64,
     by_id: BTreeMap<NodeId, FollowerProgress<R>>,
 }
 
-/// What is known of a follower, and of the last stream to it.
+/// The state of a follower and of its last stream.
 struct FollowerProgress<R: AsyncRuntime> {
-    /// The first entry that it needs.
+    /// The first index that the follower needs.
     next: u64,
     stream_id: u64,
-    /// Dropping it ends the stream. `None` if that has ended.
+    /// Dropping the sender ends the stream. `None` once the stream has ended.
     end: Option<oneshot::Sender<()>>,
-    /// The follower has answered on this stream: it is there.
+    /// Whether the follower has responded on this stream.
     has_responded: bool,
-    /// When it last answered a heartbeat, or a stream ended on which it had answered, or the first one began.
+    /// The time of the last heartbeat response, of the end of a stream with responses, or of the first stream's start.
     last_contact: R::Instant,
 }
 
@@ -48,7 +48,7 @@ impl<R: AsyncRuntime> FollowerProgress<R> {
     }
 }
 
-/// A stream that is open, until this is dropped.
+/// Marks a stream as open until it is dropped.
 pub(crate) struct AppendStreamGuard<R: AsyncRuntime> {
     all: AppendStreams<R>,
     to: NodeId,
@@ -66,20 +66,20 @@ fn next_index(last: Option<LogId>) -> u64 {
 }
 
 impl<R: AsyncRuntime> AppendStreams<R> {
-    /// Those of a leader that sends its heartbeats so often.
+    /// `heartbeat` is the leader's heartbeat interval.
     pub(crate) fn new(heartbeat: Duration) -> Self {
         let retain_for = RETAIN_FOR.max(heartbeat.saturating_mul(HEARTBEATS));
         Self(Arc::new(Mutex::new(FollowerTable { retain_for, opened: 0, by_id: BTreeMap::new() })))
     }
 
-    /// The follower has answered a heartbeat. It is there, though it may take no entries now: its disk is full, or it has many to apply.
+    /// Records a heartbeat response. The follower is alive, even if a full disk or a backlog keeps it from appending.
     pub(crate) fn record_contact(&self, follower: NodeId) {
         if let Some(progress) = lock(&self.0).by_id.get_mut(&follower) {
             progress.last_contact = R::Instant::now();
         }
     }
 
-    /// A stream to a follower begins after `prev`. It has to end when the receiver completes.
+    /// Registers a stream that starts after `prev`. The stream must end when the returned receiver completes.
     pub(crate) fn open(&self, to: NodeId, prev: Option<LogId>) -> (AppendStreamGuard<R>, oneshot::Receiver<()>) {
         let (end, ended) = oneshot::channel();
         let mut followers = lock(&self.0);
@@ -91,19 +91,19 @@ impl<R: AsyncRuntime> AppendStreams<R> {
         (AppendStreamGuard { all: self.clone(), to, stream_id }, ended)
     }
 
-    /// The first entry after `gone` that a follower needs which is there, or was a moment ago.
+    /// The first index after `purged` that a live or recently seen follower needs.
     pub(crate) fn first_needed(&self, purged: Option<u64>) -> Option<u64> {
         let followers = lock(&self.0);
         let is_alive = |it: &&FollowerProgress<R>| it.is_active() || it.last_contact.elapsed() < followers.retain_for;
         followers.by_id.values().filter(is_alive).map(|it| it.next).filter(|next| Some(*next) > purged).min()
     }
 
-    /// The first entry that this follower needs, if it is there.
+    /// The first index that a follower needs, if it is active.
     pub(crate) fn needed_by(&self, to: NodeId) -> Option<u64> {
         lock(&self.0).by_id.get(&to).filter(|progress| progress.is_active()).map(|progress| progress.next)
     }
 
-    /// Ends the streams that need an entry after `purged` and up to `upto`. Returns their followers, except those that are not there.
+    /// Ends the streams that need an entry in (`purged`, `up_to`]. Returns those of their followers that were active.
     pub(crate) fn end(&self, purged: Option<u64>, up_to: u64) -> Vec<NodeId> {
         let mut too_slow = Vec::new();
         for (to, progress) in &mut lock(&self.0).by_id {
@@ -117,7 +117,7 @@ impl<R: AsyncRuntime> AppendStreams<R> {
 }
 
 impl<R: AsyncRuntime> AppendStreamGuard<R> {
-    /// The follower has everything up to this entry.
+    /// Records that the follower has the log up to `last`.
     pub(crate) fn record_match(&self, last: Option<LogId>) {
         if let Some(progress) = lock(&self.all.0).by_id.get_mut(&self.to).filter(|it| it.stream_id == self.stream_id) {
             progress.next = progress.next.max(next_index(last));
@@ -158,7 +158,7 @@ mod tests {
         drop(open);
         assert_eq!(streams.first_needed(None), Some(8), "it may connect again");
         std::thread::sleep(RETAIN_FOR);
-        // It cannot be reached, however often that is tried.
+        // The follower stays unreachable despite retries.
         let (open, _ended) = streams.open(FOLLOWER, at(7));
         assert_eq!((streams.first_needed(None), streams.end(None, 7)), (None, vec![]));
         streams.record_contact(FOLLOWER);

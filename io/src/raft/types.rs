@@ -1,4 +1,4 @@
-//! openraft's type parameters, chosen once, and conversions between its structs and ours.
+//! openraft's type configuration, and conversions between its structs and ours.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use openraft::vote::leader_id_std::CommittedLeaderId;
 use openraft_rt::{AsyncRuntime, OptionalSend};
 use quorate_core::{Command, Entry, LogId, Member, Membership, NodeId, Payload, StoredMembership, Vote};
 
-/// What the state machine answered; `None` if the entry has no command, or a copy of one that had been applied before.
+/// The state machine's response; `None` if the entry has no command, or is a duplicate.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct ApplyResponse(pub Option<Bytes>);
 
@@ -24,7 +24,7 @@ impl fmt::Debug for ApplyResponse {
     }
 }
 
-/// openraft's record of a member. Shared, since openraft copies it at every tick and with every change of the leader.
+/// openraft's node type. Shared, because openraft clones it at every tick and leader change.
 pub type SharedMember = Arc<Member>;
 
 /// openraft's type configuration over a runtime.
@@ -79,7 +79,7 @@ impl<R: AsyncRuntime> openraft::RaftTypeConfig for Types<R> {
     type ErrorSource = openraft::impls::BoxedErrorSource;
 }
 
-/// openraft's structs over our types. They do not depend on the runtime.
+/// openraft's structs with our types. They do not depend on the runtime.
 pub mod raft {
     use super::*;
 
@@ -87,41 +87,41 @@ pub mod raft {
     pub type LogId = openraft::LogId<CommittedLeaderId<u64>>;
     /// Term, candidate, and whether it won.
     pub type Vote = openraft::Vote<openraft::impls::leader_id_std::LeaderId<u64, NodeId>>;
-    /// A configuration.
+    /// A membership configuration.
     pub type Membership = openraft::Membership<NodeId, SharedMember>;
-    /// A configuration with the entry that carried it.
+    /// A membership configuration and the id of its entry.
     pub type StoredMembership = openraft::StoredMembership<CommittedLeaderId<u64>, NodeId, SharedMember>;
-    /// What an entry carries.
+    /// The payload of an entry.
     pub type Payload = openraft::EntryPayload<Command, NodeId, SharedMember>;
     /// A log entry.
     pub type Entry = openraft::Entry<CommittedLeaderId<u64>, Payload>;
-    /// What a snapshot covers.
+    /// The position and membership that a snapshot covers.
     pub type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId<u64>, NodeId, SharedMember>;
 }
 
-/// Ours from openraft's.
+/// Converts from openraft's type.
 pub fn log_id_from(id: &raft::LogId) -> LogId {
     LogId { term: id.committed_leader_id().term, index: id.index() }
 }
 
-/// openraft's from ours.
+/// Converts to openraft's type.
 pub fn log_id_to(id: LogId) -> raft::LogId {
     raft::LogId::new(CommittedLeaderId { term: id.term }, id.index)
 }
 
-/// Ours from openraft's.
+/// Converts from openraft's type.
 pub fn vote_from(vote: &raft::Vote) -> Vote {
     Vote { term: vote.leader_id.term, node: vote.leader_id.voted_for, committed: vote.committed }
 }
 
-/// openraft's from ours.
+/// Converts to openraft's type.
 pub fn vote_to(vote: &Vote) -> raft::Vote {
     let mut to = raft::Vote::new(vote.term, vote.node);
     to.committed = vote.committed;
     to
 }
 
-/// Ours from openraft's.
+/// Converts from openraft's type.
 pub fn membership_from(membership: &raft::Membership) -> Membership {
     Membership {
         configs: membership.get_joint_config().clone(),
@@ -129,21 +129,20 @@ pub fn membership_from(membership: &raft::Membership) -> Membership {
     }
 }
 
-/// openraft's from ours.
+/// Converts to openraft's type.
 pub(super) fn nodes_to(members: &BTreeMap<NodeId, Member>) -> BTreeMap<NodeId, SharedMember> {
     members.iter().map(|(id, member)| (*id, Arc::new(member.clone()))).collect()
 }
 
-/// openraft's from ours. A decoded [`Membership`] has already been checked (every voter is a member), which is what
-/// openraft would refuse.
+/// Converts to openraft's type. Cannot fail for a decoded [`Membership`], in which every voter is a member.
 ///
 /// # Errors
-/// What openraft has against it.
+/// openraft rejects the membership.
 pub(crate) fn membership_to(membership: &Membership) -> Result<raft::Membership, String> {
     raft::Membership::new(membership.configs.clone(), nodes_to(&membership.members)).map_err(|e| e.to_string())
 }
 
-/// Ours from openraft's.
+/// Converts from openraft's type.
 pub fn stored_membership_from(stored: &raft::StoredMembership) -> StoredMembership {
     StoredMembership {
         log_id: stored.log_id().as_ref().map(log_id_from),
@@ -151,10 +150,10 @@ pub fn stored_membership_from(stored: &raft::StoredMembership) -> StoredMembersh
     }
 }
 
-/// openraft's from ours.
+/// Converts to openraft's type.
 ///
 /// # Errors
-/// What openraft has against it.
+/// openraft rejects the membership.
 pub fn stored_membership_to(stored: &StoredMembership) -> Result<raft::StoredMembership, String> {
     if stored.log_id.is_none() && stored.membership.configs.is_empty() {
         return Ok(raft::StoredMembership::default());
@@ -162,7 +161,7 @@ pub fn stored_membership_to(stored: &StoredMembership) -> Result<raft::StoredMem
     Ok(raft::StoredMembership::new(stored.log_id.map(log_id_to), membership_to(&stored.membership)?))
 }
 
-/// Ours from openraft's. Copies no command bytes.
+/// Converts from openraft's type without copying the command.
 pub fn entry_from(entry: &raft::Entry) -> Entry {
     Entry {
         log_id: log_id_from(&entry.log_id),
@@ -174,10 +173,10 @@ pub fn entry_from(entry: &raft::Entry) -> Entry {
     }
 }
 
-/// openraft's from ours. Copies no command bytes.
+/// Converts to openraft's type without copying the command.
 ///
 /// # Errors
-/// What openraft has against the membership it carries.
+/// openraft rejects the entry's membership.
 pub fn entry_to(entry: Entry) -> Result<raft::Entry, String> {
     Ok(raft::Entry {
         log_id: log_id_to(entry.log_id),

@@ -1,4 +1,4 @@
-//! What lies below the layers: the state that is durable, and the entry up to which a state goes.
+//! The base below the layers: the durable state, and the log position that a state covers.
 
 use std::iter;
 use std::ops::Bound;
@@ -13,7 +13,7 @@ use super::bounds::is_empty;
 use super::index::{IndexRow, IndexSummary, IndexView};
 use super::memory::MemoryBase;
 
-/// The last applied entry, the membership in force there, and the digest of all changes up to it.
+/// The last applied entry, the membership in effect there, and the digest of all changes up to it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ApplyState {
     pub(crate) applied: Option<LogId>,
@@ -34,12 +34,11 @@ impl From<&ApplyState> for Manifest {
     }
 }
 
-/// The base as it was at one D: immutable, even if something is committed or installed later.
+/// The base at one D. Later commits and installs do not change it.
 #[derive(Clone, Debug)]
 pub(crate) enum BaseView {
     /// A read transaction of the index, and its value files.
     Disk(Arc<IndexView>),
-    /// A map.
     Memory(MemoryBase),
 }
 
@@ -51,12 +50,12 @@ impl BaseView {
         self.row(key)?.map(IndexRow::read).transpose()
     }
 
-    /// The pairs from `from` to `to` in order, read lazily. An error ends the iterator.
+    /// Iterates lazily over a key range in order. An error ends the iteration.
     pub(crate) fn range<'a>(&'a self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'a, Bytes> {
         Box::new(self.rows(from, to).map(|pair| pair.and_then(|(key, row)| Ok((key, row.read()?)))))
     }
 
-    /// As [`get`](Self::get), without reading the tail.
+    /// Like [`get`](Self::get), without reading the tail.
     pub(super) fn row(&self, key: &[u8]) -> Result<Option<IndexRow>> {
         match self {
             Self::Disk(view) => view.get(key),
@@ -64,7 +63,7 @@ impl BaseView {
         }
     }
 
-    /// As [`range`](Self::range), without reading the tails.
+    /// Like [`range`](Self::range), without reading the tails.
     pub(super) fn rows<'a>(&'a self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'a, IndexRow> {
         if is_empty(from, to) {
             return Box::new(iter::empty());
@@ -80,7 +79,7 @@ impl BaseView {
         }
     }
 
-    /// The number of rows in a range that is not empty, and how many were visited to find it; `None` if the base keeps no counts.
+    /// The number of rows in a non-empty range, and the number visited to count them; `None` if the base has no counts.
     pub(super) fn count(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Option<(u64, u64)>> {
         match self {
             Self::Disk(view) => view.count(from, to),

@@ -1,4 +1,4 @@
-//! The state that `apply` changes.
+//! The write batch that `apply` modifies.
 
 use std::borrow::Cow;
 use std::ops::{Bound, Range};
@@ -17,21 +17,21 @@ use super::system_state::{SystemState, counts_restores};
 use super::tail::{StoreTail, split_tail};
 use super::view::{StoreSetup, StoreView, with_values};
 
-/// Entries being applied: their changes, over the newest view. [`publish`](super::Layers::publish) makes all of them visible at once. The
-/// changes are not made in a copy of the active layer: so publishing usually finds no other holder of that layer, and
-/// copies no path of it.
+/// The changes of the entries being applied, over the newest view. [`publish`](super::Layers::publish) makes them
+/// visible atomically. They are kept out of the active layer, so publishing usually finds that layer unshared and
+/// copies no tree path.
 #[derive(Debug)]
 pub(crate) struct ApplyBatch {
     pub(super) view: StoreView,
     read_cache: ReadCache,
     pub(super) changes: WriteSet,
-    /// The active layer with the changes in it, if they are many.
+    /// The active layer merged with the changes, if there are many.
     pub(super) merged: Option<MemLayer>,
     pub(crate) position: ApplyState,
     pub(crate) system: SystemState,
-    /// Where the command that is being applied is in memory.
+    /// The memory addresses of the command being applied.
     command: Range<usize>,
-    /// Why the machine has given up on the command.
+    /// Why the state machine failed the command.
     pub(crate) failure: Option<String>,
 }
 
@@ -50,20 +50,19 @@ impl ApplyBatch {
         }
     }
 
-    /// The leader of this term had led for so long when it proposed the next command.
+    /// Advances the cluster time: the leader of `term` had led for `led_ns` when it proposed the next command.
     pub(crate) fn advance_time(&mut self, term: u64, led_ns: u64) {
         self.system.time = self.system.time.after(term, led_ns);
     }
 
-    /// Whether the command with this stamp is to be applied: it is the first copy of a write.
+    /// Whether the command with this stamp is not a duplicate, and so must be applied.
     pub(crate) fn is_first(&mut self, stamp: &Stamp) -> bool {
         let is_member = self.position.membership.membership.members.contains_key(&stamp.origin);
         Arc::make_mut(&mut self.system.writes).begin(stamp, is_member)
     }
 
-    /// A new membership is in force.
     pub(crate) fn set_membership(&mut self, membership: StoredMembership) {
-        // A node that has just been removed finishes what it has under way.
+        // A node that was just removed may still complete its writes in flight.
         let known = [&self.position.membership.membership, &membership.membership];
         Arc::make_mut(&mut self.system.writes).retain(|id| known.iter().any(|it| it.members.contains_key(&id)));
         if counts_restores(&membership) && !known[0].leads_to(known[1]) {
@@ -72,18 +71,18 @@ impl ApplyBatch {
         self.position.membership = Arc::new(membership);
     }
 
-    /// Values that are put from now on may be slices of this command.
+    /// Subsequently written values may be slices of this command.
     pub(crate) fn set_command(&mut self, command: &Bytes) {
         let begin = command.as_ptr().addr();
         self.command = begin..begin + command.len();
     }
 
-    /// Copies a slice of the command. Otherwise it would keep the whole buffer, with other commands, until the key is written again.
+    /// Copies a slice of the command, which would otherwise retain the whole buffer until the key is overwritten.
     fn detach(&self, bytes: Bytes) -> Bytes {
         if self.command.contains(&bytes.as_ptr().addr()) { Bytes::copy_from_slice(&bytes) } else { bytes }
     }
 
-    /// A value as a layer holds it: apart from the command, and with a tail of this store if it gets one at the commit.
+    /// Prepares a value for a layer: detaches it from the command, and splits off the tail that the commit will store.
     fn adopt(&self, key: &[u8], value: Value) -> Value {
         let StoreSetup { hooks, layout, thresholds } = &*self.view.setup;
         let is_shared = StoreTail::of(&value).is_some_and(|tail| tail.belongs_to(hooks));
@@ -99,7 +98,7 @@ impl ApplyBatch {
         Value::from_parts(head, tail)
     }
 
-    /// The value of a key as it is stored.
+    /// Looks up a key in its stored encoding.
     fn lookup(&self, key: &[u8]) -> Option<Value> {
         self.changes.rows.get(key).cloned().unwrap_or_else(|| self.read_cache.get(key, || self.view.lookup(key)))
     }
@@ -116,7 +115,7 @@ impl ApplyBatch {
         self.changes.rows.insert(stored, value);
     }
 
-    /// No more entries are applied. If the changes are many, adds them to a copy of the active layer here, so that publishing takes no time.
+    /// Ends the batch. Merges many changes into a copy of the active layer here, so that publishing is instant.
     pub(crate) fn finish(&mut self) {
         if self.changes.rows.len() > SMALL_ROWS_MAX {
             let merged = self.merged.insert(self.view.active.clone());

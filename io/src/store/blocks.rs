@@ -1,24 +1,22 @@
 //! A file in which every block has a checksum. It holds redb's pages.
 //!
-//! [`quorate_core::store_file`] shows the layout of the file: two copies of a header, which holds block 0, and
-//! groups of blocks, each after a block with their sums.
+//! [`quorate_core::store_file`] shows the layout: two copies of a header, which holds block 0, then groups of blocks,
+//! each preceded by a block with their checksums.
 //!
-//! redb overwrites block 0 in place and every other block only while no commit refers
-//! to it. So:
+//! redb overwrites block 0 in place, and any other block only while no commit references it. Therefore:
 //!
-//! - *Rot, a lost or a misdirected write* of a block makes its sum wrong, whichever of the two was hit. Sums are held in
-//!   memory, and every read from the file is checked. A block without a sum was never written, and redb never reads
-//!   one: that is damage too. A block of sums needs no checksum of its own, and must not have one: a torn write of it
-//!   leaves the sums that did not change as they were, and those are the ones that a commit relies on.
-//! - *A torn header* leaves the other copy: they are written one after the other, each synced before the next write.
-//!   The header is written after everything that it may refer to has been synced.
-//! - *A failed sync* may leave the page cache ahead of the medium, for the next process to see. What that could be of
-//!   the header is written and synced again by [`BlockFile::resync_header`] before anything relies on it; all else was
-//!   synced before a header referred to it. After a failed write or sync nothing more is written.
-//! - *A full disk* must not fail redb, which would refuse everything from then on. From the first write that finds no
-//!   space, all writes are kept in memory: the [spill](BlockFile::is_spilled). redb believes that it has committed.
-//!   [`BlockFile::flush`] writes the spill in the order in which redb wrote it, each header after its blocks; until that
-//!   is complete, the file holds an earlier commit.
+//! - *Bit rot, a lost or a misdirected write* of a block or its checksum causes a mismatch. Checksums are held in
+//!   memory, and every read is verified. A block without a checksum was never written, so reading it is corruption too.
+//!   A checksum block must not have a checksum itself: a torn write preserves its unchanged entries, and those are the
+//!   ones that a commit relies on.
+//! - *A torn header* leaves the other copy intact: each copy is synced before the next write. The header is written
+//!   after everything that it may reference has been synced.
+//! - *A failed sync* may leave the page cache ahead of the disk for the next process. [`BlockFile::resync_header`]
+//!   rewrites and syncs the header before anything relies on it; all other blocks were synced before a header
+//!   referenced them. Nothing is written after a failed write or sync.
+//! - *A full disk* must not fail redb, which would then reject all operations. From the first write that runs out of
+//!   space, all writes [spill](BlockFile::is_spilled) to memory and redb considers them committed. [`BlockFile::flush`]
+//!   writes the spill in redb's order, each header after its blocks; until then the file holds an earlier commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -39,10 +37,10 @@ use crate::reserve::is_full;
 
 const BLOCK: u64 = BLOCK_BYTES as u64;
 
-/// At most this many times a block of sums is read, until two reads return the same.
+/// How often a checksum block is reread until two reads agree.
 const READS_MAX: usize = 5;
 
-/// Blocks are synced in slices of this size, so that a sync of the log, which is on the same disk, does not wait for a whole commit.
+/// Blocks are synced in slices of this size, so that a log sync on the same disk does not wait for a whole commit.
 const SLICE_BYTES: usize = 4 << 20;
 
 type BlockData = Box<[u8]>;
@@ -64,20 +62,20 @@ impl From<io::Error> for OpenBlocksError {
 /// One step of the spill: blocks, and the header that may be written once they are durable.
 #[derive(Debug, Default)]
 struct SpillStage {
-    /// Blocks from this one on were cut off before the blocks were written.
+    /// The file was truncated at this block before `blocks` were written.
     truncate_at: Option<u64>,
     blocks: BTreeMap<u64, BlockData>,
     header: Option<Header>,
 }
 
-/// The state that readers need, too.
+/// The state shared with readers.
 #[derive(Debug)]
 struct BlockFileState {
-    /// As redb sees it now.
+    /// The header as redb currently sees it.
     header: Header,
-    /// The sum of block `n + 1` is at `n`; whole groups.
+    /// The checksum of block `n + 1` is at index `n`. Always covers whole groups.
     sums: Vec<u32>,
-    /// In the order of writing; empty unless spilled.
+    /// In write order; empty unless spilled.
     spill: Vec<SpillStage>,
 }
 
@@ -115,7 +113,7 @@ impl BlockFileState {
         BlockLocation::File(self.sum(block))
     }
 
-    /// Forgets the blocks from `cut` on; returns the groups whose sums changed.
+    /// Forgets the blocks from `cut` on, and returns the groups whose checksums changed.
     fn truncate(&mut self, cut: u64) -> BTreeSet<u64> {
         let from = (cut.max(1) - 1) as usize;
         let mut groups = BTreeSet::new();
@@ -127,10 +125,10 @@ impl BlockFileState {
     }
 }
 
-/// What is written and not synced. Its mutex lets only one writer write at a time.
+/// Tracks unsynced writes. Its mutex serializes writers.
 #[derive(Debug, Default)]
 struct Unsynced {
-    /// Groups whose sums differ from the file's.
+    /// Groups whose checksums differ from those in the file.
     groups: BTreeSet<u64>,
     /// Whether blocks were written since the last sync.
     blocks: bool,
@@ -139,19 +137,19 @@ struct Unsynced {
     /// See [`BlockFile::output_bytes`].
     output_bytes: u64,
     header: bool,
-    /// The greatest sequence that may be in the file.
+    /// The highest header sequence number that may be in the file.
     sequence: u64,
-    /// Bytes after the last block that counts may be cut off.
+    /// Whether the file may be truncated after its last valid block.
     trim: bool,
 }
 
-/// Nothing may be written: no job of a disk worker uses this file.
+/// Writes are rejected: no disk worker job is using this file.
 const CLOSED: u8 = 0;
 const OPEN: u8 = 1;
-/// Nothing may ever be written again.
+/// Writes are rejected permanently.
 const FENCED: u8 = 2;
 
-/// A file of checksummed blocks: see the [module](self). Everything that writes runs inside a worker's step.
+/// A file of checksummed blocks. All writes happen inside a disk worker's step.
 #[derive(Debug)]
 pub(super) struct BlockFile {
     file: Box<dyn File>,
@@ -159,14 +157,14 @@ pub(super) struct BlockFile {
     state: Mutex<BlockFileState>,
     unsynced: Mutex<Unsynced>,
     write_state: AtomicU8,
-    /// Whether a full disk spills or is an error.
+    /// Whether a full disk spills instead of failing.
     spills: AtomicBool,
-    /// The first damage that was found.
+    /// The first corruption that was detected.
     corruption: OnceLock<String>,
     pub(super) pacer: Pacer,
 }
 
-/// Lets redb write for as long as it lives.
+/// Allows redb to write until it is dropped.
 pub(super) struct BlockWriteGuard<'a>(&'a BlockFile);
 
 impl Drop for BlockWriteGuard<'_> {
@@ -176,12 +174,12 @@ impl Drop for BlockWriteGuard<'_> {
 }
 
 impl BlockFile {
-    /// A new file without content. Nothing is written before redb writes.
+    /// An empty file. Nothing is written until redb writes.
     pub(super) fn create(file: Box<dyn File>, generation: u64) -> Self {
         Self::new(file, generation, BlockFileState { header: Header::empty(), sums: Vec::new(), spill: Vec::new() })
     }
 
-    /// Reads header and sums. Call [`BlockFile::resync_header`] before the content is relied on.
+    /// Reads the header and the checksums. Call [`BlockFile::resync_header`] before relying on the content.
     pub(super) fn open(file: Box<dyn File>, generation: u64) -> Result<Self, OpenBlocksError> {
         let headers = read_headers(&*file, generation)?;
         let Headers { newest: header, unreadable, lost_a } = headers.map_err(OpenBlocksError::Header)?;
@@ -217,32 +215,32 @@ impl BlockFile {
         }
     }
 
-    /// Writes both copies of the header as they are, so that they are on the medium even if an earlier sync failed. May be
-    /// called again after it found no space.
+    /// Rewrites both header copies, so that they are durable even if an earlier sync failed. May be retried on a full
+    /// disk.
     pub(super) fn resync_header(&self) -> io::Result<()> {
         let unsynced = lock(&self.unsynced);
         let header = lock(&self.state).header.clone();
         self.put_header(&unsynced, &header)
     }
 
-    /// From now on a full disk spills instead of failing redb.
+    /// Makes writes spill on a full disk instead of failing redb.
     pub(super) fn enable_spill(&self) {
         self.spills.store(true, Ordering::Release);
     }
 
-    /// From now on everything that is written stays in memory.
+    /// Keeps all further writes in memory.
     pub(super) fn keep_in_memory(&self) {
         self.enable_spill();
         lock(&self.state).spill.push(SpillStage::default());
     }
 
-    /// Opens the file to redb's writes; `None` once it is fenced.
+    /// Allows redb to write; `None` once the file is fenced.
     pub(super) fn write_guard(&self) -> Option<BlockWriteGuard<'_>> {
         let before = self.write_state.compare_exchange(CLOSED, OPEN, Ordering::AcqRel, Ordering::Acquire);
         (before != Err(FENCED)).then_some(BlockWriteGuard(self))
     }
 
-    /// From now on nothing is written to the file.
+    /// Rejects all further writes.
     pub(super) fn fence(&self) {
         self.write_state.store(FENCED, Ordering::Release);
     }
@@ -251,12 +249,12 @@ impl BlockFile {
         self.write_state.load(Ordering::Acquire) == FENCED
     }
 
-    /// The first damage that was found, if any. redb returns another error for every operation after that.
+    /// The first corruption that was detected. After it, redb returns only a generic error.
     pub(super) fn corruption(&self) -> Option<&str> {
         self.corruption.get().map(String::as_str)
     }
 
-    /// Where the last block ends that was written. The file grows by writes only: redb believes that it is longer.
+    /// The end offset of the last written block. The file grows only by writes, so it is shorter than redb assumes.
     pub(super) fn written_bytes(&self) -> u64 {
         let last = lock(&self.state).sums.iter().rposition(|sum| *sum != 0).map_or(0, |at| at + 1);
         block_at(last as u64) + BLOCK
@@ -267,13 +265,13 @@ impl BlockFile {
         lock(&self.unsynced).output_bytes
     }
 
-    /// Whether something that redb believes to be durable is in memory only.
+    /// Whether data that redb considers durable is only in memory.
     pub(super) fn is_spilled(&self) -> bool {
         !lock(&self.state).spill.is_empty()
     }
 
-    /// Tries to write the spill, and returns whether all of it is durable now. Every header is written after the blocks that were
-    /// written before it, so a crash in between leaves one commit or the other.
+    /// Tries to write the spill, and returns whether all of it is durable. Each header follows the blocks that preceded
+    /// it, so a crash leaves a consistent commit.
     pub(super) fn flush(&self) -> io::Result<bool> {
         self.check_writable()?;
         let mut unsynced = lock(&self.unsynced);
@@ -317,12 +315,12 @@ impl BlockFile {
         match self.write_state.load(Ordering::Acquire) {
             OPEN => Ok(()),
             FENCED => Err(io::Error::other("this store file is no longer the current one")),
-            // redb tries to write when readers fill its cache, and goes on without.
+            // redb tries to write when readers fill its cache, and tolerates this error.
             _ => Err(io::Error::other("no disk worker is at work on this store file")),
         }
     }
 
-    /// Classifies an error of the file: a lack of space can pass, any other error ends all writing.
+    /// A full disk is transient; any other error fences the file.
     fn classify(&self, error: io::Error) -> BlockWriteError {
         if is_full(&error) {
             return BlockWriteError::Full;
@@ -334,12 +332,12 @@ impl BlockFile {
     fn sync(&self) -> Result<(), BlockWriteError> {
         self.file.sync().map_err(|error| {
             self.fence();
-            // Even if it reports a lack of space: what was written is unknown, so it is a final failure.
+            // Fatal even for ENOSPC: the file's content is unknown after a failed sync.
             BlockWriteError::Failed(io::Error::other(error))
         })
     }
 
-    /// Writes whole blocks from `block` on, which is 1 or more, and sets their sums.
+    /// Writes whole blocks starting at `block` (at least 1), and updates their checksums.
     fn put_blocks(&self, unsynced: &mut Unsynced, block: u64, data: &[u8]) -> Result<(), BlockWriteError> {
         let end_slice = |unsynced: &mut Unsynced| self.sync().map(|()| unsynced.slice_bytes = 0);
         self.pacer.charge(SEEK_COST + data.len() as u64, || end_slice(unsynced))?;
@@ -361,7 +359,7 @@ impl BlockFile {
         Ok(())
     }
 
-    /// Makes blocks and sums durable.
+    /// Makes the blocks and their checksums durable.
     fn put_sums(&self, unsynced: &mut Unsynced) -> Result<(), BlockWriteError> {
         while let Some(group) = unsynced.groups.first().copied() {
             let bytes: Vec<u8> = {
@@ -382,7 +380,7 @@ impl BlockFile {
     }
 
     fn put_new_header(&self, unsynced: &mut Unsynced, mut header: Header) -> Result<(), BlockWriteError> {
-        // Never used twice, even if this fails half-way.
+        // A sequence number is never reused, even after a partial failure.
         unsynced.sequence += 1;
         header.sequence = unsynced.sequence;
         self.put_header(unsynced, &header).map_err(|error| match self.is_fenced() {
@@ -398,7 +396,7 @@ impl BlockFile {
         Ok(())
     }
 
-    /// One copy after the other, so that one is whole at any time. An error that is not a full disk fences the file.
+    /// Writes one copy at a time, so that one is always valid. Any error but a full disk fences the file.
     fn put_header(&self, _: &Unsynced, header: &Header) -> io::Result<()> {
         let bytes = header.encode(self.generation);
         for copy in [0, 1] {
@@ -458,7 +456,7 @@ impl BlockFile {
         Ok(())
     }
 
-    /// Takes whole blocks from redb, block 0 excepted.
+    /// Accepts whole blocks from redb, except block 0.
     fn write_or_spill(&self, unsynced: &mut Unsynced, block: u64, data: &[u8]) -> io::Result<()> {
         if !self.is_spilled() {
             match self.put_blocks(unsynced, block, data) {
@@ -533,7 +531,7 @@ fn corrupt(block: u64, what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("the block at offset {}: {what}", block_at(block)))
 }
 
-/// Reads both copies of the header. If one is not valid, they are read again, from the disk.
+/// Reads both header copies. If either is invalid, rereads them from the disk.
 fn read_headers(file: &dyn File, generation: u64) -> io::Result<Result<Headers, StoreFileError>> {
     let mut bytes = vec![0; 2 * HEADER_BYTES];
     read_zeroed(file, 0, &mut bytes)?;
@@ -553,8 +551,8 @@ fn read_zeroed(file: &dyn File, offset: u64, out: &mut [u8]) -> io::Result<()> {
     Ok(())
 }
 
-/// Reads the sums of a group. They have no checksum, and a commit writes them again as they were read: so they
-/// count only once two reads from the disk have returned the same.
+/// Reads the checksums of a group. They have no checksum themselves and a commit writes them back, so they are accepted
+/// only once two reads from the disk agree.
 fn read_sums(file: &dyn File, group: u64) -> io::Result<Vec<u8>> {
     let read = || {
         let mut bytes = vec![0; BLOCK_BYTES];
@@ -575,7 +573,7 @@ fn read_sums(file: &dyn File, group: u64) -> io::Result<Vec<u8>> {
     ))
 }
 
-/// The blocks that a range of bytes touches: each with the part of the block, and the part of the range.
+/// Splits a byte range into blocks: each block's number, the range within it, and the range within the buffer.
 fn pieces(offset: u64, len: usize) -> impl Iterator<Item = (u64, std::ops::Range<usize>, std::ops::Range<usize>)> {
     let mut at = 0;
     std::iter::from_fn(move || {

@@ -1,4 +1,5 @@
-//! A Bloom filter of the keys of a layer. In a large store most lookups miss the layers, and each search of one is a chain of CPU cache misses.
+//! A Bloom filter over a layer's keys. In a large store most lookups miss the layers, and each search costs a chain of
+//! CPU cache misses.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,8 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 /// 256 KiB: eight bits for each of 262,144 keys. More keys only make false positives more frequent.
 const WORDS: usize = 1 << 15;
 
-/// Clones share their bits, so a key that is added to one is a false positive of the others. A layer reaches another thread only through a lock or
-/// a channel, which orders the accesses.
+/// Clones share their bits, so a key added to one is a false positive in the others. Relaxed ordering suffices: a layer
+/// reaches another thread only through a lock or a channel.
 #[derive(Clone)]
 pub(super) struct BloomFilter(Arc<[AtomicU64]>);
 

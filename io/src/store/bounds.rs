@@ -1,10 +1,10 @@
-//! The bounds of a range of keys.
+//! Helpers for the bounds of a key range.
 
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 
 pub(super) type KeyBounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
-/// Whether no key can lie between the bounds. Ordered maps panic when asked for some such ranges.
+/// Whether no key can lie between the bounds. Ordered maps panic on some empty ranges.
 pub(super) fn is_empty(from: Bound<&[u8]>, to: Bound<&[u8]>) -> bool {
     match (from, to) {
         (Included(from), Included(to)) => from > to,
@@ -13,7 +13,7 @@ pub(super) fn is_empty(from: Bound<&[u8]>, to: Bound<&[u8]>) -> bool {
     }
 }
 
-/// The least key that is not below a range.
+/// The inclusive start of a range.
 pub(super) fn start_of(from: Bound<&[u8]>) -> Vec<u8> {
     match from {
         Included(key) => key.to_vec(),
@@ -22,7 +22,7 @@ pub(super) fn start_of(from: Bound<&[u8]>) -> Vec<u8> {
     }
 }
 
-/// The least key above a range, if there is one.
+/// The exclusive end of a range, if it is bounded.
 pub(super) fn end_of(to: Bound<&[u8]>) -> Option<Vec<u8>> {
     match to {
         Included(key) => Some([key, &[0]].concat()),

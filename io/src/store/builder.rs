@@ -1,4 +1,4 @@
-//! Building a new generation: from a snapshot, from a backup, or by a rewrite of the current one.
+//! Builds a new generation from a snapshot, from a backup, or by rewriting the current one.
 
 use std::sync::Arc;
 
@@ -20,23 +20,23 @@ use super::values::ValueAppender;
 use super::{FORMAT_2, Result, StoreError};
 use crate::reserve::DeferrableFile;
 
-/// What [`GenerationBuilder::begin`] takes for the state with this manifest: the layout, unless some member's program reads only format 1.
+/// The `layout` argument of [`GenerationBuilder::start`]: `None` while some member's binary reads only format 1.
 pub(crate) fn layout_for(manifest: &Manifest, layout: Layout) -> Option<Layout> {
     (manifest.membership.membership.feature_level() >= FORMAT_2).then_some(layout)
 }
 
-/// A commit of redb reads and writes every page that its transaction has changed, and the store's worker does nothing else meanwhile. So a
-/// transaction is committed after this many times [`Thresholds::step_bytes`](super::Thresholds::step_bytes) of rows and evicted pages.
+/// A redb commit reads and writes every changed page and blocks the store's worker. So a transaction is committed after
+/// this multiple of [`Thresholds::step_bytes`](super::Thresholds::step_bytes) in rows and evicted pages.
 const CHECKPOINT_STEPS: u64 = 8;
 
-/// A generation that is being filled. Dropping it removes its files. A full disk is an error here, without harm to the current store. After an
-/// error it must be dropped.
+/// A generation under construction. Dropping it removes its files; after an error it must be dropped. A full disk is an
+/// error here, but does not affect the current store.
 pub(crate) struct GenerationBuilder<D: Disk> {
-    // Before the file, which it writes to. `None` after an error.
+    // Must be dropped before `file`, which it writes to. `None` after an error.
     transaction: Option<IndexTxn>,
-    /// The bytes of all rows that were changed.
+    /// The size of all changed rows.
     row_bytes: u64,
-    /// [`Self::work_bytes`] when the transaction began.
+    /// [`Self::work_bytes`] at the start of the transaction.
     checkpoint_bytes: u64,
     file: IndexFile,
     store_dir: StoreDirectory<D>,
@@ -46,7 +46,7 @@ pub(crate) struct GenerationBuilder<D: Disk> {
 }
 
 impl<D: Disk> GenerationBuilder<D> {
-    /// Makes the index of `generation`, which must be new, or out of use. With the state machine's layout it has format 2, otherwise format 1.
+    /// Creates the index of a new or unused `generation`: in format 2 with a `layout`, otherwise in format 1.
     pub(crate) fn start(
         disk: &D,
         store_dir: &StoreDirectory<D>,
@@ -84,7 +84,7 @@ impl<D: Disk> GenerationBuilder<D> {
         self.checkpoint_if_due()
     }
 
-    /// Sets keys, and removes those without a row. A row with a tail keeps it; any other may be split. The keys must be in ascending order.
+    /// Writes rows in ascending key order; `None` deletes. A row keeps its tail if it has one, or else may be split.
     pub(super) fn change(&mut self, disk: &D, mut rows: Vec<(Bytes, Option<IndexRow>)>) -> Result<()> {
         let transaction = self.transaction.as_mut().ok_or(StoreError::Stopped)?;
         let (store_dir, value_bytes) = (&self.store_dir, transaction.value_bytes());
@@ -100,7 +100,7 @@ impl<D: Disk> GenerationBuilder<D> {
         transaction.change(&self.file, rows.iter().map(|(key, row)| (&key[..], row.as_ref())))
     }
 
-    /// Commits the changes so far if they are many, so that no commit takes long.
+    /// Commits once enough changes have accumulated, so that no commit takes long.
     pub(super) fn checkpoint_if_due(&mut self) -> Result<()> {
         if (self.work_bytes() - self.checkpoint_bytes) / CHECKPOINT_STEPS >= self.store_dir.thresholds.step_bytes {
             let _writing = self.file.backing.blocks.write_guard();
@@ -114,11 +114,11 @@ impl<D: Disk> GenerationBuilder<D> {
         self.row_bytes + self.file.backing.blocks.output_bytes()
     }
 
-    /// Makes the files durable. Their names become so when it is installed.
+    /// Makes the files durable. Their directory entries become durable at the install.
     pub(crate) fn finish(self, manifest: &Manifest) -> Result<BuiltGeneration> {
         let Self { file, transaction, mut appender, .. } = self;
         appender.finish()?;
-        // Without a reader, redb would free pages in a second, non-durable commit: see `Writer::write_rows`.
+        // Without a reader, redb would free pages in a second, non-durable commit: see `StoreWriter::write_rows`.
         let reader = file.database().begin_read().at(&file.backing)?;
         let writing = file.backing.blocks.write_guard();
         let summary = transaction.ok_or(StoreError::Stopped)?.commit(&file, manifest)?;
@@ -128,24 +128,23 @@ impl<D: Disk> GenerationBuilder<D> {
     }
 }
 
-/// A complete and durable generation that is not the current one yet. Dropping it removes its files.
+/// A complete, durable generation that is not current yet. Dropping it removes its files.
 pub(crate) struct BuiltGeneration {
     file: IndexFile,
     manifest: Manifest,
     summary: Option<IndexSummary>,
-    /// No value file of its generation has had this number or a later one.
+    /// The first unused value file id of this generation.
     pub(super) next_file: FileId,
     /// See [`IndexView::is_fresh`].
     pub(super) is_fresh: bool,
 }
 
 impl BuiltGeneration {
-    /// The manifest of its state.
     pub(crate) fn manifest(&self) -> &Manifest {
         &self.manifest
     }
 
-    /// Makes it the current generation. If that fails, it is unknown until the next start which one is current.
+    /// Makes this the current generation. After an error, only the next start can tell which one is current.
     pub(crate) fn install<D: Disk>(self, disk: &D, store_dir: &StoreDirectory<D>) -> Result<IndexView> {
         let Self { file, manifest, summary, is_fresh, .. } = self;
         file.set_obsolete(false);

@@ -1,5 +1,5 @@
-//! Counting rows without visiting them. The keys are divided into buckets of a few hundred rows, and each bucket knows how many rows come before
-//! it. A count is then two binary searches, and a visit of the first rows of two buckets.
+//! Counts rows without scanning them. Keys are divided into buckets of a few hundred rows, and each bucket stores the
+//! number of rows before it. A count takes two binary searches and a partial scan of two buckets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
@@ -18,7 +18,7 @@ pub(super) trait KeySource {
 /// The counts of an immutable set of rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RowCounts {
-    /// The least key that each bucket may have, and the number of rows before it. The first key is empty.
+    /// Each bucket's lower bound and the number of rows before it. The first bound is the empty key.
     buckets: Vec<(Bytes, u64)>,
     rows: u64,
 }
@@ -30,7 +30,7 @@ impl Default for RowCounts {
 }
 
 impl RowCounts {
-    /// From the least key and the number of rows of each bucket, in order.
+    /// Takes each bucket's lower bound and number of rows, in order.
     pub(super) fn of(buckets: impl IntoIterator<Item = (Bytes, u64)>) -> Self {
         let mut counts = Self { buckets: vec![(Bytes::new(), 0)], rows: 0 };
         for (first, rows) in buckets {
@@ -46,13 +46,13 @@ impl RowCounts {
         self.rows
     }
 
-    /// What [`RowCounts::of`] takes.
+    /// The inverse of [`RowCounts::of`].
     pub(super) fn buckets(&self) -> impl Iterator<Item = (Bytes, u64)> {
         let ends = self.buckets.iter().skip(1).map(|(_, before)| *before).chain([self.rows]);
         self.buckets.iter().zip(ends).map(|((first, before), end)| (first.clone(), end - before))
     }
 
-    /// The number of keys in a range that is not empty, and how many were visited to find it.
+    /// The number of keys in a non-empty range, and the number visited to count them.
     pub(super) fn count(&self, keys: &impl KeySource, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<(u64, u64)> {
         let visit = |from: &[u8], to| {
             let mut visited = 0;
@@ -75,10 +75,10 @@ impl RowCounts {
     }
 }
 
-/// Counts that follow changes of the rows.
+/// Keeps the counts up to date while rows change.
 #[derive(Debug)]
 pub(super) struct RowCountsWriter {
-    /// The number of rows of each bucket, by its least key.
+    /// The number of rows in each bucket, by its lower bound.
     buckets: BTreeMap<Bytes, u64>,
     changed: BTreeSet<Bytes>,
     bucket_rows: u64,
@@ -89,14 +89,14 @@ impl RowCountsWriter {
         Self { buckets: counts.buckets().collect(), changed: BTreeSet::new(), bucket_rows }
     }
 
-    /// Notes that a key was written or removed.
+    /// Records that a key was written or removed.
     pub(super) fn record(&mut self, key: &[u8], existed: bool, exists: bool) {
         if existed != exists {
             self.add(Included(key), i64::from(exists) - i64::from(existed));
         }
     }
 
-    /// Adds to the last bucket that begins within `upto`.
+    /// Adjusts the last bucket that starts within `up_to`.
     fn add(&mut self, up_to: Bound<&[u8]>, more: i64) {
         if let Some((first, rows)) = self.buckets.range_mut::<[u8], _>((Unbounded, up_to)).next_back() {
             *rows = rows.saturating_add_signed(more);
@@ -107,8 +107,8 @@ impl RowCountsWriter {
         }
     }
 
-    /// Splits the buckets that have grown to more than twice their size, and merges those with less than a quarter into the one before. Returns
-    /// each bucket that has changed since the last call, with its rows; `None` if it is gone.
+    /// Splits buckets above twice the target size, and merges those below a quarter into their predecessor. Returns the
+    /// buckets that changed since the last call with their row counts; `None` for a removed bucket.
     pub(super) fn balance(&mut self, keys: &impl KeySource) -> Result<Vec<(Bytes, Option<u64>)>> {
         let mut changes = Vec::new();
         while let Some(mut first) = self.changed.pop_last() {

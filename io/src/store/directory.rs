@@ -1,10 +1,10 @@
-//! A store's directory: the names of its files, and which of them count.
+//! The store's directory: its file names, and which files are current.
 //!
 //! ```text
-//! CURRENT            the generation that counts; replaced atomically
-//! store-<n>.db       the index of a generation. One that CURRENT does not name is being received or rewritten, or is a leftover
-//! values-<n>-<m>     a value file that generation <n> created. It counts while the current index refers to it
-//! damaged-<n>        generation <n> was found damaged while it was in use; describes the damage as text
+//! CURRENT            the current generation; replaced atomically
+//! store-<n>.db       a generation's index; unless CURRENT names it, it is under construction or a leftover
+//! values-<n>-<m>     a value file created by generation <n>; live while the current index references it
+//! damaged-<n>        describes the corruption that was found in generation <n> at run time
 //! ```
 
 use std::io;
@@ -23,14 +23,14 @@ use crate::reserve::{Reserve, replace_file_reserved};
 pub(super) const FIRST_GENERATION: u64 = 1;
 pub(super) const CURRENT: &str = "CURRENT";
 
-/// A store's directory, and the worker that writes there.
+/// A store's directory and the disk worker that writes to it.
 #[derive(Clone, Debug)]
 pub struct StoreDirectory<D: Disk> {
-    /// Runs all jobs that write there.
+    /// Runs all jobs that write to the directory.
     pub jobs: Jobs<D>,
-    /// Created if need be.
+    /// The path, which is created if it is missing.
     pub dir: PathBuf,
-    /// Space for what must be written on a full disk.
+    /// Reserved space for writes that must succeed on a full disk.
     pub reserve: Option<Reserve<D>>,
     /// redb's cache in bytes.
     pub cache_bytes: usize,
@@ -54,14 +54,14 @@ impl<D: Disk> StoreDirectory<D> {
         }
     }
 
-    /// Takes a little space from the reserve for a commit, after which the log needs less; returns whether there was some left.
+    /// Releases some reserved space for a commit, which lets the log shrink. Returns whether any was available.
     pub(crate) async fn borrow_reserve(&self) -> Result<bool> {
         let Some(reserve) = self.reserve.clone() else { return Ok(false) };
         let lent = self.jobs.run(move |_| reserve.lend()).await?;
         lent.map_err(|error| StoreError::io(&self.dir, error))
     }
 
-    /// Marks the disk as full if the error is a lack of space.
+    /// Marks the disk as full if the error is ENOSPC.
     pub(crate) fn mark_if_full(&self, error: &StoreError) {
         if error.is_full() {
             self.mark_full();
@@ -120,10 +120,10 @@ pub(super) fn generation_of(name: &str) -> Option<u64> {
     number.parse().ok()
 }
 
-/// A generation that no file of the directory has, for a store that replaces a damaged one.
+/// An unused generation number, for a store that replaces a corrupt one.
 pub(crate) fn next_generation<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>) -> Result<u64> {
     let names = store_dir.list(disk)?;
-    // `CURRENT` itself may be damaged; then the names of the files decide.
+    // `CURRENT` itself may be corrupt; then the file names decide.
     let current = store_dir.read_current(disk, &names).ok().flatten();
     let used = names.iter().filter_map(|name| generation_of(name).or_else(|| creator_of(name))).chain(current);
     Ok(used.max().map_or(FIRST_GENERATION, |n| n.saturating_add(1)))
@@ -134,7 +134,7 @@ fn creator_of(name: &str) -> Option<u64> {
     FileId::parse(name).map(FileId::generation)
 }
 
-/// Removes the files of all generations but `keep`: they are damaged, and their space is needed.
+/// Removes the files of all generations except `keep`: they are corrupt, and their space is needed.
 pub(crate) fn remove_others<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>, keep: u64) -> Result<()> {
     let names = store_dir.list(disk)?;
     let is_other = |name: &&String| match creator_of(name) {

@@ -1,4 +1,4 @@
-//! What can go wrong with a store.
+//! The errors of the store.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,68 +14,67 @@ use crate::reserve::is_full;
 /// A result whose error is a [`StoreError`] by default.
 pub(crate) type Result<T, E = StoreError> = std::result::Result<T, E>;
 
-/// Why the state machine store cannot go on. None of these is worth a retry by the same process.
+/// Why the state machine store cannot continue. The same process should not retry any of these.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoreError {
-    /// The disk failed. What was being written may be there or not; the node has to stop, and its next start finds
-    /// out.
+    /// The disk failed, and the outcome of the write is unknown. The node must stop; its next start recovers.
     #[error("{}: {source}; the node stops: repair or replace the disk, and start the node again", file.display())]
     Io {
-        /// Where.
+        /// The affected file or directory.
         file: PathBuf,
-        /// What the operating system said.
+        /// The operating system's error.
         source: Arc<io::Error>,
     },
-    /// Data that was durable is no longer what was written.
+    /// Durable data is corrupt.
     #[error("{} is damaged: {what}", file.display())]
     Damaged {
-        /// Where.
+        /// The corrupt file.
         file: PathBuf,
-        /// What is wrong.
+        /// A description of the corruption.
         what: String,
     },
-    /// Written by a program that is newer than this one.
+    /// A newer binary wrote the file.
     #[error("{}: {}", file.display(), newer_format(version, newest_before(*version)))]
     UnknownVersion {
-        /// Where.
+        /// The affected file.
         file: PathBuf,
-        /// The version in the file.
+        /// The format version in the file.
         version: u64,
     },
-    /// What a peer sent is not a snapshot.
+    /// A peer sent an invalid snapshot.
     #[error("not a snapshot: {0}")]
     Snapshot(#[from] SnapshotError),
-    /// The state machine panicked, or gave up on the command.
+    /// The state machine panicked or failed the command.
     #[error(
         "the state machine failed at entry {at}: {what}. Every node stops at this entry, and again at each start, until it is \
          started with a program that can apply it"
     )]
     Machine {
-        /// The entry that it was given.
+        /// The entry being applied.
         at: LogId,
-        /// What it said.
+        /// The panic message or the reported reason.
         what: String,
     },
-    /// The members agree on something that this program lacks.
+    /// The cluster uses a version that this binary does not support.
     #[error("the cluster now uses {what} {needed}, but this program has {has}: start this node with a newer program")]
     OldProgram {
-        /// What it is: a version of the state machine, or a feature level.
+        /// The kind of version: state machine version or feature level.
         what: &'static str,
-        /// What the cluster uses.
+        /// The version that the cluster uses.
         needed: u32,
-        /// What this program has.
+        /// The version that this binary supports.
         has: u32,
     },
-    /// openraft asked for something that would break an invariant of the store.
+    /// openraft requested an operation that would violate an invariant of the store.
     #[error("refused: {0}")]
     Refused(String),
-    /// The disk worker or the log has stopped: the node is stopping, or it has failed and reports the reason elsewhere.
+    /// The disk worker or the log has stopped. The node is stopping, or has failed and reports the cause elsewhere.
     #[error("the store's disk worker or the log has stopped")]
     Stopped,
 }
 
-/// The index has a second version. The other parts of a store have only their first.
+/// The newest supported format below `version`. Only the index has a second format version.
 fn newest_before(version: u64) -> u16 {
     if version > store_index::FORMAT_VERSION.into() { store_index::FORMAT_VERSION } else { FORMAT_VERSION }
 }
@@ -85,7 +84,7 @@ impl StoreError {
         Self::Io { file: file.to_owned(), source: Arc::new(source) }
     }
 
-    /// The error without advice, for one that does not stop the node.
+    /// The error text without advice, for errors that do not stop the node.
     pub(crate) fn cause(&self) -> String {
         match self {
             Self::Io { file, source } => format!("{}: {source}", file.display()),
@@ -93,7 +92,7 @@ impl StoreError {
         }
     }
 
-    /// Whether the error is a lack of disk space.
+    /// Whether the disk is full.
     pub(crate) fn is_full(&self) -> bool {
         matches!(self, Self::Io { source, .. } if is_full(source))
     }
@@ -102,7 +101,7 @@ impl StoreError {
         Self::Damaged { file: file.to_owned(), what: what.into() }
     }
 
-    /// A part of `file` that does not decode.
+    /// Converts an error from decoding a part of `file`.
     pub(crate) fn undecodable(file: &Path, error: SnapshotError) -> Self {
         match error {
             SnapshotError::UnknownVersion { version, .. } => {

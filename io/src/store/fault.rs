@@ -1,4 +1,4 @@
-//! A store remembers its first failure, because [`StateRef`](quorate_core::StateRef) cannot return one.
+//! Records a store's first failure, because [`StateRef`](quorate_core::StateRef) cannot return errors.
 
 use std::sync::{Arc, Mutex, OnceLock};
 
@@ -26,7 +26,7 @@ impl StoreFault {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// Only the first counts.
+    /// Later failures are ignored.
     pub(crate) fn set(&self, error: StoreError) {
         let mut waiting = lock(&self.0.waiting);
         let _ = self.0.error.set(error);
@@ -35,7 +35,7 @@ impl StoreFault {
         }
     }
 
-    /// Waits until there is a failure.
+    /// Waits for the first failure.
     pub(crate) async fn wait(&self) -> StoreError {
         loop {
             let notified = {

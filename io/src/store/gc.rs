@@ -1,9 +1,9 @@
-//! When a rewrite is worth its cost, and which value files it empties.
+//! Garbage collection policy: when a rewrite is worth its cost, and which value files it empties.
 //!
-//! A value file without live bytes is removed by the commit that finds it so. All other space comes back by a rewrite, which copies the index and
-//! the live tails of its *victims*: the files that are at least half garbage. It starts when it would free half as much as is in use. So it writes
-//! a bounded multiple of what it frees, and the value files stay below about 2.5 times their live bytes. On a volume with less free space than
-//! is in use it starts earlier, while there is still room for it.
+//! A commit removes value files without live bytes. All other space is reclaimed by a rewrite, which copies the index
+//! and the live tails of its *victims*: files that are at least half garbage. It starts when it would free half as much
+//! as is in use, which bounds write amplification and keeps the value files below about 2.5 times their live bytes. If
+//! the volume has less free space than is in use, it starts earlier, while it still fits.
 
 use std::collections::BTreeSet;
 
@@ -12,11 +12,11 @@ use quorate_core::store_index::FileId;
 use super::index::{IndexView, UsedFile};
 use super::thresholds::Thresholds;
 
-/// An index under random updates is up to so many times longer than its rows: pages are half full, and a commit copies each one that it changes.
+/// How much larger than its rows an index gets under random updates: pages are half full and copied on write.
 const INDEX_BLOAT_MAX: u64 = 4;
-/// Each start of a node leaves a short value file. With so many of them they are merged.
+/// Each restart leaves a short value file. This many of them trigger a merge.
 const SHORT_FILES_MAX: usize = 64;
-/// A defragmentation leaves a file alone if less than one part in so many is garbage.
+/// Defragmentation skips a file whose garbage is below 1/16 of its size.
 const GARBAGE_PART: u64 = 16;
 
 /// How much a rewrite frees.
@@ -49,23 +49,23 @@ pub(super) fn is_due(view: &IndexView, thresholds: &Thresholds, may_convert: boo
         || view.files().filter(|used| is_short(used, thresholds)).count() >= SHORT_FILES_MAX
 }
 
-/// What a rewrite will do.
+/// The plan for one rewrite.
 #[derive(Debug)]
 pub(super) struct GcPlan {
     pub(super) mode: GcMode,
     /// The tails in these files are copied. The new generation shares all other files with the old one.
     pub(super) victims: BTreeSet<FileId>,
-    /// Whether there is room for all that this effort selects. If not, the emptiest files go first, and make room for another rewrite.
+    /// Whether there is space for all victims. If not, the emptiest files go first and free space for another rewrite.
     pub(super) is_complete: bool,
-    /// How much it may write.
+    /// How much the rewrite may write.
     pub(super) budget_bytes: u64,
 }
 
 impl GcPlan {
-    /// `None` if the room is too little to gain anything.
+    /// `None` if there is too little space to gain anything.
     pub(super) fn new(view: &IndexView, thresholds: &Thresholds, mode: GcMode, budget_bytes: u64) -> Option<Self> {
         let index_bytes = view.summary.as_ref().map_or(0, |summary| summary.index_bytes);
-        // Commits go on meanwhile, and get the other half.
+        // Concurrent commits get the other half.
         let mut left = budget_bytes.checked_sub(2 * index_bytes)? / 2;
         let mut victims: Vec<_> = view.files().filter(|used| is_victim(used, thresholds, mode)).collect();
         victims.sort_by_key(|used| used.live_bytes.saturating_mul(1_000) / used.file.len().max(1));
@@ -78,14 +78,14 @@ impl GcPlan {
     }
 }
 
-/// The size that is assumed for the rows that a commit replaces. Only the commit finds out their true size.
+/// The assumed size of the rows that a commit replaces. Only the commit learns their true size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RowSizeEstimate {
     Mean,
     WorstCase,
 }
 
-/// Whether so many changed rows may be what keeps a noticeable amount of space in use. They free it only when they are committed.
+/// Whether committing this many changed rows may free a significant amount of space.
 pub(super) fn may_free_much(view: &IndexView, thresholds: &Thresholds, rows: u64, estimate: RowSizeEstimate) -> bool {
     let Some(summary) = &view.summary else { return false };
     let bytes = summary.live_bytes();

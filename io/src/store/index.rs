@@ -1,4 +1,4 @@
-//! The index as it was at one commit: its rows, their counts, and the value files that they refer to.
+//! The index at one commit: its rows, their counts, and the value files that they reference.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,10 +18,10 @@ use super::tail::{ReadHooks, StoreTail};
 use super::values::{ValueFile, ValuePointer};
 use super::{Result, StoreError};
 
-/// What a leaf of the index takes for a row beside its bytes.
+/// The overhead of a row in a leaf page.
 const LEAF_ENTRY_BYTES: u64 = 8;
 
-/// What the index has for a key.
+/// The index entry of a key.
 #[derive(Clone, Debug)]
 pub(crate) struct IndexRow {
     pub(super) head: Bytes,
@@ -49,7 +49,7 @@ impl From<Bytes> for IndexRow {
     }
 }
 
-/// A value file, and the sum of the lengths in the rows that refer to it. A tail that several rows share counts for each.
+/// A value file and the total length of the tails that rows reference in it. A shared tail counts once per row.
 #[derive(Clone, Debug)]
 pub(super) struct UsedFile {
     pub(super) file: Arc<ValueFile>,
@@ -62,12 +62,12 @@ impl UsedFile {
     }
 }
 
-/// What format 2 keeps beside the rows.
+/// The statistics that format 2 stores with the rows.
 #[derive(Clone, Debug, Default)]
 pub(super) struct IndexSummary {
     pub(super) counts: RowCounts,
     pub(super) files: BTreeMap<FileId, UsedFile>,
-    /// The lengths of all keys and rows.
+    /// The total size of all keys and rows.
     pub(super) index_bytes: u64,
 }
 
@@ -83,19 +83,19 @@ impl IndexSummary {
     }
 }
 
-/// See the module.
+/// An immutable view of the index: a redb read transaction and its summary.
 pub(crate) struct IndexView {
-    // Before the file: redb closes the database when its handle goes, and this must not be open then.
+    // Must be dropped before `file`: dropping redb's handle closes the database.
     table: ReadOnlyTable<&'static [u8], &'static [u8]>,
     pub(super) file: Arc<IndexFile>,
-    /// The length of that file at this commit.
+    /// The length of the index file at this commit.
     pub(super) index_file_bytes: u64,
     manifest: Manifest,
     /// `None` in format 1.
     pub(super) summary: Option<IndexSummary>,
-    /// Whether it was just built, and another rewrite would gain nothing.
+    /// Whether the index was just built, so that another rewrite would gain nothing.
     pub(super) is_fresh: bool,
-    /// The free space of the volume after this commit, if that is known.
+    /// The volume's free space after this commit; `u64::MAX` if unknown.
     pub(super) free_bytes: u64,
 }
 
@@ -106,7 +106,7 @@ impl fmt::Debug for IndexView {
 }
 
 impl IndexView {
-    /// The view of the newest commit, which has written this manifest and this summary.
+    /// A view of the newest commit, which wrote this manifest and summary.
     pub(super) fn new(file: Arc<IndexFile>, manifest: Manifest, summary: Option<IndexSummary>) -> Result<Self> {
         let table = file.database().begin_read().at(&file.backing)?.open_table(STATE).at(&file.backing)?;
         let index_file_bytes = file.backing.blocks.written_bytes();
@@ -169,7 +169,8 @@ impl IndexView {
         self.index_file_bytes + self.files().map(|used| used.file.len()).sum::<u64>()
     }
 
-    /// About what would be left of [`file_bytes`](Self::file_bytes) after a rewrite. Format 1 cannot tell, and counts all.
+    /// Estimates [`file_bytes`](Self::file_bytes) after a rewrite. Format 1 has no statistics, and reports the full
+    /// size.
     pub(crate) fn in_use_bytes(&self) -> u64 {
         let Some(summary) = &self.summary else { return self.file_bytes() };
         let index = (summary.index_bytes + summary.counts.rows() * LEAF_ENTRY_BYTES).min(self.index_file_bytes);
@@ -205,13 +206,13 @@ impl IndexView {
         StoreError::corrupt(&self.file.backing.path, what)
     }
 
-    /// The number of rows in a range that is not empty, and how many were visited to find it; `None` in format 1.
+    /// The number of rows in a non-empty range, and the number visited to count them; `None` in format 1.
     pub(super) fn count(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Option<(u64, u64)>> {
         let keys = TableKeys(&self.table, &self.file.backing);
         self.summary.as_ref().map(|summary| summary.counts.count(&keys, from, to)).transpose()
     }
 
-    /// Computes the summary from the rows, and compares it with the one that the commits have kept.
+    /// Recomputes the summary from the rows and compares it with the stored one.
     pub(crate) fn verify(&self) -> Result<()> {
         let Some(summary) = &self.summary else { return Ok(()) };
         let mut buckets: BTreeMap<_, _> = summary.counts.buckets().map(|(first, _)| (first, 0)).collect();
@@ -234,7 +235,7 @@ impl IndexView {
     }
 }
 
-/// The keys of the table of rows, in any transaction.
+/// The keys of the state table, in a read or write transaction.
 pub(super) struct TableKeys<'a, T>(pub(super) &'a T, pub(super) &'a StoreFile);
 
 impl<T: ReadableTable<&'static [u8], &'static [u8]>> KeySource for TableKeys<'_, T> {

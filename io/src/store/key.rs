@@ -1,5 +1,5 @@
-//! The key of a row in a layer. A short key is stored in the node of the map, so that a search follows no pointer to compare it, and a change
-//! allocates nothing for it.
+//! The key of a row in a layer. Short keys are stored inline in the map's nodes, so that comparisons follow no pointer
+//! and writes do not allocate.
 
 use std::borrow::{Borrow, Cow};
 use std::cmp::Ordering;

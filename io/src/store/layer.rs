@@ -1,4 +1,4 @@
-//! A layer: the changes of some entries, in memory.
+//! A layer (memtable): the changes of a range of entries, in memory.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -15,11 +15,11 @@ use super::bounds::KeyBounds;
 use super::key::LayerKey;
 use super::tail::StoreTail;
 
-/// To add or to drop more rows than this takes too long for the thread of consensus, or under the lock of the layers.
+/// Adding or dropping more rows takes too long for the consensus thread, or for the lock of the layers.
 pub(super) const SMALL_ROWS_MAX: usize = 512;
-/// What a row of a layer takes in memory beside its key and its value.
+/// The memory overhead of a row in a layer.
 pub(super) const ROW_BYTES: u64 = 160;
-/// A layer with fewer rows is searched quickly without a filter.
+/// A layer with fewer rows needs no Bloom filter.
 const FILTER_ROWS_MIN: usize = 64;
 
 /// A pair, or a tombstone.
@@ -36,14 +36,14 @@ pub(super) struct WriteSet {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MemLayer {
     pub(super) map: OrdMap<LayerKey, Option<Value>>,
-    /// The keys of counted prefixes that it has created (1) or removed (-1).
+    /// The keys in counted prefixes that this layer created (1) or removed (-1).
     pub(super) created: OrdMap<LayerKey, i8>,
     pub(crate) bytes: u64,
     filter: Option<BloomFilter>,
 }
 
 impl MemLayer {
-    /// The value or the tombstone of a key that it has changed.
+    /// The value or tombstone of a key, if this layer changed it.
     pub(super) fn get(&self, key: &[u8]) -> Option<&Option<Value>> {
         self.filter.as_ref().is_none_or(|filter| filter.may_contain(key)).then(|| self.map.get(key))?
     }
@@ -75,7 +75,7 @@ impl MemLayer {
         self.map.range::<_, [u8]>(bounds).map(|(key, value)| Ok((Cow::Borrowed(key), value.clone())))
     }
 
-    /// Whether dropping it takes a noticeable time.
+    /// Whether dropping the layer takes significant time.
     pub(crate) fn is_large(&self) -> bool {
         self.map.len() > 16 * SMALL_ROWS_MAX
     }
@@ -84,18 +84,16 @@ impl MemLayer {
         self.map.iter()
     }
 
-    /// Its changes with whole values, for a base in memory.
+    /// The changes with whole values, for an in-memory base.
     pub(crate) fn materialize(&self) -> impl Iterator<Item = (Bytes, Option<Bytes>)> {
         self.iter().map(|(key, change)| (key.to_bytes().into_owned(), change.as_ref().and_then(Value::read)))
     }
 }
 
-/// In which order pairs are read.
+/// The order of a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ScanDirection {
-    /// The least key first.
     Forward,
-    /// The greatest key first.
     Reverse,
 }
 
@@ -109,7 +107,7 @@ impl ScanDirection {
     }
 }
 
-/// `upper` laid over `lower`: both in this order of their keys, and if both have a key, that of `upper` counts.
+/// Merges two iterators that are sorted in `direction`. For equal keys, `upper` wins.
 pub(super) fn overlay<'a>(
     direction: ScanDirection,
     upper: impl Iterator<Item = Result<LayerEntry<'a>>>,

@@ -1,4 +1,4 @@
-//! The layers above the base: publishing a batch, freezing, and taking a new base.
+//! The layers above the base: publishing a batch, freezing the active layer, and switching to a new base.
 
 use std::sync::Arc;
 
@@ -13,10 +13,10 @@ use super::layer::MemLayer;
 use super::system_state::SystemState;
 use super::view::{StoreSetup, StoreView};
 
-/// A frozen layer that is to be committed to the base, and what must still be true at the commit.
+/// A frozen layer awaiting its commit, with the preconditions of that commit.
 #[derive(Clone, Debug)]
 pub(crate) struct FrozenLayer {
-    /// The generation that the store was opened with, or that of its last installed snapshot. A rewrite does not change it.
+    /// The generation at open or of the last installed snapshot. A rewrite does not change it.
     pub(crate) epoch: u64,
     pub(crate) from: Option<LogId>,
     pub(crate) to: ApplyState,
@@ -24,7 +24,7 @@ pub(crate) struct FrozenLayer {
     pub(crate) base: BaseView,
 }
 
-/// The newest view, and the part of it that is durable.
+/// The newest view and its durable part.
 #[derive(Debug)]
 pub(crate) struct Layers {
     newest: StoreView,
@@ -32,7 +32,7 @@ pub(crate) struct Layers {
     frozen_to: Option<ApplyState>,
     /// D.
     durable: ApplyState,
-    /// What the pairs say of it, up to the frozen layer.
+    /// The system state that is stored in rows, including those of the frozen layer.
     stored: SystemState,
     /// See [`FrozenLayer::epoch`].
     epoch: u64,
@@ -54,7 +54,7 @@ impl Layers {
         &self.newest
     }
 
-    /// D, and the base there.
+    /// D and the base at D.
     pub(crate) fn durable(&self) -> (&ApplyState, &BaseView) {
         (&self.durable, &self.newest.base)
     }
@@ -65,13 +65,13 @@ impl Layers {
         base.index().is_some_and(|index| gc::is_due(index, &setup.thresholds, may_convert))
     }
 
-    /// Whether a commit may free a noticeable amount of disk space.
+    /// Whether a commit may free a significant amount of disk space.
     pub(crate) fn may_free_much(&self, estimate: RowSizeEstimate) -> bool {
         let StoreView { base, setup, active, .. } = &self.newest;
         base.index().is_some_and(|it| gc::may_free_much(it, &setup.thresholds, active.map.len() as u64, estimate))
     }
 
-    /// The memory of the rows that are not durable.
+    /// The memory used by rows that are not durable.
     pub(crate) fn dirty_bytes(&self) -> u64 {
         self.newest.active.bytes + self.newest.frozen.bytes
     }
@@ -81,8 +81,8 @@ impl Layers {
         self.newest.active.bytes
     }
 
-    /// Makes a batch visible, and returns the frozen and the active layer if they are no longer in use. The batch may have begun before a commit, so its
-    /// frozen layer and its base are not used. Nothing else changes the active layer while entries are applied.
+    /// Makes a batch visible, and returns the frozen and the active layer if they were replaced. The batch may predate
+    /// a commit, so its frozen layer and base are ignored. Nothing else changes the active layer during an apply.
     pub(crate) fn publish(&mut self, batch: ApplyBatch) -> [Option<MemLayer>; 2] {
         let ApplyBatch { view, changes, merged, position, system, .. } = batch;
         let committed = (!view.frozen.map.ptr_eq(&self.newest.frozen.map)).then(|| view.frozen.clone());
@@ -97,8 +97,8 @@ impl Layers {
         [self.newest.active, self.newest.frozen]
     }
 
-    /// Freezes (D, X]; `None` if that is nothing. While a frozen layer waits for its commit, that one is returned
-    /// again: committing it twice does no harm, and a builder that was dropped leaves nothing behind.
+    /// Freezes (D, X]; `None` if that range is empty. A frozen layer that awaits its commit is returned again: commits
+    /// are idempotent, so a dropped builder needs no cleanup.
     pub(crate) fn freeze(&mut self) -> Option<FrozenLayer> {
         if self.frozen_to.is_none() {
             if self.newest.position.applied == self.durable.applied {
@@ -120,7 +120,7 @@ impl Layers {
         })
     }
 
-    /// The frozen layer is in `base`, durably. Does nothing if another commit or an install was faster.
+    /// Switches to `base`, which durably contains the frozen layer. No-op if another commit or an install came first.
     pub(crate) fn committed(&mut self, freeze: &FrozenLayer, base: BaseView) {
         if freeze.epoch != self.epoch || freeze.from != self.durable.applied {
             return;
@@ -131,7 +131,7 @@ impl Layers {
         self.durable = freeze.to.clone();
     }
 
-    /// Takes a rewritten base that has the same state. Does nothing if a commit, an install or another rewrite came in between.
+    /// Switches to a rewritten base with the same state. No-op if a commit, an install or another rewrite intervened.
     pub(crate) fn rewritten(&mut self, epoch: u64, index: Arc<IndexView>) {
         let is_newer = self.newest.base.index().is_some_and(|old| old.generation() < index.generation());
         if is_newer && epoch == self.epoch && index.manifest().applied == self.durable.applied {

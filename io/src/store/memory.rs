@@ -1,4 +1,4 @@
-//! The base in memory: nothing on disk, nothing left after the process.
+//! The base of an in-memory store, which is lost when the process exits.
 
 use std::ops::Bound::{self, Included};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use super::Result;
 use super::counts::{KeySource, RowCounts, RowCountsWriter};
 use super::thresholds::Thresholds;
 
-/// See the module. Clones share what does not change.
+/// A persistent map: clones share unchanged nodes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MemoryBase {
     pub(super) rows: OrdMap<Bytes, Bytes>,
@@ -22,7 +22,7 @@ impl MemoryBase {
         self.change(pairs.into_iter().map(|(key, value)| (key, Some(value))));
     }
 
-    /// Sets keys, and removes those without a value.
+    /// Writes keys; `None` deletes.
     pub(crate) fn change(&mut self, changes: impl IntoIterator<Item = (Bytes, Option<Bytes>)>) {
         let mut counts = RowCountsWriter::new(&self.counts, Thresholds::default().bucket_rows);
         for (key, change) in changes {

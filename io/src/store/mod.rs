@@ -1,4 +1,4 @@
-//! The state machine store: holds the key-value pairs of the state.
+//! The storage engine of the state machine: memtables (*layers*) over a durable key-value *base*.
 //!
 //! ```text
 //!             apply                     freeze                     commit
@@ -8,56 +8,53 @@
 //!                                   one StoreView
 //! ```
 //!
-//! The log makes a write durable. Applying only changes memory; at a snapshot the layers are committed to the
-//! base. The invariants, with D the last entry that is in the base, and X the last applied one:
+//! The Raft log (WAL) makes a write durable. Applying only changes memory; a snapshot commits the layers to the base.
+//! The invariants, where D is the last entry in the base and X the last applied entry:
 //!
 //! 1. purged ≤ snapshot = D ≤ min(committed, locally durable log): the builder waits for the log before it commits.
-//! 2. One active layer, at most one frozen layer, one base. A deleted key is a tombstone in a layer.
-//! 3. A freeze takes exactly (D, X]; its commit writes pairs, membership and X in one durable transaction.
-//! 4. A [`StoreView`] is immutable and has all three; a new one is published after the commit has taken place.
-//! 5. A commit names the epoch and the D it started from, and is refused when either is no longer so. Installing
-//!    a snapshot makes a new generation and a new epoch: new files, a pointer switched atomically, the old index fenced off.
-//! 6. A row refers only to tails that are durable, and a value file is removed only after a durable commit without it.
-//! 7. A rewrite makes a new generation with the same pairs, the same D and the same epoch.
+//! 2. There is one active layer, at most one frozen layer, and one base. A deleted key is a tombstone in a layer.
+//! 3. A freeze takes exactly (D, X]; its commit writes the pairs, the membership and X in one durable transaction.
+//! 4. A [`StoreView`] is immutable and spans all three; a new view is published after each commit.
+//! 5. A commit carries the epoch and the D that it started from, and is rejected if either has changed. Installing a
+//!    snapshot starts a new generation and epoch: new files, an atomic pointer switch, and a fenced old index.
+//! 6. A row references only durable tails. A value file is removed only after a durable commit that does not use it.
+//! 7. A rewrite (defragmentation) creates a new generation with the same pairs, D and epoch.
 //!
-//! The base is a map in memory, or on disk an *index* and *value files*. The index is a redb database in a file of checksummed blocks. It has the
-//! keys, short values, and the heads of long ones; their tails are appended to value files, once. Where a value lies, the counts, and the
-//! reclaiming of space are local to a node: digests, snapshots and backups have only the pairs.
+//! The base is a map in memory, or an *index* and *value files* on disk (key-value separation). The index is a redb
+//! database in a file of checksummed blocks. It holds keys, short values and the heads of long values, whose tails are
+//! appended once to value files. Placement, counts and garbage collection are local to a node: digests, snapshots and
+//! backups contain only the pairs.
 //!
-//! | what | where |
-//! |---|---|
-//! | reading and changing the state in memory | `view`, `batch`, `layer`, `filter`, `layers`, `tail` |
-//! | the files | `directory`, `open`, `removal`; the index: `blocks`, `redb`, `index`, `counts`; `values` |
-//! | commits, installs, rewrites | `writer`, then `transaction`, `building`, `rewrite`; how fast to commit: `pacer`; when to rewrite: `garbage` |
+//! - In-memory reads and writes: `view`, `batch`, `layer`, `bloom`, `layers`, `tail`.
+//! - Files: `directory`, `open`, `removal`, `values`; the index: `blocks`, `redb`, `index`, `counts`.
+//! - Commits, installs and rewrites: `writer`, `transaction`, `builder`, `rewrite`; their scheduling: `pacer`, `gc`.
 //!
-//! # What holds on a disk
+//! # Guarantees under disk faults
 //!
-//! *Power loss and kill*, at any instant, with unsynced writes lost, kept, reordered or torn: the store opens at the
-//! last commit that was reported, or at the one under way. A snapshot that was being received is gone; one that was
-//! being installed is in force wholly or not at all. Opening reads the checksums, one block for each 4 MiB of the index,
-//! the counts, and of the data only a few pages.
+//! *Power loss or kill* at any instant, with unsynced writes lost, kept, reordered or torn: the store opens at the last
+//! reported commit or at the one in flight. A partly received snapshot is discarded; an install is atomic. Opening
+//! reads the checksums (one block per 4 MiB of index), the counts, and only a few data pages.
 //!
-//! *A failed write or sync*: nothing is written to that file any more, by this process; the failure is remembered,
-//! and the node stops. Opening writes and syncs again what an earlier process may have left in the page cache only
-//! (`CURRENT`, both copies of the header) before it relies on it. The transfer of a snapshot and a rewrite are no
-//! commits: if one fails, it is given up, and its files are removed.
+//! *A failed write or sync*: this process never writes to that file again, the failure is recorded, and the node stops.
+//! Opening rewrites and syncs what an earlier process may have left only in the page cache (`CURRENT`, both header
+//! copies) before relying on it. A failed snapshot transfer or rewrite is only abandoned, and its files are removed.
 //!
-//! *A full disk* fails nothing. A commit that finds no space stays in memory and is tried again until there is space;
-//! D does not move and nothing is purged meanwhile; reads and applies go on. A snapshot is refused while it is received.
-//! Switching to it, and marking damage, use the reserve.
+//! *A full disk* is not a failure. A commit that runs out of space stays in memory and is retried; meanwhile D does not
+//! advance and nothing is purged, but reads and applies continue. An incoming snapshot is rejected during the transfer.
+//! Switching to a snapshot and marking corruption use the reserve.
 //!
-//! *Rot, lost and misdirected writes* of any single block are found when it is read: see `blocks` and `values`. What
-//! is damaged is never served, and never applied to: the read fails, the failure is remembered, and every reader
-//! checks for it ([`StoreView::check`]) before using what was read. One good copy of the header is enough; a bad
-//! one is written again. Damage in blocks that no commit refers to is harmless. What is *not* found: a disk that
-//! lies about syncs and then loses several writes at once, to the state of an earlier commit. If the log was purged
-//! meanwhile, the store is then behind it, which is found when the log is opened.
+//! *Bit rot, lost and misdirected writes* of any single block are detected on read: see `blocks` and `values`. Corrupt
+//! data is never served or applied to: the read fails, the failure is recorded, and every reader calls
+//! [`StoreView::check`] before using its results. One valid header copy suffices; an invalid one is rewritten.
+//! Corruption in blocks that no commit references is harmless. *Not* detected here: a disk that lies about syncs and
+//! then loses several writes, reverting to an earlier commit. If the log was purged meanwhile, opening the log detects
+//! the gap.
 //!
-//! *A damaged store* is rebuilt under the same identity, since the log and the vote are in other files and intact. Damage that
-//! is found at run time is marked, durably, and the node stops with exit code 6. The next start looks for
-//! it again, and rebuilds the store before consensus starts, from the log if nothing was purged, else from a peer's
-//! snapshot (`crate::node::rebuild`). After a crash during that, the next start does it. One wrong read is no damage:
-//! a store is given up only if a second read, from the disk, confirms it.
+//! *A corrupt store* is rebuilt under the same identity, because the log and the vote are intact in other files.
+//! Corruption found at run time is marked durably, and the node exits with code 6. The next start checks again and
+//! rebuilds the store before consensus starts: from the log if nothing was purged, otherwise from a peer's snapshot
+//! (`crate::node::start::rebuild`). A crash during the rebuild restarts it. A store is discarded only if a second read,
+//! from the disk, confirms the corruption.
 
 mod base;
 mod batch;
@@ -111,5 +108,5 @@ pub(crate) use view::StoreSetup;
 pub use view::StoreView;
 pub(crate) use writer::{CommitResult, RewriteGoal, RewriteResult, StoreWriter};
 
-/// From this [feature level](quorate_core::FEATURE_LEVEL) on, all members can read store format 2. No node goes back to an older program then.
+/// From this [feature level](quorate_core::FEATURE_LEVEL) on, all members read store format 2 and none is downgraded.
 pub(crate) const FORMAT_2: u32 = 4;

@@ -1,4 +1,4 @@
-//! Opening a store's directory, and checking all of it.
+//! Opens a store's directory (crash recovery), and verifies its integrity.
 
 use std::io;
 use std::ops::Bound::Unbounded;
@@ -23,13 +23,14 @@ use crate::reread::drop_cached;
 
 const INSPECT_CACHE_BYTES: usize = 16 << 20;
 
-/// Opens the current store file, or makes the first; removes what an interrupted commit, transfer or rewrite left.
+/// Opens the current generation, or creates the first. Removes the leftovers of interrupted commits, transfers and
+/// rewrites.
 pub(crate) fn open<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>) -> Result<IndexView> {
     let dir = &store_dir.dir;
     disk.create_dir_all(dir).map_err(|e| StoreError::io(dir, e))?;
     let current = store_dir.read_current(disk, &store_dir.list(disk)?)?;
     match current {
-        // `CURRENT` may not have reached the medium, if an earlier process failed to sync it.
+        // `CURRENT` may not be durable if an earlier process failed to sync it.
         Some(generation) => store_dir.switch(disk, generation)?,
         None => disk.sync_dir(dir).map_err(|e| StoreError::io(dir, e))?,
     }
@@ -81,8 +82,8 @@ pub(crate) struct StoreInspection {
     pub(crate) pairs: u64,
 }
 
-/// Reads the store of `dir` and checks every block and every value that counts, without writing: what redb writes stays in memory.
-/// `None` if there is none yet.
+/// Verifies every live block and value of the store in `dir`; `None` if there is no store. Read-only: redb's writes
+/// stay in memory.
 pub(crate) fn inspect<D: Disk>(disk: &D, dir: &Path) -> Result<Option<StoreInspection>> {
     let current = dir.join(CURRENT);
     let bytes = match read_file(disk, &current) {
@@ -100,13 +101,13 @@ pub(crate) fn inspect<D: Disk>(disk: &D, dir: &Path) -> Result<Option<StoreInspe
     check(disk, dir, generation).map(Some)
 }
 
-/// Looks again for damage that [`open`] has reported, in everything that counts, on the disk. If there is none, the mark is
-/// removed, and the next open does not report it.
+/// Rereads all live data from the disk after [`open`] reported corruption. If it is intact, removes the corruption
+/// marker, so that the next open succeeds.
 pub(crate) fn is_intact<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>) -> Result<bool> {
     let names = store_dir.list(disk)?;
     let Ok(Some(generation)) = store_dir.read_current(disk, &names) else { return Ok(false) };
     let mut files = names.iter().filter(|name| **name == store_name(generation) || FileId::parse(name).is_some());
-    // A file that cannot be read counts as damaged.
+    // An unreadable file counts as corrupt.
     if files.any(|name| drop_cached(disk, &store_dir.dir.join(name)).is_err())
         || check(disk, &store_dir.dir, generation).is_err()
     {

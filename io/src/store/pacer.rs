@@ -1,8 +1,8 @@
-//! Spreads a commit over time, as PostgreSQL does with a checkpoint. At full speed, a commit takes the disk and the CPU from the writes that
-//! continue meanwhile.
+//! Spreads a commit over time, like a PostgreSQL checkpoint. At full speed, a commit would take disk and CPU from
+//! concurrent writes.
 //!
-//! After each slice of its output, a commit compares its progress with the growth of the active layer. If it is ahead, it syncs the slice and
-//! pauses. A commit that is behind never pauses, and neither does one on a node that applies nothing.
+//! After each slice of output, a commit compares its progress with the growth of the active layer. If it is ahead, it
+//! syncs the slice and pauses. It never pauses when it is behind, or on an idle node.
 
 use std::fmt;
 use std::sync::Mutex;
@@ -12,25 +12,25 @@ use crate::jobs::lock;
 
 /// The cost of a slice. A byte costs 1.
 const SLICE_COST: u64 = 1 << 20;
-/// What a write at a random offset costs beside its bytes.
+/// The additional cost of a random write.
 pub(super) const SEEK_COST: u64 = 8 << 10;
 const PAUSE: Duration = Duration::from_millis(20);
-/// The limit for all pauses of one commit, which are spread over its length. The other jobs of the store's worker wait meanwhile.
+/// The limit on one commit's total pause time, spread over its length. Pauses block the worker's other jobs.
 const PAUSED_MAX: Duration = Duration::from_secs(5);
 
-/// What the pace of one commit depends on.
+/// The inputs that determine the pace of one commit.
 pub(crate) struct PacerSchedule {
-    /// The memory of the layer that is committed.
+    /// The size of the layer being committed.
     pub(crate) frozen_bytes: u64,
-    /// The memory of a layer that starts a commit.
+    /// The layer size that triggers a commit.
     pub(crate) dirty_bytes_max: u64,
-    /// Returns the current memory of the active layer.
+    /// Returns the current size of the active layer.
     pub(crate) active_bytes: Box<dyn Fn() -> u64 + Send>,
     pub(crate) sleep: Box<dyn Fn(Duration) + Send>,
 }
 
 impl PacerSchedule {
-    /// The size of the active layer at which the commit should be complete: halfway to the next commit, and earlier if this one began late.
+    /// The active layer's size by which the commit should end: halfway to the next commit, or earlier if it began late.
     fn deadline_bytes(&self) -> u64 {
         let late = self.frozen_bytes.saturating_sub(self.dirty_bytes_max);
         ((self.frozen_bytes - late) / 2).saturating_sub(late)
@@ -45,10 +45,10 @@ pub(super) struct Pacer(Mutex<PacerState>);
 struct PacerState {
     /// `None` between commits.
     schedule: Option<PacerSchedule>,
-    /// What the last large commit cost for each byte of its layer. It is the estimate for this one.
+    /// The cost per layer byte of the last large commit, used as the estimate for the current one.
     amplification: f64,
     cost: u64,
-    /// The active layer's memory after the previous slice.
+    /// The active layer's size after the previous slice.
     active_bytes: u64,
     paused: Duration,
 }
@@ -60,7 +60,7 @@ impl Pacer {
         lock(&self.0).amplification = amplification;
     }
 
-    /// Runs a commit. Also returns for how long it paused.
+    /// Runs a commit, and also returns how long it paused.
     pub(super) fn pace<T>(&self, schedule: PacerSchedule, commit: impl FnOnce() -> T) -> (T, Duration) {
         let (frozen_bytes, active_bytes) = (schedule.frozen_bytes, (schedule.active_bytes)());
         let amplification = lock(&self.0).amplification.max(1.0);
@@ -110,7 +110,7 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    /// Commits a layer in slices of 5 ms, where 100 MiB start a commit. Returns its pauses, and the MiB that were applied meanwhile.
+    /// Commits a layer in 5 ms slices, with a 100 MiB threshold. Returns the pauses and the MiB applied meanwhile.
     fn commit(pacer: &Pacer, frozen_mib: u64, slices: u64, applied_mib_per_s: u64) -> (u32, u64) {
         let now_ms = Arc::new(AtomicU64::new(0));
         let (read, advanced, mut syncs) = (now_ms.clone(), now_ms.clone(), 0);

@@ -1,5 +1,5 @@
-//! The last rows that a batch has read from its view. A state machine reads its settings again for each command, and a key before it writes it.
-//! Each such read would search all layers and the index.
+//! Caches the rows that a batch read last. A state machine rereads its settings for each command and reads a key before
+//! writing it; each such read would search all layers and the index.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -10,14 +10,14 @@ use super::key::LayerKey;
 use super::layer::ROW_BYTES;
 
 const SHORT_ROWS_MAX: usize = 8;
-/// Room for the keys of a transaction, which reads all of them before it writes the first.
+/// Enough for the keys of a transaction, which reads all of them before its first write.
 const LONG_BYTES_MAX: usize = 128 << 10;
 
-/// See the module. The view must not change.
+/// Valid only for one immutable view.
 #[derive(Debug, Default)]
 pub(super) struct ReadCache {
     short: RefCell<VecDeque<(u128, Option<Value>)>>,
-    /// Apart, so that they do not displace the settings.
+    /// Long keys are cached separately, so that they do not evict the settings.
     long: RefCell<LongRows>,
 }
 
@@ -28,7 +28,7 @@ struct LongRows {
 }
 
 impl ReadCache {
-    /// The value of a key; `read` finds it unless it is known.
+    /// Returns the cached value of a key, or calls `read`.
     pub(super) fn get(&self, key: &[u8], read: impl FnOnce() -> Option<Value>) -> Option<Value> {
         let Some(key) = packed(key) else { return self.long.borrow_mut().get(key, read) };
         let mut rows = self.short.borrow_mut();
@@ -57,7 +57,7 @@ impl LongRows {
     }
 }
 
-/// A key of up to 15 bytes, and its length.
+/// Packs a key of up to 15 bytes and its length into an integer.
 fn packed(key: &[u8]) -> Option<u128> {
     (key.len() < 16).then(|| key.iter().fold(1, |packed, byte| packed << 8 | u128::from(*byte)))
 }

@@ -1,17 +1,17 @@
-//! The file of one generation's index: a redb database in checksummed blocks (see `blocks`), behind the disk seam.
+//! The index file of one generation: a redb database in checksummed blocks (see `blocks`), behind the disk seam.
 //!
 //! ```text
-//! table state    the rows. Admitted format 1 a row is the value; in format 2 see quorate_core::store_index
-//! table counts   format 2: the least key of each bucket, and the number of its rows (see `counts`)
+//! table state    the rows. In format 1 a row is the value; for format 2 see quorate_core::store_index
+//! table counts   format 2: each bucket's lower bound and number of rows (see `counts`)
 //! table meta     "format"      u16, little-endian
-//!                "generation"  u64, little-endian: the one in the file's name
-//!                "manifest"    D and the membership there (quorate_core::snapshot::Manifest)
-//!                "usage"       format 2: the value files (quorate_core::store_index::Usage)
+//!                "generation"  u64, little-endian: the same as in the file name
+//!                "manifest"    D and the membership at D (quorate_core::snapshot::Manifest)
+//!                "usage"       format 2: the value files (quorate_core::store_index::FileUsage)
 //! ```
 //!
-//! Everything that takes a `Disk` or a write transaction runs inside a worker's step. Commits are two-phase, so that redb never falls back from
-//! the newest commit to the one before it, and carry redb's allocator state (quick repair), so that opening after a crash reads a few pages
-//! and not all of them.
+//! Everything that takes a `Disk` or a write transaction runs inside a disk worker's step. Commits are two-phase, so
+//! that redb never falls back to the previous commit. They include redb's allocator state (quick repair), so that crash
+//! recovery reads only a few pages.
 
 use std::io::{self, ErrorKind};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -33,7 +33,7 @@ pub(super) const STATE: TableDefinition<'static, &[u8], &[u8]> = TableDefinition
 pub(super) const COUNTS: TableDefinition<'static, &[u8], u64> = TableDefinition::new("counts");
 pub(super) const META: TableDefinition<'static, &str, &[u8]> = TableDefinition::new("meta");
 
-/// Names the file in redb's errors.
+/// Converts redb's errors, adding the file name.
 pub(super) trait RedbResultExt<T> {
     fn at(self, backing: &StoreFile) -> Result<T>;
 }
@@ -60,14 +60,14 @@ impl<T, E: Into<::redb::Error>> RedbResultExt<T> for Result<T, E> {
     }
 }
 
-/// A store file and the blocks under its database.
+/// The path and the blocks of an index file.
 #[derive(Clone)]
 pub(super) struct StoreFile {
     pub(super) path: PathBuf,
     pub(super) blocks: Arc<BlockFile>,
 }
 
-/// A database inside a closing job. If that job is never run, the database must not write as it goes.
+/// A database owned by a closing job. If the job never runs, dropping the database must not write.
 struct ClosingDatabase {
     database: Option<Database>,
     blocks: Arc<BlockFile>,
@@ -80,26 +80,26 @@ impl Drop for ClosingDatabase {
     }
 }
 
-/// An open store file, shared by the views into it. Dropping redb's handle writes to the file, so the last view leaves that
-/// to the disk worker.
+/// An open index file, shared by its views. Dropping redb's handle writes, so the last view leaves that to the disk
+/// worker.
 pub(super) struct IndexFile {
     pub(super) backing: StoreFile,
     pub(super) generation: u64,
     database: Option<Database>,
-    /// The file is durably out of use: it may be removed.
+    /// The file is durably unreferenced, and may be removed.
     obsolete: AtomicBool,
     /// Hands the database to the disk worker; the flag says whether to remove the file.
     close: Box<dyn Fn(ClosingDatabase, bool) + Send + Sync>,
 }
 
 impl IndexFile {
-    /// A database that is only read. It is dropped behind the fence.
+    /// A read-only database. The file is fenced before the database is dropped.
     pub(super) fn read_only(backing: StoreFile, generation: u64, database: Database) -> Self {
         let close = Box::new(|closing: ClosingDatabase, _| drop(closing));
         Self { backing, generation, database: Some(database), obsolete: AtomicBool::new(false), close }
     }
 
-    /// Says whether the file is removed once nothing uses it.
+    /// Sets whether the file is removed when it is dropped.
     pub(super) fn set_obsolete(&self, obsolete: bool) {
         self.obsolete.store(obsolete, Ordering::Release);
     }

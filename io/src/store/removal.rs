@@ -1,5 +1,5 @@
-//! Removes files that are out of use, in slices. Freeing a gigabyte takes seconds on a volume that is mounted with `discard`, and a commit cannot
-//! interrupt a job of the store's worker.
+//! Removes obsolete files in slices. Freeing a gigabyte takes seconds on a volume mounted with `discard`, and a commit
+//! cannot preempt a job of the store's worker.
 
 use std::path::Path;
 
@@ -9,12 +9,11 @@ use quorate_core::store_file::BLOCK_BYTES;
 use super::directory::StoreDirectory;
 use crate::jobs::{Jobs, Priority};
 
-/// A slice is this many times [`Thresholds::step_bytes`](super::Thresholds::step_bytes).
+/// The size of a slice, as a multiple of [`Thresholds::step_bytes`](super::Thresholds::step_bytes).
 const SLICE_STEPS: u64 = 16;
 
-/// See the module.
 pub(super) struct FileRemover<D: Disk> {
-    /// Has a low priority: a rewrite can free most files at once, so commits go first.
+    /// Low priority: a rewrite can free most files at once, and commits must not wait for that.
     pub(super) jobs: Jobs<D>,
     slice_bytes: u64,
 }
@@ -25,8 +24,8 @@ impl<D: Disk> FileRemover<D> {
         Self { jobs: store_dir.jobs.with_priority(Priority::Low), slice_bytes }
     }
 
-    /// Queues the jobs that truncate and remove a file of `len` bytes. Each frees less than two slices. If they fail, the file is a leftover,
-    /// which the next start removes.
+    /// Queues jobs that truncate and remove a file of `len` bytes, each freeing less than two slices. If they fail, the
+    /// next start removes the file.
     pub(super) fn remove(&self, path: &Path, len: u64) {
         for slices in (1..len / self.slice_bytes).rev() {
             let (path, len) = (path.to_owned(), slices * self.slice_bytes);

@@ -1,8 +1,9 @@
-//! Rewriting a store online: into format 2, into a smaller index, and out of value files that are mostly garbage.
+//! Rewrites a store online (compaction): into format 2, into a smaller index, and out of value files that are mostly
+//! garbage.
 //!
-//! The rows are copied in key order into a new generation, in steps. Commits go on between the steps, and each one is repeated in the part that is
-//! already copied. So the copy equals the newest commit when it reaches the last key, and can replace it at once. Until then nothing refers to it:
-//! after a crash or an error it is discarded.
+//! Rows are copied in key order into a new generation, in steps. Commits continue between the steps and are replayed on
+//! the part already copied, so the finished copy equals the newest commit and replaces it atomically. Until then
+//! nothing references the copy, and a crash or an error discards it.
 
 use std::ops::Bound::{Excluded, Unbounded};
 
@@ -16,28 +17,28 @@ use super::layer::{MemLayer, ROW_BYTES};
 use super::values::ValuePointer;
 use super::{Result, StoreError};
 
-/// Why a rewrite cannot go on.
+/// Why a rewrite failed.
 #[derive(Debug)]
 pub(super) enum RewriteError {
     /// The current generation cannot be read: the store has failed.
     Source(StoreError),
-    /// The copy cannot be written, which harms nothing else.
+    /// The copy cannot be written; the store is unaffected.
     Copy(StoreError),
 }
 
 type RowChange = (Bytes, Option<IndexRow>);
 
-/// See the module.
+/// A rewrite in progress.
 pub(super) struct Rewrite<D: Disk> {
     pub(super) copy: GenerationBuilder<D>,
     pub(super) plan: GcPlan,
-    /// Whether there was a commit since it began, which may have made more garbage.
+    /// Whether a commit has been replayed, which may have created more garbage.
     pub(super) has_replayed: bool,
-    /// The last key that is copied.
+    /// The last key copied.
     last: Option<Bytes>,
     step_bytes: u64,
-    /// What the commits since the last step have added to the index. The next step copies that much more, or it might never reach the end.
-    /// Their tails are in no victim, so they do not count: commits wait for that step.
+    /// The bytes that commits added to the index since the last step. The next step copies that much more, so that the
+    /// rewrite ends. Their tails are in no victim, and are excluded because commits wait for that step.
     added_bytes: u64,
 }
 
@@ -67,7 +68,7 @@ impl<D: Disk> Rewrite<D> {
         Ok(is_complete)
     }
 
-    /// Repeats the newest commit, which has written this layer.
+    /// Replays the newest commit, which wrote `layer`, on the copy.
     pub(super) fn replay(&mut self, disk: &D, newest: &IndexView, layer: &MemLayer) -> Result<(), RewriteError> {
         let added = layer.iter().filter_map(|(key, value)| Some(key.len() + value.as_ref()?.parts().0.len()));
         self.added_bytes += added.map(|bytes| ROW_BYTES + bytes as u64).sum::<u64>();
@@ -84,7 +85,7 @@ impl<D: Disk> Rewrite<D> {
         }
     }
 
-    /// Takes the changes of one step, with the tails in victims read into their rows. Also returns whether those were all.
+    /// Takes one step's changes, inlining the tails that are in victims. Also returns whether no changes remain.
     fn take_step(&self, changes: impl Iterator<Item = Result<RowChange>>) -> Result<(Vec<RowChange>, bool)> {
         let (mut rows, mut bytes) = (Vec::new(), 0);
         for change in changes {

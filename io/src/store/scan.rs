@@ -1,4 +1,4 @@
-//! Reads all pairs of a base in key order. Values lie in the order of their writes, so the disk is asked for many at once.
+//! Scans a base in key order. Values are stored in write order, so they are prefetched in batches.
 
 use std::collections::VecDeque;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -10,11 +10,11 @@ use super::base::BaseView;
 use super::index::IndexRow;
 use super::values::ValuePointer;
 
-/// So many rows, or so many bytes, are prefetched together. At most twice as many are ahead of the reader.
+/// The limits of a prefetch batch. At most two batches are ahead of the reader.
 const BATCH_ROWS: usize = 512;
 const BATCH_BYTES: usize = 2 << 20;
 
-/// See the module.
+/// A cursor over all pairs of a base.
 #[derive(Debug)]
 pub(crate) struct BaseScan {
     base: BaseView,
@@ -25,7 +25,7 @@ pub(crate) struct BaseScan {
 }
 
 impl BaseScan {
-    /// Begins after a key, or with the first one.
+    /// Starts after a key, or at the first one.
     pub(crate) fn new(base: BaseView, after: Option<Bytes>) -> Self {
         Self { base, current: VecDeque::new(), next: VecDeque::new(), after }
     }

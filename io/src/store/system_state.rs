@@ -1,4 +1,4 @@
-//! What Quorate keeps for every state machine, beside the machine's own pairs. It is applied with them, and stored as pairs with every snapshot:
+//! Quorate's own replicated state. It is applied with the state machine's pairs and stored in rows with every snapshot:
 //! see [`quorate_core::state_keys`].
 
 use std::sync::Arc;
@@ -12,17 +12,18 @@ use quorate_core::state_keys as keys;
 use super::base::{ApplyState, BaseView};
 use super::{Result, StoreError};
 
-/// From this [feature level](quorate_core::FEATURE_LEVEL) on, all members count [restores](quorate_core::Context::restores).
+/// From this [feature level](quorate_core::FEATURE_LEVEL) on, all members count
+/// [restores](quorate_core::Context::restores).
 const RESTORES_LEVEL: u32 = 3;
 
-/// See the [module](self).
+/// The decoded system rows.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct SystemState {
-    /// Which writes of clients were applied.
+    /// The applied client writes, for deduplication.
     pub(super) writes: Arc<AppliedWrites>,
     /// The cluster's time.
     pub(crate) time: ClusterTime,
-    /// How often the state went on in a new cluster.
+    /// How often the state was restored into a new cluster.
     pub(crate) restores: u64,
 }
 
@@ -30,13 +31,13 @@ fn unreadable(what: &str, row: &Bytes) -> StoreError {
     StoreError::Refused(format!("what is known of {what} is unreadable: {row:?}"))
 }
 
-/// Whether the members of this membership count restores.
+/// Whether all members count restores.
 pub(super) fn counts_restores(membership: &StoredMembership) -> bool {
     membership.membership.feature_level() >= RESTORES_LEVEL
 }
 
 impl SystemState {
-    /// What the pairs of a base say.
+    /// Decodes the system rows of a base.
     pub(super) fn read(base: &BaseView) -> Result<Self> {
         let (mut writes, (from, to)) = (AppliedWrites::default(), keys::all_writes());
         for pair in base.range(from, to) {
@@ -55,14 +56,14 @@ impl SystemState {
         Ok(Self { writes: Arc::new(writes), time, restores })
     }
 
-    /// The same, if the state is durable up to this position. That of a backup lies before the first term of its new cluster.
+    /// Adjusts the state to its durable position. A restored backup is positioned before its new cluster's first term.
     pub(super) fn at(self, position: &ApplyState) -> Self {
         let (term, index) = position.applied.map_or((0, 0), |last| (last.term, last.index));
         let is_restored = term == 0 && index > 0 && counts_restores(&position.membership);
         Self { time: self.time.in_term(term), restores: self.restores + u64::from(is_restored), ..self }
     }
 
-    /// The pairs that are not what they were `before`.
+    /// The rows that differ from `before`.
     pub(super) fn changes(&self, before: &Self) -> Vec<(Bytes, Option<Bytes>)> {
         let writes = self.writes.changes(&before.writes).map(|(origin, row)| (keys::of_writes(origin), row));
         let mut changes: Vec<_> = writes.collect();

@@ -1,4 +1,4 @@
-//! The tails that a store puts into a [`Value`]: in memory until they are committed, in a value file afterwards.
+//! The tails that a store attaches to a [`Value`]: in memory until they are committed, then in a value file.
 
 use std::any::Any;
 use std::sync::{Arc, OnceLock};
@@ -12,7 +12,7 @@ use super::thresholds::Thresholds;
 use super::values::ValuePointer;
 use crate::platform::RowMeter;
 
-/// What the readers of a store report to.
+/// Where readers report failures and metered work.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReadHooks {
     pub(crate) fault: StoreFault,
@@ -26,11 +26,11 @@ pub(super) fn split_tail(layout: &Layout, limits: &Thresholds, key: Option<&[u8]
     (value.len().saturating_sub(head_len) >= limits.tail_bytes_min.max(1)).then(|| value.split_off(head_len))
 }
 
-/// See the module.
+/// A lazily read part of a value.
 pub(super) struct StoreTail {
-    /// The bytes, if the tail was put and not read from the index.
+    /// The bytes, if the tail came from a put rather than from the index.
     memory: Option<Bytes>,
-    /// Set by the first commit that has the tail, so that later ones refer to the same bytes.
+    /// Set by the first commit that stores the tail, so that later commits reference the same bytes.
     stored: OnceLock<ValuePointer>,
     crc: u32,
     hooks: ReadHooks,
@@ -46,12 +46,12 @@ impl StoreTail {
         Arc::new(Self { memory: None, crc: stored.extent.crc, stored: stored.into(), hooks: hooks.clone() })
     }
 
-    /// The tail of a value, if a store has made it.
+    /// The tail of a value, if a store created it.
     pub(super) fn of(value: &Value) -> Option<&Self> {
         (value.parts().1? as &dyn Any).downcast_ref()
     }
 
-    /// Whether the store that reports there has made it.
+    /// Whether the store with these hooks created the tail.
     pub(super) fn belongs_to(&self, hooks: &ReadHooks) -> bool {
         self.hooks.fault.is_same(&hooks.fault)
     }

@@ -1,17 +1,17 @@
-//! The sizes at which a store separates values, starts files and reclaims space.
+//! The size thresholds for key-value separation, value files and garbage collection.
 
-/// See the module. They are not part of the format. The simulator makes them so small that its runs reach them all.
+/// Size thresholds, which are not part of the format. The simulator lowers them so that its runs reach them all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Thresholds {
-    /// A tail of so many bytes or more goes into a value file. At least 1.
+    /// The minimum length of a tail that goes into a value file. At least 1.
     pub tail_bytes_min: usize,
-    /// A value file is closed at this length. A large store has longer ones.
+    /// The length at which a value file is closed. A large store has longer files.
     pub file_bytes: u64,
-    /// Rows are counted in buckets of about so many. At least 1.
+    /// The target number of rows per count bucket. At least 1.
     pub bucket_rows: u64,
-    /// Less garbage than this starts no rewrite.
+    /// The minimum amount of garbage that starts a rewrite.
     pub garbage_bytes_min: u64,
-    /// A step of a rewrite copies about so much more than commits have added, and value files are synced after so much. At least 1.
+    /// The bytes that a rewrite step copies beyond what commits added, and between syncs of value files. At least 1.
     pub step_bytes: u64,
 }
 

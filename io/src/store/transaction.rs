@@ -1,4 +1,4 @@
-//! A write transaction of the index. It keeps the counts and the live bytes of the value files in step with the rows.
+//! A write transaction of the index. It keeps the counts and the value files' live bytes consistent with the rows.
 
 use std::collections::BTreeMap;
 use std::iter::Peekable;
@@ -14,14 +14,14 @@ use super::index::{IndexRow, IndexSummary, TableKeys, UsedFile};
 use super::redb::{COUNTS, IndexFile, META, RedbResultExt, STATE, StoreFile, begin_write};
 use super::{Result, StoreError};
 
-/// See the module. Its file must be open to writes during every call. After an error it must be dropped.
+/// Every call needs a write guard of the file. After an error the transaction must be dropped.
 pub(super) struct IndexTxn {
     write: WriteTransaction,
     /// `None` in format 1.
     stats: Option<IndexStats>,
 }
 
-/// A [`IndexSummary`] that changes.
+/// A mutable [`IndexSummary`].
 struct IndexStats {
     counts: RowCountsWriter,
     files: BTreeMap<FileId, UsedFile>,
@@ -29,7 +29,7 @@ struct IndexStats {
 }
 
 impl IndexTxn {
-    /// `summary` is that of the file's newest commit.
+    /// `summary` belongs to the file's newest commit.
     pub(super) fn begin(file: &IndexFile, summary: Option<&IndexSummary>, bucket_rows: u64) -> Result<Self> {
         let stats = summary.map(|IndexSummary { counts, files, index_bytes }| IndexStats {
             counts: RowCountsWriter::new(counts, bucket_rows),
@@ -39,7 +39,7 @@ impl IndexTxn {
         Ok(Self { write: begin_write(file)?, stats })
     }
 
-    /// Sets keys, and removes those without a row. The keys must be in ascending order.
+    /// Writes rows in ascending key order; `None` deletes.
     pub(super) fn change<'a>(
         &mut self,
         file: &IndexFile,
@@ -85,13 +85,13 @@ impl IndexTxn {
         self.stats.iter().flat_map(|stats| stats.files.values()).map(|used| used.live_bytes).sum()
     }
 
-    /// Commits the rows so far, without a manifest, and continues. It is for a generation that is being built: a crash discards that.
+    /// Commits the rows so far, without a manifest. Only for a generation under construction, which a crash discards.
     pub(super) fn checkpoint(self, file: &IndexFile) -> Result<Self> {
         self.write.commit().at(&file.backing)?;
         Ok(Self { write: begin_write(file)?, stats: self.stats })
     }
 
-    /// Every tail that the rows refer to must be durable. The commit is durable unless the file has spilled.
+    /// All referenced tails must be durable. The commit is durable unless the file has spilled.
     pub(super) fn commit(mut self, file: &IndexFile, manifest: &Manifest) -> Result<Option<IndexSummary>> {
         // Creates the tables of an empty index.
         self.change(file, [])?;
@@ -116,8 +116,8 @@ impl IndexTxn {
     }
 }
 
-/// Takes the next changes for as long as they remove the rows that directly follow `after`, and removes those as one range. redb then drops
-/// whole leaves. Compactions and large deletes consist of such runs.
+/// Consumes the deletes of the rows that directly follow `after`, and removes those rows as one range, so that redb
+/// drops whole leaves. Compactions and large deletes consist of such runs.
 fn remove_adjacent<'a>(
     state: &mut Table<'_, &'static [u8], &'static [u8]>,
     backing: &StoreFile,
@@ -151,7 +151,7 @@ impl IndexStats {
         encoded
     }
 
-    /// Notes that a key no longer has its `old` row, and whether it has another.
+    /// Records that a key's `old` row was replaced or removed.
     fn replace(&mut self, backing: &StoreFile, key: &[u8], old: Option<&[u8]>, exists: bool) -> Result<()> {
         self.counts.record(key, old.is_some(), exists);
         if old.is_some_and(|old| self.subtract(key, old).is_none()) {

@@ -1,8 +1,8 @@
-//! Value files: the tails of large values, appended once and never changed.
+//! Value files (a value log): the tails of large values, appended once and never modified.
 //!
-//! A commit appends its tails and syncs them before the index refers to them. It starts at a new block, so that a torn write touches nothing of an
-//! earlier commit. A file that was open before a restart is never appended to again. A file is removed once no durable row refers to it and no
-//! view reads it; if a crash comes first, the next start removes it.
+//! A commit appends and syncs its tails before the index references them. It starts at a new block, so a torn write
+//! cannot affect an earlier commit. Files from before a restart are never appended to. A file is removed once no
+//! durable row references it and no view reads it; after a crash, the next start removes it.
 
 use std::fmt;
 use std::io;
@@ -21,13 +21,13 @@ use super::{Result, StoreError};
 use crate::reread::read_checked;
 use crate::reserve::DeferrableFile;
 
-/// So much is collected for one write.
+/// The size of the write buffer.
 const BUFFER_BYTES: usize = 1 << 20;
-/// Files get longer once a store has about so many, because each one stays open.
+/// Files get longer once a store has about this many, because each one stays open.
 const FILES: u64 = 128;
 /// No tail begins after this offset.
 const FILE_BYTES_MAX: u64 = 2 << 30;
-/// One of so many tails is probed to find out whether they are cached.
+/// The sampling interval for checking whether tails are cached.
 const PROBE_EVERY: usize = 16;
 
 type RemoveFn = Box<dyn FnOnce(&Path, u64) + Send + Sync>;
@@ -38,13 +38,13 @@ pub(crate) struct ValueFile {
     path: PathBuf,
     file: Option<Box<dyn File>>,
     len: AtomicU64,
-    /// No durable row refers to it.
+    /// No durable row references the file.
     obsolete: AtomicBool,
     remove: Option<RemoveFn>,
 }
 
 impl ValueFile {
-    /// Opens a file that the index refers to, for reading.
+    /// Opens a file that the index references, for reading.
     pub(super) fn open<D: Disk>(disk: &D, dir: &Path, id: FileId) -> Result<Self> {
         let path = dir.join(id.name());
         match disk.open(&path, OpenMode::Read).and_then(|file| Ok((file.len()?, file))) {
@@ -69,7 +69,7 @@ impl ValueFile {
         Self { id, path, file: Some(file), len: len.into(), obsolete: AtomicBool::new(false), remove: None }
     }
 
-    /// Leaves its removal to the directory's worker.
+    /// Delegates the file's removal to the directory's worker.
     pub(super) fn removed_by<D: Disk>(mut self, store_dir: &StoreDirectory<D>) -> Self {
         let remover = FileRemover::new(store_dir);
         self.remove = Some(Box::new(move |path, len| remover.remove(path, len)));
@@ -84,7 +84,7 @@ impl ValueFile {
         self.len.load(Ordering::Relaxed)
     }
 
-    /// Says whether the file is removed once nothing uses it.
+    /// Sets whether the file is removed when it is dropped.
     pub(super) fn set_obsolete(&self, obsolete: bool) {
         self.obsolete.store(obsolete, Ordering::Release);
     }
@@ -93,7 +93,7 @@ impl ValueFile {
         self.file.as_deref().expect("taken by drop only")
     }
 
-    /// Reads a tail and checks it.
+    /// Reads a tail and verifies its checksum.
     pub(super) fn read(&self, Extent { offset, len, crc, .. }: Extent) -> Result<Bytes> {
         let mut bytes = vec![0; len as usize];
         let corrupt =
@@ -113,7 +113,7 @@ impl ValueFile {
 
 impl Drop for ValueFile {
     fn drop(&mut self) {
-        // Closed first: whichever comes last frees the blocks.
+        // Close first: the later of close and unlink frees the blocks.
         self.file = None;
         if let (true, Some(remove)) = (*self.obsolete.get_mut(), self.remove.take()) {
             remove(&self.path, self.len());
@@ -127,7 +127,7 @@ impl fmt::Debug for ValueFile {
     }
 }
 
-/// A tail in its file.
+/// The location of a tail.
 #[derive(Clone, Debug)]
 pub(crate) struct ValuePointer {
     pub(super) file: Arc<ValueFile>,
@@ -143,7 +143,7 @@ impl ValuePointer {
         self.file.file().prefetch(self.extent.offset.into(), self.extent.len.into())
     }
 
-    /// Has the disk read all of them at once, unless a sample is cached.
+    /// Prefetches all tails at once, unless a sample of them is cached.
     pub(super) fn prefetch_all<'a>(tails: impl Iterator<Item = &'a Self> + Clone) {
         if tails.clone().step_by(PROBE_EVERY).any(Self::prefetch) {
             tails.for_each(|tail| _ = tail.prefetch());
@@ -151,12 +151,12 @@ impl ValuePointer {
     }
 }
 
-/// Appends tails to the files of one generation. After a lack of space every call can be repeated; any other error is final.
+/// Appends tails to one generation's files. Any call may be retried after a full disk; other errors are fatal.
 #[derive(Debug)]
 pub(super) struct ValueAppender {
     next: FileId,
     file: Option<Arc<ValueFile>>,
-    /// Where in the file `buffer` belongs.
+    /// The file offset of `buffer`.
     offset: u64,
     buffer: Vec<u8>,
     unsynced_bytes: u64,
@@ -165,7 +165,7 @@ pub(super) struct ValueAppender {
 }
 
 impl ValueAppender {
-    /// `next` is the first file that it creates.
+    /// `next` is the id of the first file to create.
     pub(super) fn new(next: FileId) -> Self {
         Self { next, file: None, offset: 0, buffer: Vec::new(), unsynced_bytes: 0, created: Vec::new() }
     }
@@ -183,7 +183,7 @@ impl ValueAppender {
             self.sync()?;
             self.close();
         } else if self.unsynced_bytes + self.buffer.len() as u64 >= store_dir.thresholds.step_bytes {
-            // In slices, so that a sync of the log does not wait for all of a commit.
+            // Sync in slices, so that a log sync does not wait for the whole commit.
             self.sync()?;
         } else if self.buffer.len() >= BUFFER_BYTES {
             self.write()?;
@@ -220,7 +220,7 @@ impl ValueAppender {
     pub(super) fn sync(&mut self) -> Result<()> {
         self.write()?;
         if let Some(file) = self.file.as_ref().filter(|_| self.unsynced_bytes > 0) {
-            // Even if it reports a lack of space: what was written is unknown, so it is a final failure.
+            // Fatal even for ENOSPC: the file's content is unknown after a failed sync.
             file.file().sync().map_err(|e| StoreError::io(&file.path, io::Error::other(e)))?;
             self.unsynced_bytes = 0;
         }
@@ -234,7 +234,7 @@ impl ValueAppender {
         Ok(!std::mem::take(&mut self.created).is_empty())
     }
 
-    /// Whether it has created this file since the last [`finish`](Self::finish).
+    /// Whether this file was created since the last [`finish`](Self::finish).
     pub(super) fn has_created(&self, file: &Arc<ValueFile>) -> bool {
         self.created.iter().any(|created| Arc::ptr_eq(created, file))
     }
@@ -243,7 +243,7 @@ impl ValueAppender {
         self.next
     }
 
-    /// The file that is appended to.
+    /// The file being appended to.
     pub(super) fn file(&self) -> Option<FileId> {
         self.file.as_ref().map(|file| file.id)
     }

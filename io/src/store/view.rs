@@ -1,4 +1,4 @@
-//! One immutable view of the layers and the base.
+//! An immutable view of the layers and the base, through which the state is read.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -20,12 +20,12 @@ use super::tail::ReadHooks;
 use super::thresholds::Thresholds;
 use super::{Result, StoreError};
 
-/// To count so many rows takes as long as to pass over one.
+/// Counting this many rows costs as much as scanning one.
 const COUNTED_PER_ROW: u64 = 8;
-/// And to read so many bytes.
+/// Reading this many bytes costs as much as scanning one row.
 const BYTES_PER_ROW: usize = 512;
 
-/// What a store's views need beside their rows.
+/// The settings that all views of a store share.
 #[derive(Clone, Debug)]
 pub(crate) struct StoreSetup {
     pub(crate) hooks: ReadHooks,
@@ -33,10 +33,10 @@ pub(crate) struct StoreSetup {
     pub(crate) thresholds: Thresholds,
 }
 
-/// The state after some entry: immutable, cheap to clone, and readable for as long as it is held.
+/// The state after some entry: immutable, cheap to clone, and readable as long as it is held.
 ///
-/// [`StateRef`] has no way to say that a read failed. A failed read finds nothing, ends its range and is remembered:
-/// call [`StoreView::check`] after reading and before using what was read.
+/// [`StateRef`] cannot return errors. A failed read returns nothing, ends its range, and is recorded: call
+/// [`StoreView::check`] before using the results.
 #[derive(Clone, Debug)]
 pub struct StoreView {
     pub(super) active: MemLayer,
@@ -48,12 +48,12 @@ pub struct StoreView {
 }
 
 impl StoreView {
-    /// The last entry that is applied in this view.
+    /// The last applied entry in this view.
     pub fn applied(&self) -> Option<LogId> {
         self.position.applied
     }
 
-    /// The membership in force at that entry.
+    /// The membership in effect at that entry.
     pub fn membership(&self) -> &StoredMembership {
         &self.position.membership
     }
@@ -73,7 +73,7 @@ impl StoreView {
         self.position.digest
     }
 
-    /// The value of a key as it is stored.
+    /// Looks up a key in its stored encoding.
     pub(super) fn lookup(&self, key: &[u8]) -> Option<Value> {
         if let Some(change) = self.active.get(key).or_else(|| self.frozen.get(key)) {
             return change.clone();
@@ -82,14 +82,14 @@ impl StoreView {
         Some(row.into_value(&self.setup.hooks))
     }
 
-    /// Runs a query; `None` if its ranges pass over more removed rows than so many. Those stay in the layers until the next commit.
+    /// Runs a query; `None` if it scans more than `removed_max` tombstones, which stay in the layers until a commit.
     pub(crate) fn query_bounded<T>(&self, removed_max: u64, query: impl FnOnce(&dyn StateRef) -> T) -> Option<T> {
         let bounded = BoundedView { view: self, left: Cell::new(Some(removed_max)) };
         let found = query(&bounded);
         bounded.left.get().map(|_| found)
     }
 
-    /// Whether everything that was read from this store so far could be read.
+    /// Checks that no read from this store has failed.
     ///
     /// # Errors
     /// The store's first failure.
@@ -97,7 +97,7 @@ impl StoreView {
         self.setup.hooks.fault.get().map_or(Ok(()), |error| Err(error.clone()))
     }
 
-    /// A hash of all pairs in order, and of what Quorate keeps beside them, the same wherever they lie: for comparing replicas.
+    /// A hash of all pairs and the system state, independent of their placement, for comparing replicas.
     ///
     /// # Errors
     /// A pair could not be read.
@@ -121,7 +121,7 @@ impl StoreView {
         Ok(hash)
     }
 
-    /// Recomputes the counts and the live bytes of the durable state from its rows, and compares them with those that its commits have kept.
+    /// Recomputes the counts and live bytes of the durable state from its rows, and compares them with the stored ones.
     ///
     /// # Errors
     /// They differ, or the index cannot be read.
@@ -139,8 +139,7 @@ impl StoreView {
         Some(Value::from_parts(meter(Some(key), head)?, tail.flatten()))
     }
 
-    /// Counts the state machine's keys in a range, with the changes of a batch laid over them. It gives up unless `passes` allows the rows that it
-    /// visits.
+    /// Counts the state machine's keys in a range, including a batch's changes. Stops when `charge` returns `false`.
     pub(super) fn count_with(&self, batch: &WriteSet, range: KeyBounds<'_>, charge: &dyn Fn() -> bool) -> u64 {
         let (from, to) = range;
         let is_counted = self.setup.layout.counted.iter().any(|prefix| is_within(prefix, from, to));
@@ -154,13 +153,13 @@ impl StoreView {
         let mut count = 0;
         self.walk(batch, range, Forward, charge, &mut |_, value| {
             count += 1;
-            // In format 1 it has read the whole value.
+            // Format 1 reads the whole value.
             (0..=value.parts().0.len() / BYTES_PER_ROW).all(|_| charge())
         });
         count
     }
 
-    /// The count of the base, corrected by the keys that were created and removed above it; `None` if the base keeps no counts.
+    /// The base's count, adjusted for keys created and removed in the layers; `None` if the base has no counts.
     fn fast_count(&self, batch: &WriteSet, range: KeyBounds<'_>, charge: &dyn Fn() -> bool) -> Result<Option<u64>> {
         let (from, to) = (stored_bound(range.0), stored_bound(range.1));
         let range = (from.as_ref().map(AsRef::as_ref), to.as_ref().map(AsRef::as_ref));
@@ -179,7 +178,8 @@ impl StoreView {
         Ok(Some(count))
     }
 
-    /// Calls `each` for the state machine's pairs in a range, with `changes` laid over them. It ends at a removed row unless `passes` allows one more.
+    /// Calls `each` for the state machine's pairs in a range, including `changes`. Calls `charge` for each tombstone,
+    /// and stops if it returns `false`.
     pub(super) fn walk(
         &self,
         changes: &WriteSet,
@@ -213,7 +213,7 @@ impl StoreView {
     }
 }
 
-/// Passes on what the state machine may see.
+/// Hides system rows and decodes keys.
 fn only_visible(each: &mut dyn FnMut(&Bytes, Value) -> bool) -> impl FnMut(&LayerKey, Value) -> bool {
     |key, value| match machine_key(key) {
         Some(Cow::Borrowed(_)) => each(&key.to_bytes(), value),
@@ -222,7 +222,7 @@ fn only_visible(each: &mut dyn FnMut(&Bytes, Value) -> bool) -> impl FnMut(&Laye
     }
 }
 
-/// For a reader that wants whole values. A value that cannot be read ends the range.
+/// Adapts a callback that takes whole values. An unreadable value ends the range.
 pub(super) fn with_values(each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) -> impl FnMut(&Bytes, Value) -> bool {
     |key, value| value.read().is_some_and(|value| each(key, &value))
 }

@@ -1,4 +1,4 @@
-//! All that changes a store on disk: commits, installs and rewrites. They run one at a time, as jobs of the store's worker.
+//! All changes to a store on disk: commits, installs and rewrites. They run serially as jobs of the store's worker.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,27 +26,26 @@ use super::{Result, StoreError};
 /// How a commit ended.
 #[derive(Debug)]
 pub(crate) enum CommitResult {
-    /// It is durable, and this is the view of it.
+    /// The commit is durable; this is its view.
     Done(Arc<IndexView>),
-    /// Another commit or an install was faster.
+    /// Another commit or an install came first.
     Superseded,
-    /// The disk is full: nothing has changed, and the same freeze has to be committed again, when there may be space.
+    /// The disk is full. Nothing changed; the same frozen layer must be retried later.
     Full,
 }
 
-/// Why a step of a rewrite is asked for.
+/// What a rewrite step works towards.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RewriteGoal {
     /// Whether all members can read format 2.
     pub(crate) may_convert: bool,
-    /// A thorough rewrite, or a snapshot, with this generation or a later one. Without it only what is due is rewritten.
+    /// Requires a thorough rewrite or a snapshot of at least this generation. If `None`, rewrites only when due.
     pub(crate) defragment: Option<u64>,
 }
 
 /// How a step of a rewrite ended.
 #[derive(Debug)]
 pub(crate) enum RewriteResult {
-    /// It went well.
     Stepped {
         /// Whether the goal is reached.
         is_done: bool,
@@ -59,11 +58,11 @@ pub(crate) enum RewriteResult {
     Abandoned(StoreError),
 }
 
-/// See the module.
+/// The single writer of a store's files.
 pub(crate) struct StoreWriter<D: Disk> {
     store_dir: StoreDirectory<D>,
     layout: Layout,
-    /// Number of the next generation. No number is used twice.
+    /// The next generation number. Numbers are never reused.
     next_generation: Arc<AtomicU64>,
     /// See [`FrozenLayer::epoch`].
     epoch: u64,
@@ -72,14 +71,14 @@ pub(crate) struct StoreWriter<D: Disk> {
     /// Earlier commits of this generation that may still have readers.
     earlier: Vec<Weak<IndexView>>,
     appender: ValueAppender,
-    /// The first rows of a commit that has found no space for its other tails.
+    /// The first rows of a commit that ran out of space for its remaining tails.
     staged: Vec<Option<IndexRow>>,
-    /// Files that the newest commit no longer refers to. They go once it is durable.
+    /// Files that the newest commit no longer references. They are removed once it is durable.
     retired: Vec<Arc<ValueFile>>,
     rewrite: Option<Rewrite<D>>,
     /// The last generation that was built without garbage.
     defragmented: u64,
-    /// The room with which a conversion has run out of space. How much it needs is not known beforehand, so it is repeated only with more.
+    /// The budget with which a conversion ran out of space. Its needs are unknown, so it is retried only with more.
     failed_budget: Option<u64>,
 }
 
@@ -110,7 +109,8 @@ impl<D: Disk> StoreWriter<D> {
         }
     }
 
-    /// Spreads a [`commit`](Self::commit) over time, unless the disk is full or being defragmented. Also returns for how long it paused.
+    /// Spreads a [`commit`](Self::commit) over time, unless the disk is full or being defragmented. Also returns how
+    /// long it paused.
     pub(crate) fn commit_paced(
         &mut self,
         disk: &D,
@@ -135,9 +135,9 @@ impl<D: Disk> StoreWriter<D> {
         let _writing = file.backing.blocks.write_guard().ok_or(StoreError::Stopped)?;
         let committed = self.write(disk, freeze);
         match &committed {
-            // Its space is needed, and it cannot follow a commit that is not durable.
+            // The rewrite's space is needed, and it cannot replay a commit that is not durable.
             Ok(CommitResult::Full) => self.rewrite = None,
-            // What is in the value files is unknown.
+            // The content of the value files is unknown.
             Err(_) => self.close(),
             Ok(_) => {}
         }
@@ -145,7 +145,7 @@ impl<D: Disk> StoreWriter<D> {
     }
 
     fn write(&mut self, disk: &D, freeze: &FrozenLayer) -> Result<CommitResult> {
-        // Also what redb wrote when it was opened. No commit begins on top of one that is not durable.
+        // No commit may build on one that is not durable, including redb's own writes at open.
         if !self.flush()? {
             return Ok(CommitResult::Full);
         }
@@ -171,7 +171,7 @@ impl<D: Disk> StoreWriter<D> {
         Ok(CommitResult::Done(self.newest.clone()))
     }
 
-    /// Makes the tails of a layer durable, and leaves its rows in `placed`. After a lack of space it resumes.
+    /// Makes a layer's tails durable and collects its rows in `staged`. Resumes after a full disk.
     fn write_tails(&mut self, disk: &D, freeze: &FrozenLayer) -> Result<()> {
         let store_bytes = self.newest.file_bytes();
         for (key, change) in freeze.layer.iter().skip(self.staged.len()) {
@@ -187,7 +187,7 @@ impl<D: Disk> StoreWriter<D> {
         Ok(())
     }
 
-    /// The row for a value. Its tail is appended, unless a file of this store has it.
+    /// Builds the row for a value, appending its tail unless a file of this store already holds it.
     fn stage_row(&mut self, disk: &D, store_bytes: u64, key: &[u8], value: &Value) -> Result<IndexRow> {
         let mut head = value.parts().0.clone();
         let (store_dir, is_split) = (&self.store_dir, self.newest.summary.is_some());
@@ -209,7 +209,7 @@ impl<D: Disk> StoreWriter<D> {
         Ok(IndexRow { head, tail })
     }
 
-    /// Whether a row of the next commit may refer to this tail. A rewrite may have dropped its file since the value was read.
+    /// Whether the next commit may reference this tail. A rewrite may have dropped its file since the value was read.
     fn has(&self, tail: &ValuePointer) -> bool {
         let used = self.newest.summary.as_ref().and_then(|summary| summary.files.get(&tail.extent.file));
         used.is_some_and(|used| Arc::ptr_eq(&used.file, &tail.file)) || self.appender.has_created(&tail.file)
@@ -217,11 +217,11 @@ impl<D: Disk> StoreWriter<D> {
 
     fn write_rows(&mut self, disk: &D, freeze: &FrozenLayer) -> Result<()> {
         let (old, rows) = (self.newest.clone(), std::mem::take(&mut self.staged));
-        // No reader may end during the commit. redb would then free its pages in a second, non-durable commit, after which readers use the
-        // write buffer, and so wait for the pauses of the next commit.
+        // No reader may end during the commit. redb would then free its pages in a second, non-durable commit, after
+        // which readers use the write buffer and so wait for the next commit's pauses.
         let readers = Vec::from_iter(self.earlier.iter().filter_map(Weak::upgrade));
         self.earlier = readers.iter().chain([&old]).map(Arc::downgrade).collect();
-        // Whatever happens from here on, the index may refer to them.
+        // From here on the index may reference these files, even after an error.
         rows.iter().flatten().filter_map(|row| row.tail.as_ref()).for_each(|tail| tail.file.set_obsolete(false));
         let mut transaction = IndexTxn::begin(&old.file, old.summary.as_ref(), self.store_dir.thresholds.bucket_rows)?;
         transaction.change(&old.file, freeze.layer.iter().zip(&rows).map(|((key, _), row)| (&**key, row.as_ref())))?;
@@ -234,7 +234,7 @@ impl<D: Disk> StoreWriter<D> {
         Ok(())
     }
 
-    /// Notes the files that only an older view refers to.
+    /// Records the files that only `old` references.
     fn retire(&mut self, old: &IndexView) {
         let unused = old.files().filter(|used| !self.newest.refers_to(used.file.id()));
         self.retired.extend(unused.map(|used| used.file.clone()));
@@ -243,7 +243,7 @@ impl<D: Disk> StoreWriter<D> {
         }
     }
 
-    /// Makes the newest commit durable, if it has spilled and there is space now. Returns whether it is durable.
+    /// Writes out the newest commit if it has spilled. Returns whether it is durable.
     fn flush(&mut self) -> Result<bool> {
         let backing = &self.newest.file.backing;
         if backing.blocks.is_spilled() {
@@ -256,7 +256,7 @@ impl<D: Disk> StoreWriter<D> {
         Ok(true)
     }
 
-    /// Replaces the state by a snapshot. Returns its view; its generation is the new [`FrozenLayer::epoch`].
+    /// Replaces the state with a snapshot and returns its view, whose generation is the new [`FrozenLayer::epoch`].
     pub(crate) fn install(&mut self, disk: &D, built: BuiltGeneration) -> Result<Arc<IndexView>> {
         self.switch(disk, built)?;
         self.epoch = self.newest.generation();
@@ -264,11 +264,12 @@ impl<D: Disk> StoreWriter<D> {
         Ok(self.newest.clone())
     }
 
-    /// Makes another generation the current one. A crash at any point leaves one or the other.
+    /// Atomically switches to another generation.
     fn switch(&mut self, disk: &D, built: BuiltGeneration) -> Result<()> {
         let appender = ValueAppender::new(built.next_file);
         let installed = built.install(disk, &self.store_dir);
-        // Also if the switch failed: then it is unknown until the next start which generation is current, so neither may change.
+        // Even if the switch failed: the current generation is then unknown until the next start, so neither may
+        // change.
         self.close();
         let old = std::mem::replace(&mut self.newest, Arc::new(installed?));
         old.file.set_obsolete(true);
@@ -278,7 +279,7 @@ impl<D: Disk> StoreWriter<D> {
         self.flush().map(drop)
     }
 
-    /// Does one step of the rewrite that is under way, or of one that the goal needs.
+    /// Runs one step of the rewrite in progress, or starts a rewrite if the goal needs one.
     pub(crate) fn rewrite(&mut self, disk: &D, goal: RewriteGoal) -> Result<RewriteResult> {
         let blocks = &self.newest.file.backing.blocks;
         if blocks.is_fenced() {
@@ -311,7 +312,7 @@ impl<D: Disk> StoreWriter<D> {
         }
     }
 
-    /// Returns the copy once it is complete, and whether it is a whole defragmentation.
+    /// Returns the copy once it is complete, and whether it is a full defragmentation.
     fn step(&mut self, disk: &D, goal: RewriteGoal) -> Result<Option<(BuiltGeneration, bool)>, RewriteError> {
         let mut rewrite = match (self.rewrite.take(), self.gc_mode_for(goal)) {
             (Some(rewrite), _) => rewrite,
@@ -348,7 +349,7 @@ impl<D: Disk> StoreWriter<D> {
         Ok(Rewrite::new(copy, plan, thresholds.step_bytes))
     }
 
-    /// How much a rewrite may still write. It leaves what the log needs, so that it does not fill the disk itself.
+    /// How much a rewrite may still write. It leaves space for the log, so that it does not fill the disk.
     fn budget_bytes(&self, disk: &D) -> Result<u64> {
         let reserved = self.store_dir.reserve.as_ref().map_or(0, |reserve| reserve.missing_bytes());
         let free = disk.free_bytes(&self.store_dir.dir).unwrap_or(u64::MAX);
@@ -359,7 +360,7 @@ impl<D: Disk> StoreWriter<D> {
         StoreError::io(&self.store_dir.dir, io::ErrorKind::StorageFull.into())
     }
 
-    /// Discards the rewrite. The error is the store's own if it could not be read.
+    /// Discards the rewrite. Returns `Err` if the store itself could not be read.
     fn abandon(&mut self, error: RewriteError) -> Result<StoreError> {
         self.rewrite = None;
         match error {
@@ -368,12 +369,12 @@ impl<D: Disk> StoreWriter<D> {
         }
     }
 
-    /// Records durably that the store is damaged.
+    /// Durably marks the store as corrupt.
     pub(crate) fn mark_corrupt(&self, disk: &D, what: &str) -> Result<()> {
         self.store_dir.mark_corrupt(disk, self.newest.generation(), what)
     }
 
-    /// From now on nothing is written to the current generation.
+    /// Fences the current generation.
     pub(crate) fn close(&mut self) {
         self.rewrite = None;
         self.newest.file.backing.blocks.fence();

@@ -1,7 +1,7 @@
-//! The thread on which a node's own tasks run: consensus, connections to peers, timers. Neither a request handler nor a program that blocks its
-//! own runtime can delay a heartbeat there.
+//! The dedicated thread for a node's own tasks: consensus, peer connections and timers. Neither a request handler nor
+//! an application that blocks its runtime can delay a heartbeat there.
 //!
-//! The thread ends with the runtime in which the node was started, the *host*, or when the node is gone.
+//! The thread ends with the *host*, the runtime in which the node was started, or when the node is dropped.
 
 use std::io;
 use std::sync::Arc;
@@ -14,15 +14,15 @@ use futures_util::future::{FutureExt, Shared};
 use tracing::dispatcher;
 use tracing::subscriber::NoSubscriber;
 
-/// See the module. Clones are the same.
+/// A handle to the thread. Clones share it.
 #[derive(Clone, Debug)]
 pub(super) struct ConsensusThread {
     pub(super) runtime: Handle,
     pub(super) host: Handle,
     has_ended: Arc<AtomicBool>,
-    /// Completes when the host has ended, and all tasks of the node with it.
+    /// Completes when the host and all tasks of the node have ended.
     ended: Shared<oneshot::Receiver<()>>,
-    /// Ends the thread with the last clone.
+    /// Dropping the last clone ends the thread.
     _used: Arc<oneshot::Sender<()>>,
 }
 
@@ -30,7 +30,7 @@ impl ConsensusThread {
     pub(super) fn start(host: Handle) -> io::Result<Self> {
         let (stop, stopped) = oneshot::channel::<()>();
         let (built, runtime) = std::sync::mpsc::sync_channel(1);
-        // A subscriber that the program has set for its own thread only also gets the node's log.
+        // The application's thread-local subscriber also receives the node's log.
         let log = dispatcher::get_default(|log| (!log.is::<NoSubscriber>()).then(|| log.clone()));
         let thread = thread::Builder::new().name("consensus".to_owned()).spawn(move || {
             let _log = log.as_ref().map(dispatcher::set_default);
@@ -47,7 +47,7 @@ impl ConsensusThread {
         let ((used, unused), (alive, ended)) = (oneshot::channel::<()>(), oneshot::channel());
         let guard = ThreadGuard { thread: Some(thread), stop: Some(stop), has_ended: has_ended.clone(), _alive: alive };
         drop(host.spawn(async move {
-            // Whole: a part of it would not be dropped with the task.
+            // Capture the whole guard, so that it is dropped with the task.
             let mut guard = guard;
             let _ = unused.await;
             guard.thread = None;
@@ -66,7 +66,7 @@ impl ConsensusThread {
 
 /// Lives in a task of the host, and stops the thread when that task ends.
 struct ThreadGuard {
-    /// `None` if the node is gone. Otherwise the host is ending, and waits until the node's tasks have released their files.
+    /// `None` if the node was dropped. Otherwise the host is ending, and waits until the node's files are released.
     thread: Option<JoinHandle<()>>,
     stop: Option<oneshot::Sender<()>>,
     has_ended: Arc<AtomicBool>,

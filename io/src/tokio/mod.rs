@@ -1,4 +1,4 @@
-//! The production binding of the three seams: tokio, files, TCP.
+//! The production implementation of the three seams: tokio, files and TCP.
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,
@@ -32,7 +32,7 @@ pub(crate) use protect::Protection;
 pub use runtime::TokioRuntime;
 pub use stream::{PeerRead, PeerWrite};
 
-/// tokio, files, TCP.
+/// The production platform: tokio, files and TCP.
 #[derive(Clone, Debug, Default)]
 pub struct TokioPlatform {
     disk: RealDisk,
@@ -41,7 +41,7 @@ pub struct TokioPlatform {
 }
 
 impl TokioPlatform {
-    /// For a node whose listener may be open already.
+    /// A platform for a node whose listener may already be bound.
     pub(crate) fn listening(listener: Option<BoundListener>, protection: Protection) -> Self {
         Self { net: TcpNet::listening(listener, protection), ..Self::default() }
     }
@@ -70,7 +70,7 @@ impl Platform for TokioPlatform {
 
     async fn on_host<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> Option<T> {
         let Some(consensus) = &self.consensus else { return Some(task.await) };
-        // A set cancels its tasks when it is dropped.
+        // Dropping a `JoinSet` cancels its tasks.
         let mut tasks = JoinSet::new();
         tasks.spawn_on(task, &consensus.host);
         tasks.join_next().await?.ok()

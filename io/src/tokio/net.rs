@@ -1,4 +1,4 @@
-//! TCP through tokio.
+//! The network seam over tokio's TCP: DNS, dialling and listening.
 
 use std::future::poll_fn;
 use std::io;
@@ -18,14 +18,14 @@ use super::thread;
 use crate::jobs::lock;
 use crate::net::{Listener, Net};
 
-/// After this long another address is tried as well (RFC 8305 §5).
+/// The delay before the next address is tried concurrently (RFC 8305 §5).
 const STAGGER: Duration = Duration::from_millis(250);
-/// How long an address may still be in use by a process that has just been killed.
+/// How long a just-killed process may still hold an address.
 const BIND_RETRY_MAX: Duration = Duration::from_secs(2);
-/// How many connections may wait to be accepted: as many as Linux allows by default. One more costs its client a second.
+/// The listen backlog: Linux's default maximum. An overflow delays the client by a second.
 const BACKLOG: i32 = 4096;
 
-/// TCP.
+/// The TCP network, optionally with TLS or token authentication.
 #[derive(Clone, Debug, Default)]
 pub struct TcpNet {
     bound: Option<BoundListener>,
@@ -49,11 +49,11 @@ impl TcpNet {
     }
 }
 
-/// A socket that listens before its node starts.
+/// A socket that is bound before its node starts.
 #[derive(Clone, Debug)]
 pub(crate) struct BoundListener {
     addr: String,
-    /// Until the node has taken it.
+    /// Held until the node takes it.
     listener: Arc<Mutex<Option<std::net::TcpListener>>>,
 }
 
@@ -69,7 +69,7 @@ impl BoundListener {
         Ok(Self { addr, listener: Arc::new(Mutex::new(Some(listener))) })
     }
 
-    /// The address where it listens, with the port that was chosen.
+    /// The bound address, including the chosen port.
     pub(crate) fn addr(&self) -> &str {
         &self.addr
     }
@@ -79,7 +79,7 @@ impl BoundListener {
     }
 }
 
-/// Listening TCP sockets: one for each address of a list with commas.
+/// Listening TCP sockets, one for each address of a comma-separated list.
 #[derive(Debug)]
 pub struct TcpListener(Vec<tokio::net::TcpListener>);
 
@@ -92,7 +92,7 @@ impl Listener for TcpListener {
             poll_fn(|cx| self.0.iter().map(|one| one.poll_accept(cx)).find(Poll::is_ready).unwrap_or(Poll::Pending));
         let (stream, peer) = next.await?;
         let (read, write) = plain_halves(stream)?;
-        // A socket that listens for both families reports IPv4 addresses as IPv6: turned back here.
+        // A dual-stack socket reports IPv4 addresses as IPv4-mapped IPv6 addresses.
         Ok((read, write, SocketAddr::new(peer.ip().to_canonical(), peer.port()).to_string()))
     }
 
@@ -119,7 +119,7 @@ impl Net for TcpNet {
         self.protection.is_enabled()
     }
 
-    // In memory of their own: a handshake of TLS takes kilobytes, which the task would keep for as long as its connection.
+    // Boxed: a TLS handshake takes kilobytes, which the task would keep for the life of its connection.
     async fn secure_outbound(&self, name: &str, read: PeerRead, write: PeerWrite) -> io::Result<(PeerRead, PeerWrite)> {
         Box::pin(self.protection.secure_outbound(name, stream::PeerSocket::join(read, write)?)).await
     }
@@ -138,21 +138,21 @@ impl Net for TcpNet {
     }
 }
 
-/// What `host:port` stands for. The system may take half a minute to give up, and cannot be told to stop. So a name is looked up on
-/// a thread of its own, and not on one of tokio's: a runtime that ends would wait for it.
+/// Resolves `host:port`. A lookup may take half a minute and cannot be cancelled, so it runs on its own thread: a
+/// runtime's shutdown would wait for one of tokio's.
 async fn resolve(addr: &str) -> io::Result<Vec<SocketAddr>> {
     if let Ok(addr) = addr.parse() {
         return Ok(vec![addr]);
     }
     let (response, found) = oneshot::channel();
     let addr = addr.to_owned();
-    // An error of the channel only says that the caller no longer waits.
+    // The caller may have stopped waiting.
     let lookup = move || drop(response.send(addr.to_socket_addrs().map(Iterator::collect)));
     thread::Builder::new().name("name look-up".to_owned()).spawn(lookup)?;
     found.await.unwrap_or_else(|_| Err(io::Error::other("the look-up ended without an answer")))
 }
 
-/// Gives `EAI_AGAIN` the kind that [`Net::resolve`] promises. The standard library keeps only its text: glibc's or musl's.
+/// Maps `EAI_AGAIN` to the kind that [`Net::resolve`] promises. The standard library keeps only glibc's or musl's text.
 fn mark_temporary(error: io::Error) -> io::Error {
     let text = error.to_string();
     if text.ends_with("Temporary failure in name resolution") || text.ends_with("Try again") {
@@ -161,7 +161,7 @@ fn mark_temporary(error: io::Error) -> io::Error {
     error
 }
 
-/// Connects to `host:port`. An address that does not answer soon does not keep the next one of the same name waiting.
+/// Connects to `host:port`, with staggered attempts at its addresses.
 ///
 /// # Errors
 /// The name is unknown, or none of its addresses can be reached.
@@ -179,8 +179,8 @@ pub async fn connect(addr: &str) -> io::Result<TcpStream> {
     select_ok((0..).zip(found).map(attempt)).await.map(|(stream, _)| stream)
 }
 
-/// The addresses of both families in turn, each once, the operating system's preferred one first (RFC 8305 §4): if one family
-/// does not work, the second attempt is with the other.
+/// Deduplicates the addresses and alternates their families, starting with the operating system's preferred one (RFC
+/// 8305 §4).
 fn interleave_families(mut found: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let mut ordered: Vec<SocketAddr> = Vec::with_capacity(found.len());
     while !found.is_empty() {
@@ -193,9 +193,9 @@ fn interleave_families(mut found: Vec<SocketAddr>) -> Vec<SocketAddr> {
     ordered
 }
 
-/// Listens at `host:port`. A host that means every interface (`0.0.0.0` or `[::]`) means those of both families, as far as
-/// the machine has them. While the address is in use, or does not exist, it is tried again for two seconds: the previous process
-/// may have been killed a moment ago, and a machine that boots gets its addresses late.
+/// Listens at `host:port`. A wildcard host (`0.0.0.0` or `[::]`) listens on both families where available. An address
+/// that is in use or unavailable is retried for two seconds: the previous process may just have been killed, and a
+/// booting machine gets its addresses late.
 ///
 /// # Errors
 /// An error of the operating system.
@@ -208,7 +208,7 @@ pub async fn listen(addr: &str) -> io::Result<tokio::net::TcpListener> {
                 tokio::time::sleep(BIND_RETRY_MAX / 20).await;
             }
             Err(error) => return Err(error),
-            // tokio allows only 128. A second call changes that.
+            // tokio's backlog is only 128; a second `listen` raises it.
             Ok(listener) => return socket2::SockRef::from(&listener).listen(BACKLOG).map(|()| listener),
         }
     }
@@ -220,7 +220,7 @@ async fn listen_once(addr: &str) -> io::Result<tokio::net::TcpListener> {
         return tokio::net::TcpListener::bind(resolve(addr).await?.as_slice()).await;
     };
     match listen_dual_stack(port) {
-        // Without IPv6 there is no such family, or no such address.
+        // Without IPv6, the family or the address does not exist.
         Err(error) if error.kind() != io::ErrorKind::AddrInUse => {
             tokio::net::TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await
         }
@@ -230,7 +230,7 @@ async fn listen_once(addr: &str) -> io::Result<tokio::net::TcpListener> {
 
 fn listen_dual_stack(port: u16) -> io::Result<tokio::net::TcpListener> {
     let socket = Socket::new(Domain::IPV6, Type::STREAM, None)?;
-    // Whatever the machine's default is.
+    // Override the system's default.
     socket.set_only_v6(false)?;
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;
@@ -274,7 +274,7 @@ mod tests {
             let listener = listen(every).await.expect("a port");
             let port = listener.local_addr().expect("it is bound").port();
             for host in ["127.0.0.1", "::1"] {
-                // Where the machine has that family.
+                // Only if the machine supports that family.
                 if tokio::net::TcpListener::bind((host, 0)).await.is_ok() {
                     TcpStream::connect((host, port)).await.unwrap_or_else(|error| panic!("{every}, {host}: {error}"));
                 }

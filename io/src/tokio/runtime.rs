@@ -1,4 +1,4 @@
-//! openraft's tokio runtime, with two changes: [`TokioRuntime::mpsc_recv_deadline`], and channels of the latest value
+//! openraft's tokio runtime with two changes: [`TokioRuntime::mpsc_recv_deadline`], and watch channels
 //! ([`OrderedWatch`]).
 
 use std::pin::Pin;
@@ -24,8 +24,8 @@ impl AsyncRuntime for TokioRuntime {
     type Timeout<R, T: Future<Output = R> + OptionalSend> = <Inner as AsyncRuntime>::Timeout<R, T>;
     type ThreadLocalRng = <Inner as AsyncRuntime>::ThreadLocalRng;
     type Mpsc = <Inner as AsyncRuntime>::Mpsc;
-    /// tokio's channel takes eight locks and counts in each to find that no task waits, which is the usual case: openraft sends
-    /// every step of consensus on several of them.
+    /// tokio's watch channel takes eight locks per send even if no task waits, which is the usual case. openraft sends
+    /// on several watch channels at every step.
     type Watch = OrderedWatch;
     type Oneshot = <Inner as AsyncRuntime>::Oneshot;
     type Mutex<T: OptionalSend + 'static> = <Inner as AsyncRuntime>::Mutex<T>;
@@ -54,8 +54,8 @@ impl AsyncRuntime for TokioRuntime {
         Inner::timeout_at(deadline, future)
     }
 
-    /// openraft uses this to wait for more writes to go with one that it has. tokio runs the task that was woken last, which is
-    /// openraft's, before the tasks of clients that are ready to write. So this lets them run first.
+    /// openraft calls this to batch further writes with the one that it has. tokio would run openraft's task, which was
+    /// woken last, before the client tasks that are ready to write. So this yields to them first.
     async fn mpsc_recv_deadline<T: OptionalSend>(
         receiver: &mut <Self::Mpsc as Mpsc>::Receiver<T>,
         deadline: Self::Instant,

@@ -1,4 +1,4 @@
-//! The halves of a connection between peers, with TLS or without.
+//! The read and write halves of a peer connection, with or without TLS.
 
 use std::io::{self, IoSlice};
 use std::net::{IpAddr, Shutdown};
@@ -17,13 +17,13 @@ use super::tls::{Certificate, PeerTls, host_of};
 use crate::jobs::lock;
 use crate::net::{PeerCredential, ReadHalf, WriteHalf};
 
-/// Pieces are copied together up to this many bytes, so that a burst of small frames is one system call. Also the size of a
-/// buffer to read into.
+/// Pieces are coalesced up to this size, so that a burst of small frames is one system call. Also the size of a read
+/// buffer.
 const COALESCE_BYTES: usize = 64 << 10;
-/// A buffer with less room than this is replaced by a new one. Entries that are kept are slices of their buffer: one
-/// buffer for each small read would take many times the space of its entries.
+/// A buffer with less spare capacity is replaced. Retained entries are slices of their buffer, so one buffer per small
+/// read would take many times their size.
 const READ_BYTES_MIN: usize = 4 << 10;
-/// After this many bytes nothing more is read of an end that has not proved who it is. A chain of certificates has a few KiB.
+/// The read limit before authentication. A certificate chain has a few KiB.
 const PRE_AUTH_BYTES_MAX: usize = 64 << 10;
 
 /// The receiving half of a connection.
@@ -75,7 +75,8 @@ impl ReadHalf for PeerRead {
                 Ok(std::mem::take(put_back).len())
             }
             PeerReadKind::Tls { stream, tls, .. } => match stream.read_buf(buf).await {
-                // A process that is killed does not end TLS. Frames have lengths, so none is taken for whole that is not.
+                // A killed process sends no `close_notify`. Frames are length-prefixed, so truncation is still
+                // detected.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(0),
                 read => read.map_err(|error| tls.explained(error)),
             },
@@ -122,11 +123,11 @@ async fn write_coalesced(to: &mut (impl AsyncWrite + Unpin), data: Vec<Bytes>) -
 }
 
 impl Drop for TlsWriteHalf {
-    /// Ends this direction, as dropping a plain half does, although the receiving half keeps the socket.
+    /// Shuts down the write direction, like a plain half, although the read half keeps the socket.
     fn drop(&mut self) {
         let mut stream = lock(&self.0.0);
         if Pin::new(&mut *stream).poll_shutdown(&mut Context::from_waker(Waker::noop())).is_pending() {
-            // An error only says that it is closed already.
+            // The socket may already be closed.
             let _ = SockRef::from(stream.get_ref().0.write.as_ref()).shutdown(Shutdown::Write);
         }
     }
@@ -151,14 +152,14 @@ impl PeerCredential for Certificate {
     }
 }
 
-/// A connection before it is protected, and below TLS.
+/// A raw connection: before authentication, and below TLS.
 #[derive(Debug)]
 pub(super) struct PeerSocket {
-    /// Read already, and to be read again.
+    /// Bytes that were peeked, and are returned by the next read.
     put_back: Vec<u8>,
     read: OwnedReadHalf,
     write: OwnedWriteHalf,
-    /// Until the other end has proved who it is.
+    /// The remaining read limit, until the remote end has authenticated.
     bytes_left: Option<usize>,
 }
 
@@ -167,7 +168,7 @@ impl PeerSocket {
         Self { put_back: Vec::new(), read, write, bytes_left: Some(PRE_AUTH_BYTES_MAX) }
     }
 
-    /// Of the halves of a new connection.
+    /// Reunites the halves of a new connection.
     pub(super) fn join(read: PeerRead, write: PeerWrite) -> io::Result<Self> {
         match (read.0, write.0) {
             (PeerReadKind::Plain { put_back, half }, PeerWriteKind::Plain(write)) => {
@@ -231,7 +232,7 @@ impl AsyncWrite for PeerSocket {
     }
 }
 
-/// A TLS stream that its two halves share. Each locks it for one poll.
+/// A TLS stream shared by its two halves. Each locks it for one poll.
 #[derive(Clone, Debug)]
 struct SharedTlsStream(Arc<Mutex<TlsStream<PeerSocket>>>);
 

@@ -1,4 +1,4 @@
-//! Reading a peer token from a file.
+//! Reads a peer token from a file.
 
 use std::path::Path;
 
@@ -6,7 +6,7 @@ use super::tls::read_file;
 use crate::security::PeerToken;
 
 impl PeerToken {
-    /// The token in this file: see [`PeerToken::new`].
+    /// Reads the token from a file: see [`PeerToken::new`].
     ///
     /// # Errors
     /// The file cannot be read, or the token is too short.

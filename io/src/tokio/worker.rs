@@ -17,7 +17,7 @@ impl Wake for Unpark {
 /// Starts a worker's thread, which ends when the worker stops. `prepare` runs on it first.
 ///
 /// # Panics
-/// If the operating system gives the process no more threads.
+/// If the operating system cannot create a thread.
 pub fn start<W: Worker>(name: &str, prepare: impl FnOnce() + Send + 'static, mut worker: W) -> Unpark {
     let run = move || {
         prepare();

@@ -1,4 +1,4 @@
-//! The dialling side of an append stream.
+//! The sending side of an append stream: pipelined log replication with flow control.
 
 use std::collections::VecDeque;
 use std::future::pending;
@@ -13,40 +13,39 @@ use super::config::{TransportConfig, ms};
 use super::connection::OutboundStream;
 use super::{CallError, UnknownReason};
 
-/// How long a follower may wait for the news that its entries are committed: the resolution of a timer.
+/// How long a follower may wait for a new commit index: the resolution of a timer.
 const COMMIT_DELAY: Duration = Duration::from_millis(1);
 
-/// A pipelined stream of appends: see [`Peers::open_append_stream`](super::Peers::open_append_stream).
+/// A pipelined stream of appends: see [`PeerClient::open_append_stream`](super::PeerClient::open_append_stream).
 ///
-/// Requests are taken from the input while less than a window of them is unanswered, and are sent at once. Every
-/// answer belongs to the oldest unanswered request; one that cannot is an error.
+/// Requests are taken from the input and sent while the window has capacity. Each response must match the oldest
+/// request in flight.
 ///
-/// An answer that also fits the next request, which then has no entries of its own, is not returned: the next answer says
-/// at least as much. openraft credits an answer to every request that it sent and that ends at or before what the answer
-/// acknowledges (`InflightAppendQueue::drain_acked`). It takes the time at which the last of them was sent as the time
-/// at which the peer followed this leader. So a late answer to old entries would confirm reads of a leader that has been
-/// deposed. Requests are taken only while openraft asks for the next answer, so none is
-/// taken between this decision and openraft's.
+/// A response that also matches the next request, which then has no entries, is suppressed: the next response says at
+/// least as much. openraft credits a response to every sent request that ends at or before the acknowledged entry
+/// (`InflightAppendQueue::drain_acked`), and takes the last one's send time as the time at which the peer followed this
+/// leader. So a late response to old entries would confirm the reads of a deposed leader. Requests are taken only while
+/// openraft polls for a response, so none is taken between this decision and openraft's.
 ///
-/// openraft sends a request without entries whenever something was committed and there are no entries to send: with few
-/// clients these are half of all messages. Such a request waits for a millisecond, and is dropped when one with entries comes,
-/// which carries the same commit index. It does not wait if an answer may be outstanding that commits something. openraft still
-/// expects an answer to the dropped request. So an answer that would match it is not returned before the answer to the request
-/// that replaced it.
+/// openraft sends an empty request whenever the commit index advances and there are no entries to send; with few
+/// clients these are half of all messages. Such a request is held for a millisecond, and is dropped if one with entries
+/// follows, which carries the same commit index. It is not held if an outstanding response may commit more. openraft
+/// still expects a response to the dropped request, so a response that would match it is suppressed until its
+/// replacement is acknowledged.
 pub(crate) struct AppendStream<R: AsyncRuntime, S> {
     outbound: Option<OutboundStream>,
     input: Option<S>,
-    /// Pieces of the last request that the window had no room for.
+    /// The pieces of the last request that did not fit into the window.
     pieces: VecDeque<AppendRequest>,
-    /// A request that only carries a commit index, and until when it waits for one with entries.
+    /// A request that only carries a commit index, and the deadline for replacing it.
     held: Option<(AppendRequest, R::Instant)>,
-    /// Where the request ended that was dropped for the first of `pieces`.
+    /// The last entry of the request that the first of `pieces` replaced.
     dropped: Option<Option<LogId>>,
-    /// The last entry that was sent, once something was.
+    /// The last entry sent, once any request was sent.
     sent: Option<Option<LogId>>,
     window: VecDeque<InFlightAppend>,
     window_bytes: usize,
-    /// When the oldest unanswered request began to be the oldest.
+    /// When the oldest request in flight became the oldest.
     waiting_since: R::Instant,
     idle_max: Duration,
     requests_max: usize,
@@ -54,11 +53,11 @@ pub(crate) struct AppendStream<R: AsyncRuntime, S> {
     piece_bytes_max: usize,
 }
 
-/// What an answer must fit.
+/// The request that a response must match.
 struct InFlightAppend {
     prev: Option<LogId>,
     last: Option<LogId>,
-    /// Where the first request ends that this answer is for: that may be one that was dropped.
+    /// The last entry of the first request that the response covers, which may be a dropped one.
     first_last: Option<LogId>,
     bytes: usize,
 }
@@ -82,8 +81,8 @@ impl<R: AsyncRuntime, S: Stream<Item = AppendRequest> + Send + Unpin> AppendStre
         }
     }
 
-    /// The next answer; `None` when the input has ended and everything is answered. After an error, and after an
-    /// answer that is no success, the stream is over.
+    /// The next response; `None` once the input has ended and nothing is in flight. An error or an unsuccessful
+    /// response ends the stream.
     pub(super) async fn next(&mut self) -> Option<Result<AppendResponse, CallError>> {
         let result = self.step().await;
         if !matches!(result, Some(Ok(AppendResponse::Success(_)))) {
@@ -94,7 +93,6 @@ impl<R: AsyncRuntime, S: Stream<Item = AppendRequest> + Send + Unpin> AppendStre
         result
     }
 
-    /// As a stream.
     pub(crate) fn into_stream(self) -> impl Stream<Item = Result<AppendResponse, CallError>> {
         futures_util::stream::unfold(self, |mut this| async move { this.next().await.map(|item| (item, this)) })
     }
@@ -164,13 +162,13 @@ impl<R: AsyncRuntime, S: Stream<Item = AppendRequest> + Send + Unpin> AppendStre
         Ok(())
     }
 
-    /// Whether the request has nothing new but a commit index, and no outstanding answer may commit more.
+    /// Whether the request only advances the commit index, and no outstanding response may commit more.
     fn may_delay(&self, request: &AppendRequest) -> bool {
         let only_commits = request.entries.is_empty() && self.sent == Some(request.prev);
         only_commits && (self.window.is_empty() || request.leader_commit >= request.prev)
     }
 
-    /// Takes a request, which replaces the one that is held.
+    /// Queues a request, which replaces the held one.
     fn take(&mut self, request: AppendRequest) {
         self.dropped = self.held.take().map(|(held, _)| held.last());
         split(request, self.piece_bytes_max, &mut self.pieces);
@@ -185,14 +183,14 @@ impl<R: AsyncRuntime, S: Stream<Item = AppendRequest> + Send + Unpin> AppendStre
         self.pieces.extend(self.held.take().map(|(request, _)| request));
     }
 
-    /// Whether the oldest request that is unanswered, not sent yet, or dropped ends at or before `matching`.
+    /// Whether the oldest in-flight, unsent or dropped request ends at or before `matching`.
     fn covers_next(&self, matching: Option<LogId>) -> bool {
         let unsent = self.pieces.front().or(self.held.as_ref().map(|(held, _)| held)).map(AppendRequest::last);
         let next = self.window.front().map(|sent| sent.first_last).or(self.dropped).or(unsent);
         next.is_some_and(|last| last <= matching)
     }
 
-    /// Checks an answer against the request it must belong to.
+    /// Checks a response against the oldest request in flight.
     fn on_response(&mut self, payload: bytes::Bytes) -> Result<AppendResponse, CallError> {
         let response = AppendResponse::decode(payload).map_err(CallError::malformed)?;
         let sent = self.window.pop_front().ok_or_else(|| CallError::malformed("a response without a request"))?;
@@ -203,7 +201,7 @@ impl<R: AsyncRuntime, S: Stream<Item = AppendRequest> + Send + Unpin> AppendStre
     }
 }
 
-/// Whether a response can be the answer to a request with this `prev` and this last entry.
+/// Checks that a response is possible for a request with this `prev` and last entry.
 pub(crate) fn check_response(
     prev: Option<LogId>,
     last: Option<LogId>,
@@ -272,7 +270,7 @@ mod tests {
         assert_eq!(entries, request.entries);
     }
 
-    /// Answers are handed on only if openraft can take them for nothing that it asked for later.
+    /// A response is returned only if openraft cannot credit it to a later request.
     #[test]
     fn response_is_not_credited_to_a_dropped_request() {
         let request = |prev: u64, entries: std::ops::Range<u64>| AppendRequest {
@@ -307,7 +305,7 @@ mod tests {
                 piece_bytes_max: 1 << 20,
             }
         };
-        // Entry 5 is on its way, is committed meanwhile, and that it is waits to be told.
+        // Entry 5 is in flight and gets committed; the commit notification is held.
         let (commit, next) = (request(5, 6..6), request(5, 6..7));
         let mut held = stream();
         assert!(held.may_delay(&commit));

@@ -1,10 +1,10 @@
-//! Binds members to their certificates: a CA signs for many, and none of them may speak as another.
+//! Binds members to their certificates: one CA signs for many nodes, and none of them may impersonate another.
 //!
-//! A certificate is a member's if it has the member's name, as its CN or among its hosts, or the host of one of its peer addresses.
-//! Most certificates name the loopback interface, so that counts only if the CN is not the name of another member.
+//! A certificate belongs to a member if its CN or a SAN is the member's name, or if it covers the host of one of the
+//! member's peer addresses. Most certificates cover loopback, so that counts only if the CN names no other member.
 //!
-//! A node with an id that is not known is not bound: it joins, or has joined while this node was away. But a blank one takes no name
-//! that belongs to another, since it might replace that member.
+//! A node with an unknown id is not bound: it is joining, or joined while this node was down. But an uninitialized node
+//! may not use another member's name, because it could replace that member.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use quorate_core::{ClusterId, NodeId};
 use super::handshake::PeerIdentity;
 use crate::net::PeerCredential;
 
-/// What a node is known by.
+/// The names that identify a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct NodeNames {
     pub(crate) name: String,
@@ -21,11 +21,11 @@ pub(crate) struct NodeNames {
     pub(crate) addrs: Vec<String>,
 }
 
-/// The nodes that are bound.
+/// The nodes that are bound to certificates.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CertBindings {
     pub(crate) members: BTreeMap<NodeId, NodeNames>,
-    /// The list of the initial cluster, while there are no members.
+    /// The initial cluster list, used until there are members.
     pub(crate) listed: Vec<NodeNames>,
 }
 

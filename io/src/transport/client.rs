@@ -1,4 +1,4 @@
-//! Dialling peers.
+//! The client side of the peer transport: a connection pool that dials on demand.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -28,34 +28,32 @@ use crate::platform::{Moment, Platform};
 /// A peer to reach, and its addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerTarget {
-    /// The node that must answer; `None` accepts any node at the address.
+    /// The expected node; `None` accepts any node at the address.
     pub node: Option<NodeId>,
     /// `host:port` addresses, in order of preference.
     pub addrs: Vec<String>,
 }
 
-/// Identifies a peer: by its id if that is known, whatever its addresses are, else by its addresses.
+/// Identifies a peer by its id if that is known, otherwise by its first address.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum PeerKey {
     Node(NodeId, Purpose),
     Address(String, Purpose),
 }
 
-/// Where peers may be, besides the addresses that a call names. A wrong one does no harm: the node that answers must be the
-/// peer that is meant.
+/// Additional addresses of peers. A wrong hint is harmless, because the handshake checks the node id.
 #[derive(Default)]
 struct AddressHints {
     /// Newest first.
     by_node: BTreeMap<NodeId, Vec<String>>,
-    /// Addresses at which any peer may be.
+    /// Addresses to try for any peer.
     anywhere: Vec<String>,
 }
 
-/// How many addresses of one peer are remembered; older ones are forgotten.
+/// How many addresses are remembered per peer.
 const HINTS_MAX: usize = 8;
 
-/// The dialling side of the transport: requests and streams to peers. Clones share the connections; the last one that
-/// is dropped closes them.
+/// Sends requests and streams to peers. Clones share the connections; dropping the last clone closes them.
 #[derive(Clone)]
 pub struct PeerClient<P: Platform>(Arc<PeerClientInner<P>>);
 
@@ -76,11 +74,11 @@ struct PeerSlot<P: Platform> {
 
 struct SlotState<P: Platform> {
     phase: DialState<P>,
-    /// Failed dials since the last good one.
+    /// Consecutive failed dials.
     failures: u32,
     /// The address of the last successful dial.
     last_addr: Option<String>,
-    /// Addresses where a node answers that is of no use: tried last.
+    /// Addresses that led to an unhelpful node; they are tried last.
     avoided: BTreeSet<String>,
 }
 
@@ -90,11 +88,11 @@ type DialWaiter = oneshot::Sender<Result<Arc<PeerConnection>, NotSentReason>>;
 enum DialState<P: Platform> {
     /// No call has needed a connection yet.
     Idle,
-    /// A task dials; these callers wait for it.
+    /// A task is dialling; these callers wait for it.
     Dialling(Vec<DialWaiter>),
-    /// There is a connection, unless it has broken meanwhile.
+    /// Connected, unless the connection has broken since.
     Up(Arc<PeerConnection>),
-    /// The last dial failed: until this time all calls fail at once.
+    /// The last dial failed; all calls fail immediately until this time.
     Backoff(Moment<P>, NotSentReason),
 }
 
@@ -115,7 +113,7 @@ impl<P: Platform> PeerClientInner<P> {
 }
 
 impl<P: Platform> PeerClient<P> {
-    /// A new client. Dials no peer yet.
+    /// Creates a client without dialling.
     pub fn new(platform: P, identity: SharedIdentity, config: TransportConfig) -> Self {
         let (net, resolver) = (platform.net().clone(), Resolver::new(platform.clone()));
         let dialler = Arc::new(Dialler { net, resolver, identity, config });
@@ -123,7 +121,7 @@ impl<P: Platform> PeerClient<P> {
         Self(Arc::new(PeerClientInner { platform, dialler, slots, hints, stopped }))
     }
 
-    /// A peer may be at these addresses, too; without an id, any peer may.
+    /// Adds addresses to try for a peer, or for any peer if `node` is `None`.
     pub fn add_hint(&self, node: Option<NodeId>, addrs: &[String]) {
         let mut hints = lock(&self.0.hints);
         let hints = &mut *hints;
@@ -134,7 +132,7 @@ impl<P: Platform> PeerClient<P> {
         *known = merged;
     }
 
-    /// The addresses to dial, in this order.
+    /// The addresses to dial, in order.
     pub(crate) fn addrs(&self, target: &PeerTarget) -> Vec<String> {
         let mut addrs = self.own_addrs(target);
         if target.node.is_some() {
@@ -145,7 +143,7 @@ impl<P: Platform> PeerClient<P> {
         addrs
     }
 
-    /// The same without the addresses at which any member may be.
+    /// Like [`addrs`](Self::addrs), without the hints for any peer.
     pub(crate) fn own_addrs(&self, target: &PeerTarget) -> Vec<String> {
         let mut addrs = target.addrs.clone();
         let hints = lock(&self.0.hints);
@@ -157,7 +155,7 @@ impl<P: Platform> PeerClient<P> {
         addrs
     }
 
-    /// The limits and delays in force.
+    /// The limits and timeouts in effect.
     pub fn config(&self) -> &TransportConfig {
         &self.0.dialler.config
     }
@@ -170,15 +168,15 @@ impl<P: Platform> PeerClient<P> {
     /// Sends a request over the control connection and waits at most `timeout` for its response, dialling included.
     ///
     /// # Errors
-    /// [`CallError`] says whether the peer may have got the request.
+    /// [`CallError`] tells whether the peer may have received the request.
     pub async fn call(&self, target: &PeerTarget, request: &Request, timeout: Duration) -> Result<Response, CallError> {
         self.request(target, request, timeout).await.map(|response| response.response)
     }
 
-    /// As [`PeerClient::call`], with what the peer adds to its response.
+    /// Like [`PeerClient::call`], but returns the whole response envelope.
     ///
     /// # Errors
-    /// As [`PeerClient::call`].
+    /// See [`PeerClient::call`].
     pub async fn request(
         &self,
         target: &PeerTarget,
@@ -191,11 +189,11 @@ impl<P: Platform> PeerClient<P> {
         response.inspect_err(|_| self.count_failure(target))
     }
 
-    /// Opens a stream of appends over the control connection. `timeout` is for dialling; for the answers see
+    /// Opens an append stream on the control connection. `timeout` limits dialling; for responses see
     /// [`TransportConfig::append_idle_ms`]. Dropping the stream ends it on the peer.
     ///
     /// # Errors
-    /// There is no connection.
+    /// No connection could be established.
     pub(crate) async fn open_append_stream<S: Stream<Item = AppendRequest> + Send + Unpin>(
         &self,
         target: &PeerTarget,
@@ -209,7 +207,7 @@ impl<P: Platform> PeerClient<P> {
     /// Opens a stream for one snapshot over the bulk connection. Dropping it abandons the snapshot on the peer.
     ///
     /// # Errors
-    /// There is no connection.
+    /// No connection could be established.
     pub(crate) async fn open_snapshot_stream(
         &self,
         target: &PeerTarget,
@@ -219,11 +217,11 @@ impl<P: Platform> PeerClient<P> {
         Ok(SnapshotStream::new(connection.open_stream()?, self.config()))
     }
 
-    /// Opens a stream on which the peer sends its newest snapshot, unless that is older than `at_least`, over the bulk
-    /// connection; or the rest of the one that was `begun`, if it still has that. Dropping it ends it on the peer.
+    /// Pulls the peer's newest snapshot over the bulk connection, unless it is older than `at_least`. With `resume`,
+    /// pulls the rest of that snapshot if the peer still has it. Dropping the stream ends it on the peer.
     ///
     /// # Errors
-    /// There is no connection.
+    /// No connection could be established.
     pub(crate) async fn open_pull_stream(
         &self,
         target: &PeerTarget,
@@ -246,7 +244,7 @@ impl<P: Platform> PeerClient<P> {
         self.identity().known().forget(node);
     }
 
-    /// Closes the connections to a node: another process runs it now.
+    /// Closes the connections to a node whose process has been replaced.
     pub fn disconnect(&self, node: NodeId) {
         for purpose in [Purpose::Control, Purpose::Bulk] {
             let slot = lock(&self.0.slots).get(&PeerKey::Node(node, purpose)).cloned();
@@ -256,7 +254,7 @@ impl<P: Platform> PeerClient<P> {
         }
     }
 
-    /// The node that answers for this name is of no use. If the name has other addresses, the next call tries these first.
+    /// Marks the node behind this name as unhelpful. The next call tries the name's other addresses first, if any.
     pub(crate) fn avoid_last_addr(&self, target: &PeerTarget) {
         let known =
             target.addrs.iter().filter_map(|addr| self.0.dialler.resolver.cached(addr)).map(|known| known.len());
@@ -271,11 +269,11 @@ impl<P: Platform> PeerClient<P> {
         }
     }
 
-    /// Whether all addresses of a peer refuse connections: the machines are up, and no process listens.
+    /// Whether all addresses of a peer refuse connections: the hosts are up, but no process listens.
     pub(crate) async fn refuses_connections(&self, target: &PeerTarget) -> bool {
         let Dialler { net, resolver, config, .. } = &*self.0.dialler;
         let within = ms(config.connect_ms);
-        // Without the addresses at which any member may be: others listen there.
+        // Exclude the hints for any peer: other nodes listen there.
         let names = self.own_addrs(target);
         for name in &names {
             let known = match resolver.cached(name) {
@@ -298,7 +296,7 @@ impl<P: Platform> PeerClient<P> {
         !names.is_empty()
     }
 
-    /// Closes all connections. The outcome of requests in flight is unknown; later ones are not sent. The tasks end.
+    /// Closes all connections and ends their tasks. Requests in flight have unknown outcomes; later ones are not sent.
     pub fn shutdown(&self) {
         self.0.stop();
     }
@@ -384,7 +382,7 @@ impl<P: Platform> PeerSlot<P> {
         }
     }
 
-    /// Dials the peer, and gives the result to all callers that wait.
+    /// Dials the peer and sends the result to all waiting callers.
     async fn dial(self: Arc<Self>, dialler: Arc<Dialler<P>>, to: PeerTarget) {
         let avoided = lock(&self.state).avoided.clone();
         let connection = dialler.dial(&to, self.purpose, &avoided).await.map(|(addr, dialled)| {
@@ -430,7 +428,7 @@ impl<P: Platform> PeerSlot<P> {
         }
         drop(state);
         for waiter in waiters {
-            // An error only says that the caller no longer waits.
+            // The caller may have stopped waiting.
             let _ = waiter.send(result.clone());
         }
     }

@@ -1,57 +1,57 @@
-//! Limits and delays.
+//! The limits and timeouts of the peer transport.
 
 use std::time::Duration;
 
-/// Limits and delays of the transport and of what openraft does over it. The defaults suit a local network.
+/// The limits and timeouts of the peer transport and of Raft's RPCs. The defaults suit a local network.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransportConfig {
-    /// How long connecting to one address may take, in milliseconds. Default 1000.
+    /// The connect timeout for one address, in milliseconds. Default 1000.
     pub connect_ms: u64,
-    /// How long a handshake may take, with that of TLS or of the token, on either side, in milliseconds. Default 2000.
+    /// The handshake timeout on either side, including TLS or the token challenge, in milliseconds. Default 2000.
     pub handshake_ms: u64,
-    /// After the first failed dial, how long calls fail at once before the next dial, in milliseconds. It doubles with
-    /// every failure; up to half of it is taken off at random. Default 20.
+    /// The initial backoff after a failed dial, during which calls fail immediately, in milliseconds. It doubles with
+    /// every failure; jitter subtracts up to half. Default 20.
     pub backoff_min_ms: u64,
-    /// Where it stops doubling, in milliseconds. Default 500.
+    /// The maximum dial backoff, in milliseconds. Default 500.
     pub backoff_max_ms: u64,
-    /// How long the dialling side may say nothing before it sends a ping, in milliseconds. Default 500.
+    /// The idle time after which the dialling side sends a ping, in milliseconds. Default 500.
     pub ping_ms: u64,
-    /// How long the accepting side may say nothing, pings not answered included, before the dialling side gives the
-    /// connection up, in milliseconds. Default 1500.
+    /// How long the dialling side may receive nothing, despite its pings, before it closes the connection, in
+    /// milliseconds. Default 1500.
     pub silence_ms_max: u64,
-    /// How long the dialling side may say nothing before the accepting side gives up, in milliseconds. Default 5000.
+    /// How long the accepting side may receive nothing before it closes the connection, in milliseconds. Default 5000.
     pub idle_ms_max: u64,
     /// How many bytes may wait in the send queue of a connection. Default 32 MiB.
     pub queue_bytes_max: usize,
     /// How many frames may wait in the send queue of a connection. Default 4096.
     pub queue_frames_max: usize,
-    /// How many requests of one stream may be unanswered. Both sides must agree. Default 64.
+    /// How many requests of one stream may be in flight. Both sides must agree. Default 64.
     pub stream_requests_max: usize,
-    /// How many bytes of one stream may be unanswered; one request more may exceed it. Default 4 MiB.
+    /// How many bytes of one stream may be in flight; one more request may exceed the limit. Default 4 MiB.
     pub stream_bytes_max: usize,
-    /// A request of an append stream with more bytes of entries is split, down to single entries. Default 1 MiB.
+    /// A larger append request is split, down to single entries. Default 1 MiB.
     pub append_bytes_max: usize,
     /// How many streams a peer may have open on one connection. Default 64.
     pub streams_max: usize,
-    /// How many requests of one connection are worked on together; more are refused, unless they are Raft's. Default
-    /// 8192, as many as a node takes from its own clients.
+    /// How many requests of one connection are handled concurrently; further ones are rejected, except Raft's. Default
+    /// 8192, as many as a node accepts from its own clients.
     pub requests_max: usize,
-    /// How many accepted connections may be in the handshake. With TLS or a token one host has a quarter of them at most, and a
-    /// new one ends the oldest of the host that has most. Default 64.
+    /// How many inbound handshakes may be in flight. With TLS or a token, one host gets at most a quarter of them, and
+    /// a new handshake evicts the oldest one of the host that has the most. Default 64.
     pub handshakes_max: usize,
-    /// How many accepted connections there may be. Default 1024.
+    /// How many inbound connections may be open. Default 1024.
     pub connections_max: usize,
-    /// How long an append stream may wait for the oldest answer, in milliseconds. It includes the peer's sync of its
-    /// log. Not openraft's ttl, which is the heartbeat interval. Default 2000.
+    /// How long an append stream waits for its oldest response, including the peer's log sync, in milliseconds.
+    /// Replaces openraft's TTL, which is the heartbeat interval. Default 2000.
     pub append_idle_ms: u64,
-    /// How long a peer that receives or sends a snapshot may be silent about it, in milliseconds. A receiver reports every
-    /// [`ping_ms`](Self::ping_ms) that it is at work, so no disk is too slow and no snapshot too large. Default 10 000.
+    /// The idle timeout of a snapshot transfer, in milliseconds. A receiver sends a keepalive every
+    /// [`ping_ms`](Self::ping_ms), so a slow disk or a large snapshot causes no timeout. Default 10 000.
     pub snapshot_silence_ms: u64,
     /// How many chunks of a snapshot may be unacknowledged. Default 4.
     pub chunks_max: usize,
-    /// The first delay after which openraft retries an unreachable peer, in milliseconds; it doubles. Default 50.
+    /// The initial delay before openraft retries an unreachable peer, in milliseconds; it doubles. Default 50.
     pub retry_min_ms: u64,
-    /// Where it stops doubling, in milliseconds. Default 500.
+    /// The maximum retry delay, in milliseconds. Default 500.
     pub retry_max_ms: u64,
 }
 
@@ -83,7 +83,6 @@ impl Default for TransportConfig {
     }
 }
 
-/// A duration of that many milliseconds.
 pub(crate) fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }

@@ -1,4 +1,4 @@
-//! The dialling side of one connection.
+//! The dialling side of one connection: multiplexes requests and streams, and sends keepalives.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,23 +21,23 @@ use super::{CallError, NotSentReason, UnknownReason};
 use crate::jobs::lock;
 use crate::net::{Net, ReadHalf, WriteHalf};
 
-/// Longest response that this node accepts.
+/// The largest response that this node accepts.
 const RESPONSE_BYTES_MAX: usize = 1 << 30;
 
-/// Frames that wait to be written.
+/// The send queue of a connection.
 pub(super) type Outbox = BoundedQueue<Vec<Bytes>>;
 
-/// One connection to a peer, and what is in flight on it.
+/// A connection to a peer, with its requests and streams in flight.
 pub(super) struct PeerConnection {
     pub(super) peer: PeerIdentity,
-    /// What this node said of its cluster in the handshake.
+    /// The cluster id that this node sent in the handshake.
     pub(super) local_cluster: ClusterId,
-    /// Whether this node said in the handshake whom it wants to reach.
+    /// Whether the handshake named the node that this node wants to reach.
     pub(super) sent_wanted: bool,
     outbox: Outbox,
     table: Mutex<InFlightTable>,
     closed: Latch,
-    /// Until it is closed.
+    /// Held until the connection is closed.
     presence: Mutex<Option<PresenceGuard>>,
     /// Whether anything was received since the last check.
     has_received: AtomicBool,
@@ -74,7 +74,7 @@ struct PendingCall {
     parts: BytesMut,
 }
 
-/// Received replies of a stream: what and payload.
+/// The received replies of a stream: type byte and payload.
 type ReplyQueue = BoundedQueue<(u8, Bytes)>;
 
 impl PeerConnection {
@@ -104,7 +104,6 @@ impl PeerConnection {
         connection
     }
 
-    /// Whether nothing can be sent any more.
     pub(super) fn is_down(&self) -> bool {
         self.closed.is_set()
     }
@@ -124,7 +123,7 @@ impl PeerConnection {
         drop(lock(&self.presence).take());
         self.outbox.close();
         for (_, call) in calls {
-            // The caller may have given up.
+            // The caller may have stopped waiting.
             let _ = call.caller.send(Err(CallError::Unknown(UnknownReason::Disconnected(reason.to_owned()))));
         }
         for (_, stream) in streams {
@@ -167,7 +166,7 @@ impl PeerConnection {
             table.calls.insert(id, PendingCall { caller: sender, parts: BytesMut::new() });
             id
         };
-        // Also when this future is dropped: the response is then ignored.
+        // Also removes the call if this future is dropped; the response is then ignored.
         let _forget = RemoveOnDrop { connection: self, id };
         let (what, payload) = request.encode();
         self.push(encode_frame(FrameKind::Request, what, id, payload))?;
@@ -178,7 +177,6 @@ impl PeerConnection {
         }
     }
 
-    /// Opens a stream.
     pub(super) fn open_stream(self: &Arc<Self>) -> Result<OutboundStream, CallError> {
         let replies = Arc::new(BoundedQueue::new(self.stream_requests_max + 1, usize::MAX));
         let mut table = lock(&self.table);
@@ -209,7 +207,7 @@ impl PeerConnection {
         self.close(&reason);
     }
 
-    /// Delivers a frame. One that belongs to no request or stream (any more) is dropped.
+    /// Delivers a frame, or drops it if its request or stream no longer exists.
     fn handle(&self, frame: Frame) -> Result<(), String> {
         match frame.kind {
             FrameKind::Response => {
@@ -222,7 +220,7 @@ impl PeerConnection {
                     }
                 };
                 let response = ResponseEnvelope::decode(frame.what, payload).map_err(CallError::malformed);
-                // The caller may have given up.
+                // The caller may have stopped waiting.
                 let _ = call.caller.send(response);
             }
             FrameKind::ResponsePart => {
@@ -236,7 +234,7 @@ impl PeerConnection {
             FrameKind::StreamReply => {
                 let Some(stream) = lock(&self.table).streams.get(&frame.id).cloned() else { return Ok(()) };
                 if SnapshotReply::is_working(frame.what) {
-                    // A peer sends this unasked, also while the receiver is busy: one in the queue is enough.
+                    // Keepalives are unsolicited and also arrive while the consumer is busy; one in the queue suffices.
                     let _ = stream.push_if_empty((frame.what, frame.payload), 0);
                     return Ok(());
                 }
@@ -256,7 +254,7 @@ impl PeerConnection {
         Ok(())
     }
 
-    /// Pings a silent peer, and closes the connection if it stays silent: so a half-open connection does not last.
+    /// Pings a silent peer, and closes the connection if it stays silent. This detects half-open connections.
     async fn keep_alive<R: AsyncRuntime>(self: Arc<Self>, ping: Duration, silence_max: Duration) {
         let mut closed = self.closed.subscribe();
         let mut silence = Duration::ZERO;
@@ -270,7 +268,7 @@ impl PeerConnection {
             }
             if !self.has_sent.swap(false, Ordering::Relaxed) || !silence.is_zero() {
                 let frame = small_frame(FrameKind::Ping, 0, 0, vec![]);
-                // Closed: the loop ends next time.
+                // If the queue is closed, the next iteration ends the loop.
                 let _ = self.outbox.push_always(frame, 0);
             }
         }
@@ -306,15 +304,15 @@ pub(super) struct OutboundStream {
 }
 
 impl OutboundStream {
-    /// Queues the next request of the stream. An error ends the stream, so it is that of all its requests: only the first one can
-    /// be [`CallError::NotSent`].
+    /// Queues the next request. An error ends the stream and applies to all of its requests, so only the first request
+    /// can fail with [`CallError::NotSent`].
     pub(super) fn send(&mut self, what: u8, payload: Vec<Bytes>) -> Result<(), CallError> {
         if self.used {
             let pushed = self.connection.push(encode_frame(FrameKind::StreamItem, what, self.id, payload));
             return pushed.map_err(CallError::mid_stream);
         }
-        // The peer learns of streams in the order of their ids: it takes an older id that it does not know for that of a stream
-        // that has ended. So the id is that of the moment of the first request.
+        // Stream ids must reach the peer in order, because it treats an unknown older id as an ended stream. So the id
+        // is assigned again at the first request.
         let queued = {
             let mut table = lock(&self.connection.table);
             if let Some(replies) = table.streams.remove(&self.id) {
@@ -342,13 +340,13 @@ impl Drop for OutboundStream {
         let known = lock(&self.connection.table).streams.remove(&self.id).is_some();
         if known && self.used {
             let frame = small_frame(FrameKind::StreamEnd, 0, self.id, vec![]);
-            // Closed: the peer knows by then.
+            // If the connection is closed, the peer ends the stream anyway.
             let _ = self.connection.outbox.push_always(frame, 0);
         }
     }
 }
 
-/// Writes what is queued, as much as there is at a time, until `closed`.
+/// Writes the queued frames in batches until `closed` is set.
 pub(super) async fn write_frames<R: AsyncRuntime>(
     outbox: &Outbox,
     closed: &Latch,
@@ -364,7 +362,7 @@ pub(super) async fn write_frames<R: AsyncRuntime>(
     Ok(())
 }
 
-/// Joins neighbouring small pieces, so that many small frames become one write.
+/// Joins adjacent small pieces, so that many small frames become one write.
 fn coalesce(frames: VecDeque<(Vec<Bytes>, usize)>) -> Vec<Bytes> {
     const JOIN_BYTES_MAX: usize = 4096;
     let is_small = |part: &Bytes| part.len() < JOIN_BYTES_MAX;

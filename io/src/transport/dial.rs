@@ -1,8 +1,8 @@
-//! Reaching a peer: every address that it may have is tried, until the right node answers.
+//! Dials a peer: tries all of its addresses until the expected node responds.
 //!
-//! A name may have an address that drops packets beside one that works, stand for all nodes of a cluster, this one included,
-//! or be looked up for seconds. So attempts are staggered (RFC 8305, "Happy Eyeballs"): the next one begins when the last
-//! one has failed, or has taken too long, and the first that has shaken hands with the right node wins.
+//! A name may resolve to a black-holed address next to a working one, or to all nodes of a cluster including this one,
+//! or take seconds to resolve. So attempts are staggered (RFC 8305, "Happy Eyeballs"): the next starts when the
+//! previous one fails or takes too long, and the first handshake with the expected node wins.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,7 @@ use crate::platform::Platform;
 /// After this long without a result the next address is tried, too (RFC 8305 §5).
 const STAGGER_MS: u64 = 250;
 
-/// What an attempt needs.
+/// The shared state for dialling.
 pub(super) struct Dialler<P: Platform> {
     pub(super) net: P::Net,
     pub(super) resolver: Resolver<P>,
@@ -32,13 +32,12 @@ pub(super) struct Dialler<P: Platform> {
 
 type DialOutcome<P> = (String, Result<DialledConnection<<P as Platform>::Net>, NotSentReason>);
 
-/// Addresses that are to be tried, the most preferred first.
+/// The addresses still to try, in order of preference.
 #[derive(Default)]
 struct DialQueue {
-    /// Ordered by whether it is avoided, by the position of its name on the list, and by its position among the addresses of the
-    /// name.
+    /// Ordered by whether the address is avoided, then by the position of its name, then by its position in that name.
     order: BTreeMap<(bool, usize, usize), String>,
-    /// An address is tried once; with TLS once for each name, since the certificate may have only one of them.
+    /// An address is tried once; with TLS once per name, because the certificate may cover only one of the names.
     seen: BTreeSet<(String, Option<usize>)>,
     is_protected: bool,
 }
@@ -52,15 +51,15 @@ impl DialQueue {
         }
     }
 
-    /// With the position of its name.
+    /// The next address and the position of its name.
     fn next(&mut self) -> Option<(usize, String)> {
         self.order.pop_first().map(|((_, name, _), addr)| (name, addr))
     }
 }
 
 impl<P: Platform> Dialler<P> {
-    /// Connects to the peer that is meant, and returns the connection and its address. Addresses in `avoided` are tried last. A name
-    /// that is still being looked up when everything else has failed is left for the next call.
+    /// Connects to the expected peer, and returns the address and the connection. Addresses in `avoided` are tried
+    /// last. A lookup that is still pending when everything else has failed is left for the next call.
     pub(super) async fn dial(
         &self,
         to: &PeerTarget,
@@ -90,7 +89,7 @@ impl<P: Platform> Dialler<P> {
                 Select3::First((addr, Err(error))) => {
                     tracing::debug!(addr, %error, "dial failed");
                     if is_final(&error, to) {
-                        // The node that is meant has refused: answers of other nodes do not change that.
+                        // The expected node has rejected this one; other addresses cannot change that.
                         return Err(error);
                     }
                     failed.record(error);
@@ -116,7 +115,7 @@ impl<P: Platform> Dialler<P> {
     }
 }
 
-/// The next result; never returns if nothing is under way.
+/// The next result; pending forever if nothing is in flight.
 async fn next<T>(in_flight: &mut FuturesUnordered<BoxFuture<'_, T>>) -> T {
     match in_flight.next().await {
         Some(result) => result,
@@ -124,18 +123,18 @@ async fn next<T>(in_flight: &mut FuturesUnordered<BoxFuture<'_, T>>) -> T {
     }
 }
 
-/// Whether the peer that is meant may be at the next address.
+/// Whether the expected peer may be at another address.
 fn is_wrong_node(error: &HandshakeError) -> bool {
     matches!(error.code, RejectCode::NotThisNode | RejectCode::Itself)
 }
 
-/// Whether no other address has to be tried.
+/// Whether trying further addresses is pointless.
 fn is_final(error: &NotSentReason, to: &PeerTarget) -> bool {
     let NotSentReason::Rejected(error) = error else { return false };
     error.code == RejectCode::Removed || to.node.is_some() && !is_wrong_node(error)
 }
 
-/// The error that says most about the peer that is meant; of equal ones, that of the most preferred address.
+/// Keeps the most informative error about the expected peer; among equal ones, that of the preferred address.
 struct DialErrors(Option<NotSentReason>);
 
 impl DialErrors {

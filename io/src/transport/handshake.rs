@@ -1,4 +1,4 @@
-//! The handshake: each end of a connection learns the identity of the other.
+//! The peer handshake, in which each end of a connection learns the other's identity.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -25,19 +25,19 @@ use crate::net::{Net, PeerCredential, ReadHalf, WriteHalf};
 /// This node's identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalIdentity {
-    /// Its cluster, or [`ClusterId::NONE`].
+    /// The cluster id, or [`ClusterId::NONE`].
     pub cluster_id: ClusterId,
-    /// Its id.
+    /// The node id.
     pub node_id: NodeId,
-    /// Which of its processes it is.
+    /// The node's current process.
     pub process: Process,
-    /// Its name, for people.
+    /// The human-readable name.
     pub name: String,
-    /// The newest committed membership that it may rely on, if any: see [`Hello::membership`].
+    /// The newest committed membership that the node may rely on, if any: see [`Hello::membership`].
     pub membership: Option<LogId>,
 }
 
-/// A handle to [`LocalIdentity`], shared by everything that shakes hands: the cluster may be bootstrapped later.
+/// A [`LocalIdentity`] that all handshakes share. It is mutable because the cluster may be bootstrapped later.
 #[derive(Clone)]
 pub struct SharedIdentity(Arc<IdentityState>);
 
@@ -45,23 +45,23 @@ struct IdentityState {
     local: Mutex<LocalIdentity>,
     known: KnownPeers,
     traffic: TrafficStats,
-    /// The first refusal that is about this node's disk.
+    /// The first rejection that concerns this node's disk.
     rejection: Mutex<Option<HandshakeError>>,
     rejected: Latch,
     wanted: Mutex<WantedPeers>,
     bindings: Mutex<CertBindings>,
 }
 
-/// Whom this node looks for.
+/// The nodes that this node wants to reach.
 #[derive(Debug, Default)]
 struct WantedPeers {
     members: BTreeMap<NodeId, DialTarget>,
-    /// By their addresses, those that were removed.
+    /// Removed members, by address.
     removed: BTreeMap<String, DialTarget>,
 }
 
 impl SharedIdentity {
-    /// A handle to `identity`.
+    /// Creates a handle to `identity`.
     pub fn new(identity: LocalIdentity) -> Self {
         let (local, rejection) = (Mutex::new(identity), Mutex::default());
         let (known, rejected, wanted) = (KnownPeers::default(), Latch::new(), Mutex::default());
@@ -69,17 +69,17 @@ impl SharedIdentity {
         Self(Arc::new(IdentityState { local, known, traffic, rejection, rejected, wanted, bindings }))
     }
 
-    /// Handshakes from now on take these nodes only with their own certificates.
+    /// Makes later handshakes accept these nodes only with their own certificates.
     pub(crate) fn bind(&self, bindings: CertBindings) {
         *lock(&self.0.bindings) = bindings;
     }
 
-    /// Whether the other end of a connection may speak as this peer. Without TLS any may.
+    /// Checks that the remote end may act as `peer`. Always succeeds without TLS.
     pub(super) fn check_binding(&self, peer: &PeerIdentity, cert: Option<&dyn PeerCredential>) -> Result<(), String> {
         cert.map_or(Ok(()), |cert| lock(&self.0.bindings).check(peer, cert))
     }
 
-    /// What handshakes say from now on about the node that is to be reached: a member, or the removed one that was at an address.
+    /// Sets the target that later handshakes name: a member, or the removed member that had an address.
     pub(crate) fn set_wanted(&self, members: BTreeMap<NodeId, DialTarget>, removed: BTreeMap<String, DialTarget>) {
         *lock(&self.0.wanted) = WantedPeers { members, removed };
     }
@@ -92,25 +92,25 @@ impl SharedIdentity {
         }
     }
 
-    /// The identity as it is now.
+    /// The current identity.
     pub fn get(&self) -> LocalIdentity {
         lock(&self.0.local).clone()
     }
 
-    /// What this node remembers of the processes of its peers.
+    /// The known processes of peers.
     pub(crate) fn known(&self) -> &KnownPeers {
         &self.0.known
     }
 
-    /// What this node has exchanged with its peers.
+    /// The traffic counters of peers.
     pub(crate) fn traffic(&self) -> &TrafficStats {
         &self.0.traffic
     }
 
-    /// Waits until a peer refuses this process because of its disk: see [`HandshakeError::is_stale_disk`].
+    /// Waits until a peer rejects this process because of its disk: see [`HandshakeError::is_stale_disk`].
     pub(crate) async fn disk_rejection(&self) -> HandshakeError {
         loop {
-            // An error is how a signal says that it has happened.
+            // A latch always completes with an error.
             let _ = self.0.rejected.subscribe().await;
             if let Some(error) = lock(&self.0.rejection).clone() {
                 return error;
@@ -125,18 +125,17 @@ impl SharedIdentity {
         }
     }
 
-    /// The cluster of this node as it is now.
+    /// This node's current cluster id.
     pub fn cluster(&self) -> ClusterId {
         lock(&self.0.local).cluster_id
     }
 
-    /// This node now belongs to a cluster. Handshakes from now on say so; a connection that this node had dialled
-    /// before is replaced when it is next used.
+    /// Sets the cluster id for later handshakes. Existing outbound connections are replaced on their next use.
     pub(crate) fn set_cluster(&self, cluster_id: ClusterId) {
         lock(&self.0.local).cluster_id = cluster_id;
     }
 
-    /// This node knows this committed membership; an older one than before changes nothing. Returns the newest.
+    /// Records a committed membership unless a newer one is known. Returns the newest.
     pub(crate) fn update_membership(&self, at: Option<LogId>) -> Option<LogId> {
         let mut identity = lock(&self.0.local);
         identity.membership = identity.membership.max(at);
@@ -144,16 +143,14 @@ impl SharedIdentity {
     }
 }
 
-/// The identity that the other end gave in the handshake of this connection.
+/// The identity that the remote end sent in the handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PeerIdentity {
-    /// Its id.
     pub(crate) node_id: NodeId,
-    /// Its cluster, or [`ClusterId::NONE`].
+    /// [`ClusterId::NONE`] if the peer is uninitialized.
     pub(crate) cluster_id: ClusterId,
-    /// Which of its processes it is.
     pub(crate) process: Process,
-    /// Its name, for people.
+    /// The human-readable name.
     pub(crate) name: String,
 }
 
@@ -162,7 +159,7 @@ pub(super) fn small_frame(kind: FrameKind, what: u8, id: u64, payload: Vec<Bytes
     encode_frame(kind, what, id, payload).expect("the payload is far below the limit of a frame")
 }
 
-/// Waits for one frame of the handshake. Buffers at most [`HANDSHAKE_BYTES_MAX`] and one read of an unknown peer.
+/// Reads one handshake frame. Buffers at most [`HANDSHAKE_BYTES_MAX`] plus one read from an unauthenticated peer.
 pub(super) async fn read_handshake(read: &mut impl ReadHalf, buf: &mut BytesMut) -> io::Result<Frame> {
     loop {
         let invalid = |e: FrameError| io::Error::new(io::ErrorKind::InvalidData, e);
@@ -175,21 +172,21 @@ pub(super) async fn read_handshake(read: &mut impl ReadHalf, buf: &mut BytesMut)
     }
 }
 
-/// A connection to a peer that has welcomed this node.
+/// An outbound connection after a successful handshake.
 pub(super) struct DialledConnection<N: Net> {
     pub(super) read: MeteredHalf<N::Read>,
     pub(super) write: MeteredHalf<N::Write>,
-    /// Bytes that came after the welcome.
+    /// Bytes received after the welcome.
     pub(super) buf: BytesMut,
     pub(super) peer: PeerIdentity,
-    /// The cluster that this node gave in the handshake.
+    /// The cluster id that this node sent in the handshake.
     pub(super) local_cluster: ClusterId,
-    /// Whether this node has said whom it wants to reach.
+    /// Whether the handshake named the node that this node wants to reach.
     pub(super) sent_wanted: bool,
     pub(super) presence: PresenceGuard,
 }
 
-/// Connects to an address that a name stands for, and shakes hands. The node with the id that is expected is `wanted` there.
+/// Connects to `addr`, which `host` resolved to, and performs the handshake. `wanted` describes the expected node.
 pub(super) async fn handshake<R: AsyncRuntime, N: Net>(
     net: &N,
     identity: &SharedIdentity,
@@ -257,7 +254,7 @@ pub(super) async fn handshake<R: AsyncRuntime, N: Net>(
     Ok(DialledConnection { read, write, buf, peer, local_cluster: hello.cluster_id, sent_wanted, presence })
 }
 
-/// Whether both belong to a cluster, and not to the same.
+/// Whether both ids are set and differ.
 pub(super) fn clusters_differ(a: ClusterId, b: ClusterId) -> bool {
     a != ClusterId::NONE && b != ClusterId::NONE && a != b
 }

@@ -1,4 +1,4 @@
-//! What those cost that have not shaken hands yet: a place each, and a few lines of the log.
+//! Limits what unauthenticated connections can cost: a concurrency limit for handshakes, and a rate limit for logging.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -9,13 +9,13 @@ use openraft_rt::Instant;
 
 use crate::jobs::lock;
 
-/// One host has at most this part of the places.
+/// One host gets at most a quarter of the permits.
 const HOST_SHARE: usize = 4;
-/// At most this many refusals are logged in this time, and the same one once.
+/// How many distinct rejections are logged per interval.
 const LINES_MAX: usize = 16;
 const LINES_EVERY: Duration = Duration::from_secs(60);
 
-/// The places for handshakes.
+/// Limits the number of concurrent handshakes.
 pub(super) struct HandshakeLimit {
     count_max: usize,
     evicts: bool,
@@ -35,7 +35,7 @@ struct HandshakeEntry {
     _cancel: Option<oneshot::Sender<()>>,
 }
 
-/// Free again when it is dropped.
+/// Released on drop.
 pub(super) struct HandshakePermit {
     number: u64,
     evicted: Option<oneshot::Receiver<()>>,
@@ -43,13 +43,13 @@ pub(super) struct HandshakePermit {
 }
 
 impl HandshakeLimit {
-    /// If it `evicts`, a newcomer always gets a place: the oldest of the host that has most. So those who stall their handshakes
-    /// push each other out, and not a peer, which needs one place for a moment. Otherwise a newcomer is refused.
+    /// With `evicts`, a new connection always gets a permit: the oldest one of the host that holds the most. So stalled
+    /// handshakes evict each other, not a peer that needs one permit briefly. Otherwise a new connection is rejected.
     pub(super) fn new(count_max: usize, evicts: bool) -> Self {
         Self { count_max, evicts, table: Arc::default() }
     }
 
-    /// For a connection from this `host:port`.
+    /// Acquires a permit for a connection from this `host:port`.
     pub(super) fn acquire(&self, from: &str) -> Option<HandshakePermit> {
         let (host, mut table) = (host_of(from), lock(&self.table));
         if self.evicts {
@@ -75,7 +75,7 @@ impl HandshakeTable {
         let oldest = if counts.get(host).is_some_and(|count| *count >= count_max.div_ceil(HOST_SHARE)) {
             self.holders.iter().find(|(_, holder)| holder.host == host)
         } else if self.holders.len() >= count_max {
-            // Of equal ones the last is taken.
+            // `max_by_key` returns the last of equal elements, which is the oldest here.
             self.holders.iter().rev().max_by_key(|(_, holder)| counts.get(holder.host.as_str()))
         } else {
             None
@@ -87,7 +87,7 @@ impl HandshakeTable {
 }
 
 impl HandshakePermit {
-    /// Returns when a newcomer has got it.
+    /// Completes when a new connection has taken this permit.
     pub(super) async fn evicted(&mut self) {
         match &mut self.evicted {
             Some(evicted) => evicted.await.unwrap_or_default(),
@@ -102,12 +102,12 @@ impl Drop for HandshakePermit {
     }
 }
 
-/// Logs refusals, at a bounded rate.
+/// Logs rejections at a bounded rate.
 pub(super) struct RejectionLog<I>(Mutex<RejectionWindow<I>>);
 
 struct RejectionWindow<I> {
     since: Option<I>,
-    /// Each with its host.
+    /// The lines logged in this interval, each with its host.
     lines: BTreeSet<String>,
     suppressed: u64,
 }
@@ -128,7 +128,7 @@ impl<I: Instant> RejectionLog<I> {
 }
 
 impl<I: Instant> RejectionWindow<I> {
-    /// If the line is to be logged, how many were not since the last one.
+    /// If the line is to be logged, returns how many were suppressed since the last one.
     fn admit(&mut self, now: I, line: String) -> Option<u64> {
         if self.since.is_none_or(|since| now.saturating_duration_since(since) >= LINES_EVERY) {
             self.since = Some(now);

@@ -1,4 +1,4 @@
-//! Which process of each peer this node talks to: applies the rules of [`quorate_core::process`] to open connections.
+//! Tracks the current process of each peer, and applies the rules of [`quorate_core::process`] to open connections.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -10,10 +10,10 @@ use quorate_core::wire::{HandshakeError, RejectCode};
 
 use crate::jobs::lock;
 
-/// More peers than this are remembered only while they are connected, or if they have promised anything.
+/// Beyond this number, peers are remembered only if they are connected or have made promises.
 const PEERS_MAX: usize = 1000;
 
-/// What this node remembers of its peers, for as long as it runs. Clones share it.
+/// What this process knows about its peers. Clones share it.
 #[derive(Clone, Default)]
 pub(crate) struct KnownPeers(Arc<Mutex<BTreeMap<NodeId, PeerProcesses>>>);
 
@@ -21,11 +21,11 @@ struct PeerProcesses {
     known: KnownProcess,
     /// Shared with every connection to or from the known process.
     presence: Arc<()>,
-    /// The newest process that was refused.
+    /// The newest rejected process.
     rejected: Option<u64>,
-    /// Another process with the same identity; the known one has answered while it ran.
+    /// Another process with the same identity, which was running while the known one responded.
     duplicate: Option<u64>,
-    /// The known process is being asked whether it runs.
+    /// Whether a liveness probe of the known process is in flight.
     is_probing: bool,
 }
 
@@ -34,7 +34,7 @@ struct PeerProcesses {
 pub(super) struct PresenceGuard(#[expect(dead_code, reason = "it counts")] Arc<()>);
 
 impl KnownPeers {
-    /// A peer has reported which votes and entries it has durably.
+    /// Records which votes and entries a peer has made durable.
     pub(crate) fn record_promise(&self, id: NodeId, promises: Promises) {
         if let Some(peer) = lock(&self.0).get_mut(&id) {
             peer.known.promises = peer.known.promises.with(promises);
@@ -46,10 +46,10 @@ impl KnownPeers {
         lock(&self.0).contains_key(&id)
     }
 
-    /// Whether a process may speak for a peer.
+    /// Checks whether a process may act as a peer.
     ///
     /// # Errors
-    /// Why not. [`RejectCode::Busy`]: the known process is still connected, and has to be asked whether it runs.
+    /// The reason for the rejection. [`RejectCode::Busy`] means that the known process is connected and must be probed.
     pub(super) fn admit(&self, id: NodeId, process: &Process) -> Result<PresenceGuard, HandshakeError> {
         if process.run == 0 {
             return Ok(PresenceGuard(Arc::default()));
@@ -74,12 +74,12 @@ impl KnownPeers {
         })
     }
 
-    /// Whether the caller is to ask the known process of a peer if it runs; `false` if another task does already.
+    /// Whether the caller should probe the peer's known process; `false` if another task already does.
     pub(crate) fn start_probe(&self, id: NodeId) -> bool {
         lock(&self.0).get_mut(&id).is_some_and(|peer| !std::mem::replace(&mut peer.is_probing, true))
     }
 
-    /// The known process was asked, since `other` had shaken hands for the same peer.
+    /// Records the result of the probe that a handshake from `other` caused.
     pub(crate) fn finish_probe(&self, id: NodeId, other: &Process, runs: bool) {
         if let Some(peer) = lock(&self.0).get_mut(&id) {
             peer.is_probing = false;
@@ -87,7 +87,7 @@ impl KnownPeers {
         }
     }
 
-    /// A peer is no longer a member, and never comes back under this id.
+    /// Forgets a removed member, whose id is never reused.
     pub(super) fn forget(&self, id: NodeId) {
         lock(&self.0).remove(&id);
     }
@@ -107,7 +107,7 @@ impl PeerProcesses {
         if is_other {
             self.presence = Arc::default();
         }
-        // Also of the same process: it may have opened its data directory again.
+        // Also for the same process, which may have reopened its data directory.
         self.known.process = *process;
         Ok(PresenceGuard(self.presence.clone()))
     }
@@ -144,7 +144,7 @@ mod tests {
         assert_eq!(code(known.admit(PEER, &start(4, 14))), None);
     }
 
-    /// Only then is it certain that two run, and not that one disk was set back.
+    /// Only a probe proves that two processes run, rather than that one disk was rolled back.
     #[test]
     fn duplicate_process_is_reported_only_after_a_successful_probe() {
         let known = KnownPeers::default();

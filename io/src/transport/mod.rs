@@ -1,20 +1,19 @@
-//! Requests and streams between peers, over the streams of [`crate::net`].
+//! The peer transport: multiplexed RPCs and streams over the byte streams of [`crate::net`].
 //!
 //! ```text
-//!   PeerClient ── slot per (peer, purpose) ── Connection ─┐        ┌─ PeerServer ── task per connection ── PeerService
-//!     call(request) → response           reader      │ frames │            reader
-//!     open_append_stream(requests)       writer      ├────────┤            writer
-//!     open_snapshot_stream()             keepalive   │        │            task per request, task per stream
+//!  PeerClient ── slot per (peer, purpose) ── connection ─┐        ┌─ PeerServer ── task per connection ── PeerService
+//!    call(request) → response                  reader    │ frames │    reader
+//!    open_append_stream(requests)              writer    ├────────┤    writer
+//!    open_snapshot_stream()                    keepalive │        │    task per request, task per stream
 //! ```
 //!
-//! A peer is dialled when a caller needs it, by one task, with exponential backoff; a failed dial fails all callers that
-//! wait. `dial` describes which addresses are tried, and how. All requests of a connection are in flight together and are
-//! matched with their responses by id. An id is never used twice on a connection, and no request outlives the connection
-//! that it was sent on, so a late answer cannot be credited to a newer request.
+//! One task dials a peer on demand, with exponential backoff; a failed dial fails all waiting callers. `dial` describes
+//! the order of addresses. A connection's requests are in flight concurrently, and are matched with responses by id.
+//! Ids are never reused on a connection and no request outlives its connection, so a late response cannot be credited
+//! to a newer request.
 //!
-//! What may have been applied: [`CallError::NotSent`] says that the request never entered a send queue, so
-//! it was not applied. Once it is in a send queue, every outcome but a response is [`CallError::Unknown`]. The error of a stream is
-//! that of all its requests that have no answer.
+//! [`CallError::NotSent`] means that the request never entered a send queue, so it was not applied. After that, every
+//! outcome except a response is [`CallError::Unknown`]. A stream's error applies to all of its requests in flight.
 
 mod append;
 mod cert_binding;
@@ -60,7 +59,7 @@ impl CallError {
         Self::Unknown(UnknownReason::Malformed(why.to_string()))
     }
 
-    /// The same error for a stream on which other requests have been sent before: these may have arrived.
+    /// Converts the error for a stream whose earlier requests may have arrived.
     fn mid_stream(self) -> Self {
         match self {
             Self::NotSent(NotSentReason::Unreachable(why)) => Self::Unknown(UnknownReason::Disconnected(why)),
@@ -69,17 +68,17 @@ impl CallError {
         }
     }
 
-    /// Whether the peer says that this node was removed from the cluster.
+    /// Whether the peer reports that this node was removed from the cluster.
     pub(crate) fn is_removal(&self) -> bool {
         self.handshake_error().is_some_and(|error| error.code == RejectCode::Removed)
     }
 
-    /// Whether the peer is there, and one of the two does not accept the other.
+    /// Whether the peer is reachable, but one side rejects the other.
     pub(crate) fn is_rejection(&self) -> bool {
         matches!(self, Self::NotSent(NotSentReason::Rejected(_) | NotSentReason::AuthFailed(_)))
     }
 
-    /// Why the peer refuses to talk to this node, if it does.
+    /// Why the peer rejected the handshake, if it did.
     pub fn handshake_error(&self) -> Option<&HandshakeError> {
         match self {
             Self::NotSent(NotSentReason::Rejected(error)) => Some(error),
@@ -94,16 +93,16 @@ pub enum NotSentReason {
     /// The peer cannot be dialled, or the connection had just broken.
     #[error("peer unreachable: {0}")]
     Unreachable(String),
-    /// The peer refuses to talk to this node.
+    /// The peer rejected the handshake.
     #[error(transparent)]
     Rejected(HandshakeError),
-    /// This node refuses to talk to the process that answers for the peer: see [`quorate_core::process`].
+    /// This node rejected the peer's process: see [`quorate_core::process`].
     #[error("the process that answers for the peer is {0}")]
     StaleProcess(HandshakeError),
-    /// One of the two does not accept the certificate or the token of the other.
+    /// One side rejected the other's certificate or token.
     #[error("{0}")]
     AuthFailed(String),
-    /// There was no connection within the request's deadline.
+    /// No connection was established before the request's deadline.
     #[error("timeout while connecting")]
     Timeout,
     /// The send queue is full.
@@ -112,7 +111,7 @@ pub enum NotSentReason {
     /// The request does not fit into a frame.
     #[error("request of {bytes} bytes where at most {bytes_max} are allowed")]
     TooLarge {
-        /// Its size.
+        /// The size of the request.
         bytes: u64,
         /// The limit.
         bytes_max: u64,
@@ -125,7 +124,7 @@ pub enum NotSentReason {
 /// Why there is no response to a request that was sent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnknownReason {
-    /// No response came in time.
+    /// No response arrived in time.
     #[error("timeout")]
     Timeout,
     /// The connection broke first.

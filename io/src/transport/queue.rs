@@ -1,4 +1,4 @@
-//! A bounded queue whose producers never wait, a signal, and tasks. Both wake in a fixed order, on any runtime.
+//! A bounded queue whose producers never wait, and a latch. Both wake tasks in a deterministic order on any runtime.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -10,7 +10,7 @@ use openraft_rt::AsyncRuntime;
 use crate::jobs::lock;
 use crate::sync::{Mutex, MutexGuard};
 
-/// Starts a task in the background: it ends by itself, when its connection does.
+/// Spawns a background task that ends with its connection.
 pub(super) fn detach<R: AsyncRuntime>(task: impl Future<Output = ()> + Send + 'static) {
     drop(R::spawn(task));
 }
@@ -18,13 +18,11 @@ pub(super) fn detach<R: AsyncRuntime>(task: impl Future<Output = ()> + Send + 's
 /// Why a push failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PushError {
-    /// The queue is full.
     Full,
-    /// The queue is closed.
     Closed,
 }
 
-/// A first-in first-out queue with one consumer, bounded by count and weight.
+/// A single-consumer FIFO queue, bounded by count and weight.
 #[derive(Debug)]
 pub(super) struct BoundedQueue<T> {
     count_max: usize,
@@ -41,23 +39,22 @@ struct QueueState<T> {
 }
 
 impl<T> BoundedQueue<T> {
-    /// An empty queue of at most `count_max` items. It takes items until their weight has reached `weight_max`.
+    /// The queue accepts items until it holds `count_max` of them or their weight reaches `weight_max`.
     pub(super) fn new(count_max: usize, weight_max: usize) -> Self {
         let state = QueueState { items: VecDeque::new(), weight: 0, closed: false, consumer: None };
         Self { count_max, weight_max, state: Mutex::new(state) }
     }
 
-    /// Appends an item.
     pub(super) fn push(&self, item: T, weight: usize) -> Result<(), PushError> {
         self.push_if(item, weight, |state| state.items.len() < self.count_max && state.weight < self.weight_max)
     }
 
-    /// Appends an item even if the queue is full: for what is rare and small.
+    /// Appends an item even if the queue is full. For rare, small items.
     pub(super) fn push_always(&self, item: T, weight: usize) -> Result<(), PushError> {
         self.push_if(item, weight, |_| true)
     }
 
-    /// Appends an item if the queue is empty: for an item that only matters to a receiver that waits.
+    /// Appends an item only if the queue is empty. For items that matter only to a waiting consumer.
     pub(super) fn push_if_empty(&self, item: T, weight: usize) -> Result<(), PushError> {
         self.push_if(item, weight, |state| state.items.is_empty())
     }
@@ -76,12 +73,11 @@ impl<T> BoundedQueue<T> {
         Ok(())
     }
 
-    /// Whether there is nothing in it.
     pub(super) fn is_empty(&self) -> bool {
         lock(&self.state).items.is_empty()
     }
 
-    /// Takes no more items. Those that are in it can still be taken out.
+    /// Rejects further pushes. Queued items can still be popped.
     pub(super) fn close(&self) {
         let mut state = lock(&self.state);
         state.closed = true;
@@ -124,29 +120,27 @@ impl<T> BoundedQueue<T> {
     }
 }
 
-/// Something that happens once.
+/// A one-time event.
 #[derive(Debug)]
 pub(super) struct Latch(Mutex<Option<Vec<oneshot::Sender<()>>>>);
 
 impl Latch {
-    /// A signal that is not set.
     pub(super) fn new() -> Self {
         Self(Mutex::new(Some(Vec::new())))
     }
 
-    /// Sets it. Does nothing if it is set already.
+    /// Idempotent.
     pub(super) fn set(&self) {
         let waiting = lock(&self.0).take();
         drop(waiting);
     }
 
-    /// Whether it is set.
     pub(super) fn is_set(&self) -> bool {
         lock(&self.0).is_none()
     }
 
-    /// A future that completes once the signal is set (with an error, which has no meaning). Call this once per task, and
-    /// poll the same future repeatedly.
+    /// A future that completes, with a meaningless error, once the latch is set. Subscribe once per task, and poll the
+    /// same future repeatedly.
     pub(super) fn subscribe(&self) -> oneshot::Receiver<()> {
         let (sender, receiver) = oneshot::channel();
         if let Some(waiting) = lock(&self.0).as_mut() {

@@ -1,6 +1,6 @@
-//! Looks up the addresses of names. A look-up may take seconds if the first of several name servers is down, or fail for a while;
-//! so it goes on in the background even if its caller has given up, and the last good answer is kept. A slow look-up does not speed up when
-//! the name server recovers, so further look-ups of the same name begin beside it, and the first result is used.
+//! A caching DNS resolver. A lookup may take seconds if the first name server is down, or fail for a while, so it
+//! continues in the background after its caller gives up, and the last good result is cached. A slow lookup does not
+//! speed up when the server recovers, so further lookups run concurrently and the first result wins.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -13,21 +13,21 @@ use crate::jobs::lock;
 use crate::net::Net;
 use crate::platform::{Moment, Platform};
 
-/// How long a look-up may take before the last good answer is used instead.
+/// How long a lookup may take before the cached result is used.
 const FRESH_WITHIN_MS: u64 = 100;
-/// Callers share a look-up that is younger than this.
+/// Callers share a lookup that is younger than this.
 const SHARED_FOR_MS: u64 = 250;
-/// The most look-ups of one name in flight. In production each has a thread.
+/// The limit on concurrent lookups of one name. In production each has a thread.
 const IN_FLIGHT_MAX: usize = 20;
-/// An operating system gives up after 5 s, several times for each name server. After a longer time the look-up counts as failed.
+/// The timeout of a lookup. The operating system's is 5 s, several times per name server.
 const LOOKUP_TIMEOUT_MS: u64 = 60_000;
-/// More names than these are not remembered.
+/// The capacity of the cache.
 const NAMES_MAX: usize = 1000;
 
-/// The addresses that a look-up has found, or why it failed.
+/// The resolved addresses, or why the lookup failed.
 type LookupResult = Result<Vec<String>, String>;
 
-/// Looks names up. Clones share what they remember.
+/// Resolves names. Clones share the cache.
 #[derive(Clone)]
 pub(super) struct Resolver<P: Platform>(Arc<ResolverState<P>>);
 
@@ -37,11 +37,11 @@ struct ResolverState<P: Platform> {
 }
 
 struct DnsEntry<I> {
-    /// The last good answer.
+    /// The last good result.
     cached: Option<Vec<String>>,
-    /// When the look-up began that gave it.
+    /// When the lookup that produced `cached` started.
     cached_at: Option<I>,
-    /// When the look-ups in flight began, the oldest first.
+    /// The start times of the lookups in flight, oldest first.
     in_flight: Vec<I>,
     /// The callers that wait for the next result.
     waiting: Vec<oneshot::Sender<LookupResult>>,
@@ -58,14 +58,13 @@ impl<P: Platform> Resolver<P> {
         Self(Arc::new(ResolverState { platform, names: Mutex::default() }))
     }
 
-    /// The addresses of `addr` (`host:port`). If the look-up takes long, the last known ones; without any, it waits for the
-    /// look-up.
+    /// Resolves `addr` (`host:port`). Returns the cached addresses if the lookup is slow; without any, waits for it.
     pub(super) async fn resolve(&self, addr: &str) -> LookupResult {
         let (cached, fresh) = (self.cached(addr), self.subscribe(addr));
         let Some(cached) = cached else { return self.wait_for(addr, fresh).await };
         match P::Runtime::timeout(ms(FRESH_WITHIN_MS), fresh).await {
             Ok(Ok(Ok(fresh))) => Ok(fresh),
-            // A name may also be missing while the node that has it is not ready.
+            // A name may also be missing while its node is not ready.
             _ => Ok(cached),
         }
     }
@@ -75,7 +74,7 @@ impl<P: Platform> Resolver<P> {
         lock(&self.0.names).get(addr)?.cached.clone()
     }
 
-    /// Waits for a result, and begins further look-ups meanwhile.
+    /// Waits for a result, starting further lookups meanwhile.
     async fn wait_for(&self, addr: &str, mut fresh: oneshot::Receiver<LookupResult>) -> LookupResult {
         loop {
             match P::Runtime::timeout(ms(FRESH_WITHIN_MS), &mut fresh).await {
@@ -85,7 +84,7 @@ impl<P: Platform> Resolver<P> {
         }
     }
 
-    /// Subscribes to the next result for `addr`, and begins a look-up if one is needed.
+    /// Subscribes to the next result for `addr`, and starts a lookup if needed.
     fn subscribe(&self, addr: &str) -> oneshot::Receiver<LookupResult> {
         let (sender, receiver) = oneshot::channel();
         {
@@ -101,7 +100,7 @@ impl<P: Platform> Resolver<P> {
         receiver
     }
 
-    /// Begins a look-up, unless a recent one is in flight, or too many are.
+    /// Starts a lookup, unless a recent one or too many are in flight.
     fn start_lookup(&self, addr: &str) {
         let started = {
             let mut names = lock(&self.0.names);

@@ -1,4 +1,4 @@
-//! The accepting side of the transport.
+//! The server side of the peer transport: accepts connections and dispatches their requests to a [`PeerService`].
 
 use std::collections::BTreeMap;
 use std::io;
@@ -27,24 +27,24 @@ use crate::jobs::lock;
 use crate::net::{Listener, Net, PeerCredential, ReadHalf, WriteHalf};
 use crate::platform::{Moment, Platform};
 
-/// Longer payloads are not copied out of the buffer that they came in, since that is not much larger.
+/// Larger payloads are not copied out of the receive buffer, which is not much larger than they are.
 const SMALL_BYTES_MAX: usize = 16 << 10;
-/// A longer response is sent in parts, since heartbeats share its connection; and the pause between checks whether a part has
-/// been sent.
+/// A larger response is sent in parts, because heartbeats share its connection.
 const PART_BYTES_MAX: usize = 1 << 20;
+/// The polling interval while a part is being sent.
 const BETWEEN_PARTS: Duration = Duration::from_millis(1);
 
-/// What a node does for its peers.
+/// The handlers for requests from peers.
 pub(crate) trait PeerService: Send + Sync + 'static {
-    /// Whether the sender of `hello` may talk to this node at all. Versions, clusters that differ, and an expectation
-    /// that this is another node, have been checked; whether one of the two may belong to no cluster, has not.
+    /// Decides whether to admit the sender of `hello`. The transport checks the protocol version, differing clusters
+    /// and the expected node id, but not whether either side may be uninitialized.
     ///
     /// # Errors
     /// The reason, which is sent to the peer.
     fn admit(&self, hello: &Hello) -> Result<(), HandshakeError>;
 
-    /// A member of another cluster has dialled this node, and looks for a member of its own. An older program does not say which
-    /// one is `wanted`.
+    /// Called when a member of another cluster dials this node looking for one of its own members. An older binary does
+    /// not send `wanted`.
     fn on_foreign_hello(&self, hello: &Hello, wanted: Option<&DialTarget>) {
         let _ = (hello, wanted);
     }
@@ -52,37 +52,37 @@ pub(crate) trait PeerService: Send + Sync + 'static {
     /// Handles one request. Dropped when the connection breaks.
     fn call(&self, from: PeerIdentity, request: Request) -> impl Future<Output = ResponseEnvelope> + Send;
 
-    /// Handles one stream of appends: one response per request, in order. The stream may end after a response that
-    /// is no success. Dropped when the connection breaks.
+    /// Handles one append stream: one response per request, in order. The stream may end after an unsuccessful
+    /// response. Dropped when the connection breaks.
     fn append(
         &self,
         from: PeerIdentity,
         requests: BoxStream<'static, AppendRequest>,
     ) -> BoxStream<'static, AppendResponse>;
 
-    /// How much of a snapshot this node has from an earlier transfer: the peer sends the rest only. Asked when the peer
-    /// begins to send it, before [`PeerService::snapshot`] gets its first part.
+    /// How much of a snapshot this node has from an earlier transfer, so that the peer sends only the rest. Called
+    /// before [`PeerService::snapshot`] gets its first part.
     fn resume_point(&self, from: &PeerIdentity, meta: &SnapshotMeta) -> Option<ResumePoint>;
 
-    /// Receives one snapshot and returns this node's vote. A part is acknowledged when it is taken from the stream;
-    /// if that ends before [`SnapshotPart::End`], the snapshot was abandoned. Dropped when the connection breaks.
-    /// It may take any time: meanwhile the peer is told that it is at work.
+    /// Receives one snapshot and returns this node's vote. A part is acknowledged when it is taken from the stream; a
+    /// stream that ends before [`SnapshotPart::End`] was abandoned. Dropped when the connection breaks. There is no
+    /// time limit: the transport sends keepalives meanwhile.
     fn snapshot(
         &self,
         from: PeerIdentity,
         parts: BoxStream<'static, SnapshotPart>,
     ) -> impl Future<Output = Result<Vote, WriteError>> + Send;
 
-    /// Called when a process connects in the name of a peer whose known process is still connected: the service has to find out
-    /// which of them runs.
+    /// Called when a process connects as a peer whose known process is still connected. The service must find out which
+    /// of them is running.
     fn on_duplicate(&self, hello: &Hello);
 
-    /// The last connection that a peer had dialled is closed.
+    /// Called when the last inbound connection from a peer closes.
     fn on_disconnect(&self, peer: NodeId);
 
-    /// The parts of this node's newest snapshot, for a peer that pulls one; [`PulledPart::Failed`] if that is older
-    /// than `at_least`. If this node still has the one that the peer has `begun` to pull, its manifest and the rest.
-    /// Polled for a part only when the peer has room for it. Dropped when the connection breaks.
+    /// Streams this node's newest snapshot to a pulling peer; [`PulledPart::Failed`] if it is older than `at_least`. If
+    /// this node still has the snapshot in `resume`, streams its manifest and the rest. Polled only when the peer has
+    /// capacity. Dropped when the connection breaks.
     fn pull(&self, from: PeerIdentity, at_least: LogId, resume: Option<PullProgress>)
     -> BoxStream<'static, PulledPart>;
 }
@@ -134,19 +134,19 @@ impl PeerServer {
         Ok(Self { addr, shared })
     }
 
-    /// The address that is bound.
+    /// The bound address.
     pub(crate) fn local_addr(&self) -> &str {
         &self.addr
     }
 
-    /// Closes the connections that a node has dialled: it is no longer a member, or another process runs it now.
+    /// Closes the inbound connections of a node that was removed, or whose process has been replaced.
     pub(crate) fn disconnect(&self, node: NodeId) {
         for connection in lock(&self.shared.connections).open.values().filter(|it| it.peer.node_id == node) {
             connection.close();
         }
     }
 
-    /// Closes the connections of nodes that were not known when they dialled, and do not have the certificate that they are now bound to.
+    /// Closes the connections of formerly unknown nodes whose certificates do not match their new bindings.
     pub(crate) fn check_bindings(&self) {
         for connection in lock(&self.shared.connections).open.values() {
             if self.shared.identity.check_binding(&connection.peer, connection.credential.as_deref()).is_err() {
@@ -171,7 +171,7 @@ struct Acceptor<S> {
     shared: Arc<PeerServerState>,
 }
 
-/// Counts down when dropped.
+/// Decrements the counter on drop.
 struct InFlightGuard<'a>(&'a AtomicUsize);
 
 impl Drop for InFlightGuard<'_> {
@@ -346,9 +346,9 @@ impl<S: PeerService> Acceptor<S> {
 
 /// The accepting side of one stream.
 struct InboundStream {
-    /// Received requests: what and payload.
+    /// The received requests: type byte and payload.
     items: BoundedQueue<(u8, Bytes)>,
-    /// Set when the peer wants no more answers.
+    /// Set when the peer wants no more responses.
     ended: Latch,
 }
 
@@ -365,7 +365,7 @@ struct InboundConnection {
     credential: Option<Arc<dyn PeerCredential>>,
     outbox: Outbox,
     closed: Latch,
-    /// Until it is closed.
+    /// Held until the connection is closed.
     presence: Mutex<Option<PresenceGuard>>,
     streams: Mutex<InboundStreams>,
     in_flight: AtomicUsize,
@@ -373,7 +373,7 @@ struct InboundConnection {
 
 #[derive(Default)]
 struct InboundStreams {
-    /// Ids rise, so anything up to here that is not open has ended.
+    /// Ids increase, so any id up to this one that is not open has ended.
     id_last: u64,
     open: BTreeMap<u64, Arc<InboundStream>>,
 }
@@ -389,7 +389,7 @@ impl InboundConnection {
         }
     }
 
-    /// Sends a frame. A peer that lets its answers pile up is disconnected.
+    /// Queues a frame. A peer that lets its responses pile up is disconnected.
     fn push(&self, frame: Vec<Bytes>) {
         let bytes = frame.iter().map(Bytes::len).sum();
         if self.outbox.push(frame, bytes) == Err(PushError::Full) {
@@ -397,13 +397,13 @@ impl InboundConnection {
         }
     }
 
-    /// Answers a request with a small response.
+    /// Sends a small response.
     fn respond(&self, id: u64, response: &Response) {
         let (what, payload) = response.encode();
         self.push(small_frame(FrameKind::Response, what, id, payload));
     }
 
-    /// Answers a request. Other frames of this connection can go between the parts of a large response.
+    /// Sends a response. Other frames may be interleaved with the parts of a large one.
     async fn respond_in_parts<R: AsyncRuntime>(&self, id: u64, response: &ResponseEnvelope) {
         let (what, mut payload) = response.encode();
         let mut left: usize = payload.iter().map(Bytes::len).sum();

@@ -1,4 +1,4 @@
-//! The dialling side of snapshot streams.
+//! The dialling side of snapshot transfers: pushing and pulling.
 
 use std::marker::PhantomData;
 
@@ -10,12 +10,12 @@ use super::config::{TransportConfig, ms};
 use super::connection::OutboundStream;
 use super::{CallError, UnknownReason};
 
-/// Sends one snapshot: see [`Peers::open_snapshot_stream`](super::Peers::open_snapshot_stream). First
-/// [`SnapshotStream::begin`]; then send the chunks and [`SnapshotPart::End`]; then [`SnapshotStream::finish`]. A few
-/// chunks are under way at a time; the peer acknowledges one when it has taken it.
+/// Sends one snapshot: see [`PeerClient::open_snapshot_stream`](super::PeerClient::open_snapshot_stream). Call
+/// [`SnapshotStream::begin`], send the chunks and [`SnapshotPart::End`], then call [`SnapshotStream::finish`]. A few
+/// chunks are in flight at a time; the peer acknowledges each when it consumes it.
 ///
-/// There is no time limit: the peer regularly reports that it is at work. Every wait ends with an error when
-/// nothing was heard for [`TransportConfig::snapshot_silence_ms`], or when the connection breaks.
+/// There is no overall time limit, because the peer sends keepalives. Every wait fails after
+/// [`TransportConfig::snapshot_silence_ms`] of silence, or when the connection breaks.
 pub(crate) struct SnapshotStream<R: AsyncRuntime> {
     outbound: OutboundStream,
     unacknowledged: usize,
@@ -28,20 +28,20 @@ impl<R: AsyncRuntime> SnapshotStream<R> {
         Self { outbound, unacknowledged: 0, config: config.clone(), runtime: PhantomData }
     }
 
-    /// Sends [`SnapshotPart::Begin`], and waits for the answer. After [`SnapshotReply::Taken`] send all chunks; after
-    /// [`SnapshotReply::GoOn`] those after that point; any other answer is the last.
+    /// Sends [`SnapshotPart::Begin`] and waits for the reply. After [`SnapshotReply::Taken`] send all chunks, after
+    /// [`SnapshotReply::GoOn`] those after that point; any other reply is final.
     ///
     /// # Errors
-    /// Silence, or the connection broke.
+    /// The peer timed out, or the connection broke.
     pub(crate) async fn begin(&mut self, part: &SnapshotPart) -> Result<SnapshotReply, CallError> {
         self.push(part)?;
         self.reply().await
     }
 
-    /// Sends a part, once there is room for it. `Some` is the peer's last answer, before the end: send no more.
+    /// Sends a part once the window has capacity. `Some` is an early final reply: send no more.
     ///
     /// # Errors
-    /// Silence, or the connection broke.
+    /// The peer timed out, or the connection broke.
     pub(crate) async fn send(&mut self, part: &SnapshotPart) -> Result<Option<SnapshotReply>, CallError> {
         while self.unacknowledged >= self.config.chunks_max {
             match self.reply().await? {
@@ -60,10 +60,10 @@ impl<R: AsyncRuntime> SnapshotStream<R> {
         Ok(())
     }
 
-    /// Waits until the peer has installed what was sent; the vote is the greatest it has promised.
+    /// Waits until the peer has installed the snapshot, and returns its highest vote.
     ///
     /// # Errors
-    /// Silence, or the connection broke.
+    /// The peer timed out, or the connection broke.
     pub(crate) async fn finish(mut self) -> Result<Result<Vote, WriteError>, CallError> {
         loop {
             match self.reply().await? {
@@ -74,7 +74,7 @@ impl<R: AsyncRuntime> SnapshotStream<R> {
         }
     }
 
-    /// The next answer that is not only a sign of life.
+    /// The next reply other than a keepalive.
     async fn reply(&mut self) -> Result<SnapshotReply, CallError> {
         loop {
             let received = R::timeout(ms(self.config.snapshot_silence_ms), self.outbound.recv()).await;
@@ -94,8 +94,8 @@ impl<R: AsyncRuntime> SnapshotStream<R> {
     }
 }
 
-/// Pulls one snapshot: see [`Peers::open_pull_stream`](super::Peers::open_pull_stream). A few parts are under way at a
-/// time.
+/// Pulls one snapshot: see [`PeerClient::open_pull_stream`](super::PeerClient::open_pull_stream). A few parts are in
+/// flight at a time.
 pub(crate) struct PullStream<R: AsyncRuntime> {
     outbound: OutboundStream,
     part_ms: u64,
@@ -125,7 +125,7 @@ impl<R: AsyncRuntime> PullStream<R> {
     /// The next part.
     ///
     /// # Errors
-    /// It did not come within [`TransportConfig::snapshot_silence_ms`], or the connection broke.
+    /// No part arrived within [`TransportConfig::snapshot_silence_ms`], or the connection broke.
     pub(crate) async fn next(&mut self) -> Result<PulledPart, CallError> {
         let received = R::timeout(ms(self.part_ms), self.outbound.recv()).await;
         let (what, payload) = received.map_err(|_| CallError::Unknown(UnknownReason::Timeout))??;

@@ -1,4 +1,4 @@
-//! Counts what goes to each peer and comes from it, over all connections, whoever has dialled them.
+//! Per-peer traffic metrics, over all inbound and outbound connections.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,11 +13,11 @@ use crate::jobs::lock;
 use crate::net::{ReadHalf, WriteHalf};
 use crate::timings::Histogram;
 
-/// See the [module](self).
+/// The counters of all peers.
 #[derive(Debug, Default)]
 pub(crate) struct TrafficStats(Mutex<BTreeMap<NodeId, Arc<PeerTraffic>>>);
 
-/// That of one peer: see [`PeerMetrics`](crate::PeerMetrics).
+/// The counters of one peer: see [`PeerMetrics`](crate::PeerMetrics).
 #[derive(Debug, Default)]
 pub(crate) struct PeerTraffic {
     pub(crate) sent_bytes: AtomicU64,
@@ -32,12 +32,12 @@ impl TrafficStats {
         lock(&self.0).entry(peer).or_default().clone()
     }
 
-    /// Forgets the nodes that are no members, unless they are connected: these may be about to join.
+    /// Forgets non-members, unless they are connected: those may be about to join.
     pub(crate) fn retain(&self, is_member: impl Fn(&NodeId) -> bool) {
         lock(&self.0).retain(|id, traffic| is_member(id) || Arc::strong_count(traffic) > 1);
     }
 
-    /// The halves of a connection with a peer, which count their bytes from now on.
+    /// Wraps the halves of a connection so that they count their bytes.
     pub(super) fn meter<R, W>(&self, peer: NodeId, read: R, write: W) -> (MeteredHalf<R>, MeteredHalf<W>) {
         let traffic = self.of(peer);
         (MeteredHalf { half: read, traffic: traffic.clone() }, MeteredHalf { half: write, traffic })

@@ -1,4 +1,4 @@
-//! How the log of one member of an old cluster becomes the log of a new one that has only this node.
+//! Turns the log of one member of an old cluster into the log of a new single-node cluster (`force-new-cluster`).
 
 use std::io;
 
@@ -10,9 +10,8 @@ use crate::platform::Platform;
 use crate::raft::types::{entry_to, log_id_from, log_id_to, vote_from, vote_to};
 
 impl<P: Platform> LogStore<P> {
-    /// Appends a membership of this node alone, in a new term that is later than any it knows, and marks it as committed:
-    /// in a cluster of one, an entry is committed once it is durable, and with it all entries before it. Consensus must not have
-    /// started.
+    /// Appends a membership of only this node, in a new highest term, and marks it as committed: in a single-node
+    /// cluster, a durable entry and all before it are committed. Consensus must not have started.
     ///
     /// # Errors
     /// The disk fails.
@@ -23,11 +22,11 @@ impl<P: Platform> LogStore<P> {
         let vote = vote_to(&Vote { term, node, committed: true });
         let log_id = LogId { term, index: last.map_or(0, |last| last.index + 1) };
         let entry = entry_to(Entry { log_id, payload: Payload::Membership(membership) }).map_err(io::Error::other)?;
-        // Before the entry: no log has an entry of a later term than its vote.
+        // The vote goes first: no entry may have a higher term than the vote.
         self.save_vote(&vote).await?;
         self.append([entry], IOFlushed::noop()).await?;
         self.save_committed(Some(log_id_to(log_id))).await?;
-        // Once more, for its flush: everything before it is durable then.
+        // Saved again for its flush, which makes everything before it durable.
         self.save_vote(&vote).await?;
         Ok(log_id)
     }

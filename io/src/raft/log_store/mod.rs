@@ -1,10 +1,9 @@
-//! The replicated log: openraft's log storage over segment files, or in memory only.
+//! The Raft log (WAL): openraft's log storage, in segment files or in memory.
 //!
-//! Appends return at once; the entries are readable from then on and become durable in flush batches that a worker of
-//! its own writes (`worker`): while one batch is being synced the next one gathers (group commit), and when the log
-//! is idle a single append is written without waiting. `save_vote` waits for its flush, which by the order of the
-//! stream implies that everything before it is durable. `committed`, `truncate` and `purge` are only queued in
-//! the stream.
+//! Appends return immediately and are readable at once. A dedicated `worker` makes them durable in batches: the next
+//! batch accumulates while one is being synced (group commit), and an idle log writes a single append without delay.
+//! `save_vote` waits for its flush, which also makes all earlier records durable. `committed`, `truncate` and `purge`
+//! records are only queued.
 
 mod force_new_cluster;
 mod open;
@@ -49,17 +48,17 @@ pub use reader::LogReader;
 pub(crate) use tests::TempDir as TestDir;
 pub(crate) use usage::LogSize;
 
-/// How the log store behaves.
+/// The settings of the Raft log (WAL).
 #[derive(Clone, Copy, Debug)]
 pub struct LogConfig {
     /// Segment and batch sizes.
     pub options: LogOptions,
-    /// Durable entries are kept in memory up to this many bytes of commands, the newest ones; older ones are read from
-    /// their segment.
+    /// The size of the cache of the newest durable entries, in command bytes. Older entries are read from their
+    /// segment.
     pub cache_bytes: usize,
     /// How long the log must be idle before its last batch is sealed.
     pub seal_after: Duration,
-    /// One read returns about this many bytes of commands at most.
+    /// The approximate limit of one read, in command bytes.
     pub read_bytes_max: usize,
 }
 
@@ -74,7 +73,7 @@ impl Default for LogConfig {
     }
 }
 
-/// What waits for a record to become durable.
+/// Waits for a record to become durable.
 enum FlushWaiter<R: AsyncRuntime> {
     Append(IOFlushed<Types<R>>),
     Record(futures_channel::oneshot::Sender<io::Result<()>>),
@@ -84,7 +83,7 @@ impl<R: AsyncRuntime> FlushWaiter<R> {
     fn notify(self, result: io::Result<()>) {
         match self {
             Self::Append(callback) => callback.io_completed(result),
-            // An error only says that the caller was cancelled; the record is durable all the same.
+            // The caller may have been cancelled; the record is durable regardless.
             Self::Record(sender) => drop(sender.send(result)),
         }
     }
@@ -94,23 +93,23 @@ impl<R: AsyncRuntime> FlushWaiter<R> {
 struct EntrySlot {
     id: LogId,
     ticket: u64,
-    /// About how many bytes it takes, in memory or on disk.
+    /// The approximate size, in memory or on disk.
     size: usize,
-    /// Bytes of this entry and of those before it. Only the difference between two slots has a meaning.
+    /// The cumulative size up to and including this entry. Only differences between slots are meaningful.
     end: u64,
-    /// Where it is on disk, once it is.
+    /// The location on disk, once the entry is durable.
     location: Option<RecordLocation>,
-    /// Its content, while it is cached; always while it is not on disk.
+    /// The cached entry; always present until it is durable.
     entry: Option<raft::Entry>,
 }
 
 impl EntrySlot {
-    /// Bytes of the entries before it.
+    /// The cumulative size of the preceding entries.
     fn start(&self) -> u64 {
         self.end - self.size as u64
     }
 
-    /// How many bytes of the cache it takes.
+    /// The cache space that the entry uses.
     fn cached(&self) -> usize {
         if self.entry.is_some() { self.size } else { 0 }
     }
@@ -124,10 +123,10 @@ fn entry_bytes(entry: &raft::Entry) -> usize {
     }
 }
 
-/// What the log holds now, durable or not.
+/// The log's current content, durable or not.
 struct LogStoreState<R: AsyncRuntime> {
     vote: Option<Vote>,
-    /// The term of the last vote that is durable.
+    /// The term of the last durable vote.
     durable_term: u64,
     committed: Option<LogId>,
     purged: Option<LogId>,
@@ -135,12 +134,12 @@ struct LogStoreState<R: AsyncRuntime> {
     slots: VecDeque<EntrySlot>,
     /// How many slots from the front are durable.
     durable: usize,
-    /// How many slots from the front have left the cache.
+    /// How many slots from the front were evicted from the cache.
     evicted: usize,
     cached_bytes: usize,
-    /// Of all entries.
+    /// The size of all entries.
     bytes: usize,
-    /// Bytes of entries that are not durable yet.
+    /// The size of the entries that are not durable yet.
     unflushed_bytes: usize,
     /// Records that the worker has not taken yet, each with its waiter.
     inbox: Vec<(Record, Option<FlushWaiter<R>>)>,
@@ -148,15 +147,14 @@ struct LogStoreState<R: AsyncRuntime> {
     last_ticket: u64,
     seal: bool,
     closing: bool,
-    /// The first I/O error. Nothing is written after it, and nothing more is reported as durable.
+    /// The first I/O error. After it, nothing is written or reported as durable.
     failed: Option<(io::ErrorKind, String)>,
-    /// The segments that may be read. Their files are opened when they are: a log may have more of them than a process may
-    /// have open files.
+    /// The readable segments. Files are opened only for a read: a log may have more segments than the open file limit.
     segments: BTreeMap<u64, SegmentPin>,
 }
 
 impl<R: AsyncRuntime> LogStoreState<R> {
-    /// The state of a log that was opened: all `slots` are on disk and none is cached.
+    /// The state of a recovered log: all `slots` are on disk and none is cached.
     fn recovered(base: &Base, mut slots: VecDeque<EntrySlot>, segments: BTreeMap<u64, SegmentPin>) -> Self {
         let mut bytes = 0;
         for slot in &mut slots {
@@ -191,7 +189,7 @@ impl<R: AsyncRuntime> LogStoreState<R> {
         self.slots.front().map_or(0, |slot| slot.id.index)
     }
 
-    /// The entry at this index; the last purged one if it was purged.
+    /// The id at `index`; the last purged id if that entry was purged.
     fn id_at(&self, index: u64) -> Option<LogId> {
         match self.purged {
             Some(purged) if index <= purged.index => Some(purged),
@@ -243,27 +241,27 @@ impl<R: AsyncRuntime> LogStoreState<R> {
 
 impl<P: Platform> Drop for LogStoreInner<P> {
     fn drop(&mut self) {
-        // The worker ends when it finds no handle left.
+        // The worker stops when it finds no handle left.
         self.wake();
     }
 }
 
 type LogStoreStateOf<P> = LogStoreState<<P as Platform>::Runtime>;
-/// Publishes up to which entry the local log is durable.
+/// Publishes the last durable entry of the local log.
 pub type DurableSender<P> = WatchSenderOf<Types<<P as Platform>::Runtime>, Option<LogId>>;
 
 struct LogStoreInner<P: Platform> {
     state: Mutex<LogStoreStateOf<P>>,
     config: LogConfig,
-    /// Only under the state's lock, so that it never goes back by a race. (A watch sender need not be `Sync`.) `None` once
-    /// the log has failed: a task that waits for an entry to be durable then gets an error.
+    /// Updated only under the state's lock, so that no race moves it back. (A watch sender need not be `Sync`.) `None`
+    /// once the log has failed, so that waiters get an error.
     durable: Mutex<Option<DurableSender<P>>>,
     /// Ticket of the last unsealed flush; 0 when sealed.
     unsealed: Mutex<WatchSenderOf<Types<P::Runtime>, u64>>,
     flushes: Histogram,
     timeline: Mutex<LogTimeline<Moment<P>>>,
     wake: OnceLock<<P::Disk as Disk>::Wake>,
-    /// The worker that reads entries that have left the cache, and their directory; none in memory mode.
+    /// The worker that reads evicted entries, and the directory; `None` in memory mode.
     on_disk: Option<(Jobs<P::Disk>, PathBuf)>,
 }
 
@@ -327,19 +325,18 @@ impl<P: Platform> LogStore<P> {
         Self { shared: Arc::new(shared) }
     }
 
-    /// A log in memory only. It loses its votes with the process: the node must get a new identity at
-    /// every start.
+    /// An in-memory log. It loses its vote with the process, so the node needs a new identity at every start.
     pub fn in_memory(config: LogConfig, durable: DurableSender<P>) -> Self {
         let state = LogStoreState::recovered(&Base::default(), VecDeque::new(), BTreeMap::new());
         Self::new(state, config, None, durable)
     }
 
-    /// The first I/O error, if there was one: the log writes nothing any more.
+    /// The first I/O error, after which the log writes nothing.
     pub fn failure(&self) -> Option<io::Error> {
         lock(&self.shared.state).failure()
     }
 
-    /// Index of the last entry, durable or not; of the last purged one if there is none.
+    /// The last index, durable or not; the last purged index if the log is empty.
     pub fn last_index(&self) -> Option<u64> {
         lock(&self.shared.state).last().map(|id| id.index)
     }
@@ -349,7 +346,7 @@ impl<P: Platform> LogStore<P> {
         lock(&self.shared.state).committed
     }
 
-    /// How long it took to write and sync each batch.
+    /// The write and sync latency of batches.
     pub(crate) fn flushes(&self) -> Timings {
         self.shared.flushes.timings()
     }
@@ -359,17 +356,17 @@ impl<P: Platform> LogStore<P> {
         lock(&self.shared.timeline)
     }
 
-    /// Whether the log has this entry, or has purged it, so that appending it again takes no space.
+    /// Whether the log contains or has purged this entry, so that appending it again takes no space.
     pub(crate) fn contains(&self, id: LogId) -> bool {
         lock(&self.shared.state).id_at(id.index).is_some_and(|own| own == id || own.index > id.index)
     }
 
-    /// Why a leader that has these entries cannot be, in words: this log has committed another entry in the place of one of them, or has followed
-    /// another leader in the same term.
+    /// Describes why a leader with these entries contradicts this log: a different entry is committed at one of their
+    /// indexes, or this node followed another leader in the same term.
     pub(crate) fn find_conflict(&self, leader: &Vote, ids: impl IntoIterator<Item = LogId>) -> Option<String> {
         let state = lock(&self.shared.state);
         if let Some(vote) = state.vote {
-            // A leader of the past may send what was never committed.
+            // A deposed leader may send entries that were never committed.
             if vote.term > leader.term {
                 return None;
             }
@@ -378,10 +375,11 @@ impl<P: Platform> LogStore<P> {
                 return Some(format!("leads in term {term}, which node {node} led when this one followed it"));
             }
         }
-        // An installed snapshot is committed before the purge removes the entries that it replaces, which may never have been.
+        // An installed snapshot is committed before the purge removes the possibly uncommitted entries that it
+        // replaces.
         let committed = state.committed.filter(|id| state.id_at(id.index) == Some(*id)).max(state.purged)?;
         let ids = ids.into_iter().take_while(|id| id.index <= committed.index);
-        // The terms of a log never fall: that tells of entries that were purged.
+        // Terms never decrease along a log, which also constrains purged entries.
         let differs = |own: &LogId, theirs: &LogId| {
             if own.index == theirs.index { own != theirs } else { own.term < theirs.term }
         };
@@ -390,22 +388,22 @@ impl<P: Platform> LogStore<P> {
         Some(format!("has entry {theirs} where {own} was committed"))
     }
 
-    /// Gives back the space that the log keeps for later, since the disk is full.
+    /// Wakes the worker to delete spare segments, because the disk is full.
     pub(crate) fn release_spares(&self) {
         self.shared.wake();
     }
 
-    /// The worker for its reads from disk; none in memory mode.
+    /// The worker for disk reads; `None` in memory mode.
     pub(crate) fn jobs(&self) -> Option<&Jobs<P::Disk>> {
         self.shared.on_disk.as_ref().map(|(jobs, _)| jobs)
     }
 
-    /// Bytes of all entries that the log has.
+    /// The size of all entries in the log.
     pub fn bytes(&self) -> usize {
         lock(&self.shared.state).bytes
     }
 
-    /// Bytes of entries that were appended and are not durable yet. Large if the disk does not keep up.
+    /// The size of the appended entries that are not durable yet. Large if the disk cannot keep up.
     pub(crate) fn unflushed_bytes(&self) -> usize {
         lock(&self.shared.state).unflushed_bytes
     }
@@ -416,14 +414,14 @@ impl<P: Platform> LogStore<P> {
         state.slots.get(state.durable).map(|slot| slot.id)
     }
 
-    /// What this node still has after any crash: its term, and the last committed entry that is durable.
+    /// What this node retains after any crash: its term and its last durable committed entry.
     pub(crate) fn promises(&self) -> Promises {
         let state = lock(&self.shared.state);
         let committed = state.committed.min(state.durable_id());
         Promises { term: state.durable_term, committed, acknowledged: None }
     }
 
-    /// Records durably that there is a snapshot up to this entry: if the store is lost, the log alone does not have the whole state.
+    /// Durably records a snapshot up to this entry: if the store is lost, the log alone cannot rebuild the state.
     ///
     /// # Errors
     /// The log failed, or was closed.
@@ -431,7 +429,7 @@ impl<P: Platform> LogStore<P> {
         self.write_durably(Record::Committed(up_to), |state| state.committed = state.committed.max(Some(up_to))).await
     }
 
-    /// Returns once a record is durable; `note` makes the same change in memory.
+    /// Waits until a record is durable. `update` makes the same change in memory.
     async fn write_durably(&self, record: Record, update: impl FnOnce(&mut LogStoreStateOf<P>)) -> io::Result<()> {
         let (sender, receiver) = futures_channel::oneshot::channel();
         let flushed = {
@@ -446,7 +444,7 @@ impl<P: Platform> LogStore<P> {
         receiver.await.unwrap_or_else(|_| Err(io::ErrorKind::BrokenPipe.into()))
     }
 
-    /// Returns once the log is durable up to this entry, or has purged it, since a snapshot has it.
+    /// Waits until the log is durable up to this entry, or has purged it after a snapshot.
     ///
     /// # Errors
     /// The log failed, or was closed.
@@ -457,8 +455,7 @@ impl<P: Platform> LogStore<P> {
         Ok(())
     }
 
-    /// The last entry to purge so that the newest `keep_bytes` of entries stay; `None` if the log is no longer than
-    /// that.
+    /// The last index to purge so that the newest `keep_bytes` remain; `None` if the log is no larger.
     pub fn purge_point(&self, keep_bytes: usize) -> Option<u64> {
         let state = lock(&self.shared.state);
         let mut kept = 0;
@@ -491,7 +488,7 @@ impl<P: Platform> LogStore<P> {
         }));
     }
 
-    /// Writes nothing more, as after an I/O error.
+    /// Rejects all further writes, as after an I/O error.
     pub(crate) fn fence(&self, why: &str) {
         lock(&self.shared.state).failed.get_or_insert_with(|| (io::ErrorKind::Other, why.to_owned()));
         self.shared.wake();
@@ -500,7 +497,7 @@ impl<P: Platform> LogStore<P> {
     /// Stops the worker once everything pushed so far is durable (or has failed).
     ///
     /// # Errors
-    /// The I/O error that the log ended with.
+    /// The I/O error that failed the log.
     pub async fn close(&self) -> io::Result<()> {
         let (sender, receiver) = futures_channel::oneshot::channel();
         {
@@ -509,7 +506,7 @@ impl<P: Platform> LogStore<P> {
                 return state.failure().map_or(Ok(()), Err);
             }
             state.closing = true;
-            // Waits for a record that changes nothing: the committed id that the log has already.
+            // Waits for a no-op record, which repeats a value that the log already has.
             let no_op = state.committed.map(Record::Committed).or(state.vote.map(Record::Vote));
             let record = no_op.unwrap_or(Record::Truncate(state.last()));
             state.push(record, Some(FlushWaiter::Record(sender)));

@@ -1,4 +1,4 @@
-//! Opens the log of a data directory: scan, decide, make the recovered state durable.
+//! WAL recovery: scans the segments of a data directory, decides what to keep, and makes the result durable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -28,20 +28,20 @@ use crate::reserve::{Reserve, replace_file_reserved};
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
-    /// Durable data is damaged. Nothing was changed.
+    /// Durable data is corrupt. Nothing was changed.
     #[error("{}: {damage}. Nothing was changed{}", dir.display(), recovery_advice(damage))]
     Damage {
         /// The data directory.
         dir: PathBuf,
-        /// What is damaged.
+        /// The location and kind of the corruption.
         damage: LogCorruption,
     },
-    /// The identity file is damaged. Nothing was changed.
+    /// The identity file is corrupt. Nothing was changed.
     #[error("{}: {error}", path.display())]
     Identity {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// Why the file is invalid.
         error: IdentityError,
     },
     /// An I/O error.
@@ -49,7 +49,7 @@ pub enum OpenError {
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// What the operating system says.
+        /// The operating system's error.
         error: io::Error,
     },
 }
@@ -64,38 +64,38 @@ fn recovery_advice(damage: &LogCorruption) -> &'static str {
     }
 }
 
-/// A log that was opened.
+/// An opened log, and what recovery found in it.
 #[derive(Debug)]
 pub struct OpenedLog<P: Platform> {
-    /// The log store, ready.
+    /// The log store.
     pub store: LogStore<P>,
     /// The identity of the node that the directory belongs to.
     pub identity: LogIdentity,
-    /// Counts starts of this node on this directory, this one included.
+    /// The number of starts on this directory, including this one.
     pub boot_epoch: u64,
     /// Whether this node has a vote or a log from an earlier start.
     pub has_history: bool,
-    /// The term of the vote that was found.
+    /// The term of the recovered vote.
     pub term: u64,
-    /// The last entry that was found, in the log or in the store.
+    /// The last entry in the log or in the store.
     pub last: Option<LogId>,
 }
 
-/// Where a log is.
+/// The location of a log.
 #[derive(Debug)]
 pub struct LogDir<'a, D: Disk> {
     /// The disk.
     pub disk: &'a D,
-    /// Reads entries.
+    /// The worker that reads entries.
     pub jobs: &'a Jobs<D>,
     /// The data directory, which exists and is locked by this process.
     pub path: &'a Path,
-    /// Space for segments when the disk is full.
+    /// Reserved space for segments on a full disk.
     pub reserve: &'a Reserve<D>,
 }
 
-/// Opens the log of a directory. `fresh` is the identity that an empty one gets; `applied` is what the store has
-/// durably applied; `durable` publishes up to which entry the log is durable.
+/// Opens the log in a directory. An empty log gets the identity `fresh`. `applied` is the store's last durable entry,
+/// and `durable` publishes the log's.
 ///
 /// # Errors
 /// See [`OpenError`].
@@ -122,20 +122,19 @@ pub async fn open<P: Platform>(
     Ok(OpenedLog { store, identity, boot_epoch, has_history, term, last })
 }
 
-/// What is read from a log before it is opened.
+/// What [`peek`] reads from a log without opening it.
 #[derive(Debug)]
 pub(crate) struct LogSummary {
     pub(crate) identity: LogIdentity,
     /// The boot epoch of the last start; opening the log increases it by one.
     pub(crate) boot_epoch: u64,
-    /// This node had a snapshot up to here, and the log does not have all entries that were in it.
+    /// The last entry of a snapshot whose entries are not all in the log.
     pub(crate) snapshot: Option<LogId>,
-    /// The newest membership in it.
+    /// The newest membership in the log.
     pub(crate) membership: Option<Membership>,
 }
 
-/// Reads the log in `dir` without changing anything, for a node that has lost the state its log goes on from; `None`
-/// if there is no log.
+/// Reads the log in `dir` without changing it, for a node that has lost its store; `None` if there is no log.
 ///
 /// # Errors
 /// See [`OpenError`].
@@ -147,7 +146,7 @@ pub(crate) async fn peek<D: Disk>(jobs: &Jobs<D>, dir: &Path) -> Result<Option<L
 
 fn peek_dir<D: Disk>(disk: &D, dir: &Path) -> Result<Option<LogSummary>, OpenError> {
     let known = read_identity(disk, dir)?;
-    // The state will be fetched: it will have the entries that were purged.
+    // The store will be fetched from a peer, and will cover the purged entries.
     let recovered = recover_confirmed(disk, dir, known, |scans| {
         recover(scans, known, None).or_else(|damage| match damage.kind {
             CorruptionKind::StoreBehindPurge { purged, .. } => recover(scans, known, Some(purged)),
@@ -227,7 +226,7 @@ fn recover_dir<P: Platform>(
     Ok((state, writer, segments, identity))
 }
 
-/// Removes segments that the last process kept to reuse their files. Their numbers may be used again, too.
+/// Removes the spare segments of the previous process, whose numbers may be reused.
 fn remove_spares<D: Disk>(disk: &D, dir: &Path) -> Result<(), OpenError> {
     let names = disk.list(dir).map_err(|error| OpenError::Io { path: dir.to_owned(), error })?;
     for path in names.iter().filter(|name| parse_spare_name(name).is_some()).map(|name| dir.join(name)) {
@@ -247,8 +246,8 @@ fn read_identity<D: Disk>(disk: &D, dir: &Path) -> Result<Option<LogIdentity>, O
 
 type SegmentScans = BTreeMap<u64, SegmentFacts>;
 
-/// Scans the log and lets `decide` interpret it. Before the log is refused, or a part of it cut or removed, because of the
-/// content of a segment, that segment is read again, from the disk.
+/// Scans the log and lets `decide` interpret it. A segment is reread from the disk before its content causes the log to
+/// be rejected or truncated, or a segment to be removed.
 fn recover_confirmed<D: Disk>(
     disk: &D,
     dir: &Path,
@@ -270,21 +269,21 @@ fn recover_confirmed<D: Disk>(
     }
 }
 
-/// The segments that would lose data.
+/// The segments whose misreading would lose data.
 fn suspect_segments(scans: &SegmentScans, decided: &Result<Recovered, LogCorruption>) -> impl Iterator<Item = u64> {
     let (mut suspects, removed) = match decided {
         Ok(recovered) => (Vec::from_iter(recovered.cut.map(|(segment, _)| segment)), &recovered.resume.delete[..]),
         Err(damage) => (vec![damage.segment], &[][..]),
     };
-    // Other removed segments are not suspect: a newer segment says that they are not needed.
+    // Other removed segments are not suspect: a newer segment records that they are obsolete.
     suspects.extend(removed.iter().filter(|segment| scans.get(segment).is_some_and(|scans| scans.batches.is_empty())));
-    // The end of the log may have read as if nothing had been written there.
+    // The end of the log may have been misread as unwritten.
     suspects.extend(scans.keys().next_back());
     suspects.retain(|segment| scans.contains_key(segment));
     suspects.into_iter()
 }
 
-/// Reads one segment after another, never more than one at a time.
+/// Scans all segments, holding only one in memory at a time.
 pub(crate) fn scan_dir<D: Disk>(disk: &D, dir: &Path, known: Option<LogIdentity>) -> Result<SegmentScans, OpenError> {
     let names = disk.list(dir).map_err(|error| OpenError::Io { path: dir.to_owned(), error })?;
     let numbers = names.iter().filter_map(|name| parse_segment_name(name));
@@ -303,13 +302,13 @@ fn scan<D: Disk>(disk: &D, dir: &Path, number: u64, known: Option<LogIdentity>) 
     Ok(scan_segment(number, &Bytes::from(bytes), known))
 }
 
-/// Whether these bytes are the whole batch that begins there.
+/// Whether these bytes are the complete batch at this position.
 fn is_batch(log: LogIdentity, segment: u64, offset: u64, bytes: &[u8]) -> bool {
     let header = decode_batch_header(log.uuid, segment, offset, bytes);
     header.is_ok_and(|header| batch_body(&BatchHeader { offset: 0, ..header }, bytes).is_some())
 }
 
-/// Reads bytes that were whole a moment ago. If they differ now, that is no damage yet, as long as they are not written back.
+/// Rereads bytes that were just verified. A mismatch is an I/O error, not corruption, as they are not written back.
 fn read_exactly<D: Disk>(
     disk: &D,
     path: &Path,

@@ -1,4 +1,4 @@
-//! Reads entries: from memory while they are cached, else from their segment.
+//! Reads log entries from the cache, or else from their segment.
 
 use std::fmt::Debug;
 use std::io;
@@ -23,23 +23,23 @@ use crate::platform::Platform;
 use crate::raft::types::{Types, entry_to, raft, vote_to};
 use crate::reread::read_checked;
 
-/// Error numbers: too many open files, of this process and of the machine.
+/// The errno values for too many open files, per process and per system.
 const EMFILE: i32 = 24;
 const ENFILE: i32 = 23;
-/// How often opening is then tried again, for ten seconds in all.
+/// How often opening is retried after those errors: ten seconds in total.
 const OPEN_RETRIES_MAX: u32 = 100;
 const OPEN_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// A reader of the log. Sees every entry as soon as it was appended, durable or not.
+/// A log reader. It sees every entry as soon as it is appended, durable or not.
 pub struct LogReader<P: Platform> {
     pub(super) shared: Arc<LogStoreInner<P>>,
 }
 
-/// An entry to read from disk: its id, and where it is.
+/// An entry to read from disk: its id and location.
 type UncachedEntry = (LogId, RecordLocation, SegmentPin);
 
 impl<P: Platform> LogReader<P> {
-    /// Entries of `[start, end)`, at most about `bytes_max` bytes of commands but at least one entry.
+    /// Reads `[start, end)`: at least one entry, and at most about `bytes_max` bytes of commands.
     async fn read(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<Vec<raft::Entry>> {
         let mut retries = 0;
         loop {
@@ -50,7 +50,7 @@ impl<P: Platform> LogReader<P> {
             };
             let read = jobs.run(move |disk| read_entries(disk, &dir, &uncached)).await.map_err(io::Error::other)?;
             let error = match read {
-                // Only the oldest entries leave the cache, so what is read comes before what was found.
+                // Only the oldest entries are evicted, so those from disk precede the cached ones.
                 Ok(mut entries) => {
                     entries.append(&mut found);
                     return Ok(entries);
@@ -64,16 +64,16 @@ impl<P: Platform> LogReader<P> {
             }
             let mut state = lock(&self.shared.state);
             let is_purged = state.purged.is_some_and(|purged| purged.index >= first);
-            // The segment was purged before it was opened: the same as reading after the purge.
+            // A segment that was purged before it was opened is treated as a read after the purge.
             if error.kind() != io::ErrorKind::NotFound || !is_purged {
-                // Nothing more is written to a log that cannot be read.
+                // An unreadable log accepts no more writes.
                 state.failed.get_or_insert_with(|| (error.kind(), error.to_string()));
                 return Err(error);
             }
         }
     }
 
-    /// The entries that are cached, and where those before them are on disk.
+    /// Returns the cached entries, and the locations of the uncached ones before them.
     fn find(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<(Vec<raft::Entry>, Vec<UncachedEntry>)> {
         let (mut found, mut uncached) = (Vec::new(), Vec::new());
         let state = lock(&self.shared.state);
@@ -102,18 +102,18 @@ impl<P: Platform> LogReader<P> {
     }
 }
 
-/// Opens one segment after another.
+/// Opens one segment at a time.
 fn read_entries<D: Disk>(disk: &D, dir: &Path, uncached: &[UncachedEntry]) -> io::Result<Vec<raft::Entry>> {
     let mut entries = Vec::with_capacity(uncached.len());
     for group in uncached.chunk_by(|(_, a, _), (_, b, _)| a.segment == b.segment) {
         let segment = group[0].1.segment;
         let file = match disk.open(&dir.join(segment_name(segment)), OpenMode::Read) {
-            // Only this read still needs it, so it has become a spare one: see `SegmentFiles`.
+            // The segment was purged during this read and is now a spare: see `SegmentFiles`.
             Err(e) if e.kind() == io::ErrorKind::NotFound => disk.open(&dir.join(spare_name(segment)), OpenMode::Read),
             opened => opened,
         };
         let file = file.map_err(|e| {
-            // Too many open files, of the process or the machine, are no fault of the log.
+            // Running out of file descriptors is not a failure of the log.
             let is_busy = [Some(EMFILE), Some(ENFILE)].contains(&e.raw_os_error());
             let kind = if is_busy { io::ErrorKind::ResourceBusy } else { e.kind() };
             io::Error::new(kind, format!("{}: {e}", segment_name(segment)))
@@ -162,7 +162,7 @@ impl<P: Platform> RaftLogReader<Types<P::Runtime>> for LogReader<P> {
         self.read(start, end, usize::MAX).await
     }
 
-    /// Nothing if the first one was purged: a follower takes no entries with a gap before them.
+    /// Returns nothing if the first entry was purged: a follower cannot append after a gap.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<raft::Entry>> {
         let mut entries = self.read(start, end, self.shared.config.read_bytes_max).await?;
         if entries.first().is_some_and(|first| first.log_id.index != start) {

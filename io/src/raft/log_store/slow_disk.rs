@@ -1,10 +1,9 @@
-//! Notices that the disk has become slow, so that it can be logged: a write waits for the syncs of a majority, so one
-//! slow disk has no visible effect until another node is down.
+//! Detects slow log syncs so that they can be logged. A write waits only for a majority, so one slow disk has no
+//! visible effect until another node is down.
 
 use std::time::Duration;
 
-/// A flush, which ends with a sync, is slow if it takes longer than this. Good disks need some ten milliseconds at
-/// worst.
+/// A flush, including its sync, is slow above this duration. Good disks take tens of milliseconds at worst.
 const SLOW: Duration = Duration::from_millis(300);
 /// After this many slow flushes, each less than a minute after the one before, the disk counts as slow.
 const WARN_AFTER: u32 = 3;
@@ -14,9 +13,9 @@ const RECOVERED_AFTER: Duration = Duration::from_secs(60);
 /// A change that is worth a log message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DiskSpeedChange {
-    /// Flushes are slow; the longest of them.
+    /// Flushes are slow; holds the longest duration.
     Slow(Duration),
-    /// Flushes are no longer slow; how many were.
+    /// Flushes are fast again; holds the number of slow ones.
     Recovered(u32),
 }
 
@@ -25,12 +24,12 @@ pub(super) enum DiskSpeedChange {
 pub(super) struct SlowFlushes {
     count: u32,
     longest: Duration,
-    /// Since the last slow one.
+    /// The time since the last slow flush.
     fast_for: Duration,
 }
 
 impl SlowFlushes {
-    /// A flush took `took`, and ended `after` the one before.
+    /// Records a flush that took `took` and ended `after` the previous one.
     pub(super) fn record(&mut self, took: Duration, after: Duration) -> Option<DiskSpeedChange> {
         self.fast_for = self.fast_for.saturating_add(after);
         let is_recovered = self.fast_for >= RECOVERED_AFTER;

@@ -1,25 +1,25 @@
-//! When the latest entries became durable and committed. It says afterwards what a slow write has waited for, and costs a write nothing:
-//! there is one record for each batch.
+//! Records when recent entries became durable and committed, to explain afterwards what a slow write waited for. There
+//! is one record per batch, so writes pay nothing.
 
 use std::collections::VecDeque;
 use std::ops::Sub;
 use std::time::Duration;
 
-/// So many flushes are remembered, and as many commits.
+/// How many flushes and how many commits are retained.
 const RECORDS_MAX: usize = 1024;
 
-/// See the [module](self). `I` is a moment.
+/// Recent flushes and commits. `I` is an instant.
 pub(crate) struct LogTimeline<I> {
     flushes: VecDeque<FlushRecord<I>>,
-    /// The last committed index, from each of these moments on.
+    /// Each commit index and when it was reached.
     commits: VecDeque<(u64, I)>,
 }
 
 struct FlushRecord<I> {
-    /// The last entry that it writes, if any.
+    /// The last index in the flush, if any.
     last_index: Option<u64>,
     started: I,
-    /// `None` while it is under way.
+    /// `None` while the flush is in flight.
     ended: Option<I>,
 }
 
@@ -49,8 +49,8 @@ impl<I: Copy + Ord + Sub<Output = Duration>> LogTimeline<I> {
         self.commits.get(self.commits.partition_point(|(last, _)| *last < index)).map(|(_, at)| *at)
     }
 
-    /// For how long between two moments an entry waited for this node's disk: for its own flush, and for the one before. Zero if it was not
-    /// durable by then, since others have committed it. Without an index, it is taken to be the last entry, durable or not.
+    /// How long between `from` and `until` an entry waited for its own flush and the previous one. Zero if it was not
+    /// durable by then, because other nodes committed it. Without an index, uses the last entry, durable or not.
     pub(crate) fn flush_wait(&self, index: Option<u64>, from: I, until: I) -> Duration {
         let own = match index {
             None => self.flushes.len().checked_sub(1),

@@ -1,4 +1,4 @@
-//! How much the log has, and how much of it waits for the disk or for the state machine.
+//! The size of the log and of its flush and apply backlogs, for backpressure.
 
 use openraft_rt::AsyncRuntime;
 use quorate_core::LogId;
@@ -7,7 +7,7 @@ use super::{LogStore, LogStoreState};
 use crate::jobs::lock;
 use crate::platform::Platform;
 
-/// Some entries: how many, and about how many bytes they take.
+/// The number and approximate size of some entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LogSize {
     pub(crate) entries: usize,
@@ -15,30 +15,29 @@ pub(crate) struct LogSize {
 }
 
 impl LogSize {
-    /// This many times as many.
     pub(crate) fn times(self, times: usize) -> Self {
         Self { entries: self.entries.saturating_mul(times), bytes: self.bytes.saturating_mul(times) }
     }
 
-    /// Whether these are more entries, or more bytes, than `most`.
+    /// Whether the entries or the bytes exceed `limit`.
     pub(crate) fn exceeds(self, limit: Self) -> bool {
         self.entries > limit.entries || self.bytes > limit.bytes
     }
 }
 
-/// What the log has at one moment.
+/// A snapshot of the log's size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LogUsage {
-    /// Bytes of all entries.
+    /// The size of all entries.
     pub(crate) bytes: usize,
-    /// Bytes of those that are not durable yet.
+    /// The size of the entries that are not durable yet.
     pub(crate) unflushed_bytes: usize,
     /// The entries that are not applied yet, committed or not.
     pub(crate) unapplied: LogSize,
 }
 
 impl<R: AsyncRuntime> LogStoreState<R> {
-    /// The entries after `from`, up to `upto`.
+    /// The size of the entries in (`from`, `up_to`].
     fn between(&self, from: Option<LogId>, up_to: Option<LogId>) -> LogSize {
         let first = self.first_index();
         let count = |up_to: Option<LogId>| {
@@ -55,14 +54,14 @@ impl<R: AsyncRuntime> LogStoreState<R> {
 }
 
 impl<P: Platform> LogStore<P> {
-    /// What the log has, if everything up to `applied` is applied.
+    /// The log's size, given the last applied entry.
     pub(crate) fn usage(&self, applied: Option<LogId>) -> LogUsage {
         let state = lock(&self.shared.state);
         let unapplied = state.between(applied, state.last());
         LogUsage { bytes: state.bytes, unflushed_bytes: state.unflushed_bytes, unapplied }
     }
 
-    /// The entries that are known to be committed, and not applied.
+    /// The entries that are committed but not applied.
     pub(crate) fn apply_backlog(&self, applied: Option<LogId>) -> LogSize {
         let state = lock(&self.shared.state);
         state.between(applied, state.committed)

@@ -1,4 +1,4 @@
-//! Writes the log: takes the records that were pushed, performs the flush that [`LogWriter`] makes of them, and notifies waiters.
+//! The WAL writer: takes the queued records, performs the flushes that [`LogWriter`] plans, and notifies waiters.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
@@ -17,11 +17,11 @@ use crate::jobs::{Jobs, lock};
 use crate::platform::{Moment, Platform};
 use crate::reserve::Reserve;
 
-/// Room for the votes of some elections.
+/// Enough for the votes of several elections.
 const SEGMENT_BYTES_WHEN_FULL: u64 = 64 << 10;
-/// At most this many segments that are no longer needed are kept, to become new ones.
+/// How many obsolete segments are kept for recycling.
 const SPARES_MAX: usize = 16;
-/// They take at most one part in this many of their volume.
+/// Spare segments take at most 1/16 of their volume.
 const SPARES_PART_OF_VOLUME: u64 = 16;
 
 fn spares_max(volume_bytes: Option<u64>, segment_bytes: u64) -> usize {
@@ -31,10 +31,10 @@ fn spares_max(volume_bytes: Option<u64>, segment_bytes: u64) -> usize {
 
 /// Performs flush steps on a directory.
 ///
-/// After [`enable_recycling`](Self::enable_recycling), a segment that is to be deleted becomes a *spare* one: its file gets a name under which
-/// recovery only deletes it, until it is cleared, synced and renamed to be a new segment. So it never has old bytes under its
-/// new name, and the log never goes on from it. This avoids freeing and reserving space, which makes syncs of
-/// other files wait: 20 ms for a segment if the file system is mounted with `discard`.
+/// After [`enable_recycling`](Self::enable_recycling), a deleted segment becomes a *spare*: it is renamed so that
+/// recovery only deletes it, and later cleared, synced and renamed to be a new segment. So a new name never has old
+/// bytes, and recovery never resumes from a spare. Recycling avoids freeing and allocating space, which delays other
+/// files' syncs: 20 ms per segment on a file system mounted with `discard`.
 pub(super) struct SegmentFiles<D: Disk> {
     disk: D,
     dir: PathBuf,
@@ -42,16 +42,16 @@ pub(super) struct SegmentFiles<D: Disk> {
     segment_bytes: u64,
     current: Option<(u64, D::File)>,
     recycles: bool,
-    /// Segments that the flush under way deletes: until it has been performed, they may be read.
+    /// Segments that the flush in flight deletes. They may be read until it completes.
     retiring: BTreeSet<u64>,
     /// Each with the [`SegmentPin`] that its readers share.
     spares: Vec<(u64, SegmentPin)>,
     spares_max: usize,
-    /// Files that are deleted, and keep their space until they are closed.
+    /// Unlinked files, which keep their space until they are closed.
     deleted: Vec<D::File>,
 }
 
-/// Every reader of a segment has a clone: the file does not become another segment as long as there is one.
+/// Held by every reader of a segment; a pinned segment is not recycled.
 pub(super) type SegmentPin = Arc<()>;
 
 impl<D: Disk> SegmentFiles<D> {
@@ -72,12 +72,12 @@ impl<D: Disk> SegmentFiles<D> {
         }
     }
 
-    /// From now on deleted segments are reused. Not while a log is recovered: their numbers may be used again then.
+    /// Must not be called during recovery, when segment numbers may be reused.
     pub(super) fn enable_recycling(&mut self) {
         self.recycles = true;
     }
 
-    /// No reader can open `segment` any more.
+    /// Makes `segment` a spare once no new reader can open it.
     fn retire(&mut self, segment: u64, pin: SegmentPin) {
         if self.retiring.remove(&segment) {
             self.spares.push((segment, pin));
@@ -94,14 +94,14 @@ impl<D: Disk> SegmentFiles<D> {
         self.recycles && !self.reserve.is_full() && self.spares.len() + self.retiring.len() < self.spares_max
     }
 
-    /// On a full disk the space is more important than spare segments.
+    /// On a full disk, free space matters more than spare segments.
     fn delete_spares_if_full(&mut self) {
         if !self.reserve.is_full() {
             return;
         }
         for (segment, pin) in std::mem::take(&mut self.spares) {
             let path = self.spare_path(segment);
-            // Nothing depends on this: the file stays a spare one, and the next start deletes it at the latest.
+            // Harmless: the file remains a spare, and the next start deletes it at the latest.
             if let Err(error) = self.delete(&path) {
                 let path = path.display();
                 tracing::warn!(%error, %path, "the disk is full, and a file that is no longer needed cannot be deleted");
@@ -110,10 +110,10 @@ impl<D: Disk> SegmentFiles<D> {
         }
     }
 
-    /// Its space is freed when it is closed, which takes a disk some 20 ms for a segment: see [`close`].
+    /// Unlinks a file. Closing it frees its space, which takes about 20 ms per segment: see [`close`].
     fn delete(&mut self, path: &Path) -> io::Result<()> {
-        // While a log is recovered no task closes the files, and the space is needed; and a purge may delete more segments than a
-        // process may have open files.
+        // During recovery no task closes the files, and the space is needed. Also, a purge may delete more segments
+        // than the open file limit.
         let is_kept = self.recycles && self.deleted.len() < SPARES_MAX;
         let file = is_kept.then(|| self.disk.open(path, OpenMode::Read));
         self.disk.remove(path)?;
@@ -121,7 +121,7 @@ impl<D: Disk> SegmentFiles<D> {
         Ok(())
     }
 
-    /// How long new segments should be: short ones on a full disk, so that the reserve lasts for many of them.
+    /// The length of new segments: short on a full disk, so that the reserve lasts for many.
     pub(super) fn segment_bytes(&self) -> u64 {
         if self.reserve.is_full() { self.segment_bytes.min(SEGMENT_BYTES_WHEN_FULL) } else { self.segment_bytes }
     }
@@ -156,7 +156,7 @@ impl<D: Disk> SegmentFiles<D> {
         })
     }
 
-    /// A new file with space for `len` bytes.
+    /// Creates a file and preallocates `len` bytes.
     fn create_file(&self, path: &Path, len: u64) -> io::Result<D::File> {
         let mut file = None;
         self.reserve.spend(|| {
@@ -168,7 +168,7 @@ impl<D: Disk> SegmentFiles<D> {
         Ok(file.ok_or(io::ErrorKind::NotFound)?)
     }
 
-    /// The same with an existing file.
+    /// Clears an existing file and preallocates `len` bytes.
     fn recycle_file(&self, path: &Path, len: u64) -> io::Result<D::File> {
         let cleared = self.disk.open(path, OpenMode::Existing).and_then(|file| {
             self.reserve.spend(|| file.clear(len))?;
@@ -203,9 +203,9 @@ impl<D: Disk> SegmentFiles<D> {
                 reserve.spend(|| file.write_at(*offset, bytes))
             }
             WriteStep::Sync { segment } => self.file(*segment)?.sync(),
-            // The space that is reserved after its end is needed when the segment becomes another one.
+            // The preallocated space is needed when the segment is recycled.
             WriteStep::Trim { .. } if self.recycles && !self.reserve.is_full() => Ok(()),
-            // Not through `file`: the current segment stays the current one.
+            // Not through `file`, which would change the current segment.
             WriteStep::Trim { segment, len } => {
                 let file = self.disk.open(&self.path(*segment), OpenMode::Existing)?;
                 self.reserve.spend(|| file.set_len(*len))
@@ -234,13 +234,13 @@ pub(super) struct LogWorker<P: Platform> {
     /// The waiters and their tickets, in order.
     waiting: VecDeque<(u64, FlushWaiter<P::Runtime>)>,
     failed: bool,
-    /// When the flush that is under way began, and when the last one was over.
+    /// When the flush in flight started, and when the previous one ended.
     started: Moment<P>,
     ended: Moment<P>,
     slow: SlowFlushes,
 }
 
-/// A flush that has been performed.
+/// A completed flush.
 pub(super) struct FlushResult {
     flush: Flush,
     result: io::Result<()>,
@@ -274,8 +274,8 @@ impl<P: Platform> LogWorker<P> {
         }
     }
 
-    /// Fails all present and future waiters: what is on the disk after an I/O error is unknown, and a second sync
-    /// could succeed for pages that the first one lost.
+    /// Fails all present and future waiters: the disk's content is unknown after an I/O error, and a second sync could
+    /// succeed for pages that the first one lost.
     fn fail(&mut self, shared: &LogStoreInner<P>, error: &io::Error) {
         self.failed = true;
         let mut orphans: Vec<_> = self.waiting.drain(..).map(|(_, waiter)| waiter).collect();
@@ -291,8 +291,7 @@ impl<P: Platform> LogWorker<P> {
     }
 }
 
-/// Closes files that were deleted, which frees their space: neither a task nor the log waits for it. Reads that are queued
-/// meanwhile are done between two files.
+/// Closes unlinked files to free their space, without blocking a task or the log. Queued reads run between two files.
 fn close<D: Disk>(jobs: Jobs<D>, mut deleted: Vec<D::File>) {
     let Some(file) = deleted.pop() else { return };
     jobs.clone().post(move |_| {
@@ -365,7 +364,7 @@ impl<P: Platform> Worker for LogWorker<P> {
             let first = state.first_index();
             for (ticket, id, location) in &flush.placed {
                 let slot = id.index.checked_sub(first).and_then(|at| state.slots.get_mut(at as usize));
-                // The entry may have been truncated since, and another be in its place: credit by ticket.
+                // The entry may have been truncated and replaced meanwhile, so match by ticket.
                 if let Some(slot) = slot.filter(|slot| slot.ticket == *ticket) {
                     slot.location = Some(*location);
                 }

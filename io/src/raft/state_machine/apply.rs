@@ -1,4 +1,4 @@
-//! Applying committed entries: the machine runs on its own thread, its changes become visible, and proposers are answered.
+//! The apply loop: runs the state machine on its own thread, publishes its changes, and responds to proposers.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -18,16 +18,16 @@ use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 use crate::raft::types::{ApplyResponse, Types, log_id_from, membership_from, raft};
 use crate::store::{ApplyBatch, Result, StoreError};
 
-/// At most this many entries are applied before readers see them and their proposers are answered.
+/// How many entries are applied at most before they are published and their proposers get responses.
 const PUBLISH_EVERY: usize = 64;
-/// At most this long entries are applied before that, if each takes less.
+/// How long a batch is applied at most; checked between entries.
 const PUBLISH_WITHIN: Duration = Duration::from_millis(5);
-/// Replicas are compared at every entry whose index is a multiple of this, as long as it is among the last ones.
+/// Digests are kept at every index that is a multiple of this, for the last [`COMPARED_MAX`] such indexes.
 const COMPARE_EVERY: u64 = 4096;
 const COMPARED_MAX: usize = 64;
 
 impl<P: Platform> StateMachineStore<P> {
-    /// Applies all of these entries, some at a time.
+    /// Applies all entries, in batches.
     pub(super) async fn apply_all(
         &self,
         entries: impl Stream<Item = io::Result<EntryResponder<Types<P::Runtime>>>> + Unpin,
@@ -50,12 +50,12 @@ impl<P: Platform> StateMachineStore<P> {
         Ok(())
     }
 
-    /// Makes a batch visible, then answers its proposers.
+    /// Makes a batch visible, then responds to its proposers.
     fn publish(&self, batch: ApplyBatch, responses: ApplyResponses<P::Runtime>) {
         let [committed, active] = {
             let mut layers = lock(&self.inner.layers);
             let replaced = layers.publish(batch);
-            // Whoever sees that an entry is applied can rely on it that a response to an own write is there.
+            // Under the lock, so that a local write's response is available as soon as its entry is seen as applied.
             if let Some(own_writes) = &self.inner.owner.own_writes {
                 own_writes.record_applied(responses.own_writes);
             }
@@ -71,7 +71,7 @@ impl<P: Platform> StateMachineStore<P> {
         }
     }
 
-    /// Applies entries for a while, and returns the rest. The changes are not visible yet.
+    /// Applies entries until the batch's time is up, and returns the rest. The changes are not visible yet.
     fn apply_batch(&self, mut entries: EntriesToApply<P::Runtime>) -> io::Result<UnpublishedBatch<P::Runtime>> {
         let (mut proposed_here, mut own_writes) = (Vec::with_capacity(entries.len()), Vec::new());
         let mut batch = ApplyBatch::new(self.view());
@@ -94,7 +94,7 @@ impl<P: Platform> StateMachineStore<P> {
         Ok(UnpublishedBatch { batch, responses, rest: entries })
     }
 
-    /// The number of a write that this node has taken, and its response.
+    /// The number and response of a write, if this node accepted it.
     fn local_response(&self, entry: &raft::Entry, response: Option<&Bytes>) -> Option<(u64, Written)> {
         let raft::Payload::Normal(Command { stamp: Some(stamp), .. }) = &entry.payload else { return None };
         let is_own = self.inner.owner.own_writes.as_ref().is_some_and(|own_writes| own_writes.owns(stamp));
@@ -102,7 +102,7 @@ impl<P: Platform> StateMachineStore<P> {
         Some((stamp.number, Written { log_id: log_id_from(&entry.log_id), response }))
     }
 
-    /// Applies one entry to the batch. Readers see all of its changes or none. Returns the machine's response, if it was called.
+    /// Applies one entry to the batch, atomically for readers. Returns the state machine's response, if it was called.
     fn apply_entry(&self, batch: &mut ApplyBatch, entry: &raft::Entry) -> Result<Option<Bytes>> {
         let at = log_id_from(&entry.log_id);
         if batch.position.applied >= Some(at) {
@@ -119,7 +119,7 @@ impl<P: Platform> StateMachineStore<P> {
             }
         };
         batch.position.applied = Some(at);
-        // Fails if something that the machine read could not be read from the disk.
+        // Fails if any of the state machine's reads failed.
         batch.check()?;
         if at.index.is_multiple_of(COMPARE_EVERY) {
             let mut digests = lock(&self.inner.digests);
@@ -130,7 +130,7 @@ impl<P: Platform> StateMachineStore<P> {
         Ok(response)
     }
 
-    /// Lets the machine do what a command says, as every replica does. Returns the response, if it was called for a client.
+    /// Applies a command deterministically. Returns the response, unless it is a tick or a duplicate.
     fn apply_command(&self, batch: &mut ApplyBatch, at: LogId, command: &Command) -> Result<Option<Bytes>> {
         if let Some(led_ns) = command.led_ns {
             batch.advance_time(at.term, led_ns);
@@ -149,21 +149,21 @@ impl<P: Platform> StateMachineStore<P> {
         Ok(Some(response))
     }
 
-    /// Lets the machine change the state.
+    /// Calls the state machine with the batch.
     ///
     /// # Errors
-    /// It panicked, or gave up on the entry. Its changes up to then are in no view, and are dropped with the batch.
+    /// The state machine panicked or failed the entry. Its changes are in no view, and are dropped with the batch.
     fn call_machine<T>(
         &self,
         at: LogId,
         batch: &mut ApplyBatch,
         call: impl FnOnce(&dyn StateMachine, &Context, &mut ApplyBatch) -> T,
     ) -> Result<T> {
-        // Only when there is a command: a removed node need not be able to apply what comes after its removal.
+        // Checked only for commands: a removed node need not support what follows its removal.
         self.inner.record_fault(self.check_compatible(&batch.position))?;
         let context = context(at, batch);
         let done = self.catch_panic(at, || call(&*self.inner.machine, &context, batch));
-        // If the store could not be read, that is the reason for whatever the machine did.
+        // A failed read is the root cause of whatever the state machine did next.
         batch.check()?;
         match &batch.failure {
             Some(what) => Err(self.machine_failed(at, what.clone())),
@@ -171,7 +171,7 @@ impl<P: Platform> StateMachineStore<P> {
         }
     }
 
-    /// Calls the machine at an entry. If it panics, that is an error.
+    /// Converts a panic of the state machine into an error.
     fn catch_panic<T>(&self, at: LogId, call: impl FnOnce() -> T) -> Result<T> {
         catch_unwind(AssertUnwindSafe(call)).map_err(|panic| {
             let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
@@ -189,17 +189,17 @@ impl<P: Platform> StateMachineStore<P> {
 /// Entries to apply, each with the responder for its proposer.
 type EntriesToApply<R> = vec::IntoIter<Result<EntryResponder<Types<R>>, io::Error>>;
 
-/// The machine's responses.
+/// The state machine's responses to a batch.
 struct ApplyResponses<R: AsyncRuntime> {
     /// Each with the responder for its proposer.
     proposed_here: Vec<(ApplyResponder<Types<R>>, Option<Bytes>)>,
-    /// To this node's own writes, with their numbers.
+    /// The responses to this node's own writes, by write number.
     own_writes: Vec<(u64, Written)>,
-    /// What the state waits for after them.
+    /// The state machine's next deadline after the batch.
     next_deadline: Option<Duration>,
 }
 
-/// Some entries that were applied, and are not visible yet.
+/// Entries that are applied but not visible yet.
 struct UnpublishedBatch<R: AsyncRuntime> {
     batch: ApplyBatch,
     responses: ApplyResponses<R>,
@@ -207,7 +207,7 @@ struct UnpublishedBatch<R: AsyncRuntime> {
     rest: EntriesToApply<R>,
 }
 
-/// What the machine is told about an entry.
+/// The context that the state machine gets for an entry.
 fn context(at: LogId, batch: &ApplyBatch) -> Context {
     let version = batch.position.membership.membership.machine_version();
     Context::new(at).as_version(version).at(batch.system.time.now()).after_restores(batch.system.restores)

@@ -1,4 +1,4 @@
-//! Making the applied state durable. That is all there is to building a snapshot.
+//! Makes the applied state durable (a checkpoint), which is all that building a snapshot requires.
 
 use std::io;
 use std::sync::Arc;
@@ -15,10 +15,10 @@ use crate::raft::types::Types;
 use crate::snapshot::SnapshotData;
 use crate::store::{BaseView, CommitResult, FrozenLayer, PacerSchedule, Result, StoreError, StoreWriter};
 
-/// At this many times [`StoreConfig::dirty_bytes_max`](super::StoreConfig::dirty_bytes_max) nothing more is applied until some of it
-/// is durable. Proposals are refused a little earlier.
+/// Applying stalls at this multiple of [`StoreConfig::dirty_bytes_max`](super::StoreConfig::dirty_bytes_max) until a
+/// commit completes. Proposals are rejected a little earlier.
 const DIRTY_FACTOR_MAX: u64 = 4;
-/// Between two attempts to make a commit durable on a full disk.
+/// The retry interval of a commit on a full disk.
 const FULL_RETRY: Duration = Duration::from_millis(500);
 
 /// Makes one frozen layer durable.
@@ -38,17 +38,17 @@ impl<P: Platform> RaftSnapshotBuilder<Types<P::Runtime>> for SnapshotBuilder<P> 
     }
 }
 
-/// What a commit does when it finds no space.
+/// What a commit does on a full disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DiskFullPolicy {
     Wait,
-    /// Leaves the work to the next commit: the applied entries can be read.
+    /// Leaves the work to the next commit; the applied entries stay readable.
     Skip,
 }
 
 impl<P: Platform> StateMachineStore<P> {
-    /// Applied entries are in memory until they are committed to the store. A node cannot limit how many entries the cluster
-    /// commits: if its disk does not keep up, it applies no more until some are durable.
+    /// Bounds the memory of applied entries. A node cannot limit how many entries the cluster commits, so if its disk
+    /// falls behind, it stops applying until some are durable.
     pub(super) async fn apply_backpressure(&self) -> Result<()> {
         if self.dirty_bytes() <= self.inner.dirty_bytes_max.saturating_mul(DIRTY_FACTOR_MAX) {
             return Ok(());
@@ -56,13 +56,13 @@ impl<P: Platform> StateMachineStore<P> {
         self.commit_applied(DiskFullPolicy::Skip).await
     }
 
-    /// Makes everything durable that is applied now.
+    /// Makes all applied entries durable.
     pub(super) async fn commit_applied(&self, on_full: DiskFullPolicy) -> Result<()> {
         let Some(freeze) = lock(&self.inner.layers).freeze() else { return Ok(()) };
         self.commit(freeze, on_full).await
     }
 
-    /// Makes a frozen layer durable and puts it into the base. Also returns if something newer was faster.
+    /// Commits a frozen layer to the base. Also succeeds if the commit was superseded.
     async fn commit(&self, freeze: FrozenLayer, on_full: DiskFullPolicy) -> Result<()> {
         self.check()?;
         let up_to = freeze.to.applied;
@@ -87,15 +87,15 @@ impl<P: Platform> StateMachineStore<P> {
         lock(&self.inner.layers).committed(&freeze, base);
         self.discard_committed(freeze.layer);
         self.update_pressure();
-        // Alerts take a long commit for a slow disk.
+        // Exclude the pauses: alerts treat a long commit as a slow disk.
         let took = started.elapsed().saturating_sub(paused);
         self.inner.metrics.commits.record(took);
         tracing::info!(upto = up_to.map(|id| id.to_string()), took_ms = took.as_millis() as u64, "made a snapshot");
         Ok(())
     }
 
-    /// Commits until the layer is durable, and returns the new base and for how long the commit paused. `None` if something newer was
-    /// faster, or if the disk is full and `when_full` says so.
+    /// Retries until the layer is durable, and returns the new base and the time paused. `None` if the commit was
+    /// superseded, or if the disk is full and `on_full` is `Skip`.
     async fn commit_to(
         &self,
         disk: &DiskStore<P::Disk>,
@@ -110,7 +110,7 @@ impl<P: Platform> StateMachineStore<P> {
                 CommitResult::Superseded => return Ok(None),
                 CommitResult::Full => store_dir.mark_full(),
             }
-            // The log comes first: it must write what was under way when the disk became full.
+            // The log has priority: it must write what was in flight when the disk filled up.
             let log_is_idle = || self.inner.owner.log.as_ref().is_none_or(|log| log.unflushed_bytes() == 0);
             if has_waited && log_is_idle() && self.inner.record_fault(store_dir.borrow_reserve().await)? {
                 continue;

@@ -1,4 +1,4 @@
-//! Receiving a snapshot, and replacing the state by it.
+//! Receives a snapshot and installs it.
 
 use std::ops::Bound;
 use std::sync::atomic::Ordering;
@@ -17,7 +17,7 @@ use crate::store::{
 };
 
 impl<P: Platform> StateMachineStore<P> {
-    /// Begins to receive a snapshot with this manifest, to be installed here.
+    /// Starts receiving a snapshot with this manifest.
     pub fn stage(&self, manifest: Manifest) -> SnapshotReceiver<P> {
         match self.staging_dir() {
             None => SnapshotReceiver::into_memory(manifest),
@@ -27,25 +27,24 @@ impl<P: Platform> StateMachineStore<P> {
         }
     }
 
-    /// Begins to receive a snapshot, or goes on.
+    /// Starts or resumes receiving a snapshot.
     pub(crate) fn receive(&self, from: NodeId, manifest: Manifest) -> ReceiveGuard<P> {
         let partial_snapshots = &self.inner.partial_snapshots;
         let receiver = partial_snapshots.take(from, &manifest).unwrap_or_else(|| self.stage(manifest));
         ReceiveGuard::new(partial_snapshots, from, receiver)
     }
 
-    /// The snapshots that this store has received in part.
+    /// The partly received snapshots.
     pub(crate) fn partial_snapshots(&self) -> &PartialSnapshots<P> {
         &self.inner.partial_snapshots
     }
 
-    /// The directory, and the number of a new store file there, for a snapshot that is to be received; `None` if it
-    /// goes into memory.
+    /// The directory and a new generation number for an incoming snapshot; `None` for an in-memory store.
     pub(crate) fn staging_dir(&self) -> Option<(StoreDirectory<P::Disk>, u64)> {
         Some((self.inner.disk.as_ref()?.store_dir.clone(), self.inner.next_generation.fetch_add(1, Ordering::Relaxed)))
     }
 
-    /// Makes the durable state reach `position`: with the snapshot, unless the entries up to there are applied already.
+    /// Advances the durable state to `position`, using the snapshot unless those entries are already applied.
     pub(super) async fn install(&self, position: ApplyState, data: SnapshotData) -> Result<()> {
         self.check()?;
         let (applied, durable) = (self.applied(), self.durable());
@@ -53,7 +52,7 @@ impl<P: Platform> StateMachineStore<P> {
             return Ok(());
         }
         if position.applied <= applied {
-            // The applied state stays; but the log may be purged up to the snapshot now, so the state has to be durable.
+            // Keep the applied state, but make it durable: the log may now be purged up to the snapshot.
             return self.commit_applied(DiskFullPolicy::Wait).await;
         }
         self.inner.record_fault(self.check_compatible(&position))?;
@@ -71,12 +70,12 @@ impl<P: Platform> StateMachineStore<P> {
         };
         let up_to = position.applied.map(|id| id.to_string());
         self.inner.feature_level.fetch_max(position.membership.membership.feature_level(), Ordering::AcqRel);
-        // It reads the base, so not under the lock.
+        // This reads the base, so it runs outside the lock.
         let layers = Layers::new(epoch, base, position, self.inner.setup.clone());
         let replaced = std::mem::replace(&mut *lock(&self.inner.layers), layers);
-        // Not under the lock.
+        // Also outside the lock.
         replaced.into_layers().into_iter().for_each(|layer| self.discard_committed(layer));
-        // The digests were of another state.
+        // The digests belong to the replaced state.
         lock(&self.inner.digests).clear();
         self.update_applied();
         self.update_pressure();
@@ -85,7 +84,7 @@ impl<P: Platform> StateMachineStore<P> {
         Ok(())
     }
 
-    /// The snapshot that was received for this store, if it covers what openraft's metadata says.
+    /// Returns the received snapshot, after checking it against openraft's metadata.
     async fn received(&self, position: &ApplyState, data: SnapshotData) -> Result<ReceivedSnapshot> {
         let received = match data.0 {
             SnapshotSource::Received(received) => received,

@@ -1,7 +1,7 @@
-//! openraft's state machine over `crate::store`.
+//! Implements openraft's state machine over `crate::store`.
 //!
-//! This file has what can be asked of the state. It changes in three ways: `apply` adds entries in memory, `commit` makes them
-//! durable, and `install` replaces all of it by a snapshot. `rewrite` changes only its files.
+//! This file has the accessors. The state changes in three ways: `apply` adds entries in memory, `commit` makes them
+//! durable, and `install` replaces everything with a snapshot. `rewrite` changes only the files.
 
 mod apply;
 mod commit;
@@ -42,16 +42,16 @@ pub(crate) use open::OpenedStore;
 /// Nearly all reads hold their view for less time.
 const READ_GRACE_PERIOD: Duration = Duration::from_millis(100);
 
-/// Follows the last entry that is durable in the local log. Builds fail once its sender is dropped.
+/// Watches the last durable entry of the local log. Snapshot builds fail once its sender is dropped.
 pub type DurableWatch<P> = <WatchOf<P> as Watch>::Receiver<Option<LogId>>;
 
-/// `true` while the store has more bytes in memory than [`StoreConfig::dirty_bytes_max`].
+/// `true` while the store has more dirty bytes than [`StoreConfig::dirty_bytes_max`].
 pub type PressureWatch<P> = <WatchOf<P> as Watch>::Receiver<bool>;
 
-/// Follows the last entry that is applied and visible.
+/// Watches the last entry that is applied and visible.
 pub(crate) type AppliedWatch<P> = <WatchOf<P> as Watch>::Receiver<Option<LogId>>;
 
-/// A snapshot as openraft hands it around.
+/// openraft's snapshot type.
 pub type Snapshot = openraft::storage::Snapshot<CommittedLeaderId<u64>, NodeId, SharedMember, SnapshotData>;
 
 /// Where a store keeps its base.
@@ -59,16 +59,16 @@ pub type Snapshot = openraft::storage::Snapshot<CommittedLeaderId<u64>, NodeId, 
 pub enum StoreLocation<D: Disk> {
     /// In memory: lost with the process. Uses no disk.
     Memory,
-    /// In a directory that is the store's own.
+    /// In a directory that only the store uses.
     Dir(StoreDirectory<D>),
 }
 
-/// How a store works.
+/// The settings of the state machine store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StoreConfig {
     /// Size of redb's page cache in bytes.
     pub cache_bytes: usize,
-    /// With more bytes in memory than this, [`StateMachineStore::pressure`] asks for a snapshot.
+    /// The size of applied but not yet durable data above which a snapshot is triggered.
     pub dirty_bytes_max: u64,
 }
 
@@ -78,20 +78,20 @@ impl Default for StoreConfig {
     }
 }
 
-/// The state of this node: applies entries, serves views, builds and installs snapshots. Cheap to clone; all clones
-/// are one store. Only openraft's state machine worker may apply, freeze and install.
+/// The node's state machine store: applies entries, serves views, and builds and installs snapshots. Clones share the
+/// store. Only openraft's state machine worker may apply, freeze and install.
 #[derive(Clone)]
 pub struct StateMachineStore<P: Platform> {
     inner: Arc<StateMachineInner<P>>,
 }
 
-/// What a store needs of the node that it belongs to.
+/// The parts of the owning node that a store needs.
 pub(crate) struct StoreOwner<P: Platform> {
     /// The log on disk. An installed snapshot is recorded there before it is acknowledged.
     pub(crate) log: Option<LogStore<P>>,
-    /// The writes that this node has taken. They get their responses when they are applied here.
+    /// The writes that this node accepted. They get their responses when they are applied here.
     pub(crate) own_writes: Option<Arc<LocalWrites>>,
-    /// What this program knows: see [`FEATURE_LEVEL`].
+    /// This binary's [`FEATURE_LEVEL`].
     pub(crate) feature_level: u32,
 }
 
@@ -111,23 +111,23 @@ struct StateMachineInner<P: Platform> {
     // In a mutex because a sender need not be `Sync`.
     pressure: Mutex<SenderOf<P, bool>>,
     applied: Mutex<SenderOf<P, Option<LogId>>>,
-    /// Number of the next generation. No number is used twice.
+    /// The next generation number. Numbers are never reused.
     next_generation: Arc<AtomicU64>,
-    /// Whether a rewrite may have begun and not ended.
+    /// Whether a rewrite may be in progress.
     is_rewriting: AtomicBool,
     sending: SnapshotSends<P::Runtime>,
     partial_snapshots: PartialSnapshots<P>,
     closed: AtomicBool,
-    /// Runs the state machine, which may take long: heartbeats do not wait for it.
+    /// Runs the state machine on its own thread, so that a slow apply does not delay heartbeats.
     applier: Jobs<P::Disk>,
-    /// Digests of all changes up to some of the last entries.
+    /// The digests at some recent entries.
     digests: Mutex<VecDeque<(u64, Digest)>>,
-    /// What all members know: see [`FEATURE_LEVEL`]. It never falls.
+    /// The [`FEATURE_LEVEL`] that all members support. It never decreases.
     feature_level: AtomicU32,
-    /// The cluster's time for which the machine waits, as of the last entries that were applied here. So a new leader knows it when it has applied
-    /// the first entry of its term.
+    /// The state machine's next deadline in cluster time, as of the last applied entries. A new leader knows it once it
+    /// has applied the first entry of its term.
     next_deadline: Mutex<Option<Duration>>,
-    /// When the entries that are being applied were given to the machine.
+    /// When the state machine started on the current batch.
     applying_since: Mutex<Option<Moment<P>>>,
     metrics: StoreMetrics,
     fault: StoreFault,
@@ -143,7 +143,7 @@ impl<P: Platform> StateMachineInner<P> {
     }
 }
 
-/// The directory of a store, and what writes there.
+/// A store's directory and its writer.
 struct DiskStore<D: Disk> {
     store_dir: StoreDirectory<D>,
     /// Only the directory's worker locks it.
@@ -162,7 +162,7 @@ impl<D: Disk> DiskStore<D> {
     }
 }
 
-/// What a store counts and times: see [`Metrics`](crate::Metrics).
+/// The store's counters and histograms: see [`Metrics`](crate::Metrics).
 #[derive(Debug, Default)]
 pub(crate) struct StoreMetrics {
     pub(crate) applies: Histogram,
@@ -171,7 +171,7 @@ pub(crate) struct StoreMetrics {
 }
 
 impl<P: Platform> StateMachineStore<P> {
-    /// The newest state: immutable, O(1), and waits for no disk.
+    /// An immutable view of the newest state. O(1), and never waits for the disk.
     pub fn view(&self) -> StoreView {
         lock(&self.inner.layers).newest().clone()
     }
@@ -181,28 +181,28 @@ impl<P: Platform> StateMachineStore<P> {
         lock(&self.inner.layers).newest().applied()
     }
 
-    /// The newest version of the machine that this program has.
+    /// The newest state machine version that this binary supports.
     pub(crate) fn machine_version(&self) -> u32 {
         self.inner.machine.version()
     }
 
-    /// What all members know: see [`FEATURE_LEVEL`].
+    /// The [`FEATURE_LEVEL`] that all members support.
     pub(crate) fn feature_level(&self) -> u32 {
         self.inner.feature_level.load(Ordering::Acquire)
     }
 
-    /// Whether the leader of this term, which has led for so long, has to tell the machine the time.
+    /// Whether the leader of `term`, having led for `led_ns`, must propose a tick for the state machine's deadline.
     pub(crate) fn is_tick_due(&self, term: u64, led_ns: u64) -> bool {
         let deadline = *lock(&self.inner.next_deadline);
         deadline.is_some_and(|deadline| lock(&self.inner.layers).newest().time().is_due(deadline, term, led_ns))
     }
 
-    /// For how long the machine has been working on the same entries.
+    /// How long the state machine has been applying the current batch.
     pub(crate) fn apply_elapsed(&self) -> Duration {
         lock(&self.inner.applying_since).map_or(Duration::ZERO, |since| since.elapsed())
     }
 
-    /// Digests at some entries, for other replicas to compare: at the last one, and at one that they are likely to have applied.
+    /// Digests for replicas to compare: at the last entry, and at one that they have probably applied.
     pub(crate) fn digests(&self) -> Vec<(u64, Digest)> {
         let newest = self.view();
         let newest = newest.applied().map(|last| (last.index, newest.digest()));
@@ -219,24 +219,24 @@ impl<P: Platform> StateMachineStore<P> {
         digests.iter().find(|(at, _)| *at == index).map_or(Digest::UNKNOWN, |(_, digest)| *digest)
     }
 
-    /// Follows the last applied entry.
+    /// Watches the last applied entry.
     pub(crate) fn applied_watch(&self) -> AppliedWatch<P> {
         lock(&self.inner.applied).subscribe()
     }
 
-    /// The last entry that the durable state has in it, D: the newest snapshot's.
+    /// The last entry in the durable state, D, which is also that of the newest snapshot.
     pub fn durable(&self) -> Option<LogId> {
         lock(&self.inner.layers).durable().0.applied
     }
 
-    /// The durable state, for sending, and its manifest.
+    /// The manifest of the durable state, and a reader for sending it.
     pub(crate) fn durable_state(&self) -> (Manifest, ChunkReader) {
         let layers = lock(&self.inner.layers);
         let (position, base) = layers.durable();
         (position.into(), ChunkReader::new(base.clone(), self.inner.fault.clone()))
     }
 
-    /// The state that a receiver has in part, if this store still has it.
+    /// A reader for resuming a partial transfer, if this store still has that state.
     pub(crate) fn state_at(&self, manifest: &Manifest) -> Option<ChunkReader> {
         let interrupted = self.inner.sending.find_interrupted(manifest);
         let base = interrupted.map(|(_, base)| base).or_else(|| {
@@ -247,7 +247,7 @@ impl<P: Platform> StateMachineStore<P> {
         Some(ChunkReader::new(base, self.inner.fault.clone()))
     }
 
-    /// The snapshots of this store that are being sent.
+    /// The outgoing snapshot transfers.
     pub(crate) fn sending(&self) -> &SnapshotSends<P::Runtime> {
         &self.inner.sending
     }
@@ -266,22 +266,22 @@ impl<P: Platform> StateMachineStore<P> {
         (layers.newest().applied(), layers.dirty_bytes())
     }
 
-    /// The memory of the rows that are applied but not in the durable state.
+    /// The memory used by rows that are applied but not durable.
     pub(crate) fn dirty_bytes(&self) -> u64 {
         lock(&self.inner.layers).dirty_bytes()
     }
 
-    /// `true` while there are too many of them: then trigger a snapshot, and take no more writes if it stays so.
+    /// Watches for too many dirty bytes: the node should trigger a snapshot, and throttle writes if that persists.
     pub fn pressure(&self) -> PressureWatch<P> {
         lock(&self.inner.pressure).subscribe()
     }
 
-    /// The length of the files of the durable state; 0 in memory. It waits for no disk.
+    /// The file size of the durable state; 0 in memory. Never waits for the disk.
     pub fn file_bytes(&self) -> u64 {
         lock(&self.inner.layers).durable().1.index().map_or(0, |index| index.file_bytes())
     }
 
-    /// About the part of [`file_bytes`](Self::file_bytes) that a defragmentation would leave.
+    /// Estimates [`file_bytes`](Self::file_bytes) after a defragmentation.
     pub fn in_use_bytes(&self) -> u64 {
         lock(&self.inner.layers).durable().1.index().map_or(0, |index| index.in_use_bytes())
     }
@@ -295,7 +295,7 @@ impl<P: Platform> StateMachineStore<P> {
         &self.inner.metrics
     }
 
-    /// The first failure, if there was one. The store must not be used after it: stop the node.
+    /// The first failure, if any. After it the store must not be used, and the node must stop.
     pub fn fault(&self) -> Option<StoreError> {
         self.inner.fault.get().cloned()
     }
@@ -305,18 +305,18 @@ impl<P: Platform> StateMachineStore<P> {
         self.inner.fault.wait().await
     }
 
-    /// If the store was found damaged, records that durably for the next start.
+    /// If the store was found corrupt, records that durably for the next start.
     pub(crate) async fn mark_corrupt(&self) {
         let (Some(disk), Some(StoreError::Damaged { what, .. })) = (&self.inner.disk, self.fault()) else { return };
         let marked = disk.write(Priority::Normal, move |writer, disk| writer.mark_corrupt(disk, &what)).await;
-        // Without the record the next start finds the damage only when it reads there.
+        // Without the marker, the next start detects the corruption only when it reads that data.
         if let Err(error) = marked {
             tracing::warn!(%error, "the state machine's store is damaged, and this could not be recorded for the next start");
         }
     }
 
-    /// Releases the files: returns once nothing of this store writes to them any more. Entries that are applied and not durable
-    /// are in the log. Views stay readable.
+    /// Waits until this store no longer writes to its files. Applied entries that are not durable remain in the log.
+    /// Views stay readable.
     pub(crate) async fn close(&self) {
         self.inner.closed.store(true, Ordering::Release);
         self.inner.partial_snapshots.close();
@@ -335,7 +335,7 @@ impl<P: Platform> StateMachineStore<P> {
         self.fault().map_or(Ok(()), Err)
     }
 
-    /// Whether this program has all that the members agree on at this position.
+    /// Checks that this binary supports the cluster's feature level and state machine version at this position.
     fn check_compatible(&self, position: &ApplyState) -> Result<()> {
         let needed = position.membership.membership.feature_level();
         let has = self.inner.owner.feature_level;
@@ -345,8 +345,8 @@ impl<P: Platform> StateMachineStore<P> {
         check_version(&*self.inner.machine, position)
     }
 
-    /// Runs a job that changes the store's files, and [remembers](Self::record_fault) its failure before the next job runs. A failure
-    /// closes the writer, so the next job could only report [`StoreError::Stopped`], which hides the cause.
+    /// Runs a job that changes the store's files, and records its failure before the next job runs. A failure closes
+    /// the writer, so the next job could only report [`StoreError::Stopped`], which hides the cause.
     async fn change_files<T: Send + 'static>(
         &self,
         disk: &DiskStore<P::Disk>,
@@ -365,16 +365,16 @@ impl<P: Platform> StateMachineStore<P> {
         self.inner.record_fault(changed.await)
     }
 
-    /// Drops a layer, on the applier's thread if that takes long. Every batch may replace one, so they would pile up behind a commit
-    /// on the store's worker.
+    /// Drops a layer; a large one on the applier's thread. Every batch may replace a layer, so on the store's worker
+    /// they would pile up behind a commit.
     fn discard(&self, layer: MemLayer) {
         if layer.is_large() {
             self.inner.applier.post(move |_| drop(layer));
         }
     }
 
-    /// Drops a layer that shares no rows with the newest view. That takes longer than writes should wait for the applier, or for the thread of
-    /// a reader that has the last reference. So the store's worker drops it, after the reads in flight.
+    /// Drops a layer that shares no rows with the newest view. That is too slow for the applier, or for a reader that
+    /// holds the last reference. So the store's worker drops it after the reads in flight.
     fn discard_committed(&self, layer: MemLayer) {
         let Some(disk) = self.inner.disk.as_ref().filter(|_| layer.is_large()) else { return self.discard(layer) };
         let jobs = disk.store_dir.jobs.with_priority(Priority::High);
@@ -435,11 +435,11 @@ impl<P: Platform> RaftStateMachine<Types<P::Runtime>> for StateMachineStore<P> {
     async fn install_snapshot(&mut self, meta: &raft::SnapshotMeta, snapshot: SnapshotData) -> io::Result<()> {
         let applied = meta.last_log_id.as_ref().map(log_id_from);
         let membership = Arc::new(stored_membership_from(&meta.last_membership));
-        // openraft purges the log up to there.
+        // openraft purges the log up to the snapshot.
         let _ = self.inner.sending.record_purge(applied.map_or(0, |last| last.index));
         let digest = snapshot.digest();
         self.install(ApplyState { applied, membership, digest }, snapshot).await?;
-        // From here on the leader relies on it.
+        // The leader relies on the snapshot once this returns.
         match (&self.inner.owner.log, applied) {
             (Some(log), Some(applied)) => log.record_snapshot(applied).await,
             _ => Ok(()),
@@ -447,7 +447,7 @@ impl<P: Platform> RaftStateMachine<Types<P::Runtime>> for StateMachineStore<P> {
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
-        // openraft asks for it at the start, and before every attempt to send one.
+        // openraft calls this at startup and before every attempt to send a snapshot.
         if let Some((position, base)) = self.inner.sending.newest_interrupted() {
             return self.snapshot_of(&position, base).map(Some);
         }
@@ -457,7 +457,7 @@ impl<P: Platform> RaftStateMachine<Types<P::Runtime>> for StateMachineStore<P> {
     }
 }
 
-/// Whether this program has the version of the state machine that the members agree on at this position.
+/// Checks that this binary supports the cluster's state machine version at this position.
 fn check_version(machine: &dyn StateMachine, position: &ApplyState) -> Result<()> {
     let (needed, has) = (position.membership.membership.machine_version(), machine.version());
     let what = "state machine version";

@@ -1,4 +1,4 @@
-//! Opening the store. A node opens its log after it, since the recovery of the log depends on the durable state.
+//! Opens the store. A node opens its log afterwards, because log recovery depends on the durable state.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -15,10 +15,10 @@ use crate::store::{
 };
 
 impl<P: Platform> StateMachineStore<P> {
-    /// Opens a store that belongs to no node: it answers no writes, and records snapshots in no log.
+    /// Opens a standalone store, which responds to no writes and records snapshots in no log.
     ///
     /// # Errors
-    /// The disk fails, the data is damaged, or a newer program wrote it.
+    /// The disk fails, the data is corrupt, or a newer binary wrote it.
     pub async fn open(
         applier: Jobs<P::Disk>,
         location: StoreLocation<P::Disk>,
@@ -31,16 +31,16 @@ impl<P: Platform> StateMachineStore<P> {
     }
 }
 
-/// The durable state as it was found. Nothing can be applied to it until it has an [`StoreOwner`].
+/// An opened store that cannot apply entries until it has a [`StoreOwner`].
 pub(crate) struct OpenedStore<P: Platform>(StateMachineInner<P>);
 
 impl<P: Platform> OpenedStore<P> {
-    /// Opens the store at its durable state, D; openraft applies what the log has above it. Nothing above what
-    /// `durable` says of the local log is committed; its value does not matter until the first snapshot is built.
-    /// Removes files that interrupted installs and transfers left. `applier` runs the machine.
+    /// Opens the store at its durable state, D; openraft replays the log above it. Commits wait for `durable`, the
+    /// local log's durable entry, whose value is unused until the first snapshot. Removes the leftovers of interrupted
+    /// installs and transfers. `applier` runs the state machine.
     ///
     /// # Errors
-    /// The disk fails, the data is damaged, or a newer program wrote it.
+    /// The disk fails, the data is corrupt, or a newer binary wrote it.
     pub(crate) async fn open(
         applier: Jobs<P::Disk>,
         location: StoreLocation<P::Disk>,
@@ -91,17 +91,17 @@ impl<P: Platform> OpenedStore<P> {
         }))
     }
 
-    /// The last entry that the state has in it, D.
+    /// The last entry in the durable state, D.
     pub(crate) fn durable(&self) -> Option<LogId> {
         lock(&self.0.layers).durable().0.applied
     }
 
-    /// The store, ready for entries.
+    /// Returns the store, ready to apply entries.
     pub(crate) fn owned_by(self, owner: StoreOwner<P>) -> StateMachineStore<P> {
         StateMachineStore { inner: Arc::new(StateMachineInner { owner, ..self.0 }) }
     }
 
-    /// As [`StateMachineStore::close`].
+    /// See [`StateMachineStore::close`].
     pub(crate) async fn close(self) {
         self.owned_by(StoreOwner::NONE).close().await;
     }

@@ -1,4 +1,4 @@
-//! Driving a rewrite of the store's files, step by step, while commits go on.
+//! Drives a rewrite (defragmentation) of the store's files in steps, while commits continue.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -8,35 +8,35 @@ use crate::jobs::{Priority, lock};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 use crate::store::{FORMAT_2, Result, RewriteGoal, RewriteResult, RowSizeEstimate, StoreWriter};
 
-/// After each step, a rewrite that nobody waits for pauses so many times as long as the step took.
+/// A background rewrite pauses for this multiple of each step's duration.
 const PAUSE_FACTOR: u32 = 3;
-/// A step also makes up for the commits during the pause before it. Without this limit, steps and pauses would lengthen each other under load,
-/// and commits wait for each step.
+/// A step also catches up with the commits of the preceding pause. Without this limit, steps and pauses would lengthen
+/// each other under load, and commits wait for each step.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 impl<P: Platform> StateMachineStore<P> {
-    /// Whether [`rewrite`](Self::rewrite) has something to do. It waits for no disk.
+    /// Whether [`rewrite`](Self::rewrite) has work to do. Never waits for the disk.
     pub(crate) fn is_rewrite_due(&self) -> bool {
         self.inner.is_rewriting.load(Ordering::Relaxed) || lock(&self.inner.layers).is_rewrite_due(self.may_convert())
     }
 
-    /// Whether a commit may free a noticeable amount of disk space.
+    /// Whether a commit may free a significant amount of disk space.
     pub(crate) fn may_free_much(&self, estimate: RowSizeEstimate) -> bool {
         lock(&self.inner.layers).may_free_much(estimate)
     }
 
-    /// Converts the store to format 2, or reclaims its garbage, if that is due. It pauses between its steps.
+    /// Converts the store to format 2 or collects its garbage, if either is due. Pauses between steps.
     ///
     /// # Errors
-    /// The disk lacks space, or fails. The store can be used on, unless it has a [`fault`](Self::fault).
+    /// The disk is full or fails. The store remains usable unless it has a [`fault`](Self::fault).
     pub async fn rewrite(&self) -> Result<()> {
         self.rewrite_until(None).await
     }
 
-    /// Reclaims nearly all garbage of the durable state, at full speed. Returns when the old files are removed, except those that a view holds.
+    /// Reclaims nearly all garbage at full speed. Returns once the old files that no view holds are removed.
     ///
     /// # Errors
-    /// As [`rewrite`](Self::rewrite).
+    /// See [`rewrite`](Self::rewrite).
     pub async fn defragment(&self) -> Result<()> {
         self.rewrite_until(Some(self.inner.next_generation.load(Ordering::Relaxed))).await?;
         if let Some(disk) = &self.inner.disk {
@@ -59,11 +59,11 @@ impl<P: Platform> StateMachineStore<P> {
         Ok(())
     }
 
-    /// Does one step. If more are needed, returns how long it took. With `defragment`, steps are needed until a thorough rewrite has made that
-    /// generation or a later one. Any number of callers can drive the same rewrite; if one is dropped, the next goes on with it.
+    /// Runs one step, and returns its duration if more are needed. With `defragment`, steps are needed until a thorough
+    /// rewrite has produced at least that generation. Several callers may drive the same rewrite, and may be cancelled.
     ///
     /// # Errors
-    /// As [`rewrite`](Self::rewrite).
+    /// See [`rewrite`](Self::rewrite).
     pub async fn rewrite_step(&self, defragment: Option<u64>) -> Result<Option<Duration>> {
         let Some(disk) = &self.inner.disk else { return Ok(None) };
         self.check()?;

@@ -1,5 +1,4 @@
-//! Every way in which a file of blocks can come back other than it was written: damage is found, and nothing else is
-//! ever read for it.
+//! Every kind of corruption of a block file is detected, and wrong data is never returned.
 
 use std::io;
 use std::ops::Range;
@@ -29,15 +28,15 @@ enum Op {
 #[derive(Debug, Default)]
 struct MemFileState {
     bytes: Vec<u8>,
-    /// What a cache has in their place.
+    /// The page cache's content, if it differs.
     cached: Option<Vec<u8>>,
     journal: Vec<Op>,
-    /// So many more writes find space.
+    /// How many more writes succeed before the disk is full.
     space: Option<usize>,
     fail_sync: bool,
 }
 
-/// A file in memory that remembers what was done to it.
+/// An in-memory file that journals its operations.
 #[derive(Clone, Debug, Default)]
 struct MemFile(Arc<Mutex<MemFileState>>);
 
@@ -105,9 +104,9 @@ impl File for MemFile {
     }
 }
 
-/// A database on blocks on a file, open for writing all the time.
+/// A database on a block file that is always writable.
 struct Fixture {
-    // Before the blocks, to which it writes as it goes.
+    // Must be dropped before `blocks`, which it writes to on drop.
     database: Database,
     blocks: Arc<BlockFile>,
     file: MemFile,
@@ -168,12 +167,12 @@ fn pairs(tag: u8) -> Model {
     (0..150).map(|n| (n, vec![tag.wrapping_add(n as u8); 60])).collect()
 }
 
-/// What a later process finds in these bytes; an error is damage that it reports.
+/// What a later process reads from these bytes; an error is reported corruption.
 fn recover(bytes: &[u8]) -> Result<Model, String> {
     Fixture::reopen(bytes)?.get().map_err(|e| e.to_string())
 }
 
-/// A file after two commits and what it was after the first, both as a crash leaves them.
+/// Crash images of a file after its first and its second commit.
 fn two_commits() -> (Vec<u8>, Vec<u8>) {
     let fx = Fixture::new(MemFile::default());
     fx.put(&pairs(1)).unwrap();
@@ -186,7 +185,7 @@ fn blocks_of(bytes: &[u8]) -> impl Iterator<Item = Range<usize>> {
     (0..bytes.len() / BLOCK_BYTES).map(|n| n * BLOCK_BYTES..(n + 1) * BLOCK_BYTES)
 }
 
-/// Damaged bytes are refused, or read as if they were whole. Returns whether they were refused.
+/// Corrupt bytes must be rejected or read back correctly. Returns whether they were rejected.
 fn is_rejected(bytes: &[u8], what: impl std::fmt::Debug) -> bool {
     match recover(bytes) {
         Ok(found) => {
@@ -197,7 +196,7 @@ fn is_rejected(bytes: &[u8], what: impl std::fmt::Debug) -> bool {
     }
 }
 
-/// Every byte of every block and of its sum: nothing else than what was written is ever read.
+/// Flips every byte of every block and of its checksum.
 #[test]
 fn every_corrupt_byte_of_a_block_is_detected() {
     let (_, bytes) = two_commits();
@@ -252,8 +251,6 @@ fn corruption_only_in_the_page_cache_is_cured_by_a_reread() {
     assert!(count > 10 && blocks.corruption().is_none(), "{count}, {:?}", blocks.corruption());
 }
 
-/// What damage does to a simulated disk depends on every byte: they must not depend on how redb was built. `Cargo.toml` has
-/// the profile.
 #[test]
 fn checksums_corrupt_only_in_the_page_cache_are_not_written_back() {
     let (_, bytes) = two_commits();
@@ -268,6 +265,8 @@ fn checksums_corrupt_only_in_the_page_cache_are_not_written_back() {
     assert_eq!(recover(&fx.file.bytes()), Ok(pairs(3)));
 }
 
+/// The effect of corruption on a simulated disk depends on every byte, so pages must not depend on how redb was built.
+/// `Cargo.toml` has the profile.
 #[test]
 fn page_padding_is_the_same_in_every_build() {
     let (_, bytes) = two_commits();
@@ -326,7 +325,7 @@ fn one_copy_of_the_header_is_enough() {
         assert_eq!(fx.get().unwrap(), pairs(2));
         let repaired = fx.file.bytes();
         assert_eq!(repaired[copies[0].clone()], repaired[copies[1].clone()]);
-        // A write that never reached the medium.
+        // A write that never reached the disk.
         corrupt[copy.clone()].copy_from_slice(&before[copy.clone()]);
         assert_eq!(recover(&corrupt).unwrap(), pairs(2));
     }
@@ -354,8 +353,8 @@ fn truncated_file_is_detected() {
     assert!(rejections > 10, "{rejections}");
 }
 
-/// What the medium may hold when the power goes after the first `done` operations: those before the last sync, and of
-/// the others all, none, or all but one.
+/// The possible disk contents after a power loss following `done` operations: everything before the last sync, and all,
+/// none, or all but one of the later operations.
 fn crash_images(start: &[u8], journal: &[Op], done: usize) -> Vec<Vec<u8>> {
     let synced = journal[..done].iter().rposition(|op| *op == Op::Sync).map_or(0, |at| at + 1);
     let image = |lost: &dyn Fn(usize) -> bool| {
@@ -412,7 +411,7 @@ fn full_disk_at_any_write_spills_to_memory() {
         }
         let journal = lock(&fx.file.0).journal.clone();
         for image in crash_images(&start, &journal, journal.len()) {
-            // The last header may be whole: then the commit counts, though it was not reported.
+            // The last header may be valid: then the commit took effect, although it was not reported.
             let found = recover(&image).unwrap();
             assert!(found == pairs(1) || found == pairs(2), "space for {space}");
         }
@@ -432,7 +431,7 @@ fn full_disk_at_any_write_spills_to_memory() {
     }
 }
 
-/// redb syncs what a header refers to before it writes the header; the blocks do so whatever redb does.
+/// redb syncs the blocks that a header references first; the block file guarantees this independently.
 #[test]
 fn header_is_never_durable_before_its_blocks() {
     for space in [None, Some(0), Some(1), Some(2), Some(3)] {
@@ -474,12 +473,12 @@ fn nothing_is_written_after_a_failed_sync() {
     let fx = Fixture::new(MemFile::default());
     fx.put(&pairs(1)).unwrap();
     lock(&fx.file.0).fail_sync = true;
-    // A full disk, says the sync: that is no reason to believe it the next time.
+    // The sync reports ENOSPC, but a later sync must not be trusted either.
     fx.put(&pairs(2)).unwrap_err();
     lock(&fx.file.0).fail_sync = false;
     let bytes = fx.file.bytes();
     fx.put(&pairs(3)).unwrap_err();
-    // redb has given up by itself; the blocks do not rely on it.
+    // redb has failed too, but the block file does not rely on that.
     let backend = RedbBackend(fx.blocks.clone());
     backend.write(4096, &[1; 4096]).unwrap_err();
     backend.sync_data().unwrap_err();
@@ -513,7 +512,7 @@ fn any_offset_and_length_reads_back() {
             assert!(out == model[at..at + len], "{at}");
         }
         backend.read(model.len() as u64 - 3, &mut [0; 4]).unwrap_err();
-        // Never written: redb does not ask, and a lost write of the sums would look like this.
+        // redb never reads an unwritten block, and a lost write of checksums would look the same.
         backend.read(500 * 4096, &mut [0; 4096]).unwrap_err();
     }
 }

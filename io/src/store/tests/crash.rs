@@ -1,4 +1,4 @@
-//! A process that dies between any two changes to the disk leaves a store that opens, at one state or the other.
+//! A crash between any two disk operations leaves a store that opens at the old or the new state.
 
 use openraft::storage::RaftStateMachine;
 use quorate_core::LogId;
@@ -24,7 +24,7 @@ enum CrashOperation {
     Reopen,
 }
 
-/// Does `doing` on a disk that is cut off after so many changes; whether it went through.
+/// Runs `op` on a disk that fails after `changes_made` operations. Returns whether it succeeded.
 async fn interrupted(dir: &TempDir, op: CrashOperation, changes_made: i64) -> bool {
     let disk = CrashDisk::healthy();
     if let CrashOperation::FirstOpen = op {
@@ -61,14 +61,14 @@ async fn interrupted(dir: &TempDir, op: CrashOperation, changes_made: i64) -> bo
             }
         }
         CrashOperation::FirstOpen | CrashOperation::Reopen => {
-            // Dies without a word, so that opening has to repair.
+            // Crash without closing, so that opening must recover.
             disk.crash_after(0);
             fx.close().await;
             disk.crash_after(changes_made);
             return Fixture::open(Some((&disk, dir))).await.is_ok();
         }
     };
-    // Nothing of what happens from here on reaches the disk.
+    // No further operation reaches the disk.
     disk.crash_after(0);
     fx.close().await;
     done

@@ -1,4 +1,4 @@
-//! A store on a full disk: nothing fails, nothing is lost, and it goes on when there is space.
+//! A store on a full disk: nothing fails or is lost, and it resumes when space is available.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ fn commit_waits_for_space_without_advancing_the_durable_index() {
         assert!(waiting.is_err(), "it is full: {waiting:?}");
         assert_eq!(fx.store.durable(), Some(LogId::new(1, 1)));
         assert!(fx.store.fault().is_none());
-        // Reads and writes go on, and the builder that was dropped leaves nothing behind.
+        // Reads and writes continue, and the dropped builder needs no cleanup.
         fx.apply(3, &[put(0, 3)]).await;
         assert_eq!(fx.store.view().get(&[0]).unwrap()[0], 3);
         assert_eq!(fx.store.view().get(&[1]).unwrap()[0], 2);
@@ -68,7 +68,7 @@ fn restart_on_a_full_disk_recovers_the_previous_commit() {
         disk.set_full(false);
         let mut fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
         assert_eq!((fx.store.applied(), pairs(&fx.store.view())), (Some(LogId::new(1, 1)), expected));
-        // redb writes when it is opened: it must not find the disk full either, and what comes later needs it written.
+        // redb writes at open: those writes must spill too, and be flushed before later commits.
         disk.set_full(true);
         fx.apply(2, &changes(3)).await;
         let mut builder = fx.store.get_snapshot_builder().await;

@@ -1,4 +1,4 @@
-//! A disk that can be cut off, a machine that does what its commands say, and ways to drive a store.
+//! Test fixtures: a crashable disk, a scripted state machine, and helpers that drive a store.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -28,7 +28,7 @@ pub type Store = StateMachineStore<TestPlatform>;
 type WatchOf = <TokioRuntime as openraft_rt::AsyncRuntime>::Watch;
 pub type DurableSender = <WatchOf as Watch>::Sender<Option<LogId>>;
 
-/// A directory that goes with the test.
+/// A directory that is removed on drop.
 pub struct TempDir(pub PathBuf);
 
 impl TempDir {
@@ -51,12 +51,12 @@ impl Drop for TempDir {
     }
 }
 
-/// The real disk until a number of changes has been made; none afterwards, as if the process had been killed. It can
-/// also be full: then nothing can be written, only synced, renamed and removed.
+/// The real disk, which fails after a set number of changes as if the process were killed. It can also be full: then
+/// writes fail, but syncs, renames and removals succeed.
 #[derive(Clone, Debug)]
 pub struct CrashDisk(Arc<AtomicI64>, Arc<AtomicBool>, Arc<AtomicU64>, Arc<AtomicU64>, Arc<DiskTraffic>);
 
-/// What was done to a disk, in bytes.
+/// Disk statistics, in bytes.
 #[derive(Debug, Default)]
 pub struct DiskTraffic {
     pub written: AtomicU64,
@@ -82,7 +82,7 @@ impl CrashDisk {
         &self.4
     }
 
-    /// From now on a directory has room for so many bytes, as far as `free_bytes` is concerned.
+    /// Sets the volume size that `free_bytes` assumes.
     pub fn set_volume(&self, bytes: u64) {
         self.3.store(bytes, Ordering::SeqCst);
     }
@@ -140,7 +140,7 @@ impl File for CrashFile {
         self.0.allocate(len)
     }
     fn sync(&self) -> io::Result<()> {
-        // Only a process dies here, so syncing for real would cost time and prove nothing.
+        // Only process crashes are simulated, so a real sync would only cost time.
         self.1.change()
     }
 }
@@ -204,18 +204,18 @@ impl Platform for TestPlatform {
     }
 }
 
-/// One change of a command: a key, and its new value unless it goes.
+/// One change in a command: a key and its new value, or `None` to delete it.
 pub type Change = (Vec<u8>, Option<Vec<u8>>);
 
-/// A value that begins with this stands for the value of the key that follows, with one more byte in front.
+/// A value with this prefix copies the value of the key that follows, with one byte prepended.
 const COPY: &[u8] = b"copy of ";
 
-/// Gives a key the value of another one, if that has any.
+/// Copies the value of `source` to `key`, if there is one.
 pub fn copy_of(key: u8, source: u8) -> Change {
     (vec![key], Some([COPY, &[source]].concat()))
 }
 
-/// Does what its commands say and responds with the number of pairs, which it counts in two ways over its own changes.
+/// Applies its commands and responds with the number of pairs, which it counts in two ways.
 pub struct ScriptMachine;
 
 impl StateMachine for ScriptMachine {
@@ -293,7 +293,7 @@ pub const THRESHOLDS: Thresholds = Thresholds {
     step_bytes: 600,
 };
 
-/// A store's directory with a worker of its own.
+/// A store directory with its own worker.
 pub fn store_dir(disk: &CrashDisk, dir: &Path) -> StoreDirectory<CrashDisk> {
     StoreDirectory {
         jobs: Jobs::start(disk, "store"),
@@ -304,7 +304,7 @@ pub fn store_dir(disk: &CrashDisk, dir: &Path) -> StoreDirectory<CrashDisk> {
     }
 }
 
-/// What a snapshot says that it covers.
+/// The manifest of a snapshot.
 pub fn manifest(snapshot: &Snapshot) -> Manifest {
     Manifest {
         applied: snapshot.meta.last_log_id.as_ref().map(log_id_from),
@@ -313,14 +313,14 @@ pub fn manifest(snapshot: &Snapshot) -> Manifest {
     }
 }
 
-/// A store and the log's end of its watch.
+/// A store, and the sender of the log's durable index.
 pub struct Fixture {
     pub store: Store,
     pub durable: DurableSender,
 }
 
 impl Fixture {
-    /// In memory without a directory.
+    /// Without a directory, the store is in memory.
     pub async fn open(dir: Option<(&CrashDisk, &TempDir)>) -> Result<Self, StoreError> {
         Self::open_with(dir, StoreConfig::default().dirty_bytes_max).await
     }

@@ -28,7 +28,7 @@ fn value_files(dir: &TempDir) -> Vec<String> {
     dir.names().into_iter().filter(|name| name.starts_with("values-")).collect()
 }
 
-/// A store in format 2, and what it should hold.
+/// A store in format 2, and its model.
 struct CheckedStore {
     fx: Fixture,
     disk: CrashDisk,
@@ -57,13 +57,13 @@ impl CheckedStore {
         self.fx.build().await.unwrap();
     }
 
-    /// The length of all value files, once those that nothing holds are removed.
+    /// The total length of the value files, after pending removals.
     async fn value_bytes(&self) -> usize {
         self.fx.store.staging_dir().unwrap().0.jobs.run(|_| ()).await.unwrap();
         value_files(&self.dir).iter().map(|name| self.dir.0.join(name).metadata().unwrap().len() as usize).sum()
     }
 
-    /// Checks the state, and the same after a restart. Returns the directory.
+    /// Checks the state before and after a restart. Returns the directory.
     async fn check(mut self) -> TempDir {
         self.fx.build().await.unwrap();
         assert!(pairs(&self.fx.store.view()) == self.model);
@@ -211,7 +211,7 @@ fn garbage_is_collected_concurrently_with_commits() {
         while it.fx.store.rewrite_step(None).await.unwrap().is_some() {
             steps += 1;
             it.commit(&[copy_of(0, 197), (vec![5], (steps % 2 == 0).then(|| vec![steps]))]).await;
-            // A row of the active layer that refers to a file which the rewrite drops.
+            // A row in the active layer that references a file which the rewrite drops.
             it.apply(&[copy_of(2, 193)]).await;
         }
         it.commit(&[]).await;
@@ -352,7 +352,7 @@ fn runs_of_removed_and_appended_rows_change_no_other_row() {
         let put = |n: u16| (key(n), Some(vec![n as u8; 20]));
         it.commit(&Vec::from_iter((0..8_000).step_by(2).map(put))).await;
         let changes = (0..10_000).filter_map(|n| match n {
-            // A run ends at a row that stays, at a put, at a key that is absent, and at the last row.
+            // A run ends at a retained row, a put, an absent key, or the last row.
             1_000 => None,
             2_000 | 3_001 | 9_000.. => Some(put(n)),
             4_001 => Some((key(n), None)),

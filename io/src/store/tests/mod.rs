@@ -1,4 +1,4 @@
-//! The store against a map that is obviously right, and against crashes.
+//! Tests of the store: against a map model, and under crashes and disk faults.
 
 mod blocks;
 mod crash;

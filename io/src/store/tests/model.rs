@@ -1,4 +1,4 @@
-//! Any sequence of applies, freezes, commits, rewrites, restarts and installs leaves what a map would have.
+//! Any sequence of applies, freezes, commits, rewrites, restarts and installs matches a map model.
 
 use std::ops::Bound;
 
@@ -28,7 +28,7 @@ enum Op {
     Install(Vec<Change>, bool),
     /// Lets the store use format 2.
     Upgrade,
-    /// So many steps of one rewrite after the other.
+    /// Runs this many rewrite steps.
     Rewrite(u8),
 }
 
@@ -85,7 +85,7 @@ fn check(view: &StoreView, model: &Pairs, bounds: &Bounds) {
     assert_eq!(pairs_between(view, from, to), expected);
 }
 
-/// What the store should be.
+/// The expected state.
 #[derive(Default)]
 struct Model {
     newest: (Option<LogId>, Pairs),
@@ -98,7 +98,7 @@ struct World {
     fx: Fixture,
     model: Model,
     index: u64,
-    /// With the last entry of the layer that each is to commit.
+    /// Each with the last entry of the layer that it commits.
     builders: Vec<(SnapshotBuilder<TestPlatform>, Option<LogId>)>,
     held: Vec<(StoreView, Pairs)>,
 }
@@ -198,7 +198,7 @@ proptest! {
     ) {
         block_on(async {
             let mut worlds = [World::new(None).await, World::new(Some(TempDir::new())).await];
-            // In memory a restart would lose everything; that world skips it, and the two are then not the same.
+            // The in-memory world skips restarts, which would lose everything, so the two worlds then diverge.
             let comparable = !ops.iter().any(|op| matches!(op, Op::Restart));
             for (op, bounds) in ops.iter().zip(&bounds) {
                 for world in &mut worlds {

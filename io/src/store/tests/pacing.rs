@@ -1,4 +1,4 @@
-//! Commits that pause. The simulator has none, because nothing is applied there while a job of a disk worker runs.
+//! Paced commits. The simulator never paces, because it applies nothing while a disk job runs.
 
 use std::ops::Bound::Unbounded;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -19,7 +19,7 @@ use crate::store::{
 
 const ROWS: u16 = 256;
 const HEAD_BYTES: usize = 3 << 10;
-/// All tails are two slices, so later pauses are in the index.
+/// The tails fill two slices, so later pauses fall into the index write.
 const TAIL_BYTES: usize = 8 << 10;
 
 fn layer() -> MemLayer {
@@ -71,7 +71,7 @@ fn pausing(freeze: &FrozenLayer, pause: impl Fn(u64) + Send + 'static) -> PacerS
     }
 }
 
-/// Commits with a fault in one of the pauses, retries with free space, and returns how many rows the reopened store has.
+/// Commits with a fault in one pause, retries with free space, and returns the reopened store's row count.
 async fn rows_after(fault: fn(&CrashDisk), faulty_pause: u64) -> usize {
     let dir = TempDir::new();
     with_writer(&dir, move |disk, mut writer, base| {

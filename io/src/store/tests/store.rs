@@ -1,4 +1,4 @@
-//! Single duties of the store.
+//! Unit tests of individual store behaviours.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -103,7 +103,7 @@ fn slow_commits_bound_the_dirty_bytes() {
         fx.durable.send(ALL_DURABLE).unwrap();
         fx.apply(6, &[put("k6", "x")]).await;
         assert!(fx.store.dirty_bytes() < 1_000 && fx.store.durable() >= Some(LogId::new(1, 5)));
-        // On a full disk it goes on, and what is applied can be read.
+        // On a full disk, applies continue and are readable.
         disk.set_full(true);
         for index in 7..=16 {
             fx.apply(index, &[put(&format!("k{index}"), &"x".repeat(1_000))]).await;
@@ -112,7 +112,7 @@ fn slow_commits_bound_the_dirty_bytes() {
     });
 }
 
-/// The machine, whose keys may be any bytes, never sees what is kept of applied writes. A snapshot and a restart do not lose it.
+/// The deduplication records are hidden from the state machine, and survive a snapshot and a restart.
 #[test]
 fn duplicate_write_is_ignored_after_restart_and_snapshot_install() {
     fn member(id: u64) -> raft::Payload {
@@ -156,7 +156,7 @@ fn duplicate_write_is_ignored_after_restart_and_snapshot_install() {
     });
 }
 
-/// Puts a part of its command.
+/// Stores slices of its command.
 struct SlicingMachine;
 
 impl StateMachine for SlicingMachine {
@@ -177,7 +177,7 @@ fn stored_value_does_not_retain_the_command_buffer() {
     assert!(command.is_unique(), "it has no other holder");
 }
 
-/// Puts so many rows that their layer is large. All share the bytes that the machine holds.
+/// Writes enough rows for a large layer. All rows share the bytes that the machine holds.
 struct SharingMachine(Arc<[u8]>);
 
 impl StateMachine for SharingMachine {
@@ -302,7 +302,7 @@ fn invalid_snapshot_transfer_is_rejected_and_leaves_no_file() {
         fx.store.install_snapshot(&snapshot.meta, data).await.unwrap();
         assert_eq!(fx.store.state_hash().unwrap(), leader.store.state_hash().unwrap());
         fx.close().await;
-        // Every transfer takes a number.
+        // Every transfer uses a generation number.
         assert_eq!(dir.names(), ["CURRENT", "store-6.db"]);
     });
 }
@@ -343,7 +343,7 @@ fn concurrent_snapshot_transfers_are_isolated() {
         leader.apply(9, &[put("a", "9"), ("gone".into(), None)]).await;
         let newer = leader.build().await.unwrap();
         let newer_data = fx.receive(&newer).await;
-        // In the order of neither their numbers nor their entries.
+        // Install in neither generation order nor log order.
         fx.store.install_snapshot(&newer.meta, newer_data).await.unwrap();
         fx.store.install_snapshot(&older.meta, older_data).await.unwrap();
         assert_eq!(fx.store.state_hash().unwrap(), leader.store.state_hash().unwrap());
@@ -376,9 +376,9 @@ fn commit_from_a_stale_position_is_superseded() {
                 commit(freeze(generation, None, 2)),
                 commit(freeze(generation + 1, one, 2)),
                 commit(freeze(generation, one, 2)),
-                // It is there already: its builder was dropped before it heard of it.
+                // Already committed: its builder was dropped before it got the result.
                 commit(freeze(generation, one, 2)),
-                // Nothing is written any more, which must not look like a commit that another one has made needless.
+                // A closed writer must fail, not report the commit as superseded.
                 {
                     writer.close();
                     writer.commit(disk, &freeze(generation, Some(LogId::new(1, 2)), 3)).is_ok()
@@ -437,7 +437,7 @@ fn newer_corrupt_or_missing_current_file_fails_open() {
     });
 }
 
-/// What is found damaged while it is sent to a peer is damaged for this node, too.
+/// Corruption found while sending a snapshot also fails the sender's store.
 #[test]
 fn corruption_found_while_sending_a_snapshot_faults_the_store() {
     block_on(async {
@@ -447,7 +447,7 @@ fn corruption_found_while_sending_a_snapshot_faults_the_store() {
         fx.apply(1, &pairs).await;
         fx.build().await.unwrap();
         fx.close().await;
-        // What was just written would be in redb's cache, which holds a third of it.
+        // Reopen to empty redb's cache, which holds a third of the data.
         let fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
         let path = dir.0.join("store-1.db");
         let mut bytes = std::fs::read(&path).unwrap();

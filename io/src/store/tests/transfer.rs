@@ -1,4 +1,4 @@
-//! Transfers that are cut short and go on.
+//! Interrupted and resumed snapshot transfers.
 
 use futures_util::FutureExt;
 use openraft::storage::RaftStateMachine;
@@ -10,7 +10,7 @@ use crate::snapshot_transfer::ReceiveGuard;
 
 const LEADER: NodeId = NodeId(7);
 
-/// Some chunks of pairs, and one value that is cut.
+/// Several chunks of pairs, and one value that spans chunks.
 async fn leader() -> Fixture {
     let mut leader = Fixture::open(None).await.unwrap();
     let small = (0..200).map(|n| (vec![n], Some(vec![n; 5_000])));
@@ -70,14 +70,14 @@ fn transfer_is_cancel_safe() {
         let mut fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
         let mut reader = snapshot.snapshot.chunks().unwrap();
         let (mut attempts, mut ends) = (0, 0);
-        // Every wait for the disk is given up at once, but for the last.
+        // Every wait for the disk is cancelled immediately, except the last.
         let data = loop {
             attempts += 1;
             let mut receiving = fx.store.receive(LEADER, manifest.clone());
-            // A value that is cut comes again as a whole: it has three pieces.
+            // A value that spans chunks is resent whole; it has three pieces.
             let mut chunks = std::iter::from_fn(|| reader.next_chunk().unwrap()).take(4).peekable();
             if chunks.peek().is_some() {
-                // The disk may have been as quick.
+                // The disk may have finished already.
                 chunks.for_each(|chunk| receiving.receiver().chunk(chunk).now_or_never().unwrap_or(Ok(())).unwrap());
             } else if ends < 2 {
                 ends += 1;
@@ -98,7 +98,7 @@ fn transfer_is_cancel_safe() {
     });
 }
 
-/// Its file is gone by then, and what would be installed is an empty one.
+/// The staged file is gone by then, so an empty store would be installed.
 #[test]
 fn unobserved_disk_failure_ends_the_transfer() {
     block_on(async {
@@ -111,7 +111,7 @@ fn unobserved_disk_failure_ends_the_transfer() {
         let mut receiving = fx.store.receive(LEADER, manifest.clone());
         take(&mut receiving, &mut reader, usize::MAX).await;
         disk.crash_after(0);
-        // Whether this is reported depends on the disk.
+        // Whether this reports the error depends on timing.
         let _ = receiving.receiver().finish(reader.trailer()).now_or_never();
         drop(receiving);
         fx.store.staging_dir().unwrap().0.jobs.run(|_| ()).await.unwrap();

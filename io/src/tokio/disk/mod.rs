@@ -1,4 +1,4 @@
-//! Files through the operating system; a worker is a thread.
+//! The disk seam over the operating system's files. Each worker is a thread.
 
 use std::fs;
 use std::io::{self, IoSliceMut};
@@ -18,17 +18,17 @@ use tokio::task::block_in_place;
 use super::TokioRuntime;
 use super::worker::{self, Unpark};
 
-/// The workers that writes wait for. A commit of the store keeps a core busy for as long as it lasts: so the other workers get
-/// only the time that requests leave, and a quarter of a core at least.
+/// The workers that writes wait for. A store commit keeps a core busy, so the other workers get only the CPU time that
+/// requests leave, and at least a quarter of a core.
 const URGENT: [&str; 2] = ["log", "apply"];
 /// The nice value of the other workers' threads.
 const NICE: i32 = 5;
-/// The file that is locked on file systems that cannot lock a directory.
+/// The lock file, for file systems that cannot lock a directory.
 const LOCK: &str = "lock";
-/// A data directory has everything that clients have written: only its owner may read it.
+/// A data directory contains all client data, so only its owner may read it.
 const FILE_MODE: u32 = 0o600;
 const DIR_MODE: u32 = 0o700;
-/// The page cache drops a piece only as a whole, and a piece has at most this many bytes.
+/// The largest folio. The page cache drops a folio only as a whole.
 const FOLIO_BYTES: u64 = 2 << 20;
 
 /// The unit in which stat(2) counts the space of a file, on every file system.
@@ -36,9 +36,9 @@ const STAT_BLOCK_BYTES: u64 = 512;
 
 /// The operating system's files.
 ///
-/// A read that has to wait for the disk lets another thread run the other tasks of its thread: one cold page must not delay a
-/// node's heartbeats, and a disk that hangs must not prevent handing leadership over. This works on the worker threads of a
-/// multi-threaded runtime; elsewhere, for example in a `LocalSet`, reads block the thread.
+/// A read that must wait for the disk hands its thread's other tasks to another thread: a cold page must not delay
+/// heartbeats, and a hung disk must not prevent a leadership transfer. This works on the workers of a multi-threaded
+/// runtime; elsewhere, for example in a `LocalSet`, reads block the thread.
 #[derive(Clone, Debug, Default)]
 pub struct RealDisk;
 
@@ -48,32 +48,32 @@ pub struct RealFile(fs::File);
 
 /// Held while this process uses a data directory.
 ///
-/// A network file system can lose a lock: its server restarts, or was unreachable for longer than a lease. The kernel may not tell
-/// the process, and still refuses the lock to others on this machine. So whoever takes the directory writes a new token into the locked
+/// A network file system can lose a lock when its server restarts or a lease expires. The kernel may not notify the
+/// process, and still denies the lock to other local processes. So each owner writes a fencing token into the lock
 /// file, and a process that finds another token there has lost its lock.
 #[derive(Debug)]
 pub struct RealLock {
-    /// The directory itself: this lock stays even if an operator deletes the lock's file.
+    /// The directory itself: this lock survives the deletion of the lock file.
     dir: fs::File,
     /// Network file systems lock files only.
     file: fs::File,
     path: PathBuf,
-    /// What the locked file contains, once the directory is taken.
+    /// The lock file's content, once the directory is taken.
     token: Option<Vec<u8>>,
 }
 
-/// Writes a new token into the file of a lock, and returns what the file contains then: on a full or read-only disk that is the token
-/// of an earlier process.
+/// Writes a new token into a lock file and reads the file back. On a full or read-only disk, that returns the token of
+/// an earlier process.
 fn write_token(file: &fs::File, path: &Path) -> io::Result<Vec<u8>> {
     let mut rng = TokioRuntime::thread_rng();
-    // All tokens have the same length: to overwrite one, most file systems need no space.
+    // All tokens have the same length, so overwriting one needs no space on most file systems.
     let token = format!("{:016x}{:016x}\n", rng.next_u64(), rng.next_u64());
     let _ = file.write_all_at(token.as_bytes(), 0).and_then(|()| file.sync_data());
     fs::read(path)
 }
 
-/// Whether other threads may run the tasks of this thread. `block_in_place` panics on a thread that belongs to one task or to a
-/// `LocalSet`: such a thread is no worker of the runtime.
+/// Whether other threads can take over this thread's tasks. `block_in_place` panics on a thread that belongs to one
+/// task or to a `LocalSet`; such a thread is not a runtime worker.
 fn is_shared_worker() -> bool {
     let is_shared = |runtime: Handle| runtime.runtime_flavor() == RuntimeFlavor::MultiThread;
     worker_index().is_some() && Handle::try_current().is_ok_and(is_shared)
@@ -84,7 +84,7 @@ impl File for RealFile {
         if !is_shared_worker() {
             return 0;
         }
-        // An error only says that the data is not cached: the read that waits reports real errors.
+        // Treat any error as a cache miss: the blocking read reports real errors.
         preadv2(&self.0, &mut [IoSliceMut::new(buf)], offset, ReadWriteFlags::NOWAIT).unwrap_or(0)
     }
 
@@ -96,7 +96,7 @@ impl File for RealFile {
     }
 
     fn prefetch(&self, offset: u64, len: u64) -> bool {
-        // A file system that cannot tell has another error.
+        // A file system that does not support `NOWAIT` returns another error.
         let is_missing = preadv2(&self.0, &mut [IoSliceMut::new(&mut [0])], offset + len / 2, ReadWriteFlags::NOWAIT);
         is_missing == Err(Errno::AGAIN) && fadvise(&self.0, offset, NonZeroU64::new(len), Advice::WillNeed).is_ok()
     }
@@ -104,7 +104,7 @@ impl File for RealFile {
     fn drop_cached(&self, offset: u64, len: u64) {
         let begin = offset - offset % FOLIO_BYTES;
         let end = offset.saturating_add(len).checked_next_multiple_of(FOLIO_BYTES);
-        // Without an end: all of the file. Pages that are not on the disk yet stay; an error changes nothing.
+        // No length means up to the end of the file. Dirty pages stay, and an error is harmless.
         let _ = fadvise(&self.0, begin, end.and_then(|end| NonZeroU64::new(end - begin)), Advice::DontNeed);
     }
 
@@ -123,7 +123,7 @@ impl File for RealFile {
     fn allocate(&self, len: u64) -> io::Result<()> {
         match fallocate(&self.0, FallocateFlags::empty(), 0, len) {
             Ok(()) => Ok(()),
-            // The file system cannot reserve; real zeros do.
+            // The file system cannot preallocate, so write zeros.
             Err(e) if e == Errno::OPNOTSUPP => {
                 let zeros = vec![0; 1 << 20];
                 let mut at = self.len()?;
@@ -146,7 +146,7 @@ impl File for RealFile {
     }
 
     fn is_reserved(&self) -> io::Result<bool> {
-        // ZFS accepts the reservation, and makes a file without blocks.
+        // ZFS accepts `fallocate`, but creates a sparse file.
         let file = self.0.metadata()?;
         Ok(file.blocks().saturating_mul(STAT_BLOCK_BYTES) >= file.len())
     }
@@ -164,15 +164,15 @@ impl File for RealFile {
         }
     }
 
-    // Neither writing past the page cache (`O_DIRECT`) nor one call instead of two (`RWF_DSYNC`) is faster than a write and this: on
-    // ext4, all three take 120 to 141 µs, and differ by no more than the noise.
+    // Neither `O_DIRECT` nor `RWF_DSYNC` is faster than a write and this call: on ext4, all three take 120 to 141 µs,
+    // and differ only by noise.
     fn sync(&self) -> io::Result<()> {
         self.0.sync_data()
     }
 }
 
-/// Warns of a data directory that is open to every user of the machine. It is not changed: it may be a mount, or another user's. Rights
-/// of the group are left to the operator: Kubernetes gives them to a volume with `fsGroup`.
+/// Warns if all users can access a data directory. It is not changed, because it may be a mount or another user's.
+/// Group permissions are left to the operator: Kubernetes grants them with `fsGroup`.
 pub(crate) fn warn_if_accessible(dir: &Path) {
     const OF_OTHERS: u32 = 0o007;
     if let Some(mode) = fs::metadata(dir).ok().map(|found| found.mode() & 0o777).filter(|mode| mode & OF_OTHERS != 0) {
@@ -183,7 +183,7 @@ pub(crate) fn warn_if_accessible(dir: &Path) {
     }
 }
 
-/// Gives a file the rights that a umask has taken from its owner.
+/// Restores the owner's permissions that a umask has removed.
 fn undo_umask(file: fs::File) -> fs::File {
     if file.metadata().is_ok_and(|found| found.mode() & FILE_MODE != FILE_MODE) {
         // Some file systems have no modes.
@@ -192,7 +192,7 @@ fn undo_umask(file: fs::File) -> fs::File {
     file
 }
 
-/// Makes one directory, whatever the umask is.
+/// Creates one directory, regardless of the umask.
 fn make_dir(dir: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(DIR_MODE).create(dir)?;
     if fs::metadata(dir)?.mode() & DIR_MODE != DIR_MODE {
@@ -206,7 +206,7 @@ fn is_missing(path: &Path) -> bool {
     !path.as_os_str().is_empty() && fs::metadata(path).is_err_and(|e| e.kind() == io::ErrorKind::NotFound)
 }
 
-/// Whether the error says that this directory is never synced, rather than that it was tried and failed.
+/// Whether the error means that the directory does not support syncing, rather than that a sync failed.
 fn cannot_be_synced(error: &io::Error) -> bool {
     let never = [Errno::ACCESS, Errno::PERM, Errno::INVAL, Errno::ROFS, Errno::NOTSUP, Errno::NOSYS];
     Errno::from_io_error(error).is_some_and(|errno| never.contains(&errno))
@@ -228,7 +228,7 @@ impl Disk for RealDisk {
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in fs::read_dir(dir)? {
-            // This program makes no file whose name is not UTF-8.
+            // Quorate creates only files with UTF-8 names.
             names.extend(entry?.file_name().into_string());
         }
         names.sort();
@@ -238,15 +238,15 @@ impl Disk for RealDisk {
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         let made: Vec<&Path> = dir.ancestors().take_while(|dir| is_missing(dir)).collect();
         made.iter().rev().try_for_each(|dir| make_dir(dir))?;
-        // An error if something else has its name.
+        // Fails if a file has this name.
         fs::DirBuilder::new().recursive(true).mode(DIR_MODE).create(dir)?;
-        // All the way up: a kill may have come between an earlier creation and its sync.
+        // Sync all ancestors: an earlier process may have been killed between creating one and syncing it.
         for dir in dir.ancestors().filter(|dir| !dir.as_os_str().is_empty()) {
             let parent = dir.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
             match self.sync_dir(parent) {
-                // A directory that this process has made must be durable. One that existed was made by another program, or by
-                // an earlier process of a node that was killed before its sync. But a node cannot have made it where directories
-                // cannot be made (a read-only file system, an automount, a directory of another user): then no sync is missing.
+                // A directory that this process created must be durable. An existing one may come from a killed node,
+                // but not where directories cannot be created (a read-only file system, an automount, another user's
+                // directory). There, no sync is missing.
                 Err(e) if !made.contains(&dir) && cannot_be_synced(&e) => {}
                 other => other?,
             }
@@ -254,8 +254,8 @@ impl Disk for RealDisk {
         Ok(())
     }
 
-    // Not in pieces: a file of the log that is freed by 1 MiB at a time makes a sync wait for 10 ms at most instead of 87 ms, but all
-    // of it takes twice as long, and the 99th percentile of writes rises from 3.7 to 9.5 ms.
+    // Not in slices: freeing a log segment 1 MiB at a time cuts the longest sync delay from 87 to 10 ms, but takes
+    // twice as long overall, and raises the p99 write latency from 3.7 to 9.5 ms.
     fn remove(&self, path: &Path) -> io::Result<()> {
         fs::remove_file(path)
     }
@@ -276,7 +276,7 @@ impl Disk for RealDisk {
         let path = dir.join(LOCK);
         let mut to_write = fs::OpenOptions::new();
         let file = match to_write.write(true).create(true).truncate(false).mode(FILE_MODE).open(&path) {
-            // A process that may only read the file can still find out whether another one holds the lock.
+            // A process with only read access can still find out whether another one holds the lock.
             Err(e) if matches!(e.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem) => {
                 fs::File::open(&path).map_err(|_| e)?
             }
@@ -304,7 +304,7 @@ impl Disk for RealDisk {
     }
 
     fn is_taken(&self, dir: &Path, lock: &RealLock) -> io::Result<bool> {
-        // Opened again each time: then a network file system asks its server.
+        // Reopened each time, so that a network file system revalidates the file with its server.
         match fs::read(dir.join(LOCK)) {
             Ok(found) => Ok(lock.token.as_ref().is_some_and(|token| *token != found)),
             Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(false),
@@ -319,7 +319,7 @@ impl Disk for RealDisk {
 
     fn free_bytes(&self, path: &Path) -> Option<u64> {
         let volume = rustix::fs::statvfs(path).ok()?;
-        // A volume without a size has no limit, or does not say.
+        // A size of zero means unlimited or unknown.
         (volume.f_blocks > 0).then(|| volume.f_bavail.saturating_mul(volume.f_frsize))
     }
 
@@ -331,7 +331,7 @@ impl Disk for RealDisk {
         let urgent = URGENT.contains(&name);
         let prepare = move || {
             if !urgent {
-                // On Linux this only affects this thread. Where it is not allowed, the thread keeps the normal priority.
+                // On Linux this affects only the calling thread. If it is denied, the thread keeps the normal priority.
                 let _ = rustix::process::setpriority_process(None, NICE);
             }
         };

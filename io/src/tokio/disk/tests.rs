@@ -1,4 +1,4 @@
-//! Where the real disk is odder than the simulated one.
+//! Tests of behaviour that the real disk has and the simulated one lacks.
 
 use std::path::PathBuf;
 
@@ -7,7 +7,7 @@ use ::tokio::task::{LocalSet, spawn_blocking};
 
 use super::*;
 
-/// Removed in the end.
+/// A temporary directory that is removed on drop.
 struct Dir(PathBuf);
 
 impl Dir {
@@ -37,7 +37,7 @@ fn file_is_readable_from_every_kind_of_runtime_thread() {
     let read = {
         let file = file.clone();
         move || {
-            // At the end there is nothing in the cache: this one waits for the disk.
+            // The read past the end misses the cache, and so takes the blocking path.
             let mut buf = [0; 9];
             assert_eq!((file.read_at(0, &mut buf).unwrap(), &buf), (7, b"content\0\0"));
             assert_eq!(file.read_once(3, &mut buf).unwrap(), 4);
@@ -67,7 +67,7 @@ fn file_is_readable_from_every_kind_of_runtime_thread() {
     runtime.block_on(inside).unwrap();
 }
 
-/// As when the server of a network file system has restarted and no longer knows the lock.
+/// Simulates a network file system whose server restarted and lost the lock.
 #[test]
 fn lock_taken_over_by_another_process_is_detected() {
     let dir = Dir::new("lock");
@@ -90,7 +90,7 @@ fn lock_taken_over_by_another_process_is_detected() {
 #[test]
 fn create_dir_all_tolerates_ancestors_that_cannot_be_synced() {
     let dir = Dir::new("above");
-    // procfs syncs no directory, and this way leads through some.
+    // procfs cannot sync directories, and this path leads through some.
     let through = Path::new("/proc/self/root").join(dir.0.strip_prefix("/").unwrap());
     assert!(cannot_be_synced(&RealDisk.sync_dir(Path::new("/proc/self")).unwrap_err()));
     for _ in 0..2 {

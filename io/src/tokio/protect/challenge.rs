@@ -1,4 +1,4 @@
-//! Two peers prove to each other that they know the token, without sending it.
+//! Challenge-response authentication: two peers prove that they know the token without sending it.
 //!
 //! ```text
 //!  dialling ── QTK1, nonce D ───────────────────────────────► accepting
@@ -7,8 +7,9 @@
 //!           ◄─ QTK1, HMAC-SHA256(token, "accepting" D A) ─────
 //! ```
 //!
-//! Nonces are 32 random bytes, so an old proof is of no use. A proof names its end, so it cannot be sent back. The dialling end
-//! proves first: a stranger who connects gets nothing to try guesses on. Either answer may be a `Refused` frame instead.
+//! Nonces are 32 random bytes, which prevents replay. A proof names its side, which prevents reflection. The dialling
+//! side proves first, so an unauthenticated caller gets nothing to brute-force. Either response may be a `Refused`
+//! frame.
 
 use std::io;
 
@@ -22,7 +23,7 @@ use super::reject::{denied, reject};
 use crate::security::PeerToken;
 use crate::tokio::stream::PeerSocket;
 
-/// As the length of a frame it is far too large: an older release closes the connection.
+/// Far too large as a frame length, so an older release closes the connection.
 pub(super) const MAGIC: [u8; 4] = *b"QTK1";
 
 const DIALLING: &[u8] = b"dialling";
@@ -78,7 +79,7 @@ async fn receive(socket: &mut PeerSocket) -> io::Result<ChallengeBytes> {
     Ok(word)
 }
 
-/// As [`receive`], from the accepting end.
+/// Like [`receive`], for a message from the accepting side.
 async fn receive_response(socket: &mut PeerSocket) -> io::Result<ChallengeBytes> {
     receive(socket).await.map_err(|error| match error.kind() {
         io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => denied(
@@ -88,7 +89,7 @@ async fn receive_response(socket: &mut PeerSocket) -> io::Result<ChallengeBytes>
     })
 }
 
-/// The text of the refusal that comes next, if one does. It is a stranger's, and goes into a line of the log.
+/// The text of the next frame, if it is a rejection. The text is untrusted and is logged, so it is sanitized.
 async fn read_rejection(socket: &mut PeerSocket) -> Option<String> {
     let mut buf = BytesMut::new();
     loop {

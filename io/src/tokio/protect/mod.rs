@@ -1,14 +1,14 @@
-//! Protects a connection between peers, before the transport's handshake: by mutual TLS, by the proof of a token, or not at all.
+//! Authenticates a peer connection before the transport's handshake: with mutual TLS, a token challenge, or not at all.
 //!
-//! One port takes all three, so that a cluster can move from one to another. The first four bytes tell them apart:
+//! One port accepts all three, so that a cluster can migrate between them. The first four bytes distinguish them:
 //!
-//! | bytes | they begin |
+//! | bytes | the start of |
 //! |---|---|
 //! | `16 03 01` to `16 03 04` | a TLS record |
 //! | `QTK1` | a [`challenge`] |
 //! | others | the length of a frame, whose third byte is 0 in a handshake |
 //!
-//! Whatever is refused is answered with a `Refused` frame, which every release understands, and which says what to change.
+//! Every rejection is sent as a `Refused` frame, which all releases understand, and which says what to change.
 
 mod challenge;
 mod mtls;
@@ -23,7 +23,7 @@ use super::stream::{PeerRead, PeerSocket, PeerWrite};
 use super::tls::{PeerTls, TlsError, host_of};
 use crate::security::{PeerMode, PeerToken, TlsFiles};
 
-/// What a node demands of its connections with peers. The default is nothing.
+/// A node's security requirements for peer connections. The default has none.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Protection {
     tls: Option<PeerTls>,
@@ -37,7 +37,7 @@ impl Protection {
         Ok(Self { tls: files.map(PeerTls::load).transpose()?, token, mode })
     }
 
-    /// Whether peers that dial one of these addresses accept the certificate.
+    /// Checks that the certificate is valid for at least one of the advertised addresses.
     pub(crate) fn check_addresses(&self, addrs: &[String]) -> Result<(), String> {
         let Some(own) = self.tls.as_ref().and_then(PeerTls::certificate) else { return Ok(()) };
         if addrs.iter().any(|addr| own.is_valid_for(host_of(addr))) {
@@ -56,7 +56,7 @@ impl Protection {
         self.tls.is_some() || self.token.is_some()
     }
 
-    /// Why strangers get in, if they do.
+    /// Why unauthenticated peers are admitted, if they are.
     pub(super) fn insecure_reason(&self) -> Option<String> {
         if !self.is_enabled() {
             return Some("without TLS and without a peer token: set one of them".to_owned());
@@ -70,12 +70,13 @@ impl Protection {
         self.tls.is_some() && self.mode == PeerMode::Require
     }
 
-    /// Of a connection without TLS. Beside TLS, the mode is not about the token.
+    /// Applies to connections without TLS. If TLS is configured, the mode governs TLS, and the token is always
+    /// required.
     fn requires_token(&self) -> bool {
         self.token.is_some() && (self.tls.is_some() || self.mode == PeerMode::Require)
     }
 
-    /// For a connection that was made to `name` (`host:port`).
+    /// Secures a connection that was dialled to `to` (`host:port`).
     pub(super) async fn secure_outbound(&self, to: &str, mut socket: PeerSocket) -> io::Result<(PeerRead, PeerWrite)> {
         let is_on = self.mode != PeerMode::Accept;
         match (&self.tls, &self.token) {
@@ -86,7 +87,7 @@ impl Protection {
         Ok(socket.into_halves())
     }
 
-    /// For a connection that was accepted.
+    /// Secures an accepted connection.
     pub(super) async fn secure_inbound(&self, mut socket: PeerSocket) -> io::Result<(PeerRead, PeerWrite)> {
         let mut first = [0; 4];
         socket.read_exact(&mut first).await?;

@@ -1,4 +1,4 @@
-//! The handshake of mutual TLS.
+//! The mutual TLS (mTLS) handshake between peers.
 
 use std::io;
 
@@ -8,7 +8,7 @@ use super::reject::{denied, linger, reject};
 use crate::tokio::stream::{PeerRead, PeerSocket, PeerWrite, tls_halves};
 use crate::tokio::tls::{Certificate, PeerTls, server_name};
 
-/// The certificate of the other end must be valid for the host of `name`, whichever address that stands for.
+/// The remote certificate must be valid for the host in `name`, whichever address that resolved to.
 pub(super) async fn dial(tls: &PeerTls, name: &str, socket: PeerSocket) -> io::Result<(PeerRead, PeerWrite)> {
     let name = server_name(name).map_err(|error| denied(error.to_string()))?;
     let connected = TlsConnector::from(tls.client_config()).connect(name, socket).await;
@@ -32,7 +32,7 @@ pub(super) async fn accept(tls: &PeerTls, socket: PeerSocket) -> io::Result<(Pee
         }
     };
     let certificate = certificate_of(&stream)?;
-    // One CA often signs for nodes and clients. Only a node's certificate can be dialled.
+    // One CA often signs for both nodes and clients. Only a node's certificate is valid for a server.
     if !certificate.for_servers || certificate.names.is_empty() {
         let why = format!(
             "the certificate of the dialling end ({:?}) is a client's: that of a peer has the usages serverAuth and \

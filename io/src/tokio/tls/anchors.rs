@@ -1,8 +1,8 @@
-//! Verifies the certificate of the other end against a trusted file.
+//! Verifies the remote certificate against the trust anchors of a CA bundle.
 //!
-//! rustls uses only the name, the key and the name constraints of a trust anchor. This module adds the checks of Go's `crypto/x509`: an
-//! anchor signs for others only if it is a CA, is valid at the time of the handshake, and allows the usage and the length of the chain.
-//! Any other certificate in the file is *pinned*: it authenticates only itself.
+//! rustls uses only the name, the key and the name constraints of a trust anchor. This module adds the checks of Go's
+//! `crypto/x509`: an anchor signs for others only if it is a CA, is valid at the time of the handshake, and allows the
+//! usage and the length of the chain. Any other certificate in the file is *pinned*: it authenticates only itself.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -29,7 +29,7 @@ use super::pem;
 type Signature = DigitallySignedStruct;
 type SignatureResult = Result<HandshakeSignatureValid, Error>;
 
-/// The certificates of a trusted file. As a verifier, it checks servers.
+/// The trust anchors of a CA bundle. Also the verifier of server certificates.
 #[derive(Debug)]
 pub(super) struct Anchors {
     pub(super) path: PathBuf,
@@ -38,7 +38,7 @@ pub(super) struct Anchors {
     provider: Arc<CryptoProvider>,
 }
 
-/// Checks the certificates of clients.
+/// The verifier of client certificates.
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
     pub(super) anchors: Arc<Anchors>,
@@ -52,7 +52,7 @@ pub(super) enum TlsRole {
     Client,
 }
 
-/// What an end has presented, and when.
+/// A presented certificate chain, and the time at which to verify it.
 #[derive(Clone, Copy)]
 pub(super) struct CertChain<'a> {
     pub(super) leaf: &'a CertificateDer<'a>,
@@ -76,8 +76,8 @@ impl Anchors {
         self.anchors.iter().map(|anchor| anchor.certificate.clone()).collect()
     }
 
-    /// Checks everything but the host name. If the anchor is at fault, the error is [`CertificateError::Other`] with a [`TlsError`],
-    /// whose text continues "the certificate".
+    /// Checks everything but the host name. If the anchor is at fault, the error is [`CertificateError::Other`] with a
+    /// [`TlsError`], whose text continues "the certificate".
     pub(super) fn verify(&self, chain: CertChain<'_>) -> Result<(), Error> {
         let is_pinned = |anchor: &&Anchor| !anchor.certificate.is_ca && anchor.der[..] == chain.leaf[..];
         if let Some(pinned) = self.anchors.iter().find(is_pinned) {
@@ -90,7 +90,7 @@ impl Anchors {
         if others.is_empty() {
             return Err(error);
         }
-        // Only a correctly signed chain gets to the loop, which costs a verification for each anchor.
+        // Only a correctly signed chain reaches the loop, which costs one verification per anchor.
         self.verify_path(store_of(&self.anchors), chain)?;
         for anchor in others.into_iter().filter(|anchor| self.verify_path(store_of([*anchor]), chain).is_ok()) {
             let Err(why) = anchor.check_may_sign(chain).and_then(|()| self.check_length(anchor, chain)) else {
@@ -102,7 +102,8 @@ impl Anchors {
         Err(error)
     }
 
-    /// rustls does not return the path that it has found, so this offers it only as many intermediates as the anchor allows.
+    /// rustls does not return the path that it found, so this passes it only as many intermediates as the anchor
+    /// allows.
     fn check_length(&self, anchor: &Anchor, chain: CertChain<'_>) -> Result<(), String> {
         let max = anchor.intermediates_max;
         let allowed: Vec<_> =
@@ -121,7 +122,7 @@ impl Anchors {
                 verify_server_cert_signed_by_trust_anchor(&leaf, &roots, intermediates, now, algorithms)
             }
             TlsRole::Client => {
-                // It fails only if there are no roots.
+                // Building fails only if there are no roots.
                 let built = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), self.provider.clone()).build();
                 let verifier = built.map_err(|_| CertificateError::UnknownIssuer)?;
                 verifier.verify_client_cert(leaf, intermediates, now).map(drop)
@@ -194,11 +195,11 @@ struct Anchor {
     der: CertificateDer<'static>,
     certificate: Certificate,
     root: TrustAnchor<'static>,
-    /// Whether it has `CA:TRUE`, or is older than version 3 and so cannot have it.
+    /// Whether the anchor has `CA:TRUE`, or is self-issued and predates X.509 version 3, which introduced that flag.
     is_authority: bool,
-    /// Whether it has the key usage `keyCertSign`, or no key usages.
+    /// Whether the anchor has the key usage `keyCertSign`, or no key usages.
     signs_certificates: bool,
-    /// Whether it has `anyExtendedKeyUsage`.
+    /// Whether the anchor has `anyExtendedKeyUsage`.
     has_any_usage: bool,
     intermediates_max: usize,
 }

@@ -1,4 +1,4 @@
-//! What a certificate says.
+//! The parsed fields of an X.509 certificate.
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -11,36 +11,36 @@ use x509_parser::time::ASN1Time;
 use super::error::TlsError;
 use super::pem;
 
-/// What a certificate says. Nothing here shows that it is true: that takes a handshake.
+/// The claims of a certificate. They are unverified: only a handshake authenticates them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
-    /// The CN of its subject.
+    /// The subject's CN.
     pub common_name: Option<String>,
-    /// Whose it is.
+    /// The subject's distinguished name.
     pub subject: String,
-    /// The subject of the CA that has signed it.
+    /// The distinguished name of the issuing CA.
     pub issuer: String,
     /// The host names and IP addresses that it is valid for (SANs).
     pub names: Vec<String>,
-    /// When it becomes valid, in Unix seconds.
+    /// The start of the validity period, in Unix seconds.
     pub not_before: i64,
-    /// When it expires, in Unix seconds.
+    /// The end of the validity period, in Unix seconds.
     pub not_after: i64,
-    /// Whether it may sign others.
+    /// Whether this is a CA certificate.
     pub is_ca: bool,
     /// Whether it has the usage `serverAuth`, or no list of usages.
     pub for_servers: bool,
     /// Whether it has the usage `clientAuth`, or no list of usages.
     pub for_clients: bool,
-    /// Its serial number, in hexadecimal.
+    /// The serial number, in hexadecimal.
     pub serial: String,
 }
 
 impl Certificate {
-    /// Reads one in DER.
+    /// Parses a DER-encoded certificate.
     ///
     /// # Errors
-    /// It is no certificate.
+    /// The bytes are not a valid X.509 certificate.
     pub fn parse(der: &[u8]) -> Result<Self, TlsError> {
         let invalid = || TlsError("not a valid X.509 certificate".to_owned());
         let (_, parsed) = X509Certificate::from_der(der).map_err(|_| invalid())?;
@@ -61,7 +61,7 @@ impl Certificate {
         })
     }
 
-    /// All certificates of a PEM file: at least one.
+    /// Reads all certificates of a PEM file; there is at least one.
     ///
     /// # Errors
     /// The file cannot be read, or has no certificate, or an invalid one.
@@ -70,7 +70,7 @@ impl Certificate {
         found.iter().map(|der| Self::parse(der).map_err(|error| TlsError::of(path, error))).collect()
     }
 
-    /// Whether one of its names stands for this host name or IP address. The CN does not count.
+    /// Whether a SAN matches this host name or IP address. The CN is ignored.
     pub fn is_valid_for(&self, host: &str) -> bool {
         let host = host.trim_start_matches('[').trim_end_matches([']', '.']);
         if let Ok(ip) = host.parse::<IpAddr>() {
@@ -82,7 +82,7 @@ impl Certificate {
         })
     }
 
-    /// Whether it is valid now.
+    /// Checks that the certificate is valid now.
     ///
     /// # Errors
     /// The end of a sentence, with the date: "expired on …" or "is not valid before …".
@@ -98,13 +98,13 @@ impl Certificate {
         }
     }
 
-    /// Its names, for a message.
+    /// The SANs, formatted for a message.
     pub(crate) fn listed_names(&self) -> String {
         if self.names.is_empty() { "no host".to_owned() } else { self.names.join(", ") }
     }
 }
 
-/// A time in Unix seconds as `2026-01-02 03:04:05 UTC`.
+/// Formats Unix seconds as `2026-01-02 03:04:05 UTC`.
 pub fn date(unix_seconds: i64) -> String {
     let Ok(time) = ASN1Time::from_timestamp(unix_seconds) else { return format!("Unix time {unix_seconds}") };
     let time = time.to_datetime();
@@ -112,7 +112,7 @@ pub fn date(unix_seconds: i64) -> String {
     format!("{:04}-{month:02}-{:02} {hour:02}:{minute:02}:{second:02} UTC", time.year(), time.day())
 }
 
-/// In Unix seconds.
+/// The current time in Unix seconds.
 pub(super) fn now() -> i64 {
     ASN1Time::now().timestamp()
 }

@@ -1,4 +1,4 @@
-//! The dialling end.
+//! The client side of TLS.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,15 +18,16 @@ use super::reload::{TlsPaths, TlsReloader};
 const SYSTEM_BUNDLES: [&str; 3] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem"];
 
-/// TLS for dialling, which follows the changes of its files. Clones share it.
+/// A client TLS configuration that reloads when its files change. Clones share it.
 #[derive(Clone, Debug)]
 pub struct ClientTls(TlsReloader<Arc<ClientConfig>>);
 
 impl ClientTls {
-    /// Reads and checks the files. Without `trusted_ca` the system's CAs are trusted. `own` is a certificate and its key.
+    /// Reads and checks the files. Without `trusted_ca` the system's CAs are trusted. `own` is a certificate and its
+    /// key.
     ///
     /// # Errors
-    /// What is wrong with a file.
+    /// A file is unreadable or invalid.
     pub fn load(trusted_ca: Option<&Path>, own: Option<(&Path, &Path)>, alpn: &[&[u8]]) -> Result<Self, TlsError> {
         let of_system = || SYSTEM_BUNDLES.into_iter().map(PathBuf::from).find(|path| path.exists());
         let own = own.map(|(cert, key)| (cert.to_owned(), key.to_owned()));
@@ -36,13 +37,13 @@ impl ClientTls {
         TlsReloader::load(paths, move |material| config(material, &alpn)).map(Self)
     }
 
-    /// For one connection. It reads no file.
+    /// The current configuration, for one connection. Reads no file.
     pub fn config(&self) -> Arc<ClientConfig> {
         self.0.get()
     }
 
-    /// An error of a connection in plain words. "It" is the server. In TLS 1.3 a server refuses a client's certificate after the
-    /// handshake: that is an error of the first read.
+    /// Describes a connection error; "it" in the text is the server. In TLS 1.3 a server rejects a client certificate
+    /// after the handshake, so that error comes from the first read.
     pub fn explain(&self, error: &io::Error) -> String {
         self.0.explain(error)
     }

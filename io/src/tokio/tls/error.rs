@@ -1,9 +1,9 @@
-//! What is wrong with files for TLS.
+//! The error type for TLS files.
 
 use std::fmt;
 use std::path::Path;
 
-/// What is wrong with a certificate, a key or a CA bundle, and the way out.
+/// A problem with a certificate, a key or a CA bundle, and how to fix it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct TlsError(pub(super) String);

@@ -1,4 +1,4 @@
-//! Failed handshakes in plain words.
+//! Readable messages for failed TLS handshakes.
 
 use std::io;
 use std::path::Path;
@@ -9,7 +9,7 @@ use rustls::{AlertDescription, CertificateError, Error};
 use super::certificate::{Certificate, date};
 use super::error::TlsError;
 
-/// Why a connection has failed, for the end that has this certificate and trusts the CAs in this file.
+/// Describes why a connection failed, given the local certificate and CA bundle.
 pub(super) fn failure(error: &io::Error, own: Option<(&Path, &Certificate)>, trusted: Option<&Path>) -> String {
     let Some(error) = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) else { return error.to_string() };
     match error {
@@ -33,7 +33,7 @@ pub(super) fn certificate_error(error: &CertificateError, trusted: Option<&Path>
         CertificateError::NotValidYetContext { not_before, time } => {
             format!("is not valid before {}, and here it is {}: compare the clocks", day(not_before), day(time))
         }
-        // A bad signature: another CA has the name of a trusted one.
+        // A bad signature means that another CA has the name of a trusted one.
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
             let file = trusted.map_or("the trusted bundle".to_owned(), |path| path.display().to_string());
             format!(
@@ -52,7 +52,7 @@ pub(super) fn certificate_error(error: &CertificateError, trusted: Option<&Path>
             format!("lacks the usage for {required}: a server needs serverAuth, a client clientAuth, and a peer both")
         }
         CertificateError::Other(other) if other.0.is::<TlsError>() => other.to_string(),
-        // The type of these errors is not one of rustls.
+        // rustls does not export the type of these errors.
         CertificateError::Other(other) => match format!("{:?}", other.0).as_str() {
             "CaUsedAsEndEntity" => "is that of a CA: use one that the CA has signed".to_owned(),
             "UnsupportedCertVersion" => "is of X.509 version 1: issue one of version 3, with extensions".to_owned(),
@@ -62,12 +62,12 @@ pub(super) fn certificate_error(error: &CertificateError, trusted: Option<&Path>
     }
 }
 
-/// `n1` of `DnsName("n1")`.
+/// Extracts `n1` from `DnsName("n1")`.
 fn bare(name: &str) -> &str {
     name.split_once('(').map_or(name, |(_, inner)| inner.trim_end_matches(')').trim_matches('"'))
 }
 
-/// The other end has sent an alert, which is only a number: the details are in the own certificate.
+/// Describes a received alert. An alert is only a code, so the details come from the local certificate.
 fn alert_text(alert: AlertDescription, own: Option<(&Path, &Certificate)>) -> String {
     let Some((path, own)) = own else {
         return match alert {

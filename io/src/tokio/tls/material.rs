@@ -1,4 +1,4 @@
-//! A certificate with its key, and trusted CAs: parsed and checked.
+//! The parsed and validated TLS material: a certificate with its key, and the trusted CAs.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,22 +15,22 @@ use super::explain;
 use super::pem;
 use crate::security::TlsFiles;
 
-/// What is in use.
+/// The TLS material in use.
 #[derive(Clone, Debug)]
 pub struct TlsStatus {
-    /// The own certificate.
+    /// The local certificate.
     pub certificate: Option<Certificate>,
-    /// The CAs.
+    /// The trusted CAs.
     pub trusted: Vec<Certificate>,
-    /// Why newer files are not in use.
+    /// Why changed files were not loaded.
     pub problem: Option<String>,
 }
 
-/// Checks files once: their format, that the key is the certificate's, the time, and that a trusted CA, if there are any, has
-/// signed the certificate.
+/// Validates TLS files once: their format, that the key matches the certificate, the validity period, and that a
+/// trusted CA, if any is configured, signed the certificate.
 ///
 /// # Errors
-/// The first thing that is wrong.
+/// The first problem found.
 pub fn check(files: &TlsFiles) -> Result<Certificate, TlsError> {
     let (cert, key) = (pem::read_file(&files.cert)?, pem::read_file(&files.key)?);
     let own = TlsIdentity::parse((&files.cert, &cert), (&files.key, &key), CertUsage::Any)?;
@@ -45,7 +45,7 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-/// What an own certificate is needed for.
+/// The usage that the local certificate must allow.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum CertUsage {
     Any,
@@ -54,7 +54,7 @@ pub(super) enum CertUsage {
     Peer,
 }
 
-/// The own certificate and its key.
+/// The local certificate and its key.
 #[derive(Clone)]
 pub(super) struct TlsIdentity {
     pub(super) path: PathBuf,
@@ -113,7 +113,7 @@ fn invalid(path: &Path, why: String) -> TlsError {
     TlsError::of(path, format_args!("the certificate {why}"))
 }
 
-/// All that one end has.
+/// All TLS material of one endpoint.
 #[derive(Clone, Default)]
 pub(super) struct TlsMaterial {
     pub(super) own: Option<TlsIdentity>,

@@ -1,7 +1,7 @@
-//! TLS from PEM files: loading and checking them, following their changes, and saying in plain words what is wrong.
+//! TLS from PEM files: loading, validation, hot reload, and readable error messages.
 //!
-//! A configuration is taken for each connection, so changed files apply to new connections, and open ones stay. Sessions are never
-//! resumed: every connection shows a certificate, which is checked against the CAs and the time of that moment.
+//! Each connection takes the current configuration, so changed files affect only new connections. Sessions are never
+//! resumed: every connection presents a certificate, which is checked against the current CAs and time.
 
 mod anchors;
 mod certificate;

@@ -1,4 +1,4 @@
-//! Both ends in one, for a node among its peers.
+//! The client and server TLS configurations of a peer.
 
 use std::io;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use super::server::ClientCerts;
 use super::{client, server};
 use crate::security::TlsFiles;
 
-/// So that a peer's port and a client's are not taken for each other.
+/// Keeps peer ports and client ports from being confused.
 const ALPN: &[u8] = b"quorate-peer";
 
-/// Mutual TLS, which follows the changes of its files. Clones share it.
+/// A mutual TLS configuration that reloads when its files change. Clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerTls(TlsReloader<PeerTlsConfigs>);
 
@@ -60,7 +60,7 @@ impl PeerTls {
         self.0.loaded().certificate
     }
 
-    /// An error of TLS in plain words, as a denial; others as they are.
+    /// Converts a TLS error into a readable `PermissionDenied` error, and returns others unchanged.
     pub(crate) fn explained(&self, error: io::Error) -> io::Error {
         match error.get_ref().is_some_and(|inner| inner.is::<rustls::Error>()) {
             true => io::Error::new(io::ErrorKind::PermissionDenied, self.0.explain(&error)),

@@ -1,4 +1,4 @@
-//! Reading PEM files. No error shows what a file contains: it may be a key.
+//! Reads PEM files. No error includes a file's content, which may be a key.
 
 use std::fs::File;
 use std::io::Read;
@@ -9,10 +9,10 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::error::TlsError;
 
-/// Many times the bundle of all public CAs.
+/// Many times the size of the public CA bundle.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 
-/// All of a small file.
+/// Reads a whole file, up to the size limit.
 pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, TlsError> {
     let mut bytes = Vec::new();
     let read = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
@@ -25,7 +25,7 @@ pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, TlsError> {
     }
 }
 
-/// At least one certificate.
+/// Parses all certificates; there is at least one.
 pub(super) fn certificates(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(bytes).collect();
     let found = found.map_err(|_| invalid_pem(path))?;
@@ -41,7 +41,7 @@ pub(super) fn certificates(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateD
     Err(TlsError::of(path, why))
 }
 
-/// The first private key.
+/// Parses the first private key.
 pub(super) fn key(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, TlsError> {
     if has(bytes, "BEGIN ENCRYPTED PRIVATE KEY") || has(bytes, "Proc-Type: 4,ENCRYPTED") {
         let why = "the key is encrypted: decrypt it with `openssl pkey`, into a file of mode 0600";

@@ -1,4 +1,4 @@
-//! The versions and ciphers that a listener offers.
+//! The TLS versions and cipher suites that a listener offers.
 
 use rustls::crypto::CryptoProvider;
 use rustls::version::{TLS12, TLS13};
@@ -7,14 +7,14 @@ use rustls::{ConfigBuilder, ServerConfig, SupportedCipherSuite, WantsVerifier};
 use super::error::TlsError;
 use super::material::provider;
 
-/// What a listener offers. The default is all that rustls has of TLS 1.3 and 1.2.
+/// The TLS versions and cipher suites of a listener. The default is all that rustls supports for TLS 1.3 and 1.2.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsPolicy {
-    /// TLS 1.2 is refused.
+    /// Rejects TLS 1.2.
     pub disable_tls12: bool,
-    /// TLS 1.3 is refused.
+    /// Rejects TLS 1.3.
     pub disable_tls13: bool,
-    /// If there are any, TLS 1.2 has only the cipher suites with these names of IANA. Unknown ones are left out.
+    /// If not empty, the IANA names of the allowed TLS 1.2 cipher suites. Unknown names are ignored.
     pub tls12_suites: Vec<String>,
 }
 
@@ -31,7 +31,7 @@ impl TlsPolicy {
 
     fn allows(&self, suite: SupportedCipherSuite) -> bool {
         let name = format!("{:?}", suite.suite());
-        // Go also has the names of CHACHA20 without their end.
+        // Go also accepts the CHACHA20 names without their suffix.
         let is_it = |listed: &String| *listed == name || name == format!("{listed}_SHA256");
         suite.tls13().is_some() || self.tls12_suites.is_empty() || self.tls12_suites.iter().any(is_it)
     }

@@ -1,8 +1,8 @@
-//! Following the changes of files.
+//! Hot reload of certificates, keys and CA bundles.
 //!
-//! A thread reads them by their paths, and compares their bytes: that sees a file that is written in place, one that is renamed, and a
-//! link that is turned, as Kubernetes does. It takes a change once two reads agree, since a bundle that is half written may be valid.
-//! The pair of certificate and key, and the CAs, are taken independently: a bad pair does not keep a CA trusted.
+//! A thread polls the paths and compares the bytes, which detects in-place writes, renames, and symlink swaps as in
+//! Kubernetes. A change is loaded once two reads agree, because a half-written bundle may be valid. The key pair and
+//! the CAs are loaded independently, so an invalid pair does not keep an old CA trusted.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -23,10 +23,11 @@ use crate::jobs::lock;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
 const DAY_SECONDS: i64 = 24 * 60 * 60;
-/// A certificate's end is announced daily in the last fifth of its life, but no earlier than this.
+/// Expiry warnings are logged daily in the last fifth of a certificate's lifetime, but at most this long before its
+/// end.
 const NOTICE_SECONDS_MAX: i64 = 30 * DAY_SECONDS;
 
-/// The files of one end.
+/// The TLS files of one endpoint.
 #[derive(Debug)]
 pub(super) struct TlsPaths {
     /// Certificate and key.
@@ -35,11 +36,11 @@ pub(super) struct TlsPaths {
     pub(super) usage: CertUsage,
 }
 
-/// Configurations of type `T`, made of the last good files. Clones share them.
+/// A configuration of type `T`, built from the last valid files. Clones share it.
 #[derive(Clone)]
 pub(super) struct TlsReloader<T> {
     shared: Arc<ReloaderState<T>>,
-    /// The thread ends with the last one.
+    /// Dropping the last clone ends the thread.
     _used: mpsc::Sender<Infallible>,
 }
 
@@ -48,7 +49,7 @@ type BuildConfig<T> = Box<dyn Fn(&TlsMaterial) -> Result<T, TlsError> + Send + S
 struct ReloaderState<T> {
     paths: TlsPaths,
     build: BuildConfig<T>,
-    /// What the material in use was made of. Locked throughout a reload.
+    /// The file contents of the material in use. Locked throughout a reload.
     active: Mutex<TlsContents>,
     current: Mutex<CurrentTls<T>>,
 }
@@ -147,14 +148,14 @@ impl<T> ReloaderState<T> {
             let mut active = lock(&self.active);
             let contents = self.paths.read();
             if contents == std::mem::replace(&mut before, contents.clone()) {
-                // It logs what is wrong. That is tried again each time: a certificate may become valid.
+                // `apply` logs errors. It is retried at every poll, because a certificate may become valid.
                 let _ = self.apply(&mut active, contents);
             }
             self.warn_of_expiry(&mut warned);
         }
     }
 
-    /// Takes what is new and good. Returns whether there was any.
+    /// Loads the changed files that are valid. Returns whether any had changed.
     fn apply(&self, active: &mut TlsContents, found: TlsContents) -> Result<bool, TlsError> {
         let mut material = TlsMaterial::clone(&lock(&self.current).material);
         let (mut next, mut problem) = (active.clone(), None);
@@ -206,7 +207,7 @@ impl<T> ReloaderState<T> {
         }
     }
 
-    /// `announced` is how many whole days were left the last time.
+    /// `warned` is the number of whole days that were left at the last warning.
     fn warn_of_expiry(&self, warned: &mut Option<i64>) {
         let material = lock(&self.current).material.clone();
         let Some(TlsIdentity { path, certificate, .. }) = &material.own else { return };

@@ -1,4 +1,4 @@
-//! The accepting end.
+//! The server side of TLS.
 
 use std::io;
 use std::sync::Arc;
@@ -14,34 +14,34 @@ use super::policy::TlsPolicy;
 use super::reload::{TlsPaths, TlsReloader};
 use crate::security::TlsFiles;
 
-/// Whether clients show certificates.
+/// Whether a listener requests client certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientCerts {
-    /// They are not asked for one.
+    /// Certificates are not requested.
     None,
-    /// They may; one that is not valid is refused.
+    /// Certificates are optional, but an invalid one is rejected.
     Optional,
-    /// They must.
+    /// A valid certificate is required.
     Required,
 }
 
-/// TLS for a listener, which follows the changes of its files. Clones share it.
+/// A server TLS configuration that reloads when its files change. Clones share it.
 #[derive(Clone, Debug)]
 pub struct ServerTls(TlsReloader<Arc<ServerConfig>>);
 
 impl ServerTls {
-    /// Reads and checks the files. `alpn` are the protocols that are offered, the preferred one first.
+    /// Reads and validates the files. `alpn` lists the offered protocols in order of preference.
     ///
     /// # Errors
-    /// What is wrong with a file.
+    /// A file is unreadable or invalid.
     pub fn load(files: &TlsFiles, clients: ClientCerts, alpn: &[&[u8]]) -> Result<Self, TlsError> {
         Self::load_with(files, clients, alpn, TlsPolicy::default())
     }
 
-    /// The same with fewer versions or ciphers.
+    /// Like [`load`](Self::load), with restricted versions or cipher suites.
     ///
     /// # Errors
-    /// What is wrong with a file, or that no cipher is left.
+    /// A file is unreadable or invalid, or the policy leaves no cipher suite.
     pub fn load_with(
         files: &TlsFiles,
         clients: ClientCerts,
@@ -54,12 +54,12 @@ impl ServerTls {
         TlsReloader::load(paths, move |material| config(material, clients, &alpn, &policy)).map(Self)
     }
 
-    /// For one connection. It reads no file.
+    /// The current configuration, for one connection. Reads no file.
     pub fn config(&self) -> Arc<ServerConfig> {
         self.0.get()
     }
 
-    /// What is in use.
+    /// The TLS material in use.
     pub fn loaded(&self) -> TlsStatus {
         self.0.loaded()
     }
@@ -67,12 +67,12 @@ impl ServerTls {
     /// Reads the files now, and returns whether they have changed. Blocks.
     ///
     /// # Errors
-    /// What is wrong with a file, whose last good contents stay in use.
+    /// A file is unreadable or invalid; its last valid content stays in use.
     pub fn reload(&self) -> Result<bool, TlsError> {
         self.0.reload()
     }
 
-    /// An error of a connection in plain words. "It" is the client.
+    /// Describes a connection error; "it" in the text is the client.
     pub fn explain(&self, error: &io::Error) -> String {
         self.0.explain(error)
     }

@@ -1,4 +1,4 @@
-//! A network in memory, and a platform over it.
+//! An in-memory network, and a platform that uses it.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -28,14 +28,14 @@ pub(super) struct MemoryNet {
     alive: Alive,
 }
 
-/// What a name stands for, and how long it takes to learn that.
+/// The latency and the result of a lookup.
 #[derive(Clone, Debug, Default)]
 pub(super) struct FakeDnsEntry(pub(super) Duration, pub(super) Vec<&'static str>);
 
-/// A caller that connects there waits permanently.
+/// Connecting to this address hangs forever.
 pub(super) const DEAD: &str = "dead:1";
 
-/// Counts the halves of streams: each holds the inner one.
+/// Counts stream halves: each holds the inner `Arc`.
 #[derive(Clone, Debug, Default)]
 struct Alive(Arc<Token>);
 
@@ -63,7 +63,7 @@ impl MemoryNet {
         Self { listeners, names, cut: watch::Sender::new(0), alive: Alive::default() }
     }
 
-    /// From now on a name is looked up like this; other names are addresses.
+    /// Sets the lookup result of a name. Other names resolve to themselves.
     pub(super) fn name(&self, addr: &str, name: FakeDnsEntry) {
         self.names.lock().unwrap().insert(addr.to_owned(), name);
     }
@@ -158,7 +158,7 @@ impl Net for MemoryNet {
     }
 }
 
-/// tokio, a network in memory, and no disk.
+/// tokio, an in-memory network, and no disk.
 #[derive(Clone, Debug)]
 pub(super) struct TestPlatform(pub(super) MemoryNet);
 

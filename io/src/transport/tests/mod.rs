@@ -1,4 +1,4 @@
-//! The transport over a network in memory, on tokio.
+//! Tests of the transport over an in-memory network, on tokio.
 
 mod memory;
 mod resolver;
@@ -32,24 +32,24 @@ const CLUSTER: ClusterId = ClusterId(77);
 const SERVER: NodeId = NodeId(2);
 const SECONDS: Duration = Duration::from_secs(10);
 
-/// Runs a test on tokio; none may hang.
+/// Runs a test on tokio, with a timeout.
 fn run(test: impl Future<Output = ()> + Send + 'static) {
     TokioRuntime::new(2).block_on(async {
         TokioRuntime::timeout(Duration::from_secs(30), test).await.expect("the test hangs");
     });
 }
 
-/// Answers bootstrap messages: `hang` never, everything else with the same bytes.
+/// Echoes bootstrap messages, but never responds to `hang`.
 struct TestService {
     reject: Mutex<Option<HandshakeError>>,
     hellos: Mutex<Vec<Hello>>,
     /// Peers whose last connection has closed.
     gone: watch::Sender<u64>,
-    /// Append requests or chunks taken, of all streams.
+    /// Append requests or chunks consumed, over all streams.
     taken: watch::Sender<u64>,
     /// Streams that have ended.
     ended: watch::Sender<u64>,
-    /// An append stream takes a request only once this is above the number of those taken.
+    /// Streams consume requests only while this exceeds `taken`.
     allowed: watch::Sender<u64>,
 }
 
@@ -132,7 +132,7 @@ impl PeerService for TestService {
             .boxed()
     }
 
-    /// Of a snapshot at entry 9 there is something.
+    /// Has a partial snapshot at entry 9.
     fn resume_point(&self, _: &PeerIdentity, meta: &SnapshotMeta) -> Option<ResumePoint> {
         let tally = Trailer { chunks: 3, ..Trailer::default() };
         meta.last_log_id
@@ -406,7 +406,7 @@ fn garbage_closes_the_connection_and_nothing_else() {
             let mut buf = BytesMut::new();
             while !matches!(read.read(&mut buf).await, Ok(0) | Err(_)) {}
         }
-        // A request that cannot be understood is answered, as is what follows it.
+        // An undecodable request gets an error response, and later requests still work.
         let (mut read, mut write) = pair.net.connect("b:1").await.unwrap();
         let request = small_frame(FrameKind::Request, 99, 1, vec![]).concat();
         write.write(vec![[hello, request].concat().into()]).await.unwrap();
@@ -419,7 +419,7 @@ fn garbage_closes_the_connection_and_nothing_else() {
     });
 }
 
-/// What a peer begins with.
+/// The first frame that a peer sends.
 fn hello() -> Vec<u8> {
     let hello = Hello {
         version_min: PROTOCOL_VERSION,
@@ -435,7 +435,7 @@ fn hello() -> Vec<u8> {
     small_frame(FrameKind::Hello, 0, 0, hello.encode()).concat()
 }
 
-/// Accepts one connection, shakes hands, and then neither reads nor writes.
+/// Accepts one connection, completes the handshake, and then neither reads nor writes.
 async fn stalled_peer(net: &MemoryNet) -> impl Future<Output = (memory::MemoryRead, memory::MemoryWrite)> + use<> {
     let mut listener = net.listen("b:1").await.unwrap();
     async move {
@@ -485,7 +485,7 @@ fn send_queue_holds_a_response_for_every_accepted_request() {
         let all: Vec<u8> = hello().into_iter().chain((1..=REQUESTS).flat_map(request)).collect();
         let (mut read, mut write) = pair.net.connect("b:1").await.unwrap();
         write.write(vec![all.into()]).await.unwrap();
-        // No task reads until all answers are there, and the network does not hold them.
+        // Nothing reads until all responses are queued, and the network cannot buffer them.
         TokioRuntime::sleep(Duration::from_millis(200)).await;
         let mut buf = BytesMut::new();
         assert_eq!(read_handshake(&mut read, &mut buf).await.unwrap().kind, FrameKind::Welcome);
@@ -542,7 +542,7 @@ fn handshakes_are_limited_in_number_and_time() {
         let mut buf = BytesMut::new();
         assert_eq!(second.read(&mut buf).await.unwrap(), 0);
         assert_eq!(first.read(&mut buf).await.unwrap(), 0);
-        // A moment after the connection is closed there is room.
+        // The permit is released shortly after the connection closes.
         while pair.echo("again").await.is_err() {
             TokioRuntime::sleep(Duration::from_millis(1)).await;
         }

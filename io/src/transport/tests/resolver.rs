@@ -1,4 +1,4 @@
-//! Names that are looked up slowly, have addresses at which no node answers, or stand for several nodes.
+//! Names that resolve slowly, to dead addresses, or to several nodes.
 
 use super::memory::{DEAD, FakeDnsEntry};
 use super::*;
@@ -58,7 +58,7 @@ fn avoided_address_is_dialled_last() {
 fn slow_lookup_continues_and_its_result_is_cached() {
     run(async {
         let pair = pair(TransportConfig::default()).await;
-        // Longer than connecting may take.
+        // Longer than the connect timeout.
         let (connect, takes) = (Duration::from_secs(1), Duration::from_millis(1_500));
         pair.net.name("slow:1", FakeDnsEntry(takes, vec!["b:1"]));
         while call_by_name(&pair, Some(SERVER), "slow:1").await.is_err() {

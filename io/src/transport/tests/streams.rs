@@ -1,4 +1,4 @@
-//! Streams of appends and of snapshots.
+//! Append streams and snapshot streams.
 
 use futures_util::stream;
 use quorate_core::wire::{SnapshotMeta, SnapshotReply};
@@ -42,7 +42,7 @@ fn appends_are_pipelined_within_the_window_and_acked_in_order() {
     });
 }
 
-/// The leader counts an answer as given to the last request that it fits.
+/// The leader credits a response to the last request that it matches.
 #[test]
 fn response_that_also_matches_a_later_request_is_suppressed() {
     run(async {
@@ -57,9 +57,9 @@ fn response_that_also_matches_a_later_request_is_suppressed() {
         let responses = TokioRuntime::spawn(stream.into_stream().collect::<Vec<_>>());
         polls.wait_for(|n| *n == 5).await.unwrap();
         pair.service.allowed.send_replace(u64::MAX);
-        // Of the answers to entry 1 and to the two requests behind it only the last.
+        // Of the responses to entry 1 and to the two empty requests, only the last is returned.
         assert_eq!(responses.await.unwrap(), [success(0), success(1), success(2)]);
-        // One that is taken later does not stand in the way.
+        // A request that is taken later suppresses nothing.
         let (sender, receiver) = futures_channel::mpsc::unbounded();
         let mut stream = pair.peers.open_append_stream(&pair.target, receiver, SECONDS).await.unwrap();
         for request in [append(1), empty()] {
@@ -84,16 +84,16 @@ fn commit_index_is_piggybacked_or_sent_after_a_short_delay() {
         let mut stream = pair.peers.open_append_stream(&pair.target, receiver, SECONDS).await.unwrap();
         sender.unbounded_send(append(0)).unwrap();
         assert_eq!(stream.next().await, Some(success(0)));
-        // Both are there when it looks: one message says it all.
+        // Both are queued when the stream polls, so one message carries both.
         sender.unbounded_send(committed(0, 0)).unwrap();
         sender.unbounded_send(append(1)).unwrap();
         assert_eq!(stream.next().await, Some(success(1)));
         assert_eq!(*pair.service.taken.borrow(), 2);
-        // Nothing else comes.
+        // No request with entries follows.
         sender.unbounded_send(committed(1, 1)).unwrap();
         assert_eq!(stream.next().await, Some(success(1)));
         assert_eq!(*pair.service.taken.borrow(), 3);
-        // An answer is outstanding by which the rest is committed: told at once, and by the last answer.
+        // An outstanding response may commit more: the request is sent at once, and only the last response is returned.
         pair.service.allowed.send_replace(3);
         sender.unbounded_send(append(2)).unwrap();
         sender.unbounded_send(committed(2, 1)).unwrap();
@@ -102,7 +102,7 @@ fn commit_index_is_piggybacked_or_sent_after_a_short_delay() {
         pair.service.allowed.send_replace(u64::MAX);
         let (response, mut stream) = response.await.unwrap();
         assert_eq!((response, *pair.service.taken.borrow()), (Some(success(2)), 5));
-        // What waits when the leader has no more to say is told.
+        // A held request is sent when the input ends.
         sender.unbounded_send(committed(2, 2)).unwrap();
         drop(sender);
         assert_eq!(stream.next().await, Some(success(2)));
@@ -176,7 +176,7 @@ fn lost_connection_fails_the_stream_and_does_not_affect_the_next() {
     });
 }
 
-/// The stream may notice the loss when it sends, and not when it waits for an answer.
+/// The stream may detect the lost connection on a send rather than on a receive.
 #[test]
 fn send_failure_in_mid_stream_is_an_unknown_outcome() {
     run(async {
@@ -186,7 +186,7 @@ fn send_failure_in_mid_stream_is_an_unknown_outcome() {
         let input = stream::iter([AppendRequest { entries, ..append(0) }]);
         let mut stream = pair.peers.open_append_stream(&pair.target, input, SECONDS).await.unwrap();
         assert_eq!(stream.next().await, Some(Ok(AppendResponse::Success(Some(LogId::new(1, 0))))));
-        // The second piece is on its way. The third one waits for its place, and is sent next.
+        // The second piece is in flight. The third waits for the window, and is sent next.
         pair.net.cut_all();
         while pair.peers.peer_identity(SERVER).is_some() {
             TokioRuntime::sleep(Duration::from_millis(1)).await;
@@ -258,7 +258,7 @@ fn a_snapshot_goes_over_its_own_connection_with_back_pressure() {
         pair.echo("control").await.unwrap();
         assert_eq!(pair.service.hellos.lock().unwrap().len(), 2);
 
-        // The peer takes no more, and does not say that it is at work.
+        // The peer stops consuming, and sends no keepalives.
         pair.service.allowed.send_replace(51);
         let mut stream = pair.peers.open_snapshot_stream(&pair.target, SECONDS).await.unwrap();
         let mut sent = 0;
@@ -296,7 +296,7 @@ fn keepalives_prevent_a_timeout_of_a_slow_snapshot_receiver() {
         for _ in 0..20 {
             assert_eq!(stream.send(&part).await, Ok(None));
         }
-        // No task listens meanwhile: what the peer sends unasked fills no queue.
+        // Nothing reads meanwhile: unsolicited keepalives must not fill the queue.
         tokio::time::sleep(Duration::from_millis(100)).await;
         assert_eq!(stream.send(&SnapshotPart::End(Bytes::from_static(b"good"))).await, Ok(None));
         assert_eq!(stream.finish().await, Ok(Ok(VOTE)));
@@ -335,7 +335,7 @@ fn rejected_snapshot_returns_the_reason() {
 fn snapshot_is_pulled_in_parts_or_rejected() {
     run(async {
         let pair = pair(TransportConfig::default()).await;
-        // More than may be under way, so that permits are what moves it on.
+        // More parts than the window, so that flow control drives the transfer.
         let mut stream = pair.peers.open_pull_stream(&pair.target, LogId::new(1, 50), None, SECONDS).await.unwrap();
         for n in 0..50_u64 {
             assert_eq!(stream.next().await, Ok(PulledPart::Chunk(n.to_le_bytes().to_vec().into())));

@@ -1,4 +1,4 @@
-//! The log store on a disk that has no space left.
+//! The log store on a full disk.
 
 use std::io;
 
@@ -54,7 +54,7 @@ impl Fixture {
         open(log_dir, LogConfig { options, ..LogConfig::default() }, fresh, None, durable).await
     }
 
-    /// As a start of the node does it.
+    /// Reopens the reserve and the log, as a node's start does.
     async fn restart(&mut self) -> Result<OpenedLog<SmallPlatform>, OpenError> {
         self.reserve = Reserve::open(&self.disk, &self.dir.0, RESERVE, SEGMENT).unwrap();
         self.open().await
@@ -146,7 +146,7 @@ fn exhausted_reserve_stops_the_node_without_data_loss() {
     TokioRuntime::run(async {
         let mut fx = Fixture::new();
         let mut store = fx.open().await.unwrap().store;
-        // Otherwise no segment but the last would be needed.
+        // Otherwise only the last segment would be needed.
         append(&mut store, 0..1).await.unwrap();
         fx.disk.fill();
         let mut term = 0;
@@ -161,7 +161,7 @@ fn exhausted_reserve_stops_the_node_without_data_loss() {
         assert_eq!((failed.kind(), fx.reserved()), (io::ErrorKind::StorageFull, 0));
         assert!(store.save_vote(&vote(term + 1)).await.is_err() && store.close().await.is_err(), "it went on");
         drop(store);
-        // What the failed creation took may be enough for one more segment, once it is removed.
+        // Removing the failed segment may free enough space for another one.
         fx.disk.fill();
         let mut rejected = fx.restart().await;
         for _ in 0..3 {
@@ -201,7 +201,7 @@ fn spare_segments_are_deleted_on_a_full_disk() {
     });
 }
 
-/// On btrfs space that is reserved can be written once.
+/// On btrfs, preallocated space can be written only once.
 #[test]
 fn appends_use_the_reserve_on_a_full_copy_on_write_disk() {
     TokioRuntime::run(async {
@@ -218,7 +218,7 @@ fn appends_use_the_reserve_on_a_full_copy_on_write_disk() {
     });
 }
 
-/// As ZFS does: whoever relies on a reservation there finds no space in the middle of a write.
+/// As on ZFS, where relying on preallocation runs out of space in the middle of a write.
 #[test]
 fn without_fallocate_the_disk_is_full_when_free_space_is_below_the_reserve() {
     TokioRuntime::run(async {
@@ -239,7 +239,7 @@ fn without_fallocate_the_disk_is_full_when_free_space_is_below_the_reserve() {
             );
         }
         assert!(index > 10, "it is full at once");
-        // What was under way at that moment, some elections and restarts.
+        // The appends in flight at that moment, then some elections and restarts.
         append(&mut store, index..index + 20).await.unwrap();
         for term in 1..10 {
             store.save_vote(&vote(term)).await.unwrap();
@@ -256,15 +256,14 @@ fn without_fallocate_the_disk_is_full_when_free_space_is_below_the_reserve() {
         fx.disk.leave_free(RESERVE + SEGMENT);
         fx.reserve.refill().unwrap();
         assert!(!fx.reserve.is_full());
-        // Other programs can take the space.
+        // Other processes can take the space.
         fx.disk.leave_free(RESERVE - 1);
         fx.reserve.check_free_space();
         assert!(fx.reserve.is_full());
     });
 }
 
-/// No flapping: the disk is full until there is room for the reserve and for the next segment; and while there is not,
-/// trying takes nothing from others.
+/// No flapping: the disk counts as full until the reserve and the next segment fit, and a failed refill takes no space.
 #[test]
 fn reserve_is_refilled_only_with_space_for_another_segment() {
     let fx = Fixture::new();
@@ -287,7 +286,7 @@ fn reserve_is_refilled_only_with_space_for_another_segment() {
     assert_eq!((fx.reserved(), fx.disk.available_bytes()), (left, RESERVE - left));
 }
 
-/// Whatever the errno says, nothing is known about the data after a sync that failed.
+/// The data's state is unknown after a failed sync, whatever the errno.
 #[test]
 fn sync_failure_with_enospc_is_fatal() {
     TokioRuntime::run(async {

@@ -1,4 +1,4 @@
-//! The log store against openraft's own suite, and what that suite does not ask: restarts, the cache, errors.
+//! Tests the log store with openraft's suite, and what that suite omits: restarts, the cache, errors.
 
 mod full_disk;
 
@@ -34,7 +34,7 @@ impl StateMachine for NoopMachine {
     }
 }
 
-/// A directory under the system's temporary one, removed at the end.
+/// A temporary directory that is removed on drop.
 pub(crate) struct TempDir(pub(crate) PathBuf);
 
 impl TempDir {
@@ -53,7 +53,7 @@ impl Drop for TempDir {
     }
 }
 
-/// Small segments and next to no cache, so that the suite reads from disk and rolls.
+/// Small segments and a tiny cache, so that the suite reads from disk and rolls segments.
 fn config() -> LogConfig {
     let options = LogOptions { segment_bytes: 8 * BLOCK_BYTES, batch_bytes_max: 8192 };
     LogConfig { options, cache_bytes: 300, ..LogConfig::default() }
@@ -236,7 +236,7 @@ fn fenced_log_rejects_writes() {
     });
 }
 
-/// Rot that comes while the log is open, in an entry that has left the cache.
+/// Bit rot in an evicted entry while the log is open.
 #[test]
 fn entry_corrupted_at_run_time_fails_the_read_and_the_log() {
     TokioRuntime::run(async {
@@ -263,7 +263,7 @@ fn entry_corrupted_at_run_time_fails_the_read_and_the_log() {
     });
 }
 
-/// A sparse file can claim any length: it is refused before any memory is reserved for it.
+/// A sparse file can have any length; it must be rejected before memory is allocated for it.
 #[test]
 fn oversized_segment_is_corruption() {
     TokioRuntime::run(async {
@@ -277,7 +277,7 @@ fn oversized_segment_is_corruption() {
     });
 }
 
-/// The files of a log's segments, told apart by what the file system calls them.
+/// The names and inode numbers of a log's segment files.
 fn segment_files(dir: &TempDir) -> Vec<(String, u64)> {
     use std::os::unix::fs::MetadataExt;
     let entries = std::fs::read_dir(&dir.0).unwrap().map(Result::unwrap);
@@ -311,7 +311,7 @@ fn purged_segments_are_recycled_and_restart_removes_spares() {
         let mut store = open_in(&dir, Some(LogId::new(1, 55))).await.unwrap().store;
         let expected: Vec<_> = (56..100).map(|i| entry(1, i)).collect();
         assert_eq!(store.get_log_reader().await.try_get_log_entries(..).await.unwrap(), expected);
-        // What was recovered is used again like what was written here.
+        // Recovered segments are recycled too.
         store.purge(log_id_to(LogId::new(1, 99))).await.unwrap();
         for index in 100..120 {
             append(&mut store, vec![entry(1, index)]).await;
@@ -325,7 +325,7 @@ fn purged_segments_are_recycled_and_restart_removes_spares() {
     });
 }
 
-/// A segment that nothing needs must not become the log's last one because the last one is gone.
+/// A spare must not be taken for the last segment when the real one is missing.
 #[test]
 fn recovery_never_resumes_from_a_spare_segment() {
     TokioRuntime::run(async {
@@ -348,7 +348,7 @@ fn recovery_never_resumes_from_a_spare_segment() {
     });
 }
 
-/// A reader of a segment may go on reading when the segment is purged.
+/// A reader may continue to read a purged segment.
 #[test]
 fn segment_with_a_reader_is_not_recycled() {
     TokioRuntime::run(async {
@@ -368,7 +368,7 @@ fn segment_with_a_reader_is_not_recycled() {
         for index in 60..100 {
             append(&mut store, vec![entry(1, index)]).await;
         }
-        // The last ones were not purged, and written to.
+        // The last segments were not purged, and have been written to.
         let kept = before.len() - 4;
         assert!(kept > 4, "{kept}");
         assert!(content()[..kept] == before[..kept], "what is read has changed");
@@ -385,7 +385,7 @@ fn segment_with_a_reader_is_not_recycled() {
     });
 }
 
-/// Its file has another name by then, or none.
+/// The segment's file has been renamed or deleted by the time of the read.
 #[test]
 fn read_that_races_with_a_purge_succeeds() {
     TokioRuntime::run(async {
@@ -443,7 +443,7 @@ fn apply_backlog_is_counted_from_any_index() {
     });
 }
 
-/// Every start adds a segment: a process may have fewer open files.
+/// Every start adds a segment, so segments may outnumber the open file limit.
 #[test]
 fn segments_are_open_only_during_reads() {
     TokioRuntime::run(async {
