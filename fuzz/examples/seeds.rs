@@ -77,8 +77,8 @@ fn messages() {
     let remove = MemberAction::Remove { who: "a".to_owned(), force: true };
     let done = MemberDone { cluster: ClusterId(5), node: NodeId(3), at: LogId::new(1, 1) };
     let members = [
-        Request::Member(MemberRequest { deadline_ms: 500, action: join }).encode(),
-        Request::Member(MemberRequest { deadline_ms: 500, action: remove }).encode(),
+        Request::Member(MemberRequest { deadline_ms: 500, command: join }).encode(),
+        Request::Member(MemberRequest { deadline_ms: 500, command: remove }).encode(),
         Response::Member(Ok(done)).encode(),
         Response::Member(Err(MembershipError::new(MemberErrorKind::Taken, "taken"))).encode(),
     ];
@@ -147,12 +147,12 @@ fn frames() {
         membership: Some(LogId::new(1, 1)),
     };
     let welcome = Welcome { version: 1, cluster_id: ClusterId(5), node_id: NodeId(2), process, name: "n2".to_owned() };
-    let refusal = HandshakeError::new(RejectCode::OtherCluster, "another cluster");
+    let error = HandshakeError::new(RejectCode::OtherCluster, "another cluster");
     let head = [3, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0];
     for (kind, name, parts) in [
         (FrameKind::Hello, "hello", hello.encode()),
         (FrameKind::Welcome, "welcome", welcome.encode()),
-        (FrameKind::Refused, "refusal", refusal.encode()),
+        (FrameKind::Refused, "refusal", error.encode()),
         (FrameKind::Ping, "ping", vec![]),
     ] {
         let payload = parts.concat();

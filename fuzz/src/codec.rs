@@ -55,9 +55,9 @@ fn handshake(payload: &Bytes) {
         welcome.name.truncate(welcome.name.floor_char_boundary(NAME_BYTES_MAX));
         round_trips(Ok(welcome), Welcome::encode, Welcome::decode);
     }
-    if let Ok(mut refusal) = HandshakeError::decode(payload.clone()) {
-        refusal.text.truncate(refusal.text.floor_char_boundary(NAME_BYTES_MAX));
-        round_trips(Ok(refusal), HandshakeError::encode, HandshakeError::decode);
+    if let Ok(mut error) = HandshakeError::decode(payload.clone()) {
+        error.text.truncate(error.text.floor_char_boundary(NAME_BYTES_MAX));
+        round_trips(Ok(error), HandshakeError::encode, HandshakeError::decode);
     }
 }
 

@@ -83,14 +83,14 @@ impl Store {
         Ok(())
     }
 
-    fn execute(&mut self, action: &KvCommand) -> KvResponse {
+    fn execute(&mut self, command: &KvCommand) -> KvResponse {
         let (revision, keys) = (kv::revision(&self.state), self.keys(0));
-        let answer = Kv.apply(&self.context, &action.encode(), &mut self.state);
-        let answer = KvResponse::decode(&answer).expect("the machine understands what has passed the checks");
-        assert_eq!(answer.revision, kv::revision(&self.state));
-        assert!((revision..=revision + u64::from(answer.outcome.is_ok())).contains(&answer.revision));
+        let response = Kv.apply(&self.context, &command.encode(), &mut self.state);
+        let response = KvResponse::decode(&response).expect("the machine understands what has passed the checks");
+        assert_eq!(response.revision, kv::revision(&self.state));
+        assert!((revision..=revision + u64::from(response.outcome.is_ok())).contains(&response.revision));
         self.check_since(revision, keys);
-        answer
+        response
     }
 
     /// Any bytes as a named write, on a copy of the state. If they have got a receipt, their repeat changes nothing.

@@ -34,7 +34,7 @@ pub fn kv_command(data: &[u8]) {
     while !input.is_empty() {
         apply(&mut input, &mut state);
     }
-    edits(data);
+    auth_commands(data);
     let prefix = whole.slice(..data.len().min(2));
     let after = data.get(1..3).map(Bytes::copy_from_slice);
     let listing = Listing { prefix, after, items_max: 3, bytes_max: 100, ..Listing::default() };
@@ -116,13 +116,13 @@ fn check_outcome(command: &KvCommand, outcome: &KvOutcome, before: &Map, after: 
 }
 
 /// Signed commands and edits: nothing panics, and what is barred changes nothing.
-fn edits(data: &[u8]) {
+fn auth_commands(data: &[u8]) {
     let (mut input, mut state) = (Input(data), Map::default());
     while !input.is_empty() {
         let (tag, len) = (if input.u8().is_multiple_of(2) { 0xa2 } else { 0xaa }, usize::from(input.u8() % 32));
         let message = input.bytes(len);
         let (command, before) = (Bytes::from([&[tag, 1, message.len() as u8], message].concat()), state.clone());
-        let answer = Kv.apply(&Context::new(LogId::default()).as_version(kv::auth::VERSION), &command, &mut state);
-        assert!(kv::auth::PermissionError::from_response(&answer).is_none() || state == before);
+        let response = Kv.apply(&Context::new(LogId::default()).as_version(kv::auth::VERSION), &command, &mut state);
+        assert!(kv::auth::PermissionError::from_response(&response).is_none() || state == before);
     }
 }

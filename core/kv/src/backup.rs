@@ -6,7 +6,6 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-
 use quorate_core::{StateMut, StateRef};
 
 const BACKUP: &[u8] = b"mbackup";
@@ -33,7 +32,7 @@ impl LastBackup {
 
     /// Stores it, unless the backup that is noted has more. Times do not decide: a clock may be wrong.
     pub(crate) fn write(&self, state: &mut dyn StateMut) {
-        if Self::read(state).is_none_or(|noted| noted.revision <= self.revision) {
+        if Self::read(state).is_none_or(|stored| stored.revision <= self.revision) {
             state.put(Bytes::from_static(BACKUP), self.encode_to_vec().into());
         }
     }

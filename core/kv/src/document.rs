@@ -42,8 +42,8 @@ impl Document {
                 }
                 let (line, column) = (error.line(), error.column());
                 let text = error.to_string();
-                let place = format!(" at line {line} column {column}");
-                let reason = text.strip_suffix(&place).unwrap_or(&text).to_owned();
+                let position = format!(" at line {line} column {column}");
+                let reason = text.strip_suffix(&position).unwrap_or(&text).to_owned();
                 Err(NotJson { reason, line, column })
             }
         }
@@ -216,8 +216,8 @@ mod tests {
             number in r"-?(0|17|1[0]{306,310})(\.5)?([eE][+-]?(0|2|400))?",
         ) {
             for text in [format!("\"{string}\""), format!("{{\"{string}\": [true, {number}]}}"), number] {
-                let is_taken = serde_json::from_str::<serde_json::Value>(&text).is_ok();
-                assert_eq!(Document::portable(text.as_bytes()).map(RawValue::get), is_taken.then_some(&*text));
+                let is_accepted = serde_json::from_str::<serde_json::Value>(&text).is_ok();
+                assert_eq!(Document::portable(text.as_bytes()).map(RawValue::get), is_accepted.then_some(&*text));
                 assert!(Document::portable(format!("{text}\n").as_bytes()).is_none());
             }
         }

@@ -3,7 +3,6 @@
 use std::ops::{Bound, Range};
 
 use bytes::Bytes;
-
 use quorate_core::{StateRef, Value};
 
 use crate::KEY_BYTES_MAX;
@@ -59,10 +58,7 @@ impl KeyRange {
 
     /// The only key that can be in it, if there is only one.
     pub(crate) fn one(&self) -> Option<&Bytes> {
-        match self {
-            Self::Key(key) => Some(key),
-            _ => None,
-        }
+        if let Self::Key(key) = self { Some(key) } else { None }
     }
 
     /// Calls `each` for the rows of a kind that have these keys, until it returns `false`.
@@ -89,7 +85,7 @@ impl KeyRange {
 mod tests {
     use super::*;
 
-    fn span(key: &'static [u8], end: &'static [u8]) -> KeyRange {
+    fn key_range(key: &'static [u8], end: &'static [u8]) -> KeyRange {
         KeyRange::new(&Bytes::from_static(key), &Bytes::from_static(end))
     }
 
@@ -102,11 +98,11 @@ mod tests {
             (b"b", b"c", vec![b"b", b"b\xff"], vec![b"a", b"c"]),
             (b"c", b"b", vec![], vec![b"a", b"b", b"c"]),
         ] {
-            let range = span(key, end);
+            let range = key_range(key, end);
             let is_in = |key: &&[u8]| range.contains(key);
             assert!(inside.iter().all(is_in) && !outside.iter().any(is_in), "{range:?}");
         }
-        assert!(span(b"c", b"b").rows(b'k').is_empty());
-        assert_eq!(span(b"a", b"\0").rows(b'k'), b"ka".to_vec()..b"l".to_vec());
+        assert!(key_range(b"c", b"b").rows(b'k').is_empty());
+        assert_eq!(key_range(b"a", b"\0").rows(b'k'), b"ka".to_vec()..b"l".to_vec());
     }
 }

@@ -22,7 +22,7 @@ impl KeyRangeSet {
     /// Adds a range, and returns those parts of it that were not in the set.
     pub(crate) fn insert(&mut self, range: &KeyRange) -> Vec<KeyRange> {
         let (mut first, mut end, mut added) = (range.first().clone(), RangeEnd::of(range), Vec::new());
-        // The keys of `span` before this are in the set, or in `added`.
+        // The keys of `key_range` before this are in the set, or in `added`.
         let mut known = RangeEnd::Before(first.clone());
         if let Some((earlier, earlier_end)) = self.last_from(&first).filter(|(_, earlier_end)| **earlier_end >= known) {
             (first, known) = (earlier.clone(), earlier_end.clone());
@@ -56,9 +56,9 @@ impl KeyRangeSet {
 }
 
 impl FromIterator<KeyRange> for KeyRangeSet {
-    fn from_iter<I: IntoIterator<Item = KeyRange>>(spans: I) -> Self {
+    fn from_iter<I: IntoIterator<Item = KeyRange>>(ranges: I) -> Self {
         let mut set = Self::default();
-        spans.into_iter().for_each(|range| drop(set.insert(&range)));
+        ranges.into_iter().for_each(|range| drop(set.insert(&range)));
         set
     }
 }
@@ -91,7 +91,7 @@ mod tests {
 
     use super::*;
 
-    fn span() -> impl Strategy<Value = KeyRange> {
+    fn key_range() -> impl Strategy<Value = KeyRange> {
         let key = |byte: u8| Bytes::from(vec![byte]);
         prop_oneof![
             (0..12_u8).prop_map(move |one| KeyRange::Key(key(one))),
@@ -104,16 +104,16 @@ mod tests {
         #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(0), failure_persistence: None, ..ProptestConfig::default() })]
 
         #[test]
-        fn a_set_covers_its_ranges_and_reports_each_new_key_once(spans in proptest::collection::vec(span(), 0..8)) {
+        fn a_set_covers_its_ranges_and_reports_each_new_key_once(ranges in proptest::collection::vec(key_range(), 0..8)) {
             let mut set = KeyRangeSet::default();
-            let added: Vec<_> = spans.iter().flat_map(|range| set.insert(range)).collect();
+            let added: Vec<_> = ranges.iter().flat_map(|range| set.insert(range)).collect();
             for key in (0..18).flat_map(|byte| [vec![byte], vec![byte, 0], vec![byte, 1]]).map(Bytes::from) {
-                let is_in = spans.iter().any(|range| range.contains(&key));
+                let is_in = ranges.iter().any(|range| range.contains(&key));
                 prop_assert_eq!(added.iter().filter(|range| range.contains(&key)).count(), usize::from(is_in));
                 prop_assert_eq!(set.end_of(&key).is_some(), is_in);
                 prop_assert_eq!(set.covers(&KeyRange::Key(key)), is_in);
             }
-            prop_assert!(spans.iter().all(|range| set.covers(range)));
+            prop_assert!(ranges.iter().all(|range| set.covers(range)));
         }
     }
 }

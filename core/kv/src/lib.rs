@@ -73,7 +73,7 @@ mod txn;
 pub use self::backup::LastBackup;
 pub use self::command::{Condition, KvCommand, KvOutcome, KvResponse, Malformed, PutCommand};
 pub use self::document::{DEPTH_MAX, Document, NotJson};
-pub use self::error::KvError;
+pub use self::error::{KvError, KvResult};
 pub use self::idempotency::{CachedResponse, IdempotentCommand, IdempotentResponse};
 pub use self::import::{Import, NotImported};
 pub use self::key_range::KeyRange;

@@ -8,11 +8,10 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-
 use quorate_core::{StateMut, StateRef};
 
-use crate::KvError;
 use crate::quota::Quota;
+use crate::{KvError, KvResult};
 
 const REGISTRY: &[u8] = b"mroll";
 
@@ -89,7 +88,7 @@ impl MemberRegistry {
     }
 
     /// Stores it, if it is the next edition.
-    pub(crate) fn write(&self, state: &mut dyn StateMut, quota: &mut Quota) -> Result<(), KvError> {
+    pub(crate) fn write(&self, state: &mut dyn StateMut, quota: &mut Quota) -> KvResult<()> {
         if self.edition.checked_sub(1) != Some(Self::read(state).edition) {
             return Err(KvError::Outdated);
         }

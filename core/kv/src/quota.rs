@@ -13,8 +13,8 @@
 use bytes::{Buf, BufMut, Bytes};
 use quorate_core::Work;
 
-use crate::KvError;
 use crate::rows::RevisionCounter;
+use crate::{KvError, KvResult};
 
 /// The limits of a store. They are replicated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,14 +88,8 @@ impl Quota {
         let work_max = bytes.try_get_u64_le().ok().zip(bytes.try_get_u64_le().ok());
         let work_max = work_max.map_or(Settings::WORK_MAX, |(rows, bytes)| Work { rows, bytes });
         let settings = (txn_ops_max > 0).then_some(Settings { quota_bytes, txn_ops_max, work_max });
-        Some(Self {
-            settings,
-            freed,
-            exempt,
-            no_space: flags & 1 != 0,
-            corrupt: flags & 2 != 0,
-            is_counting: flags & 4 != 0,
-        })
+        let (no_space, corrupt, is_counting) = (flags & 1 != 0, flags & 2 != 0, flags & 4 != 0);
+        Some(Self { settings, freed, exempt, no_space, corrupt, is_counting })
     }
 
     pub(crate) fn txn_ops_max(self) -> u32 {
@@ -123,7 +117,7 @@ impl Quota {
     }
 
     /// Whether a write may be done. One that `grows` the store needs space.
-    pub(crate) fn check_write(self, current: RevisionCounter, grows: bool) -> Result<(), KvError> {
+    pub(crate) fn check_write(self, current: RevisionCounter, grows: bool) -> KvResult<()> {
         match () {
             () if self.corrupt => Err(KvError::Corrupt),
             () if grows && (self.no_space || self.is_over_quota(current)) => Err(KvError::NoSpace),

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
-
 use quorate_core::{StateMut, StateRef};
 
 /// The first byte of a key's record.
@@ -16,10 +15,7 @@ pub(crate) const REVISION: &[u8] = b"mrevision";
 
 /// The key of a row in the state.
 pub(crate) fn row(kind: u8, key: &[u8]) -> Vec<u8> {
-    let mut row = Vec::with_capacity(1 + key.len());
-    row.push(kind);
-    row.extend_from_slice(key);
-    row
+    [&[kind], key].concat()
 }
 
 pub(crate) fn attached_row(lease: i64, key: &[u8]) -> Vec<u8> {

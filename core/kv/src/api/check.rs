@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::{DeleteRangeRequest, PutRequest, RangeRequest, Request, RequestOp, SortOrder, SortTarget, TxnRequest};
-use crate::{KEY_BYTES_MAX, KeyRange, KvError, Settings};
+use crate::{KEY_BYTES_MAX, KeyRange, KvError, KvResult, Settings};
 
 impl RangeRequest {
     /// Whether the request makes sense.
     ///
     /// # Errors
     /// What is wrong with it.
-    pub fn check(&self) -> Result<(), KvError> {
+    pub fn check(&self) -> KvResult<()> {
         check_key(&self.key)?;
         match (SortOrder::try_from(self.sort_order), SortTarget::try_from(self.sort_target)) {
             (Ok(_), Ok(_)) => Ok(()),
@@ -31,7 +31,7 @@ impl PutRequest {
     ///
     /// # Errors
     /// What is wrong with it.
-    pub fn check(&self) -> Result<(), KvError> {
+    pub fn check(&self) -> KvResult<()> {
         check_key(&self.key)?;
         match () {
             () if self.ignore_value && !self.value.is_empty() => Err(KvError::ValueProvided),
@@ -46,7 +46,7 @@ impl DeleteRangeRequest {
     ///
     /// # Errors
     /// What is wrong with it.
-    pub fn check(&self) -> Result<(), KvError> {
+    pub fn check(&self) -> KvResult<()> {
         check_key(&self.key)
     }
 
@@ -64,7 +64,7 @@ impl TxnRequest {
     ///
     /// # Errors
     /// What is wrong with it.
-    pub fn check(&self) -> Result<(), KvError> {
+    pub fn check(&self) -> KvResult<()> {
         self.check_within(Settings::default().txn_ops_max)
     }
 
@@ -72,7 +72,7 @@ impl TxnRequest {
     ///
     /// # Errors
     /// What is wrong with it.
-    pub fn check_within(&self, ops_max: u32) -> Result<(), KvError> {
+    pub fn check_within(&self, ops_max: u32) -> KvResult<()> {
         self.check_ops(ops_max as usize, NESTED_MAX)?;
         check_changes(&self.success)?;
         check_changes(&self.failure)
@@ -92,7 +92,7 @@ impl TxnRequest {
         })
     }
 
-    fn check_ops(&self, ops_max: usize, nested_max: usize) -> Result<(), KvError> {
+    fn check_ops(&self, ops_max: usize, nested_max: usize) -> KvResult<()> {
         let ops = self.compare.len().max(self.success.len()).max(self.failure.len());
         let left = ops_max.checked_sub(ops).ok_or(KvError::TooManyOps)?;
         self.compare.iter().try_for_each(|compare| check_key(&compare.key))?;
@@ -109,7 +109,7 @@ impl TxnRequest {
 
 /// Whether no two of these operations, which are all done, can change the same key. Two deletions may: the second one finds nothing. So may the two
 /// ways of one inner transaction, since only one of them is taken.
-fn check_changes(ops: &[RequestOp]) -> Result<(), KvError> {
+fn check_changes(ops: &[RequestOp]) -> KvResult<()> {
     if let [] | [RequestOp { request: Some(Request::Put(_)) }] = ops {
         return Ok(());
     }
@@ -159,7 +159,7 @@ fn changes(op: &RequestOp) -> Vec<Effect<'_>> {
     }
 }
 
-pub(crate) fn check_key(key: &Bytes) -> Result<(), KvError> {
+pub(crate) fn check_key(key: &Bytes) -> KvResult<()> {
     match key.len() {
         0 => Err(KvError::EmptyKey),
         len if len > KEY_BYTES_MAX => Err(KvError::KeyTooLong),

@@ -66,15 +66,15 @@ mod tests {
         let longest = |first: u8, rest: u8| [&[first][..], &[rest; KEY_BYTES_MAX - 1]].concat();
         let keys = [longest(1, 1), longest(1, 2), longest(1, 255), longest(255, 255), vec![1], vec![2]];
         for (last, end) in keys.iter().flat_map(|last| ["", "\0", "\x02"].map(|end| (last, end))) {
-            let asked = RangeRequest {
+            let original = RangeRequest {
                 key: [last, &[0][..]].concat().into(),
                 range_end: end.into(),
                 ..RangeRequest::default()
             };
-            let mut normal = asked.clone();
+            let mut normal = original.clone();
             normal.normalize();
             assert_eq!(normal.check(), Ok(()));
-            assert!(keys.iter().all(|key| normal.key_range().contains(key) == asked.key_range().contains(key)));
+            assert!(keys.iter().all(|key| normal.key_range().contains(key) == original.key_range().contains(key)));
         }
     }
 }

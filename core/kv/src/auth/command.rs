@@ -4,7 +4,6 @@ use std::fmt;
 
 use bytes::Bytes;
 use prost::Message as _;
-
 use quorate_core::StateMut;
 
 use super::permissions::{PermissionError, Permissions};
@@ -159,7 +158,7 @@ pub struct AuthResponse {
 #[derive(Clone, PartialEq, prost::Message)]
 struct AnyCommand {
     #[prost(oneof = "AuthCommand", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14")]
-    edit: Option<AuthCommand>,
+    command: Option<AuthCommand>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -171,7 +170,7 @@ struct CommandMessage {
 #[derive(Clone, PartialEq, prost::Message)]
 struct ResponseMessage {
     #[prost(message, optional, tag = "21")]
-    edited: Option<AuthResponse>,
+    response: Option<AuthResponse>,
 }
 
 impl AuthCommand {
@@ -181,7 +180,7 @@ impl AuthCommand {
 
     /// The bytes to [sign](super::Caller::sign) and propose.
     pub fn into_command(self) -> Bytes {
-        CommandMessage { any: Some(AnyCommand { edit: Some(self) }) }.encode_to_vec().into()
+        CommandMessage { any: Some(AnyCommand { command: Some(self) }) }.encode_to_vec().into()
     }
 
     /// The reverse. A part that this version does not know makes it malformed.
@@ -190,7 +189,7 @@ impl AuthCommand {
     /// See [`Malformed`].
     pub fn from_command(bytes: &Bytes) -> Result<Self, Malformed> {
         let message = CommandMessage::decode(bytes.clone()).ok().filter(|message| message.encoded_len() == bytes.len());
-        message.and_then(|message| message.any?.edit).ok_or(Malformed("not an edit that this version knows"))
+        message.and_then(|message| message.any?.command).ok_or(Malformed("not an edit that this version knows"))
     }
 
     pub(super) fn check(&self, permissions: &Permissions) -> Result<(), PermissionError> {
@@ -326,7 +325,7 @@ impl fmt::Debug for Password {
 
 impl AuthResponse {
     pub(super) fn into_response(self) -> Bytes {
-        ResponseMessage { edited: Some(self) }.encode_to_vec().into()
+        ResponseMessage { response: Some(self) }.encode_to_vec().into()
     }
 
     /// The machine's response to an edit that was not barred.
@@ -335,7 +334,7 @@ impl AuthResponse {
     /// See [`Malformed`].
     pub fn from_response(bytes: &Bytes) -> Result<Self, Malformed> {
         let message = ResponseMessage::decode(bytes.clone()).ok();
-        message.and_then(|message| message.edited).ok_or(Malformed("not an answer to an edit"))
+        message.and_then(|message| message.response).ok_or(Malformed("not an answer to an edit"))
     }
 
     /// Itself, unless the edit was rejected.

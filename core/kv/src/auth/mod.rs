@@ -18,7 +18,6 @@ mod tests;
 mod users;
 
 use bytes::Bytes;
-
 use quorate_core::StateMut;
 
 pub use self::caller::{Caller, Proof};
@@ -46,12 +45,11 @@ pub(crate) fn apply(
     };
     let response = Permissions::of(state, &caller).and_then(|permissions| {
         if !AuthCommand::matches(&command) {
-            return permissions
-                .command(version, state, &command)
-                .map(|()| execute(permissions.limited_user(), &command, state));
+            permissions.command(version, state, &command)?;
+            return Ok(execute(permissions.limited_user(), &command, state));
         }
         match AuthCommand::from_command(&command) {
-            Ok(edit) => edit.check(&permissions).map(|()| edit.apply(state).into_response()),
+            Ok(command) => command.check(&permissions).map(|()| command.apply(state).into_response()),
             Err(malformed) => Ok(legacy::invalid(revision(state), malformed.0)),
         }
     });

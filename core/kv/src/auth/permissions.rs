@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use prost::Message as _;
-
-use quorate_core::StateRef;
+use quorate_core::{StateMut, StateRef};
 
 use super::caller::{Caller, Proof};
 use super::users::{Access, AuthStatus, Permission, ROOT, Role, User};
@@ -75,14 +74,11 @@ impl Permissions {
             Caller::Anonymous if is_auth_enabled => return Err(PermissionError::Anonymous),
             _ => return Ok(Self { is_auth_enabled, grants: None }),
         };
+        let user = User::read(state, name);
         let user = match proof {
-            Proof::Certificate(()) => User::read(state, name).ok_or(PermissionError::NotPermitted),
-            Proof::Password(at) => {
-                User::read(state, name).filter(|user| user.password_revision == at).ok_or(PermissionError::Revoked)
-            }
-            Proof::Token(at) => {
-                User::read(state, name).filter(|user| user.secret_revision == at).ok_or(PermissionError::Revoked)
-            }
+            Proof::Certificate(()) => user.ok_or(PermissionError::NotPermitted),
+            Proof::Password(at) => user.filter(|user| user.password_revision == at).ok_or(PermissionError::Revoked),
+            Proof::Token(at) => user.filter(|user| user.secret_revision == at).ok_or(PermissionError::Revoked),
         }?;
         if user.has(ROOT) {
             return Ok(Self { is_auth_enabled, grants: None });
@@ -92,10 +88,8 @@ impl Permissions {
         let all_but =
             |only: Access| permissions.iter().filter(|one| one.access() != only).map(Permission::key_range).collect();
         let (readable, writable) = (all_but(Access::Write), all_but(Access::Read));
-        Ok(Self {
-            is_auth_enabled,
-            grants: Some(Box::new(Grants { name: name.clone(), proof, user, readable, writable })),
-        })
+        let grants = Grants { name: name.clone(), proof, user, readable, writable };
+        Ok(Self { is_auth_enabled, grants: Some(Box::new(grants)) })
     }
 
     /// Whether the store has asked who calls.
@@ -155,12 +149,7 @@ impl Permissions {
     }
 
     /// For an encoded [`KvCommand`] or [`IdempotentCommand`], in a version of the machine.
-    pub(super) fn command(
-        &self,
-        version: u32,
-        state: &(impl StateRef + ?Sized),
-        command: &Bytes,
-    ) -> Result<(), PermissionError> {
+    pub(super) fn command(&self, version: u32, state: &dyn StateMut, command: &Bytes) -> Result<(), PermissionError> {
         let Some(grants) = &self.grants else { return Ok(()) };
         let idempotent =
             IdempotentCommand::matches(command).then(|| IdempotentCommand::from_command(command).ok()).flatten();

@@ -9,7 +9,7 @@ use crate::api::{Compare, DeleteRangeRequest, PutRequest, RangeRequest, Request,
 use crate::{Condition, IdempotentCommand, KeyRange, Kv, KvCommand};
 
 /// A store that requires a login, with the user `ann` and her role `app`.
-struct Rig(BTreeMap<Bytes, Bytes>);
+struct Fixture(BTreeMap<Bytes, Bytes>);
 
 fn password(name: &str) -> Password {
     Password { name: name.to_owned(), hash: "hash".to_owned(), secret: "secret".into() }
@@ -32,9 +32,9 @@ fn txn(success: Vec<Request>, failure: Vec<Request>) -> TxnRequest {
     TxnRequest { compare: Vec::new(), success: ops(success), failure: ops(failure) }
 }
 
-impl Rig {
+impl Fixture {
     fn new(permissions: impl IntoIterator<Item = (Access, Bytes, Bytes)>) -> Self {
-        let mut rig = Self(BTreeMap::new());
+        let mut fixture = Self(BTreeMap::new());
         let first = [
             AuthCommand::BeginWithRoot(password(ROOT)),
             AuthCommand::AddUser(password("ann")),
@@ -45,10 +45,10 @@ impl Rig {
             let permission = Some(Permission { access: access.into(), key, range_end });
             AuthCommand::GrantPermission(RolePermission { role: "app".to_owned(), permission })
         });
-        for edit in first.into_iter().chain(grants) {
-            rig.edit(edit).expect("it is in order");
+        for command in first.into_iter().chain(grants) {
+            fixture.administer(command).expect("it is in order");
         }
-        rig
+        fixture
     }
 
     fn apply(&mut self, caller: &Caller, command: Bytes) -> Result<Bytes, PermissionError> {
@@ -58,8 +58,8 @@ impl Rig {
         PermissionError::from_response(&response).inspect(|_| assert_eq!(self.0, before)).map_or(Ok(response), Err)
     }
 
-    fn edit(&mut self, edit: AuthCommand) -> Result<AuthResponse, AuthAdminError> {
-        let response = self.apply(&Caller::Node, edit.into_command()).expect("a node may");
+    fn administer(&mut self, command: AuthCommand) -> Result<AuthResponse, AuthAdminError> {
+        let response = self.apply(&Caller::Node, command.into_command()).expect("a node may");
         AuthResponse::from_response(&response).expect("an answer").accepted()
     }
 
@@ -71,9 +71,9 @@ impl Rig {
 #[test]
 fn each_write_requires_its_permissions() {
     let one = |access, key: &'static str| (access, Bytes::from(key), Bytes::new());
-    let mut rig = Rig::new([one(Access::Read, "r"), one(Access::Write, "w"), one(Access::ReadWrite, "rw")]);
-    for action in [KvCommand::LeaseGrant { id: 7, ttl_s: 60 }, KvCommand::Txn(txn(vec![put("other", 7)], vec![]))] {
-        rig.apply(&Caller::Node, action.encode()).expect("a node may");
+    let mut fixture = Fixture::new([one(Access::Read, "r"), one(Access::Write, "w"), one(Access::ReadWrite, "rw")]);
+    for command in [KvCommand::LeaseGrant { id: 7, ttl_s: 60 }, KvCommand::Txn(txn(vec![put("other", 7)], vec![]))] {
+        fixture.apply(&Caller::Node, command.encode()).expect("a node may");
     }
     let get = |key: &'static str| Request::Range(RangeRequest { key: key.into(), ..RangeRequest::default() });
     let take = |key: &'static str| {
@@ -84,17 +84,17 @@ fn each_write_requires_its_permissions() {
         ..txn(vec![], vec![])
     };
     let delete = |key: &'static str, condition| KvCommand::Delete { key: key.into(), condition }.encode_for(VERSION);
-    let act = |txn| KvCommand::Txn(txn).encode();
+    let encode = |txn| KvCommand::Txn(txn).encode();
     let cases = [
-        (true, act(txn(vec![put("w", 0), get("r")], vec![take("rw")]))),
-        (false, act(txn(vec![put("r", 0)], vec![]))),
-        (false, act(txn(vec![get("w")], vec![]))),
-        (false, act(txn(vec![take("w")], vec![]))),
-        (false, act(txn(vec![put("w", 0)], vec![get("other")]))),
-        (false, act(txn(vec![], vec![Request::Txn(txn(vec![], vec![put("other", 0)]))]))),
-        (true, act(compare("r"))),
-        (false, act(compare("w"))),
-        (false, act(txn(vec![put("w", 7)], vec![]))),
+        (true, encode(txn(vec![put("w", 0), get("r")], vec![take("rw")]))),
+        (false, encode(txn(vec![put("r", 0)], vec![]))),
+        (false, encode(txn(vec![get("w")], vec![]))),
+        (false, encode(txn(vec![take("w")], vec![]))),
+        (false, encode(txn(vec![put("w", 0)], vec![get("other")]))),
+        (false, encode(txn(vec![], vec![Request::Txn(txn(vec![], vec![put("other", 0)]))]))),
+        (true, encode(compare("r"))),
+        (false, encode(compare("w"))),
+        (false, encode(txn(vec![put("w", 7)], vec![]))),
         (false, KvCommand::LeaseRevoke { id: 7 }.encode()),
         (true, KvCommand::LeaseRevoke { id: 8 }.encode()),
         (true, KvCommand::LeaseGrant { id: 9, ttl_s: 5 }.encode()),
@@ -106,23 +106,23 @@ fn each_write_requires_its_permissions() {
         (false, AuthCommand::AddRole("mine".to_owned()).into_command()),
     ];
     for (number, (is_allowed, write)) in cases.into_iter().enumerate() {
-        assert_eq!(rig.allows(write.clone()), is_allowed, "case {number}");
-        assert_eq!(rig.apply(&Caller::Anonymous, delete("w", None)), Err(PermissionError::Anonymous));
-        let named =
+        assert_eq!(fixture.allows(write.clone()), is_allowed, "case {number}");
+        assert_eq!(fixture.apply(&Caller::Anonymous, delete("w", None)), Err(PermissionError::Anonymous));
+        let idempotent =
             IdempotentCommand { key: number.to_string().into(), write, ..IdempotentCommand::default() }.into_command();
-        assert_eq!(rig.allows(named), is_allowed, "case {number}, with a name");
+        assert_eq!(fixture.allows(idempotent), is_allowed, "case {number}, with a name");
     }
 }
 
 #[test]
 fn credentials_are_invalidated_only_by_related_changes() {
-    let mut rig = Rig::new([]);
-    let at = User::read(&rig.0, "ann").expect("she is there").secret_revision;
-    let hold = |rig: &Rig| {
+    let mut fixture = Fixture::new([]);
+    let at = User::read(&fixture.0, "ann").expect("she is there").secret_revision;
+    let hold = |fixture: &Fixture| {
         [Proof::Token(at), Proof::Password(at), Proof::Certificate(())]
-            .map(|proof| Permissions::of(&rig.0, &ann(proof)).is_ok())
+            .map(|proof| Permissions::of(&fixture.0, &ann(proof)).is_ok())
     };
-    for (edit, holds) in [
+    for (command, holds) in [
         (AuthCommand::SetPassword(password(ROOT)), [true; 3]),
         (AuthCommand::DeleteRole("app".to_owned()), [true; 3]),
         (AuthCommand::EndTokens(password("ann")), [false, true, true]),
@@ -130,43 +130,46 @@ fn credentials_are_invalidated_only_by_related_changes() {
         (AuthCommand::DeleteUser("ann".to_owned()), [false; 3]),
         (AuthCommand::AddUser(password("ann")), [false, false, true]),
     ] {
-        rig.edit(edit.clone()).expect("it is in order");
-        assert_eq!(hold(&rig), holds, "after {edit:?}");
+        fixture.administer(command.clone()).expect("it is in order");
+        assert_eq!(hold(&fixture), holds, "after {edit:?}");
     }
 }
 
 #[test]
 fn changing_the_own_password_requires_the_old_password() {
-    let mut rig = Rig::new([]);
-    let at = User::read(&rig.0, "ann").expect("she is there").secret_revision;
+    let mut fixture = Fixture::new([]);
+    let at = User::read(&fixture.0, "ann").expect("she is there").secret_revision;
     let mut sets =
-        |proof, name| rig.apply(&ann(proof), AuthCommand::SetPassword(password(name)).into_command()).is_ok();
+        |proof, name| fixture.apply(&ann(proof), AuthCommand::SetPassword(password(name)).into_command()).is_ok();
     assert!(!sets(Proof::Token(at), "ann") && !sets(Proof::Certificate(()), "ann") && !sets(Proof::Password(at), ROOT));
     assert!(sets(Proof::Password(at), "ann"));
 }
 
 #[test]
 fn root_cannot_be_removed_while_authentication_is_enabled() {
-    let mut rig = Rig::new([]);
-    let before = rig.0.clone();
+    let mut fixture = Fixture::new([]);
+    let before = fixture.0.clone();
     let no_password = Password { hash: String::new(), ..password(ROOT) };
     let root = || ROOT.to_owned();
-    for edit in [
+    for command in [
         AuthCommand::DeleteUser(root()),
         AuthCommand::DeleteRole(root()),
         AuthCommand::RevokeRole(pair(ROOT, ROOT)),
         AuthCommand::SetPassword(no_password),
     ] {
-        assert_eq!(rig.edit(edit), Err(AuthAdminError::RootIsNeeded));
+        assert_eq!(fixture.administer(command), Err(AuthAdminError::RootIsNeeded));
     }
-    assert!(rig.edit(AuthCommand::BeginWithRoot(password(ROOT))).is_ok_and(|edited| !edited.has_changed));
-    assert_eq!(rig.0, before);
-    for (edit, then) in [
+    assert!(fixture.administer(AuthCommand::BeginWithRoot(password(ROOT))).is_ok_and(|response| !response.has_changed));
+    assert_eq!(fixture.0, before);
+    for (command, then) in [
         (AuthCommand::RevokeRole(pair(ROOT, ROOT)), AuthAdminError::NoRootRole),
         (AuthCommand::DeleteUser(root()), AuthAdminError::NoRootUser),
     ] {
-        rig.edit(AuthCommand::Require(false)).and_then(|_| rig.edit(edit)).expect("without a login it may go");
-        assert_eq!(rig.edit(AuthCommand::Require(true)), Err(then));
+        fixture
+            .administer(AuthCommand::Require(false))
+            .and_then(|_| fixture.administer(command))
+            .expect("without a login it may go");
+        assert_eq!(fixture.administer(AuthCommand::Require(true)), Err(then));
     }
 }
 
@@ -192,13 +195,13 @@ proptest! {
     #![proptest_config(Config { rng_seed: RngSeed::Fixed(38), failure_persistence: None, ..Config::default() })]
 
     #[test]
-    fn a_range_is_covered_if_each_of_its_keys_is(granted in prop::collection::vec(range(), 0..6), asked in prop::collection::vec(range(), 20)) {
-        let rig = Rig::new(granted.iter().map(|(key, end)| (Access::Read, key.clone(), end.clone())));
-        let permissions = Permissions::of(&rig.0, &ann(Proof::Certificate(()))).expect("she is a user");
+    fn a_range_is_covered_if_each_of_its_keys_is(granted in prop::collection::vec(range(), 0..6), requested in prop::collection::vec(range(), 20)) {
+        let fixture = Fixture::new(granted.iter().map(|(key, end)| (Access::Read, key.clone(), end.clone())));
+        let permissions = Permissions::of(&fixture.0, &ann(Proof::Certificate(()))).expect("she is a user");
         // Longer than any bound, and with a greater byte: so there is one in every gap.
         let digits = |number: u8| [number / 16, number / 4 % 4, number % 4];
         let keys: Vec<_> = (0..64).flat_map(|number| (1..=3).map(move |len| digits(number)[..len].to_vec())).collect();
-        for (key, end) in asked {
+        for (key, end) in requested {
             let range = KeyRange::new(&key, &end);
             let is_granted = |key: &Vec<u8>| granted.iter().any(|(first, end)| KeyRange::new(first, end).contains(key));
             prop_assert_eq!(permissions.read(&range).is_ok(), keys.iter().filter(|key| range.contains(key)).all(is_granted), "{:?}", range);
@@ -208,10 +211,10 @@ proptest! {
     #[test]
     fn arbitrary_bytes_never_panic_or_bypass_authorization(tag in prop::sample::select(vec![0xa2, 0xaa]), rest in prop::collection::vec(0..48_u8, 0..12)) {
         let bytes = Bytes::from([&[tag, 1, rest.len() as u8][..], &rest].concat());
-        let mut rig = Rig::new([]);
-        let before = rig.0.clone();
-        drop(rig.apply(&ann(Proof::Certificate(())), bytes.clone()));
-        prop_assert_eq!(&rig.0, &before);
-        drop(rig.apply(&Caller::Node, bytes));
+        let mut fixture = Fixture::new([]);
+        let before = fixture.0.clone();
+        drop(fixture.apply(&ann(Proof::Certificate(())), bytes.clone()));
+        prop_assert_eq!(&fixture.0, &before);
+        drop(fixture.apply(&Caller::Node, bytes));
     }
 }

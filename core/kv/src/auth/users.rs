@@ -11,7 +11,6 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use prost::Message;
-
 use quorate_core::{StateMut, StateRef};
 
 use crate::KeyRange;

@@ -69,13 +69,8 @@ impl KvCommand {
         }
         let command = match message.kind.ok_or(Malformed("an empty action"))? {
             proto::Kind::Put(proto::Put { request, condition, ttl_s, is_document, with_version }) => {
-                Self::Put(PutCommand {
-                    request,
-                    condition: decode_condition(condition)?,
-                    ttl_s,
-                    is_document,
-                    with_version,
-                })
+                let condition = decode_condition(condition)?;
+                Self::Put(PutCommand { request, condition, ttl_s, is_document, with_version })
             }
             proto::Kind::PutV2(put) => Self::Put(put.try_into()?),
             proto::Kind::Delete(proto::Delete { key, condition }) => {
@@ -135,8 +130,8 @@ impl KvResponse {
             Some(proto::Outcome::Empty(())) => Ok(KvOutcome::Empty),
             Some(proto::Outcome::Put(put)) => Ok(put.into()),
             Some(proto::Outcome::Delete(deleted)) => Ok(KvOutcome::Delete { deleted }),
-            Some(proto::Outcome::Failed(proto::Failed { mod_revision })) => {
-                Ok(KvOutcome::ConditionFailed { mod_revision })
+            Some(proto::Outcome::Failed(failed)) => {
+                Ok(KvOutcome::ConditionFailed { mod_revision: failed.mod_revision })
             }
             Some(proto::Outcome::Txn(txn)) => Ok(KvOutcome::Txn(txn)),
             Some(proto::Outcome::ResponseTooLarge(succeeded)) => Ok(KvOutcome::ResponseTooLarge { succeeded }),

@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
-
 use quorate_core::{StateMut, StateRef};
 
-use self::records::{BOUNDS, Bounds, IdempotencyRecord, Records};
+pub(crate) use self::records::BOUNDS;
+use self::records::{Bounds, Records};
 use crate::api::TxnResponse;
 use crate::{KvError, KvOutcome, KvResponse, Malformed};
 
@@ -74,13 +74,13 @@ pub struct CachedResponse {
 #[derive(Clone, PartialEq, prost::Message)]
 struct CommandMessage {
     #[prost(message, optional, tag = "15")]
-    once: Option<IdempotentCommand>,
+    command: Option<IdempotentCommand>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct ResponseMessage {
     #[prost(oneof = "IdempotentResponse", tags = "16, 17, 18, 19")]
-    reply: Option<IdempotentResponse>,
+    response: Option<IdempotentResponse>,
 }
 
 impl IdempotentCommand {
@@ -94,7 +94,7 @@ impl IdempotentCommand {
 
     /// The bytes to propose.
     pub fn into_command(self) -> Bytes {
-        CommandMessage { once: Some(self) }.encode_to_vec().into()
+        CommandMessage { command: Some(self) }.encode_to_vec().into()
     }
 
     /// The reverse. As with a command, a part that this version does not know makes it malformed.
@@ -103,7 +103,7 @@ impl IdempotentCommand {
     /// See [`Malformed`].
     pub fn from_command(bytes: &Bytes) -> Result<Self, Malformed> {
         let message = CommandMessage::decode(bytes.clone()).ok().filter(|message| message.encoded_len() == bytes.len());
-        message.and_then(|message| message.once).ok_or(Malformed("not a named write that this version knows"))
+        message.and_then(|message| message.command).ok_or(Malformed("not a named write that this version knows"))
     }
 
     /// Whether the store may have a receipt under this [key](Self::key).
@@ -114,16 +114,6 @@ impl IdempotentCommand {
     /// Has `carry_out` apply the write, unless it has a receipt. A new receipt counts against the share of `user`.
     pub(crate) fn apply(
         self,
-        now: Duration,
-        user: Option<&str>,
-        state: &mut dyn StateMut,
-        execute: impl FnOnce(&Bytes, &mut dyn StateMut) -> Bytes,
-    ) -> IdempotentResponse {
-        self.apply_within(&BOUNDS, now, user, state, execute)
-    }
-
-    fn apply_within(
-        self,
         bounds: &Bounds,
         now: Duration,
         user: Option<&str>,
@@ -131,9 +121,7 @@ impl IdempotentCommand {
         execute: impl FnOnce(&Bytes, &mut dyn StateMut) -> Bytes,
     ) -> IdempotentResponse {
         match records::find(bounds, state, now, &self.key) {
-            Some(IdempotencyRecord { fingerprint, cached, .. }) if fingerprint == self.fingerprint => {
-                return IdempotentResponse::Repeated(cached);
-            }
+            Some(first) if first.fingerprint == self.fingerprint => return IdempotentResponse::Repeated(first.cached),
             Some(_) => return IdempotentResponse::Reused(()),
             None => {}
         }
@@ -179,7 +167,7 @@ impl KvResponse {
 impl IdempotentResponse {
     /// The reply as bytes.
     pub fn into_response(self) -> Bytes {
-        ResponseMessage { reply: Some(self) }.encode_to_vec().into()
+        ResponseMessage { response: Some(self) }.encode_to_vec().into()
     }
 
     /// The reverse.
@@ -187,7 +175,7 @@ impl IdempotentResponse {
     /// # Errors
     /// See [`Malformed`].
     pub fn from_response(bytes: &Bytes) -> Result<Self, Malformed> {
-        let reply = ResponseMessage::decode(bytes.clone()).ok().and_then(|message| message.reply);
-        reply.ok_or(Malformed("not a reply to a named write"))
+        let response = ResponseMessage::decode(bytes.clone()).ok().and_then(|message| message.response);
+        response.ok_or(Malformed("not a reply to a named write"))
     }
 }

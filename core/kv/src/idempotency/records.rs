@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
 use prost::Message as _;
-
 use quorate_core::{StateMut, StateRef};
 
 use super::CachedResponse;
@@ -32,7 +31,7 @@ const REMOVED_MAX: usize = 1_000;
 const SHORT_RESPONSE_BYTES: usize = 256;
 
 /// They are part of what `apply` does: a change needs a new version of the machine.
-pub(super) const BOUNDS: Bounds = Bounds {
+pub(crate) const BOUNDS: Bounds = Bounds {
     age_min: Duration::from_secs(60),
     age_max: Duration::from_secs(24 * 3_600),
     count_max: 500_000,
@@ -43,7 +42,7 @@ pub(super) const BOUNDS: Bounds = Bounds {
 /// Above half of the count or of the bytes, receipts go that have `age_min`. Above three quarters of the bytes, only short answers are kept. At
 /// either limit, named writes are refused: to drop a young receipt would apply its write twice. A user without the role root gets two thirds of
 /// what the others leave.
-pub(super) struct Bounds {
+pub(crate) struct Bounds {
     pub(super) age_min: Duration,
     pub(super) age_max: Duration,
     pub(super) count_max: u64,
@@ -68,12 +67,8 @@ pub(super) fn read_record(state: &(impl StateRef + ?Sized), key: &[u8]) -> Optio
     let mut bytes = state.get(&row(RECORD, key))?;
     let (number, time) = (bytes.try_get_u64_le().ok()?, Duration::from_nanos(bytes.try_get_u64_le().ok()?));
     let len = usize::try_from(bytes.try_get_u32_le().ok()?).ok().filter(|len| *len <= bytes.len())?;
-    Some(IdempotencyRecord {
-        number,
-        time,
-        fingerprint: bytes.split_to(len),
-        cached: CachedResponse::decode(bytes).ok()?,
-    })
+    let fingerprint = bytes.split_to(len);
+    Some(IdempotencyRecord { number, time, fingerprint, cached: CachedResponse::decode(bytes).ok()? })
 }
 
 /// How many there are.
@@ -116,8 +111,9 @@ impl Records {
     pub(super) fn capacity(&self, bounds: &Bounds, state: &dyn StateMut, user: Option<&str>) -> Option<usize> {
         let is_tight = self.bytes >= bounds.bytes_max / 4 * 3;
         let own = user.map(|user| UserUsage::read(state, user.as_bytes())).unwrap_or_default();
-        let has_room = self.count() + own.count / 2 < bounds.count_max && self.bytes + own.bytes / 2 < bounds.bytes_max;
-        has_room.then_some(if is_tight { SHORT_RESPONSE_BYTES } else { bounds.response_bytes_max })
+        let has_capacity =
+            self.count() + own.count / 2 < bounds.count_max && self.bytes + own.bytes / 2 < bounds.bytes_max;
+        has_capacity.then_some(if is_tight { SHORT_RESPONSE_BYTES } else { bounds.response_bytes_max })
     }
 
     pub(super) fn add(
@@ -202,11 +198,10 @@ impl UserUsage {
     }
 
     fn write(self, state: &mut dyn StateMut, user: &[u8]) {
+        let row = row(USER_USAGE, user);
         match self.count {
-            0 => state.delete(&row(USER_USAGE, user)),
-            _ => {
-                state.put(row(USER_USAGE, user).into(), [self.count, self.bytes].map(u64::to_le_bytes).concat().into())
-            }
+            0 => state.delete(&row),
+            _ => state.put(row.into(), [self.count, self.bytes].map(u64::to_le_bytes).concat().into()),
         }
     }
 }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use serde_json::Map;
 pub use serde_json::Value;
 
-pub use objects::{Nesting, Objects};
+pub use self::objects::{Nesting, Objects};
 
 /// The names of an enum's values, from 0 on. Empty for everything else.
 pub type Names = &'static [&'static str];
@@ -242,7 +242,7 @@ mod tests {
 
     #[test]
     fn an_error_names_the_field_and_its_expected_type() {
-        for (wrong, said) in [
+        for (wrong, expected) in [
             (r#"{"key": "a b"}"#, "key: must be a string in base64"),
             (r#"{"limit": "9223372036854775808"}"#, "limit: must be an integer"),
             (r#"{"limit": 1.5}"#, "limit: must be an integer"),
@@ -251,7 +251,7 @@ mod tests {
             ("{", "the request is no JSON"),
         ] {
             let error = parse::<RangeRequest>(wrong.as_bytes()).expect_err(wrong);
-            assert!(error.starts_with(said), "{error}");
+            assert!(error.starts_with(expected), "{error}");
         }
     }
 }

@@ -5,13 +5,12 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-
 use quorate_core::{Context, StateMut, StateRef, Work};
 
 use crate::lease::{DEADLINE, LEASE, Lease, TTL_S_MAX, TTL_S_MIN, deadline_of, deadline_row, id_row, lease, write};
 use crate::mvcc::write::WriteTxn;
 use crate::rows::{RevisionCounter, after_prefix, attached_row, nanos};
-use crate::{BOUNDED, KvError};
+use crate::{BOUNDED, KvError, KvResult};
 
 /// The row with the time of the last deadline that was looked at, in ns.
 const LAST_DEADLINE: &[u8] = b"mlooked";
@@ -25,7 +24,7 @@ const NEVER: Duration = Duration::from_nanos(u64::MAX);
 const DUE_MAX: usize = 1_000;
 
 /// Makes a lease. Returns its time to live.
-pub(crate) fn grant(state: &mut dyn StateMut, context: &Context, id: i64, ttl_s: i64) -> Result<i64, KvError> {
+pub(crate) fn grant(state: &mut dyn StateMut, context: &Context, id: i64, ttl_s: i64) -> KvResult<i64> {
     if ttl_s > TTL_S_MAX {
         return Err(KvError::TtlTooLarge);
     }
@@ -53,7 +52,7 @@ pub(crate) fn renew(state: &mut dyn StateMut, now: Duration, id: i64) -> Option<
 }
 
 /// Ends a lease, and deletes its keys in one revision. `step` is the [size of a step](crate::mvcc::sweep::step_size).
-pub(crate) fn revoke(state: &mut dyn StateMut, id: i64, step: Work) -> Result<(), KvError> {
+pub(crate) fn revoke(state: &mut dyn StateMut, id: i64, step: Work) -> KvResult<()> {
     lease(state, id).ok_or(KvError::LeaseNotFound)?;
     // The deadline row of a lease from an earlier version stays until its time.
     if let Some(deadline) = deadline_of(state, id) {

@@ -18,7 +18,6 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-
 use quorate_core::{StateMut, StateRef};
 
 use crate::mvcc::visible::Visible;

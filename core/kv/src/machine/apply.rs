@@ -9,7 +9,7 @@ use crate::mvcc::state::{self, HistoryState, RetentionDue};
 use crate::mvcc::write::{self, WriteTxn};
 use crate::mvcc::{history, retention, sweep};
 use crate::rows::RevisionCounter;
-use crate::{Condition, KvCommand, KvError, KvOutcome, PutCommand, QUOTAS, stats, txn};
+use crate::{Condition, KvCommand, KvOutcome, KvResult, PutCommand, QUOTAS, stats, txn};
 
 /// `current` and `history` are what the state contains.
 pub(super) fn apply(
@@ -18,7 +18,7 @@ pub(super) fn apply(
     mut current: RevisionCounter,
     mut history: Option<HistoryState>,
     state: &mut dyn StateMut,
-) -> Result<KvOutcome, KvError> {
+) -> KvResult<KvOutcome> {
     if history.is_none() && command.starts_history() {
         history = Some(state::start_history(state));
         current = RevisionCounter::read(state).unwrap_or_default();
@@ -69,7 +69,7 @@ pub(super) fn apply(
             if retention::follows_quota(state) {
                 history.due = RetentionDue::NOW;
             }
-            stats::configure(state, version, history, settings);
+            stats::set_limits(state, version, history, settings);
         }
         KvCommand::SetMembers(registry) => {
             registry.write(state, &mut history.quota)?;
@@ -77,7 +77,7 @@ pub(super) fn apply(
         }
         KvCommand::RecordBackup(backup) => backup.write(state),
         KvCommand::AddUsage { bytes } => stats::add_uncounted(state, current, history, bytes),
-        KvCommand::SetVolumeSize { bytes } => retention::note_volume(state, current, history, bytes),
+        KvCommand::SetVolumeSize { bytes } => retention::set_volume_size(state, current, history, bytes),
     }
     Ok(KvOutcome::Empty)
 }
@@ -88,7 +88,7 @@ fn put(
     current: RevisionCounter,
     has_history: bool,
     state: &mut dyn StateMut,
-) -> Result<KvOutcome, KvError> {
+) -> KvResult<KvOutcome> {
     let is_json = command.is_plain_document();
     let PutCommand { request, condition, ttl_s, with_version, .. } = command;
     request.check()?;

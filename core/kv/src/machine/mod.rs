@@ -21,7 +21,7 @@ use crate::mvcc::retention::limit_history;
 use crate::mvcc::state::HistoryState;
 use crate::mvcc::{layout, sweep};
 use crate::rows::{RevisionCounter, revision};
-use crate::{BOUNDED, HISTORY, IdempotentCommand, KvCommand, KvResponse, UNIFIED, auth};
+use crate::{BOUNDED, HISTORY, IdempotentCommand, KvCommand, KvResponse, UNIFIED, auth, idempotency};
 
 /// The key-value state machine. It applies an encoded [`KvCommand`] and returns an encoded [`KvResponse`].
 #[derive(Clone, Copy, Debug, Default)]
@@ -69,11 +69,10 @@ fn write_idempotent(context: &Context, user: Option<&str>, command: &Bytes, stat
     if context.version < IdempotentCommand::VERSION || !IdempotentCommand::matches(command) {
         return write(context, command, state);
     }
-    let (user, write) = (user.filter(|_| context.version >= BOUNDED), |command: &_, state: &mut dyn StateMut| {
-        write(context, command, state)
-    });
+    let user = user.filter(|_| context.version >= BOUNDED);
+    let execute = |command: &_, state: &mut dyn StateMut| write(context, command, state);
     match IdempotentCommand::from_command(command) {
-        Ok(idempotent) => idempotent.apply(context.time, user, state, write).into_response(),
+        Ok(command) => command.apply(&idempotency::BOUNDS, context.time, user, state, execute).into_response(),
         Err(malformed) => legacy::invalid(revision(state), malformed.0),
     }
 }

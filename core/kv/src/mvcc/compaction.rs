@@ -183,7 +183,7 @@ impl CompactionCursor {
     fn write(self, state: &mut dyn StateMut) {
         let Revision { main: revision, sub } = self.next;
         let mut bytes = [&revision.to_le_bytes()[..], &sub.to_le_bytes(), &self.writes.to_le_bytes()].concat();
-        bytes.extend(self.exempt.iter().flat_map(|excused| excused.to_le_bytes()));
+        bytes.extend(self.exempt.iter().flat_map(|exempt| exempt.to_le_bytes()));
         state.put(Bytes::from_static(CURSOR), bytes.into());
     }
 }

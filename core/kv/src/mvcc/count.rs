@@ -23,14 +23,11 @@ pub(crate) fn count_for(
     at: Option<u64>,
     earlier: Option<&RemainingCount>,
 ) -> u64 {
-    match earlier.filter(|earlier| earlier.applies_to(request)) {
-        Some(earlier) => earlier.count.saturating_sub(count(
-            state,
-            &KeyRange::Between(earlier.from.clone(), request.key.clone()),
-            at,
-        )),
-        None => count(state, &request.key_range(), at),
-    }
+    let Some(earlier) = earlier.filter(|earlier| earlier.applies_to(request)) else {
+        return count(state, &request.key_range(), at);
+    };
+    let skipped = KeyRange::Between(earlier.from.clone(), request.key.clone());
+    earlier.count.saturating_sub(count(state, &skipped, at))
 }
 
 fn count(state: &(impl StateRef + ?Sized), range: &KeyRange, at: Option<u64>) -> u64 {

@@ -12,7 +12,7 @@ use super::record::{Record, Revision, Tombstone};
 use super::state;
 use crate::api::{Event, EventType, KeyValue};
 use crate::rows::{RECORD, revision};
-use crate::{KeyRange, KvError};
+use crate::{KeyRange, KvError, KvResult};
 
 /// The events of some revisions, in their order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub struct Events {
 ///
 /// # Errors
 /// [`KvError::Compacted`]: the history does not go back to that revision.
-pub fn events(state: &(impl StateRef + ?Sized), from: u64, bytes_max: usize) -> Result<Events, KvError> {
+pub fn events(state: &(impl StateRef + ?Sized), from: u64, bytes_max: usize) -> KvResult<Events> {
     let complete = pending_deletes(state, from).first().map_or(revision(state), |pending| pending.revision - 1);
     let (mut found, mut bytes, mut last) = (Events { events: Vec::new(), upto: complete }, 0, 0);
     each_change(state, Revision { main: from, sub: 0 }, &mut |at, _, _| {
@@ -49,12 +49,7 @@ pub fn events(state: &(impl StateRef + ?Sized), from: u64, bytes_max: usize) -> 
 ///
 /// # Errors
 /// As [`events`].
-pub fn events_in(
-    state: &(impl StateRef + ?Sized),
-    range: &KeyRange,
-    from: u64,
-    bytes_max: usize,
-) -> Result<Events, KvError> {
+pub fn events_in(state: &(impl StateRef + ?Sized), range: &KeyRange, from: u64, bytes_max: usize) -> KvResult<Events> {
     let metered = MeteredState::new(state, Work { bytes: bytes_max as u64, ..Work::UNLIMITED });
     let changes = changes_of(&metered, range, from);
     if from < compacted(state) || metered.is_exhausted() || !pending_deletes(state, from).is_empty() {
@@ -95,7 +90,7 @@ pub fn each_change(
     state: &(impl StateRef + ?Sized),
     from: Revision,
     each: &mut dyn FnMut(Revision, &Bytes, EventType) -> bool,
-) -> Result<(), KvError> {
+) -> KvResult<()> {
     if from.main < compacted(state) {
         return Err(KvError::Compacted);
     }

@@ -13,7 +13,6 @@
 use std::ops::Bound::Included;
 
 use bytes::{BufMut, Bytes};
-
 use quorate_core::{StateMut, StateRef, Value};
 
 use super::record::{Record, Revision, Tombstone};
@@ -113,11 +112,8 @@ pub(crate) fn change_row(at: Revision) -> [u8; 13] {
 }
 
 pub(crate) fn revision_of(row: &[u8]) -> Option<Revision> {
-    let (revision, sub) = row.get(1..)?.split_at_checked(8)?;
-    Some(Revision {
-        main: u64::from_be_bytes(revision.try_into().ok()?),
-        sub: u32::from_be_bytes(sub.try_into().ok()?),
-    })
+    let (main, sub) = row.get(1..)?.split_first_chunk()?;
+    Some(Revision { main: u64::from_be_bytes(*main), sub: u32::from_be_bytes(sub.try_into().ok()?) })
 }
 
 /// Replaces a record by a tombstone, and adds that change to the history.

@@ -1,13 +1,12 @@
 //! Pages of keys, now or at an earlier revision. Unlike a [range](super::range), a page counts nothing: it reads little more than it has.
 
 use bytes::Bytes;
-
 use quorate_core::{StateRef, Value};
 
 use super::cursor::KeyCursor;
 use super::history::record_as_of;
 use super::range::check_read_revision;
-use crate::KvError;
+use crate::KvResult;
 use crate::api::KeyValue;
 use crate::rows::{RECORD, after_prefix, row};
 
@@ -49,7 +48,7 @@ impl Listing {
     ///
     /// # Errors
     /// The store cannot be read at that revision.
-    pub fn page(&self, state: &(impl StateRef + ?Sized)) -> Result<ListPage, KvError> {
+    pub fn page(&self, state: &(impl StateRef + ?Sized)) -> KvResult<ListPage> {
         let at_revision = check_read_revision(state, self.revision)?;
         let mut keys = self.cursor(at_revision);
         let (mut page, mut records, mut bytes, mut last) = (ListPage::default(), Vec::new(), 0, None);

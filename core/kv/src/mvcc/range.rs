@@ -3,18 +3,17 @@
 use std::cmp::Ordering;
 
 use bytes::Bytes;
-
 use quorate_core::{StateRef, Value};
 
 use super::count::{RemainingCount, count_for};
 use super::cursor::KeyCursor;
-use super::history::{record_as_of, record_at};
+use super::history::{self, record_as_of, record_at};
 use super::record::Record;
 use super::state::compacted;
 use super::visible::Visible;
 use crate::api::{KeyValue, RangeRequest, RangeResponse, ResponseHeader, SortOrder, SortTarget};
 use crate::rows::{self, RECORD};
-use crate::{KeyRange, KvError};
+use crate::{KeyRange, KvError, KvResult};
 
 /// What a key in a response takes in memory beside its bytes and those of its value.
 const KV_BYTES: usize = 160;
@@ -28,7 +27,7 @@ pub type Reserve<'a> = &'a mut dyn FnMut(usize) -> bool;
 ///
 /// # Errors
 /// The request makes no sense, or the store cannot be read at that revision.
-pub fn range(state: &(impl StateRef + ?Sized), request: &RangeRequest) -> Result<RangeResponse, KvError> {
+pub fn range(state: &(impl StateRef + ?Sized), request: &RangeRequest) -> KvResult<RangeResponse> {
     range_within(state, request, &mut |_| true)
 }
 
@@ -40,7 +39,7 @@ pub fn range_within(
     state: &(impl StateRef + ?Sized),
     request: &RangeRequest,
     reserve: Reserve<'_>,
-) -> Result<RangeResponse, KvError> {
+) -> KvResult<RangeResponse> {
     range_page(state, request, None, reserve)
 }
 
@@ -54,7 +53,7 @@ pub fn range_page(
     request: &RangeRequest,
     earlier: Option<&RemainingCount>,
     reserve: Reserve<'_>,
-) -> Result<RangeResponse, KvError> {
+) -> KvResult<RangeResponse> {
     find(state, request, earlier, usize::MAX, reserve).map(|(response, _)| response)
 }
 
@@ -65,20 +64,18 @@ pub(crate) fn find(
     earlier: Option<&RemainingCount>,
     bytes_max: usize,
     reserve: Reserve<'_>,
-) -> Result<(RangeResponse, bool), KvError> {
+) -> KvResult<(RangeResponse, bool)> {
     let (current, at) = revisions_of(state, request)?;
     let mut found = RangeResult::new(request, bytes_max, reserve);
     let range = request.key_range();
     match (range.one(), at) {
         // A single key is looked up, which is cheaper than a range.
-        (Some(key), None) => {
-            super::history::current(state, key).into_iter().for_each(|now| found.add(key.clone(), now))
-        }
+        (Some(key), None) => history::current(state, key).into_iter().for_each(|now| found.add(key.clone(), now)),
         (Some(key), Some(at)) => record_at(state, key, at).into_iter().for_each(|then| found.add(key.clone(), then)),
         (None, _) if request.count_only => found.stop = Some(StopReason::Uncounted),
         (None, at) => each_at(state, &range, at, found.limit, &mut |key, record| {
             found.add(key, record);
-            found.wants_more()
+            found.stop.is_none()
         }),
     }
     if found.stop == Some(StopReason::Uncounted) {
@@ -89,10 +86,7 @@ pub(crate) fn find(
 }
 
 /// Checks a request. Returns the store's revision, and that of the request if it is an earlier one.
-pub(crate) fn revisions_of(
-    state: &(impl StateRef + ?Sized),
-    request: &RangeRequest,
-) -> Result<(u64, Option<u64>), KvError> {
+pub(crate) fn revisions_of(state: &(impl StateRef + ?Sized), request: &RangeRequest) -> KvResult<(u64, Option<u64>)> {
     request.check()?;
     let current = rows::revision(state);
     check_revision(state, current, request.revision)?;
@@ -105,7 +99,7 @@ pub(crate) fn memory_of(kv: &KeyValue) -> usize {
 }
 
 /// Whether the store can be read at a revision; 0 and less is now.
-pub(crate) fn check_revision(state: &(impl StateRef + ?Sized), current: u64, revision: i64) -> Result<(), KvError> {
+pub(crate) fn check_revision(state: &(impl StateRef + ?Sized), current: u64, revision: i64) -> KvResult<()> {
     let Some(revision) = u64::try_from(revision).ok().filter(|revision| *revision > 0) else { return Ok(()) };
     if revision > current {
         return Err(KvError::FutureRevision);
@@ -114,10 +108,7 @@ pub(crate) fn check_revision(state: &(impl StateRef + ?Sized), current: u64, rev
 }
 
 /// The same for a revision that is `None` for now. Returns it if it is an earlier one.
-pub(crate) fn check_read_revision(
-    state: &(impl StateRef + ?Sized),
-    revision: Option<u64>,
-) -> Result<Option<u64>, KvError> {
+pub(crate) fn check_read_revision(state: &(impl StateRef + ?Sized), revision: Option<u64>) -> KvResult<Option<u64>> {
     let Some(revision) = revision else { return Ok(None) };
     let current = rows::revision(state);
     match () {
@@ -170,6 +161,8 @@ enum StopReason {
     Uncounted,
     /// It belongs to the next chunk.
     Full,
+    /// `reserve` denied the memory.
+    NoMemory,
 }
 
 /// What was found for a request so far. Values are read at the end, and only those of the response.
@@ -182,32 +175,15 @@ struct RangeResult<'a> {
     stop: Option<StopReason>,
     bytes_max: usize,
     records: Vec<(Bytes, Record)>,
-    /// The memory of `records` with their values, and whether `reserve` has allowed it.
+    /// The memory of `records` with their values.
     bytes: usize,
-    fits: bool,
     reserve: Reserve<'a>,
 }
 
 impl<'a> RangeResult<'a> {
     fn new(request: &'a RangeRequest, bytes_max: usize, reserve: Reserve<'a>) -> Self {
         let (limit, sort, records) = (limit_of(request), request.sort(), Vec::new());
-        Self {
-            request,
-            limit,
-            sort,
-            count: 0,
-            more: false,
-            stop: None,
-            bytes_max,
-            records,
-            bytes: 0,
-            fits: true,
-            reserve,
-        }
-    }
-
-    fn wants_more(&self) -> bool {
-        self.fits && self.stop.is_none()
+        Self { request, limit, sort, count: 0, more: false, stop: None, bytes_max, records, bytes: 0, reserve }
     }
 
     fn add(&mut self, key: Bytes, mut record: Record) {
@@ -241,7 +217,7 @@ impl<'a> RangeResult<'a> {
         }
         let found = (key, record);
         self.bytes += memory_for(&found);
-        self.fits = (self.reserve)(self.bytes);
+        self.stop = (!(self.reserve)(self.bytes)).then_some(StopReason::NoMemory);
         self.records.push(found);
     }
 
@@ -259,16 +235,16 @@ impl<'a> RangeResult<'a> {
         }
     }
 
-    fn response(mut self, revision: u64) -> Result<RangeResponse, KvError> {
+    fn response(mut self, revision: u64) -> KvResult<RangeResponse> {
         // Once more: a caller that has given up on this attempt saves the reading of the values.
-        if !self.fits || !(self.reserve)(self.bytes) {
+        if self.stop == Some(StopReason::NoMemory) || !(self.reserve)(self.bytes) {
             return Err(KvError::TooLarge);
         }
         self.keep_first();
         let keys_only = self.request.keys_only;
         Value::prefetch(self.records.iter().map(|(_, record)| &record.value));
-        let shown = |(key, record): (_, Record)| if keys_only { record.without_value() } else { record }.into_kv(key);
-        let kvs = self.records.into_iter().map(shown).collect();
+        let to_kv = |(key, record): (_, Record)| if keys_only { record.without_value() } else { record }.into_kv(key);
+        let kvs = self.records.into_iter().map(to_kv).collect();
         Ok(RangeResponse { header: ResponseHeader::at(revision), kvs, more: self.more, count: self.count })
     }
 }

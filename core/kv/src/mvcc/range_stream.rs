@@ -6,7 +6,7 @@ use quorate_core::StateRef;
 use super::count::{RemainingCount, count_for};
 use super::range::{each_at, find, limit_of, revisions_of};
 use crate::api::{RangeRequest, RangeResponse, ResponseHeader};
-use crate::{KvError, Reserve};
+use crate::{KvResult, Reserve};
 
 /// What is left of a range that is read in chunks.
 #[derive(Clone, Debug)]
@@ -15,7 +15,7 @@ pub struct RangeStream {
     /// The number of keys in earlier chunks.
     sent: i64,
     /// The store's revision at the first chunk.
-    began_at: Option<i64>,
+    first_revision: Option<i64>,
 }
 
 /// A response whose length is known, and whose values are not read yet. gRPC sends the length of a message before it.
@@ -41,7 +41,7 @@ impl RangeStream {
         state: &(impl StateRef + ?Sized),
         request: &RangeRequest,
         earlier: Option<&RemainingCount>,
-    ) -> Result<MeasuredRange, KvError> {
+    ) -> KvResult<MeasuredRange> {
         let ((current, at), limit) = (revisions_of(state, request)?, limit_of(request));
         let field_len = |len: usize| 1 + length_delimiter_len(len) + len;
         let (mut keys, mut kvs_bytes, mut last, mut more) = (0, 0, request.key.clone(), false);
@@ -62,12 +62,12 @@ impl RangeStream {
         let rest = RangeRequest { range_end, revision, limit: 0, ..request.clone() };
         let head =
             RangeResponse { header: ResponseHeader::at(current), kvs: Vec::new(), more, count: count.cast_signed() };
-        Ok(MeasuredRange { head, kvs_bytes, keys: Self { rest, sent: 0, began_at: None }, remaining })
+        Ok(MeasuredRange { head, kvs_bytes, keys: Self { rest, sent: 0, first_revision: None }, remaining })
     }
 
     /// `None` if the request sorts or filters.
     pub fn new(request: RangeRequest) -> Option<Self> {
-        request.is_in_key_order().then_some(Self { rest: request, sent: 0, began_at: None })
+        request.is_in_key_order().then_some(Self { rest: request, sent: 0, first_revision: None })
     }
 
     /// Reads the next chunk, which ends with the key that takes it to `bytes_max`, and returns it with what is left. Only the last chunk has a header,
@@ -80,21 +80,21 @@ impl RangeStream {
         state: &(impl StateRef + ?Sized),
         bytes_max: usize,
         reserve: Reserve<'_>,
-    ) -> Result<(RangeResponse, Option<Self>), KvError> {
+    ) -> KvResult<(RangeResponse, Option<Self>)> {
         let (found, is_full) = find(state, &self.rest, None, bytes_max, reserve)?;
-        let began_at = self.began_at.unwrap_or(found.header.unwrap_or_default().revision);
+        let first_revision = self.first_revision.unwrap_or(found.header.unwrap_or_default().revision);
         let Some(last) = found.kvs.last().filter(|_| is_full) else {
-            let header = Some(ResponseHeader { revision: began_at, ..ResponseHeader::default() });
+            let header = Some(ResponseHeader { revision: first_revision, ..ResponseHeader::default() });
             return Ok((RangeResponse { header, count: self.sent + found.count, ..found }, None));
         };
         let keys = i64::try_from(found.kvs.len()).unwrap_or(i64::MAX);
         let rest = RangeRequest {
             key: [&last.key[..], &[0]].concat().into(),
             limit: (self.rest.limit.max(0) - keys).max(0),
-            revision: if self.rest.revision > 0 { self.rest.revision } else { began_at },
+            revision: if self.rest.revision > 0 { self.rest.revision } else { first_revision },
             ..self.rest.clone()
         };
         let chunk = RangeResponse { kvs: found.kvs, ..RangeResponse::default() };
-        Ok((chunk, Some(Self { rest, sent: self.sent + keys, began_at: Some(began_at) })))
+        Ok((chunk, Some(Self { rest, sent: self.sent + keys, first_revision: Some(first_revision) })))
     }
 }

@@ -81,8 +81,8 @@ impl RangeTombstone {
     }
 
     pub(crate) fn decode(row: &[u8], mut value: Bytes) -> Option<Self> {
-        let mut place = row.get(1..)?;
-        let at = Revision { main: place.try_get_u64().ok()?, sub: place.try_get_u32().ok()? };
+        let mut position = row.get(1..)?;
+        let at = Revision { main: position.try_get_u64().ok()?, sub: position.try_get_u32().ok()? };
         let (keys, first_len) = (value.try_get_u64_le().ok()?, value.try_get_u32_le().ok()? as usize);
         (first_len <= value.len()).then(|| Self { at, keys, rows: value.split_to(first_len)..value })
     }

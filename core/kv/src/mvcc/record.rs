@@ -247,12 +247,12 @@ mod tests {
 
     use super::*;
 
-    fn place() -> impl Strategy<Value = Revision> {
+    fn position() -> impl Strategy<Value = Revision> {
         (any::<u64>(), any::<u32>()).prop_map(|(revision, sub)| Revision { main: revision, sub })
     }
 
     fn links() -> impl Strategy<Value = SkipLinks> {
-        (any::<u64>(), prop::collection::vec(place(), 0..4)).prop_map(|(changes, back)| {
+        (any::<u64>(), prop::collection::vec(position(), 0..4)).prop_map(|(changes, back)| {
             let mut back = back.into_iter();
             SkipLinks { changes, back: [back.next(), back.next(), back.next()] }
         })
@@ -261,7 +261,7 @@ mod tests {
     proptest! {
         #[test]
         fn records_and_tombstones_round_trip(
-            (create_revision, at, version) in (any::<u64>(), place(), 0..=VERSION_MAX),
+            (create_revision, at, version) in (any::<u64>(), position(), 0..=VERSION_MAX),
             (lease, is_json, trail) in (any::<i64>(), any::<bool>(), links()),
             value in prop::collection::vec(any::<u8>(), 0..40),
         ) {

@@ -14,7 +14,6 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-
 use quorate_core::{Context, StateMut, StateRef};
 
 use super::compaction::{self, Trigger};
@@ -90,7 +89,7 @@ impl Retention {
 }
 
 /// Notes the size of the volume, unless the store has a revision in its history: then it keeps the limits that it has had.
-pub(crate) fn note_volume(state: &mut dyn StateMut, current: RevisionCounter, history: HistoryState, bytes: u64) {
+pub(crate) fn set_volume_size(state: &mut dyn StateMut, current: RevisionCounter, history: HistoryState, bytes: u64) {
     if current.written == 0 && state.get(VOLUME).is_none() {
         state.put(Bytes::from_static(VOLUME), Bytes::copy_from_slice(&bytes.to_le_bytes()));
         HistoryState { due: RetentionDue::NOW, ..history }.write(state);

@@ -10,13 +10,12 @@
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-
 use quorate_core::{StateMut, StateRef};
 
-use crate::KvError;
 use crate::members::MemberRegistry;
 use crate::quota::Quota;
 use crate::rows::{RevisionCounter, nanos, revision};
+use crate::{KvError, KvResult};
 
 const HISTORY_STATE: &[u8] = b"mcompacted";
 const EARLY: &[u8] = b"mearly";
@@ -50,16 +49,13 @@ impl HistoryState {
 
     fn decode(mut bytes: Bytes) -> Option<Self> {
         let (compacted, removed) = (bytes.try_get_u64_le().ok()?, bytes.try_get_u64_le().ok()?);
-        Some(Self {
-            compacted,
-            removed,
-            due: RetentionDue::decode(&mut bytes)?,
-            quota: Quota::decode(bytes).unwrap_or_default(),
-        })
+        let due = RetentionDue::decode(&mut bytes)?;
+        Some(Self { compacted, removed, due, quota: Quota::decode(bytes).unwrap_or_default() })
     }
 
     pub(crate) fn write(self, state: &mut (impl StateMut + ?Sized)) {
-        let mut bytes = [&self.compacted.to_le_bytes()[..], &self.removed.to_le_bytes(), &self.due.encode()].concat();
+        let words = [self.compacted, self.removed, nanos(self.due.mark), self.due.written, nanos(self.due.expires)];
+        let mut bytes = words.map(u64::to_le_bytes).concat();
         self.quota.encode(&mut bytes);
         state.put(Bytes::from_static(HISTORY_STATE), bytes.into());
     }
@@ -91,7 +87,7 @@ impl HistoryState {
     ///
     /// # Errors
     /// It begins there or later already, or there is no such revision yet.
-    pub(crate) fn compact(&mut self, current: u64, revision: i64) -> Result<(), KvError> {
+    pub(crate) fn compact(&mut self, current: u64, revision: i64) -> KvResult<()> {
         match u64::try_from(revision).unwrap_or(0) {
             revision if revision <= self.compacted => Err(KvError::Compacted),
             revision if revision > current => Err(KvError::FutureRevision),
@@ -161,14 +157,6 @@ pub(crate) struct RetentionDue {
 impl RetentionDue {
     /// At once, whatever the limits are.
     pub(crate) const NOW: Self = Self { mark: Duration::ZERO, written: 0, expires: Duration::ZERO };
-
-    fn encode(self) -> [u8; 24] {
-        let mut bytes = [0; 24];
-        bytes[..8].copy_from_slice(&nanos(self.mark).to_le_bytes());
-        bytes[8..16].copy_from_slice(&self.written.to_le_bytes());
-        bytes[16..].copy_from_slice(&nanos(self.expires).to_le_bytes());
-        bytes
-    }
 
     fn decode(bytes: &mut Bytes) -> Option<Self> {
         let mut next = || bytes.try_get_u64_le().ok();

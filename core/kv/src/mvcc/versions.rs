@@ -3,7 +3,6 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-
 use quorate_core::StateRef;
 
 use super::history::{self, Previous};
@@ -12,7 +11,7 @@ use super::record::{Revision, SkipLinks, Tombstone};
 use super::state::compacted;
 use super::visible::Visible;
 use crate::api::KeyValue;
-use crate::{Document, KvError, rows};
+use crate::{Document, KvResult, rows};
 
 /// A key with its value, to the byte.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,11 +35,7 @@ impl StoredValue {
 ///
 /// # Errors
 /// The store cannot be read at that revision.
-pub fn stored(
-    state: &(impl StateRef + ?Sized),
-    key: &Bytes,
-    revision: Option<u64>,
-) -> Result<Option<StoredValue>, KvError> {
+pub fn stored(state: &(impl StateRef + ?Sized), key: &Bytes, revision: Option<u64>) -> KvResult<Option<StoredValue>> {
     let record = match check_read_revision(state, revision)? {
         None => history::current(state, key),
         Some(revision) => history::record_at(state, key, revision),
@@ -72,7 +67,7 @@ pub fn versions(
     key: &Bytes,
     up_to: Option<u64>,
     (items_max, bytes_max): (usize, usize),
-) -> Result<Versions, KvError> {
+) -> KvResult<Versions> {
     let compacted_at = compacted(state, rows::revision(state));
     let up_to = check_read_revision(state, up_to)?.unwrap_or(u64::MAX);
     let mut known = history::last_change(state, up_to, history::latest(state, key));

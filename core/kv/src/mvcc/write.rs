@@ -4,7 +4,6 @@ use std::ops::Bound::{Excluded, Included};
 use std::ops::Range;
 
 use bytes::Bytes;
-
 use quorate_core::{StateMut, Work};
 
 use super::history::{self, HistoryEntry, Previous, TOMBSTONE};
@@ -134,19 +133,19 @@ impl<'a> WriteTxn<'a> {
         if keys == 0 {
             return 0;
         }
-        let (mut fragments, mut places) = (Vec::new(), 0);
+        let (mut fragments, mut reserved) = (Vec::new(), 0);
         visible.each_gap(&rows.start[..]..&rows.end, &mut |gap| {
             let count = self.state.count(Included(gap.start), Excluded(gap.end)) as u32;
             let rows = Bytes::copy_from_slice(gap.start)..Bytes::copy_from_slice(gap.end);
-            fragments.extend((count > 0).then_some(Fragment { tombstone: at, sub: at.sub + places, rows }));
-            places += count;
+            fragments.extend((count > 0).then_some(Fragment { tombstone: at, sub: at.sub + reserved, rows }));
+            reserved += count;
             true
         });
         fragments.iter().for_each(|fragment| fragment.write(self.state));
         RangeTombstone { at, keys, rows }.write(self.state);
         (self.counter.revision, self.counter.is_sweeping) = (at.main, true);
         self.counter.write(self.state);
-        self.next.sub += places;
+        self.next.sub += reserved;
         keys
     }
 }

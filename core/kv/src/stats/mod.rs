@@ -7,7 +7,6 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use prost::Message as _;
-
 use quorate_core::{MeteredState, StateMut, StateRef, Work};
 
 use crate::mvcc::compaction::exempt_compacted;
@@ -18,7 +17,7 @@ use crate::mvcc::state::{HistoryState, compacted};
 use crate::mvcc::visible::Visible;
 use crate::quota::{Settings, weight};
 use crate::rows::{self, RECORD, RevisionCounter};
-use crate::{BOUNDED, KeyRange, KvError};
+use crate::{BOUNDED, KeyRange, KvError, KvResult};
 
 /// So much of a store `apply` counts by itself.
 const COUNTED_AT_ONCE: Work = Work { rows: 10_000, bytes: 16 << 20 };
@@ -53,7 +52,7 @@ pub fn usage(state: &(impl StateRef + ?Sized)) -> Usage {
 ///
 /// # Errors
 /// An alarm says that it is corrupt.
-pub fn check_readable(state: &(impl StateRef + ?Sized)) -> Result<(), KvError> {
+pub fn check_readable(state: &(impl StateRef + ?Sized)) -> KvResult<()> {
     if HistoryState::read(state).is_some_and(|history| history.quota.corrupt) { Err(KvError::Corrupt) } else { Ok(()) }
 }
 
@@ -62,7 +61,7 @@ pub fn check_readable(state: &(impl StateRef + ?Sized)) -> Result<(), KvError> {
 ///
 /// # Errors
 /// The store cannot be read at that revision.
-pub fn hash(state: &(impl StateRef + ?Sized), revision: i64) -> Result<u32, KvError> {
+pub fn hash(state: &(impl StateRef + ?Sized), revision: i64) -> KvResult<u32> {
     let current = rows::revision(state);
     check_revision(state, current, revision)?;
     let up_to = if revision > 0 { revision.unsigned_abs() } else { current };
@@ -87,7 +86,7 @@ pub fn uncounted_bytes(state: &(impl StateRef + ?Sized)) -> Option<u64> {
 }
 
 /// Gives the store new settings. With its first ones it begins to count its bytes. What it has by then is counted here if that is little.
-pub(crate) fn configure(state: &mut dyn StateMut, version: u32, mut history: HistoryState, settings: Settings) {
+pub(crate) fn set_limits(state: &mut dyn StateMut, version: u32, mut history: HistoryState, settings: Settings) {
     if history.quota.settings.replace(settings).is_none() {
         let metered = MeteredState::new(&*state, if version < BOUNDED { Work::UNLIMITED } else { COUNTED_AT_ONCE });
         let added = weight_of_all(&metered);

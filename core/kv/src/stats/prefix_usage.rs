@@ -28,7 +28,7 @@ pub struct PrefixUsage {
     pub growth_bytes: i64,
 }
 
-/// The result of [`shares`].
+/// The result of [`prefixes`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UsageByPrefix {
@@ -39,19 +39,14 @@ pub struct UsageByPrefix {
 }
 
 /// The shares of up to `prefixes_max` prefixes that go on from `prefix` up to the next `/`. Keys without another `/` count for `prefix` itself.
-/// Growth is that since the revision `earlier`, which must not be compacted if there is a history.
-pub fn prefix_usage(
-    state: &(impl StateRef + ?Sized),
-    prefix: &[u8],
-    earlier: u64,
-    prefixes_max: usize,
-) -> UsageByPrefix {
-    let mut tally = Tally { prefix, prefixes_max, shares: BTreeMap::new(), others: None };
+/// Growth is that since the revision `since`, which must not be compacted if there is a history.
+pub fn prefix_usage(state: &(impl StateRef + ?Sized), prefix: &[u8], since: u64, prefixes_max: usize) -> UsageByPrefix {
+    let mut tally = Tally { prefix, prefixes_max, prefixes: BTreeMap::new(), others: None };
     let (first, is_exact) = (row(RECORD, prefix), keeps_history(state));
     Visible::now(state).each_record(&first[..]..&after_prefix(&first), &mut |row, value| {
         if let Some(record) = Record::decode(value) {
             let (key, bytes) = (&row[1..], weight(&row[1..], &record.value));
-            let is_new = earlier < if is_exact { record.at.main } else { record.create_revision };
+            let is_new = since < if is_exact { record.at.main } else { record.create_revision };
             let growth_bytes = if is_new { bytes.cast_signed() } else { 0 };
             tally.add_in_order(key, PrefixUsage { keys: 1, bytes, history_bytes: 0, growth_bytes });
         }
@@ -63,7 +58,7 @@ pub fn prefix_usage(
             && key.starts_with(prefix)
         {
             let history_bytes = weight(&key, &old.value);
-            let was_there = old.at.main <= earlier && earlier < at.main;
+            let was_there = old.at.main <= since && since < at.main;
             let growth_bytes = if was_there { -history_bytes.cast_signed() } else { 0 };
             tally.add(&key, PrefixUsage { history_bytes, growth_bytes, ..PrefixUsage::default() });
         }
@@ -72,37 +67,37 @@ pub fn prefix_usage(
     UsageByPrefix { prefixes: tally.take_first(), others: tally.others }
 }
 
-/// A prefix is in `shares` with all that it has, or not at all.
+/// A prefix is in `prefixes` with all that it has, or not at all.
 struct Tally<'a> {
     prefix: &'a [u8],
     prefixes_max: usize,
-    shares: BTreeMap<Vec<u8>, PrefixUsage>,
+    prefixes: BTreeMap<Vec<u8>, PrefixUsage>,
     others: Option<PrefixUsage>,
 }
 
 impl Tally<'_> {
     /// Keys come in their order. So when a new prefix begins, the earlier ones have all their keys, and the least of them can make room.
-    fn add_in_order(&mut self, key: &[u8], share: PrefixUsage) {
+    fn add_in_order(&mut self, key: &[u8], usage: PrefixUsage) {
         let prefix = self.prefix_of(key);
-        if let Some(known) = self.shares.get_mut(prefix) {
-            return known.add(share);
+        if let Some(known) = self.prefixes.get_mut(prefix) {
+            return known.add(usage);
         }
         if self.is_full() {
             // Its keys are between those of the others.
-            let own = self.shares.remove_entry(self.prefix);
-            self.shares = self.take_first().into_iter().chain(own).collect();
+            let own = self.prefixes.remove_entry(self.prefix);
+            self.prefixes = self.take_first().into_iter().chain(own).collect();
         }
-        self.shares.insert(prefix.to_vec(), share);
+        self.prefixes.insert(prefix.to_vec(), usage);
     }
 
-    fn add(&mut self, key: &[u8], share: PrefixUsage) {
+    fn add(&mut self, key: &[u8], usage: PrefixUsage) {
         let prefix = self.prefix_of(key);
-        if let Some(known) = self.shares.get_mut(prefix) {
-            known.add(share);
+        if let Some(known) = self.prefixes.get_mut(prefix) {
+            known.add(usage);
         } else if self.others.is_some() || self.is_full() {
-            self.others.get_or_insert_default().add(share);
+            self.others.get_or_insert_default().add(usage);
         } else {
-            self.shares.insert(prefix.to_vec(), share);
+            self.prefixes.insert(prefix.to_vec(), usage);
         }
     }
 
@@ -112,15 +107,15 @@ impl Tally<'_> {
     }
 
     fn is_full(&self) -> bool {
-        self.shares.len() > self.prefixes_max.saturating_mul(2)
+        self.prefixes.len() > self.prefixes_max.saturating_mul(2)
     }
 
     /// Takes out those that belong in the result, and adds the rest to the others.
     fn take_first(&mut self) -> Vec<(Vec<u8>, PrefixUsage)> {
-        let mut all = Vec::from_iter(std::mem::take(&mut self.shares));
-        all.sort_by_key(|(_, share)| Reverse((share.growth_bytes, share.bytes + share.history_bytes)));
-        for (_, share) in all.drain(self.prefixes_max.min(all.len())..) {
-            self.others.get_or_insert_default().add(share);
+        let mut all = Vec::from_iter(std::mem::take(&mut self.prefixes));
+        all.sort_by_key(|(_, usage)| Reverse((usage.growth_bytes, usage.bytes + usage.history_bytes)));
+        for (_, usage) in all.drain(self.prefixes_max.min(all.len())..) {
+            self.others.get_or_insert_default().add(usage);
         }
         all
     }

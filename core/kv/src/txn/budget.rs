@@ -15,7 +15,7 @@ use crate::mvcc::range::check_revision;
 use crate::mvcc::state::HistoryState;
 use crate::mvcc::visible::Visible;
 use crate::rows::RevisionCounter;
-use crate::{KeyRange, KvError};
+use crate::{KeyRange, KvError, KvResult};
 
 /// A transaction with no more conditions and operations than this, each on a single key, has no budget.
 const SMALL_PARTS: u64 = 8;
@@ -37,7 +37,7 @@ pub(crate) const READ_ONLY_TIMES: u64 = 100;
 ///
 /// # Errors
 /// [`KvError::TooMuchWork`], or the transaction is not valid.
-pub fn txn_work(state: &(impl StateRef + ?Sized), txn: &TxnRequest) -> Result<Work, KvError> {
+pub fn txn_work(state: &(impl StateRef + ?Sized), txn: &TxnRequest) -> KvResult<Work> {
     let quota = HistoryState::read(state).map(|history| history.quota).unwrap_or_default();
     check_size(txn, quota.work_max())?;
     txn.check_within(quota.txn_ops_max())?;
@@ -72,7 +72,7 @@ impl TxnRequest {
 }
 
 /// Refuses a transaction that would exceed the budget merely by being checked.
-pub(crate) fn check_size(txn: &TxnRequest, work_max: Work) -> Result<(), KvError> {
+pub(crate) fn check_size(txn: &TxnRequest, work_max: Work) -> KvResult<()> {
     if txn.is_small() || !txn.size().exceeds(work_max) { Ok(()) } else { Err(KvError::TooMuchWork) }
 }
 
@@ -82,7 +82,7 @@ pub(crate) fn plan_within<'a>(
     current: RevisionCounter,
     txn: &'a TxnRequest,
     work_max: Work,
-) -> Result<(TxnPlan<'a>, Work), KvError> {
+) -> KvResult<(TxnPlan<'a>, Work)> {
     if txn.is_small() {
         return Ok((plan(state, &MeteredState::new(state, Work::UNLIMITED), current, txn), Work::default()));
     }

@@ -22,7 +22,7 @@ use crate::mvcc::write::WriteTxn;
 use crate::mvcc::{history, sweep};
 use crate::quota::Quota;
 use crate::rows::{RECORD, RevisionCounter, revision};
-use crate::{BOUNDED, KeyRange, KvError, KvOutcome, QUOTAS, Reserve, lease};
+use crate::{BOUNDED, KeyRange, KvError, KvOutcome, KvResult, QUOTAS, Reserve, lease};
 
 /// Every replica makes the answer of a transaction that writes, while nothing else is applied. So the ranges that it reads may have this many bytes.
 const READ_BYTES_MAX: usize = 16 << 20;
@@ -50,7 +50,7 @@ pub(crate) fn apply(
     current: RevisionCounter,
     quota: Quota,
     txn: &TxnRequest,
-) -> Result<KvOutcome, KvError> {
+) -> KvResult<KvOutcome> {
     let work_max = (version >= BOUNDED).then(|| quota.work_max());
     work_max.map_or(Ok(()), |work_max| budget::check_size(txn, work_max))?;
     txn.check_within(quota.txn_ops_max())?;
@@ -62,9 +62,9 @@ pub(crate) fn apply(
     check(state, version, current.revision, &plan, &mut 0)?;
     let mut writer = WriteTxn::within(state, current, sweep::step_size(version, quota));
     let mut budget = ResponseBudget(Some(RESPONSE_BYTES_MAX));
-    let done = execute(&mut writer, &plan, &mut budget, &mut KeyRangeSet::default())?;
+    let response = execute(&mut writer, &plan, &mut budget, &mut KeyRangeSet::default())?;
     Ok(match budget.0 {
-        Some(_) => KvOutcome::Txn(TxnResponse { header: ResponseHeader::at(writer.revision()), ..done }),
+        Some(_) => KvOutcome::Txn(TxnResponse { header: ResponseHeader::at(writer.revision()), ..response }),
         None => KvOutcome::ResponseTooLarge { succeeded: plan.succeeded },
     })
 }
@@ -73,7 +73,7 @@ pub(crate) fn apply(
 ///
 /// # Errors
 /// It makes no sense, does not fit to the state, or would change something.
-pub fn read_txn(state: &(impl StateRef + ?Sized), txn: &TxnRequest) -> Result<TxnResponse, KvError> {
+pub fn read_txn(state: &(impl StateRef + ?Sized), txn: &TxnRequest) -> KvResult<TxnResponse> {
     read(state, txn, None, &mut |_| true)
 }
 
@@ -85,7 +85,7 @@ pub fn read_txn_within(
     state: &(impl StateRef + ?Sized),
     txn: &TxnRequest,
     reserve: Reserve<'_>,
-) -> Result<TxnResponse, KvError> {
+) -> KvResult<TxnResponse> {
     read(state, txn, None, reserve)
 }
 
@@ -93,7 +93,7 @@ pub fn read_txn_within(
 ///
 /// # Errors
 /// As [`read_txn`], and [`KvError::TooLarge`].
-pub fn read_short_txn(state: &(impl StateRef + ?Sized), txn: &TxnRequest) -> Result<TxnResponse, KvError> {
+pub fn read_short_txn(state: &(impl StateRef + ?Sized), txn: &TxnRequest) -> KvResult<TxnResponse> {
     read_short_txn_within(state, txn, &mut |_| true)
 }
 
@@ -105,7 +105,7 @@ pub fn read_short_txn_within(
     state: &(impl StateRef + ?Sized),
     txn: &TxnRequest,
     reserve: Reserve<'_>,
-) -> Result<TxnResponse, KvError> {
+) -> KvResult<TxnResponse> {
     read(state, txn, Some(READ_BYTES_MAX), reserve)
 }
 
@@ -114,7 +114,7 @@ fn read(
     txn: &TxnRequest,
     bytes_max: Option<usize>,
     reserve: Reserve<'_>,
-) -> Result<TxnResponse, KvError> {
+) -> KvResult<TxnResponse> {
     let quota = HistoryState::read(state).map(|history| history.quota).unwrap_or_default();
     txn.check_within(quota.txn_ops_max())?;
     quota.check_write(RevisionCounter::default(), false)?;
@@ -135,7 +135,7 @@ fn read_ranges(
     mut bytes_left: Option<usize>,
     held_max: u64,
     reserve: Reserve<'_>,
-) -> Result<TxnResponse, KvError> {
+) -> KvResult<TxnResponse> {
     let (mut responses, mut held) = (Vec::new(), 0);
     for step in &plan.steps {
         let TxnStep::Op(Request::Range(request)) = step else { return Err(KvError::KeyNotFound) };
@@ -158,13 +158,7 @@ fn read_ranges(
 }
 
 /// Whether all operations of a way can be carried out. Counts the bytes that they read.
-fn check(
-    state: &dyn StateMut,
-    version: u32,
-    current: u64,
-    plan: &TxnPlan<'_>,
-    read: &mut usize,
-) -> Result<(), KvError> {
+fn check(state: &dyn StateMut, version: u32, current: u64, plan: &TxnPlan<'_>, read: &mut usize) -> KvResult<()> {
     plan.steps.iter().try_for_each(|step| match step {
         TxnStep::Nested(inner) => check(state, version, current, inner, read),
         TxnStep::Op(Request::Range(range)) => {
@@ -181,7 +175,7 @@ fn check(
 }
 
 /// Whether a put can be applied. `grants_lease` says that the same command creates its lease.
-pub(crate) fn check_put(state: &dyn StateMut, put: &PutRequest, grants_lease: bool) -> Result<(), KvError> {
+pub(crate) fn check_put(state: &dyn StateMut, put: &PutRequest, grants_lease: bool) -> KvResult<()> {
     if put.lease != 0 && !grants_lease && lease::lease(state, put.lease).is_none() {
         return Err(KvError::LeaseNotFound);
     }
@@ -193,7 +187,7 @@ pub(crate) fn check_put(state: &dyn StateMut, put: &PutRequest, grants_lease: bo
 }
 
 /// Outside of a transaction a negative revision means now.
-fn check_negative(state: &(impl StateRef + ?Sized), revision: i64) -> Result<(), KvError> {
+fn check_negative(state: &(impl StateRef + ?Sized), revision: i64) -> KvResult<()> {
     if revision < 0 && revision < last_compaction(state) { Err(KvError::Compacted) } else { Ok(()) }
 }
 
@@ -203,13 +197,13 @@ fn execute(
     plan: &TxnPlan<'_>,
     budget: &mut ResponseBudget,
     emptied: &mut KeyRangeSet,
-) -> Result<TxnResponse, KvError> {
+) -> KvResult<TxnResponse> {
     let mut responses = Vec::with_capacity(plan.steps.len());
     for step in &plan.steps {
         responses.push(match step {
             TxnStep::Nested(inner) => {
-                let done = execute(writer, inner, budget, emptied)?;
-                Response::Txn(TxnResponse { header: Some(ResponseHeader::default()), ..done }).into()
+                let response = execute(writer, inner, budget, emptied)?;
+                Response::Txn(TxnResponse { header: Some(ResponseHeader::default()), ..response }).into()
             }
             TxnStep::Op(request) => execute_op(writer, request, budget, emptied)?,
         });
@@ -222,7 +216,7 @@ fn execute_op(
     request: &Request,
     budget: &mut ResponseBudget,
     emptied: &mut KeyRangeSet,
-) -> Result<ResponseOp, KvError> {
+) -> KvResult<ResponseOp> {
     let response = match request {
         Request::Range(_) if budget.0.is_none() => return Ok(ResponseOp::default()),
         Request::Range(request) => {
@@ -237,13 +231,13 @@ fn execute_op(
         }
         Request::DeleteRange(delete) => {
             // No key is put into a range that the transaction deletes, so no part of it needs a second scan.
-            let spans = match delete.key_range() {
+            let ranges = match delete.key_range() {
                 KeyRange::Between(first, end) if first >= end => Vec::new(),
                 one @ KeyRange::Key(_) => vec![one],
                 range => emptied.insert(&range),
             };
             let (mut deleted, mut prev_kvs) = (0, Vec::new());
-            for range in &spans {
+            for range in &ranges {
                 if delete.prev_kv && budget.0.is_some() {
                     Visible::now(writer.state()).each_key(range, &mut |key, old| {
                         prev_kvs.extend(budget.fit(old.into_kv(key)));
@@ -256,11 +250,8 @@ fn execute_op(
                     None => writer.delete_rows(&rows.start[..]..&rows.end),
                 };
             }
-            Response::DeleteRange(DeleteRangeResponse {
-                header: ResponseHeader::at(writer.revision()),
-                deleted: deleted.cast_signed(),
-                prev_kvs,
-            })
+            let header = ResponseHeader::at(writer.revision());
+            Response::DeleteRange(DeleteRangeResponse { header, deleted: deleted.cast_signed(), prev_kvs })
         }
         // Its way was found before.
         Request::Txn(_) => return Ok(ResponseOp::default()),

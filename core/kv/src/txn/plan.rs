@@ -49,43 +49,34 @@ fn holds<S: StateRef + ?Sized>(
         meter.charge(SCAN);
     }
     let (mut any, mut all) = (false, true);
-    Visible::with(state, current).metered(meter).each_key(
-        &KeyRange::new(&compare.key, &compare.range_end),
-        &mut |_, record| {
-            (any, all) = (true, holds_for(compare, Some(&record)));
-            all
-        },
-    );
+    let range = KeyRange::new(&compare.key, &compare.range_end);
+    Visible::with(state, current).metered(meter).each_key(&range, &mut |_, record| {
+        (any, all) = (true, holds_for(compare, Some(&record)));
+        all
+    });
     if any { all } else { holds_for(compare, None) }
 }
 
 fn holds_for(compare: &Compare, record: Option<&Record>) -> bool {
-    let number = |of: fn(&Record) -> u64| record.map_or(0, |record| of(record).cast_signed());
-    let ordering = match (compare.target(), &compare.operand) {
-        (CompareTarget::Value, operand) => {
-            // Whatever the result is to be: a key that is not there has no value to compare.
-            let Some(record) = record else { return false };
-            match operand {
-                Some(Operand::Value(value)) => record.read_value().cmp(value),
-                _ => record.value.len().cmp(&0),
-            }
-        }
-        (CompareTarget::Version, operand) => number(|record| record.version).cmp(&match operand {
-            Some(Operand::Version(version)) => *version,
-            _ => 0,
-        }),
-        (CompareTarget::Create, operand) => number(|record| record.create_revision).cmp(&match operand {
-            Some(Operand::CreateRevision(revision)) => *revision,
-            _ => 0,
-        }),
-        (CompareTarget::Mod, operand) => number(|record| record.at.main).cmp(&match operand {
-            Some(Operand::ModRevision(revision)) => *revision,
-            _ => 0,
-        }),
-        (CompareTarget::Lease, operand) => record.map_or(0, |record| record.lease).cmp(&match operand {
-            Some(Operand::Lease(lease)) => *lease,
-            _ => 0,
-        }),
+    let number = match (compare.target(), &compare.operand) {
+        (CompareTarget::Version, Some(Operand::Version(number)))
+        | (CompareTarget::Create, Some(Operand::CreateRevision(number)))
+        | (CompareTarget::Mod, Some(Operand::ModRevision(number)))
+        | (CompareTarget::Lease, Some(Operand::Lease(number))) => *number,
+        _ => 0,
+    };
+    let ordering = match (compare.target(), record) {
+        // A missing key has no value, so every comparison of it is false. Its other fields are 0.
+        (CompareTarget::Value, None) => return false,
+        (_, None) => 0.cmp(&number),
+        (CompareTarget::Value, Some(record)) => match &compare.operand {
+            Some(Operand::Value(value)) => record.read_value().cmp(value),
+            _ => record.value.len().cmp(&0),
+        },
+        (CompareTarget::Version, Some(record)) => record.version.cast_signed().cmp(&number),
+        (CompareTarget::Create, Some(record)) => record.create_revision.cast_signed().cmp(&number),
+        (CompareTarget::Mod, Some(record)) => record.at.main.cast_signed().cmp(&number),
+        (CompareTarget::Lease, Some(record)) => record.lease.cmp(&number),
     };
     match compare.result() {
         CompareResult::Equal => ordering.is_eq(),

@@ -9,7 +9,7 @@ use quorate_kv::{BOUNDED, KvCommand, Retention, Settings, compacted, events, has
 use crate::store::{Store, delete, get, key, put, puts};
 
 #[derive(Clone, Debug)]
-enum Trigger {
+enum Step {
     /// The first key, the number of keys, and the length of their values.
     Put(usize, usize, usize),
     Delete(usize, usize),
@@ -19,23 +19,23 @@ enum Trigger {
     Tick,
 }
 
-fn step() -> impl Strategy<Value = Trigger> {
+fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
-        5 => (0..16_usize, 1..16_usize, 0..20_usize).prop_map(|(first, keys, len)| Trigger::Put(first, keys, len)),
-        3 => (0..16_usize, 1..16_usize).prop_map(|(first, keys)| Trigger::Delete(first, keys)),
-        5 => (0..3_i64).prop_map(Trigger::Compact),
-        6 => Just(Trigger::WriteNothing),
-        1 => Just(Trigger::Tick),
+        5 => (0..16_usize, 1..16_usize, 0..20_usize).prop_map(|(first, keys, len)| Step::Put(first, keys, len)),
+        3 => (0..16_usize, 1..16_usize).prop_map(|(first, keys)| Step::Delete(first, keys)),
+        5 => (0..3_i64).prop_map(Step::Compact),
+        6 => Just(Step::WriteNothing),
+        1 => Just(Step::Tick),
     ]
 }
 
-fn run_step(store: &mut Store, step: &Trigger) {
+fn run_step(store: &mut Store, step: &Step) {
     match *step {
-        Trigger::Put(first, keys, len) => store.write(puts(first..first + keys, len)),
-        Trigger::Delete(first, keys) => store.write([delete(&key(first), &key(first + keys))]),
-        Trigger::Compact(back) => drop(store.execute(KvCommand::Compact { revision: store.revision() - back })),
-        Trigger::WriteNothing => store.write_nothing(),
-        Trigger::Tick => drop(store.tick()),
+        Step::Put(first, keys, len) => store.write(puts(first..first + keys, len)),
+        Step::Delete(first, keys) => store.write([delete(&key(first), &key(first + keys))]),
+        Step::Compact(back) => drop(store.execute(KvCommand::Compact { revision: store.revision() - back })),
+        Step::WriteNothing => store.write_nothing(),
+        Step::Tick => drop(store.tick()),
     }
 }
 

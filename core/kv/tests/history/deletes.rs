@@ -60,7 +60,7 @@ fn put_with(number: usize, lease: i64) -> Request {
     })
 }
 
-fn actions(step: &Step, revision: i64) -> Vec<KvCommand> {
+fn commands(step: &Step, revision: i64) -> Vec<KvCommand> {
     match *step {
         // One at a time, since a batch sweeps.
         Step::Put { first, keys, lease } => {
@@ -125,8 +125,8 @@ proptest! {
         let (mut swept, mut immediate) = (filled(BOUNDED), filled(BOUNDED - 1));
         swept.limit_work(TINY);
         for step in &steps {
-            for action in actions(step, immediate.revision()) {
-                prop_assert_eq!(swept.execute(action.clone()), immediate.execute(action));
+            for command in commands(step, immediate.revision()) {
+                prop_assert_eq!(swept.execute(command.clone()), immediate.execute(command));
             }
             if matches!(step, Step::Sweep) {
                 swept.tick();

@@ -17,17 +17,17 @@ fn words(words: &[u64]) -> Vec<u8> {
 
 #[test]
 fn encoding_of_the_work_budget_and_its_error() {
-    let configure = KvCommand::SetLimits(Settings::new(0, 16).with_work_max(Work { rows: 100, bytes: 120 }));
-    assert_eq!(configure.encode()[..], [0x5a, 8, 0x10, 16, 0x1a, 4, 0x08, 100, 0x10, 120]);
-    assert_eq!(KvCommand::decode(&configure.encode()), Ok(configure.clone()));
+    let set_limits = KvCommand::SetLimits(Settings::new(0, 16).with_work_max(Work { rows: 100, bytes: 120 }));
+    assert_eq!(set_limits.encode()[..], [0x5a, 8, 0x10, 16, 0x1a, 4, 0x08, 100, 0x10, 120]);
+    assert_eq!(KvCommand::decode(&set_limits.encode()), Ok(set_limits.clone()));
     assert_eq!(KvResponse { revision: 1, outcome: Err(KvError::TooMuchWork) }.encode()[..], [0x08, 1, 0x48, 18]);
 
     let mut store = Store::new(BOUNDED - 1);
     let before = store.state.rows.clone();
-    store.apply(&quorate_kv::auth::Caller::Node, configure.encode()).expect("a node has all permissions");
+    store.apply(&quorate_kv::auth::Caller::Node, set_limits.encode()).expect("a node has all permissions");
     assert_eq!(store.state.rows, before, "version 3 does not know the field");
     store.version = BOUNDED;
-    store.execute(configure).expect("settings");
+    store.execute(set_limits).expect("settings");
     // After the beginning of the history: quota, freed, excused; operations; alarms; the budget.
     let quota = [words(&[0, 0, 0]), vec![16, 0, 0, 0, 0], words(&[100, 120])].concat();
     assert_eq!(row(&store, b"mcompacted").expect("a history")[40..], quota);
@@ -65,8 +65,8 @@ fn encoding_of_the_compaction_cursor() {
     let mut store = Store::new(BOUNDED);
     (0..2).for_each(|_| store.write(puts(0..6, 10)));
     store.execute(KvCommand::Compact { revision: 3 }).expect("a compaction");
-    let cursor = |revision, sub, writes, excused| {
-        Some([words(&[revision]), vec![sub, 0, 0, 0, writes, 0, 0, 0], words(excused)].concat())
+    let cursor = |revision, sub, writes, exempt| {
+        Some([words(&[revision]), vec![sub, 0, 0, 0, writes, 0, 0, 0], words(exempt)].concat())
     };
     // A value weighs 5 + 10 + 64 bytes.
     for expected in [cursor(2, 4, 1, &[]), cursor(3, 2, 2, &[2 * 79]), cursor(3, 6, 3, &[6 * 79]), None] {

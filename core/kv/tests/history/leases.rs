@@ -164,9 +164,10 @@ fn a_renewal_needs_write_permission_on_all_keys_from_version_4_on() {
     // Lease 4 has no keys, and 5 does not exist.
     for (ids, is_permitted) in [(vec![1, 4, 5], true), (vec![2], false), (vec![3], false), (vec![1, 3], false)] {
         let plain = KvCommand::LeaseRenew { ids: ids.clone() }.encode();
-        let named = IdempotentCommand { key: Bytes::from("x"), write: plain.clone(), ..IdempotentCommand::default() }
-            .into_command();
-        for command in [plain, named] {
+        let idempotent =
+            IdempotentCommand { key: Bytes::from("x"), write: plain.clone(), ..IdempotentCommand::default() }
+                .into_command();
+        for command in [plain, idempotent] {
             assert!(store.clone().apply(&ann, command.clone()).is_ok(), "{ids:?}");
             let mut new = Store { version: BOUNDED, ..store.clone() };
             assert_eq!(

@@ -143,7 +143,7 @@ fn only_responses_read_values() {
         ..Compare::default()
     };
     let touch = Request::Put(PutRequest { key: bytes(&key(60)), ignore_value: true, ..PutRequest::default() });
-    let mut apply = |action: KvCommand| drop(Kv.apply(&context, &action.encode(), &mut state));
+    let mut apply = |command: KvCommand| drop(Kv.apply(&context, &command.encode(), &mut state));
     apply(KvCommand::Txn(TxnRequest { compare: vec![exists], ..txn(puts(0..50, 300).chain([touch])) }));
     apply(KvCommand::Txn(txn([delete(&key(40), &key(70))])));
     for revision in [0, first] {

@@ -37,7 +37,7 @@ type State = BTreeMap<Bytes, Bytes>;
 
 #[derive(Clone, Debug)]
 enum Step {
-    Act(KvCommand),
+    Execute(KvCommand),
     Read(RangeRequest),
     /// So many milliseconds pass, and the machine is called if it wants to be.
     Pass(u64),
@@ -151,7 +151,7 @@ fn documents() -> impl Strategy<Value = KvCommand> {
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
-    let act = prop_oneof![
+    let execute = prop_oneof![
         1 => Just(KvCommand::Init { cluster: 7 }),
         10 => single_puts(),
         12 => txns().prop_map(KvCommand::Txn),
@@ -162,8 +162,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     ];
     vec(
         prop_oneof![
-            6 => documents().prop_map(Step::Act),
-            14 => act.prop_map(Step::Act),
+            6 => documents().prop_map(Step::Execute),
+            14 => execute.prop_map(Step::Execute),
             4 => ranges().prop_map(Step::Read),
             2 => (0u64..3_000).prop_map(Step::Pass),
         ],
@@ -194,8 +194,8 @@ impl Fixture {
         let context = self.context(version);
         match step {
             // No node proposes these before the upgrade.
-            Step::Act(command) if version < UNIFIED && command.version() == UNIFIED => {}
-            Step::Act(command) => {
+            Step::Execute(command) if version < UNIFIED && command.version() == UNIFIED => {}
+            Step::Execute(command) => {
                 let version = version.max(command.version());
                 prop_assert_eq!(KvCommand::decode(&command.encode()), Ok(command.clone()));
                 let response = Kv.apply(&context.as_version(version), &command.encode_for(version), &mut self.state);
@@ -293,7 +293,7 @@ proptest! {
     fn store_matches_the_model(before in vec(documents(), 0..10), steps in steps()) {
         let mut fixture = Fixture::default();
         for command in before {
-            fixture.step(&Step::Act(command), 0)?;
+            fixture.step(&Step::Execute(command), 0)?;
         }
         for step in &steps {
             fixture.step(step, 1)?;
@@ -312,7 +312,7 @@ proptest! {
 
     #[test]
     fn version_5_matches_the_model_for_any_upgrade_point(
-        before in vec(documents().prop_map(Step::Act), 0..10),
+        before in vec(documents().prop_map(Step::Execute), 0..10),
         steps in steps(),
         upgrade in 0..20_usize,
     ) {
@@ -324,7 +324,7 @@ proptest! {
 fn run_with_upgrade(steps: &[Step], upgrade: usize, version: u32) -> Result<(), TestCaseError> {
     let mut fixture = Fixture::default();
     // The model rejects these compactions, as version 1 does.
-    let steps = steps.iter().filter(|step| !matches!(step, Step::Act(KvCommand::Compact { revision: ..=1 })));
+    let steps = steps.iter().filter(|step| !matches!(step, Step::Execute(KvCommand::Compact { revision: ..=1 })));
     for (at, step) in steps.enumerate() {
         fixture.step(step, version - u32::from(at < upgrade))?;
     }
@@ -335,16 +335,16 @@ fn run_with_upgrade(steps: &[Step], upgrade: usize, version: u32) -> Result<(), 
 #[test]
 fn a_long_history_of_one_key_is_readable_at_every_revision() {
     let mut fixture = Fixture::default();
-    fixture.step(&Step::Act(KvCommand::Init { cluster: 7 }), 1).expect("as the model");
+    fixture.step(&Step::Execute(KvCommand::Init { cluster: 7 }), 1).expect("as the model");
     let key = Bytes::from_static(b"a");
     for n in 0..5_000 {
         let command = match n % 7 {
             6 => KvCommand::Delete { key: key.clone(), condition: None },
             _ => put_document(key.clone(), &(n % 10).to_string()),
         };
-        fixture.step(&Step::Act(command), 1).expect("as the model");
+        fixture.step(&Step::Execute(command), 1).expect("as the model");
         if n == 1_500 {
-            fixture.step(&Step::Act(KvCommand::Compact { revision: 1_000 }), 1).expect("as the model");
+            fixture.step(&Step::Execute(KvCommand::Compact { revision: 1_000 }), 1).expect("as the model");
         }
     }
     fixture.compare().expect("as the model");
@@ -391,7 +391,7 @@ fn a_restore_bumps_the_revision_even_without_a_history() {
 #[test]
 fn events_and_reads_of_large_values_are_bounded_in_size() {
     let (mut state, megabyte) = (State::new(), Bytes::from(vec![0; 1 << 20]));
-    let mut act = |success: Vec<RequestOp>| {
+    let mut execute = |success: Vec<RequestOp>| {
         let command = KvCommand::Txn(TxnRequest { success, ..TxnRequest::default() }).encode();
         let response = Kv.apply(&Context::new(LogId::new(1, 1)).as_version(1), &command, &mut state);
         KvResponse::decode(&response).expect("an answer").outcome
@@ -400,17 +400,17 @@ fn events_and_reads_of_large_values_are_bounded_in_size() {
         Request::Put(PutRequest { key: key.into(), value: megabyte.clone(), ..PutRequest::default() }).into()
     };
     for n in 0..17 {
-        act(vec![put(format!("a{n:02}"))]).expect("it is written");
+        execute(vec![put(format!("a{n:02}"))]).expect("it is written");
     }
     let all = RangeRequest { key: "a".into(), range_end: "b".into(), ..RangeRequest::default() };
     let read = |range: &RangeRequest| Request::Range(range.clone()).into();
     assert_eq!(
-        act(vec![put("b".to_owned()), read(&all)]),
+        execute(vec![put("b".to_owned()), read(&all)]),
         Err(KvError::TooLarge),
         "every replica would have to read it"
     );
     for some in [RangeRequest { limit: 2, ..all.clone() }, RangeRequest { count_only: true, ..all.clone() }] {
-        act(vec![put("b".to_owned()), read(&some)]).expect("it is short");
+        execute(vec![put("b".to_owned()), read(&some)]).expect("it is short");
     }
     let batch = events(&state, 2, 2 << 20).expect("the history");
     assert!(batch.events.len() < 4, "{} events", batch.events.len());
@@ -482,10 +482,10 @@ fn events_of_one_key_are_found_without_scanning_the_history() {
 fn a_renewed_lease_expires_although_others_did_meanwhile() {
     let mut fixture = Fixture::default();
     let steps = [
-        Step::Act(KvCommand::LeaseGrant { id: 1, ttl_s: 1 }),
+        Step::Execute(KvCommand::LeaseGrant { id: 1, ttl_s: 1 }),
         Step::Pass(1),
-        Step::Act(KvCommand::LeaseRenew { ids: vec![1] }),
-        Step::Act(KvCommand::LeaseGrant { id: 2, ttl_s: 2 }),
+        Step::Execute(KvCommand::LeaseRenew { ids: vec![1] }),
+        Step::Execute(KvCommand::LeaseGrant { id: 2, ttl_s: 2 }),
         Step::Pass(2_000),
     ];
     steps.iter().try_for_each(|step| fixture.step(step, 1)).expect("as the model");

@@ -77,13 +77,13 @@ impl Model {
         gone
     }
 
-    pub fn apply(&mut self, action: &KvCommand, time: Duration) -> KvResponse {
-        let outcome = self.execute(action, time);
+    pub fn apply(&mut self, command: &KvCommand, time: Duration) -> KvResponse {
+        let outcome = self.execute(command, time);
         KvResponse { revision: self.revision.unsigned_abs(), outcome }
     }
 
-    fn execute(&mut self, action: &KvCommand, time: Duration) -> Result<KvOutcome, KvError> {
-        let needs_history = match action {
+    fn execute(&mut self, command: &KvCommand, time: Duration) -> Result<KvOutcome, KvError> {
+        let needs_history = match command {
             KvCommand::Put(PutCommand { request, ttl_s: 0, is_document: true, with_version: true, .. }) => {
                 request.lease != 0 || request.prev_kv || request.ignore_value || request.ignore_lease
             }
@@ -95,7 +95,7 @@ impl Model {
             self.keys.insert(self.revision, keys);
             self.compacted = Some(self.revision);
         }
-        match action {
+        match command {
             KvCommand::Init { .. } => Ok(KvOutcome::Empty),
             KvCommand::Txn(txn) => self.txn(txn).map(KvOutcome::Txn),
             KvCommand::Compact { revision } => match revision {

@@ -24,8 +24,8 @@ fn context(version: u32) -> Context {
 }
 
 impl Store {
-    fn execute(&mut self, action: KvCommand) -> Result<(), KvError> {
-        KvResponse::decode(&Kv.apply(&context(self.1), &action.encode(), &mut self.0))
+    fn execute(&mut self, command: KvCommand) -> Result<(), KvError> {
+        KvResponse::decode(&Kv.apply(&context(self.1), &command.encode(), &mut self.0))
             .expect("an answer")
             .outcome
             .map(drop)
@@ -101,7 +101,7 @@ proptest! {
         counts_from in 0usize..80,
         version in prop::sample::select(vec![2, BOUNDED]),
     ) {
-        let configure = KvCommand::SetLimits(Settings::default());
+        let set_limits = KvCommand::SetLimits(Settings::default());
         let (mut store, mut lens) = (Store(BTreeMap::new(), version), BTreeMap::new());
         store.execute(KvCommand::Init { cluster: 1 }).expect("it begins");
         let mut hashes = BTreeMap::new();
@@ -112,14 +112,14 @@ proptest! {
                 hashes.clear();
             }
             if at == counts_from {
-                store.execute(configure.clone()).expect("settings");
+                store.execute(set_limits.clone()).expect("settings");
             }
             let now = revision(&store.0).cast_signed();
             prop_assert!(hashes.iter().all(|(then, old)| (*old == hash(&store.0, 0)) == (*then == now)));
             hashes.insert(now, hash(&store.0, 0));
             prop_assert!(hashes.iter().all(|(then, old)| hash(&store.0, *then) == *old));
         }
-        store.execute(configure).expect("settings");
+        store.execute(set_limits).expect("settings");
         let _ = store.compact();
         store.remove_old_rows();
         let live: usize = lens.values().flatten().map(|len| 1 + len + 64).sum();

@@ -128,7 +128,7 @@ mod of_version_4 {
     #[test]
     fn default_size_limit_follows_volume_and_quota_until_it_is_set() {
         let mut store = Store::empty(BOUNDED);
-        for (action, bytes) in [
+        for (command, bytes) in [
             (KvCommand::SetVolumeSize { bytes: 80 * GIB }, 10 * GIB),
             (KvCommand::SetVolumeSize { bytes: 8 * GIB }, 10 * GIB),
             (KvCommand::SetLimits(Settings::new(16 * GIB, 128)), 4 * GIB),
@@ -136,8 +136,8 @@ mod of_version_4 {
             (KvCommand::SetLimits(Settings::new(0, 128)), 10 * GIB),
             (KvCommand::SetRetention(Retention { seconds: 1, bytes: 5 }), 5),
         ] {
-            store.execute(action.clone()).expect("it is applied");
-            assert_eq!(Retention::read(&store.state.rows).bytes, bytes, "after {action:?}");
+            store.execute(command.clone()).expect("it is applied");
+            assert_eq!(Retention::read(&store.state.rows).bytes, bytes, "after {command:?}");
         }
     }
 

@@ -152,7 +152,7 @@ impl Store {
     /// Enables authentication. Returns the user `ann`, who has these permissions.
     pub fn add_user(&mut self, permissions: impl IntoIterator<Item = Permission>) -> Caller {
         let password = |name: &str| Password { name: name.to_owned(), hash: "h".to_owned(), secret: "s".into() };
-        let edits = [
+        let commands = [
             AuthCommand::BeginWithRoot(password("root")),
             AuthCommand::AddUser(password("ann")),
             AuthCommand::AddRole("app".to_owned()),
@@ -160,8 +160,8 @@ impl Store {
         ];
         let grant =
             |one| AuthCommand::GrantPermission(RolePermission { role: "app".to_owned(), permission: Some(one) });
-        for edit in edits.into_iter().chain(permissions.into_iter().map(grant)) {
-            let response = self.apply(&Caller::Node, edit.into_command()).expect("a node has all permissions");
+        for command in commands.into_iter().chain(permissions.into_iter().map(grant)) {
+            let response = self.apply(&Caller::Node, command.into_command()).expect("a node has all permissions");
             AuthResponse::from_response(&response).expect("a response").accepted().expect("the edit is valid");
         }
         Caller::User { name: "ann".to_owned(), proof: Proof::Certificate(()) }

@@ -86,7 +86,7 @@ fn compare_encodings(steps: &[Step]) -> Result<Store, TestCaseError> {
     let mut stores = [BOUNDED, UNIFIED, UNIFIED].map(Store::empty);
     for step in steps {
         match step {
-            Step::Act(command) if command.version() < UNIFIED => {
+            Step::Execute(command) if command.version() < UNIFIED => {
                 let expected = stores[0].propose(command, BOUNDED);
                 prop_assert_eq!(&stores[1].propose(command, UNIFIED), &expected, "{:?}", command);
                 prop_assert_eq!(&stores[2].propose(command, BOUNDED), &expected, "{:?}", command);
@@ -111,20 +111,20 @@ proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(5), cases: 192, ..ProptestConfig::default() })]
 
     #[test]
-    fn versions_4_and_5_agree_without_a_history(steps in vec(documents().prop_map(Step::Act), 0..40)) {
+    fn versions_4_and_5_agree_without_a_history(steps in vec(documents().prop_map(Step::Execute), 0..40)) {
         prop_assert!(!keeps_history(&compare_encodings(&steps)?.state));
     }
 
     /// The limits, if any, are small enough for a full store and for range tombstones.
     #[test]
     fn versions_4_and_5_agree_with_a_history(
-        before in vec(documents().prop_map(Step::Act), 0..10),
+        before in vec(documents().prop_map(Step::Execute), 0..10),
         (first, last) in (steps(), steps()),
         quota_bytes in prop::option::of(0..3_000_u64),
     ) {
         let work_max = Work { rows: 64, ..Settings::WORK_MAX };
         let limits = quota_bytes.map(|bytes| KvCommand::SetLimits(Settings::new(bytes, 128).with_work_max(work_max)));
-        let start = Step::Act(limits.unwrap_or(KvCommand::Init { cluster: 7 }));
+        let start = Step::Execute(limits.unwrap_or(KvCommand::Init { cluster: 7 }));
         prop_assert!(keeps_history(&compare_encodings(&[before, first, vec![start], last].concat())?.state));
     }
 }

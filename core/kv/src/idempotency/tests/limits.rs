@@ -36,13 +36,13 @@ impl Table {
         fingerprint_len: usize,
         response_len: usize,
     ) -> IdempotentResponse {
-        let once = IdempotentCommand {
+        let request = IdempotentCommand {
             key: key.to_be_bytes().to_vec().into(),
             fingerprint: vec![0; fingerprint_len].into(),
             choice: 0,
             write: KvCommand::LeaseRenew { ids: Vec::new() }.encode(),
         };
-        once.apply_within(&SCALED, self.now, user, &mut self.state, |_, _| response(response_len))
+        request.apply(&SCALED, self.now, user, &mut self.state, |_, _| response(response_len))
     }
 
     /// Whether a write with a new key is applied.

@@ -37,21 +37,21 @@ fn echo(len: usize) -> Bytes {
 }
 
 fn send(state: &mut State, key: &'static str, choice: i64, write: Bytes) -> IdempotentResponse {
-    let once = IdempotentCommand { key: key.into(), fingerprint: write.clone(), choice, write };
-    IdempotentResponse::from_response(&Kv.apply(&context(Duration::ZERO), &once.into_command(), state))
+    let request = IdempotentCommand { key: key.into(), fingerprint: write.clone(), choice, write };
+    IdempotentResponse::from_response(&Kv.apply(&context(Duration::ZERO), &request.into_command(), state))
         .expect("a reply")
 }
 
 #[test]
 fn a_retry_gets_the_cached_response_even_of_a_failed_condition() {
     let mut state = State::new();
-    let IdempotentResponse::First(missed) = send(&mut state, "x", 7, put(Some(Condition::Present))) else {
+    let IdempotentResponse::First(failed) = send(&mut state, "x", 7, put(Some(Condition::Present))) else {
         panic!("the first")
     };
     assert!(matches!(send(&mut state, "y", 0, put(None)), IdempotentResponse::First(_)));
     let before = state.clone();
-    let kept = CachedResponse { choice: 7, answer: missed, is_cut: false };
-    assert_eq!(send(&mut state, "x", 8, put(Some(Condition::Present))), IdempotentResponse::Repeated(kept));
+    let cached = CachedResponse { choice: 7, answer: failed, is_cut: false };
+    assert_eq!(send(&mut state, "x", 8, put(Some(Condition::Present))), IdempotentResponse::Repeated(cached));
     assert_eq!(send(&mut state, "x", 7, put(None)), IdempotentResponse::Reused(()));
     assert_eq!(state, before);
     assert!(!crate::keeps_history(&state));
@@ -60,10 +60,10 @@ fn a_retry_gets_the_cached_response_even_of_a_failed_condition() {
 #[test]
 fn a_write_rejected_by_the_quota_can_be_retried() {
     let mut state = State::new();
-    let act = |state: &mut State, write: Bytes| Kv.apply(&context(Duration::ZERO), &write, state);
-    act(&mut state, put(None));
+    let apply = |state: &mut State, write: Bytes| Kv.apply(&context(Duration::ZERO), &write, state);
+    apply(&mut state, put(None));
     for (quota_bytes, revision) in [(1, 1), (0, 3)] {
-        act(&mut state, KvCommand::SetLimits(Settings::new(quota_bytes, 128)).encode());
+        apply(&mut state, KvCommand::SetLimits(Settings::new(quota_bytes, 128)).encode());
         assert!(matches!(send(&mut state, "x", 0, put(None)), IdempotentResponse::First(_)));
         assert!(matches!(send(&mut state, "y", 0, echo(1)), IdempotentResponse::First(_)));
         assert_eq!(crate::revision(&state), revision);
@@ -72,10 +72,10 @@ fn a_write_rejected_by_the_quota_can_be_retried() {
 
 #[test]
 fn older_machine_versions_and_nested_requests_change_nothing() {
-    let once = |write| IdempotentCommand { key: "x".into(), write, ..IdempotentCommand::default() }.into_command();
+    let request = |write| IdempotentCommand { key: "x".into(), write, ..IdempotentCommand::default() }.into_command();
     let mut state = State::new();
-    Kv.apply(&context(Duration::ZERO).as_version(IdempotentCommand::VERSION - 1), &once(put(None)), &mut state);
-    Kv.apply(&context(Duration::ZERO), &once(once(put(None))), &mut state);
+    Kv.apply(&context(Duration::ZERO).as_version(IdempotentCommand::VERSION - 1), &request(put(None)), &mut state);
+    Kv.apply(&context(Duration::ZERO), &request(request(put(None))), &mut state);
     assert_eq!(state, State::new());
 }
 
@@ -90,9 +90,9 @@ proptest! {
         let mut times = Vec::new();
         for (key, len, pause_s) in steps {
             now += Duration::from_secs(pause_s);
-            let once = IdempotentCommand { key: vec![key].into(), fingerprint: len.to_string().into(), choice: 0, write: echo(len) };
+            let request = IdempotentCommand { key: vec![key].into(), fingerprint: len.to_string().into(), choice: 0, write: echo(len) };
             let before = crate::revision(&state);
-            let reply = once.apply_within(&SMALL, now, None, &mut state, |write, state| Kv.apply(&context(now), write, state));
+            let reply = request.apply(&SMALL, now, None, &mut state, |write, state| Kv.apply(&context(now), write, state));
             prop_assert_eq!(crate::revision(&state) > before, matches!(reply, IdempotentResponse::First(_)));
             let first = model.get(&key).cloned().filter(|(time, ..)| now - *time < SMALL.age_max);
             let is_young = first.as_ref().is_some_and(|(time, ..)| now - *time < SMALL.age_min);
@@ -105,12 +105,12 @@ proptest! {
                     prop_assert!(times.iter().filter(|time| now - **time < SMALL.age_min).count() >= 8, "there is room");
                 }
                 (IdempotentResponse::Reused(()), Some((_, first_len, _))) => prop_assert_ne!(len, first_len),
-                (IdempotentResponse::Repeated(kept), Some((_, first_len, response))) => {
+                (IdempotentResponse::Repeated(cached), Some((_, first_len, response))) => {
                     prop_assert_eq!(len, first_len);
-                    prop_assert!(if kept.is_cut { len >= 300 } else { kept.answer == response && len < 600 }, "{kept:?}");
-                    let [kept, first] = [&kept.answer, &response].map(|bytes| KvResponse::decode(bytes).expect("an answer"));
-                    prop_assert_eq!(kept.revision, first.revision);
-                    prop_assert!(matches!(kept.outcome, Ok(KvOutcome::Txn(txn)) if txn.succeeded));
+                    prop_assert!(if cached.is_cut { len >= 300 } else { cached.answer == response && len < 600 }, "{cached:?}");
+                    let [cached, first] = [&cached.answer, &response].map(|bytes| KvResponse::decode(bytes).expect("an answer"));
+                    prop_assert_eq!(cached.revision, first.revision);
+                    prop_assert!(matches!(cached.outcome, Ok(KvOutcome::Txn(txn)) if txn.succeeded));
                 }
                 other => prop_assert!(false, "{other:?}"),
             }
