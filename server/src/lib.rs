@@ -1,4 +1,4 @@
-//! The Quorate server as a library: the REST API as a router, the command line as a configuration, logs.
+//! The Quorate server as a library: the client APIs as a router, the command line as a configuration, and logging.
 //!
 //! ```text
 //! argv, environment ──Command::parse──▶ ServerConfig ──serve──▶ listeners, node, router, signals
@@ -6,9 +6,9 @@
 //! request ──▶ app(node, limits): axum::Router ──▶ Node::write / Node::read ──▶ response or problem+json
 //! ```
 //!
-//! [`app`] is what to embed or to test: it needs no socket. [`etcd`] is only that part of it which speaks etcd's API. [`serve()`] is what the
-//! `quorate` binary runs; it also limits how much memory clients use, how slow they may be, and what browsers may ask. Code that serves [`app`]
-//! in another way has to do this itself.
+//! Embed or test [`app`], which needs no socket. [`etcd`] is the subset that serves etcd's API. The `quorate` binary
+//! runs [`serve()`], which adds memory limits, timeouts for slow clients, and origin checks for browsers. Code that
+//! serves [`app`] in another way must provide these itself.
 //!
 //! ```
 //! use quorate_server::ServerConfig;

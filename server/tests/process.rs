@@ -1,4 +1,4 @@
-//! The binary's manners before anything is served: exit codes, and what it writes where.
+//! The binary's behaviour before it serves: exit codes, stdout and stderr.
 
 use std::net::TcpListener;
 use std::process::Command;

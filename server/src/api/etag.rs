@@ -1,19 +1,19 @@
 //! The `ETag` of a key (RFC 9110 §8.8.3): its modify revision and its cluster, as in `"42-f81d5c9a"`.
 //!
-//! A cluster that was restored from a backup, or made with `--force-new-cluster`, uses revisions again that the old cluster
-//! had used for other documents. A tag of the old cluster must not match them: a client could overwrite a document that it has
-//! never seen. A client may also make a tag from a revision alone, `"42"`: it matches in any cluster.
+//! A cluster restored from a backup or created with `--force-new-cluster` reuses revisions of the old cluster. The old
+//! cluster's tags must not match them, or a client could overwrite a document that it has never seen. A client may also
+//! build a tag from a revision alone, `"42"`, which matches in any cluster.
 
 use axum::http::HeaderValue;
 use quorate_core::ClusterId;
 
-/// The tag of a key that was last changed at this revision.
+/// The tag of a key that was last modified at `mod_revision`.
 pub(crate) fn of(mod_revision: u64, cluster: ClusterId) -> HeaderValue {
     let tag = format!("\"{mod_revision}-{:08x}\"", cluster_prefix(cluster));
-    HeaderValue::try_from(tag).expect("digits in quotes are a header's value")
+    HeaderValue::try_from(tag).expect("digits in quotes are a valid header value")
 }
 
-/// The first eight digits of the cluster's id. They are enough to distinguish it from the few clusters before it.
+/// The first eight digits of the cluster id, enough to distinguish a cluster from its few predecessors.
 fn cluster_prefix(cluster: ClusterId) -> u64 {
     cluster.0 >> 32
 }
@@ -33,7 +33,7 @@ pub(crate) struct Etag {
 }
 
 impl EtagList {
-    /// `*`, or a list of tags. `None` if it is neither.
+    /// Parses `*` or a list of tags. `None` if malformed.
     pub(crate) fn parse(list: &[u8], cluster: ClusterId) -> Option<Self> {
         if list.trim_ascii() == b"*" {
             Some(Self::Any)
@@ -43,7 +43,7 @@ impl EtagList {
     }
 }
 
-/// At least one tag. Empty elements of the list are ignored (§5.6.1.2).
+/// Parses one or more tags, ignoring empty list elements (§5.6.1.2).
 fn tags(list: &[u8], suffix: &str) -> Option<Vec<Etag>> {
     let mut tags = Vec::new();
     let mut rest = list.trim_ascii_start();
@@ -60,20 +60,20 @@ fn tags(list: &[u8], suffix: &str) -> Option<Vec<Etag>> {
     (!tags.is_empty()).then_some(tags)
 }
 
-/// The tag at the beginning, and what comes after it (§8.8.3).
+/// Parses the leading tag and returns the remainder (§8.8.3).
 fn tag_of<'a>(text: &'a [u8], suffix: &str) -> Option<(Etag, &'a [u8])> {
     let (weak, quoted) = text.strip_prefix(b"W/").map_or((false, text), |strong| (true, strong));
     let opaque = quoted.strip_prefix(b"\"")?;
     let end = opaque.iter().position(|byte| *byte == b'"')?;
     let (opaque, after) = (&opaque[..end], &opaque[end + 1..]);
-    // No server gives the tag "*". A client that sends it in quotes means *.
+    // No server issues the tag "*". A client that sends it in quotes means *.
     if opaque == b"*" || opaque.iter().any(|byte| *byte <= b' ' || *byte == 0x7f) {
         return None;
     }
     let text = std::str::from_utf8(opaque).ok();
     let text = text.map(|text| text.strip_suffix(suffix).unwrap_or(text));
     let number = text.and_then(|text| Some((text, text.parse::<u64>().ok()?)));
-    // 042 and +42 are other tags than 42.
+    // 042 and +42 are different tags from 42.
     let revision = number.filter(|(text, number)| number.to_string() == *text).map(|(_, number)| number);
     Some((Etag { weak, revision }, after))
 }

@@ -19,7 +19,8 @@ pub(crate) use self::rest::with_metrics;
 use crate::observability::metrics::MetricsExporter;
 use crate::service::{Budgets, Store};
 
-/// The REST API over `node`, whose state machine is [`quorate_kv::Kv`]. It has no socket of its own, and can be a part of another router:
+/// The REST API, etcd's API and the web UI over `node`, whose state machine is [`quorate_kv::Kv`]. The router has no
+/// socket of its own and can be nested in another router:
 ///
 /// ```
 /// use quorate::{Node, NodeConfig};
@@ -38,14 +39,14 @@ pub fn app<P: Platform>(node: Node<P>, limits: Limits) -> Router {
     app_with_budgets(node, limits, Budgets::default())
 }
 
-/// As [`app`], with other budgets.
+/// Like [`app`], with custom memory budgets.
 #[doc(hidden)]
 pub fn app_with_budgets<P: Platform>(node: Node<P>, limits: Limits, budgets: Budgets) -> Router {
     let store = Store::with_budgets(node, budgets);
     with_metrics(router(store.clone(), limits), &MetricsExporter::new(store, None))
 }
 
-/// The REST API and etcd's over a store that other routers may use, too.
+/// Both APIs over a store that other routers may share.
 pub(crate) fn router<P: Platform>(store: Store<P>, limits: Limits) -> Router {
     store.register_diagnostics();
     store.register_health();

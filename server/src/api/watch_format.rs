@@ -14,7 +14,7 @@ pub(crate) enum WatchFormat {
 }
 
 impl WatchFormat {
-    /// What a request accepts.
+    /// The format that the request's `Accept` header selects.
     pub(crate) fn of(headers: &HeaderMap) -> Self {
         let values = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
         let mut types = values.flat_map(|value| value.split(',')).filter_map(|one| one.split(';').next());
@@ -28,7 +28,7 @@ impl WatchFormat {
         }
     }
 
-    /// The message that ends a watch. It has no id, so a browser resumes from the one before.
+    /// The error message that ends a watch. It has no id, so a browser resumes after the previous message.
     pub(crate) fn failure(self, problem: &Problem) -> Vec<u8> {
         let problem = problem.to_json();
         let mut out = Vec::new();

@@ -1,4 +1,4 @@
-//! Bodies of requests: how they arrive, and which are refused.
+//! Request bodies: chunking, size limits and nesting.
 
 use std::convert::Infallible;
 use std::pin::Pin;

@@ -1,15 +1,16 @@
-//! What grows, and what a router without a process knows of its clients.
+//! Usage by prefix, and the diagnostics of a router without a request log.
 
 use quorate::Consistency;
 use serde_json::{Value, json};
 
 use crate::Server;
 
-/// What a key counts beside its own bytes and those of its value.
+/// The accounting overhead of a key, in addition to the bytes of the key and its value.
 const ROW: i64 = 64;
 
 fn row(prefix: &str, keys: i64, bytes: i64, history_bytes: i64, growth_bytes: i64) -> Value {
-    json!({ "prefix": prefix, "keys": keys, "bytes": bytes, "history_bytes": history_bytes, "growth_bytes": growth_bytes })
+    json!({ "prefix": prefix, "keys": keys, "bytes": bytes,
+            "history_bytes": history_bytes, "growth_bytes": growth_bytes })
 }
 
 async fn start_history(server: &Server) {

@@ -33,7 +33,7 @@ impl Gateway {
 
     async fn send(&self, method: &str, path: &str, body: impl ToString) -> Response {
         let request = Request::builder().method(method).uri(path).body(Body::from(body.to_string()));
-        self.0.clone().oneshot(request.expect("a request")).await.expect("an answer")
+        self.0.clone().oneshot(request.expect("a request")).await.expect("a response")
     }
 
     async fn post(&self, path: &str, body: Value) -> Value {
@@ -44,13 +44,13 @@ impl Gateway {
         self.post("lock/lock", json!({ "name": NAME, "lease": lease })).await
     }
 
-    /// Waits until the queue has so many keys, and `waiter` must not end meanwhile.
+    /// Waits until the queue has `count` keys. `waiter` must not finish meanwhile.
     async fn until_queued(&self, count: &str, waiter: impl Future<Output = Value>) {
         let queued = async {
             while self.post("kv/range", json!({ "key": "cS8=", "range_end": "cTA=" })).await["count"] != count {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
-            // The key can be read before the waiter has taken the response to its write.
+            // The key is readable before the waiter has received the response to its write.
             tokio::time::sleep(Duration::from_millis(50)).await;
         };
         tokio::select! {
@@ -70,7 +70,7 @@ async fn next(response: &mut Response) -> Value {
 async fn lock_passes_to_the_next_remaining_waiter() {
     let gateway = Gateway::start().await;
     assert_eq!(gateway.lock(1).await["key"], KEYS[0]);
-    assert_eq!(gateway.lock(1).await["key"], KEYS[0], "a holder may ask again");
+    assert_eq!(gateway.lock(1).await["key"], KEYS[0], "a holder may lock again");
     let (mut second, mut third) = (Box::pin(gateway.lock(2)), pin!(gateway.lock(3)));
     gateway.until_queued("2", &mut second).await;
     gateway.until_queued("3", &mut third).await;

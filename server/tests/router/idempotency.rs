@@ -1,4 +1,4 @@
-//! Writes with an `Idempotency-Key`. The simulator sends them to other nodes, under faults: `sim/src/retries.rs`.
+//! Writes with an `Idempotency-Key`. The simulator sends them to other nodes, under faults: `sim/src/retries`.
 
 use quorate_server::dialect::Dialect;
 
@@ -38,7 +38,7 @@ async fn retry_returns_the_cached_response_and_changes_nothing() {
 async fn idempotency_key_reuse_for_another_request_is_rejected() {
     let server = Server::start().await;
     let key = ("idempotency-key", "k");
-    // What is refused before it is proposed does not use up its key.
+    // A request that is rejected before it is proposed does not consume its key.
     server.send_with("PUT", "/kv/a", &[key], "x").await.not_applied(400, "invalid-json");
     server.send_with("PUT", "/kv/a", &[key], "1").await.ok();
     for (method, uri, headers, body) in [
@@ -62,7 +62,7 @@ async fn invalid_idempotency_key_is_rejected_and_other_routes_ignore_the_header(
         server.send_with("PUT", "/kv/a", headers, "1").await.not_applied(400, "invalid-request");
     }
     assert_eq!(server.send_with("GET", "/kv", &[key], "").await.ok().header("quorate-revision"), Some("0"));
-    // Some clients put one on every request.
+    // Some clients send the header with every request.
     server.send_with("PUT", "/cluster/limits", &[key], "{}").await.ok();
     assert_eq!(server.in_dialect(Dialect::Raftexample).send_with("PUT", "/a", &[key], "1").await.status, 204);
 }

@@ -192,7 +192,7 @@ async fn unlimited_listing_is_streamed_at_one_revision() {
 
     let open = async || {
         let request = Request::get("/kv?limit=all").body(Body::empty()).expect("a request");
-        server.app.clone().oneshot(request).await.expect("an answer").into_body()
+        server.app.clone().oneshot(request).await.expect("a response").into_body()
     };
     let (mut body, overtaken) = (open().await, open().await);
     server.delete("/kv?all=true").await.ok();

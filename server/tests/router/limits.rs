@@ -1,4 +1,5 @@
-//! What a request may cost, at the real limits where those are small. Also the probes of a node that refuses requests.
+//! Resource limits of requests, at their real values where those are small. Also the probes of a node that rejects
+//! requests.
 
 use std::time::Duration;
 

@@ -130,7 +130,7 @@ impl TestResponse {
         self
     }
 
-    /// Checks that the answer is a problem of this type. Returns its body.
+    /// Asserts that the response is a problem of this type, and returns its body.
     #[track_caller]
     fn problem(self, status: u16, name: &str) -> Value {
         assert_eq!(self.status, status, "{}", self.text());
@@ -142,7 +142,7 @@ impl TestResponse {
         body
     }
 
-    /// Checks that the answer is a problem with a write that was not applied. Returns its body.
+    /// Like [`Self::problem`], for a write that was not applied.
     #[track_caller]
     fn not_applied(self, status: u16, name: &str) -> Value {
         let body = self.problem(status, name);
@@ -339,7 +339,7 @@ async fn page_cursor_works_with_or_without_re_encoding() {
         let (mut seen, mut after) = (Vec::new(), String::new());
         while seen.len() <= keys.len() {
             let page = server.get(&format!("/kv?limit=1&after={after}")).await.ok().json();
-            // A key of a listing can be put into a path as it is.
+            // A listed key is valid in a path without further encoding.
             let key = page["items"][0]["key"].as_str().expect("a key").to_owned();
             server.get(&format!("/kv/{key}")).await.ok();
             seen.push(key);

@@ -1,4 +1,4 @@
-//! `/openapi.json` describes what the router serves, no more and no less. Its parts are in `server/src/api/rest/openapi`.
+//! `/openapi.json` describes exactly what the router serves. Its source is in `server/src/api/rest/openapi`.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ fn members(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
     object.as_object().into_iter().flatten()
 }
 
-/// What a reference points to; any other value as it is.
+/// The target of a reference; any other value unchanged.
 fn resolved<'a>(document: &'a Value, value: &'a Value) -> &'a Value {
     let Some(target) = value["$ref"].as_str() else { return value };
     document.pointer(&target[1..]).unwrap_or_else(|| panic!("there is nothing at {target}"))
@@ -23,8 +23,8 @@ fn filled(pattern: &str, part: &str) -> String {
     pattern.split('/').map(|one| if one.starts_with('{') { part } else { one }).collect::<Vec<_>>().join("/")
 }
 
-/// Not etcd's API, the files of the page, axum's fallback, or a route that only refuses an empty name.
-fn is_of_rest(path: &str) -> bool {
+/// Excludes etcd's API, the UI's files, axum's fallback, and routes that only reject an empty name.
+fn is_rest_route(path: &str) -> bool {
     let first = path.split('/').nth(1).unwrap_or_default();
     let is_etcd =
         matches!(first, "v3" | "v3beta" | "health" | "version") || (first.contains('.') && path[1..].contains('/'));
@@ -43,10 +43,10 @@ fn assert_same(what: &str, served: &BTreeSet<String>, described: &BTreeSet<Strin
 #[tokio::test]
 async fn routes_and_methods_are_those_of_the_router() {
     let server = Server::start().await;
-    // A router lists its paths only here.
+    // `Debug` is the only way to list a router's paths.
     let router = format!("{:?}", server.app);
     let mut served = BTreeSet::new();
-    for path in router.split('"').filter(|text| text.starts_with('/') && is_of_rest(text)) {
+    for path in router.split('"').filter(|text| text.starts_with('/') && is_rest_route(text)) {
         let response = server.send("TRACE", &filled(path, "1"), "").await;
         let methods = response.header("allow").expect(path).split(',').filter(|method| *method != "HEAD");
         served.extend(methods.map(|method| format!("{method} {}", filled(path, "{}"))));
@@ -65,7 +65,7 @@ async fn query_parameters_are_those_that_each_route_knows() {
     let server = Server::start().await;
     let document = document(&server).await;
     let (mut served, mut described) = (BTreeSet::new(), BTreeSet::new());
-    // Probes ignore what they do not know, so they do not tell.
+    // Probes ignore unknown parameters, so no error lists their known ones.
     for (path, methods) in
         members(&document["paths"]).filter(|(path, _)| !path.starts_with("/livez") && !path.starts_with("/readyz"))
     {
@@ -101,7 +101,7 @@ async fn types_of_problems_are_those_in_the_code() {
     let document = document(&Server::start().await).await;
     let responses = document["components"]["responses"].to_string();
     let row = |(name, example): (&String, &Value)| {
-        // An operation cannot have the problem that it does not exist.
+        // No documented operation can return `method-not-allowed`.
         assert!(
             responses.contains(&format!("/examples/{name}\"")) || name == "method-not-allowed",
             "no operation has {name}"

@@ -1,5 +1,5 @@
-//! Every route that the routers have is tried by four callers. The result is the table of `docs/src/reference/rights.md`, so a new route cannot
-//! be forgotten. `QUORATE_BLESS=1` writes it.
+//! Calls every route as four different callers. The result must equal the table in `docs/src/reference/rights.md`, so a
+//! new route cannot be forgotten. `QUORATE_BLESS=1` rewrites the table.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -9,7 +9,7 @@ use super::*;
 
 const HEAD: &str =
     "| route | without a login | any user | a user with a permission for the keys | root |\n|---|---|---|---|---|\n";
-/// All that needs no login.
+/// The routes that need no authentication.
 const PUBLIC: [&str; 18] = [
     "/",
     "/ui",
@@ -31,7 +31,7 @@ const PUBLIC: [&str; 18] = [
     "/grpc.health.v1.Health/",
 ];
 
-/// A query and a body that are about the key `k`, if the route is about keys; else anything that changes little.
+/// A query and a body that address the key `k` if the route takes keys, and otherwise change little.
 fn sample(path: &str) -> (&'static str, &'static [u8]) {
     let gateway = path.strip_prefix("/v3beta").or(path.strip_prefix("/v3")).filter(|method| method.starts_with('/'));
     match gateway.unwrap_or(path) {
@@ -60,7 +60,7 @@ fn is_grpc(path: &str) -> bool {
     path[1..].split_once('/').is_some_and(|(service, _)| service.contains('.'))
 }
 
-/// The status of REST that says why the request is refused; `None` if it is not refused for who sends it.
+/// 401 or 403 if the request is rejected because of its caller, otherwise `None`.
 async fn denial_status(server: &Server, method: &str, path: &str, user: Option<&str>) -> Option<u16> {
     let (mut query, body) = sample(path);
     if (method, path) == ("DELETE", "/locks/{*name}") {
@@ -81,7 +81,7 @@ async fn denial_status(server: &Server, method: &str, path: &str, user: Option<&
             .clone()
             .oneshot(request.body(Body::from(body)).expect("a request"))
             .await
-            .expect("an answer")
+            .expect("a response")
             .into_parts();
         let first = body.frame().await.map(|frame| frame.expect("it is whole"));
         (head.status.as_u16(), format!("{:?} {first:?}", head.headers).replace("%20", " "))
@@ -89,20 +89,20 @@ async fn denial_status(server: &Server, method: &str, path: &str, user: Option<&
     let (status, text) = tokio::time::timeout(std::time::Duration::from_secs(60), response).await.expect(path);
     let is_etcd = path.starts_with("/v3") || is_grpc(path);
     match () {
-        // etcd says the same of a name that is missing in the request.
+        // etcd returns the same text for a request that lacks a name.
         () if is_etcd && user.is_none() && text.contains("user name is empty") => Some(401),
         () if is_etcd && text.contains("permission denied") => Some(403),
         () => [401, 403].contains(&status).then_some(status),
     }
 }
 
-/// A router lists its paths only in this way. Those that only refuse an empty key or an unknown method are left out.
+/// `Debug` is the only way to list a router's paths. Omits those that only reject an empty key or an unknown method.
 async fn routes(server: &Server) -> BTreeSet<(String, String)> {
     let (router, mut routes) = (format!("{:?}", server.app), BTreeSet::new());
     let is_route = |text: &&str| text.starts_with('/') && !text.contains("unknown}") && !text.contains("__private");
     for path in router.split('"').filter(is_route).filter(|path| *path == "/" || !path.ends_with('/')) {
         let request = Request::builder().method("TRACE").uri(path.replace(['{', '}', '*'], "")).body(Body::empty());
-        let response = server.app.clone().oneshot(request.expect("a request")).await.expect("an answer");
+        let response = server.app.clone().oneshot(request.expect("a request")).await.expect("a response");
         let methods = response.headers().get("allow").map_or("", |allow| allow.to_str().expect("ASCII")).split(',');
         routes.extend(
             methods.filter(|method| !["HEAD", ""].contains(method)).map(|method| (path.to_owned(), method.to_owned())),
@@ -122,7 +122,7 @@ async fn rows(
         let server = api.as_ref().unwrap_or(&own);
         let mut cells = Vec::new();
         for user in [None, Some("bob"), Some("ann"), Some("root")] {
-            // An election is observed until it has a leader, and a lock is waited for.
+            // Observing blocks until the election has a leader, and locking until the lock is free.
             for (method, uri, body) in
                 [("DELETE", "/kv?all=true", ""), ("PUT", "/kv/k/1", "1")].into_iter().filter(|_| dialect.is_none())
             {
@@ -136,11 +136,11 @@ async fn rows(
             *open == path.replace("v3beta", "v3") || (open.len() > 1 && open.ends_with('/') && path.starts_with(open))
         });
         let is_public = is_public && (method.as_str(), path.as_str()) != ("PUT", "/auth");
-        assert_eq!(cells[0], (!is_public).then_some(401), "{method} {path} without a login");
+        assert_eq!(cells[0], (!is_public).then_some(401), "{method} {path} without credentials");
         assert!(cells[3].is_none() && !cells[1..].contains(&Some(401)), "{method} {path}: {cells:?}");
         let cells: Vec<_> = cells.iter().map(|cell| if cell.is_some() { "no" } else { "yes" }).collect();
         rows.insert((path, method), cells.join(" | "));
-        // A route may have switched it off.
+        // A route may have disabled authentication.
         own.send_with("PUT", "/auth", &[("authorization", &basic("root", "secret"))], r#"{"enabled": true}"#)
             .await
             .ok();
@@ -170,13 +170,13 @@ async fn documented_permission_table_matches_the_routers() {
     }
     for dialect in [Dialect::Hraftd, Dialect::Raftstarter, Dialect::Raftexample] {
         let routes = match dialect {
-            // It has one handler for all paths.
+            // This dialect has one handler for all paths.
             Dialect::Raftexample => {
                 ["GET", "PUT", "POST", "DELETE"].map(|method| ("/{key}".to_owned(), method.to_owned())).into()
             }
             _ => routes(&server.in_dialect(dialect)).await,
         };
-        // These only say that the key is missing.
+        // These routes only report that the key is missing.
         let routes = routes.into_iter().filter(|(path, method)| path != "/key" || method == "POST");
         for ((path, method), cells) in rows(Some(dialect), routes).await {
             let row = format!(
@@ -196,6 +196,6 @@ async fn documented_permission_table_matches_the_routers() {
         std::fs::write(&path, &whole).expect("it can be written");
     } else {
         let differing: Vec<_> = whole.lines().filter(|line| !page.contains(line)).collect();
-        assert!(whole == page, "the routers do {differing:#?}; if that is right, run this test with QUORATE_BLESS=1");
+        assert!(whole == page, "the routers do {differing:#?}; if intended, run this test with QUORATE_BLESS=1");
     }
 }

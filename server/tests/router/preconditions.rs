@@ -56,7 +56,7 @@ async fn write_is_applied_only_if_its_precondition_holds() {
     assert_eq!(server.send_if("DELETE", "/kv/a", ("if-match", "*"), "").await.precondition_failed(), (4, None));
 }
 
-/// A restored cluster uses revisions again that the old cluster had used for other documents.
+/// A restored cluster reuses revisions of the old cluster for different documents.
 #[tokio::test]
 async fn etag_of_another_cluster_never_matches() {
     let server = Server::start().await;

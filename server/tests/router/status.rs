@@ -1,4 +1,4 @@
-//! `GET /cluster/health`, and whether what it says comes true.
+//! `GET /cluster/health`, and whether its predictions are correct.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ async fn health_when(server: &Server, holds: impl Fn(&Value) -> bool) -> Value {
     health
 }
 
-/// Stops the leader of five nodes, again and again.
+/// Repeatedly stops the leader of a five-node cluster.
 #[tokio::test]
 async fn writes_continue_iff_the_stopped_node_was_reported_safe_to_stop() {
     let mut servers = Vec::new();
@@ -64,6 +64,6 @@ async fn writes_continue_iff_the_stopped_node_was_reported_safe_to_stop() {
 async fn node_without_a_cluster_reports_down() {
     let server = Server::start_with(&["--initial-cluster-state", "existing"]).await;
     let health = server.get("/cluster/health").await.json();
-    assert!(health["verdict"] == "down" && health["reason"].to_string().contains("no member"), "{health:#}");
+    assert!(health["verdict"] == "down" && health["reason"].to_string().contains("not a member"), "{health:#}");
     server.get("/cluster/health?verbose").await.problem(400, "invalid-query");
 }

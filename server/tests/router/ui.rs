@@ -1,4 +1,4 @@
-//! The files of the page at `/ui`, and the ways to it. `tests/tests/ui` uses it in a browser.
+//! The web UI's files and redirects. `tests/tests/ui` tests the UI in a browser.
 
 use super::*;
 

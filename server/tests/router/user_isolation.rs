@@ -1,4 +1,5 @@
-//! One user can neither use the leases of another nor take all receipts. `ann` has the keys below `k`, and `bob` has none.
+//! A user can neither use another user's leases nor exhaust the idempotency records. `ann` may access the keys below
+//! `k`, and `bob` none.
 
 use super::limits::{text, until};
 use super::users::basic;
@@ -97,7 +98,7 @@ async fn no_lock_or_election_takes_a_foreign_lease() {
     server.as_user("ann", "POST", "/locks/k", r#"{"lease": "2", "wait": 0}"#).await.ok();
 }
 
-/// A retry takes over the key that it finds, with its lease, and revokes that when it leaves the queue.
+/// A retry inherits the existing key and its lease, and revokes the lease when it leaves the queue.
 #[tokio::test]
 async fn lock_retry_revokes_an_inherited_lease_only_with_permission() {
     for is_foreign in [false, true] {
@@ -137,12 +138,12 @@ async fn exhausted_idempotency_quota_of_one_user_blocks_no_other_user() {
     let read = async |key: usize| {
         server.post_idempotent("ann", &key.to_string(), "/txn", r#"{"then": [{"get": {"key": "k"}}]}"#).await
     };
-    // Two thirds of 64 MiB are 697 of these receipts. All would fit about 790, and then only short ones.
+    // Two thirds of 64 MiB hold 697 of these records. The whole would hold about 790, and then only short ones.
     let mut stored = 0;
     while stored < 780 && read(stored).await.status == 200 {
         stored += 1;
     }
-    assert!((690..780).contains(&stored), "{stored} receipts");
+    assert!((690..780).contains(&stored), "{stored} records");
     read(stored).await.not_applied(503, "overloaded");
     assert_eq!(read(stored - 1).await.ok().header("idempotency-replayed"), Some("true"));
     server.as_user("ann", "PUT", "/kv/k", "1").await.ok();

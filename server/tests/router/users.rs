@@ -1,11 +1,11 @@
-//! Logins, users and roles. `rights.rs` tries every route.
+//! Authentication, users and roles. `permissions.rs` covers every route.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use super::*;
 
-/// The hash of `secret`, with the least parameters.
+/// The hash of `secret`, with the cheapest parameters.
 pub(super) fn cheap_hash() -> String {
     use argon2::password_hash::{PasswordHasher, phc::PasswordHash};
     let argon2 = argon2::Argon2::from(argon2::Params::new(8, 1, 1, None).expect("they are valid"));
@@ -18,7 +18,8 @@ pub(super) fn basic(name: &str, password: &str) -> String {
 }
 
 impl Server {
-    /// It requires a login. `ann` may read and write below `k`, and `bob` has no role. All have the password `secret`.
+    /// Authentication is enabled. `ann` may read and write below `k`, `bob` has no role, and every password is
+    /// `secret`.
     pub(super) async fn with_users() -> Self {
         let server = Self::start().await;
         for name in ["root", "ann", "bob"] {
@@ -45,13 +46,13 @@ impl Server {
 
     async fn stream(&self, authorization: &str, method: &str, uri: &str, body: Body) -> Body {
         let request = Request::builder().method(method).uri(uri).header("authorization", authorization);
-        self.app.clone().oneshot(request.body(body).expect("a request")).await.expect("an answer").into_body()
+        self.app.clone().oneshot(request.body(body).expect("a request")).await.expect("a response").into_body()
     }
 }
 
 async fn next(body: &mut Body) -> Option<String> {
     let frame =
-        tokio::time::timeout(std::time::Duration::from_secs(60), body.frame()).await.expect("something comes")?;
+        tokio::time::timeout(std::time::Duration::from_secs(60), body.frame()).await.expect("a frame arrives")?;
     Some(String::from_utf8_lossy(frame.expect("it is whole").data_ref()?).into_owned())
 }
 
@@ -89,7 +90,7 @@ async fn auth_cannot_be_enabled_until_root_can_log_in() {
 async fn token_is_invalidated_only_by_changes_to_its_own_user() {
     let server = Server::with_users().await;
     let (root, mut ann) = (server.bearer("root", "secret").await, server.bearer("ann", "secret").await);
-    // Another router has not seen it yet, as another node would not.
+    // A second router has not seen the token yet, like another node.
     let other = Server { node: server.node.clone(), app: quorate_server::app(server.node.clone(), LIMITS) };
     server.send_as(&root, "DELETE", "/auth/users/bob", "").await;
     other.send_as(&ann, "PUT", "/kv/k", "1").await.ok();
@@ -121,7 +122,7 @@ async fn watch_needs_its_whole_range_and_ends_when_permission_is_revoked() {
         {"create_request": {"key": "eg==", "range_end": "AA=="}}"#;
     let mut etcd = server.stream(&ann, "POST", "/v3/watch", creates.into()).await;
     for is_rejected in [false, false, true] {
-        let response = next(&mut etcd).await.expect("an answer");
+        let response = next(&mut etcd).await.expect("a response");
         assert_eq!(
             response.contains("code = PermissionDenied desc = etcdserver: permission denied"),
             is_rejected,
@@ -137,7 +138,7 @@ async fn watch_needs_its_whole_range_and_ends_when_permission_is_revoked() {
     assert!(
         next(&mut rest).await.is_some_and(|last| last.contains("problem:forbidden")) && next(&mut rest).await.is_none()
     );
-    let received = [next(&mut etcd).await, next(&mut etcd).await].map(|line| line.expect("an answer")).concat();
+    let received = [next(&mut etcd).await, next(&mut etcd).await].map(|line| line.expect("a response")).concat();
     assert!(
         received.contains("\"canceled\":true") && received.contains("eg==") && !received.contains("aw=="),
         "{received}"

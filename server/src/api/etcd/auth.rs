@@ -1,4 +1,4 @@
-//! The service `Auth`.
+//! etcd's `Auth` service: authentication, users, roles and permissions.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -94,7 +94,7 @@ async fn edit<P: Platform>(store: Store<P>, edit: AuthCommand) -> Result<HeaderO
     store.edit_auth(edit).await.map(header_only)
 }
 
-/// A hash is in base64. Nobody logs in with an empty password.
+/// `hashed` is in base64. An empty password disables password login.
 fn new_password(plain: String, hashed: &str) -> NewPassword {
     match (plain.is_empty(), hashed.is_empty()) {
         (false, _) => NewPassword::Plain(plain),

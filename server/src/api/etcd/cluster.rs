@@ -1,4 +1,4 @@
-//! The service `Cluster`.
+//! etcd's `Cluster` service: membership changes.
 
 use quorate::Consistency;
 use quorate::inside::Platform;

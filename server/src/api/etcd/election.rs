@@ -1,4 +1,4 @@
-//! The services `Lock` and `Election`.
+//! etcd's `Lock` and `Election` services, which share the lock queue of the REST API.
 
 use futures_util::stream;
 use quorate::Bytes;

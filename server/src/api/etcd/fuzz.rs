@@ -1,6 +1,7 @@
-//! Sends seeded, damaged requests to every route. Nothing panics, only what may wait does, and every answer has the right form.
+//! Sends seeded, malformed requests to every route. Nothing may panic, only blocking methods may wait, and every
+//! response must be well-formed.
 //!
-//! No request has a URL, so the node calls nobody.
+//! No request contains a URL, so the node dials nothing.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -40,8 +41,8 @@ async fn every_route_handles_malformed_requests() {
             let what = format!("{path} {}", body.escape_ascii());
             match timeout(Duration::from_millis(if may_wait { 10 } else { 60_000 }), call(&app, path, body)).await {
                 Ok(Some(Code::Ok)) => drop(succeeded.insert(path)),
-                Ok(code) => assert!(code.is_some(), "a malformed answer, or a fault of the node: {what}"),
-                Err(_) => assert!(may_wait, "no answer: {what}"),
+                Ok(code) => assert!(code.is_some(), "a malformed response or an internal error: {what}"),
+                Err(_) => assert!(may_wait, "no response: {what}"),
             }
         }
     }
@@ -49,7 +50,8 @@ async fn every_route_handles_malformed_requests() {
     node.stop().await.expect("it has not failed");
 }
 
-/// A router shows its paths only in this way. Alarms come last, since they make the store refuse everything else.
+/// `Debug` is the only way to list a router's paths. Alarms come last, because they make the store reject other
+/// requests.
 fn paths(app: &Router) -> Vec<String> {
     let is_method = |path: &&str| path.starts_with("/v3/") || (path.starts_with('/') && path.contains('.'));
     let mut paths =
@@ -58,14 +60,14 @@ fn paths(app: &Router) -> Vec<String> {
     paths
 }
 
-/// The code of the answer; `None` if it has none, or if the node blames itself.
+/// The response's status code; `None` if there is none, or if it is an internal error of the node.
 async fn call(app: &Router, path: &str, body: Vec<u8>) -> Option<Code> {
     let response = app.clone().oneshot(Request::post(path).body(Body::from(body)).ok()?).await.ok()?;
     let (head, body) = response.into_parts();
     let body = body.collect().await.ok()?;
     if !path.starts_with("/v3/") {
         let status = Status::from_header_map(body.trailers().unwrap_or(&head.headers))?;
-        // gRPC has this code for what does not decode, too.
+        // gRPC also uses this code for decoding errors.
         let is_fault = status.code() == Code::Internal && status.message().starts_with("etcdserver");
         return (!is_fault).then_some(status.code());
     }
@@ -126,7 +128,7 @@ impl RequestFuzzer {
         out
     }
 
-    /// An object with fields of all requests: each method ignores those of the others.
+    /// An object with the fields of all requests. Each method ignores unknown fields.
     fn json(&mut self, depth: usize) -> Value {
         let mut object = json!({});
         let kinds =

@@ -1,4 +1,5 @@
-//! Serves a method as JSON over HTTP, as etcd's gateway does. A stream of answers has one on each line.
+//! The JSON gateway: serves a gRPC method as JSON over HTTP, like etcd's grpc-gateway. A stream has one response per
+//! line.
 
 use std::convert::Infallible;
 use std::future::ready;
@@ -20,7 +21,7 @@ pub(super) async fn serve(method: Arc<GrpcMethod>, request: Request) -> Response
     handle(&method, request).await.unwrap_or_else(|status| error_response(&status))
 }
 
-/// The answer to a path that is not there.
+/// The response for an unknown path.
 pub(super) async fn unknown() -> Response {
     error_response(&Status::not_found("Not Found"))
 }
@@ -29,9 +30,9 @@ async fn handle(method: &GrpcMethod, request: Request) -> Result<Response, Statu
     let (head, body) = request.into_parts();
     let is_unary = matches!(method.handler, MethodHandler::Unary(_));
     let head = CallHead::of(&head, if is_unary { WireFormat::Json } else { WireFormat::JsonLine });
-    // base64 makes four bytes of three.
+    // base64 encodes three bytes as four.
     let bytes_max = method.bytes_max.saturating_add(method.bytes_max / 3);
-    // Room for a body is reserved by what it announces.
+    // Memory for a body is reserved by its announced length.
     if body.size_hint().lower() > bytes_max as u64 {
         return Err(too_long(bytes_max));
     }
@@ -40,7 +41,7 @@ async fn handle(method: &GrpcMethod, request: Request) -> Result<Response, Statu
         MethodHandler::Unary(call) => {
             let request = async move {
                 let first = requests.first().await?;
-                // To its end, so that the connection can be used again.
+                // Drain the body, so that the connection can be reused.
                 while requests.read().await? {}
                 Ok(first)
             };
@@ -53,7 +54,7 @@ async fn handle(method: &GrpcMethod, request: Request) -> Result<Response, Statu
             let (sender, receiver) = oneshot::channel::<MessageStream<EncodedRequest>>();
             let deferred = stream::once(receiver).filter_map(|receiver| ready(receiver.ok())).flatten();
             let responses = call(head, deferred.boxed()).await?;
-            // If the first request cannot be read, the status of the answer says so.
+            // Read the first request now, so that a failure sets the HTTP status.
             let first = requests.first().await?;
             let others = stream::try_unfold(requests, |mut requests| async move {
                 Ok(requests.next().await?.map(|request| (request, requests)))
@@ -69,7 +70,7 @@ fn too_long(bytes_max: usize) -> Status {
 }
 
 struct JsonRequests {
-    /// `None` after its end.
+    /// `None` once the body has ended.
     body: Option<BodyDataStream>,
     objects: Objects,
     bytes_max: usize,
@@ -87,7 +88,7 @@ impl JsonRequests {
                 return Ok(Some(EncodedRequest::Json(object)));
             }
             if !self.read().await? {
-                // The parser says what is wrong with it.
+                // The parser will report the error.
                 let rest = Bytes::copy_from_slice(std::mem::take(&mut self.objects).rest().trim_ascii());
                 return Ok((!rest.is_empty()).then_some(EncodedRequest::Json(rest)));
             }

@@ -1,4 +1,4 @@
-//! The service `grpc.health.v1.Health`, and etcd's `GET /health`. Neither lets the history begin.
+//! The `grpc.health.v1.Health` service, and etcd's `GET /health`. Neither starts the MVCC history.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The service `KV`.
+//! etcd's `KV` service: range, put, delete, transactions and MVCC compaction.
 
 use futures_util::{TryStreamExt, stream};
 use quorate::inside::Platform;

@@ -1,4 +1,4 @@
-//! The service `Lease`.
+//! etcd's `Lease` service: grant, revoke, keep-alive and time to live.
 
 use futures_util::future::join_all;
 use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
@@ -14,7 +14,7 @@ use super::routes::GrpcRoutes;
 use crate::service::memory::Reserved;
 use crate::service::{Authz, Error, Idempotency, LeaseDetails, Store};
 
-/// So many renewals become one write at most.
+/// The maximum number of renewals in one write.
 const RENEWAL_BATCH_MAX: usize = 1_000;
 
 pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
@@ -50,7 +50,8 @@ async fn time_to_live<P: Platform>(
     }))
 }
 
-/// Renews leases in the order of the requests. All that have come meanwhile are renewed together: a client has one stream for thousands of leases.
+/// Renews leases in request order. Pending requests are batched into one write, because a client uses one stream for
+/// thousands of leases.
 fn keep_alive<P: Platform>(
     store: Store<P>,
     _: CallMetadata,
@@ -65,7 +66,7 @@ fn keep_alive<P: Platform>(
             ids.push(request?.id);
         }
         let responses = match renew(&store, ids.clone()).await {
-            // The others must not expire for the one that the client may not renew. Its error ends the stream.
+            // One forbidden lease must not let the others expire. Its error ends the stream.
             Err(Error::Permission(_)) if ids.len() > 1 => {
                 let mut singly = join_all(ids.into_iter().map(|id| renew(&store, vec![id]))).await;
                 singly.sort_by_key(Result::is_err);

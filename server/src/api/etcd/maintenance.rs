@@ -1,4 +1,4 @@
-//! The service `Maintenance`.
+//! etcd's `Maintenance` service: status, alarms, hashes, snapshots, leadership transfer and defragmentation.
 
 use quorate::Consistency;
 use quorate::inside::Platform;

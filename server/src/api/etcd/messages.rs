@@ -1,11 +1,12 @@
-//! The messages of etcd's API that only this interface has; those of the store are in [`quorate_kv::api`].
+//! The protobuf messages that only this API uses. The store's messages are in [`quorate_kv::api`].
 
 use quorate::Bytes;
 use quorate_kv::api::{Event, KeyValue, RangeResponse, ResponseHeader};
 use quorate_kv::auth::Permission;
 use quorate_kv::{Alarm, json_message};
 
-/// Defines messages for protobuf and for JSON. After the name of a field may stand its name in JSON, and the names of an enum's values.
+/// Defines messages for protobuf and JSON. A field name may be followed by its JSON name, and by the names of its enum
+/// values.
 macro_rules! messages {
     ($($message:ident {$(
         #[$($prost:tt)*] $field:ident $($name:literal)? $([$($value:literal),*])?: $type:ident$(<$inner:ident>)?,

@@ -1,5 +1,5 @@
-//! A method of etcd's API, without its types and without an encoding: [protobuf](super::protobuf) and the [gateway](super::gateway) serve the same
-//! ones.
+//! A type-erased method of etcd's API, independent of the encoding: [protobuf](super::protobuf) and the
+//! [gateway](super::gateway) serve the same methods.
 
 use axum::http::request::Parts;
 use futures_util::future::BoxFuture;
@@ -16,18 +16,18 @@ use crate::service::memory::{PoolPressure, Reserved};
 use crate::service::origin::ClientOrigin;
 use crate::service::{Credentials, EncodedResponse, Error, ServiceError, json_structure_bytes};
 
-/// What a condition or an operation of a transaction takes in memory, with its copy and its response.
+/// The memory for one comparison or operation of a transaction, including its copy and its response.
 const TXN_PART_BYTES: usize = 768;
 const STREAMED_STRUCTURE_BYTES: usize = 64 << 10;
 
-/// One request as it came.
+/// One undecoded request.
 pub(super) enum EncodedRequest {
     Protobuf(Bytes),
     Json(Bytes),
 }
 
 impl EncodedRequest {
-    /// About the memory that it takes when it is decoded, beside itself.
+    /// Estimates the additional memory that the decoded request takes.
     pub(super) fn decoded_bytes(&self, is_txn: bool) -> usize {
         match self {
             Self::Protobuf(bytes) if is_txn => TxnRequest::count_parts(bytes) * TXN_PART_BYTES,
@@ -36,7 +36,7 @@ impl EncodedRequest {
         }
     }
 
-    /// Decodes a request of a stream. None of those has many parts.
+    /// Decodes a streamed request, which never has many parts.
     pub(super) fn decode_small<Q: Message + Json + Default>(self) -> Result<Q, Status> {
         if matches!(&self, Self::Json(text) if json_structure_bytes(text) > STREAMED_STRUCTURE_BYTES) {
             return Err(Status::invalid_argument("the request has too many objects or list items for this method"));
@@ -56,10 +56,10 @@ impl EncodedRequest {
 /// How a call encodes its responses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum WireFormat {
-    /// With what gRPC has before each: a byte that says that it is not compressed, and its length.
+    /// With gRPC's frame header: the compression flag and the length.
     Protobuf,
     Json,
-    /// One of a stream of the gateway.
+    /// One line of a gateway stream.
     JsonLine,
 }
 
@@ -100,12 +100,12 @@ fn too_large() -> Status {
 /// The encoded response of a unary method.
 pub(super) enum UnaryResponse {
     Whole(EncodedResponse),
-    /// Only as protobuf. If a part fails, the call ends with that status within its message.
+    /// Protobuf only. If a chunk fails, the call ends with that status in the middle of the message.
     Chunked(MessageStream<Bytes>, PoolPressure),
 }
 
 impl UnaryResponse {
-    /// One gRPC message of `head` and `parts`, which have so many bytes. Protobuf merges messages that follow each other.
+    /// One gRPC message made of `head` and `parts`, which total `parts_bytes`. Protobuf merges concatenated messages.
     pub(super) fn chunked(
         head: &impl Message,
         parts_bytes: u64,
@@ -118,16 +118,16 @@ impl UnaryResponse {
     }
 }
 
-/// What a client says beside its requests.
+/// The gRPC metadata of a call.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CallMetadata {
-    /// Whether it wants an error instead of an answer where no leader is known.
+    /// Whether the call must fail while no leader is known (`hasleader`).
     pub(super) needs_leader: bool,
-    /// Whether it is the Go client of etcd 3.4 or 3.5.
+    /// Whether the caller is the Go client of etcd 3.4 or 3.5.
     is_old_client: bool,
 }
 
-/// What decides whether a call is admitted.
+/// What is known about a call before its body is read.
 pub(super) struct CallHead {
     pub(super) metadata: CallMetadata,
     pub(super) credentials: Option<Credentials>,
@@ -144,16 +144,16 @@ impl CallHead {
 
 impl CallMetadata {
     fn of(Parts { headers, .. }: &Parts) -> Self {
-        let wanted = headers.get("hasleader").or_else(|| headers.get("grpc-metadata-hasleader"));
+        let has_leader = headers.get("hasleader").or_else(|| headers.get("grpc-metadata-hasleader"));
         let is_old_client =
             headers.get("client-api-version").is_some_and(|version| version == "3.4" || version == "3.5");
-        Self { needs_leader: wanted.is_some_and(|wanted| wanted == "true"), is_old_client }
+        Self { needs_leader: has_leader.is_some_and(|value| value == "true"), is_old_client }
     }
 
-    /// An error as this client knows it.
+    /// Converts an error to the status that this client expects.
     pub(super) fn status(self, error: Error) -> Status {
         match error {
-            // Only then it asks another node.
+            // An old client retries on another node only for this code.
             Error::Service(ServiceError::Learner) if self.is_old_client => Status::unavailable(error.to_string()),
             error => error.into(),
         }
@@ -161,11 +161,11 @@ impl CallMetadata {
 }
 
 pub(super) type MessageStream<T> = BoxStream<'static, Result<T, Status>>;
-/// Reads the one request of a call. Nothing is read before it is polled.
+/// Reads the single request of a call. Nothing is read until the future is polled.
 pub(super) type RequestFuture = BoxFuture<'static, Result<EncodedRequest, Status>>;
 type HandlerFn<Q, A> = Box<dyn Fn(CallHead, Q) -> BoxFuture<'static, Result<A, Status>> + Send + Sync>;
 
-/// A call is admitted before any of its requests is read.
+/// A call is authorized before any of its requests is read.
 pub(super) enum MethodHandler {
     Unary(HandlerFn<RequestFuture, UnaryResponse>),
     Streaming(HandlerFn<MessageStream<EncodedRequest>, MessageStream<Bytes>>),
@@ -173,6 +173,6 @@ pub(super) enum MethodHandler {
 
 pub(super) struct GrpcMethod {
     pub(super) handler: MethodHandler,
-    /// The longest request, as protobuf.
+    /// The size limit of a protobuf request.
     pub(super) bytes_max: usize,
 }

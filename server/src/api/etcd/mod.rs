@@ -1,8 +1,8 @@
-//! etcd's v3 API, over gRPC and as JSON: thin over [the service](crate::service).
+//! etcd's v3 API, over gRPC and the JSON gateway: a thin layer over the [service](crate::service).
 //!
 //! ```text
 //! /etcdserverpb.KV/Put ─► protobuf ─┐
-//!                                   ├─► method ─► kv, watch, lease, cluster, maintenance, election, auth, health ─► Store
+//!                                   ├─► method ─► kv, watch, lease, cluster, maintenance, auth, … ─► Store
 //! /v3/kv/put ───────────► gateway ──┘
 //! ```
 
@@ -40,8 +40,8 @@ use crate::service::{Budgets, Store};
 
 const STORAGE_VERSION: &str = "3.6.0";
 
-/// The services of etcd's v3 API, and their JSON gateway, over `node`, whose state machine is [`quorate_kv::Kv`]. [`app`](crate::app)
-/// has them, too. Every request is an HTTP POST, so the router can be called without a socket:
+/// The services of etcd's v3 API and their JSON gateway, over `node`, whose state machine is [`quorate_kv::Kv`].
+/// [`app`](crate::app) includes them. Every request is an HTTP POST, so the router can be called without a socket:
 ///
 /// ```
 /// use axum::body::Body;
@@ -53,10 +53,10 @@ const STORAGE_VERSION: &str = "3.6.0";
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// let etcd = quorate_server::etcd(Node::start(NodeConfig::in_memory("n1"), Kv).await?);
-/// // A message is a byte that says that it is not compressed, its length, and its bytes: this one is empty.
+/// // A gRPC frame is a compression flag, a length and the message, which is empty here.
 /// let status = Request::post("/etcdserverpb.Maintenance/Status").header("content-type", "application/grpc");
-/// let answer = etcd.oneshot(status.body(Body::from(vec![0; 5]))?).await?;
-/// assert_eq!(answer.headers()["content-type"], "application/grpc");
+/// let response = etcd.oneshot(status.body(Body::from(vec![0; 5]))?).await?;
+/// assert_eq!(response.headers()["content-type"], "application/grpc");
 /// # Ok(())
 /// # }
 /// ```
@@ -64,14 +64,14 @@ pub fn etcd<P: Platform>(node: Node<P>) -> Router {
     routes(Store::new(node))
 }
 
-/// As [`etcd`], with other budgets.
+/// Like [`etcd`], with custom memory budgets.
 #[doc(hidden)]
 pub fn etcd_with_budgets<P: Platform>(node: Node<P>, budgets: Budgets) -> Router {
     routes(Store::with_budgets(node, budgets))
 }
 
-/// Adds the nodes for which etcd's `MemberAdd` has reserved an id, whenever `node` leads, until it stops. A program that serves [`etcd`] or
-/// [`app`](crate::app) by itself runs this beside them on every node.
+/// While `node` is the leader, admits the nodes for which etcd's `MemberAdd` has reserved an id. Runs until `node`
+/// stops. A program that serves [`etcd`] or [`app`](crate::app) itself must run this on every node.
 pub async fn admit_reserved<P: Platform>(node: Node<P>) {
     Store::new(node).run_leader_tasks().await;
 }
@@ -80,11 +80,11 @@ pub(crate) fn routes<P: Platform>(store: Store<P>) -> Router {
     let services =
         [kv::add, watch::add, lease::add, cluster::add, maintenance::add, election::add, auth::add, health::add];
     let router = services.into_iter().fold(GrpcRoutes::new(store.clone()), |routes, add| add(routes)).finish();
-    // Without a state axum would make a route of each handler anew for every request.
+    // Without `with_state`, axum would rebuild each handler's route for every request.
     router.route("/health", get(health::get::<P>).with_state(store)).route("/version", get(version)).with_state(())
 }
 
-/// Programs such as kubeadm ask for it before they use the other interfaces.
+/// Clients such as kubeadm request the version before they use the other APIs.
 async fn version() -> Response {
     let versions =
         format!(r#"{{"etcdserver":"{ETCD_VERSION}","etcdcluster":"{STORAGE_VERSION}","storage":"{STORAGE_VERSION}"}}"#);

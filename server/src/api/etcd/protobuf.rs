@@ -1,5 +1,5 @@
-//! Serves a method over gRPC. tonic reads the requests. It does not write the answers: it would keep a buffer for the longest one as long as a
-//! stream lasts.
+//! Serves a method over gRPC. tonic reads the requests but does not write the responses, because it would keep a buffer
+//! of the largest response for the lifetime of a stream.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -18,18 +18,18 @@ use tonic::{Code, Status, Streaming};
 
 use super::method::{CallHead, EncodedRequest, GrpcMethod, MessageStream, MethodHandler, UnaryResponse, WireFormat};
 
-/// Answers that are ready are sent together, up to about so many bytes.
+/// Ready responses are batched up to about this size.
 const BATCH_BYTES: usize = 32 << 10;
-/// Longer than what a watch reads at once. A shorter message that waited behind others would not be counted.
+/// Larger than what a watch reads at once. A smaller message that waited behind others would escape memory accounting.
 const UNBATCHED_BYTES: usize = 4 << 20;
-/// What a call has for its requests at first. Most are short.
+/// The initial request buffer of a call. Most requests are small.
 const BUFFER_BYTES: usize = 512;
 
 pub(super) async fn serve(method: Arc<GrpcMethod>, request: Request) -> Response {
     call(&method, request).await.unwrap_or_else(Status::into_http)
 }
 
-/// The answer to a method that is not there. Clients try some.
+/// The response for an unknown method, which some clients probe for.
 pub(super) async fn unknown(request: Request) -> Response {
     Status::unimplemented(format!("unknown method {}", request.uri().path())).into_http()
 }
@@ -68,7 +68,7 @@ fn respond(unbatched: Option<Bytes>, messages: Option<MessageStream<Bytes>>) -> 
     response
 }
 
-/// tonic has another code for a message that is too long.
+/// tonic and gRPC-Go use different codes for an oversized message.
 fn to_go_status(status: Status) -> Status {
     match status.code() {
         Code::OutOfRange => {
@@ -82,9 +82,9 @@ fn to_go_status(status: Status) -> Status {
 struct GrpcBody {
     /// The next message, which is sent without a copy.
     unbatched: Option<Bytes>,
-    /// `None` after their end.
+    /// `None` once the stream has ended.
     messages: Option<MessageStream<Bytes>>,
-    /// `None` once it was sent.
+    /// The final status; `None` once sent.
     end: Option<Result<(), Status>>,
 }
 
@@ -100,7 +100,7 @@ impl HttpBody for GrpcBody {
             && let Some(Poll::Ready(next)) = this.messages.as_mut().map(|messages| messages.poll_next_unpin(cx))
         {
             match next {
-                // It keeps its reservation until it is sent.
+                // The message keeps its memory reservation until it is sent.
                 Some(Ok(long)) if long.len() >= UNBATCHED_BYTES => this.unbatched = Some(long),
                 Some(Ok(first)) if batch.is_empty() && first.len() >= BATCH_BYTES => this.unbatched = Some(first),
                 Some(Ok(short)) => batch.extend_from_slice(&short),

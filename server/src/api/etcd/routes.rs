@@ -1,4 +1,4 @@
-//! Makes routes of the functions that answer: one for gRPC, and those of the gateway.
+//! Registers each handler as a gRPC route and as gateway routes, behind an interceptor for authorization and auditing.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -24,14 +24,14 @@ use crate::service::{Authz, Error, RequestPhase, RootCheck, Store};
 
 /// Requires the role root, which the service checks in the state that it reads or changes.
 pub(super) const ADMIN: Authz = Authz::Root(RootCheck::Service);
-/// So much longer than the longest write a request may be: as etcd has it.
+/// How much a request may exceed the write limit, as in etcd.
 const OVERHEAD_BYTES: usize = 512 << 10;
-/// The longest request of those who need not log in.
+/// The size limit of unauthenticated requests.
 const PUBLIC_BYTES_MAX: usize = 8 << 10;
-/// So long a client that needs a leader waits for one to be elected.
+/// How long a call that requires a leader waits for an election.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// What also a learner answers. `Range` and `RangeStream` decide by their request.
+/// The methods that a learner serves. `Range` and `RangeStream` decide per request.
 const LEARNER_METHODS: [&str; 7] = [
     "etcdserverpb.KV/Range",
     "etcdserverpb.KV/RangeStream",
@@ -42,12 +42,12 @@ const LEARNER_METHODS: [&str; 7] = [
     "grpc.health.v1.Health/Watch",
 ];
 
-/// A request or an answer.
+/// A request or a response.
 pub(super) trait ApiMessage: Message + Json + Default + 'static {}
 
 impl<T: Message + Json + Default + 'static> ApiMessage for T {}
 
-/// What a method returns: a response, with the memory that is reserved for it if it may be large.
+/// A handler's result: a response, with its memory reservation if it may be large.
 pub(super) trait IntoReserved: Send + 'static {
     fn reserved(self) -> Reserved<impl ApiMessage>;
 }
@@ -64,7 +64,7 @@ impl<T: ApiMessage> IntoReserved for Reserved<T> {
     }
 }
 
-/// What a unary method returns.
+/// A unary handler's result.
 pub(super) trait IntoUnary: Send + 'static {
     fn respond<P: Platform>(self, format: WireFormat) -> impl Future<Output = Result<UnaryResponse, Status>> + Send;
 }
@@ -75,7 +75,8 @@ impl<T: IntoReserved> IntoUnary for T {
     }
 }
 
-/// The routes so far. Each method has a `name` in the service that was begun last, `paths` below `/v3/`, and the `right` that it needs.
+/// A router builder. Each method has a `name` in the current service, gateway `paths` below `/v3/`, and the `authz`
+/// that it requires.
 pub(super) struct GrpcRoutes<P: Platform> {
     store: Store<P>,
     service: &'static str,
@@ -91,7 +92,7 @@ impl<P: Platform> GrpcRoutes<P> {
         Self { service, router: self.router.route(&format!("/{service}/{{unknown}}"), post(protobuf::unknown)), ..self }
     }
 
-    /// A method with one request and one answer.
+    /// Adds a method with one request and one response.
     pub(super) fn unary<Q: ApiMessage, A: IntoReserved, F: Future<Output = Result<A, Error>> + Send + 'static>(
         self,
         name: &str,
@@ -102,7 +103,7 @@ impl<P: Platform> GrpcRoutes<P> {
         self.unary_by_format(name, paths, authz, move |store, request, _| handler(store, request))
     }
 
-    /// The same for a method that has to know how its response is encoded.
+    /// Like [`Self::unary`], for a handler that needs to know the wire format.
     pub(super) fn unary_by_format<
         Q: ApiMessage,
         A: IntoUnary,
@@ -122,7 +123,7 @@ impl<P: Platform> GrpcRoutes<P> {
                 let encoded = request.await?;
                 let Reserved { value: request, memory } =
                     store.decode(encoded.decoded_bytes(is_txn), || encoded.decode::<Q>()).await?;
-                // Other requests are small once they are decoded, and some wait for hours.
+                // Other requests are small once decoded, and some wait for hours.
                 let (request, _memory) = (request?, memory.filter(|_| is_txn));
                 let entry =
                     interceptor.is_audited().then(|| store.start_audit(&interceptor.name, &json::text(&request)));
@@ -137,7 +138,7 @@ impl<P: Platform> GrpcRoutes<P> {
         self.add(name, paths, authz, MethodHandler::Unary(Box::new(call)))
     }
 
-    /// A method with one request and a stream of answers.
+    /// Adds a method with one request and a stream of responses.
     pub(super) fn server_streaming<
         Q: ApiMessage,
         A: IntoReserved,
@@ -156,7 +157,7 @@ impl<P: Platform> GrpcRoutes<P> {
         })
     }
 
-    /// A method with a stream of requests and a stream of answers.
+    /// Adds a bidirectional streaming method.
     pub(super) fn streaming<Q: ApiMessage, A: IntoReserved, S: Stream<Item = Result<A, Status>> + Send + 'static>(
         self,
         name: &str,
@@ -204,7 +205,7 @@ impl<P: Platform> GrpcRoutes<P> {
 
 fn route(mut router: Router, grpc_path: &str, paths: &[&str], method: GrpcMethod) -> Router {
     let method = Arc::new(method);
-    // Older clients have the second as their default.
+    // Older clients default to /v3beta.
     for path in paths.iter().flat_map(|path| [format!("/v3/{path}"), format!("/v3beta/{path}")]) {
         let method = method.clone();
         router = router.route(&path, post(move |request| gateway::serve(method, request)));
@@ -212,7 +213,7 @@ fn route(mut router: Router, grpc_path: &str, paths: &[&str], method: GrpcMethod
     router.route(grpc_path, post(move |request| protobuf::serve(method, request)))
 }
 
-/// What every call has to pass.
+/// The checks before every call: a known leader if required, authorization, and the learner restriction.
 struct Interceptor<P: Platform> {
     store: Store<P>,
     name: String,
@@ -239,7 +240,7 @@ impl<P: Platform> Interceptor<P> {
         Ok(store)
     }
 
-    /// The requests of `Auth` have passwords. The service notes what they change.
+    /// `Auth` requests contain passwords. The service audits those changes itself.
     fn is_audited(&self) -> bool {
         matches!(self.authz, Authz::Root(_)) && self.store.is_audited() && !self.name.starts_with("etcdserverpb.Auth/")
     }

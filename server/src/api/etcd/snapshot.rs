@@ -1,4 +1,5 @@
-//! `Maintenance.Snapshot`: a backup, zeros up to a whole block, and the SHA-256 of both. `etcdctl` looks for the checksum by the length.
+//! `Maintenance.Snapshot`: a backup, zero padding to a whole block, and the SHA-256 of both. `etcdctl` detects the
+//! checksum by the total length.
 
 use futures_util::{Stream, TryStreamExt, stream};
 use quorate::inside::Platform;
@@ -33,11 +34,11 @@ pub(super) fn send<P: Platform>(
 }
 
 struct SnapshotBlobs {
-    /// `None` after their end.
+    /// `None` once exhausted.
     parts: Option<SnapshotParts>,
     ready: Bytes,
     sent_bytes: usize,
-    /// `None` once it was sent.
+    /// `None` once sent.
     hash: Option<Sha256>,
 }
 
@@ -58,7 +59,7 @@ impl SnapshotBlobs {
         Ok(Some(blob))
     }
 
-    /// The length of a backup is known only at its end. Clients read until this is 0.
+    /// A backup's length is known only at its end. Clients read until this is 0.
     fn remaining_at_least(&self) -> usize {
         self.ready.len() + self.hash.as_ref().map_or(0, |_| Sha256::output_size())
     }

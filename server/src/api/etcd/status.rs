@@ -1,4 +1,4 @@
-//! Errors as etcd's clients know them: they compare texts and codes.
+//! Maps service errors to gRPC statuses. etcd's clients compare both the codes and the texts.
 
 use quorate::Reason;
 use quorate_kv::KvError;
@@ -17,7 +17,7 @@ impl From<Error> for Status {
             Error::Permission(why) => (permission_code(*why), why.to_string()),
             Error::AuthAdmin(why) => (auth_admin_code(*why), why.to_string()),
             Error::Service(cause) => return Self::new(service_code(*cause), cause.to_string()),
-            // The Go client sends a read again after these, and a write only if it was never sent.
+            // After these errors, the Go client retries a read, but a write only if it was never sent.
             Error::NotApplied(Reason::NoLeader) => return no_leader(),
             Error::NotApplied(Reason::LeaderChanged) => (Code::Unavailable, "leader changed".to_owned()),
             Error::NotApplied(Reason::Timeout) | Error::Unknown(Reason::Timeout) => {
@@ -42,7 +42,7 @@ impl From<Error> for Status {
     }
 }
 
-/// A handler has panicked.
+/// The status of a call whose handler panicked.
 pub(crate) fn panicked() -> Status {
     Status::internal(
         "etcdserver: the request failed with an internal error, and a write may have been applied; \

@@ -1,4 +1,4 @@
-//! The service `WatchStream`. One stream of a client has many watchers; their answers come in order.
+//! etcd's `Watch` service. One stream multiplexes many watchers, and sends their responses in order.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -21,13 +21,13 @@ use crate::service::{
     Authz, Error, EventFilter, ServiceError, Store, WatchSpec, WatchStream, WatchSync, WatchUpdate, WatchWakeup,
 };
 
-/// A stream checks no more often whether one of its clients has to hear that nothing happened.
+/// The minimum interval between checks for due progress notifications.
 const TICK_MIN: Duration = Duration::from_millis(10);
-/// A client that wants to know that nothing happened hears it after so many checks without an event.
+/// A progress notification is due after this many ticks without an event.
 const PROGRESS_TICKS: u32 = 10;
-/// Longer answers are sent in fragments to those who ask for them.
+/// Larger responses are fragmented for watchers that allow it.
 const FRAGMENT_BYTES: usize = 1536 << 10;
-/// The id in answers that are about no watcher, or about all of them.
+/// The watch id of responses that concern no watcher, or all of them.
 const NO_WATCHER: i64 = -1;
 const NOPUT: i32 = 0;
 const NODELETE: i32 = 1;
@@ -39,15 +39,15 @@ pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
 struct WatchSession<P: Platform> {
     watch: WatchStream<P>,
     requests: MessageStream<WatchRequest>,
-    /// What is to be sent.
+    /// Responses waiting to be sent.
     ready: VecDeque<Reserved<WatchResponse>>,
     wants_progress: bool,
-    /// Watchers that are told when nothing has happened for long, each with the checks since then.
+    /// For each watcher with `progress_notify`, the ticks since its last response.
     idle_ticks: BTreeMap<i64, u32>,
-    /// Watchers whose long answers are sent in fragments.
+    /// Watchers that accept fragments.
     fragmented: BTreeSet<i64>,
     needs_leader: bool,
-    /// When it looks for quiet watchers next.
+    /// When to check for idle watchers next.
     next_tick: Moment<P>,
     tick: Duration,
 }
@@ -61,7 +61,7 @@ fn serve<P: Platform>(
     let session = WatchSession {
         watch: WatchStream::new(store),
         needs_leader: metadata.needs_leader,
-        // A client that has nothing more to ask still listens.
+        // A client that has closed its send side still receives events.
         requests: requests.chain(stream::pending()).boxed(),
         ready: VecDeque::new(),
         wants_progress: false,
@@ -91,7 +91,7 @@ impl<P: Platform> WatchSession<P> {
         }
     }
 
-    /// Does what comes first.
+    /// Handles the next request, tick or wakeup.
     async fn wait(&mut self) -> Result<(), Status> {
         let timer = P::Runtime::sleep_until(self.next_tick);
         match P::Runtime::select3(self.requests.try_next(), timer, self.watch.wait(self.needs_leader)).await {
@@ -110,7 +110,7 @@ impl<P: Platform> WatchSession<P> {
             }
             Select3::Third(WatchWakeup::Events) => self.send_update().await?,
             Select3::Third(WatchWakeup::NoLeader) => return Err(no_leader()),
-            // The client goes on at another node, from where it is.
+            // The client resumes on another node.
             Select3::Third(WatchWakeup::Stopped) => return Err(Status::unavailable("etcdserver: server stopped")),
         }
         Ok(())
@@ -145,7 +145,7 @@ impl<P: Platform> WatchSession<P> {
         Ok(())
     }
 
-    /// Answers a request for progress. Nothing is said before all events up to that revision were sent.
+    /// Responds to a progress request, but only after all events up to that revision were sent.
     async fn send_progress(&mut self) -> Result<(), Status> {
         let progress = self.watch.progress().await?;
         if let WatchSync::All(header) = progress {
@@ -191,14 +191,14 @@ impl<P: Platform> WatchSession<P> {
         Ok(())
     }
 
-    /// A watcher is not made. The stream goes on.
+    /// Rejects a create request. The stream stays open.
     async fn reject(&mut self, cancel_reason: String) -> Result<(), Status> {
         let header = self.watch.current_header().await?;
         self.send(WatchResponse { created: true, cancel_reason, ..canceled(NO_WATCHER, header) });
         Ok(())
     }
 
-    /// A watcher has ended.
+    /// Drops the state of a watcher that has ended.
     fn forget(&mut self, id: i64) {
         self.idle_ticks.remove(&id);
         self.fragmented.remove(&id);
@@ -211,7 +211,7 @@ impl<P: Platform> WatchSession<P> {
         }
     }
 
-    /// Tells watchers that want it that nothing has happened for long.
+    /// Sends the progress notifications that are due.
     async fn notify_idle_watchers(&mut self) -> Result<(), Status> {
         self.idle_ticks.values_mut().for_each(|ticks| *ticks += 1);
         if self.idle_ticks.values().all(|ticks| *ticks < PROGRESS_TICKS) {
@@ -237,13 +237,13 @@ fn canceled(watch_id: i64, header: ResponseHeader) -> WatchResponse {
     WatchResponse { canceled: true, ..response(watch_id, header) }
 }
 
-/// As Go prints a status. Its client compares this text, and logs in again.
+/// Formats a status as Go does. The Go client compares this text to decide whether to log in again.
 fn cancel_reason_of(why: Error) -> String {
     let status = Status::from(why);
     format!("rpc error: code = {:?} desc = {}", status.code(), status.message())
 }
 
-/// Cuts an answer into parts of about this many bytes; each but the last says that it is not complete.
+/// Splits a response into fragments of about `bytes_max`. All but the last have `fragment` set.
 fn fragments(mut response: WatchResponse, bytes_max: usize) -> Vec<WatchResponse> {
     if response.encoded_len() < bytes_max {
         return vec![response];

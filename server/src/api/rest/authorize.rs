@@ -1,5 +1,5 @@
-//! What stands before a handler: it finds out who calls, refuses him before his body is read, and tells the audit log. A handler gets the
-//! [`RestApi`] in no other way.
+//! Authentication and authorization middleware. It identifies the caller, rejects a request before its body is read,
+//! and writes the audit log. A handler can obtain the [`RestApi`] only through it.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::service::{Authz, Credentials};
 
 type BoxResponse = BoxFuture<'static, Response>;
 
-/// A handler with the right that it needs.
+/// A handler with the authorization that it requires.
 #[derive(Clone)]
 pub(super) struct AuthHandler<P: Platform>(Arc<AuthRoute<P>>);
 
@@ -52,7 +52,7 @@ impl<P: Platform> AuthRoute<P> {
         let authz = if is_monitored { Authz::Public } else { self.authz };
         let (path, is_logged) = (request.uri().path(), matches!(authz, Authz::Root(_)) && self.api.store.is_audited());
         let name = if is_logged { format!("{} {}", request.method(), request.uri()) } else { String::new() };
-        // The bodies under /auth have passwords. The service notes what they change.
+        // Bodies under /auth contain passwords. The service audits those changes itself.
         let is_audited = is_logged && (is_write || path == "/cluster/snapshot") && !path.starts_with("/auth");
         let (credentials, origin) = (Credentials::of(request.headers()), request.extensions().get().cloned());
         let store = self.api.store.authorize(authz, &name, credentials, origin.unwrap_or_default()).await?;

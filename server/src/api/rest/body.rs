@@ -1,4 +1,4 @@
-//! The body of a request.
+//! Reads and parses request bodies, within a size limit.
 
 use std::error::Error as _;
 
@@ -11,19 +11,19 @@ use serde::Deserialize;
 
 use crate::api::problem::{BodyReadError, Problem};
 
-/// Reads the whole body of a request that changes something. A body whose `Content-Length` is too large is refused before any
-/// of it is read (and before `100 Continue` is sent).
+/// Reads the whole body of a write. An excessive `Content-Length` is rejected before anything is read, and before `100
+/// Continue` is sent.
 pub(crate) async fn read_body(body: Body, bytes_max: usize) -> Result<Bytes, Problem> {
     collect(body, bytes_max).await.map_err(Problem::for_write)
 }
 
-/// Whether the body is any bytes, and not JSON.
+/// Whether the body is raw bytes rather than JSON.
 pub(crate) fn is_raw(headers: &HeaderMap) -> bool {
     let kind = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.as_bytes().split(|byte| *byte == b';').next());
     kind.is_some_and(|kind| kind.trim_ascii().eq_ignore_ascii_case(b"application/octet-stream"))
 }
 
-/// Refuses a body that is only a part of the value, or its compressed form: it would replace the value (RFC 9110 §14.5).
+/// Rejects a partial or compressed body, which would replace the whole value (RFC 9110 §14.5).
 pub(crate) fn check_whole(headers: &HeaderMap) -> Result<(), Problem> {
     let is_compressed = headers.get_all(header::CONTENT_ENCODING).iter().any(|coding| {
         let coding = String::from_utf8_lossy(coding.as_bytes()).to_ascii_lowercase();
@@ -38,15 +38,15 @@ pub(crate) fn check_whole(headers: &HeaderMap) -> Result<(), Problem> {
     }
 }
 
-/// A body as a JSON object. An error shows the `example`.
+/// Parses a body as a JSON object. An error shows the `example`.
 pub(crate) fn parse_json<'a, T: Deserialize<'a>>(body: &'a Bytes, example: &str) -> Result<T, Problem> {
     let invalid = |why: &str| Problem::invalid(format!("{why}; the body must be {example}")).for_write();
-    // serde would take its items for the fields, in their order.
+    // serde would accept an array as the fields in order.
     if body.trim_ascii_start().starts_with(b"[") {
         return Err(invalid("this is an array, not an object"));
     }
     serde_json::from_slice(body).map_err(|error| {
-        // That check names a byte order mark.
+        // `Document::parse` reports a byte order mark by name.
         let why = Document::parse(body).err().filter(|_| error.is_syntax());
         invalid(&why.map_or(error.to_string(), |why| why.to_string()))
     })

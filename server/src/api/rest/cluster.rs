@@ -1,4 +1,4 @@
-//! The members: `GET /cluster/nodes` lists them as this node sees them. Other routes change the members and the leader.
+//! Cluster membership: list the members as this node sees them, add, remove and promote one, or transfer leadership.
 
 use axum::body::Body;
 use axum::extract::rejection::PathRejection;
@@ -125,7 +125,7 @@ fn changed(done: Result<NodeId, MemberError>) -> RestResult {
 }
 
 pub(crate) async fn add<P: Platform>(State(api): State<RestApi<P>>, body: Body) -> RestResult {
-    let example = r#"{"name": "n4", "peer_addrs": ["10.0.0.4:2380"]}, and "learner": true if it shall never vote"#;
+    let example = r#"{"name": "n4", "peer_addrs": ["10.0.0.4:2380"]}, and "learner": true for a non-voting member"#;
     let add: MemberAddBody = api.read_json(body, example).await?;
     if !is_name(&add.name) || add.peer_addrs.is_empty() {
         return Err(invalid(format!("{NAME_RULE}, and at least one address is needed; the body must be {example}")));
@@ -150,12 +150,12 @@ pub(crate) async fn promote<P: Platform>(State(api): State<RestApi<P>>, who: Nam
 }
 
 pub(crate) async fn transfer<P: Platform>(State(api): State<RestApi<P>>, body: Body) -> RestResult {
-    let example = r#"{"to": "n2"}, or {} for the voter that has most of the log"#;
+    let example = r#"{"to": "n2"}, or {} for the most up-to-date voter"#;
     let TransferBody { to } = api.read_json(body, example).await?;
     let id = api.store.node().transfer_leadership(to.as_deref()).await.map_err(|error| {
         let is_single_voter = api.store.node().cluster().nodes.iter().filter(|node| node.voter).count() == 1;
         match error {
-            // Trying again would not help.
+            // A retry would not help.
             MemberError::Unreachable(_) if is_single_voter && to.is_none() => {
                 MemberError::Conflict("this cluster has only one voter; add a member, or promote a learner".to_owned())
             }

@@ -1,4 +1,4 @@
-//! What an operator asks about the use of the store, and the level of the log.
+//! Diagnostics under `/cluster`: slow requests, busiest clients, usage by prefix, writers, and the log level.
 
 use axum::body::Body;
 use axum::extract::State;
@@ -152,5 +152,5 @@ fn level_response<P: Platform>(api: &RestApi<P>, level: LogLevel, before: Option
 }
 
 fn external_logger() -> Problem {
-    ProblemType::NotFound.problem("this node is a part of a program that has its own log; set the level there")
+    ProblemType::NotFound.problem("this node is embedded in a program with its own logger; set the level there")
 }

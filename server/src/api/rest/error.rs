@@ -1,4 +1,5 @@
-//! The errors of the service as problems. They have an outcome only if it is unknown or applied: a write adds the other with [`Problem::of_write`].
+//! Maps service errors to problems. Only unknown and applied outcomes are set here; a write handler adds `not-applied`
+//! with [`Problem::for_write`].
 
 use quorate::{ReadError, WriteError};
 use quorate_kv::auth::{AuthAdminError, PermissionError};
@@ -27,8 +28,9 @@ impl From<Error> for Problem {
             }
             Error::Service(why @ ServiceError::TooManyLogins) => ProblemType::TooManyLogins.problem(why.to_string()),
             Error::Service(why @ ServiceError::RootCannotLogIn) => ProblemType::Conflict.problem(why.to_string()),
-            Error::Service(ServiceError::AuthNotEnabled) => ProblemType::Conflict
-                .problem("this cluster requires no login; send requests without one, or run `quorate auth enable`"),
+            Error::Service(ServiceError::AuthNotEnabled) => ProblemType::Conflict.problem(
+                "authentication is not enabled; send requests without credentials, or run `quorate auth enable`",
+            ),
             Error::Service(cause) => Self::invalid(cause.to_string()),
             Error::ResponseTooLarge { .. } | Error::RequestTooComplex { .. } => {
                 ProblemType::TooLarge.problem(error.to_string())
@@ -40,30 +42,32 @@ impl From<Error> for Problem {
     }
 }
 
-/// A refusal's own text is that of etcd, which names no way out.
+/// The error's own text is etcd's, which suggests no remedy.
 impl From<KvError> for Problem {
     fn from(error: KvError) -> Self {
         match error {
             KvError::EmptyKey => ProblemType::InvalidKey.problem("the key is empty"),
             KvError::KeyTooLong => Self::too_large("the key", KEY_BYTES_MAX),
-            KvError::Compacted => ProblemType::Compacted.problem("the history does not go back to this revision; GET /cluster/history says where it begins",
+            KvError::Compacted => ProblemType::Compacted
+                .problem("the history does not go back to this revision; GET /cluster/history says where it begins"),
+            KvError::FutureRevision => ProblemType::FutureRevision.problem(
+                "the store has not reached this revision; the quorate-revision header of a read has the current one",
             ),
-            KvError::FutureRevision => ProblemType::FutureRevision.problem("the store has not reached this revision; quorate-revision in the answer to a read is the current one",
+            KvError::LeaseNotFound => ProblemType::LeaseNotFound
+                .problem("the lease has expired, was revoked, or never existed; get a new one"),
+            KvError::NoSpace => ProblemType::DiskFull.problem(
+                "the store has reached its quota, or has the alarm NOSPACE: delete keys and compact the history, \
+                 raise the quota with PUT /cluster/limits, or disarm the alarm",
             ),
-            KvError::LeaseNotFound => ProblemType::LeaseNotFound.problem("the lease has expired, was revoked, or never existed; get a new one",
-            ),
-            KvError::NoSpace => ProblemType::DiskFull.problem("the store has reached its quota, or has the alarm NOSPACE: delete keys and compact the history, raise the \
-                 quota with PUT /cluster/limits, or end the alarm",
-            ),
-            KvError::Corrupt => {
-                ProblemType::Internal.problem("the store has the alarm CORRUPT, and refuses this until the alarm is ended")
-            }
-            KvError::TooLarge => ProblemType::TooLarge.problem("the transaction reads more than 16 MiB; give its reads a limit, or read in another request",
-            ),
+            KvError::Corrupt => ProblemType::Internal
+                .problem("the store has the alarm CORRUPT, and rejects this request until it is disarmed"),
+            KvError::TooLarge => ProblemType::TooLarge
+                .problem("the transaction reads more than 16 MiB; give its reads a limit, or read in another request"),
             KvError::InvalidCommand => ProblemType::Internal.problem(error.to_string()),
             KvError::TooMuchWork => ProblemType::TooLarge.problem(error.to_string()),
             KvError::TooManyOps => Self::invalid(
-                "the transaction has too many conditions or operations; split it, or raise txn_ops_max with PUT /cluster/limits",
+                "the transaction has too many conditions or operations; split it, or raise txn_ops_max with \
+                 PUT /cluster/limits",
             ),
             KvError::DuplicateKey => Self::invalid("the transaction would change one key twice; change each key once"),
             KvError::TtlTooLarge => Self::invalid(format!("a time to live can be {TTL_S_MAX} seconds at most")),
@@ -78,13 +82,15 @@ impl From<PermissionError> for Problem {
         let unauthenticated = |detail| ProblemType::Unauthenticated.problem(detail);
         match why {
             PermissionError::Anonymous => unauthenticated(
-                "this cluster requires a login: send a name and a password (Basic), a token of POST /auth/login (Bearer), or a certificate",
+                "this cluster requires authentication: send a name and a password (Basic), a token from \
+                 POST /auth/login (Bearer), or a certificate",
             ),
             PermissionError::Revoked => {
-                unauthenticated("the token is not valid, or the token or the password has ended; log in again")
+                unauthenticated("the token is invalid, expired or revoked, or the password changed; log in again")
             }
-            _ => ProblemType::Forbidden.problem("permission denied: the user lacks a permission for these keys or the role root, or the certificate names no user; \
-                 GET /auth/me shows the user's roles",
+            _ => ProblemType::Forbidden.problem(
+                "permission denied: the user lacks a permission for these keys or the role root, or the certificate \
+                 names no user; GET /auth/me shows the user's roles",
             ),
         }
     }
@@ -95,14 +101,14 @@ impl From<AuthAdminError> for Problem {
         use ProblemType::{Conflict, NotFound};
         match why {
             AuthAdminError::RootIsNeeded => Conflict
-                .problem("while a login is required, the user root stays, with a password and with the role root"),
+                .problem("while authentication is enabled, the user root must keep a password and the role root"),
             AuthAdminError::BadPermission => Self::invalid("the range has no keys; from must be less than to"),
             AuthAdminError::NoRootUser => {
                 Conflict.problem("there is no user root; add root, and grant root the role root")
             }
             AuthAdminError::NoRootRole => Conflict.problem("the user root lacks the role root; grant it first"),
-            AuthAdminError::UserExists => Conflict.problem("there is a user of this name already"),
-            AuthAdminError::RoleExists => Conflict.problem("there is a role of this name already"),
+            AuthAdminError::UserExists => Conflict.problem("a user with this name already exists"),
+            AuthAdminError::RoleExists => Conflict.problem("a role with this name already exists"),
             AuthAdminError::UserNotFound => NotFound.problem("there is no such user; GET /auth/users lists them"),
             AuthAdminError::RoleNotFound => NotFound.problem("there is no such role; GET /auth/roles lists them"),
             AuthAdminError::RoleNotGranted => NotFound.problem("the user does not have this role"),
@@ -115,7 +121,6 @@ impl From<AuthAdminError> for Problem {
 }
 
 impl Problem {
-    /// There is no lease with this id.
     pub(crate) fn lease_not_found(id: i64) -> Self {
         let id = lease_text(id);
         ProblemType::LeaseNotFound.problem(format!("the lease {id} has expired, was revoked, or never existed"))

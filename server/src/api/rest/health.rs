@@ -1,7 +1,10 @@
-//! Probes. They answer `ok` as text, or a problem with the reason. Unknown query parameters are ignored, since some probes send them.
+//! Liveness and readiness probes, and the cluster's health report.
 //!
-//! `/livez` and `/readyz` ask the node, and then run etcd's named checks. `?verbose` lists those, `?exclude=NAME` leaves one out, and `/readyz/NAME`
-//! runs one alone.
+//! A probe returns `ok` as text, or a problem with the reason. Probes ignore unknown query parameters, which some
+//! callers send.
+//!
+//! `/livez` and `/readyz` check the node and then run etcd's named checks. `?verbose` lists the checks, `?exclude=NAME`
+//! skips one, and `/readyz/NAME` runs only one.
 
 use axum::extract::State;
 use axum::http::Uri;
@@ -14,7 +17,7 @@ use super::response::json;
 use crate::api::problem::ProblemType;
 use crate::service::{Error, MemberTable, ServiceError};
 
-/// The first is also that of `/livez`.
+/// `/livez` has only the first check.
 const CHECKS: [&str; 4] = ["serializable_read", "data_corruption", "linearizable_read", "non_learner"];
 
 /// `GET /healthz`: restarting the process would not help a live node.
@@ -22,17 +25,18 @@ pub(crate) async fn alive<P: Platform>(State(api): State<RestApi<P>>) -> RestRes
     api.store.node().health().live.map(|()| "ok").map_err(|why| ProblemType::NotLive.problem(why))
 }
 
-/// `GET /livez`. A node that stops or waits to be admitted refuses reads, and is live: so its check runs only if it is asked for.
+/// `GET /livez`. A node that is stopping or awaiting admission rejects reads but is live, so the read check runs only
+/// on request.
 pub(crate) async fn live<P: Platform>(api: State<RestApi<P>>, uri: Uri) -> RestResult<String> {
     alive(api.clone()).await?;
     let is_requested = check_name(&uri).is_some() || is_verbose(&uri);
     report(api.store.node(), &uri, &CHECKS[..usize::from(is_requested)], ProblemType::NotLive).await
 }
 
-/// `GET /readyz`: clients can send requests to a ready node. A node that starts is ready only when it has caught up: until
-/// then its clients would wait, and it cannot replace another node that stops. A node whose disk is full is ready as
-/// long as it has all that was written, since it serves reads. Writes are refused with `disk-full` if the disk of the leader,
-/// or of too many voters, is full. `/cluster/nodes` shows which nodes these are.
+/// `GET /readyz`: whether the node can serve clients. A starting node is ready only once it has caught up: until then
+/// its clients would wait, and it cannot replace a node that stops. A node with a full disk still serves reads, so it
+/// is ready as long as it has all writes. Writes fail with `disk-full` if the disk of the leader or of too many voters
+/// is full; `/cluster/nodes` shows those nodes.
 pub(crate) async fn ready<P: Platform>(api: State<RestApi<P>>, uri: Uri) -> RestResult<String> {
     if check_name(&uri).is_none() {
         api.store.node().health().ready.map_err(|why| ProblemType::NotReady.problem(why))?;

@@ -1,4 +1,4 @@
-//! How far the history of the store goes back: `GET /cluster/history` says it, `PUT` changes it.
+//! `GET` and `PUT /cluster/history`: the retention of the MVCC history, which drives automatic compaction.
 
 use axum::body::Body;
 use axum::extract::State;
@@ -11,7 +11,7 @@ use super::response::json;
 use crate::api::problem::Problem;
 use crate::service::HistoryStatus;
 
-/// The answer of both methods.
+/// The response of both methods.
 #[derive(Serialize)]
 struct HistoryResponse {
     revision: u64,
@@ -21,7 +21,7 @@ struct HistoryResponse {
     keep_bytes: u64,
 }
 
-/// Body of `PUT`. What is missing stays as it is.
+/// Body of `PUT`. Omitted fields are unchanged.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RetentionBody {
@@ -35,7 +35,7 @@ pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>) -> RestResul
 }
 
 pub(crate) async fn put<P: Platform>(State(api): State<RestApi<P>>, body: Body) -> RestResult {
-    let example = r#"{"keep_seconds": 3600, "keep_bytes": 1073741824}; 0 is without a limit"#;
+    let example = r#"{"keep_seconds": 3600, "keep_bytes": 1073741824}; 0 means no limit"#;
     let change: RetentionBody = api.read_json(body, example).await?;
     let failed = |error| Problem::from(error).for_write();
     let now = api.store.history().await.map_err(failed)?.retention;

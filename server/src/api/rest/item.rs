@@ -1,7 +1,8 @@
 //! Keys, values and lease ids in JSON.
 //!
-//! A key is percent-encoded, ready for a path. A value is a JSON document, to the byte. If it is none, or one that common parsers refuse, it is
-//! `value_base64`: one such value must not make a whole answer unreadable. A document with white space around it has both.
+//! A key is percent-encoded, ready for a path. A value is embedded byte for byte as JSON. A value that is not JSON, or
+//! that common parsers reject, goes into `value_base64`, so that it cannot make a whole response unreadable. A document
+//! with surrounding whitespace has both fields.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -17,7 +18,7 @@ use crate::util::percent;
 pub(super) const LEASE_ID_RULE: &str =
     "the id of a lease has 1 to 16 hexadecimal digits, such as 694d77aa9e38260f, and is not 0";
 
-/// A key as answers show it. Write it as bytes: on the way through a `serde_json::Value` its document would change.
+/// A key-value pair in a response. Serialize it directly: a `serde_json::Value` would alter the document.
 #[derive(Serialize)]
 pub(crate) struct KvJson<'a> {
     key: String,
@@ -46,7 +47,7 @@ impl<'a> KvJson<'a> {
     }
 }
 
-/// Turns the line breaks of JSON into spaces. They can only be between its tokens, so it means the same.
+/// Replaces line breaks in JSON with spaces. They occur only between tokens, so the meaning is unchanged.
 pub(crate) fn one_line(json: &mut [u8]) {
     json.iter_mut().filter(|byte| matches!(byte, b'\n' | b'\r')).for_each(|byte| *byte = b' ');
 }
@@ -106,17 +107,17 @@ pub(crate) fn value(json: Option<&RawValue>, base64: Option<&str>) -> Result<Opt
     }
 }
 
-/// For `deserialize_with`, beside `default`: a field that is `null` is there.
+/// For `deserialize_with` together with `default`: a `null` field counts as present.
 pub(crate) fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Option<T>, D::Error> {
     T::deserialize(from).map(Some)
 }
 
-/// A lease's id as `etcdctl` shows it.
+/// A lease id as `etcdctl` prints it.
 pub(crate) fn lease_text(id: i64) -> String {
     format!("{id:016x}")
 }
 
-/// The reverse. It is never 0.
+/// Parses a lease id, which is never 0.
 pub(crate) fn lease_id(text: &str) -> Result<i64, Problem> {
     let digits = Some(text).filter(|text| text.len() <= 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit()));
     let id = digits.and_then(|digits| u64::from_str_radix(digits, 16).ok()).filter(|id| *id != 0);

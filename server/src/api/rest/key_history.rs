@@ -1,4 +1,4 @@
-//! `GET /history/{key}`: the changes of one key, the newest first.
+//! `GET /history/{key}`: the MVCC versions of one key, newest first.
 
 use axum::extract::State;
 use axum::http::Uri;

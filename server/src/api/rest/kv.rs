@@ -1,13 +1,13 @@
-//! The routes of one key, and the deletion of many.
+//! `/kv/{key}`: get, put and delete one key. Also `DELETE /kv`, which deletes a prefix.
 //!
-//! A key is any 1 to [`kv::KEY_BYTES_MAX`] bytes. In a path it is percent-encoded: `/` and `%2F` are the same
-//! byte, `+` is a plus, and `%2f` is `%2F`. Many clients remove `.` and `..` segments from a path before they
-//! send it. A value is one JSON document, stored and returned byte for byte; only whitespace around it is cut off. With the
-//! `Content-Type` `application/octet-stream` it is any bytes.
+//! A key is any 1 to [`kv::KEY_BYTES_MAX`] bytes, percent-encoded in a path: `/`, `%2F` and `%2f` are the same byte,
+//! and `+` is a plus. Many clients remove `.` and `..` segments before they send a path. A value is one JSON document,
+//! stored and returned byte for byte except for surrounding whitespace, or any bytes if the `Content-Type` is
+//! `application/octet-stream`.
 //!
-//! Every successful read has the headers `quorate-consistency` (what the read was) and `quorate-revision` (the store's
-//! revision that it saw). So has the answer "there is no such key". The value of a key also has `quorate-create-revision`,
-//! `quorate-mod-revision`, `quorate-version`, perhaps `quorate-lease`, and an `ETag`, which writes can use as a condition ([`precondition`]).
+//! Every successful read, and `key-not-found`, has the headers `quorate-consistency` and `quorate-revision` (the store
+//! revision that was read). A value also has `quorate-create-revision`, `quorate-mod-revision`, `quorate-version`,
+//! `quorate-lease` if it has a lease, and an `ETag` for use in a [`precondition`].
 
 use axum::extract::{Request, State};
 use axum::http::request::Parts;
@@ -59,7 +59,7 @@ pub(crate) struct DeleteJson {
     pub(crate) deleted: Option<bool>,
 }
 
-// The handlers of one key take the whole request: an extractor for the headers would copy them all.
+// The single-key handlers take the whole request, because a header extractor would copy all headers.
 
 pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult {
     let (uri, headers) = (request.uri(), request.headers());
@@ -97,7 +97,7 @@ pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, request: Req
     } else if is_document || Document::parse(&value).is_ok() {
         document(value)
     } else {
-        // A value must not become a page that a browser runs.
+        // A browser must never render a value as a page.
         ([(header::CONTENT_TYPE, "application/octet-stream"), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")], value)
             .into_response()
     };
@@ -107,7 +107,7 @@ pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, request: Req
     set_header(&mut response, "quorate-mod-revision", mod_revision);
     set_header(&mut response, "quorate-version", version);
     if lease != 0 {
-        let lease = HeaderValue::try_from(item::lease_text(lease)).expect("digits are a header's value");
+        let lease = HeaderValue::try_from(item::lease_text(lease)).expect("digits are a valid header value");
         set_header(&mut response, "quorate-lease", lease);
     }
     Ok(response)
@@ -122,12 +122,12 @@ pub(crate) async fn put<P: Platform>(State(api): State<RestApi<P>>, request: Req
     write.respond(put_value(&api, put, is_raw, &write).await)
 }
 
-/// What the head of a `PUT` says: all but the value.
+/// Parses everything in a `PUT` except the value.
 async fn parse_put<P: Platform>(head: &Parts, api: &RestApi<P>) -> RestResult<PutCommand> {
     let query = QueryParams::parse(&head.uri, &["ttl", "lease"])?;
     let (ttl_s, lease) = (query.ttl_s()?.unwrap_or(0), query.lease()?.unwrap_or(0));
     if ttl_s != 0 && lease != 0 {
-        return Err(Problem::invalid_query("ttl makes a new lease, and lease names one; send one of them"));
+        return Err(Problem::invalid_query("ttl grants a new lease, and lease names one; send one of them"));
     }
     let key = path_key(&head.uri)?;
     check_whole(&head.headers)?;

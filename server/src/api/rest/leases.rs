@@ -1,4 +1,4 @@
-//! Leases: keys that are deleted together when nobody renews them any more.
+//! `/leases`: grant, renew, revoke and inspect leases. A lease's keys are deleted when it expires.
 
 use axum::extract::{Request, State};
 use axum::http::Uri;
@@ -17,7 +17,7 @@ use crate::api::problem::Problem;
 use crate::service::{Error, LeaseDetails, LeaseSummary};
 use crate::util::percent;
 
-/// The longest body of a request for a lease or a lock.
+/// The body limit of lease and lock requests.
 pub(super) const BODY_BYTES_MAX: usize = 16 << 10;
 
 /// Body of `POST /leases`.
@@ -102,7 +102,7 @@ pub(crate) async fn revoke<P: Platform>(State(api): State<RestApi<P>>, request: 
     write.respond(revoked.await)
 }
 
-/// A write that has no query and a short body.
+/// Reads a write that has no query and a short body.
 pub(super) async fn read_write(request: Request) -> RestResult<RestWrite> {
     QueryParams::parse(request.uri(), &[]).map_err(Problem::for_write)?;
     RestWrite::read(request, BODY_BYTES_MAX).await
@@ -115,7 +115,7 @@ pub(super) fn checked_ttl(ttl: i64) -> RestResult<i64> {
     Err(Problem::invalid(format!("ttl must be a number of seconds from {TTL_S_MIN} to {TTL_S_MAX}")))
 }
 
-/// The problem of a request about this lease.
+/// Like `error.into()`, but names the lease if it was not found.
 pub(super) fn lease_problem(id: i64, error: Error) -> Problem {
     if error == Error::Kv(KvError::LeaseNotFound) { Problem::lease_not_found(id) } else { error.into() }
 }

@@ -1,4 +1,4 @@
-//! The limits of the store: `GET /cluster/limits` says them, `PUT` changes them.
+//! `GET` and `PUT /cluster/limits`: the storage quota and the transaction limits.
 
 use std::num::{NonZeroU32, NonZeroU64};
 
@@ -14,7 +14,7 @@ use super::api::{RestApi, RestResult};
 use super::response;
 use crate::api::problem::Problem;
 
-/// Body of `PUT`. What is missing stays as it is.
+/// Body of `PUT`. Omitted fields are unchanged.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct LimitsBody {
@@ -38,7 +38,7 @@ pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>) -> RestResul
 
 pub(crate) async fn put<P: Platform>(State(api): State<RestApi<P>>, body: Body) -> RestResult {
     let example = "{\"quota_bytes\": 2147483648, \"txn_ops_max\": 128, \"txn_rows_max\": 100000, \
-                   \"txn_bytes_max\": 134217728}; a quota of 0 is none";
+                   \"txn_bytes_max\": 134217728}; 0 disables the quota";
     let LimitsBody { quota_bytes, txn_ops_max, txn_rows_max, txn_bytes_max } = api.read_json(body, example).await?;
     let failed = |error| Problem::from(error).for_write();
     let now = api.store.usage().await.map_err(failed)?.settings.unwrap_or_default();

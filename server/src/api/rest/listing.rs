@@ -1,7 +1,7 @@
 //! `GET /kv`: a page of keys, or all of them.
 //!
-//! Each page is a separate read, unless the listing is pinned to a revision. Then `next` carries that revision. `next` can be sent as `after` as it
-//! is, and also if a client encodes it (see [`percent::cursor`]).
+//! Each page is a separate read, unless the listing is pinned to a revision, which `next` then carries. `next` is valid
+//! as `after` both verbatim and re-encoded (see [`percent::cursor`]).
 
 use axum::body::Body;
 use axum::extract::State;
@@ -21,7 +21,7 @@ use crate::api::problem::Problem;
 use crate::service::{Error, Store};
 use crate::util::percent;
 
-/// A whole listing is read and sent in parts that end soon after so many bytes. Nothing else is held while the client reads.
+/// A full listing is read and sent in chunks of about this size. Nothing else is held while the client reads.
 const CHUNK_BYTES: usize = 64 << 10;
 
 pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
@@ -42,7 +42,7 @@ pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) ->
     Ok(with_read_headers(document(render(&listing, revision, &page, is_pinned)), consistency, revision))
 }
 
-/// All but the limits, and whether the listing is pinned.
+/// Parses everything except the limits. Also returns whether the listing is pinned.
 fn parse_listing(query: &QueryParams) -> RestResult<(Listing, bool)> {
     let invalid = Problem::invalid_query;
     let after = query.get("after").map(|after| {
@@ -96,7 +96,7 @@ async fn list_all<P: Platform>(store: Store<P>, listing: Listing, read: Consiste
     Ok(with_read_headers(document(Body::from_stream(stream::iter([Ok(first)]).chain(rest))), read, revision))
 }
 
-/// A whole listing under way. With a delimiter it goes over the keys twice, since all items come before all groups.
+/// A full listing in progress. With a delimiter it scans the keys twice, because all items precede all groups.
 struct ListingStream<P: Platform> {
     store: Store<P>,
     listing: Listing,
@@ -127,14 +127,14 @@ impl<P: Platform> ListingStream<P> {
         Ok(None)
     }
 
-    /// Adds a page to `json`, and goes on behind it.
+    /// Appends a page to `json` and advances past it.
     fn render(&mut self, mut json: Vec<u8>, page: &ListPage) -> Bytes {
         match self.section {
             Some(ListingSection::Items) => write_items(&mut json, &mut self.is_empty, &self.listing, page),
             _ => write_groups(&mut json, &mut self.is_empty, page),
         }
         self.listing.after.clone_from(&page.next);
-        // A page reads rows ahead for all its items, also for those that then exceed its bytes.
+        // A page prefetches rows for `items_max` items, even those that then exceed its byte limit.
         let items = page.kvs.len() + page.groups.len();
         self.listing.items_max = items + items / 8 + 1;
         match (&page.next, self.section) {

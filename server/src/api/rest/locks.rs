@@ -1,4 +1,5 @@
-//! Locks. A name is everything after `/locks/`, percent-encoded like a key. The token of a holder is the revision that created its key.
+//! `/locks`: distributed locks. The name is everything after `/locks/`, percent-encoded like a key. A holder's fencing
+//! token is the create revision of its key.
 
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ use crate::api::problem::{Problem, ProblemType};
 use crate::service::{LOCK_TTL_S, LockLease, LockOutcome, LockRequest};
 use crate::util::percent;
 
-/// The key of a place has a slash, a sign and 16 digits after the name.
+/// A queue key appends a slash, a sign and 16 digits to the name.
 const NAME_BYTES_MAX: usize = KEY_BYTES_MAX - 18;
 const HOLDER_BYTES_MAX: usize = 1024;
 /// A year.
@@ -53,7 +54,7 @@ async fn wait<P: Platform>(api: &RestApi<P>, write: &RestWrite) -> RestResult {
         LockOutcome::Acquired { lock_key, ttl_s, is_retry } => {
             let (key, lease, token) = (percent::encode(&lock_key.key), lease_text(lock_key.lease), lock_key.revision);
             let response = json(&json!({ "name": name, "key": key, "lease": lease, "ttl": ttl_s, "token": token }));
-            // A repeat whose place was gone has queued again.
+            // A retry whose queue key was gone has queued again, and is not a replay.
             Ok(if is_retry && write.idempotency.has_key() { replayed(response) } else { response })
         }
         LockOutcome::TimedOut(holder) => {
@@ -94,7 +95,7 @@ pub(crate) async fn release<P: Platform>(State(api): State<RestApi<P>>, request:
 
 fn parse_request(write: &RestWrite) -> RestResult<LockRequest> {
     let name = path_name(&write.uri)?;
-    let example = r#"{"ttl": 60, "wait": 10, "holder": "any text"}, or with "lease" in the place of "ttl""#;
+    let example = r#"{"ttl": 60, "wait": 10, "holder": "any text"}, or with "lease" instead of "ttl""#;
     let body: LockBody = if write.body.is_empty() { LockBody::default() } else { write.json(example)? };
     let lease = match (body.lease, body.ttl) {
         (Some(_), Some(_)) => return Err(Problem::invalid("give lease or ttl, not both: a lease has its own ttl")),
@@ -124,7 +125,7 @@ fn path_name(uri: &Uri) -> RestResult<Bytes> {
     item::checked_len("the name of the lock", item::decode(encoded)?, NAME_BYTES_MAX)
 }
 
-/// A client of etcd may have written any bytes.
+/// An etcd client may have written any bytes.
 fn text(holder: &KeyValue) -> String {
     String::from_utf8_lossy(&holder.value).into_owned()
 }

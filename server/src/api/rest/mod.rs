@@ -1,26 +1,26 @@
-//! The REST API as an [`axum::Router`].
+//! The REST API as an [`axum::Router`]. Handlers translate HTTP and JSON to calls of the [service](crate::service).
 //!
 //! | route | does |
 //! |---|---|
 //! | `GET /` | name, version, links |
-//! | `GET /ui` | the page for people; a browser that asks for `/` is sent there |
-//! | `GET /openapi.json` | all of this in OpenAPI |
+//! | `GET /ui` | the web UI; `/` redirects browsers there |
+//! | `GET /openapi.json` | the OpenAPI description |
 //! | `GET /healthz`, `GET /livez` | `ok` while the node is alive |
 //! | `GET /readyz` | `ok` while the node can serve |
-//! | `GET /metrics` | numbers for Prometheus |
-//! | `GET /cluster/health` | the verdict on the cluster |
+//! | `GET /metrics` | Prometheus metrics |
+//! | `GET /cluster/health` | the cluster's health report |
 //! | `GET /cluster/nodes` | the members and their status |
 //! | `POST /cluster/nodes` | adds a member |
 //! | `DELETE /cluster/nodes/{name}?force=` | removes a member |
-//! | `POST /cluster/nodes/{name}/promote` | makes a learner a voter |
+//! | `POST /cluster/nodes/{name}/promote` | promotes a learner |
 //! | `POST /cluster/leader` | transfers the leadership |
-//! | `GET`, `PUT /cluster/history` | how far the history goes back |
+//! | `GET`, `PUT /cluster/history` | the retention of the MVCC history |
 //! | `GET`, `PUT /cluster/limits` | the quota, and the limits of a transaction |
 //! | `GET /cluster/snapshot?consistency=` | a backup |
-//! | `GET /cluster/slow`, `/cluster/clients` | the latest slow requests, and the loudest clients, of all members |
-//! | `GET /cluster/usage?prefix=&consistency=` | which prefixes are large, and which grow |
-//! | `GET /cluster/writers?key=&revisions=&consistency=` | who has made a change |
-//! | `GET`, `PUT /cluster/log-level` | the level of this node's log |
+//! | `GET /cluster/slow`, `/cluster/clients` | recent slow requests and the busiest clients, of all members |
+//! | `GET /cluster/usage?prefix=&consistency=` | size and growth by prefix |
+//! | `GET /cluster/writers?key=&revisions=&consistency=` | which client made a change |
+//! | `GET`, `PUT /cluster/log-level` | this node's log level |
 //! | `GET /history/{key}?limit=&before=&consistency=` | the changes of a key |
 //! | `GET /kv?prefix=&limit=&after=&revision=&keys_only=&delimiter=&consistency=` | a page of keys, or all |
 //! | `DELETE /kv?prefix=&all=` | removes keys |
@@ -28,13 +28,13 @@
 //! | `PUT /kv/{key}?ttl=&lease=` | writes a value, if `If-Match` or `If-None-Match` holds |
 //! | `DELETE /kv/{key}` | removes a key, under the same conditions |
 //! | `POST /txn` | a transaction |
-//! | `GET /watch?key=&prefix=&from_revision=&prev=` | changes, as they happen |
+//! | `GET /watch?key=&prefix=&from_revision=&prev=` | a stream of changes |
 //! | `GET`, `POST /leases`; `GET`, `DELETE /leases/{id}`; `POST /leases/{id}/renew` | leases |
 //! | `GET`, `POST /locks/{name}`; `DELETE /locks/{name}?token=` | locks |
-//! | `/auth`, and below it | the login, users and roles: see `auth/mod.rs` |
+//! | `/auth`, `/auth/…` | authentication, users and roles: see [`auth`] |
 //!
-//! Every error is a [`Problem`], and no answer may be cached. The router needs no runtime and no socket: it can be called as a
-//! `tower::Service`.
+//! Every error is a [`Problem`], and no response may be cached. The router is a `tower::Service` that needs no runtime
+//! or socket.
 
 mod api;
 pub(crate) mod auth;
@@ -82,7 +82,7 @@ use super::ui;
 use crate::observability::metrics::{MetricsExporter, RouteSet};
 use crate::service::{Authz, RootCheck, Store};
 
-/// Adds `/metrics` to a router, and counts the requests of all routes that it has by now.
+/// Adds `/metrics` to a router, and counts the requests to all of its existing routes.
 pub(crate) fn with_metrics<P: Platform>(router: Router, metrics: &MetricsExporter<P>) -> Router {
     let (api, scraped) = (RestApi { store: metrics.store().clone(), limits: Limits::default() }, metrics.clone());
     let page = get(api.auth(Authz::User, move || metrics::get(scraped)));
@@ -161,7 +161,7 @@ fn key_routes<P: Platform>(api: &RestApi<P>) -> Router {
         .route("/history/", versions.clone())
         .route("/history/{*key}", versions)
         .route("/kv", get(api.auth(authz, listing::get::<P>)).delete(api.auth(authz, kv::delete_all::<P>)))
-        // The wildcard does not match an empty key, which deserves a better answer than "no such path".
+        // The wildcard does not match an empty key, which deserves a better error than "no such path".
         .route("/kv/", one_key.clone())
         .route("/kv/{*key}", one_key)
 }

@@ -1,13 +1,12 @@
-//! The conditions of a request (RFC 9110 §13).
+//! Conditional requests (RFC 9110 §13): compare-and-swap with `If-Match` and `If-None-Match`.
 //!
-//! A write may have `If-Match` or `If-None-Match`, each with `*`
-//! or a list of tags. The state machine checks the condition when it applies the write. A write with any other condition,
-//! or with both, is refused: if a condition were ignored, a write that the client wanted to prevent could happen. The answer
-//! to a `PUT` has the new tag even if whitespace around the document was cut off, where §9.3.4 would have none: the client's
-//! next write may need it, and the document is the same.
+//! A write may have one of the two headers, with `*` or a list of tags. The state machine checks the condition when it
+//! applies the write. A write with both, or with any other condition, is rejected: ignoring a condition could apply a
+//! write that the client meant to prevent. Contrary to §9.3.4, the response to a `PUT` has the new tag even if
+//! whitespace around the document was trimmed: the document is the same, and the client's next write may need the tag.
 //!
-//! A read may have both. With `If-None-Match` a linearizable read does not return a value that the client already has. A stale
-//! read cannot know that the value is still the same. Dates are ignored, as §13.1.3 demands for resources that have none.
+//! A read may have both headers. `If-None-Match` omits a value that the client already has, but only a linearizable
+//! read proves that the value is current. Dates are ignored, as §13.1.3 requires for resources without one.
 
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
@@ -33,7 +32,6 @@ pub(crate) fn of_write(headers: &HeaderMap, cluster: ClusterId) -> Result<Option
     }
 }
 
-/// What `If-Match` demands.
 pub(crate) fn if_match(headers: &HeaderMap, cluster: ClusterId) -> Result<Option<Condition>, Problem> {
     let condition = |tags| match tags {
         EtagList::Any => Condition::Present,
@@ -43,7 +41,6 @@ pub(crate) fn if_match(headers: &HeaderMap, cluster: ClusterId) -> Result<Option
     Ok(tags(headers, &header::IF_MATCH, cluster)?.map(condition))
 }
 
-/// What `If-None-Match` demands.
 pub(crate) fn if_none_match(headers: &HeaderMap, cluster: ClusterId) -> Result<Option<Condition>, Problem> {
     let condition = |tags| match tags {
         EtagList::Any => Condition::Absent,
@@ -68,13 +65,12 @@ pub(crate) async fn reject_any(request: Request, next: Next) -> Response {
     }
 }
 
-/// Whether a header is a condition. All conditions begin with `If`, also in other standards (`If` of WebDAV,
-/// `If-PacerSchedule-Etag-Match` of calendars).
+/// All conditional headers start with `If`, also in other standards (WebDAV's `If`, CalDAV's `If-Schedule-Tag-Match`).
 fn is_precondition(name: &HeaderName) -> bool {
     name.as_str() == "if" || name.as_str().starts_with("if-")
 }
 
-/// The revisions in the tags that can be from this cluster.
+/// The revisions of the tags that may belong to this cluster.
 fn revisions(tags: impl Iterator<Item = Etag>) -> Vec<u64> {
     tags.filter_map(|tag| tag.revision).collect()
 }
@@ -98,7 +94,7 @@ mod tests {
         let line = |(name, value): &(&'static str, &str)| {
             (HeaderName::from_static(name), HeaderValue::from_str(value).expect("a header's value"))
         };
-        // Collecting would replace.
+        // `collect` would replace repeated headers.
         let mut headers = HeaderMap::new();
         for (name, value) in lines.iter().map(line) {
             headers.append(name, value);

@@ -14,11 +14,11 @@ use super::item::{LEASE_ID_RULE, lease_id};
 use crate::api::problem::Problem;
 use crate::util::percent;
 
-/// The parameters of a request: percent-decoded bytes. A plus is a space, as forms and most libraries write it.
+/// Percent-decoded query parameters. A plus is a space, as forms and most libraries encode it.
 pub(crate) struct QueryParams(Vec<(&'static str, Vec<u8>)>);
 
 impl QueryParams {
-    /// The query of `uri`, which may have the parameters in `known`, each at most once.
+    /// Parses the query of `uri`, which may have each parameter in `known` at most once.
     pub(crate) fn parse(uri: &Uri, known: &[&'static str]) -> RestResult<Self> {
         let invalid = Problem::invalid_query;
         let mut parameters = Vec::new();
@@ -38,17 +38,16 @@ impl QueryParams {
         Ok(Self(parameters))
     }
 
-    /// The value of a parameter, if it is present.
     pub(crate) fn get(&self, name: &str) -> Option<&[u8]> {
         self.0.iter().find(|(seen, _)| *seen == name).map(|(_, value)| value.as_slice())
     }
 
-    /// The same; empty if it is missing.
+    /// The value of a parameter; empty if absent.
     pub(crate) fn bytes(&self, name: &str) -> Bytes {
         Bytes::copy_from_slice(self.get(name).unwrap_or_default())
     }
 
-    /// The value of a parameter that must be a decimal number in `range`, if it is present.
+    /// A decimal parameter, which must be in `range`.
     fn number<T: FromStr + PartialOrd + Display>(&self, name: &str, range: RangeInclusive<T>) -> RestResult<Option<T>> {
         let Some(value) = self.get(name) else { return Ok(None) };
         let digits = std::str::from_utf8(value).ok().filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()));
@@ -62,7 +61,7 @@ impl QueryParams {
         Ok(self.number("limit", 1..=limits.page_items_max)?.unwrap_or(limits.page_items_default))
     }
 
-    /// The value of a parameter that is `true` or `false`.
+    /// A boolean parameter; `false` if absent.
     pub(crate) fn flag(&self, name: &str) -> RestResult<bool> {
         match self.get(name) {
             None | Some(b"false") => Ok(false),
@@ -71,23 +70,19 @@ impl QueryParams {
         }
     }
 
-    /// The value of a parameter that is a revision, if it is present.
     pub(crate) fn revision(&self, name: &str) -> RestResult<Option<u64>> {
         self.number(name, 1..=i64::MAX.unsigned_abs())
     }
 
-    /// The value of `ttl`, if it is present.
     pub(crate) fn ttl_s(&self) -> RestResult<Option<i64>> {
         self.number("ttl", TTL_S_MIN..=TTL_S_MAX)
     }
 
-    /// The value of `lease`, if it is present.
     pub(crate) fn lease(&self) -> RestResult<Option<i64>> {
         let id = self.get("lease").map(|text| lease_id(&String::from_utf8_lossy(text)));
         id.transpose().map_err(|_| Problem::invalid_query(LEASE_ID_RULE))
     }
 
-    /// The value of `consistency`, for a read.
     pub(crate) fn consistency(&self) -> RestResult<Consistency> {
         match self.get("consistency") {
             None | Some(b"linearizable") => Ok(Consistency::Linearizable),

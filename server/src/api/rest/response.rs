@@ -1,4 +1,4 @@
-//! Responses to requests that succeed. The response to one that fails is a [`Problem`](crate::api::problem::Problem).
+//! Successful responses and their headers. A failed request gets a [`Problem`](crate::api::problem::Problem).
 
 use axum::body::Body;
 use axum::http::{HeaderName, HeaderValue, header};
@@ -10,13 +10,13 @@ use serde::Serialize;
 use crate::service::memory::Reserved;
 use crate::service::{EncodedResponse, Error};
 
-/// Forbids caches to keep the answer: after the next write the same request may get another one.
+/// Forbids caching: any write may change the response.
 pub(crate) fn uncached(mut response: Response) -> Response {
     response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response
 }
 
-/// A success with a JSON body.
+/// A 200 response with a JSON body.
 pub(crate) fn json(body: &impl Serialize) -> Response {
     let mut out = Vec::with_capacity(128);
     write_json(&mut out, body);
@@ -28,7 +28,7 @@ pub(crate) fn sorted_json(body: &impl Serialize) -> Response {
     json(&serde_json::json!(body))
 }
 
-/// A success with a JSON body that may be large: `write` renders a value of about `len` bytes.
+/// A 200 response with a JSON body that may be large: `write` renders about `len` bytes.
 pub(crate) async fn rendered<P: Platform, T: Send + 'static>(
     value: Reserved<T>,
     len: impl FnOnce(&T) -> usize,
@@ -45,12 +45,12 @@ pub(crate) fn write_json(out: &mut Vec<u8>, body: &impl Serialize) {
     serde_json::to_writer(out, body).expect("a response has no map with keys other than strings");
 }
 
-/// A success with a body that is already JSON.
+/// A 200 response with a body that is already JSON.
 pub(crate) fn document(body: impl Into<Body>) -> Response {
     ([(header::CONTENT_TYPE, "application/json")], body.into()).into_response()
 }
 
-/// Says what the read was, and the store's revision that it saw.
+/// Adds the consistency of a read and the store revision that it saw.
 pub(crate) fn with_read_headers(mut response: Response, consistency: Consistency, revision: u64) -> Response {
     set_header(&mut response, "quorate-consistency", HeaderValue::from_static(consistency.as_str()));
     set_header(&mut response, "quorate-revision", revision);

@@ -1,4 +1,4 @@
-//! `GET /cluster/snapshot`: a backup.
+//! `GET /cluster/snapshot`: streams a backup.
 
 use axum::body::Body;
 use axum::extract::State;
@@ -11,8 +11,8 @@ use super::api::{RestApi, RestResult};
 use super::query::QueryParams;
 use super::store::query;
 
-/// The state with every write that was acknowledged before the request, as a backup; with `consistency=stale` the state
-/// of this node. After an error the connection is closed, and what the client has received is not a complete backup.
+/// The backup has every write acknowledged before the request; with `consistency=stale`, this node's state. An error
+/// closes the connection and leaves the client with an incomplete backup.
 pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
     let consistency = QueryParams::parse(&uri, &["consistency"])?.consistency()?;
     if consistency == Consistency::Stale {

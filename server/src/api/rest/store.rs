@@ -1,4 +1,4 @@
-//! The node's store, as the handlers of every dialect use it.
+//! Read helpers that the REST API and the dialects share.
 
 use quorate::inside::Platform;
 use quorate::{Consistency, Node, StateRef, View};
@@ -6,8 +6,8 @@ use quorate_core::ClusterId;
 
 use crate::api::problem::{Problem, ProblemType};
 
-/// The cluster whose tags hold here. Without it, a tag could be taken for one of another cluster, and a condition for true: so if the node is
-/// in none yet, the request waits for it, or is refused, as a read with its consistency is.
+/// The cluster id for ETags. Without the id, a tag could be mistaken for another cluster's and a condition for true. So
+/// on a node without a cluster, the request waits or fails like a read with this consistency.
 pub(crate) async fn cluster<P: Platform>(node: &Node<P>, consistency: Consistency) -> Result<ClusterId, Problem> {
     if node.cluster_id() == ClusterId::NONE {
         node.read(consistency).await?;
@@ -15,7 +15,7 @@ pub(crate) async fn cluster<P: Platform>(node: &Node<P>, consistency: Consistenc
     Ok(node.cluster_id())
 }
 
-/// The result of `query` on the state. A node that has received nothing from a cluster returns an error, not an empty store.
+/// Runs `query` on the state. A node that has received no data from a cluster returns an error, not an empty store.
 pub(crate) fn query<T>(view: &View, query: impl FnOnce(&dyn StateRef) -> T) -> Result<T, Problem> {
     if view.applied().is_none() {
         let detail =

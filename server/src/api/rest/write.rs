@@ -1,4 +1,4 @@
-//! What all writes to the store share: the body, `Idempotency-Key`, and the outcome of a failure.
+//! What all REST writes share: the body, `Idempotency-Key`, and the outcome of a failure.
 
 use axum::extract::Request;
 use axum::http::request::Parts;
@@ -14,23 +14,22 @@ use crate::service::Idempotency;
 
 const KEY_BYTES_MAX: usize = 255;
 
-/// A request that writes, with all of its body.
+/// A write request with its complete body.
 pub(crate) struct RestWrite {
     pub(crate) uri: Uri,
     pub(crate) body: Bytes,
-    /// Pass it to the service with the write.
     pub(crate) idempotency: Idempotency,
 }
 
 impl RestWrite {
-    /// Reads a request that cannot have a condition in its headers.
+    /// Reads a request that must not have precondition headers.
     pub(crate) async fn read(request: Request, bytes_max: usize) -> Result<Self, Problem> {
         let (head, body) = request.into_parts();
         precondition::check_none(&head.headers).map_err(Problem::for_write)?;
         Self::new(head, read_body(body, bytes_max).await?)
     }
 
-    /// For a request whose conditions the caller has taken.
+    /// For a request whose preconditions the caller has parsed.
     pub(crate) fn new(head: Parts, body: Bytes) -> Result<Self, Problem> {
         let idempotency = key(&head.headers).map_err(Problem::for_write)?.map_or_else(Idempotency::default, |key| {
             let target = head.uri.path_and_query().map_or("", |target| target.as_str());
@@ -50,20 +49,20 @@ impl RestWrite {
         parse_json(&self.body, example)
     }
 
-    /// Completes the answer: says whether it is that of an earlier request, and the outcome of a failure.
+    /// Marks a replayed response, and sets the outcome of a failure.
     pub(crate) fn respond(&self, result: Result<Response, Problem>) -> Result<Response, Problem> {
         let result = result.map_err(Problem::for_write);
         if self.idempotency.is_replayed() { Ok(replayed(result.into_response())) } else { result }
     }
 }
 
-/// Says that an answer is that of an earlier request.
+/// Marks a response as replayed from an earlier request.
 pub(super) fn replayed(mut response: Response) -> Response {
     response.headers_mut().insert("idempotency-replayed", HeaderValue::from_static("true"));
     response
 }
 
-/// The IETF's draft puts the key in quotes, and most clients do not: both mean the same.
+/// The IETF draft quotes the key, but most clients do not. Both forms are equivalent.
 fn key(headers: &HeaderMap) -> Result<Option<&[u8]>, Problem> {
     let mut lines = headers.get_all("idempotency-key").iter().map(HeaderValue::as_bytes);
     let Some(line) = lines.next() else { return Ok(None) };

@@ -1,4 +1,4 @@
-// The view of what the clients do: which requests were slow and why, who is loud, and what is growing.
+// The Activity view: the busiest clients, slow requests, and growth by prefix.
 
 import { get } from './api.js';
 import { button, card, h, notice, show, table } from './dom.js';
@@ -6,7 +6,7 @@ import { bytes, count, millis, rate, seconds, sentence, time } from './format.js
 import { consistency } from './health.js';
 import { decode, encode, label, link } from './key.js';
 import { poll } from './poll.js';
-import { program } from './writers.js';
+import { agentName } from './writers.js';
 
 const ROWS_MAX = 20;
 
@@ -16,12 +16,12 @@ export function activity(main, signal) {
     main.append(card(title, errors, body));
     return poll({ signal, everyMs, errors }, async () => show(body, await read()));
   };
-  part('clients', 'Which client is loud?', 3000, async () => clients(await get('cluster/clients')));
-  part('slow', 'Why was that request slow?', 3000, async () => slow(await get('cluster/slow')));
+  part('clients', 'Busiest clients', 3000, async () => clients(await get('cluster/clients')));
+  part('slow', 'Slow requests', 3000, async () => slow(await get('cluster/slow')));
 
-  // Counting takes a pass over the keys, so it is done when the user asks.
+  // Counting scans the keys, so it runs only on request.
   const [errors, body] = [h('div'), h('div', { id: 'usage' })];
-  main.append(card('What is growing?', errors, body));
+  main.append(card('Growth by prefix', errors, body));
   let wanted = null;
   const countNow = poll({ signal, everyMs: 5000, errors }, async () => {
     const asked = wanted;
@@ -33,17 +33,17 @@ export function activity(main, signal) {
   return go;
 }
 
-const lacking = missing => missing?.length > 0 && notice('warn', `No answer from ${missing.join(', ')}: this list may be incomplete.`);
+const lacking = missing => missing?.length > 0 && notice('warn', `No response from ${missing.join(', ')}: this list may be incomplete.`);
 
 function clients({ window_seconds, clients, missing }) {
   const rows = clients.slice(0, ROWS_MAX).map(client => ({
-    cells: [h('span.mono', client.address), program(client.agent ?? ''), client.node, count(client.connections),
+    cells: [h('span.mono', client.address), agentName(client.agent ?? ''), client.node, count(client.connections),
       rate(client.requests_per_second), rate(client.writes_per_second), bytes(client.bytes_per_second)],
   }));
   return [
-    h('p.muted', `In the last ${seconds(window_seconds)}, the loudest first.`),
+    h('p.muted', `In the last ${seconds(window_seconds)}, the busiest first.`),
     lacking(missing),
-    table(['Client', 'Program', 'Node', '#Connections', '#Requests/s', '#Writes/s', '#Bytes/s'], rows, 'No client has sent anything.'),
+    table(['Client', 'User agent', 'Node', '#Connections', '#Requests/s', '#Writes/s', '#Bytes/s'], rows, 'No client has sent anything.'),
   ];
 }
 
@@ -55,7 +55,7 @@ function slow({ threshold_ms, requests, missing }) {
   return [
     h('p.muted', threshold_ms ? `Requests that took longer than ${millis(threshold_ms)}, the newest first.` : 'This node records no slow requests.'),
     lacking(missing),
-    table(['Time', 'Node', 'Request', '#Took', 'Why'], rows, 'No request was that slow.'),
+    table(['Time', 'Node', 'Request', '#Duration', 'Cause'], rows, 'No request was that slow.'),
   ];
 }
 
@@ -68,7 +68,7 @@ function usage(within, { revision, window_seconds, prefixes, others, exact }, co
   const above = within.replace(/[^/]*\/?$/, '');
   return [
     h('p.muted', within ? ['Under ', h('span.mono', label(within))] : 'All keys', ` at revision ${count(revision)}.`,
-      window_seconds > 0 && ` The growth is that of the last ${seconds(window_seconds)}.`,
+      window_seconds > 0 && ` Growth covers the last ${seconds(window_seconds)}.`,
       !exact && ' Without a history, only new keys count as growth.'),
     table(['Prefix', '#Keys', '#Size', '#History', '#Growth'], rows, 'There are no keys here.'),
     h('div.actions', within !== '' && h('a.button', { href: link('activity', above) }, 'One level up'), button('Count again', countAgain)),

@@ -1,13 +1,13 @@
 // Requests to the node that served this page. Their URLs are relative, so the API may be under any path.
 
-import { parseAnswer } from './value.js';
+import { parseResponse } from './value.js';
 
 const ROOT = new URL('..', import.meta.url);
-/** Longer than the node waits for a quorum. */
-const PATIENCE_MS = 10_000;
+/** Longer than the node's wait for a quorum. */
+const TIMEOUT_MS = 10_000;
 const TOKEN_ITEM = `quorate-token ${ROOT.pathname}`;
 
-/** The token lasts as long as the tab. A browser may forbid storage: then until the page is loaded again. */
+/** The token lasts as long as the tab, or until a reload if the browser forbids storage. */
 function stored(use) {
   try {
     return use(sessionStorage);
@@ -17,27 +17,27 @@ function stored(use) {
 }
 
 let token = stored(storage => storage.getItem(TOKEN_ITEM));
-let [isRefused, whenRefused] = [false, () => {}];
+let [needsLogin, requestLogin] = [false, () => {}];
 
 export const hasToken = () => token !== null;
 
 export function keepToken(fresh) {
-  [token, isRefused] = [fresh, false];
+  [token, needsLogin] = [fresh, false];
   stored(storage => (fresh ? storage.setItem(TOKEN_ITEM, fresh) : storage.removeItem(TOKEN_ITEM)));
 }
 
 export const forgetToken = () => keepToken(null);
 
-/** Calls `listener` when the node demands a login, or another one. */
-export const onRefusedLogin = listener => (whenRefused = listener);
+/** Calls `listener` when the node requires a new login. */
+export const onUnauthenticated = listener => (requestLogin = listener);
 
-/** An error of the API, or with the kind `no-answer` the lack of any answer. */
+/** An API error. The kind `no-response` means that no response arrived. */
 export class Problem extends Error {
   constructor({ type = '', detail, outcome }) {
     super(detail);
     this.kind = type.split(':').pop();
     this.outcome = outcome;
-    /** The user lacks a right. A browser that uses an unknown host name is forbidden, too. */
+    /** The user lacks a permission. An unknown host name also gives `forbidden`. */
     this.isDenied = this.kind === 'forbidden' && detail.startsWith('permission denied');
   }
 }
@@ -49,34 +49,34 @@ export function url(path, query = {}) {
 }
 
 /**
- * The response if it is a success or "not modified"; else throws a `Problem`. A route that `isOpen` needs no login, and gets no token.
- * While the page waits for a login, nothing else is sent.
+ * Returns a successful or 304 response, and otherwise throws a `Problem`. An `isOpen` route needs no authentication and
+ * gets no token. While the page waits for a login, no other request is sent.
  */
-export async function request(path, { query, signal = AbortSignal.timeout(PATIENCE_MS), isOpen = false, headers, ...options } = {}) {
-  if (isRefused && !isOpen) throw new Problem({ type: 'unauthenticated', detail: 'log in first', outcome: 'not-applied' });
+export async function request(path, { query, signal = AbortSignal.timeout(TIMEOUT_MS), isOpen = false, headers, ...options } = {}) {
+  if (needsLogin && !isOpen) throw new Problem({ type: 'unauthenticated', detail: 'log in first', outcome: 'not-applied' });
   const sent = token;
   if (sent && !isOpen) headers = { ...headers, Authorization: `Bearer ${sent}` };
-  const response = await fetch(url(path, query), { signal, headers, ...options }).catch(noAnswer);
+  const response = await fetch(url(path, query), { signal, headers, ...options }).catch(noResponse);
   if (response.ok || response.status === 304) return response;
   const problem = await response.json().catch(() => null);
-  // What is no problem document comes from a proxy.
-  const error = problem?.detail ? new Problem(problem) : silence(`the answer has the status ${response.status}`);
+  // A body that is not a problem document comes from a proxy.
+  const error = problem?.detail ? new Problem(problem) : noResponseError(`the response has the status ${response.status}`);
   if (error.kind === 'unauthenticated' && !isOpen && sent === token) {
     forgetToken();
-    isRefused = true;
-    whenRefused();
+    needsLogin = true;
+    requestLogin();
   }
   throw error;
 }
 
-/** Handles a click on a link that downloads from the API. A link cannot carry a token, so with one the browser gets the whole file first. */
+/** Handles a click on a download link. A link cannot carry a token, so with a token the file is fetched whole first. */
 export async function download(event) {
   if (!token) return;
   event.preventDefault();
   const { href, download: name } = event.currentTarget;
   try {
     const response = await request(href.slice(ROOT.href.length), { signal: null });
-    const file = URL.createObjectURL(await response.blob().catch(noAnswer));
+    const file = URL.createObjectURL(await response.blob().catch(noResponse));
     Object.assign(document.createElement('a'), { href: file, download: name }).click();
     setTimeout(() => URL.revokeObjectURL(file), 60_000);
   } catch (error) {
@@ -86,11 +86,11 @@ export async function download(event) {
 
 export async function get(path, query) {
   const response = await request(path, { query });
-  return parseAnswer(await response.text().catch(noAnswer));
+  return parseResponse(await response.text().catch(noResponse));
 }
 
-const silence = detail => new Problem({ type: 'no-answer', detail, outcome: 'unknown' });
+const noResponseError = detail => new Problem({ type: 'no-response', detail, outcome: 'unknown' });
 
-export function noAnswer() {
-  throw silence('the node does not answer');
+export function noResponse() {
+  throw noResponseError('the node does not respond');
 }

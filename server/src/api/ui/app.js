@@ -1,4 +1,4 @@
-// The frame of the page: which view the address names, the keyboard, light and dark.
+// The page shell: routing, keyboard shortcuts and the theme.
 
 import { activity } from './activity.js';
 import { cluster } from './cluster.js';
@@ -11,8 +11,8 @@ import { followSession } from './session.js';
 import { watch } from './watch.js';
 
 /**
- * An address is `#section/argument`. A view fills an element, and works until its signal aborts. It may return a function that takes each
- * address of its sections.
+ * A route is `#section/argument`. A view fills an element and runs until its signal aborts. It may return a function
+ * that receives each route of its sections.
  */
 const VIEWS = { cluster, keys, history: keys, new: keys, watch, leases, graphs, activity };
 
@@ -49,10 +49,10 @@ function shortcut(event) {
   }
 }
 
-/** The system chooses, until the user chooses the opposite. */
+/** Follows the system theme until the user selects the opposite. */
 function offerThemes() {
   const root = document.documentElement.dataset;
-  // A browser may forbid storage. Then the choice lasts until the page is loaded again.
+  // If the browser forbids storage, the choice lasts until a reload.
   const stored = use => {
     try {
       return use(localStorage);

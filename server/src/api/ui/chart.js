@@ -7,7 +7,7 @@ const [WIDTH, HEIGHT] = [1000, 100];
 /** Points that are farther apart are not joined. */
 const GAP_MS = 15_000;
 
-/** `points` are `{at, values}`, with a value for each of `names`. The legend shows the point `marked`, or else the last one. */
+/** `points` are `{at, values}`, with one value per name. The legend shows the `marked` point, or else the last. */
 export function chart({ title, format, names, points, from, to, marked }) {
   const top = ceiling(Math.max(0, ...points.flatMap(point => point.values).filter(Number.isFinite)), format === bytes);
   const x = at => (((at - from) / (to - from)) * WIDTH).toFixed(1);
@@ -16,7 +16,7 @@ export function chart({ title, format, names, points, from, to, marked }) {
     if (!Number.isFinite(values[index])) return '';
     const before = points[place - 1];
     const joins = before && Number.isFinite(before.values[index]) && at - before.at < GAP_MS;
-    // A line of no length is drawn as a dot.
+    // A zero-length line is drawn as a dot.
     return `${joins ? 'L' : 'M'}${x(at)} ${y(values[index])}h0`;
   }).join('');
   const shown = marked ?? points.at(-1);

@@ -1,4 +1,4 @@
-// The view of the cluster: the verdict, the members, and what an operator asks before touching one.
+// The Cluster view: the health verdict, the members, and whether each is safe to stop.
 
 import { download, url } from './api.js';
 import { badge, card, h, show, table } from './dom.js';
@@ -18,7 +18,7 @@ export function cluster(main, signal) {
         figure('Revision', count(health.revision), `as ${health.node} has it`),
         quota(health.quota)),
       card('Members', members(health)),
-      h('div.columns', backup(health.last_backup), card('Can I upgrade now?', h('p', answer(health.upgrade, 'Yes', 'No')))),
+      h('div.columns', backup(health.last_backup), card('Can I upgrade now?', h('p', safety(health.upgrade, 'Yes', 'No')))),
       health.certificates.length > 0 && card('Certificates', certificates(health.certificates)));
   });
 }
@@ -43,10 +43,10 @@ function quota({ used_bytes, quota_bytes }) {
   return figure('Quota', bytes(quota_bytes), [`${bytes(used_bytes)} used`, gauge(used_bytes ?? 0, quota_bytes, 'Used of the quota')]);
 }
 
-/** It has no colour of alarm: the verdict says when a share is too high. */
+/** Has no warning colour: the verdict reports high usage. */
 const gauge = (used, total, name) => h('progress', { value: used, max: total, role: 'meter', title: name });
 
-const answer = ({ safe, text }, yes = 'Safe', no = 'Not safe') => [badge(safe ? 'good' : 'bad', safe ? yes : no), ' ', withCommands(text)];
+const safety = ({ safe, text }, yes = 'Safe', no = 'Not safe') => [badge(safe ? 'good' : 'bad', safe ? yes : no), ' ', withCommands(text)];
 
 function members(health) {
   const rows = health.members.map(member => ({
@@ -56,11 +56,11 @@ function members(health) {
       [badge(ROLE_TONES[member.role] ?? 'none', member.role), !member.voter && h('small', 'has no vote')],
       member.lag_entries == null ? '–' : `${count(member.lag_entries)} ${member.lag_entries === 1 ? 'entry' : 'entries'}`,
       member.in_memory ? 'in memory' : disk(member.disk),
-      answer(member.if_stopped),
-      answer(member.if_lost),
+      safety(member.if_stopped),
+      safety(member.if_lost),
     ],
   }));
-  return h('div', { id: 'members' }, table(['Node', 'Role', 'Behind by', 'Disk', 'If I stop it', 'If its disk is lost'], rows, 'This node is no member yet.'));
+  return h('div', { id: 'members' }, table(['Node', 'Role', 'Behind by', 'Disk', 'If I stop it', 'If its disk is lost'], rows, 'This node is not a member yet.'));
 }
 
 function name(member, own) {
@@ -83,9 +83,9 @@ function disk(disk) {
   ];
 }
 
-/** The verdict says when an end is too near. */
+/** The verdict reports an imminent expiry. */
 function certificates(all) {
-  const uses = { client: 'shown to clients', peer: 'shown to peers', 'client-ca': 'CA of clients', 'peer-ca': 'CA of peers' };
+  const uses = { client: 'presented to clients', peer: 'presented to peers', 'client-ca': 'client CA', 'peer-ca': 'peer CA' };
   const rows = all.map(({ node, kind, subject, expires, seconds_left }) => ({
     cells: [node, uses[kind] ?? kind, h('span.mono', subject), time(expires), seconds_left ? seconds(seconds_left) : badge('bad', 'expired')],
   }));

@@ -3,7 +3,7 @@
 const SVG_TAGS = new Set(['svg', 'path', 'line', 'text']);
 const HANDLERS = ['onclick'];
 
-/** `h('td.number', {title}, 'text', child)`. The attributes may be left out. Children that are null or false are skipped. */
+/** `h('td.number', {title}, 'text', child)`. Attributes are optional. Null or false children are skipped. */
 export function h(name, ...children) {
   const [tag, ...classes] = name.split('.');
   const element = SVG_TAGS.has(tag) ? document.createElementNS('http://www.w3.org/2000/svg', tag) : document.createElement(tag);
@@ -23,7 +23,7 @@ function nodes(children) {
   return present.map(child => (child instanceof Node ? child : document.createTextNode(child)));
 }
 
-/** Makes `parent` show these children, and changes only what differs: the focus and selected text survive. Rows may have a `data-id`. */
+/** Patches `parent` to show these children, so the focus and selection survive. Rows may have a `data-id`. */
 export function show(parent, ...children) {
   const fresh = nodes(children);
   const id = node => node.dataset?.id;
@@ -54,7 +54,7 @@ function update(old, fresh) {
   show(old, [...fresh.childNodes]);
 }
 
-/** A table of rows `{id, cells}`. A heading that begins with `#` is for numbers. On a narrow screen each row becomes a block. */
+/** A table of rows `{id, cells}`. A `#` heading marks a numeric column. Narrow screens show rows as blocks. */
 export function table(headings, rows, ifEmpty) {
   if (!rows.length) return h('p.empty', ifEmpty);
   const title = column => headings[column].replace(/^#/, '');
@@ -76,11 +76,11 @@ export const button = (text, onclick, attributes = {}) => h('button', { type: 'b
 
 export const field = (label, input) => h('label', h('span', label), input);
 
-/** An input for keys: no browser may improve them. */
+/** An input for keys, without spell check, capitalization or completion. */
 export const keyInput = attributes =>
   h('input.mono', { type: 'text', spellcheck: 'false', autocapitalize: 'off', autocomplete: 'off', ...attributes });
 
-/** A form that calls `act` and loads no page. */
+/** A form that calls `act` instead of navigating. */
 export function form(name, act, ...children) {
   const onsubmit = event => {
     event.preventDefault();
@@ -89,7 +89,7 @@ export function form(name, act, ...children) {
   return h(name, { onsubmit }, children);
 }
 
-/** Asks before something is destroyed. Resolves to whether the user agrees. */
+/** Asks for confirmation of a destructive action. Resolves to whether the user confirms. */
 export function confirmed(question, consequence, verb) {
   const dialog = h('dialog', { 'aria-label': question }, h('h2', question), h('p', consequence),
     h('div.actions',

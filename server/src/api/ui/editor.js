@@ -1,6 +1,6 @@
-// The value of one key. Every write has a condition, so it never replaces a version that the user has not seen.
+// The value editor. Every write is conditional, so it never overwrites a version that the user has not seen.
 
-import { download, noAnswer, request, url } from './api.js';
+import { download, noResponse, request, url } from './api.js';
 import { difference } from './diff.js';
 import { button, confirmed, field, form, h, keyInput, notice, show } from './dom.js';
 import { bytes as size, count, sentence } from './format.js';
@@ -14,23 +14,23 @@ const FORMATS = { json: 'JSON', text: 'Text', hex: 'Bytes (hex)' };
 /** A version is `{tag, bytes, revision, created, number, lease}`. This one stands for a key that does not exist. */
 const ABSENT = { tag: null, bytes: null };
 
-/** What was typed and not saved, by the address of its editor. It survives a look at another key or view. */
+/** Unsaved text, by the route of its editor. A draft survives navigation to another key or view. */
 const drafts = new Map();
 addEventListener('beforeunload', event => drafts.size && event.preventDefault());
 
-/** If `isNew`, `key` is only the beginning of a name. */
+/** If `isNew`, `key` is only a prefix of the name. */
 export const editor = (parent, signal, options) => new Editor(parent, signal, options);
 
 class Editor {
   #options;
   #draftId;
   #signal;
-  /** The version that the text began as, and the newest one. If they differ, there is a conflict. */
+  /** The version that the text is based on, and the newest version. If they differ, there is a conflict. */
   #base = null;
   #newest = null;
   #loadedText = '';
   #isWriting = false;
-  /** Counts the writes, so that a read from before a write is not taken for news. */
+  /** Counts writes, so that a read that started before a write is discarded. */
   #writes = 0;
   #readNow = () => {};
 
@@ -81,7 +81,10 @@ class Editor {
     this.#drawConflict();
   }
 
-  /** Whether the text is this version's value: then a write with an unknown outcome has happened, or somebody had the same idea. */
+  /**
+   * Whether the text equals this version's value: a write with an unknown outcome was applied, or another client wrote
+   * the same.
+   */
   #holds({ bytes }) {
     return bytes !== null && toText(bytes).text === this.#text.value;
   }
@@ -116,7 +119,7 @@ class Editor {
     this.#formats.value = this.#format;
     const bytes = this.#bytes();
     const text = format === 'hex' ? hex(bytes) : editable(bytes);
-    if (text === null) throw new Error('these bytes are no text that can be edited without changing them');
+    if (text === null) throw new Error('these bytes cannot be edited as text without changing them');
     if (this.#base.bytes && areEqual(bytes, this.#base.bytes)) this.#loadedText = text;
     this.#setText({ format, text });
   }
@@ -159,7 +162,7 @@ class Editor {
       comparison = h('p', sentence(error.message));
     }
     show(this.#conflict, notice('warn',
-      h('p', h('strong', `Somebody has ${theirs.tag ? 'changed' : 'deleted'} this key while you were editing it.`),
+      h('p', h('strong', `Another client has ${theirs.tag ? 'changed' : 'deleted'} this key while you were editing it.`),
         theirs.tag && ` Revision ${count(theirs.revision)}${theirs.writer ? `, ${theirs.writer}` : ''}.`),
       theirs.tag && [h('p.muted', 'Their lines have a minus, and yours a plus.'), comparison],
       h('div.actions',
@@ -173,10 +176,10 @@ class Editor {
       const key = isNew ? typed(this.#name.value) : this.#options.key;
       const type = this.#format === 'json' ? 'application/json' : 'application/octet-stream';
       const text = this.#text.value;
-      // A write without the lease would take the key out of it.
+      // A write without the lease would detach the key from it.
       const query = { lease: over.lease, ttl: this.#ttl.value };
       const response = await request(`kv/${inPath(key)}`, { method: 'PUT', query, body: this.#bytes(), headers: { 'Content-Type': type, ...condition(over) } });
-      const { revision, create_revision, version } = await response.json().catch(noAnswer);
+      const { revision, create_revision, version } = await response.json().catch(noResponse);
       drafts.delete(this.#draftId);
       if (this.#signal.aborted) return;
       if (isNew) return location.assign(link('keys', key));
@@ -216,14 +219,14 @@ class Editor {
 
   #explain({ kind, outcome, message }) {
     if (kind === 'precondition-failed') return `Nothing was written: ${this.#options.isNew ? 'this key exists already' : 'the key has changed'}.`;
-    if (outcome === 'unknown') return `It is unknown whether this was written. ${sentence(message)} Trying again is safe.`;
+    if (outcome === 'unknown') return `It is unknown whether this was written. ${sentence(message)} It is safe to retry.`;
     return `Nothing was written. ${sentence(message)}`;
   }
 }
 
 const condition = ({ tag }) => (tag ? { 'If-Match': tag } : { 'If-None-Match': '*' });
 
-/** The key's newest version. That is `known` itself if nothing has changed, and then the value is not sent again. */
+/** The key's newest version. If nothing changed, returns `known` without transferring the value. */
 async function read(key, known) {
   const query = { consistency: consistency() };
   let response;
@@ -235,10 +238,10 @@ async function read(key, known) {
   }
   if (response.status === 304) return known;
   const header = name => response.headers.get(`quorate-${name}`);
-  const bytes = new Uint8Array(await response.arrayBuffer().catch(noAnswer));
+  const bytes = new Uint8Array(await response.arrayBuffer().catch(noResponse));
   const revision = Number(header('mod-revision'));
   const writer = (await writers([revision])).get(revision);
-  // A proxy that compresses makes the tag weak, and a weak tag matches no condition of a write.
+  // A compressing proxy makes the tag weak, and a weak tag never matches in a write.
   const tag = response.headers.get('ETag').replace(/^W\//, '');
   return { tag, bytes, revision, created: Number(header('create-revision')), number: Number(header('version')), lease: header('lease'), writer };
 }

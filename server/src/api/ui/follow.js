@@ -1,11 +1,11 @@
-// Follows a watch without a gap over broken connections, as long as the changes come slowly enough for a person. Beyond that it takes
-// samples, and says so: the cost for the node and for the browser is bounded however much is written.
+// Follows a watch across reconnects without gaps. Above a readable rate it samples, and says so, which bounds the cost
+// for the node and the browser.
 
-import { Problem, noAnswer, request } from './api.js';
+import { Problem, noResponse, request } from './api.js';
 import { encode } from './key.js';
-import { parseAnswer } from './value.js';
+import { parseResponse } from './value.js';
 
-/** What is read within one second at most. */
+/** The maximum to read per second. */
 const BUDGET = { changes: 300, characters: 4 << 20 };
 const REST_MS = 5000;
 const RETRY_MS = 1000;
@@ -15,8 +15,8 @@ const SILENCE_MAX_MS = 15_000;
 class TooFast extends Error {}
 
 /**
- * Runs until `signal` aborts. `position.next` is the first revision that is still to come, or null for "from now on".
- * `listener` has `changes(list)`, `skipped(from, to)` and `state(tone, text)`.
+ * Runs until `signal` aborts. `position.next` is the next expected revision, or null to start from now. `listener` has
+ * `changes(list)`, `skipped(from, to)` and `state(tone, text)`.
  */
 export async function follow(prefix, position, signal, listener) {
   while (!signal.aborted) {
@@ -25,7 +25,7 @@ export async function follow(prefix, position, signal, listener) {
       if (!document.hidden) await connect(prefix, position, signal, listener);
     } catch (error) {
       if (signal.aborted) return;
-      if (error.isDenied) return listener.state('none', 'These keys are not open to you.');
+      if (error.isDenied) return listener.state('none', 'You lack permission to read these keys.');
       if (error instanceof TooFast || error.kind === 'compacted') {
         [position.skipsFrom, position.next] = [position.skipsFrom ?? position.next, null];
       }
@@ -33,7 +33,7 @@ export async function follow(prefix, position, signal, listener) {
         pauseMs = REST_MS;
         listener.state('warn', `Too many changes to show them all: taking a sample every ${REST_MS / 1000} s. Choose a longer prefix.`);
       } else if (!document.hidden) {
-        listener.state('bad', `Trying again: ${error.message}`);
+        listener.state('bad', `Retrying: ${error.message}`);
       }
     }
     await new Promise(resolve => setTimeout(resolve, pauseMs));
@@ -49,9 +49,9 @@ async function connect(prefix, position, signal, listener) {
   try {
     const response = await request(`watch?prefix=${encode(prefix)}${position.next ? `&from_revision=${position.next}` : ''}`, { signal: connection.signal });
     const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
-    const take = taker(position, listener);
+    const take = lineHandler(position, listener);
     for (let rest = ''; ;) {
-      const { done, value } = await reader.read().catch(noAnswer);
+      const { done, value } = await reader.read().catch(noResponse);
       if (done) throw new Error('the node has ended the watch');
       clearTimeout(silence);
       silence = setTimeout(close, SILENCE_MAX_MS);
@@ -65,11 +65,14 @@ async function connect(prefix, position, signal, listener) {
   }
 }
 
-/** A function that takes the lines of one connection. Only whole revisions are passed on, because a watch resumes at a whole revision. */
-function taker(position, listener) {
+/**
+ * Returns the line handler for one connection. It passes on only whole revisions, because a watch resumes at a revision
+ * boundary.
+ */
+function lineHandler(position, listener) {
   let [revision, spent] = [[], { since: -Infinity }];
   return line => {
-    const event = parseAnswer(line);
+    const event = parseResponse(line);
     if (event.type === 'error') throw new Problem(event.problem);
     if (event.type === 'progress') position.next = Math.max(position.next, event.revision + 1);
     if (event.type === 'watching') {

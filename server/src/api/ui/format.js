@@ -1,4 +1,4 @@
-// Numbers and times as people read them. What is not known is a dash.
+// Human-readable numbers and times. An unknown value is a dash.
 
 const known = format => value => (value == null || Number.isNaN(value) ? '–' : format(value));
 const rounded = value => value.toLocaleString('en', value < 100 ? { maximumSignificantDigits: 3 } : { maximumFractionDigits: 0 });
@@ -29,7 +29,7 @@ export const time = known(value => {
   return isToday ? date.toLocaleTimeString('sv') : date.toLocaleString('sv');
 });
 
-/** The node's messages begin in lower case, and have no full stop. A name such as `n1` stays as it is. */
+/** Capitalizes and punctuates a server message. A leading name such as `n1` is unchanged. */
 export function sentence(text) {
   const [first] = text.split(/[ ,:]/);
   const begun = /^[a-z]+$/.test(first) && first !== 'quorate' ? text[0].toUpperCase() + text.slice(1) : text;

@@ -1,6 +1,7 @@
-// The view of this node's metrics. A node keeps no old ones, so the graphs have only what this view has seen.
+// The Graphs view of this node's metrics. A node keeps no old samples, so the graphs show only what this view has
+// scraped.
 
-import { noAnswer, request } from './api.js';
+import { noResponse, request } from './api.js';
 import { chart } from './chart.js';
 import { h, show } from './dom.js';
 import { bytes, millis, rate } from './format.js';
@@ -34,13 +35,13 @@ const GRAPHS = [
     writes: gauge('quorate_writes_pending'),
     'entries to apply': span => Math.max(0, span.gauge('quorate_committed_index') - span.gauge('quorate_applied_index')),
   }],
-  ['Time of a write', millis, times(...WRITES)],
-  ['Time of a read', millis, times(...READS)],
-  ['Time of a sync of the log', millis, times(['quorate_log_flush_duration_seconds'])],
+  ['Write latency', millis, times(...WRITES)],
+  ['Read latency', millis, times(...READS)],
+  ['WAL fsync latency', millis, times(['quorate_log_flush_duration_seconds'])],
   ['Round trip to the other nodes', millis, times(['quorate_peer_round_trip_seconds'])],
   ['Keys and leases', rate, { keys: gauge('quorate_keys'), leases: gauge('quorate_leases'), watchers: gauge('quorate_watchers') }],
   ['Data on disk', bytes, { state: gauge('quorate_store_file_bytes'), log: gauge('quorate_log_bytes') }],
-  ['Processor, in % of one core', rate, { used: span => 100 * span.rate('process_cpu_seconds_total') }],
+  ['CPU, in % of one core', rate, { used: span => 100 * span.rate('process_cpu_seconds_total') }],
   ['Memory', bytes, { resident: gauge('process_resident_memory_bytes') }],
   ['Traffic with the other nodes, per second', bytes, {
     sent: span => span.rate('quorate_peer_sent_bytes_total'),
@@ -63,7 +64,7 @@ export function graphs(main, signal) {
   main.append(h('p.muted', 'The metrics of this node, while this view is open. Prometheus can keep them longer.'), errors, grid);
   draw(grid, null);
   poll({ signal, everyMs: 2000, errors }, async () => {
-    const scrape = parse(await (await request('metrics')).text().catch(noAnswer), Date.now());
+    const scrape = parse(await (await request('metrics')).text().catch(noResponse), Date.now());
     // The first scrape has gauges, and no rates.
     const span = new Interval(last ?? scrape, scrape);
     samples = samples.filter(({ at }) => at > scrape.at - SPAN_MAX_MS);

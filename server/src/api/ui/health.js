@@ -1,4 +1,4 @@
-// The newest answer of /cluster/health. The header of the page shows it in every view.
+// The latest response of /cluster/health, which the page header shows in every view.
 
 import { request } from './api.js';
 import { badge, h, show } from './dom.js';
@@ -13,21 +13,21 @@ export const VERDICTS = {
 };
 
 const changes = new EventTarget();
-let [health, heardAt] = [null, null];
+let [health, lastContact] = [null, null];
 
-/** Calls `listener` with the health, if it is known, and with each new one. */
+/** Calls `listener` with the current health, if known, and with each update. */
 export function onHealth(signal, listener) {
   changes.addEventListener('change', () => listener(health), { signal });
   if (health) listener(health);
 }
 
-/** How to read: without a quorum only the node's own state can be read. */
+/** The read consistency: without a quorum only stale reads work. */
 export const consistency = () => (health?.leader === null ? 'stale' : null);
 
 /** The page of another member. A member may announce any text as its URL. */
 export const pageOf = ({ api_url }) => (/^https?:\/\//.test(api_url ?? '') ? `${api_url.replace(/\/$/, '')}/ui` : null);
 
-/** Returns a function that asks at once. */
+/** Returns a function that polls immediately. */
 export function followHealth() {
   return poll({ everyMs: 2000 }, async () => {
     try {
@@ -35,7 +35,7 @@ export function followHealth() {
     } catch (error) {
       return error.kind === 'unauthenticated' || showGone(error);
     }
-    heardAt = Date.now();
+    lastContact = Date.now();
     showState(VERDICTS[health.verdict]);
     show(document.getElementById('gone'));
     changes.dispatchEvent(new Event('change'));
@@ -51,11 +51,11 @@ function showState({ tone, word }) {
 function showGone(error) {
   const name = health?.node ?? 'The node';
   const others = (health?.members ?? []).filter(member => member.name !== name && pageOf(member));
-  const isSilent = error.kind === 'no-answer' || !error.kind;
-  showState({ tone: 'none', word: 'No answer' });
+  const isSilent = error.kind === 'no-response' || !error.kind;
+  showState({ tone: 'none', word: 'No response' });
   show(document.getElementById('gone'), h('p',
-    h('strong', isSilent ? `${name} does not answer. ` : `${name} cannot serve this page. ${sentence(error.message)} `),
-    heardAt && `What you see is from ${time(heardAt)}. `,
+    h('strong', isSilent ? `${name} does not respond. ` : `${name} cannot serve this page. ${sentence(error.message)} `),
+    lastContact && `What you see is from ${time(lastContact)}. `,
     'This page keeps trying.',
-    others.length > 0 && [' Or ask ', others.map((member, at) => [at > 0 && ' or ', h('a', { href: pageOf(member) }, member.name)]), '.']));
+    others.length > 0 && [' Or try ', others.map((member, at) => [at > 0 && ' or ', h('a', { href: pageOf(member) }, member.name)]), '.']));
 }

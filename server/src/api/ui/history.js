@@ -24,17 +24,17 @@ export function history(parent, signal, key) {
   const begin = () => request('cluster/history', { method: 'PUT', body: '{}' }).then(readNow, error => list.append(failure(error)));
 
   const readNow = poll({ signal, everyMs: 2000, errors }, async () => {
-    // Reading a key's history would let the store begin one. That is the user's decision.
+    // Reading a key's history would start the store's history, which is the user's decision.
     isKept ||= (await get('cluster/history')).begins != null;
     if (!isKept) {
       return show(list, notice('info', h('p', 'This cluster keeps no old values. Keeping them takes some disk space, and a little time for each write.'),
         button('Keep a history from now on', begin, { id: 'keep-history' })));
     }
-    // One change tells whether the page is still the same.
+    // The newest change shows whether the page is still current.
     const newest = await get(`history/${inPath(key)}`, { limit: 1, before });
     const state = [before, newest.changes[0]?.mod_revision].join();
     if (state === drawn) return;
-    // One more than is shown, to compare the last one with.
+    // One extra change, to diff the last one against.
     const { changes, begins, next } = await get(`history/${inPath(key)}`, { limit: PAGE_CHANGES + 1, before });
     const shown = changes.slice(0, next == null ? PAGE_CHANGES : Math.max(1, changes.length - 1));
     const hasOlder = next != null || shown.length < changes.length;

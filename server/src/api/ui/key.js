@@ -1,6 +1,6 @@
-// A key is any bytes. Here it is a string with one character for each byte, so that it sorts and splits as in the store.
+// A key is any bytes. Here it is a string of one character per byte, so it sorts and splits as in the store.
 
-/** Characters that cannot be seen, or that reorder their neighbours, and the backslash that escapes them. */
+/** Invisible and bidirectional control characters, and the backslash that escapes them. */
 const HIDDEN = /[\p{C}\p{Zl}\p{Zp}\\]/u;
 const ONE_CHARACTER = /[\xc2-\xdf][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}|[\xf0-\xf4][\x80-\xbf]{3}|[^]/g;
 
@@ -20,7 +20,7 @@ export function inPath(key) {
   return /(^|\/)\.\.?(\/|$)/.test(key) ? encode(key).replaceAll('/', '%2F') : encode(key);
 }
 
-/** As text. Bytes that are no visible UTF-8 are written as `\x00`, and a backslash twice. */
+/** Formats a key. Bytes that are not visible UTF-8 become `\x00`, and a backslash is doubled. */
 export function label(key) {
   return key.replace(ONE_CHARACTER, bytes => {
     const escaped = bytes === '\\' ? '\\\\' : [...bytes].map(character => `\\x${hex(character)}`).join('');
@@ -36,5 +36,5 @@ export function label(key) {
 /** The reverse of `label`. */
 export const typed = text => utf8(text).replace(/\\x([0-9a-f]{2})|\\\\/gi, (all, digits) => (digits ? byte(all, digits) : '\\'));
 
-/** The address of a view of this page. */
+/** The route of a view. */
 export const link = (view, key) => `#${view}/${encode(key)}`;

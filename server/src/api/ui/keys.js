@@ -1,4 +1,4 @@
-// The view of the keys: the tree, and beside it the value or the history of one key.
+// The Keys view: the tree, next to the value or history of one key.
 
 import { h } from './dom.js';
 import { editor } from './editor.js';

@@ -1,4 +1,4 @@
-// The view of the leases: how long each has left, and which keys end with it.
+// The Leases view: each lease's remaining time and attached keys.
 
 import { get, request } from './api.js';
 import { button, card, confirmed, h, notice, show, table } from './dom.js';
@@ -36,7 +36,7 @@ export function leases(main, signal) {
   const readNow = poll({ signal, everyMs: 1000, errors }, async () => {
     const { leases, next } = await get('leases', { limit: PAGE_LEASES, after: trail.at(-1) });
     show(list,
-      table(['Lease', 'Time to live', 'Ends in', '#'], leases.map(row), 'There are no leases. A key that is written with a time to live gets one.'),
+      table(['Lease', 'Time to live', 'Expires in', '#'], leases.map(row), 'There are no leases. A key that is written with a time to live gets one.'),
       h('div.actions',
         trail.length > 1 && button('Previous', () => readNow(trail.pop())),
         next && button('Next', () => readNow(trail.push(next)))));
@@ -56,11 +56,11 @@ async function detail(id) {
     const lease = await get(`leases/${encode(id).replaceAll('/', '%2F')}`);
     const keys = lease.keys.slice(0, KEYS_SHOWN_MAX).map(decode);
     return card(title,
-      h('p', `It ends in ${seconds(lease.remaining)} unless it is renewed. It has ${plural(lease.keys.length, 'key')}.`),
+      h('p', `It expires in ${seconds(lease.remaining)} unless it is renewed. It has ${plural(lease.keys.length, 'key')}.`),
       h('ul', keys.map(key => h('li', h('a.mono', { href: link('keys', key) }, label(key)))),
         keys.length < lease.keys.length && h('li.muted', `and ${count(lease.keys.length - keys.length)} more`)));
   } catch (error) {
-    if (error.kind === 'lease-not-found') return card(title, h('p', 'It has ended, or it has never existed.'));
+    if (error.kind === 'lease-not-found') return card(title, h('p', 'It has expired, was revoked, or never existed.'));
     throw error;
   }
 }

@@ -10,7 +10,7 @@ export function parse(text, at) {
   return { at, series };
 }
 
-/** The time between two scrapes. Where `labels` is a pattern, only series that match it count. NaN means that nothing is known. */
+/** The interval between two scrapes. A `labels` pattern selects the matching series. NaN means unknown. */
 export class Interval {
   constructor(before, after) {
     [this.before, this.after] = [before, after];
@@ -20,13 +20,13 @@ export class Interval {
     return this.after.series.has(name) ? sum(this.after, name) : NaN;
   }
 
-  /** By how much a counter grew each second. It begins again when the node restarts. */
+  /** A counter's increase per second. Counters reset when the node restarts. */
   rate(name, labels) {
     const grown = sum(this.after, name, labels) - sum(this.before, name, labels);
     return grown < 0 ? NaN : grown / ((this.after.at - this.before.at) / 1000);
   }
 
-  /** In milliseconds, over several histograms `[name, labels]` with the same buckets. It interpolates within a bucket, as Prometheus does. */
+  /** In milliseconds, over histograms `[name, labels]` with equal buckets. Interpolates as Prometheus does. */
   quantile(share, ...histograms) {
     const counts = new Map();
     for (const [name, pattern] of histograms) {

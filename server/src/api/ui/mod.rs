@@ -1,6 +1,6 @@
-//! `GET /ui`: the page for people. Its files are in `server/src/ui`, and are served as they are written.
+//! `GET /ui`: the web UI. The files in this folder are served verbatim.
 //!
-//! All its URLs are relative, so the router may be under any path. It uses only the public routes of the API.
+//! All URLs are relative, so the router can be nested under any path. The UI uses only documented API routes.
 
 use axum::extract::{NestedPath, Request};
 use axum::http::{HeaderMap, HeaderName, StatusCode, Uri, header};
@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 
 use super::problem::{Problem, ProblemType};
 
-/// Only the page's own files and the API may be used, no text may become HTML or a script, and no other page may frame this one.
+/// The Content-Security-Policy: only the UI's own files and the API, no HTML or scripts built from text, no framing.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
                       require-trusted-types-for 'script'; trusted-types 'none'";
@@ -17,7 +17,7 @@ macro_rules! files {
     ($($name:literal)*) => { &[$(($name, include_str!($name))),*] };
 }
 
-/// The name and the content of everything that the page loads.
+/// The name and content of every file that the page loads.
 const FILES: &[(&str, &str)] = files! {
     "activity.js" "api.js" "app.js" "chart.js" "cluster.js" "diff.js" "dom.js" "editor.js"
     "follow.js" "format.js" "graphs.js" "health.js" "history.js" "icon.svg" "key.js" "keys.js"
@@ -28,7 +28,7 @@ pub(crate) async fn page() -> Response {
     file_response("text/html; charset=utf-8", include_str!("index.html"))
 }
 
-/// `GET /ui/{file}`. Without a name it leads to the page.
+/// `GET /ui/{file}`. An empty name redirects to `/ui`.
 pub(crate) async fn file(uri: Uri) -> Result<Response, Problem> {
     let wanted = uri.path().strip_prefix("/ui/").unwrap_or_default();
     if wanted.is_empty() {
@@ -45,15 +45,15 @@ pub(crate) async fn file(uri: Uri) -> Result<Response, Problem> {
     Ok(file_response(content_type, content))
 }
 
-/// The way from `/` to the page, if the request is that of a person with a browser.
+/// The redirect from `/` to the UI, if the request is a browser navigation.
 pub(crate) fn redirect_browser(request: &Request) -> Option<Response> {
-    // A router that is nested at /a/store has its root there, without a slash. Seen from there, "ui" would be /a/ui.
+    // A router nested at /a/store has its root there, without a trailing slash, so "ui" would resolve to /a/ui.
     let nested = request.extensions().get::<NestedPath>().and_then(|path| path.as_str().rsplit('/').next());
     let folder = nested.filter(|last| !last.is_empty()).unwrap_or(".");
     is_navigation(request.headers()).then(|| see_other(&format!("{folder}/ui")))
 }
 
-/// Java's client names HTML first, too, when its program has named nothing. Only browsers add XHTML.
+/// Java's HTTP client also lists HTML first by default. Only browsers add XHTML.
 fn is_navigation(headers: &HeaderMap) -> bool {
     let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or_default();
     accept == "text/html" || accept.starts_with("text/html,application/xhtml+xml")

@@ -1,14 +1,14 @@
-// Repeats work while somebody can see its result.
+// Polls while the page is visible.
 
 import { notice, show } from './dom.js';
 import { sentence } from './format.js';
 
-/** After slow work the pause is this many times as long as the work, so a busy node is asked less often. */
+/** After slow work, the pause is this multiple of its duration, so a busy node is polled less often. */
 const PAUSE_PER_WORK = 4;
 const PAUSE_MAX_MS = 10_000;
 
 /**
- * Calls `work` now, and again after each pause, until `signal` aborts. A hidden tab does nothing. A failure is shown in the element
+ * Calls `work` now and after each pause, until `signal` aborts. A hidden tab is idle. A failure is shown in the element
  * `errors`. Returns a function that ends the pause.
  */
 export function poll({ signal, everyMs, errors }, work) {
@@ -36,12 +36,12 @@ async function reporting(errors, work) {
     await work();
     if (errors) show(errors);
   } catch (error) {
-    // The banner at the top of the page says that the node is gone.
-    if (errors) show(errors, error.kind !== 'no-answer' && failure(error));
+    // The banner at the top of the page already reports an unreachable node.
+    if (errors) show(errors, error.kind !== 'no-response' && failure(error));
     return error;
   }
 }
 
-/** That a user may not do everything is no alarm. */
+/** A missing permission is shown as information, not as an error. */
 export const failure = error =>
-  (error.isDenied ? notice('info', 'This is not open to you. A user with the role root can change that.') : notice('bad', sentence(error.message)));
+  (error.isDenied ? notice('info', 'You lack permission for this. A user with the role root can grant it.') : notice('bad', sentence(error.message)));

@@ -1,21 +1,21 @@
-// Who uses the page: the login form, the name in the header, and which keys that user may read.
+// The session: the login form, the user name in the header, and the keys that the user may read.
 
-import { forgetToken, get, keepToken, hasToken, onRefusedLogin, request } from './api.js';
+import { forgetToken, get, keepToken, hasToken, onUnauthenticated, request } from './api.js';
 import { button, field, form, h, keyInput, notice, show } from './dom.js';
 import { decode, label, link } from './key.js';
 import { failure, poll } from './poll.js';
 
-/** `{name, isRoot, readable}`, or null while the cluster demands no login. */
+/** `{name, isRoot, readable}`, or null while authentication is disabled. */
 let me = null;
 let lastName = null;
 
-/** Whether the user may do everything. Without logins everybody may. */
+/** Whether the user has full access, as everybody does without authentication. */
 export const isRoot = () => me?.isRoot ?? true;
 
 /** Where a view of keys begins: the first prefix that the user may read. */
 export const firstPrefix = () => (isRoot() ? '' : (me.readable.filter(keys => 'prefix' in keys).map(keys => decode(keys.prefix)).sort()[0] ?? ''));
 
-/** For a user who may not read all keys, those that the user may. `choose` is called with a prefix. */
+/** Lists the readable ranges of a user who cannot read all keys. `choose` is called with a prefix. */
 export function ownKeys(choose) {
   if (isRoot() || me.readable.some(keys => keys.prefix === '')) return null;
   const text = key => label(decode(key));
@@ -35,10 +35,10 @@ export async function followSession(main, { open, close }) {
       await identify();
     } catch (error) {
       if (error.kind === 'unauthenticated') return;
-      // The views say that the node is gone. Until it is back, they offer everything.
+      // The views report that the node is unreachable. Until it is back, they offer every action.
       setTimeout(() => asking || me || identify().then(() => me && enter(), () => {}), 5000);
     }
-    // What one user has seen or typed is not for the next one.
+    // One user's data and drafts must not reach the next user.
     if (me && lastName && me.name !== lastName) return location.reload();
     lastName = me?.name ?? lastName;
     asking?.abort();
@@ -46,7 +46,7 @@ export async function followSession(main, { open, close }) {
     showWho(true);
     open();
   };
-  onRefusedLogin(() => {
+  onUnauthenticated(() => {
     if (asking) return;
     [asking, me] = [new AbortController(), null];
     close();
@@ -57,7 +57,7 @@ export async function followSession(main, { open, close }) {
 }
 
 async function identify() {
-  if (!(await isDemanded())) return (me = null);
+  if (!(await isAuthEnabled())) return (me = null);
   const { name, roles } = await get('auth/me');
   const isRoot = roles.includes('root');
   const read = role => get(`auth/roles/${encodeURIComponent(role)}`).then(({ permissions }) => permissions, () => []);
@@ -65,7 +65,7 @@ async function identify() {
   me = { name, isRoot, readable: permissions.filter(({ access }) => access !== 'write') };
 }
 
-const isDemanded = async () => (await (await request('auth', { isOpen: true })).json()).enabled;
+const isAuthEnabled = async () => (await (await request('auth', { isOpen: true })).json()).enabled;
 
 function ask(main, signal, enter) {
   const name = keyInput({ id: 'login-name', autocomplete: 'username', required: true, value: lastName });
@@ -85,13 +85,13 @@ function ask(main, signal, enter) {
     }
     submit.disabled = false;
   };
-  const isClear = !isSecureContext && notice('warn', 'This page has no TLS: the password crosses the network as it is.');
+  const isClear = !isSecureContext && notice('warn', 'This page has no TLS: the password is sent unencrypted.');
   main.replaceChildren(form('form.card.login', logIn,
-    h('h2', 'Log in'), h('p.muted', lastName ? 'Your login has ended.' : 'This cluster asks who you are.'), isClear,
+    h('h2', 'Log in'), h('p.muted', lastName ? 'Your session has ended.' : 'This cluster requires authentication.'), isClear,
     field('User', name), field('Password', password), result, submit));
   (lastName ? password : name).focus();
   poll({ signal, everyMs: 5000 }, async () => {
-    if (await isDemanded()) return;
+    if (await isAuthEnabled()) return;
     forgetToken();
     await enter();
   });
@@ -105,6 +105,6 @@ function showWho(isOpen) {
   document.body.classList.toggle('locked', !isOpen);
   document.querySelector('nav [href="#activity"]').hidden = !isRoot();
   if (!isOpen) document.title = 'Log in · Quorate';
-  // A browser goes on showing its certificate.
+  // No logout without a token: a browser keeps presenting its certificate.
   show(document.getElementById('who'), me && [h('strong', me.name), hasToken() && button('Log out', logOut, { id: 'logout' })]);
 }

@@ -1,7 +1,7 @@
 // The keys as a tree, split at `/`. Only open folders are read, a page at a time and without values.
 //
-// It stays current by asking for the revision, and reads the folders again if that has changed. A watch would cost the node something for
-// each write, and would make the store keep a history.
+// The tree polls the revision and reloads the folders when it changes. A watch would cost the node work for every
+// write, and would make the store keep a history.
 
 import { get } from './api.js';
 import { form, h, keyInput, show } from './dom.js';
@@ -140,7 +140,7 @@ export class Tree {
     this.#list.querySelector('[tabindex="0"]').focus();
   }
 
-  /** The keys of the tree pattern of WAI-ARIA. */
+  /** The keyboard controls of the WAI-ARIA tree pattern. */
   #press(event) {
     const rows = this.#rows;
     const at = rows.findIndex(row => row.id === event.target.dataset.id);

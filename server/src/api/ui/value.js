@@ -8,8 +8,8 @@ const DEPTH_INDENTED_MAX = 32;
 const encoder = new TextEncoder();
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
-/** Parses an answer of the API. Each member `value` stays the JSON text that it is. */
-export function parseAnswer(text) {
+/** Parses an API response, keeping each `value` member as raw JSON text. */
+export function parseResponse(text) {
   let [kept, copied, depth, isValue, previous] = ['', 0, 0, false, ''];
   for (const { 0: token, index } of text.matchAll(TOKEN)) {
     if (isValue) {
@@ -27,7 +27,7 @@ export function parseAnswer(text) {
 
 const nesting = token => (token === '{' || token === '[' ? 1 : token === '}' || token === ']' ? -1 : 0);
 
-/** The value of an item that `parseAnswer` has read. */
+/** The value of an item that `parseResponse` has read. */
 export function ofItem(item) {
   return 'value_base64' in item ? Uint8Array.from(atob(item.value_base64), byte => byte.charCodeAt(0)) : encoder.encode(item.value);
 }
@@ -91,7 +91,7 @@ export function lines(bytes) {
   return (format === 'json' ? indented(text) : text).split('\n');
 }
 
-/** The beginning of an item's value, for one line. */
+/** A one-line preview of an item's value. */
 export function preview(item, length = 160) {
   const whole = item.value ?? toText(ofItem({ value_base64: item.value_base64.slice(0, 4 * length) })).text;
   return whole.slice(0, length).replace(/\s*\n\s*/g, ' ') + (whole.length > length ? '…' : '');

@@ -1,4 +1,4 @@
-// The view of a running watch: the newest changes under a prefix.
+// The Watch view: the latest changes under a prefix.
 
 import { badge, button, form, h, keyInput, show, table } from './dom.js';
 import { follow } from './follow.js';
@@ -10,7 +10,7 @@ import { preview } from './value.js';
 const ROWS_MAX = 200;
 const DRAW_EVERY_MS = 200;
 
-/** It outlives the view: a watch continues where it was when the user comes back. */
+/** Outlives the view, so that a watch resumes when the user returns. */
 const kept = { prefix: '', hasStarted: false, isRunning: false, position: {}, rows: [], rowsMade: 0 };
 
 export function watch(main, signal) {

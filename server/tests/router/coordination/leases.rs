@@ -28,7 +28,7 @@ async fn leases_are_listed_in_pages_with_those_of_etcd() {
     }
     ids.sort();
     let etcd = Request::post("/v3/lease/grant").body(Body::from(r#"{"ID": -2, "TTL": 600}"#)).expect("a request");
-    assert_eq!(server.app.clone().oneshot(etcd).await.expect("an answer").status(), 200);
+    assert_eq!(server.app.clone().oneshot(etcd).await.expect("a response").status(), 200);
     let first = server.get("/leases").await.ok().json();
     let listed = first["leases"].as_array().expect("a list").iter().map(|lease| lease["id"].as_str().expect("an id"));
     assert_eq!((Vec::from_iter(listed.map(str::to_owned)), &first["next"]), (ids.clone(), &json!(ids[2])));

@@ -14,7 +14,7 @@ impl Server {
         })
     }
 
-    /// Asks for the lock `a`, and waits until so many wait.
+    /// Requests the lock `a`, and waits until the queue has `waiting` waiters.
     async fn queue(&self, key: &'static str, body: Value, waiting: u8) -> JoinHandle<TestResponse> {
         let waiter = self.spawn_post(key, "/locks/a", body);
         self.until("/locks/a", "waiting", json!(waiting)).await;
@@ -37,7 +37,7 @@ impl Server {
 }
 
 async fn response_of(waiter: JoinHandle<TestResponse>) -> TestResponse {
-    tokio::time::timeout(DEADLINE, waiter).await.expect("it is answered").expect("it does not panic")
+    tokio::time::timeout(DEADLINE, waiter).await.expect("a response").expect("it does not panic")
 }
 
 #[tokio::test]
@@ -95,15 +95,15 @@ async fn waiter_outlives_its_ttl_but_a_held_lock_expires() {
 async fn retry_keeps_its_queue_position_when_the_first_request_is_cancelled() {
     let server = Server::start().await;
     let first = server.post_ok("/locks/a", json!({ "ttl": 600 })).await;
-    let given_up = server.queue("k", json!({ "ttl": 600 }), 1).await;
+    let abandoned = server.queue("k", json!({ "ttl": 600 }), 1).await;
     let later = server.queue("", json!({ "ttl": 600 }), 2).await;
-    // What the two requests share is in the store.
+    // The two requests share state only through the store.
     let other = Server { node: server.node.clone(), app: quorate_server::app(server.node.clone(), LIMITS) };
     let retry = other.spawn_post("k", "/locks/a", json!({ "ttl": 600 }));
     server.until("/locks/a", "revision", json!(5)).await;
-    given_up.abort();
-    // This one is given up later, so the first has tried to leave when it is gone.
-    server.queue("witness", json!({ "ttl": 600 }), 3).await.abort();
+    abandoned.abort();
+    // This request is abandoned later, so once it is gone the first one has also tried to leave.
+    server.queue("marker", json!({ "ttl": 600 }), 3).await.abort();
     server.until("/locks/a", "waiting", json!(2)).await;
     server.until_leases_are(3).await;
 
@@ -130,7 +130,7 @@ async fn retry_immediately_renews_the_inherited_lease() {
     let _first = server.queue("k", json!({ "ttl": 3000 }), 1).await;
     tokio::time::sleep(Duration::from_secs(4)).await;
     let _retry = server.spawn_post("k", "/locks/a", json!({ "ttl": 3000 }));
-    // The holder's lease is as old as the first one, and the repeat makes one that it revokes.
+    // The holder's lease is as old as the first request's. The retry grants a lease of its own and revokes it.
     let is_renewed = async || match server.get("/leases?limit=5").await.json()["leases"].as_array().map(Vec::as_slice) {
         Some([a, b]) => a["remaining"].as_i64().zip(b["remaining"].as_i64()).is_some_and(|(a, b)| a.abs_diff(b) >= 3),
         _ => false,
@@ -171,7 +171,7 @@ async fn rest_and_etcd_locks_exclude_each_other() {
     server.until("/locks/a", "waiting", json!(1)).await;
     assert!(!etcd.is_finished());
     server.release(&held).await;
-    assert_eq!(etcd.await.expect("it does not panic").expect("an answer").status(), 200);
+    assert_eq!(etcd.await.expect("it does not panic").expect("a response").status(), 200);
     server.post("/locks/a", r#"{"wait": 0}"#).await.not_applied(409, "locked");
 }
 

@@ -12,7 +12,7 @@ use super::*;
 const DEADLINE: Duration = Duration::from_secs(60);
 
 impl Server {
-    /// The answer to a `POST` that succeeds.
+    /// The response to a successful `POST`.
     async fn post_ok(&self, uri: &str, body: Value) -> Value {
         self.post(uri, body.to_string()).await.ok().json()
     }
@@ -27,7 +27,7 @@ impl Server {
         self.post_ok("/leases", json!({ "ttl": ttl })).await["id"].as_str().expect("an id").to_owned()
     }
 
-    /// Reads until a field of the answer has this value.
+    /// Polls until a field of the response has this value.
     async fn until(&self, uri: &str, field: &str, value: Value) {
         let reached = async {
             while self.get(uri).await.json()[field] != value {

@@ -14,7 +14,7 @@ fn request(query: &str, headers: &[(&str, &str)]) -> Request<Body> {
 
 impl WatchClient {
     async fn open(server: &Server, query: &str, headers: &[(&str, &str)]) -> Self {
-        let response = server.app.clone().oneshot(request(query, headers)).await.expect("an answer");
+        let response = server.app.clone().oneshot(request(query, headers)).await.expect("a response");
         let kind = if headers.contains(&EVENTS) { "text/event-stream" } else { "application/x-ndjson" };
         assert_eq!(response.headers()["content-type"], kind, "{}", response.status());
         Self { body: response.into_body(), unread: String::new() }
@@ -23,7 +23,7 @@ impl WatchClient {
     /// `None` at the end.
     async fn line(&mut self) -> Option<String> {
         while !self.unread.contains('\n') {
-            let frame = tokio::time::timeout(DEADLINE, self.body.frame()).await.expect("it says something")?;
+            let frame = tokio::time::timeout(DEADLINE, self.body.frame()).await.expect("a message")?;
             self.unread += std::str::from_utf8(frame.expect("a frame").data_ref().expect("data")).expect("UTF-8");
         }
         let line: String = self.unread.drain(..=self.unread.find('\n')?).collect();
@@ -107,7 +107,7 @@ async fn a_watch_resumes_exactly_after_any_event() {
         for (at, id) in ids.into_iter().enumerate() {
             let mut resumed =
                 WatchClient::open(server, "prefix=a&from_revision=1", &[EVENTS, ("last-event-id", id)]).await;
-            assert_eq!(resumed.event().await.0, id, "a second break loses nothing either");
+            assert_eq!(resumed.event().await.0, id, "a second disconnect must lose nothing either");
             for expected in &all[at + 1..] {
                 assert_eq!(&resumed.event().await, expected, "after {id}");
             }
@@ -160,7 +160,7 @@ async fn watch_from_a_compacted_or_future_revision_is_rejected() {
     }
     let mut overtaken = WatchClient::open(&server, "from_revision=1", &[]).await;
     let compact = Request::post("/v3/kv/compaction").body(Body::from(r#"{"revision": 3}"#)).expect("a request");
-    assert_eq!(server.app.clone().oneshot(compact).await.expect("an answer").status(), 200);
+    assert_eq!(server.app.clone().oneshot(compact).await.expect("a response").status(), 200);
     assert_eq!(overtaken.next().await["type"], "watching");
     let problem = &overtaken.next().await["problem"];
     assert_eq!((&problem["status"], &problem["begins"], overtaken.line().await), (&json!(410), &json!(3), None));

@@ -5,7 +5,8 @@ use quorate::Work;
 use super::*;
 use crate::service::Budgets;
 
-/// Reads have 1,920 KiB, so a response may have 768 KiB. Decoding has 256 KiB, and watchers have 352 KiB. A watch reads 32 rows at once.
+/// Reads have 1,920 KiB, so a response may have 768 KiB. Decoding has 256 KiB, and watchers have 352 KiB. A watch reads
+/// 32 rows at once.
 pub(super) async fn start_small() -> Router {
     let budgets = Budgets { memory_bytes: 8 << 20, step: Work { rows: 4, bytes: 1 << 10 } };
     start_with(StoreOptions { budgets, ..StoreOptions::default() }).await
@@ -29,7 +30,7 @@ fn first(keys: usize) -> RangeRequest {
     RangeRequest { range_end: key(keys), ..get("k") }
 }
 
-/// Its response is held in memory as a whole.
+/// A range whose whole response is held in memory.
 fn sorted(keys: usize) -> RangeRequest {
     RangeRequest { sort_order: 2, ..first(keys) }
 }
@@ -88,7 +89,7 @@ async fn a_large_range_is_one_message_that_is_read_as_it_is_sent() {
     let open = async |range: &RangeRequest| {
         let response = app.clone().oneshot(request("KV/Range", frame(range).into())).await.expect("a response");
         let is_reserved = response.extensions().get::<crate::service::memory::PoolPressure>().is_some();
-        assert!(is_reserved, "a connection would count its parts again, and refuse some");
+        assert!(is_reserved, "a connection would count its chunks again, and reject some");
         let mut body = response.into_body();
         (body.frame().await.expect("a frame").expect("it is whole").into_data().expect("data"), body)
     };
@@ -142,7 +143,7 @@ async fn only_large_reads_wait_for_the_memory_of_an_unsent_response() {
     let small = call::<RangeResponse>(&app, "KV/Range", RangeRequest { range_end: "b".into(), ..get("a") }).await;
     assert_eq!(small.expect("it needs no reservation").count, 1);
     drop(unsent);
-    assert_eq!(waiting.await.expect("there is room now").kvs.len(), 7);
+    assert_eq!(waiting.await.expect("memory is available now").kvs.len(), 7);
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Calls the services as a client of gRPC does, without a socket.
+//! Calls the services like a gRPC client, without a socket.
 
 mod limits;
 mod watches;
@@ -37,7 +37,7 @@ async fn start_with(options: StoreOptions) -> Router {
     routes(Store::with_options(node, options))
 }
 
-/// A message as gRPC sends it: a byte that says that it is not compressed, its length, and its bytes.
+/// A gRPC frame: the compression flag, the length and the message.
 fn frame(message: &impl Message) -> Bytes {
     let bytes = message.encode_to_vec();
     [&[0][..], &u32::try_from(bytes.len()).expect("short").to_be_bytes(), &bytes].concat().into()
@@ -48,11 +48,11 @@ fn request(method: &str, body: Body) -> Request<Body> {
     request.body(body).expect("a request")
 }
 
-/// The answer, or the code and the text of the error.
+/// The response, or the error's code and message.
 async fn call<A: Message + Default>(app: &Router, method: &str, message: impl Message) -> Result<A, (String, String)> {
-    let response = app.clone().oneshot(request(method, Body::from(frame(&message)))).await.expect("an answer");
+    let response = app.clone().oneshot(request(method, Body::from(frame(&message)))).await.expect("a response");
     let headers = response.headers().clone();
-    let body = response.into_body().collect().await.expect("a whole answer");
+    let body = response.into_body().collect().await.expect("a complete response");
     let trailers = body.trailers().cloned().unwrap_or(headers);
     let text = |name: &str| read(&trailers, name);
     match text("grpc-status").as_str() {
@@ -75,7 +75,7 @@ fn get(key: &'static str) -> RangeRequest {
 }
 
 fn revision(header: Option<quorate_kv::api::ResponseHeader>) -> i64 {
-    header.expect("every answer has one").revision
+    header.expect("every response has a header").revision
 }
 
 #[tokio::test]
@@ -121,15 +121,15 @@ async fn revoking_a_lease_deletes_its_keys() {
     let attached = PutRequest { lease: lease.id, ..put("a", "1") };
     let _: PutResponse = call(&app, "KV/Put", attached).await.expect("it is attached");
     let _: HeaderOnly = call(&app, "Lease/LeaseRevoke", LeaseId { id: lease.id }).await.expect("it ends");
-    let gone: RangeResponse = call(&app, "KV/Range", get("a")).await.expect("an answer");
+    let gone: RangeResponse = call(&app, "KV/Range", get("a")).await.expect("a response");
     assert_eq!((gone.count, revision(gone.header)), (0, 3));
 }
 
-/// The answers of a watch, one after the other.
+/// Opens a watch stream and returns a function that receives its next response.
 async fn watch(app: &Router, requests: Vec<WatchKind>) -> impl AsyncFnMut() -> WatchResponse {
     let frames = requests.into_iter().map(|kind| Ok::<_, std::io::Error>(frame(&WatchRequest { kind: Some(kind) })));
     let body = Body::from_stream(stream::iter(frames).chain(stream::pending()));
-    let response = app.clone().oneshot(request("Watch/Watch", body)).await.expect("an answer");
+    let response = app.clone().oneshot(request("Watch/Watch", body)).await.expect("a response");
     let (mut body, mut bytes) = (BodyStream::new(response.into_body()), Vec::new());
     async move || {
         loop {
@@ -180,7 +180,7 @@ async fn future_watcher_gets_no_progress_and_does_not_block_other_watchers() {
     let mut next = watch(&app, vec![notified(100), notified(0)]).await;
     assert!(next().await.created && next().await.created);
     for _ in 0..2 {
-        let progress = tokio::time::timeout(Duration::from_secs(60), next()).await.expect("one is told");
+        let progress = tokio::time::timeout(Duration::from_secs(60), next()).await.expect("a progress notification");
         assert_eq!((progress.watch_id, revision(progress.header)), (1, 1));
     }
 }
@@ -198,7 +198,7 @@ async fn compacted_watch_is_cancelled_with_the_compact_revision() {
     assert_eq!((end.canceled, end.compact_revision), (true, 4));
 }
 
-/// The node keeps no more than some megabytes of events for its clients together.
+/// The node buffers only a few megabytes of events for all clients together.
 #[tokio::test]
 async fn slow_watcher_misses_no_events() {
     let app = start().await;
@@ -229,11 +229,11 @@ async fn cancelled_watcher_gets_no_events_and_its_id_is_not_reused() {
     let end = next().await;
     assert_eq!((end.watch_id, end.canceled, revision(end.header)), (0, true, 2));
     let again = next().await;
-    assert_eq!((again.watch_id, again.created), (1, true), "a second cancellation of the first one must not end it");
+    assert_eq!((again.watch_id, again.created), (1, true), "a reused id could be cancelled by mistake");
     assert_eq!(next().await.events.len(), 1);
 }
 
-/// It is not asked to read everything again because of what happened to others.
+/// A compaction of other keys must not force the watcher to list its keys again.
 #[tokio::test]
 async fn watch_survives_compaction_of_unrelated_keys() {
     let app = start().await;
@@ -249,7 +249,7 @@ async fn watch_survives_compaction_of_unrelated_keys() {
     assert_eq!((changed.canceled, changed.events.len()), (false, 1));
 }
 
-/// Clients have one stream for all their leases.
+/// Clients use one stream for all their leases.
 #[tokio::test]
 async fn keep_alives_are_batched_and_responses_keep_their_order() {
     let app = start().await;
@@ -259,8 +259,8 @@ async fn keep_alives_are_batched_and_responses_keep_their_order() {
     }
     let requests: Vec<Bytes> = [2, 3, 1].map(|id| frame(&LeaseId { id })).into();
     let response =
-        app.oneshot(request("Lease/LeaseKeepAlive", Body::from(requests.concat()))).await.expect("an answer");
-    let mut bytes = response.into_body().collect().await.expect("a whole answer").to_bytes();
+        app.oneshot(request("Lease/LeaseKeepAlive", Body::from(requests.concat()))).await.expect("a response");
+    let mut bytes = response.into_body().collect().await.expect("a complete response").to_bytes();
     let mut renewed = Vec::new();
     while !bytes.is_empty() {
         let len = u32::from_be_bytes(bytes[1..5].try_into().expect("four")) as usize;
@@ -273,7 +273,7 @@ async fn keep_alives_are_batched_and_responses_keep_their_order() {
 #[tokio::test]
 async fn version_endpoint_returns_the_etcd_version() {
     let request = Request::get("/version").body(Body::empty()).expect("a request");
-    let response = start().await.oneshot(request).await.expect("an answer");
+    let response = start().await.oneshot(request).await.expect("a response");
     let body = response.into_body().collect().await.expect("a body").to_bytes();
     let versions: serde_json::Value = serde_json::from_slice(&body).expect("JSON");
     assert!(versions["etcdserver"].as_str().is_some_and(|version| version.starts_with("3.6.")), "{versions}");
@@ -282,11 +282,11 @@ async fn version_endpoint_returns_the_etcd_version() {
 #[tokio::test]
 async fn manual_alarm_blocks_puts_until_disarmed() {
     let app = start().await;
-    for (action, listed, takes_puts) in [(0, 0, true), (1, 1, false), (0, 1, false), (2, 1, true), (2, 0, true)] {
+    for (action, listed, accepts_puts) in [(0, 0, true), (1, 1, false), (0, 1, false), (2, 1, true), (2, 0, true)] {
         let response: AlarmResponse =
             call(&app, "Maintenance/Alarm", AlarmRequest { action, member: 7, alarm: 1 }).await.expect("a list");
         let put = call::<PutResponse>(&app, "KV/Put", put("a", "1")).await;
-        assert_eq!((response.alarms.len(), put.is_ok()), (listed, takes_puts), "action {action}");
+        assert_eq!((response.alarms.len(), put.is_ok()), (listed, accepts_puts), "action {action}");
     }
 }
 

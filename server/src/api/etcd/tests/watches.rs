@@ -191,7 +191,7 @@ async fn many_resuming_watchers_get_exact_events_and_no_early_progress() {
 
 #[tokio::test]
 async fn a_watch_from_a_revision_without_events_is_cancelled_and_the_next_revision_is_whole() {
-    // Commands begin no history, so their revisions have no events.
+    // Document puts do not start the history, so their revisions have no events.
     for commands in [0, 1, 2] {
         let node = Node::start(NodeConfig::in_memory("n1"), Kv).await.expect("it starts");
         node.ready().await.expect("it leads");

@@ -1,4 +1,4 @@
-//! The login, and the routes of [users] and [roles].
+//! `/auth`: enabling authentication and logging in, and the routes for [users] and [roles].
 
 pub(crate) mod roles;
 pub(crate) mod users;
@@ -22,7 +22,7 @@ use crate::api::problem::Problem;
 use crate::service::{Authz, RootCheck};
 use crate::util::percent;
 
-/// A body here has a name and a password at most, and one of them is read before anybody has logged in.
+/// These bodies have at most a name and a password, and the login body is read before authentication.
 const BODY_BYTES_MAX: usize = 8 << 10;
 
 pub(super) fn routes<P: Platform>(api: &RestApi<P>) -> Router {
@@ -86,20 +86,20 @@ fn status_response(status: AuthStatus) -> Response {
     json(&json!({ "enabled": status.is_required, "revision": status.revision + 1 }))
 }
 
-/// The body of a request without a query.
+/// Parses the body of a request that takes no query.
 async fn parse<T: DeserializeOwned>(request: Request, example: &str) -> RestResult<T> {
     QueryParams::parse(request.uri(), &[]).map_err(write_problem)?;
     parse_body(request, example).await
 }
 
-/// The error repeats nothing of the body, which may have a password.
+/// The error quotes nothing from the body, which may contain a password.
 async fn parse_body<T: DeserializeOwned>(request: Request, example: &str) -> RestResult<T> {
     let body = read_body(request.into_body(), BODY_BYTES_MAX).await?;
     let parsed = serde_json::from_slice(&body).ok().filter(|_| body.trim_ascii_start().starts_with(b"{"));
     parsed.ok_or_else(|| write_problem(Problem::invalid(format!("the body must be JSON such as {example}"))))
 }
 
-/// The name at this place of a path: 3 is that of the user or the role.
+/// The decoded path segment at `index`. Segment 3 is the user or role name.
 fn name_at(index: usize, path: &str) -> RestResult<String> {
     let decoded = percent::decode(path.split('/').nth(index).unwrap_or_default()).ok();
     let detail = "a name in a path must be text in UTF-8, percent-encoded";

@@ -1,4 +1,4 @@
-//! `/auth/roles`. The role root is always shown, and may do everything whatever was granted to it.
+//! `/auth/roles`: roles and their permissions. The role root is always listed, and always has full access.
 
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri};
@@ -115,7 +115,7 @@ fn target(uri: &Uri) -> RestResult<RolePermission> {
         [Some([_, ..]), None, None, None] => (query.bytes("key"), Bytes::new()),
         [None, Some(_), None, None] => prefix_bounds(&query.bytes("prefix")),
         [None, None, Some([_, ..]), None] => (query.bytes("from"), Bytes::from_static(b"\0")),
-        // etcd's end for "all further keys" is a single 0 byte.
+        // In etcd, a range end of a single 0 byte means "all further keys".
         [None, None, Some([_, ..]), Some(to @ [_, ..])] if to != [0] => (query.bytes("from"), query.bytes("to")),
         _ => {
             let detail = "name the keys by one of key=KEY, prefix=PREFIX, from=FIRST, or from=FIRST&to=END; \

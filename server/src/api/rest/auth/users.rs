@@ -1,4 +1,4 @@
-//! `/auth/users`, and `/auth/me`.
+//! `/auth/users` and `/auth/me`: users, their passwords, tokens and roles.
 
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri};
@@ -94,7 +94,7 @@ impl PasswordBody {
         match (self.password, self.password_hash) {
             (Some(_), Some(_)) => Err(invalid("send a password or a password_hash, not both")),
             (Some(plain), None) if plain.is_empty() => {
-                Err(invalid("the password is empty; for a user who only comes with a certificate, leave it out"))
+                Err(invalid("the password is empty; omit it for a user who authenticates only by certificate"))
             }
             (plain, hash) => Ok(plain.map(NewPassword::Plain).or(hash.map(NewPassword::Hashed))),
         }

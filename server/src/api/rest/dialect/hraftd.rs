@@ -23,7 +23,7 @@ use crate::client;
 use crate::service::{Authz, RootCheck};
 use crate::util::address::Address;
 
-/// Time between two requests to join.
+/// The delay between join attempts.
 const JOIN_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) fn router<P: Platform>(api: &RestApi<P>) -> Router {
@@ -58,7 +58,7 @@ async fn status<P: Platform>(State(api): State<RestApi<P>>) -> Response {
     }))
 }
 
-/// Asks the node at `to` to add this one, until it agrees. hraftd asks only once, but the new node may be started first.
+/// Sends join requests to `to` until one succeeds. hraftd tries only once, but the new node may be started first.
 pub(crate) async fn request_join(to: Address, request: String) {
     let mut last = String::new();
     loop {
@@ -69,7 +69,7 @@ pub(crate) async fn request_join(to: Address, request: String) {
             Err(error) => error.to_string(),
         };
         if why != last {
-            tracing::warn!(%to, %why, "the cluster has not admitted this node yet; asking again every second");
+            tracing::warn!(%to, %why, "the cluster has not admitted this node yet; retrying every second");
             last = why;
         }
         tokio::time::sleep(JOIN_RETRY_INTERVAL).await;

@@ -1,8 +1,8 @@
-//! The routes under `/key` of hraftd and raftstarter: `GET /key/{key}`, `POST /key` with an object of keys and values,
-//! `DELETE /key/{key}`. A key in the path of a `POST` means nothing.
+//! The `/key` routes of hraftd and raftstarter: `GET /key/{key}`, `DELETE /key/{key}`, and `POST /key` with an object
+//! of keys and values. A key in the path of a `POST` is ignored.
 //!
-//! Values are stored byte for byte, as in the REST API. A `POST` of several keys makes one write for each, in the order of
-//! the keys. If one fails, the writes before it are done.
+//! Values are stored byte for byte, as in the REST API. A `POST` makes one write per key, in key order. If a write
+//! fails, the earlier ones remain applied.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,17 +24,17 @@ use crate::api::rest::body::read_body;
 use crate::api::rest::item;
 use crate::service::Authz;
 
-/// A `POST` may be as long as so many of the longest values.
+/// The body limit of a `POST`, as a multiple of the value limit.
 const BODY_LIMIT_FACTOR: usize = 16;
-/// Most keys of a `POST`. A short one takes many times its length in memory.
+/// The maximum number of keys in a `POST`. A short key takes many times its length in memory.
 const KEYS_MAX: usize = 150_000;
 
-/// What values may be.
+/// The values that a dialect accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ValueType {
-    /// Strings. A key that does not exist has the empty string.
+    /// Strings. A missing key reads as the empty string.
     Strings,
-    /// Any JSON. A key that does not exist has null.
+    /// Any JSON. A missing key reads as null.
     Any,
 }
 
@@ -64,7 +64,7 @@ async fn value<P: Platform>(api: RestApi<P>, values: ValueType, uri: Uri) -> Res
         ValueType::Strings => &b"\"\""[..],
         ValueType::Any => b"null",
     };
-    // Written by hand, so that the document stays as it is.
+    // Built by hand, to keep the document byte for byte.
     let mut body = format!("{{{}:", serde_json::Value::from(key)).into_bytes();
     body.extend_from_slice(found.as_deref().unwrap_or(absent));
     body.push(b'}');
@@ -148,9 +148,9 @@ mod tests {
 
     #[test]
     fn post_with_too_many_keys_is_rejected() {
-        for (keys, is_taken) in [(KEYS_MAX, true), (KEYS_MAX + 1, false)] {
+        for (keys, is_accepted) in [(KEYS_MAX, true), (KEYS_MAX + 1, false)] {
             let entries: Vec<_> = (0..keys).map(|key| format!("\"{key}\":0")).collect();
-            assert_eq!(serde_json::from_str::<PostedPairs>(&format!("{{{}}}", entries.join(","))).is_ok(), is_taken);
+            assert_eq!(serde_json::from_str::<PostedPairs>(&format!("{{{}}}", entries.join(","))).is_ok(), is_accepted);
         }
     }
 }

@@ -1,9 +1,9 @@
-//! The REST APIs of other systems (dialects) for the same node and the same store, so that their clients work unchanged.
+//! The REST APIs of other systems (dialects) for the same node and the same store, so that their clients work
+//! unchanged.
 //!
-//! A dialect is a set of flags (`cli/dialect`) and a router. The router has an address of its own. The REST API
-//! is served too if `--api-addr` is set. Answers have the status and body that the original system gives. An error that the
-//! original system does not know is a [`Problem`]. `docs/src/reference/dialects.md` lists the differences, and the reasons for
-//! them.
+//! A dialect is a set of flags (`config/dialect`) and a router with its own address. The REST API is also served if
+//! `--api-addr` is set. Responses have the status and body of the original system. An error that the original system
+//! lacks is a [`Problem`]. `docs/src/reference/dialects.md` explains the differences.
 
 mod hraftd;
 mod keys;
@@ -38,7 +38,7 @@ pub fn app<P: Platform>(dialect: Dialect, node: Node<P>, limits: Limits) -> Rout
     router(dialect, Store::new(node), limits)
 }
 
-/// The same over a store that other routers use, too.
+/// Like [`app`], over a store that other routers share.
 pub(crate) fn router<P: Platform>(dialect: Dialect, store: Store<P>, limits: Limits) -> Router {
     let api = RestApi { store, limits };
     let router = match dialect {
@@ -50,8 +50,8 @@ pub(crate) fn router<P: Platform>(dialect: Dialect, store: Store<P>, limits: Lim
     router.layer(from_fn(precondition::reject_any)).layer(MapResponseLayer::new(uncached))
 }
 
-/// An answer with the type that Go guesses from its first bytes. Only text and binary data are told apart: a value must not
-/// become a page that a browser runs.
+/// A response with the content type that Go sniffs from the first bytes. Only text and binary are distinguished,
+/// because a browser must never render a value as a page.
 fn sniffed_response(body: Bytes) -> Response {
     let is_binary = body.iter().take(512).any(|byte| matches!(byte, 0..=8 | 0x0b | 0x0e..=0x1a | 0x1c..=0x1f));
     let guessed = if is_binary { "application/octet-stream" } else { "text/plain; charset=utf-8" };
@@ -70,7 +70,7 @@ async fn write<P: Platform>(to: &Store<P>, command: &KvCommand) -> RestResult<()
     to.execute(command, Idempotency::NONE).await.map(drop).map_err(|error| Problem::from(error).for_write())
 }
 
-/// Adds a voter, unless it is a member at this address already: in these systems a node asks to be added at every start.
+/// Adds a voter unless it is already a member at this address: in these systems a node asks to join at every start.
 async fn add_voter<P: Platform>(node: &Node<P>, name: String, address: &Address) -> Result<(), MemberError> {
     let address = address.to_string();
     if node.cluster().nodes.iter().any(|n| n.member.name == name && n.member.peer_addrs.contains(&address)) {

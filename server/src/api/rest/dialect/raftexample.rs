@@ -1,7 +1,7 @@
 //! etcd's raftexample: raw values under any path. `POST` and `DELETE` of a node's number add and remove the member.
 //!
-//! A key is the target of the request without its first slash, not decoded. A value that is text is stored as a JSON
-//! string, so that the REST API can read it. Other bytes are stored as `{"bytes":"…"}`, in hexadecimal digits.
+//! A key is the undecoded request target without its leading slash. A text value is stored as a JSON string, so that
+//! the REST API can read it. Other bytes are stored as `{"bytes":"…"}`, in hexadecimal.
 
 use std::fmt::Write as _;
 
@@ -46,7 +46,7 @@ async fn handle<P: Platform>(State(api): State<RestApi<P>>, method: Method, uri:
         Method::POST => add(&api, key, body).await,
         Method::DELETE => match number(key) {
             Some(id) => match api.store.node().remove_member(&id, false).await {
-                // A repeated request succeeds: the member is removed already.
+                // A retry succeeds: the member is already removed.
                 Ok(_) | Err(MemberError::NotFound(_)) => Ok(StatusCode::NO_CONTENT.into_response()),
                 Err(error) => Err(error.into()),
             },
@@ -66,7 +66,7 @@ async fn put<P: Platform>(api: &RestApi<P>, key: &str, body: Body) -> RestResult
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-/// The node need not run yet: it joins by itself when it is started with --join. In this case nothing is committed now.
+/// The node need not be running: it joins by itself when started with --join. In that case nothing is committed now.
 async fn add<P: Platform>(api: &RestApi<P>, key: &str, body: Body) -> RestResult {
     let url = read_body(body, api.limits.value_bytes_max).await?;
     let url = std::str::from_utf8(&url).ok().and_then(|url| url.trim().parse::<Address>().ok());
@@ -83,7 +83,7 @@ async fn add<P: Platform>(api: &RestApi<P>, key: &str, body: Body) -> RestResult
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-/// The number of a node, which is its name: 02 and 0x2 are 2, as in Go.
+/// Parses a node's number, which is its name. As in Go, 02 and 0x2 are 2.
 fn number(text: &str) -> Option<String> {
     let digits = |prefixes: [&str; 2]| prefixes.iter().find_map(|prefix| text.strip_prefix(prefix));
     let number = match (digits(["0x", "0X"]), digits(["0b", "0B"]), digits(["0o", "0O"])) {
@@ -95,7 +95,7 @@ fn number(text: &str) -> Option<String> {
     number.ok().map(|number| number.to_string())
 }
 
-/// As Go's `http.Error` writes it.
+/// An error in the format of Go's `http.Error`.
 fn go_error(status: StatusCode, text: &str) -> Response {
     let headers = [(header::CONTENT_TYPE, "text/plain; charset=utf-8"), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")];
     (status, headers, format!("{text}\n")).into_response()
@@ -114,7 +114,7 @@ fn encode_value(value: &[u8]) -> Document {
         Err(_) => {
             let mut bytes = String::with_capacity(2 * value.len());
             for byte in value {
-                write!(bytes, "{byte:02x}").expect("a String takes everything");
+                write!(bytes, "{byte:02x}").expect("writing to a String cannot fail");
             }
             serde_json::to_vec(&HexBytes { bytes })
         }
@@ -123,7 +123,7 @@ fn encode_value(value: &[u8]) -> Document {
     Document::parse(&json).expect("serde_json writes JSON")
 }
 
-/// The value as it was written. For a document that was written through the REST API, this is the document.
+/// The inverse of [`encode_value`]. A document written through the REST API is returned unchanged.
 fn decode_value(document: &Bytes) -> Bytes {
     if let Ok(text) = serde_json::from_slice::<String>(document) {
         return text.into();

@@ -470,7 +470,7 @@ components:
         type: urn:quorate:problem:too-many-logins
         status: 429
         title: too many logins have failed
-        detail: try again in some seconds
+        detail: try again in a few seconds
     headers-too-large:
       summary: the headers are too large
       value:

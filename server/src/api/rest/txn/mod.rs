@@ -1,4 +1,4 @@
-//! `POST /txn`: conditions, and the operations for each result of them, as one revision.
+//! `POST /txn`: a transaction compares, and then runs one of two branches, in one revision.
 
 mod request;
 
@@ -18,7 +18,7 @@ use super::write::RestWrite;
 use crate::api::problem::Problem;
 use crate::service::json_structure_bytes;
 
-/// A decoded operation takes up to so many times its length.
+/// A decoded operation takes up to this multiple of its encoded length.
 const DECODED_SIZE_FACTOR: usize = 14;
 
 #[derive(Serialize)]
@@ -28,7 +28,7 @@ struct TxnJson<'a> {
     results: Vec<OpResultJson<'a>>,
 }
 
-/// What one operation did.
+/// The result of one operation.
 #[derive(Serialize)]
 #[serde(rename_all = "lowercase")]
 enum OpResultJson<'a> {
@@ -39,7 +39,7 @@ enum OpResultJson<'a> {
 
 pub(crate) async fn post<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult {
     QueryParams::parse(request.uri(), &[]).map_err(Problem::for_write)?;
-    // base64 makes four bytes of three.
+    // base64 encodes three bytes as four.
     let bytes_max = (api.store.options().request_bytes_max / 3).saturating_mul(4);
     let write = RestWrite::read(request, bytes_max).await?;
     write.respond(run(&api, &write).await)
@@ -48,7 +48,7 @@ pub(crate) async fn post<P: Platform>(State(api): State<RestApi<P>>, request: Re
 async fn run<P: Platform>(api: &RestApi<P>, write: &RestWrite) -> RestResult {
     let (body, limits) = (write.body.clone(), api.limits);
     let decode = move || parse_json::<TxnBody<'_>>(&body, EXAMPLE)?.parse(&limits);
-    // Documents are not taken apart, so the length bounds the operations better than the braces do.
+    // Documents are not parsed into trees, so the length is a tighter bound than the count of braces.
     let bytes = write.body.len() + json_structure_bytes(&write.body).min(DECODED_SIZE_FACTOR * write.body.len());
     let request = api.store.decode(bytes, decode).await?;
     let done = api.store.short_txn(request.value?, &write.idempotency).await?;

@@ -1,4 +1,4 @@
-//! A transaction as JSON.
+//! Parses the JSON body of `POST /txn` into etcd's [`TxnRequest`].
 
 use bytes::Bytes;
 use quorate_kv::Limits;
@@ -92,7 +92,7 @@ impl TxnBody<'_> {
     }
 }
 
-/// A problem says which entry has it.
+/// Parses a list. A problem names the offending entry.
 fn each<T, U>(list: &str, entries: Vec<T>, parse: impl Fn(T) -> Result<U, Problem>) -> Result<Vec<U>, Problem> {
     let parse = |(index, entry)| parse(entry).map_err(|problem| problem.at(&format!("{list}[{index}]")));
     entries.into_iter().enumerate().map(parse).collect()

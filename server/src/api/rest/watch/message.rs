@@ -11,7 +11,7 @@ use crate::util::percent;
 #[derive(Serialize)]
 #[serde(tag = "type", rename_all = "lowercase")]
 pub(super) enum WatchMessage<'a> {
-    /// Events follow that are later than `revision`. The store is at `current`.
+    /// Events after `revision` follow. The store is at `current`.
     Watching {
         revision: u64,
         current: u64,
@@ -33,18 +33,18 @@ pub(super) enum WatchMessage<'a> {
     },
 }
 
-/// What both kinds of events have.
+/// The fields that put and delete events share.
 #[derive(Serialize)]
 pub(super) struct EventContext<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     prev: Option<KvJson<'a>>,
-    /// Whether it ends its revision.
+    /// Whether this is the last event of its revision.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     last: bool,
 }
 
 impl<'a> WatchMessage<'a> {
-    /// `position` is that after the event.
+    /// `position` is the cursor after the event.
     pub(super) fn of(event: &'a Event, position: FeedCursor) -> Option<Self> {
         let kv = event.kv.as_ref()?;
         let context = EventContext { prev: event.prev_kv.as_ref().map(KvJson::of), last: position.events == 0 };
@@ -54,7 +54,7 @@ impl<'a> WatchMessage<'a> {
         })
     }
 
-    /// `position` is that after the message.
+    /// `position` is the cursor after the message.
     pub(super) fn write(&self, format: WatchFormat, out: &mut Vec<u8>, position: Option<FeedCursor>) {
         let mut line = serde_json::to_vec(self).expect("a message has no map with keys other than strings");
         item::one_line(&mut line);
@@ -67,7 +67,7 @@ fn id(FeedCursor { revision, events }: FeedCursor) -> String {
     if events == 0 { revision.to_string() } else { format!("{}.{events}", revision + 1) }
 }
 
-/// The position that an [`id`] stands for.
+/// The inverse of [`id`].
 pub(super) fn position(id: &str) -> Option<FeedCursor> {
     let Some((revision, events)) = id.split_once('.') else {
         return Some(FeedCursor { revision: id.parse().ok()?, events: 0 });

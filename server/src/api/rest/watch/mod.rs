@@ -1,4 +1,5 @@
-//! `GET /watch`: the changes of a key or a prefix, as long as the client wants. Nothing is read before the client has taken what there is.
+//! `GET /watch`: streams the changes of a key or a prefix until the client disconnects. For backpressure, no events are
+//! read until the client has consumed the previous ones.
 
 mod message;
 
@@ -20,8 +21,8 @@ use crate::api::problem::Problem;
 use crate::api::watch_format::WatchFormat;
 use crate::service::{EventFeed, FeedCursor};
 
-/// A piece of the answer ends with the event that makes it longer than this. The server counts the memory of pieces, so one is large enough for all
-/// that a feed usually reads at once.
+/// A response chunk ends with the event that exceeds this size. The server accounts memory per chunk, so a chunk must
+/// hold all that a feed usually reads at once.
 const CHUNK_BYTES_MAX: usize = 2 << 20;
 
 pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri, headers: HeaderMap) -> RestResult {
@@ -39,12 +40,12 @@ pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri, he
         })
     });
     let body = Body::from_stream(stream::iter([first]).chain(others).map(Ok::<_, Infallible>));
-    // Otherwise nginx holds events back.
+    // Without this header, nginx buffers events.
     let unbuffered = (HeaderName::from_static("x-accel-buffering"), "no");
     Ok(([(header::CONTENT_TYPE, format.content_type()), unbuffered], body).into_response())
 }
 
-/// The events that there are, or else the progress.
+/// The available events, or else a progress message.
 fn next_chunk<P: Platform>(feed: &mut EventFeed<P>, format: WatchFormat) -> Vec<u8> {
     let mut out = Vec::new();
     while out.len() < CHUNK_BYTES_MAX
@@ -69,7 +70,7 @@ fn key_range(query: &QueryParams) -> RestResult<KeyRange> {
     }
 }
 
-/// A browser that connects again sends its first URL, so the header comes first.
+/// A reconnecting browser resends its original URL, so the header takes precedence.
 fn resume_cursor(query: &QueryParams, headers: &HeaderMap) -> RestResult<Option<FeedCursor>> {
     let from = query.revision("from_revision")?;
     let Some(id) = headers.get("last-event-id").filter(|id| !id.is_empty()) else {
