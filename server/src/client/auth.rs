@@ -54,7 +54,7 @@ impl PasswordSource {
             Self::File(path) => Secret::read("password", path).await,
             Self::Literal(password) => Ok(password.clone()),
             Self::Prompt => Secret::prompt(&format!("Password of {user}")).await?.ok_or_else(|| {
-                format!("the user {user} needs a password, and there is no terminal to ask at; add --password-file")
+                format!("the user {user} needs a password, and there is no terminal to prompt on; add --password-file")
             }),
         }
     }

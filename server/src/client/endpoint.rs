@@ -79,7 +79,7 @@ impl Endpoint {
                 // A node that is stopping or at its connection limit does the same, so this is retried.
                 None => unconnected(io::Error::new(
                     io::ErrorKind::ConnectionAborted,
-                    format!("it has ended the handshake of TLS ({error}); is this a port for clients, with TLS?"),
+                    format!("it closed the TLS handshake ({error}); is this a client port with TLS?"),
                 )),
             }),
         }

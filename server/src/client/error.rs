@@ -19,9 +19,9 @@ pub(crate) enum ClientError {
     /// A certificate is rejected, the TLS settings mismatch, or the TLS files are invalid. The text names the remedy.
     #[error("{0}: {1}")]
     Tls(Address, String),
-    #[error("no answer from {0}: {1}")]
+    #[error("no response from {0}: {1}")]
     Disconnected(Address, String),
-    #[error("no answer from {0} within {seconds} s", seconds = tenths(.1))]
+    #[error("no response from {0} within {seconds} s", seconds = tenths(.1))]
     Timeout(Address, Duration),
 }
 

@@ -23,6 +23,7 @@ use super::error::ClientError;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
+type HttpResponse = http::Response<Incoming>;
 type RpcResult<T> = Result<T, Status>;
 
 /// A protobuf message that the codec can encode and decode.
@@ -70,9 +71,8 @@ impl GrpcChannel {
 
     fn client(
         &self,
-    ) -> Grpc<
-        impl Service<http::Request<Body>, Response = http::Response<Incoming>, Error = hyper::Error, Future: Send> + use<>,
-    > {
+    ) -> Grpc<impl Service<http::Request<Body>, Response = HttpResponse, Error = hyper::Error, Future: Send> + use<>>
+    {
         let mut sender = self.sender.clone();
         let service = service_fn(move |request| sender.send_request(request));
         Grpc::with_origin(service, self.origin.clone()).max_decoding_message_size(self.message_bytes_max)
@@ -83,7 +83,7 @@ fn with_metadata<T>(metadata: HeaderMap, message: T) -> Request<T> {
     Request::from_parts(MetadataMap::from_headers(metadata), Extensions::new(), message)
 }
 
-async fn with_timeout<T>(call: impl Future<Output = Result<tonic::Response<T>, Status>>) -> Result<T, Status> {
+async fn with_timeout<T>(call: impl Future<Output = RpcResult<tonic::Response<T>>>) -> RpcResult<T> {
     let timed_out = |_| Status::deadline_exceeded(format!("silent for {} s", RESPONSE_TIMEOUT.as_secs()));
     Ok(timeout(RESPONSE_TIMEOUT, call).await.map_err(timed_out)??.into_inner())
 }

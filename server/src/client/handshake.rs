@@ -35,7 +35,7 @@ pub(super) fn explain(error: &Tls, credentials: &Credentials) -> String {
         (Tls::InvalidCertificate(bad), _) => explain_server_cert(bad, credentials),
         (Tls::InvalidMessage(_), _) => TLS_UNSUPPORTED.to_owned(),
         (Tls::AlertReceived(Alert::CertificateRequired | Alert::BadCertificate), None) => {
-            "it demands a client certificate; add --cert and --key, or --tls-dir".to_owned()
+            "it requires a client certificate; add --cert and --key, or --tls-dir".to_owned()
         }
         (Tls::AlertReceived(Alert::CertificateExpired), Some(own)) => {
             format!("it says that the certificate {own} has expired; run `quorate tls renew`, or check the clocks")
@@ -46,12 +46,12 @@ pub(super) fn explain(error: &Tls, credentials: &Credentials) -> String {
             )
         }
         (Tls::AlertReceived(Alert::CertificateUnknown), Some(own)) => {
-            format!("it refuses the certificate {own}, or its CA; the log of the node has the cause")
+            format!("it rejects the certificate {own}, or its CA; the log of the node has the cause")
         }
         (Tls::AlertReceived(alert), Some(own)) if is_cert_rejected(error) => {
-            format!("it refuses the certificate {own} ({alert:?}); `quorate tls show {own}` says what that is good for")
+            format!("it rejects the certificate {own} ({alert:?}); check it with `quorate tls show {own}`")
         }
-        _ => format!("TLS has failed: {error}; the log of the node may tell more"),
+        _ => format!("TLS has failed: {error}; see the node's log"),
     }
 }
 
@@ -73,8 +73,8 @@ fn explain_server_cert(bad: &Bad, credentials: &Credentials) -> String {
             };
             let names = presented.iter().map(bare).collect::<Vec<_>>().join(", ");
             format!(
-                "its certificate is not for {}, but for {}; use such a name in the address, or give the node a certificate \
-                 with this one",
+                "its certificate is not for {}, but for {}; use such a name in the address, or give the node a \
+                 certificate with this one",
                 expected.to_str(),
                 if names.is_empty() { "no host" } else { &names }
             )
@@ -86,6 +86,6 @@ fn explain_server_cert(bad: &Bad, credentials: &Credentials) -> String {
             format!("its certificate is not valid before {}; check this clock", when(not_before))
         }
         (Bad::Other(other), _) if other.0.is::<TlsError>() => format!("its certificate {other}"),
-        _ => format!("its certificate is refused: {bad}; `quorate tls show` on that node says what it is good for"),
+        _ => format!("its certificate is invalid: {bad}; check it with `quorate tls show` on that node"),
     }
 }

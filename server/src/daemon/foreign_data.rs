@@ -27,7 +27,7 @@ pub(super) fn check(storage: &Storage) -> Result<(), StartError> {
         return Ok(());
     };
     Err(StartError::Config(format!(
-        "{} has the data of {system}, which Quorate cannot run on. Nothing was changed. To move over, {advice}",
+        "{} has the data of {system}, which Quorate cannot run on. Nothing was changed. To migrate, {advice}",
         dir.display()
     )))
 }

@@ -60,7 +60,7 @@ pub enum ServeError {
     #[error("cannot handle signals: {0}")]
     Signals(io::Error),
     /// A second signal arrived during the shutdown.
-    #[error("stopped at once by a second {0}: requests under way were aborted; all acknowledged writes are durable")]
+    #[error("stopped at once by a second {0}: requests in flight were aborted; all acknowledged writes are durable")]
     Hurried(&'static str),
     /// The node did not start.
     #[error("cannot start: {error}{}", advice(error, settings))]
@@ -170,7 +170,7 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
     };
     Systemd::notify_stopping();
     servers.stop();
-    let late = ended.clone().and(Err(StopError::Storage("the disk does not answer".to_owned())));
+    let late = ended.clone().and(Err(StopError::Storage("the disk does not respond".to_owned())));
     let stopped = timeout(SHUTDOWN_TIMEOUT, async {
         // Resign first: a slow client must not prolong a leader that accepts no requests. While the clients drain, this
         // node keeps running and forwards writes to the next leader.

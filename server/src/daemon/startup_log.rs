@@ -26,8 +26,8 @@ pub(super) fn log_startup(config: &ServerConfig) {
     if let Some(dir) = config.unused_dir.as_deref().filter(|dir| has_data(dir).unwrap_or(false)) {
         tracing::warn!(
             data_dir = %absolute_path(dir),
-            "--store memory: this node does not use the data in this directory, and loses its own data when it stops. If you \
-             did not mean this, stop the node, and start it without --store and QUORATE_STORE"
+            "--store memory: this node does not use the data in this directory, and loses its own data when it stops. \
+             If you did not mean this, stop the node, and start it without --store and QUORATE_STORE"
         );
     }
     for IgnoredSetting { setting, why } in &config.ignored {
@@ -41,15 +41,15 @@ pub(super) fn log_startup(config: &ServerConfig) {
     if !exposed.is_empty() {
         tracing::warn!(
             addresses = exposed.join(","),
-            "NO TLS FOR CLIENTS beyond loopback: whoever is on that network can read and change all that they send, passwords \
-             included. Make certificates with `quorate tls init`, and set --tls-dir"
+            "NO TLS FOR CLIENTS beyond loopback: whoever is on that network can read and change all that they send, \
+             passwords included. Make certificates with `quorate tls init`, and set --tls-dir"
         );
     }
     if let Some(address) = config.advertised_loopback() {
         tracing::warn!(
             %address,
-            "this node listens on every interface, but it reports a loopback address to its peers, which no other host can \
-             dial: set {} if nodes on other hosts are to join",
+            "this node listens on every interface, but it reports a loopback address to its peers, which no other host \
+             can dial: set {} if nodes on other hosts are to join",
             config.flag_names().advertised
         );
     }

@@ -81,7 +81,7 @@ mod tests {
         let waits = tokio::spawn(async move { send(&api, Method::PUT, "/kv/a").await });
         tokio::time::sleep(Duration::from_secs(1)).await;
         cell.set(Some(Router::new().route("/kv/a", put("done")))).expect("it is closed");
-        assert_eq!(waits.await.expect("it is answered"), (200, "done".to_owned()));
+        assert_eq!(waits.await.expect("it gets a response"), (200, "done".to_owned()));
     }
 
     #[tokio::test(start_paused = true)]

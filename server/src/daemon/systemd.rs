@@ -32,7 +32,7 @@ impl Systemd {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => tokio::time::sleep(RETRY_DELAY).await,
                 Err(error) => {
                     let socket = &self.0;
-                    tracing::error!(%error, ?socket, "cannot tell systemd whether the node is ready: check NOTIFY_SOCKET");
+                    tracing::error!(%error, ?socket, "cannot notify systemd of readiness: check NOTIFY_SOCKET");
                     return false;
                 }
             }

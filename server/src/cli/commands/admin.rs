@@ -185,8 +185,8 @@ async fn send(node: &Endpoint, method: Method, target: &str, body: Option<Value>
 /// The problems of a member that need an operator.
 fn warning(member: &NodeJson) -> Option<String> {
     let full = member.disk_full.then_some("its disk is full: it accepts no writes");
-    let slow = member.too_slow.then_some("it cannot keep up with what is written: its network or its disk is too slow");
-    let differs = member.state_differs.then_some("its state differs from that of the node that answered");
+    let slow = member.too_slow.then_some("it cannot keep up with the writes: its network or its disk is too slow");
+    let differs = member.state_differs.then_some("its state differs from that of the responding node");
     let parts: Vec<_> = [full, slow, differs, member.why.as_deref()].into_iter().flatten().collect();
     (!parts.is_empty()).then(|| format!("{}: {}", member.name, parts.join("; ")))
 }
@@ -194,8 +194,8 @@ fn warning(member: &NodeJson) -> Option<String> {
 const UNKNOWN_OUTCOME_HINT: &str =
     "the change may have been made, or may still be made: check with quorate member list";
 
-const NO_QUORUM_HINT: &str = "if a majority of the nodes is down, start them again; if their disks are lost permanently, start \
-                            one of the nodes that are left with --force-new-cluster";
+const NO_QUORUM_HINT: &str = "if a majority of the nodes is down, start them again; if their disks are lost \
+                              permanently, start one of the nodes that are left with --force-new-cluster";
 
 /// One row per member, followed by the warnings.
 fn table(nodes: &NodesResponse) -> String {
@@ -230,8 +230,8 @@ mod tests {
             "ID  NAME    STATUS    PEERS    API",
             "1   a       leader    h:1,h:2  -",
             "22  longer  follower  h:3      h:4",
-            "longer: its disk is full: it accepts no writes; it cannot keep up with what is written: its network or its disk is too slow; \
-             refused",
+            "longer: its disk is full: it accepts no writes; it cannot keep up with the writes: its network or its \
+             disk is too slow; refused",
             "n3 is not a member: timeout",
         ];
         assert_eq!(table, lines.map(|line| format!("{line}\n")).concat());

@@ -24,7 +24,7 @@ impl AtomicFile {
     pub(super) fn replacing(name: &Path) -> io::Result<Self> {
         let Ok(old) = name.metadata() else { return Self::temp_for(name) };
         if !old.is_file() {
-            return Err(io::Error::other("this is no regular file; choose another name"));
+            return Err(io::Error::other("this is not a regular file; choose another name"));
         }
         let new = Self::temp_for(&name.canonicalize()?)?;
         // Only root can change the owner.

@@ -44,7 +44,7 @@ pub enum BackupError {
     #[error("{0}")]
     Refused(String),
     /// The node sent an incomplete or corrupt backup.
-    #[error("the backup that {0} sent is incomplete or damaged: {1}; try again")]
+    #[error("the backup that {0} sent is incomplete or corrupt: {1}; try again")]
     NotWhole(Address, String),
     /// The backup cannot be restored.
     #[error(transparent)]
@@ -187,8 +187,8 @@ async fn restore(path: &Path, config: &ServerConfig) -> Result<String, BackupErr
     let location =
         if let Storage::Dir(dir) = &config.storage { format!(" in {}", dir.display()) } else { String::new() };
     Ok(format!(
-        "restored {keys} as node {node}{location}, the only member of the new cluster {cluster}; start this node, then start the others with \
-         empty data directories: do not restore the backup on them\n"
+        "restored {keys} as node {node}{location}, the only member of the new cluster {cluster}; start this node, then \
+         start the others with empty data directories: do not restore the backup on them\n"
     ))
 }
 

@@ -19,7 +19,8 @@ pub(super) fn advice(path: &Path) -> Option<String> {
         return None;
     };
     Some(format!(
-        "this is {what}, which Quorate cannot read; {first}, and make a backup of that etcd with `quorate import FILE --from ADDR`"
+        "this is {what}, which Quorate cannot read; {first}, and make a backup of that etcd with `quorate import FILE \
+         --from ADDR`"
     ))
 }
 

@@ -34,9 +34,9 @@ pub(super) async fn wait(mut cluster: ClusterClient, name: &str, stays_learner: 
                 let data = data.unwrap_or_default();
                 progress.show(|| format!("{name} is catching up{lag}{data}"));
             }
-            None => progress.show(|| format!("{name} does not answer")),
+            None => progress.show(|| format!("{name} does not respond")),
         }
         sleep(POLL_INTERVAL).await;
     }
-    bail!("{name} is added, but has not answered for {} s: read its log", UNREACHABLE_TIMEOUT.as_secs())
+    bail!("{name} is added, but has not responded for {} s: read its log", UNREACHABLE_TIMEOUT.as_secs())
 }

@@ -71,7 +71,7 @@ impl Request {
     /// which need the signals and the output of their own process.
     pub async fn run(self) -> Result<String, AdminError> {
         if self.on_signal() != SignalPolicy::Fail {
-            return Err(AdminError::usage("this command runs only in the program quorate"));
+            return Err(AdminError::usage("this command runs only in the quorate binary"));
         }
         let mut console = Console::buffer();
         match self.run_on(&mut console).await? {

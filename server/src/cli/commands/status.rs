@@ -17,7 +17,7 @@ use crate::util::units::{age, bytes};
 const OTHER_NODES_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "Exit codes: 0 healthy, 10 degraded, 11 at risk, 12 down or no node answers.
+#[command(after_help = "Exit codes: 0 healthy, 10 degraded, 11 at risk, 12 down or no node responds.
 
 Examples:
   quorate status
@@ -106,9 +106,9 @@ async fn query_node(node: &Endpoint, timeout: Duration) -> CmdResult<(ClusterHea
     match response.status {
         200 => match serde_json::from_slice(&response.body) {
             Ok(health) => Ok((health, response.body)),
-            Err(error) => bail!("{node} sent no verdict that this program understands: {error}"),
+            Err(error) => bail!("{node} sent a health report that this version cannot parse: {error}"),
         },
-        404 => bail!("{node} has no verdict: it runs an older program, or is no node"),
+        404 => bail!("{node} has no health report: it runs an older version, or is not a Quorate node"),
         500.. => Err(down(format!("{node}: {}", response.detail()))),
         _ => bail!("{node}: {}", response.detail()),
     }
@@ -182,7 +182,7 @@ fn summary_rows(health: &ClusterHealth, member: Option<&MemberHealth>, console: 
     let leader = health.leader.as_deref().unwrap_or("none");
     let voters = health.members.iter().filter(|member| member.voter).count();
     let mut lines = vec![
-        line("Leader", format!("{leader}, in term {term}; {node} answers, at revision {revision}")),
+        line("Leader", format!("{leader}, in term {term}; {node} responds, at revision {revision}")),
         line("Tolerates", format!("the failure of {tolerates} of {voters} voters")),
     ];
     if let Some(MemberHealth { name, if_stopped, if_lost, .. }) = member {

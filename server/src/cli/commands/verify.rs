@@ -26,7 +26,7 @@ const HASH_BYTES: usize = 32;
 
 Exit codes:
   1  the file cannot be read
-  3  it is damaged or incomplete, or a newer program has written it")]
+  3  it is corrupt or incomplete, or a newer version wrote it")]
 pub(crate) struct Verify {
     /// The backup; - is standard input
     file: PathBuf,
@@ -130,7 +130,7 @@ impl BackupCheck {
         let (needed, own) = (self.manifest.membership.membership.machine_version(), Kv.version());
         if needed > own {
             return Err(format!(
-                "its store has version {needed}, and this program knows up to {own}; use a newer program"
+                "its store has version {needed}, and this binary supports up to {own}; use a newer binary"
             ));
         }
         Ok(())

@@ -3,7 +3,7 @@
 use super::error::{AdminError, code};
 use crate::client::{ClientError, RestResponse};
 
-const WHOAMI_HINT: &str = "`quorate auth whoami` shows your rights";
+const WHOAMI_HINT: &str = "`quorate auth whoami` shows your permissions";
 
 impl AdminError {
     /// The error for a response that requires authentication or denies permission.

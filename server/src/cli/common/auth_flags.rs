@@ -39,7 +39,7 @@ pub(crate) struct AuthFlags {
     token_file: Option<PathBuf>,
 }
 
-const HEADING: &str = "TLS and login";
+const HEADING: &str = "TLS and authentication";
 
 /// Parses a user name. The error for etcdctl's `NAME:PASSWORD` form does not echo the password.
 #[derive(Clone)]

@@ -183,8 +183,8 @@ impl FailedAttempts {
             (false, _) => (code::UNAVAILABLE, "set --api to the API of a running node"),
             (true, true) if self.may_be_applied => (code::UNKNOWN, OUTCOME_UNKNOWN),
             _ if self.is_throttled => (code::UNAVAILABLE, "check the password, and try again later"),
-            (true, true) => (code::UNAVAILABLE, "nothing was changed; `quorate status` tells more"),
-            (true, false) => (code::UNAVAILABLE, "`quorate status` tells more"),
+            (true, true) => (code::UNAVAILABLE, "nothing was changed; see `quorate status`"),
+            (true, false) => (code::UNAVAILABLE, "see `quorate status`"),
         };
         let hint = (self.has_disconnected && !self.has_responded).then(|| client::PEER_PORT_HINT.to_owned());
         let parts: Vec<_> = self.lines.into_values().chain(hint).chain([advice.to_owned()]).collect();
@@ -206,7 +206,12 @@ impl From<&RestResponse> for AdminError {
             "future-revision" => {
                 return Self::new("the store has not reached this revision; `quorate status` shows the current one");
             }
-            "" => return Self::new(format!("the answer ({}) is not that of a node; check --api", response.status)),
+            "" => {
+                return Self::new(format!(
+                    "the response ({}) is not from a Quorate node; check --api",
+                    response.status
+                ));
+            }
             _ => code::FAILED,
         };
         Self::new(response.detail()).with_code(code)

@@ -70,7 +70,7 @@ impl AdminError {
     }
 
     pub(crate) fn bad_response(node: &impl Display, why: impl Display) -> Self {
-        Self::new(format!("this version of quorate does not understand the answer of {node}: {why}"))
+        Self::new(format!("this version of quorate cannot parse the response of {node}: {why}"))
     }
 
     #[must_use]

@@ -46,13 +46,13 @@ impl Args {
         let index = usize::try_from(self.id).ok().and_then(|id| id.checked_sub(1));
         let Some(own) = index.and_then(|index| cluster.get(index)).cloned() else {
             let count = cluster.len();
-            let why =
-                format!("--cluster has {count} addresses, and --id must be the place of one of them, counted from 1");
+            let why = format!("--cluster has {count} addresses, and --id must be a position in it, counted from 1");
             return Err(invalid_flag("--id", &self.id, &why));
         };
         let others: Vec<_> = cluster.iter().filter(|address| **address != own).cloned().collect();
         if self.join && others.is_empty() {
-            let why = "--join also needs the addresses of the nodes that already run: list every node, in the same order on each";
+            let why = "--join also needs the addresses of the nodes that already run: list every node, in the same \
+                       order on each";
             return Err(invalid_flag("--cluster", &own, why));
         }
         let listen = Address::every(self.port);

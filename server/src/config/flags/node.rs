@@ -287,7 +287,8 @@ impl NodeArgs {
             (None, None) if new => Address::of_this_host(peer_url.port()).unwrap_or_else(|| peer_url.at_loopback()),
             (None, None) => {
                 let why = format!(
-                    "this means every interface, and peers need one address; set --advertise-peer-url to one that they can reach{}",
+                    "this means every interface, and peers need one address; set --advertise-peer-url to one that they \
+                     can reach{}",
                     address_hint(peer_url.port())
                 );
                 return Err(invalid_flag("--peer-url", &peer_url, &why));
@@ -297,8 +298,8 @@ impl NodeArgs {
             && peer_advertise.is_loopback()
         {
             let why = format!(
-                "the member at {member} could not dial this node, which has a loopback address for peers; set --peer-url to an \
-                 address that other hosts can reach{}",
+                "the member at {member} could not dial this node, which has a loopback address for peers; set \
+                 --peer-url to an address that other hosts can reach{}",
                 address_hint(peer_advertise.port())
             );
             return Err(invalid_flag("--join", member, &why));

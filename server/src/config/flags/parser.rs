@@ -52,7 +52,7 @@ fn tip(error: &clap::Error, program: &str, late_subcommand: Option<&str>) -> Opt
     };
     let tip = match (program, word.as_str()) {
         ("quorate", "set") => "`quorate put` writes a key",
-        ("quorate", "health") => "`quorate status` says how the cluster is",
+        ("quorate", "health") => "`quorate status` shows the cluster's health",
         ("quorate", "version") => "use `quorate --version`",
         ("quorate", "help") => "use `quorate --help`",
         ("quorate get", "--prefix") => "`quorate list PREFIX` prints all keys with a prefix",

@@ -148,7 +148,8 @@ pub(crate) fn check_listeners(config: &ServerConfig) -> ConfigResult<()> {
     }
     if config.dialect.is_none() && !config.api_listen.iter().any(|address| config.security.has_tls_at(address)) {
         return Err(ConfigError::Usage(format!(
-            "there is a certificate for clients, but http://{plain} is without TLS; {advice}, or give only --peer-cert-file and its like"
+            "there is a certificate for clients, but http://{plain} is without TLS; {advice}, or set only the --peer-* \
+             TLS flags"
         )));
     }
     Ok(())

@@ -26,7 +26,7 @@ impl<'a> AuthClient<'a> {
     pub(super) async fn status(&mut self) -> CmdResult<Value> {
         match self.call(&RestRequest::get("/auth").anonymous()).await {
             Err(error) if error.is_not_found() => {
-                bail!("{} runs a program without users; upgrade it", self.cluster.node())
+                bail!("{} runs a version without authentication; upgrade it", self.cluster.node())
             }
             status => status,
         }

@@ -23,10 +23,10 @@ pub(super) const EXAMPLES: &str = "Examples:
   quorate auth login alice --token-file token
 
 Exit codes:
-  26  a login is needed, or this one is refused
-  27  the user has no right to this";
+  26  authentication is required or has failed
+  27  permission denied";
 
-const AUTH_DISABLED: &str = "logins are off: whoever reaches a node may do everything";
+const AUTH_DISABLED: &str = "authentication is disabled: every client has full access";
 
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum AuthCmd {
@@ -89,8 +89,11 @@ impl AuthCmd {
                 let mut client = AuthClient::new(&args, console);
                 let state = client.status().await?;
                 let disabled = format!("{AUTH_DISABLED}; `quorate auth enable` changes that\n");
-                let (text, raw) =
-                    if state["enabled"] == true { ("logins are on\n", "on\n") } else { (&*disabled, "off\n") };
+                let (text, raw) = if state["enabled"] == true {
+                    ("authentication is enabled\n", "on\n")
+                } else {
+                    (&*disabled, "off\n")
+                };
                 client.print(text, &state, raw)
             }
             Self::Whoami(args) => {
@@ -113,7 +116,7 @@ impl Enable {
         args.api.auth = args.api.auth.tls_only();
         let (mut client, on) = (AuthClient::new(&args, console), json!({ "enabled": true }));
         if client.is_enabled().await? {
-            return client.print_done("logins are on already; nothing was changed", &on);
+            return client.print_done("authentication is already enabled; nothing was changed", &on);
         }
         let root = client.find::<UserInfo>(&user_path(ROOT)).await?;
         let has_password = root.as_ref().is_some_and(|root| root.has_password == Some(true));
@@ -134,7 +137,7 @@ impl Enable {
             (None, false) => ("its certificate", ""),
         };
         let next = format!("Next: quorate user add NAME{flag}");
-        client.print_done(&format!("logins are on; root may do everything, with {how}\n{next}"), &on)
+        client.print_done(&format!("authentication is enabled; root has full access, with {how}\n{next}"), &on)
     }
 
     /// A login password from a file or a variable also serves as root's new password.
@@ -157,7 +160,7 @@ impl Login {
         let name = name.ok_or_else(|| AdminError::usage("name the user: quorate auth login NAME"))?;
         let mut client = AuthClient::new(&self.args, console);
         if !client.is_enabled().await? {
-            bail!(code::CONFLICT, "{AUTH_DISABLED}, without a token");
+            bail!(code::CONFLICT, "{AUTH_DISABLED}, and needs no token");
         }
         let password = auth.password().read(name).await.map_err(AdminError::usage)?;
         let body = json!({ "name": name, "password": password.text() }).to_string();
@@ -172,7 +175,7 @@ impl Login {
             new.commit()
         });
         written.map_err(|error| AdminError::new(format!("cannot write the token to {}: {error}", file.display())))?;
-        let message = format!("{} has a token of {name}; it ends after {idle_s} s without use", file.display());
+        let message = format!("{} has a token of {name}; it expires after {idle_s} s without use", file.display());
         client.print_done(&message, &json!({ "file": file.to_string_lossy(), "idle_s": idle_s }))
     }
 }

@@ -14,7 +14,8 @@ use crate::cli::common::{CmdResult, Console, code};
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum RbacCmd {
     /// Enable or disable authentication, log in, or show the current user
-    #[command(subcommand, disable_help_subcommand = true, arg_required_else_help = false, after_help = authentication::EXAMPLES)]
+    #[command(subcommand, disable_help_subcommand = true, arg_required_else_help = false)]
+    #[command(after_help = authentication::EXAMPLES)]
     Auth(authentication::AuthCmd),
     /// Add, list or delete users, and set their passwords and roles
     #[command(subcommand, disable_help_subcommand = true, arg_required_else_help = false, after_help = user::EXAMPLES)]

@@ -26,8 +26,8 @@ impl NewPasswordArgs {
 
 async fn prompt_twice(user: &str) -> Result<Secret, String> {
     let Some(first) = Secret::prompt(&format!("New password of {user}")).await? else {
-        return Err(format!("there is no terminal to ask for the new password of {user}; add --new-password-file"));
+        return Err(format!("no terminal to prompt for the new password of {user}; add --new-password-file"));
     };
-    let second = Secret::prompt("The same again").await?;
+    let second = Secret::prompt("Confirm the password").await?;
     second.filter(|second| *second == first).ok_or_else(|| "the two passwords differ; nothing was changed".to_owned())
 }

@@ -114,7 +114,7 @@ impl RoleCmd {
                 let keys = keys.keys()?;
                 let target = format!("{}/permissions?{}", role_path(&role), keys.query());
                 client.send_once(Method::DELETE, &target, None).await?;
-                let line = format!("the role {role} has lost its permission for {}", keys.describe());
+                let line = format!("revoked the permission of the role {role} for {}", keys.describe());
                 client.print_done(&line, &json!({ "role": role, "permission": keys }))
             }
         }

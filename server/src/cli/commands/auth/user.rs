@@ -136,12 +136,13 @@ impl UserCmd {
             }
             Self::Revoke(UserRoleArgs { name, role, .. }) => {
                 client.send_once(Method::DELETE, &user_role_path(&name, &role), None).await?;
-                client.print_done(&format!("{name} has lost the role {role}"), &json!({ "user": name, "role": role }))
+                client
+                    .print_done(&format!("revoked the role {role} from {name}"), &json!({ "user": name, "role": role }))
             }
             Self::Logout(user) => {
                 let name = user.name(&mut client).await?;
                 client.send_once(Method::DELETE, &format!("{}/tokens", user_path(&name)), None).await?;
-                client.print_done(&format!("ended the tokens of {name}"), &json!({ "user": name }))
+                client.print_done(&format!("revoked the tokens of {name}"), &json!({ "user": name }))
             }
         }
     }
@@ -161,10 +162,7 @@ impl AddUser {
         let name = &self.user.name;
         // Validate before prompting for a password and before any change.
         if client.find::<UserInfo>(&user_path(name)).await?.is_some() {
-            bail!(
-                code::CONFLICT,
-                "the user {name} exists already; `quorate user passwd` and `quorate user grant` change it"
-            );
+            bail!(code::CONFLICT, "the user {name} exists already; use `quorate user passwd` or `quorate user grant`");
         }
         for role in self.roles.iter().filter(|role| *role != ROOT) {
             client.get::<RoleInfo>(&role_path(role)).await?;
@@ -173,7 +171,7 @@ impl AddUser {
         create(client, name, password.as_ref()).await?;
         for role in &self.roles {
             if let Err(error) = client.send_once(Method::PUT, &user_role_path(name, role), None).await {
-                bail!(error.exit_code(), "{name} is added, but not given the role {role}: {error}");
+                bail!(error.exit_code(), "{name} was added, but not granted the role {role}: {error}");
             }
         }
         client.print_done(&format!("added the user {name}"), &json!({ "user": name, "roles": self.roles }))
@@ -184,7 +182,7 @@ impl OptionalUserArgs {
     /// Authenticates first, so that the prompt for a new password comes last.
     async fn name(self, client: &mut AuthClient<'_>) -> CmdResult<String> {
         let me = if client.is_enabled().await? { Some(client.get::<UserInfo>("/auth/me").await?.name) } else { None };
-        self.name.or(me).ok_or_else(|| AdminError::usage("logins are off, so you are nobody; name the user"))
+        self.name.or(me).ok_or_else(|| AdminError::usage("authentication is disabled, so you must name the user"))
     }
 }
 

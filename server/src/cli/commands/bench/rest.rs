@@ -88,7 +88,7 @@ impl BenchClient {
         let request = self.authorization.iter().fold(request, |request, value| request.header("authorization", value));
         let request = request.header("content-type", "application/json").body(body).map_err(AdminError::new)?;
         let Ok(response) = tokio::time::timeout(TIMEOUT, self.connection.exchange(request, false)).await else {
-            bail!("{} gave no answer within {} s", self.to, TIMEOUT.as_secs());
+            bail!("{} did not respond within {} s", self.to, TIMEOUT.as_secs());
         };
         let response = response.map_err(AdminError::from_client)?;
         match AdminError::from_auth_failure(&response) {

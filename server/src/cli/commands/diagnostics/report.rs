@@ -29,7 +29,7 @@ pub(super) fn rows<const N: usize>(args: &ClientArgs, head: [&str; N], rows: &[[
 
 pub(super) fn warn_missing(missing: &[String]) {
     if !missing.is_empty() {
-        eprint_line(&format!("quorate: no answer from {}: what came through there is left out", missing.join(", ")));
+        eprint_line(&format!("quorate: no response from {}: its requests are omitted", missing.join(", ")));
     }
 }
 

@@ -40,7 +40,7 @@ impl Who {
         let verb = if response.deleted { "deleted" } else { "written" };
         let is_raw = self.args.output == OutputFormat::Raw;
         for UnknownWriter { revision, why } in response.unknown {
-            let line = format!("{key} was {verb} at revision {revision}, by no client that is known: {why}");
+            let line = format!("{key} was {verb} at revision {revision}, by an unknown client: {why}");
             if is_raw { eprint_line(&line) } else { console.line(line)? }
         }
         for writer in response.writers {

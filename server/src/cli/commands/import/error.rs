@@ -18,10 +18,11 @@ pub(crate) enum ImportError {
     #[error("cannot connect to {0}: {1}; set --from to the client address of a running etcd")]
     Connect(Address, io::Error),
     #[error(
-        "no answer of etcd from {0}: {1}; check that etcd serves clients there. If it demands TLS, add --cacert, and perhaps --cert and --key"
+        "no etcd response from {0}: {1}; check that etcd serves clients there. If it requires TLS, add --cacert, and \
+         perhaps --cert and --key"
     )]
     NoResponse(Address, String),
-    #[error("{0} demands a user and its password: {1}; check --user and --password-file")]
+    #[error("{0} requires a user and a password: {1}; check --user and --password-file")]
     Unauthenticated(Address, String),
     #[error("{0} does not let this user read all keys and leases; set --user to one with the role root")]
     Forbidden(Address),
@@ -29,13 +30,13 @@ pub(crate) enum ImportError {
     Tls(String),
     #[error("{0}")]
     Credentials(String),
-    #[error("{0} refuses: {1}; set --from to a voting member of a healthy cluster")]
+    #[error("{0} rejected the request: {1}; set --from to a voting member of a healthy cluster")]
     Rejected(Address, String),
     #[error("the source has compacted the revision that was being read; stop its clients, and try again")]
     Compacted,
-    #[error("an answer of the source is too large: {0}")]
+    #[error("a response of the source is too large: {0}")]
     TooLarge(String),
-    #[error("the answers of the source do not fit together: {0}; set --from to another member")]
+    #[error("the responses of the source are inconsistent: {0}; set --from to another member")]
     Inconsistent(&'static str),
     #[error("{0}; change that in the source, and try again")]
     NotImported(#[from] NotImported),

@@ -58,7 +58,7 @@ impl RangePager {
         self.keys_read += page.kvs.len() as u64;
         self.from = page.kvs.last().filter(|_| page.more).map(|last| [&last.key[..], b"\0"].concat().into());
         if self.from.is_none() && self.keys_read != keys {
-            return Err(ImportError::Inconsistent("it has sent another number of keys than it has counted"));
+            return Err(ImportError::Inconsistent("the number of keys differs from the reported count"));
         }
         let key_bytes = page.encoded_len() / page.kvs.len().max(1);
         self.limit = (PAGE_BYTES / key_bytes.max(1)).clamp(1, PAGE_KEYS_MAX.min(2 * self.limit));

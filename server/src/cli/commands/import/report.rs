@@ -40,13 +40,14 @@ impl ImportReport {
         let mut warnings = Vec::new();
         if last_revision != revision {
             warnings.push(format!(
-                "the source was written to meanwhile: it is at revision {last_revision}, and the file has no change after \
-                 {revision}. Unless only leases have expired, stop its clients and import again"
+                "the source was written to meanwhile: it is at revision {last_revision}, and the file has no change \
+                 after {revision}. Unless only leases have expired, stop its clients and import again"
             ));
         }
         if large_keys > 0 {
             warnings.push(format!(
-                "the file has {} of more than 1.5 MiB: clients can read such a value, but a request that writes it is too large",
+                "the file has {} of more than 1.5 MiB: clients can read such a value, but a request that writes it is \
+                 too large",
                 pluralize(large_keys, "value")
             ));
         }

@@ -51,7 +51,7 @@ impl EtcdSource {
     pub(super) async fn current_header(&self) -> Result<ResponseHeader, ImportError> {
         let response =
             self.range(RangeRequest { key: "\0".into(), count_only: true, ..RangeRequest::default() }).await?;
-        response.header.ok_or(ImportError::Inconsistent("one has no revision"))
+        response.header.ok_or(ImportError::Inconsistent("a response has no revision"))
     }
 
     pub(super) async fn range(&self, request: RangeRequest) -> Result<RangeResponse, ImportError> {
@@ -74,8 +74,8 @@ impl EtcdSource {
         let mut metadata = HeaderMap::new();
         match self.channel.unary("/etcdserverpb.Auth/Authenticate", HeaderMap::new(), login.clone()).await {
             Ok(TokenProto { token }) => {
-                let token =
-                    HeaderValue::try_from(token).map_err(|_| ImportError::Inconsistent("a token is no text"))?;
+                let token = HeaderValue::try_from(token)
+                    .map_err(|_| ImportError::Inconsistent("the token is not a valid header value"))?;
                 metadata.insert("token", token);
             }
             Err(status) if status.message().ends_with("authentication is not enabled") => {}

@@ -85,13 +85,13 @@ impl ServedNode {
             }
         });
         let client = EtcdSource::connect(&address.clone().into()).await.expect("it listens");
-        client.current_header().await.expect("it answers");
+        client.current_header().await.expect("it responds");
         Self { node, address: address.to_string(), client }
     }
 
     async fn apply(&self, action: KvCommand) {
         let written = self.node.write(action.encode()).await.expect("it is committed");
-        KvResponse::decode(&written.response).expect("an answer").outcome.expect("it is done");
+        KvResponse::decode(&written.response).expect("a response").outcome.expect("it is done");
     }
 
     async fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>, lease: i64) {
@@ -104,19 +104,19 @@ impl ServedNode {
     }
 
     async fn current_header(&self) -> ResponseHeader {
-        self.client.current_header().await.expect("it answers")
+        self.client.current_header().await.expect("it responds")
     }
 
     async fn keys_at(&self, revision: i64) -> Vec<KeyValue> {
         let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), revision, ..RangeRequest::default() };
-        self.client.range(all).await.expect("it answers").kvs
+        self.client.range(all).await.expect("it responds").kvs
     }
 
     /// The time to live of a lease, and its keys.
     async fn lease(&self, id: i64) -> (Option<i64>, Vec<Bytes>) {
         let view = self.node.read(Consistency::Linearizable).await.expect("it leads");
         let keys = view.query(|state| quorate_kv::attached(state, id)).expect("it is readable");
-        (self.client.granted_ttl_s(id).await.expect("it answers"), keys)
+        (self.client.granted_ttl_s(id).await.expect("it responds"), keys)
     }
 }
 

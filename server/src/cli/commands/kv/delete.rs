@@ -20,7 +20,7 @@ use crate::client::RestRequest;
 Exit codes:
    0  also if there was nothing to delete; --if-exists makes that a failure
   21  a condition does not hold
-  23  no node has answered in time, and the keys may have been deleted
+  23  no node responded in time, and the keys may have been deleted
   25  the lock of --fence is no longer held")]
 pub(crate) struct Delete {
     /// The key

@@ -27,7 +27,7 @@ use crate::client::RestRequest;
 
 Exit codes:
   21  a condition does not hold
-  23  no node has answered in time, and the write may have been applied
+  23  no node responded in time, and the write may have been applied
   25  the lock of --fence is no longer held"#)]
 pub(crate) struct Put {
     /// The key

@@ -119,15 +119,15 @@ impl ResumingWatch {
             }
             self.searched = self.unread.len();
             if self.searched > LINE_BYTES_MAX {
-                return Err(format!("{} sends a line without an end", self.cluster.node()));
+                return Err(format!("{} sent a line that is too long", self.cluster.node()));
             }
             let chunk = self.connection.next_chunk(IDLE_TIMEOUT).await.map_err(|error| error.to_string())?;
-            self.unread.extend_from_slice(&chunk.ok_or_else(|| format!("{} has ended it", self.cluster.node()))?);
+            self.unread.extend_from_slice(&chunk.ok_or_else(|| format!("{} closed the stream", self.cluster.node()))?);
         }
     }
 
     async fn resume(&mut self, why: &str) -> CmdResult<()> {
-        eprint_line(&format!("the watch is interrupted, and will go on where it stopped: {why}"));
+        eprint_line(&format!("the watch is interrupted, and will resume where it stopped: {why}"));
         (self.unread, self.searched, self.position.seen) = (BytesMut::new(), 0, 0);
         self.connection = loop {
             self.cluster.next_node();
@@ -140,7 +140,7 @@ impl ResumingWatch {
                 _ => {}
             }
         };
-        eprint_line(&format!("the watch goes on at {}", self.cluster.node()));
+        eprint_line(&format!("the watch resumes at {}", self.cluster.node()));
         Ok(())
     }
 }

@@ -24,8 +24,8 @@ use crate::client::{RestRequest, RestResponse};
   END
 
 Exit codes:
-  21  a comparison does not hold, so "else" was carried out
-  23  no node has answered in time, and the transaction may have been applied"#)]
+  21  a comparison does not hold, so "else" was executed
+  23  no node responded in time, and the transaction may have been applied"#)]
 pub(crate) struct Txn {
     /// File with the transaction as JSON, the body of POST /txn [default: standard input]
     file: Option<PathBuf>,

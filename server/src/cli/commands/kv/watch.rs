@@ -23,13 +23,13 @@ Variables of the command:
   QUORATE_EVENT_TYPE      put or delete
   QUORATE_EVENT_KEY       the key
   QUORATE_EVENT_REVISION  the revision of the change
-  the variables of the flags for TLS and login, but not QUORATE_PASSWORD
+  the variables of the TLS and authentication flags, but not QUORATE_PASSWORD
 
 Exit codes:
    0  after --count changes, or a signal
    1  the command of --exec has failed
   24  the history no longer has the next change
-  27  the user has no right to the keys, or has lost it"#)]
+  27  permission to read the keys is denied, or was revoked"#)]
 pub(crate) struct Watch {
     /// The key [default: all keys]
     #[arg(value_parser = input::key())]
@@ -100,9 +100,7 @@ async fn exec(script: &OsStr, auth: &AuthFlags, change: &KvItem, input: Vec<u8>)
     let code = tree.map_err(|error| AdminError::new(format!("cannot run sh for --exec: {error}")))?.wait().await;
     if code != 0 {
         let key = key_text(&change.key);
-        bail!(
-            "the command has ended with exit code {code} for {key}; --from-revision {revision} goes on with this change"
-        );
+        bail!("the command ended with exit code {code} for {key}; resume with --from-revision {revision}");
     }
     Ok(())
 }

@@ -42,16 +42,16 @@ const FAILED: u8 = 125;
 
 Variables of the command:
   QUORATE_LOCK_TOKEN  the fencing token: a number that is greater for each holder
-  QUORATE_LOCK_KEY    the key that stands for this holder, percent-encoded
+  QUORATE_LOCK_KEY    the key of this holder, percent-encoded
   QUORATE_LOCK_FENCE  both, for `put --fence` and `del --fence`
-  QUORATE_LOCK_LEASE  the lease, for keys that shall go with the lock
+  QUORATE_LOCK_LEASE  the lease, for keys that should be deleted with the lock
   QUORATE_API         the nodes of --api
-  the variables of the flags for TLS and login, but not QUORATE_PASSWORD
+  the variables of the TLS and authentication flags, but not QUORATE_PASSWORD
 
 Exit codes:
-  that of the command, or 128 and the number of the signal that has ended it
-  123  the lock was lost, or it could not be proved to be held; the command was ended
-  124  another one has held the lock for all the time of --wait
+  that of the command, or 128 plus the number of the signal that killed it
+  123  the lock was lost or could not be verified; the command was terminated
+  124  another client held the lock until --wait expired
   125  the lock could not be taken for another reason
   126  the command cannot be run
   127  the command was not found"#)]
@@ -112,7 +112,7 @@ impl Lock {
         let holder =
             self.holder.clone().unwrap_or_else(|| format!("{}, process {}", host().trim(), std::process::id()));
         let wait = self.wait.filter(|wait| !wait.is_zero());
-        let busy = || failed(format!("the lock {} is held by another one", key_text(&self.name))).with_code(BUSY);
+        let busy = || failed(format!("the lock {} is held by another client", key_text(&self.name))).with_code(BUSY);
         session.grant_lease().await.map_err(failed)?;
         tokio::select! {
             biased;

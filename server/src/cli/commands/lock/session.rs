@@ -196,7 +196,7 @@ impl HeldLock {
     /// Keeps the lock as long as possible. Returns why it was lost.
     pub(super) async fn keep_alive(&mut self) -> String {
         let mut next = self.verified_at + self.session.renew_interval();
-        let mut why = "no node has answered, or this process was paused".to_owned();
+        let mut why = "no node responded, or this process was paused".to_owned();
         loop {
             sleep_until(next.min(self.valid_until())).await;
             match timeout_at(self.valid_until(), self.verify()).await {

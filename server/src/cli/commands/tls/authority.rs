@@ -50,20 +50,20 @@ impl CertAuthority {
         let (cert, key_file) = (files.cert.display(), files.key.display());
         if let Some(missing) = [&files.cert, &files.key].into_iter().find(|file| !file.exists()) {
             bail!(
-                "{} is missing, so nothing can be signed here; use the directory in which `quorate tls init` has made the CA. \
-                 If its key is lost, `quorate tls renew --new-ca` makes another CA",
+                "{} is missing, so nothing can be signed here; use the directory in which `quorate tls init` has made \
+                 the CA. If its key is lost, `quorate tls renew --new-ca` makes another CA",
                 missing.display()
             );
         }
         let (key, mut all) = (read_key(&files.key)?, bundle(files)?);
         let Some(at) = all.iter().position(|der| has_key(der, &key)) else {
-            bail!("{key_file} is the key of no CA in {cert}; put back the files that belong together");
+            bail!("{key_file} is not the key of any CA in {cert}; restore the matching files");
         };
         let der = all.remove(at);
         let parse = |der: &CertificateDer<'_>| Certificate::parse(der).map_err(path_error(&files.cert));
         let (certificate, others) = (parse(&der)?, all.iter().map(parse).collect::<Result<_, _>>()?);
         if !certificate.is_ca {
-            bail!("the certificate in {cert} is no CA; choose another --dir");
+            bail!("the certificate in {cert} is not a CA; choose another --dir");
         }
         if let Err(why) = certificate.check_time() {
             bail!("the CA in {cert} {why}; `quorate tls renew --new-ca` makes another");

@@ -98,7 +98,7 @@ impl Init {
         let is_elsewhere = |node: &&CertSubject| !node.hosts.iter().any(|host| host == "127.0.0.1");
         let api = node.filter(is_elsewhere).map_or("", |_| " --api HOST:PORT");
         format!(
-            "Each needs ca.pem, its NAME.pem and its NAME-key.pem. Keep ca-key.pem to yourself: it signs certificates.\n\
+            "Each needs ca.pem, its NAME.pem and its NAME-key.pem. Keep ca-key.pem private: it signs certificates.\n\
              Next:\n{}  quorate status --tls-dir {dir}{user}{api}",
             start.unwrap_or_default()
         )

@@ -17,7 +17,7 @@ use crate::cli::common::{CmdResult, Console, bail, code};
   quorate tls renew --dir tls
   quorate tls renew --dir tls n2 --new-keys
 
-To change the CA without a stop, give the files to all nodes and clients after each of these:
+To rotate the CA without downtime, distribute the files to all nodes and clients after each step:
   quorate tls renew --dir tls --new-ca
   quorate tls renew --dir tls --new-keys
   quorate tls renew --dir tls --drop-old-ca")]
@@ -58,7 +58,7 @@ impl Renew {
                 true => String::new(),
                 false => format!(" When all have them:\n  {renew} --drop-old-ca"),
             };
-            let next = format!("Next: give the new files to their holders; a running node takes them by itself.{then}");
+            let next = format!("Next: give the new files to their holders; a running node reloads them.{then}");
             (self.sign(&dir, &ca)?, next)
         };
         self.output.print(&rows, &next, console)?;
@@ -110,7 +110,7 @@ impl Renew {
             let issuer = read_certificate(&file)?.issuer;
             if ca.others.iter().any(|old| old.subject == issuer) {
                 let (file, renew) = (file.display(), self.command());
-                let advice = format!("run `{renew}` first, or remove it to shut its holder out");
+                let advice = format!("run `{renew}` first, or remove it to revoke its holder's access");
                 bail!(code::CONFLICT, "{file} is signed by an old CA; {advice}");
             }
         }

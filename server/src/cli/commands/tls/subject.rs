@@ -23,7 +23,7 @@ impl CertSubject {
         let (name, hosts) = text.split_once('=').map_or((text, None), |(name, hosts)| (name, Some(hosts)));
         let name = Self::client(name)?.name;
         if name == ROOT {
-            return Err("the name in a certificate is a user, and root may do everything; choose another name".into());
+            return Err("the name in a certificate is a user, and root has full access; choose another name".into());
         }
         let all: Vec<_> = match hosts {
             Some(hosts) => hosts.split(',').map(host).collect::<Result<_, _>>()?,
@@ -70,11 +70,11 @@ fn host(text: &str) -> Result<String, String> {
     let name = text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();
     match text.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>() {
         Ok(ip) if ip.is_unspecified() => {
-            Err(format!("nobody dials {text}; name the addresses at which the node is reached"))
+            Err(format!("{text} cannot be dialled; name the addresses at which the node is reached"))
         }
         Ok(ip) => Ok(ip.to_string()),
         Err(_) if DnsName::try_from(name.strip_prefix("*.").unwrap_or(&name)).is_ok() => Ok(name),
-        Err(_) => Err(format!("{text:?} is no host name and no IP address; write it without a scheme and a port")),
+        Err(_) => Err(format!("{text:?} is not a host name or an IP address; write it without a scheme and a port")),
     }
 }
 

@@ -56,7 +56,8 @@ const FLAGS: &[(FlagSupport, &str)] = &[
          listen-peer-urls=http://localhost:2380 initial-advertise-peer-urls
          initial-cluster initial-cluster-state=new initial-cluster-token=etcd-cluster force-new-cluster=false
          heartbeat-interval=100 election-timeout=1000 strict-reconfig-check=true max-learners=1
-         quota-backend-bytes=0 max-txn-ops=128 auth-token-ttl=300 max-request-bytes=1572864 watch-progress-notify-interval=10m
+         quota-backend-bytes=0 max-txn-ops=128 auth-token-ttl=300 max-request-bytes=1572864
+         watch-progress-notify-interval=10m
          auto-compaction-mode=periodic auto-compaction-retention=0 enable-grpc-gateway=true host-whitelist=*
          log-level=info log-format=json log-outputs=default debug=false warning-unary-request-duration=300ms
          cert-file key-file trusted-ca-file client-cert-auth=false client-cert-allowed-hostname auto-tls=false
@@ -85,7 +86,7 @@ const FLAGS: &[(FlagSupport, &str)] = &[
         "max-concurrent-streams grpc-keepalive-min-time grpc-keepalive-interval grpc-keepalive-timeout
          raft-read-timeout raft-write-timeout socket-reuse-port=false socket-reuse-address=false",
     ),
-    (Ignored("pages of other origins cannot read answers"), "cors"),
+    (Ignored("pages of other origins cannot read responses"), "cors"),
     (Ignored("Quorate times whole requests; set --warning-unary-request-duration"), "warning-apply-duration"),
     (
         Ignored("Quorate has its own log lines and metrics, and no profiles or traces"),
@@ -110,12 +111,9 @@ const FLAGS: &[(FlagSupport, &str)] = &[
     // etcd's own sample configurations set these.
     (Ignored("Quorate has no v2 API; let clients use v3"), "enable-v2=false"),
     (Ignored("the certificate of --auto-tls does not expire"), "self-signed-cert-validity"),
-    (Ignored("Quorate's gateway is no client of its own node"), "client-cert-file client-key-file"),
+    (Ignored("Quorate's gateway is not a client of its own node"), "client-cert-file client-key-file"),
     (Ignored("Quorate has its own rules for the names of peers"), "peer-skip-client-san-verification=false"),
-    (
-        Ignored("Quorate has its own tokens, and hashes with argon2id"),
-        "auth-token bcrypt-cost",
-    ),
+    (Ignored("Quorate has its own tokens, and hashes with argon2id"), "auth-token bcrypt-cost"),
     (
         Rejected("Quorate reads no lists of revoked certificates; replace the CA, which needs no restart"),
         "client-crl-file peer-crl-file",
@@ -124,10 +122,7 @@ const FLAGS: &[(FlagSupport, &str)] = &[
         Rejected("Quorate has no list of the names of peers; give the peers a CA of their own"),
         "peer-cert-allowed-cn peer-cert-allowed-hostname",
     ),
-    (
-        Rejected("peers always check each other; make their certificates with `quorate tls init`"),
-        "peer-auto-tls=false",
-    ),
+    (Rejected("peers always check each other; make their certificates with `quorate tls init`"), "peer-auto-tls=false"),
     (
         Rejected("Quorate has no discovery; list the members in --initial-cluster"),
         "discovery discovery-srv discovery-srv-name discovery-fallback=proxy discovery-proxy discovery-endpoints

@@ -11,7 +11,7 @@ const HEADER: &str = "\
 A Quorate node with the flags of etcd 3.4 to 3.6.
 
 Usage: quorate --dialect etcd [FLAGS]
-       etcd [FLAGS]    (this program under that name)
+       etcd [FLAGS]    (this binary under that name)
 
 Every flag is also a variable: --data-dir is ETCD_DATA_DIR. A name may begin with experimental-.
 The data is in ./<name>.etcd unless --data-dir is set.
@@ -23,9 +23,9 @@ pub(super) fn usage(own: &Command) -> String {
     for EtcdFlag { name, default, support } in EtcdFlag::all() {
         if last.replace(support) != Some(support) {
             text += &match support {
-                FlagSupport::Supported => "\nHonoured:\n".to_owned(),
+                FlagSupport::Supported => "\nSupported:\n".to_owned(),
                 FlagSupport::Ignored(why) => format!("\nIgnored ({why}):\n"),
-                FlagSupport::Rejected(why) => format!("\nRefused, except for the default ({why}):\n"),
+                FlagSupport::Rejected(why) => format!("\nRejected, except for the default ({why}):\n"),
             };
         }
         text += &match default.is_empty() || matches!(support, FlagSupport::Ignored(_)) {

@@ -60,7 +60,7 @@ fn request_bytes_max(flags: &mut FlagValues) -> ConfigResult<usize> {
     let bytes: usize = flags.parsed("max-request-bytes", go::integer)?;
     if bytes > REQUEST_BYTES_MAX {
         let setting = format!("{} above {REQUEST_BYTES_MAX}", flags.source("max-request-bytes"));
-        flags.ignore(setting, "Quorate takes no longer writes");
+        flags.ignore(setting, "Quorate accepts no larger writes");
     }
     Ok(bytes.min(REQUEST_BYTES_MAX))
 }

@@ -95,7 +95,7 @@ fn every_flag_is_classified_once_and_accepts_its_default() {
             match support {
                 FlagSupport::Supported => {}
                 FlagSupport::Ignored(_) => assert_eq!(ignored(&parse(&line).expect(name)), [&source]),
-                FlagSupport::Rejected(why) => assert_rejected(parse(&line), &format!("refused: {source} ({why})")),
+                FlagSupport::Rejected(why) => assert_rejected(parse(&line), &format!("rejected: {source} ({why})")),
             }
         }
     }
@@ -159,12 +159,14 @@ fn advertised_urls_are_derived_from_flags() {
 #[test]
 fn kubeadm_flags_are_accepted() {
     let config = parse(
-        "--advertise-client-urls=https://10.0.0.1:2379 --cert-file=s.crt --client-cert-auth=true --data-dir=/var/lib/etcd \
-         --feature-gates=InitialCorruptCheck=true --initial-advertise-peer-urls=https://10.0.0.1:2380 \
-         --initial-cluster=cp=https://10.0.0.1:2380 --key-file=s.key --name=cp --peer-cert-file=p.crt \
+        "--advertise-client-urls=https://10.0.0.1:2379 --cert-file=s.crt --client-cert-auth=true \
+         --data-dir=/var/lib/etcd --feature-gates=InitialCorruptCheck=true \
+         --initial-advertise-peer-urls=https://10.0.0.1:2380 --initial-cluster=cp=https://10.0.0.1:2380 \
+         --key-file=s.key --name=cp --peer-cert-file=p.crt \
          --listen-client-urls=https://127.0.0.1:2379,https://10.0.0.1:2379 --listen-metrics-urls=http://127.0.0.1:2381 \
          --listen-peer-urls=https://10.0.0.1:2380 --peer-client-cert-auth=true --peer-key-file=p.key \
-         --peer-trusted-ca-file=ca.crt --snapshot-count=10000 --trusted-ca-file=ca.crt --watch-progress-notify-interval=5s",
+         --peer-trusted-ca-file=ca.crt --snapshot-count=10000 --trusted-ca-file=ca.crt \
+         --watch-progress-notify-interval=5s",
     );
     let config = config.expect("valid");
     assert_eq!(ignored(&config), ["--feature-gates", "--snapshot-count"]);
@@ -205,7 +207,7 @@ fn joining_member_ignores_initial_cluster_and_token() {
 fn invalid_flags_give_one_line_errors() {
     for (line, part) in [
         ("--nme x --auto-tls -foo=1 stray", "unknown: --nme, --foo, \"stray\" (quorate --dialect etcd --help"),
-        ("--nme x --client-crl-file a ETCD_PEER_CRL_FILE=a", "refused: --client-crl-file, ETCD_PEER_CRL_FILE"),
+        ("--nme x --client-crl-file a ETCD_PEER_CRL_FILE=a", "rejected: --client-crl-file, ETCD_PEER_CRL_FILE"),
         ("ETCD_LISTEN_PEER_URLS=https://a:1", "ETCD_LISTEN_PEER_URLS with https:// needs --peer-cert-file"),
         ("--listen-metrics-urls https://a:1", "--listen-metrics-urls https://a:1 needs --cert-file"),
         ("--auto-tls --listen-client-urls http://a:1,https://a:1", "two ports"),
@@ -214,7 +216,7 @@ fn invalid_flags_give_one_line_errors() {
         ("--tls-min-version TLS1.1", "TLS1.2 or TLS1.3"),
         ("--tls-min-version TLS1.3 --tls-max-version TLS1.2", "below"),
         ("--cipher-suites AES", "TLS_ECDHE"),
-        ("--config-file f --peer-auto-tls", "refused: --peer-auto-tls"),
+        ("--config-file f --peer-auto-tls", "rejected: --peer-auto-tls"),
         ("--force-new-cluster false", "\"false\" without ="),
         ("--force-new-cluster=no", "true or false"),
         ("--name", "--name needs a value"),
@@ -234,8 +236,8 @@ fn invalid_flags_give_one_line_errors() {
 
 #[test]
 fn config_file_overrides_all_flags() {
-    let text = "name: 'a' # comment\ndata-dir:\nlog-outputs: [stderr, stdout]\nstrict-reconfig-check: no\nproxy: 'off'\n\
-                experimental-watch-progress-notify-interval: 5000000000\nmax-wals: 5\n\
+    let text = "name: 'a' # comment\ndata-dir:\nlog-outputs: [stderr, stdout]\nstrict-reconfig-check: no\n\
+                proxy: 'off'\nexperimental-watch-progress-notify-interval: 5000000000\nmax-wals: 5\n\
                 peer-transport-security:\n  cert-file:\n  auto-tls: false\n";
     let config = with_file("alone", text, "--data-dir d ETCD_LOG_LEVEL=debug").expect("valid");
     assert_eq!(ignored(&config), ["max-wals in --config-file", "--data-dir", "ETCD_LOG_LEVEL"]);
@@ -250,7 +252,7 @@ fn config_file_overrides_all_flags() {
 fn invalid_config_file_gives_one_line_error() {
     for (text, part) in [
         ("client-transport-security:\n  cert-file: c", "--cert-file needs --key-file"),
-        ("peer-transport-security: {allowed-cn: [a]}", "refused: peer-transport-security.allowed-cn"),
+        ("peer-transport-security: {allowed-cn: [a]}", "rejected: peer-transport-security.allowed-cn"),
         ("nme: a\nfoo: {b: 1}", "unknown: nme in --config-file, foo in"),
         ("ETCD_NAME=a", "key: value"),
         ("name: {a: b}", "name must have a value"),

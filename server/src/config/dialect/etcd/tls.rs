@@ -25,8 +25,8 @@ pub(super) fn set_files(flags: &FlagValues, storage: &Storage, own: &mut Securit
     }
     for (name, same) in [("peer-client-cert-file", &own.peer_cert_file), ("peer-client-key-file", &own.peer_key_file)] {
         if flags.get(name).is_some_and(|file| Some(Path::new(file)) != same.as_deref()) {
-            let why = "a member has one certificate, whether it dials or is dialled; give one for serverAuth and clientAuth as \
-                       --peer-cert-file, and remove this flag";
+            let why = "a member has one certificate, whether it dials or is dialled; give one for serverAuth and \
+                       clientAuth as --peer-cert-file, and remove this flag";
             return Err(flags.invalid(name, why));
         }
     }
@@ -58,7 +58,7 @@ pub(super) fn set_clients(flags: &mut FlagValues, config: &mut ServerConfig, sel
     (tls.is_self_signed, tls.allowed_hosts, tls.policy) = (self_signed, allowed_hosts, policy);
     if !is_used {
         security.clients = None;
-        flags.ignore("TLS for clients", "no URL for clients begins with https://, so all get in without it");
+        flags.ignore("TLS for clients", "no URL for clients begins with https://, so clients connect without TLS");
     } else if tls.certificates == ClientCerts::Required {
         let open = security.plain.iter().map(|address| format!("the check of certificates at http://{address}"));
         flags.ignored.extend(open.map(|check| IgnoredSetting::new(check, "that URL has no TLS")));
@@ -80,8 +80,8 @@ pub(super) fn set_peers(flags: &mut FlagValues, config: &mut ServerConfig) -> Co
     }
     if security.peer_tls.is_some() && security.peer_mode.is_none() && plain > 0 {
         security.peer_mode = Some(if plain == urls.len() { PeerMode::Accept } else { PeerMode::Prefer });
-        let why =
-            "--listen-peer-urls has http://, so peers without TLS get in; write https://, or set --peer-tls require";
+        let why = "--listen-peer-urls has http://, so peers without TLS are accepted; write https://, or set \
+                   --peer-tls require";
         flags.ignore("the check of peers' certificates", why);
     }
     Ok(())

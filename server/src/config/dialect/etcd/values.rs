@@ -59,7 +59,7 @@ impl FlagValues {
             rejected.entry(why).or_default().push(value.source.as_str());
         }
         let unknown = (!self.unknown.is_empty()).then(|| format!("unknown: {} ({HELP})", self.unknown.join(", ")));
-        let rejected = rejected.iter().map(|(why, sources)| format!("refused: {} ({why})", sources.join(", ")));
+        let rejected = rejected.iter().map(|(why, sources)| format!("rejected: {} ({why})", sources.join(", ")));
         let all: Vec<_> = unknown.into_iter().chain(rejected).collect();
         if all.is_empty() { Ok(()) } else { Err(ConfigError::Usage(all.join("; "))) }
     }
