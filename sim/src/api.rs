@@ -1,32 +1,32 @@
-//! The interfaces through which clients reach the store. Each is a [`Subject`](quorate_sim::subject::Subject) of its own, and a plan says for which one it
-//! is.
+//! The client workloads (`--api`). Each is a separate [`Subject`](quorate_sim::subject::Subject), and a plan names the
+//! one that it uses.
 
-use quorate_sim::plan::{Plan, PlanError};
+use quorate_sim::plan::{PlanError, RunPlan};
 use quorate_sim::run::Stats;
 
 use crate::variant::ServerVariant;
 use crate::{auth, cost, etcd, kv, retries, services};
 
-/// An interface of the server.
+/// A client workload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Api {
-    /// Quorate's own.
+    /// Quorate's REST API.
     #[default]
     Rest,
-    /// That of etcd.
+    /// etcd's KV, watch and lease services.
     Etcd,
     /// etcd's other services: locks, elections, members, alarms and hashes.
     Services,
-    /// Quorate's own, with writes that are repeated under an `Idempotency-Key`.
+    /// The REST API, with writes that are retried under an `Idempotency-Key`.
     Retries,
-    /// Both APIs, with users whose rights change.
+    /// Both APIs, with authentication and changing permissions.
     Rights,
-    /// That of etcd, with large requests, small budgets, and work that takes time.
+    /// etcd's API, with large requests, small budgets, and work that takes time.
     Cost,
 }
 
 impl Api {
-    /// All interfaces.
+    /// All workloads.
     pub const ALL: [Self; 6] = [Self::Rest, Self::Etcd, Self::Services, Self::Retries, Self::Rights, Self::Cost];
 
     /// The name in plans.
@@ -41,16 +41,16 @@ impl Api {
         }
     }
 
-    /// What follows a seed on the command line.
+    /// The arguments that follow a seed on the command line.
     pub fn flag(self) -> String {
         if self == Self::Rest { String::new() } else { format!(" --api {}", self.name()) }
     }
 
-    /// The interface that a plan names.
+    /// The workload that a plan names.
     ///
     /// # Errors
-    /// There is no such one.
-    pub fn of(plan: &Plan) -> Result<Self, PlanError> {
+    /// The name is unknown.
+    pub fn of(plan: &RunPlan) -> Result<Self, PlanError> {
         let name = plan.workload.api.split(' ').next().filter(|_| ServerVariant::of(plan).is_some());
         let named = Self::ALL.into_iter().find(|api| Some(api.name()) == name);
         let unknown = || PlanError::Field {
@@ -64,9 +64,10 @@ impl Api {
         named.ok_or_else(unknown)
     }
 
-    /// The plan of a seed. Apart from the clients and the servers' settings, it is the same for every interface; some plans of `cost` lose their faults.
-    pub fn draw(self, seed: u64) -> Plan {
-        let mut plan = Plan::draw(seed);
+    /// The plan of a seed. Only the clients and the server settings differ between workloads, except that some plans of
+    /// `cost` have their faults removed.
+    pub fn draw(self, seed: u64) -> RunPlan {
+        let mut plan = RunPlan::draw(seed);
         self.name().clone_into(&mut plan.workload.api);
         if self == Self::Cost {
             cost::adapt(&mut plan);
@@ -80,24 +81,24 @@ impl Api {
         plan
     }
 
-    /// The plan of a seed, or of a file, which says itself for which interface it is.
+    /// The plan of a seed, or of a file, which names its own workload.
     ///
     /// # Errors
-    /// There is no such plan.
-    pub fn load(self, target: &str) -> Result<Plan, PlanError> {
+    /// The plan cannot be loaded.
+    pub fn load(self, target: &str) -> Result<RunPlan, PlanError> {
         match target.parse() {
             Ok(seed) => Ok(self.draw(seed)),
-            Err(_) => Plan::load(target).and_then(|plan| Self::of(&plan).map(|_| plan)),
+            Err(_) => RunPlan::load(target).and_then(|plan| Self::of(&plan).map(|_| plan)),
         }
     }
 
-    /// The interface that clients used in runs with these figures: every run counts all situations of its clients, also those that it did not meet.
+    /// The workload that produced these statistics. Every run reports all coverage counters of its clients, even at 0.
     pub(crate) fn from_stats(stats: &Stats) -> Self {
         let ran = |api: &Self| api.coverage_min().iter().any(|(what, _)| stats.reached.contains_key(what));
         [Self::Etcd, Self::Services, Self::Retries, Self::Rights, Self::Cost].into_iter().find(ran).unwrap_or_default()
     }
 
-    /// How often clients must have met each situation in a thousand seeds.
+    /// The minimum of each client coverage counter per thousand seeds.
     pub fn coverage_min(self) -> &'static [(&'static str, u64)] {
         match self {
             Self::Rest => &kv::COVERAGE_MIN,
@@ -109,12 +110,12 @@ impl Api {
         }
     }
 
-    /// The general minimums are those of REST clients. These are the lower ones of the other clients: about half of what a thousand seeds reach.
+    /// Lower minimums than the general ones, which are for REST clients: about half of what a thousand seeds reach.
     pub(crate) fn coverage_overrides(self) -> &'static [(&'static str, u64)] {
         const SLOW_FOLLOWERS: &str = "nodes that knew of a follower that could not keep up";
         match self {
             Self::Rest | Self::Retries => &[],
-            // These clients write fewer bytes, and those of `Rights` do not report why a write was refused.
+            // These clients write fewer bytes, and those of `Rights` do not report why a write was rejected.
             Self::Etcd => &[(SLOW_FOLLOWERS, 50)],
             Self::Services => &[(SLOW_FOLLOWERS, 0), ("torn tails at boot", 10), ("torn tails cut", 5)],
             Self::Rights => &[
@@ -123,7 +124,7 @@ impl Api {
                 ("torn tails cut", 3),
                 ("writes refused for a full disk", 0),
             ],
-            // Its runs have few operations, and many have no fault.
+            // These runs have few operations, and many have no fault.
             Self::Cost => &[
                 (SLOW_FOLLOWERS, 0),
                 ("cores that served alone", 100),

@@ -1,10 +1,10 @@
-//! The log of a run, for rules that apply it once more.
+//! The log of a run, for rules that replay it.
 
 use quorate_core::{Context, StateMachine};
 use quorate_kv::Kv;
 use quorate_sim::subject::{Applied, Committed, VersionsByIndex};
 
-/// The commands and ticks in their order, each with what the machine was told. An entry that `versions` lacks gets the newest version.
+/// The commands and ticks in log order, each with its apply context. The machine version defaults to the newest.
 pub(crate) fn entries<'a>(log: &'a Applied, versions: &VersionsByIndex) -> Vec<(Context, Option<&'a Committed>)> {
     let commands = log.commands.iter().map(|command| (command.at, command.time, Some(command)));
     let ticks = log.ticks.iter().map(|(at, time)| (*at, *time, None));

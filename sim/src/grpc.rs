@@ -1,4 +1,4 @@
-//! gRPC over the services of a node, without a connection: an HTTP request with a frame for each message.
+//! A gRPC client that calls a node's router directly, without a connection: an HTTP request with one frame per message.
 
 use axum::Router;
 use axum::body::Body;
@@ -10,19 +10,18 @@ use tower::ServiceExt;
 
 use crate::percent::decoded;
 
-/// In front of each message: a byte that says whether it is compressed, and its length.
+/// The prefix of each message: the compression flag and the length.
 const FRAME_BYTES: usize = 5;
 
-/// How a call ended that did not end well.
+/// The status of a failed call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct GrpcStatus {
-    /// See the list in gRPC's documentation.
     pub(crate) code: GrpcCode,
-    /// Without the name of the server that stands before it.
+    /// The message, without the prefix `etcdserver: `.
     pub(crate) text: String,
 }
 
-/// The codes that clients of etcd tell apart.
+/// The status codes that etcd's clients distinguish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum GrpcCode {
     ResourceExhausted,
@@ -31,29 +30,29 @@ pub(crate) enum GrpcCode {
 }
 
 impl GrpcStatus {
-    /// Whether a write that has ended so was not carried out, and never will be.
+    /// Whether a write that failed with this status was not applied, and never will be.
     pub(crate) fn is_not_applied(&self) -> bool {
         self.code != GrpcCode::Unavailable
             || ["no leader", "leader changed", "server stopped"].contains(&self.text.as_str())
     }
 }
 
-/// The answers to a call, as they come.
+/// The response stream of a call.
 pub(crate) struct ResponseFrames {
     body: Body,
     bytes: BytesMut,
-    /// The headers, which have the status if there are no answers; then the trailers.
+    /// The headers, which carry the status if there are no messages; later the trailers.
     headers: HeaderMap,
 }
 
-/// A message as it is sent.
+/// Encodes a message with its gRPC prefix.
 pub(crate) fn frame(message: &impl Message) -> Bytes {
     let bytes = message.encode_to_vec();
     let len = u32::try_from(bytes.len()).expect("clients send short messages");
     [&[0][..], &len.to_be_bytes(), &bytes].concat().into()
 }
 
-/// Calls a method, and returns its only answer.
+/// Calls a unary method.
 pub(crate) async fn call<A: Message + Default>(
     services: &Router,
     method: &str,
@@ -67,7 +66,7 @@ pub(crate) async fn open(services: &Router, method: &str, requests: Body) -> Res
     open_with(services, method, None, requests).await
 }
 
-/// The same, with an entry in the metadata.
+/// Like [`open`], with a metadata entry.
 pub(crate) async fn open_with(
     services: &Router,
     method: &str,
@@ -82,13 +81,13 @@ pub(crate) async fn open_with(
 }
 
 impl ResponseFrames {
-    /// The answer of a method that has one.
+    /// The response of a unary method.
     pub(crate) async fn unary<A: Message + Default>(mut self) -> Result<A, GrpcStatus> {
         let response = self.next().await?;
         response.ok_or_else(|| GrpcStatus { code: GrpcCode::Other(0), text: "it ended without an answer".to_owned() })
     }
 
-    /// The next answer; `None` at the end.
+    /// The next response; `None` at the end of the stream.
     pub(crate) async fn next<A: Message + Default>(&mut self) -> Result<Option<A>, GrpcStatus> {
         loop {
             if let Some(message) = self.take() {
@@ -105,7 +104,7 @@ impl ResponseFrames {
         }
     }
 
-    /// The first message that is here as a whole.
+    /// Takes the first complete message from the buffer.
     fn take(&mut self) -> Option<Bytes> {
         let len = self.bytes.get(1..FRAME_BYTES)?.get_u32() as usize;
         if self.bytes.len() < FRAME_BYTES + len {
@@ -114,7 +113,7 @@ impl ResponseFrames {
         Some(self.bytes.split_to(FRAME_BYTES + len).freeze().slice(FRAME_BYTES..))
     }
 
-    /// `None` if everything went well.
+    /// `None` for the status OK.
     fn status(&self) -> Option<GrpcStatus> {
         let text = |name: &str| self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let code = match text("grpc-status").parse().unwrap_or(2) {

@@ -1,20 +1,20 @@
 //! Quorate's own server in the deterministic simulator of [`quorate_sim`].
 //!
 //! ```text
-//!  seeds ──sweep──► runs of the key-value store ──► figures, failures by property, what was not reached
-//!                    kv: clients ask production's REST router; two checkers judge what they saw
-//!                    etcd: clients of etcd's API ask production's gRPC services, and have rules of their own
-//!                    services: clients of etcd's locks, elections, members and alarms ask production's JSON gateway
-//!                    retries: clients of the REST router repeat their writes under an Idempotency-Key
-//!                    rights: clients of both APIs log in, while an administrator changes what they may do
+//!  seeds ──sweep──► runs of the key-value store ──► statistics, failures by property, coverage gaps
+//!                    kv: clients of the REST router; two checkers verify their history
+//!                    etcd: clients of etcd's gRPC services, with their own rules
+//!                    services: clients of etcd's locks, elections, members and alarms, through the JSON gateway
+//!                    retries: clients of the REST router retry their writes under an Idempotency-Key
+//!                    auth: clients of both APIs authenticate while root changes their permissions
 //!                    cost: large requests against small budgets, with the work of every step metered
-//!                    replay: the command that runs a failure again
+//!                    replay: the command that reproduces a failure
 //!
-//!  short histories ──crash_states──► every state that a power loss can leave on a disk, recovered
+//!  short scripts ──crash_states──► every state that a power loss can leave on a disk, recovered
 //! ```
 //!
-//! The command line is `sim sweep`, `sim merge`, `sim replay`, `sim shrink`, `sim plan`, `sim timeline`, `sim crash-states`:
-//! see `src/main.rs`. Plans that once showed a bug are kept in `sim/corpus`, planted bugs in `sim/mutants`.
+//! The command line is `sim sweep`, `sim merge`, `sim replay`, `sim shrink`, `sim plan`, `sim timeline`, `sim
+//! crash-states`: see `src/main.rs`. Plans that exposed a bug are kept in `sim/corpus`, planted bugs in `sim/mutants`.
 //!
 //! ```
 //! use quorate_sim::plan::Plan;

@@ -1,13 +1,11 @@
-//! The simulator's command line. Exit code 0: clean; 1: a property was violated, or production code panicked; 2:
-//! wrong usage, a file that cannot be read or written, or the simulator itself failed; 3: a sweep was clean, but did not
-//! reach everything that it should have.
+//! The simulator's command line. The exit codes are documented on [`Args`].
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 use quorate_sim::explain::Effort;
-use quorate_sim::plan::{Plan, PlanError};
+use quorate_sim::plan::{PlanError, RunPlan};
 use quorate_sim::{log, shrink};
 use sim::allocator::keep_freed_memory;
 use sim::api::Api;
@@ -15,14 +13,14 @@ use sim::replay::{binary, describe};
 use sim::run::{Report, explain, failure, page, run};
 use sim::{crash_states, sweep};
 
-/// What a shell reports for a program that was ended by SIGPIPE.
+/// The exit code that a shell reports for a process killed by SIGPIPE.
 const SIGPIPE_EXIT: i32 = 128 + 13;
 
 /// Runs simulated clusters of the production code under faults.
 ///
-/// Exit code 0: clean. 1: a property was violated, or production code panicked. 2: wrong usage, a file
-/// that cannot be read or written, or the simulator itself failed. 3: a sweep of 1000 seeds or more was clean, but did
-/// not reach everything that it should have.
+/// Exit code 0: clean. 1: a property was violated, or production code panicked. 2: invalid usage, a file
+/// that cannot be read or written, or a failure of the simulator itself. 3: a sweep of 1000 seeds or more
+/// was clean, but missed its coverage minimums.
 #[derive(Parser)]
 #[command(name = "sim", version, verbatim_doc_comment)]
 struct Args {
@@ -35,23 +33,23 @@ struct Args {
 struct PlanArg {
     /// A seed, or the path of a plan file
     target: String,
-    /// The interface that clients use, for a seed; a plan file names it
+    /// The client workload for a seed; a plan file names its own
     #[arg(long, value_enum, default_value_t)]
     api: Api,
 }
 
 impl PlanArg {
-    fn plan(&self) -> Result<Plan, PlanError> {
+    fn plan(&self) -> Result<RunPlan, PlanError> {
         self.api.load(&self.target)
     }
 
-    /// The path of the plan's file; `None` if it is a seed.
+    /// The path of the plan file; `None` for a seed.
     fn file(&self) -> Option<String> {
         self.target.parse::<u64>().is_err().then(|| self.target.clone())
     }
 }
 
-/// As it is written on the command line.
+/// Formats the arguments as on the command line.
 impl std::fmt::Display for PlanArg {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}{}", self.target, if self.file().is_some() { String::new() } else { self.api.flag() })
@@ -63,25 +61,25 @@ impl std::fmt::Display for PlanArg {
 enum Command {
     /// Run many seeds.
     Sweep(sweep::SweepArgs),
-    /// Add up the results that `sim sweep --json` wrote on several machines.
+    /// Merge the results that `sim sweep --json` wrote on several machines.
     Merge(sweep::MergeArgs),
-    /// Run a seed or a plan file again, and print the plan, the figures and the verdict.
+    /// Replay a seed or a plan file, and print the plan, the statistics and the result.
     Replay {
         #[command(flatten)]
         target: PlanArg,
         /// How many of the last events to print
         #[arg(long, default_value_t = 0)]
         tail: usize,
-        /// Print the log lines of production code from this level on: error, warn, info, debug or trace. Or of modules, each with its level:
-        /// `quorate::transport=debug,quorate=info`
+        /// Print production log lines at or above this level: error, warn, info, debug or trace. Also accepts levels
+        /// per module: `quorate::transport=debug,quorate=info`
         #[arg(long, default_value = "off")]
         log: log::Filter,
     },
-    /// Explain a failing seed or plan: make it as small as possible, find out when the violation was decided, and say what led to it.
+    /// Explain a failing seed or plan: shrink it, find when the violation became inevitable, and describe its causes.
     ///
-    /// Leaves the small plan, and the page that shows its run, in two files. The plan is written as soon as there is a smaller one.
+    /// Writes two files: the shrunk plan and its timeline page. The plan is saved whenever a smaller one is found.
     ///
-    /// Exit code 1: it was explained; 0: it does not violate anything.
+    /// Exit code 1: a violation was explained; 0: there is no violation.
     Explain {
         #[command(flatten)]
         target: PlanArg,
@@ -91,20 +89,20 @@ enum Command {
         /// Run at most this many plans to find a smaller one
         #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u64).range(1..))]
         runs: u64,
-        /// Draw this many futures of the run again from each of nine moments; 0: none
+        /// Run this many random continuations from each of nine moments of the run; 0 for none
         #[arg(long, default_value_t = 12, value_parser = clap::value_parser!(u64).range(0..=1000))]
         futures: u64,
         /// Number of threads; the result does not depend on it
         #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=256))]
         jobs: u64,
     },
-    /// Make a failing plan as small as possible while it violates the same property.
+    /// Shrink a failing plan to the smallest one that violates the same property.
     ///
-    /// Exit code 0: it was shrunk; 2: it does not violate anything.
+    /// Exit code 0: the plan was shrunk; 2: there is no violation.
     Shrink {
         #[command(flatten)]
         target: PlanArg,
-        /// Write the small plan to this file instead of printing it
+        /// Write the shrunk plan to this file instead of printing it
         #[arg(short, long)]
         output: Option<PathBuf>,
         /// Run at most this many plans
@@ -114,7 +112,7 @@ enum Command {
         #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=256))]
         jobs: u64,
     },
-    /// Run a seed or a plan file, and write an HTML page that shows what happened. The page needs no network.
+    /// Run a seed or a plan file, and write its timeline as a self-contained HTML page.
     Timeline {
         #[command(flatten)]
         target: PlanArg,
@@ -130,7 +128,7 @@ enum Command {
     },
     /// Recover every state that a power loss can leave on a disk in short histories; see `sim::crash_states`.
     CrashStates(crash_states::CrashStatesArgs),
-    /// Print the plan of a seed without running it; or check a plan file, and print it with all defaults.
+    /// Print the plan of a seed without running it, or validate a plan file and print it with all defaults.
     Plan {
         #[command(flatten)]
         target: PlanArg,
@@ -140,7 +138,7 @@ enum Command {
     },
 }
 
-/// Exit code 2 if the simulator itself panics: that is not a violation.
+/// Exits with 2 if the simulator itself panics: that is not a violation.
 fn main() -> ExitCode {
     keep_freed_memory();
     exit_on_broken_pipe();
@@ -148,7 +146,7 @@ fn main() -> ExitCode {
     std::panic::catch_unwind(|| execute(command)).unwrap_or(ExitCode::from(2))
 }
 
-/// `sim replay 7 | head` closes the output before everything is printed. `println!` panics then, where other programs end.
+/// `sim replay 7 | head` closes stdout early. `println!` then panics, whereas other commands exit silently.
 fn exit_on_broken_pipe() {
     let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
@@ -160,7 +158,7 @@ fn exit_on_broken_pipe() {
     }));
 }
 
-/// Prints an error; wrong usage is not a violation, so the exit code is 2.
+/// Prints an error and returns exit code 2: invalid usage is not a violation.
 fn exit_code(done: Result<ExitCode, PlanError>) -> ExitCode {
     done.unwrap_or_else(|error| {
         eprintln!("{error}");
@@ -168,9 +166,9 @@ fn exit_code(done: Result<ExitCode, PlanError>) -> ExitCode {
     })
 }
 
-fn replay(plan: &Plan, file: Option<String>, tail: usize) -> ExitCode {
+fn replay(plan: &RunPlan, file: Option<String>, tail: usize) -> ExitCode {
     print!("{plan}");
-    let report = Report { file, ..run(plan, tail) };
+    let report = run(plan, tail).with_file(file);
     report.tail.iter().for_each(|line| println!("{line}"));
     println!("{:#?}", report.stats);
     println!("hash {:016x} over {} events", report.hash, report.events);
@@ -178,7 +176,7 @@ fn replay(plan: &Plan, file: Option<String>, tail: usize) -> ExitCode {
     ExitCode::from(u8::from(report.violation.is_some()))
 }
 
-fn write(plan: &Plan, output: Option<PathBuf>) -> Result<ExitCode, PlanError> {
+fn write(plan: &RunPlan, output: Option<PathBuf>) -> Result<ExitCode, PlanError> {
     match output {
         None => print!("{plan}"),
         Some(file) => plan.save(&file, &format!("seed {}", plan.seed))?,
@@ -188,8 +186,8 @@ fn write(plan: &Plan, output: Option<PathBuf>) -> Result<ExitCode, PlanError> {
 
 fn shrink_to(target: &PlanArg, output: Option<PathBuf>, runs: u64, jobs: u64) -> Result<ExitCode, PlanError> {
     let plan = target.plan()?;
-    let progress = |runs: u64, plan: &Plan| eprintln!("{runs} runs: {}", plan.size());
-    let Some(shrunk) = shrink::shrink(&plan, runs, jobs as usize, failure, progress) else {
+    let progress = |runs: u64, plan: &RunPlan| eprintln!("{runs} runs: {}", plan.size());
+    let Some(shrunk) = shrink::shrink_plan(&plan, runs, jobs as usize, failure, progress) else {
         eprintln!("{target} does not violate any property: there is nothing to shrink");
         return Ok(ExitCode::from(2));
     };
@@ -237,7 +235,7 @@ fn explain_to(target: &PlanArg, folder: &Path, effort: Effort) -> Result<ExitCod
     Ok(ExitCode::from(1))
 }
 
-fn write_timeline(plan: &Plan, file: Option<String>, output: &Path) -> ExitCode {
+fn write_timeline(plan: &RunPlan, file: Option<String>, output: &Path) -> ExitCode {
     let (report, page) = page(plan, file);
     if let Err(error) = std::fs::write(output, &page) {
         eprintln!("cannot write {}: {error}", output.display());
@@ -264,7 +262,7 @@ fn execute(command: Command) -> ExitCode {
             exit_code(explain_to(&target, &output, Effort { runs, futures, jobs: jobs as usize }))
         }
         Command::Shrink { target, output, runs, jobs } => exit_code(shrink_to(&target, output, runs, jobs)),
-        Command::Canary { seed } => replay(&Plan { canary: true, ..Plan::draw(seed) }, None, 0),
+        Command::Canary { seed } => replay(&RunPlan::draw(seed).with_canary(), None, 0),
         Command::Sweep(args) => sweep::main(&args),
         Command::Merge(args) => sweep::merge_main(&args),
     }

@@ -1,5 +1,5 @@
-//! The messages of etcd's API that are not the store's own. They are written from etcd's documentation, and not shared with the server: so a wrong
-//! field number on either side is found. What clients do not look at is left out.
+//! The etcd messages that the store does not define. They are written from etcd's documentation and not shared with the
+//! server, so a wrong field number on either side is detected. Fields that clients ignore are omitted.
 
 use bytes::Bytes;
 use quorate_kv::api::{Event, ResponseHeader};
@@ -10,7 +10,7 @@ pub(crate) struct CompactionRequest {
     pub(crate) revision: i64,
 }
 
-/// The answer to a compaction or a revocation, and the beginning of every other one.
+/// The response to a compaction or a revocation, and the prefix of every other response.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct HeaderOnly {
     #[prost(message, optional, tag = "1")]
@@ -25,14 +25,14 @@ pub(crate) struct LeaseGrantRequest {
     pub(crate) id: i64,
 }
 
-/// To renew or revoke a lease.
+/// A request to renew or revoke a lease.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct LeaseId {
     #[prost(int64, tag = "1")]
     pub(crate) id: i64,
 }
 
-/// The answer to a grant or a renewal.
+/// The response to a grant or a renewal.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct LeaseTtl {
     #[prost(message, optional, tag = "1")]
@@ -51,7 +51,7 @@ pub(crate) struct LeaseTimeToLiveRequest {
     pub(crate) keys: bool,
 }
 
-/// The answer to that.
+/// The response to `LeaseTimeToLive`.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct LeaseKeys {
     #[prost(string, repeated, tag = "5")]

@@ -1,6 +1,6 @@
-//! Percent-encoded text, as HTTP has it in paths and headers.
+//! Percent-decoding, for HTTP paths and headers.
 
-/// The text that was encoded; `None` if it is none.
+/// The decoded text; `None` if the encoding is invalid.
 pub(crate) fn decoded(text: &str) -> Option<String> {
     let (first, rest) = text.split_once('%').map_or((text, None), |(first, rest)| (first, Some(rest)));
     let mut bytes = first.as_bytes().to_vec();

@@ -1,4 +1,4 @@
-//! How the servers of a run are set up. A plan has it after the name of its interface: `api: "etcd version=4 small-steps"`.
+//! The server settings of a run. A plan has them after the workload's name: `api: "etcd version=4 small-steps"`.
 
 use std::fmt;
 
@@ -6,25 +6,25 @@ use quorate::{Node, Work};
 use quorate_kv::UNIFIED;
 use quorate_server::Budgets;
 use quorate_sim::SplitMix;
-use quorate_sim::plan::Plan;
+use quorate_sim::plan::RunPlan;
 use quorate_sim::platform::SimPlatform;
 
-/// This many of 1000 runs begin at the oldest version that has their interface.
+/// How many of 1000 runs start at the oldest machine version that supports their workload.
 const OLDEST_PER_MILLE: u32 = 350;
-/// Of the other runs that have upgrades, this many of 1000 begin one or two versions before the newest.
+/// How many of 1000 other runs with upgrades start one or two versions before the newest.
 const UPGRADED_PER_MILLE: u32 = 700;
 
-/// See the module. By default a run begins at the oldest version that has its interface, with production's budgets.
+/// Server settings. The default is the workload's oldest machine version, with the production budgets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ServerVariant {
-    /// The version of the machine in the first processes, if it is a later one.
+    /// The initial machine version, if it is later than the oldest.
     version: Option<u32>,
-    /// About half of the nodes read only a few rows at a time.
+    /// Whether about half of the nodes read only a few rows per step.
     has_small_steps: bool,
 }
 
 impl ServerVariant {
-    pub(crate) fn draw(plan: &Plan) -> Self {
+    pub(crate) fn draw(plan: &RunPlan) -> Self {
         let mut rng = SplitMix::labelled(plan.seed, "machine version");
         let is_oldest = rng.chance(OLDEST_PER_MILLE);
         let is_upgraded = plan.setup.upgrades && rng.chance(UPGRADED_PER_MILLE);
@@ -33,7 +33,7 @@ impl ServerVariant {
     }
 
     /// `None` if the plan has an unknown word.
-    pub(crate) fn of(plan: &Plan) -> Option<Self> {
+    pub(crate) fn of(plan: &RunPlan) -> Option<Self> {
         plan.workload.api.split(' ').skip(1).try_fold(Self::default(), |variant, word| match word {
             "small-steps" => Some(Self { has_small_steps: true, ..variant }),
             _ => Some(Self { version: Some(word.strip_prefix("version=")?.parse().ok()?), ..variant }),
@@ -44,7 +44,8 @@ impl ServerVariant {
         self.version.unwrap_or(oldest).max(oldest)
     }
 
-    /// A small step has 1 to 4 rows and 64 to 4,096 bytes. It follows from the node's id, so no random number is drawn.
+    /// A small step has 1 to 4 rows and 64 to 4,096 bytes. It is derived from the node's id, so it consumes none of the
+    /// run's random numbers.
     pub(crate) fn budgets(self, node: &Node<SimPlatform>) -> Budgets {
         let (mut budgets, mut rng) = (Budgets::default(), SplitMix::new(node.node_id().0));
         if self.has_small_steps && rng.chance(500) {
@@ -54,7 +55,7 @@ impl ServerVariant {
     }
 }
 
-/// What follows the name of the interface.
+/// The words that follow the workload's name.
 impl fmt::Display for ServerVariant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(version) = self.version {
@@ -71,7 +72,7 @@ mod tests {
     #[test]
     fn seeds_start_at_every_version_and_plans_record_it() {
         let mut versions = Vec::new();
-        for mut plan in (0..100).map(Plan::draw) {
+        for mut plan in (0..100).map(RunPlan::draw) {
             let variant = ServerVariant::draw(&plan);
             plan.workload.api = format!("etcd{variant}");
             assert_eq!(ServerVariant::of(&plan), Some(variant));

@@ -1,4 +1,4 @@
-//! Months with little work: the memory that a node uses does not grow, and it writes nothing to its disk.
+//! A cluster under little or no load: a node's memory does not grow, and an idle node writes nothing to its disk.
 
 use std::alloc::System;
 use std::collections::BTreeMap;
@@ -14,22 +14,22 @@ use quorate_core::config::Timing;
 use quorate_kv::{Document, Kv, KvCommand, PutCommand};
 use quorate_sim::platform::{Machine, SimPlatform, SimRuntime, World, WorldConfig, run, start};
 
-/// Counts the allocated bytes. Everything that is simulated here is in one process.
+/// Counts the allocated bytes. All simulated nodes share this process.
 #[global_allocator]
 static MEMORY: Cap<System> = Cap::new(System, usize::MAX);
 
-/// One test at a time: the other's memory would be counted.
+/// Serialises the tests, which would otherwise count each other's memory.
 static SERIAL: Mutex<()> = Mutex::new(());
 
 const NODES: u32 = 3;
-/// After this time everything has its normal size.
+/// After this time the cluster is in a steady state.
 const SETTLED: Duration = Duration::from_secs(60);
 const QUIET: Duration = Duration::from_secs(300);
 const IDLE: Duration = Duration::from_secs(3600);
 const WRITES: u32 = 100;
-/// An entry takes some hundred bytes on each node, with its bookkeeping; the buffer in which it arrived has 64 KiB.
+/// An entry and its bookkeeping take a few hundred bytes per node; the buffer in which it arrived has 64 KiB.
 const BYTES_PER_WRITE_MAX: usize = 4 << 10;
-/// madsim remembers every task that was ever started, 150 bytes each: some 8 KiB a second for three nodes.
+/// madsim remembers every task that was ever started, 150 bytes each: about 8 KiB per second for three nodes.
 const BYTES_PER_SECOND_MAX: usize = 16 << 10;
 
 async fn boot(platform: SimPlatform, config: NodeConfig) -> Node<SimPlatform> {
@@ -60,10 +60,10 @@ async fn cluster(config: fn(&str) -> NodeConfig) -> (Vec<Machine>, Vec<Node<SimP
     (machines, nodes)
 }
 
-/// By how many bytes the memory grows in some minutes with this many writes.
+/// The memory growth, in bytes, over several minutes with this many writes.
 fn memory_growth(writes: u32) -> usize {
     run(1, move || async move {
-        // In memory, so the log counts, too.
+        // In-memory nodes, so that the log counts too.
         let (machines, nodes) = cluster(|name| NodeConfig::in_memory(name)).await;
         let settled = MEMORY.allocated();
         for number in 0..writes {

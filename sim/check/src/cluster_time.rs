@@ -1,44 +1,44 @@
-//! Checks the time that a cluster gives its state machine with every command.
+//! Checks cluster time, the timestamp that the state machine receives with every command.
 //!
 //! ```text
 //!   log        a (time 3.0 s) ······· b (time 5.1 s)
-//!   clients    asked for a ├───────────────────┤ answered for b       at least 2.1 s, by any clock
+//!   clients    request a ├───────────────────┤ response b       at least 2.1 s, by any clock
 //! ```
 //!
-//! Whatever a write begins, say a lease of ten seconds, must not end earlier than it was asked for. So between two writes the cluster's time
-//! has grown by no more than passed from the request for the first one to the answer for the second one.
+//! A timer that a write starts, such as a lease, must not expire early. So between two writes, cluster time may advance
+//! by at most the real time from the first request to the second response.
 
 use std::time::Duration;
 
 use crate::history::Violation;
 
-/// A lease never ends early.
+/// A lease never expires early.
 pub const NEVER_FAST: &str = "the cluster's time runs no faster than clocks do";
-/// What has ended stays ended.
+/// An expired lease stays expired.
 pub const NEVER_BACK: &str = "the cluster's time never goes back";
 
-/// A write that was answered.
+/// An acknowledged write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Write {
     /// The index of its operation in the history.
     pub operation: usize,
-    /// When it was asked for, in nanoseconds.
+    /// When the request was sent, in nanoseconds.
     pub invoke_ns: u64,
-    /// When it was answered, in nanoseconds.
+    /// When the response arrived, in nanoseconds.
     pub complete_ns: u64,
-    /// The cluster's time at which it was applied.
+    /// The cluster time at which the write was applied.
     pub time: Duration,
 }
 
-/// Checks writes in the order of the log. Clocks may be fast by so many parts in a thousand, and the time may be ahead by `slack` because of what
-/// the clocks of leaders did besides.
+/// Checks `writes`, given in log order. Clocks may run fast by `fast_per_mille`, and cluster time may be ahead by
+/// `slack` because of other faults of the leaders' clocks.
 ///
 /// # Errors
-/// The first write whose time does not fit that of an earlier one.
+/// The first write whose time contradicts that of an earlier one.
 pub fn check(writes: &[Write], fast_per_mille: u64, slack: Duration) -> Result<(), Violation> {
     let by_fast_clock = |ns: u64| i128::from(ns) * i128::from(1_000 + fast_per_mille) / 1_000;
     let nanos = |time: Duration| time.as_nanos() as i128;
-    // The write that was late by most, compared with a clock that began with the run.
+    // The write whose cluster time lags furthest behind a clock that started with the run.
     let mut latest: Option<(i128, &Write)> = None;
     let mut before: Option<&Write> = None;
     for write in writes {

@@ -1,15 +1,15 @@
-//! What the clients of the key-value store did and saw.
+//! The history of client operations on the key-value store.
 //!
-//! A client is a sequential process: it invokes an operation, waits for the outcome, invokes the next. Every value put
-//! is unique (it contains a serial number), so a value that is read identifies the operation that wrote it.
+//! A client is sequential: it invokes an operation, waits for the outcome, then invokes the next. Every value is unique
+//! (it contains a serial number), so a value that is read identifies the operation that wrote it.
 //!
-//! The model has one global revision: it starts at a base (0 for an empty store), every write that takes effect adds
-//! one, and deleting a key that is not there is no write.
+//! The model has one global revision. It starts at a base (0 for an empty store), and every write that takes effect
+//! increments it. Deleting a missing key is not a write.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
 
-/// A key with its value, as the store showed it at some revision.
+/// A key and its value, as returned by the store at some revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Item {
     /// The key.
@@ -18,20 +18,20 @@ pub struct Item {
     pub value: String,
     /// The revision of the put that wrote `value`.
     pub mod_revision: u64,
-    /// The revision of the put that created the key after it was last missing, if the store says.
+    /// The revision of the put that last created the key, if the store reports it.
     pub create_revision: Option<u64>,
-    /// The number of puts since the key was created, the first one included, if the store says.
+    /// The number of puts since the key was created, including the first, if the store reports it.
     pub version: Option<u64>,
 }
 
 impl Item {
-    /// An item for which the store gives only the revision of its last put.
+    /// An item with only a mod revision.
     pub fn new(key: impl Into<String>, value: impl Into<String>, mod_revision: u64) -> Self {
         Self { key: key.into(), value: value.into(), mod_revision, create_revision: None, version: None }
     }
 }
 
-/// What a read was asked to guarantee.
+/// The consistency that a read requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Consistency {
     /// The read sees everything that was acknowledged before it was invoked.
@@ -40,7 +40,7 @@ pub enum Consistency {
     Stale,
 }
 
-/// What must hold of a key for a write to it to take effect, as it is sent to the store.
+/// The precondition of a write, as it is sent to the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Condition {
     /// The revision of the key's last put; `None` means that the key is missing.
@@ -50,13 +50,13 @@ pub struct Condition {
 }
 
 impl Condition {
-    /// Whether it holds for a key whose last put was at `mod_revision`, or that is missing (`None`).
+    /// Whether the condition holds for a key that was last put at `mod_revision`, or is missing (`None`).
     pub fn holds(self, mod_revision: Option<u64>) -> bool {
         (self.mod_revision == mod_revision) == self.is
     }
 }
 
-/// A condition, and the value that the client knows the key to have had at that revision.
+/// A condition, and the value that the client saw at that revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Guard {
     /// The condition.
@@ -65,7 +65,7 @@ pub struct Guard {
     pub value: Option<String>,
 }
 
-/// What a client asked for.
+/// A client request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Op {
     /// Sets `key` to `value`; no other put of the history has this value.
@@ -74,32 +74,32 @@ pub enum Op {
         key: String,
         /// The value.
         value: String,
-        /// The condition under which it takes effect.
+        /// The precondition.
         guard: Option<Guard>,
     },
-    /// Removes `key`.
+    /// Deletes `key`.
     Delete {
         /// The key.
         key: String,
-        /// The condition under which it takes effect.
+        /// The precondition.
         guard: Option<Guard>,
     },
     /// Reads `key`.
     Get {
         /// The key.
         key: String,
-        /// The guarantee that was asked for.
+        /// The requested consistency.
         consistency: Consistency,
-        /// Whether the client has a copy that may be old, and asks only whether it still holds.
+        /// Whether the client only revalidates a cached copy.
         revalidates: bool,
     },
     /// Reads all keys that start with `prefix`.
     List {
         /// The prefix; the empty one reads the whole store.
         prefix: String,
-        /// The guarantee that was asked for.
+        /// The requested consistency.
         consistency: Consistency,
-        /// The requests that it makes for this.
+        /// How the keys are fetched.
         via: ListVia,
     },
 }
@@ -107,9 +107,9 @@ pub enum Op {
 /// How a client reads many keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListVia {
-    /// In pages of at most this many items; `None`: of as many as the store gives.
+    /// In pages of at most this many items; `None` leaves the page size to the store.
     Pages(Option<u32>),
-    /// It takes a backup, and looks into it.
+    /// From a backup that the client downloads.
     Backup,
 }
 
@@ -132,29 +132,29 @@ impl Op {
         self.guard().map(|guard| guard.condition)
     }
 
-    /// Whether the operation is a read that may be answered from the past.
+    /// Whether the operation is a read that may return a stale state.
     pub fn is_stale_read(&self) -> bool {
         matches!(self, Self::Get { consistency, .. } | Self::List { consistency, .. } if *consistency == Consistency::Stale)
     }
 }
 
-/// What a client learned.
+/// The outcome of an operation, as its client sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Outcome {
     /// The put took effect.
     Put {
-        /// The revision it made.
+        /// The revision of the put.
         revision: u64,
-        /// The revision that created the key, if the store says.
+        /// The key's create revision, if the store reports it.
         create_revision: Option<u64>,
-        /// The key's version, if the store says.
+        /// The key's version, if the store reports it.
         version: Option<u64>,
     },
     /// The delete took effect, or there was nothing to delete.
     Delete {
-        /// The revision it made; if nothing was deleted, the store's revision at that moment.
+        /// The revision of the delete; if nothing was deleted, the store's revision at that moment.
         revision: u64,
-        /// Whether the key was there.
+        /// Whether the key existed.
         deleted: bool,
     },
     /// The write's condition did not hold: it had no effect and never will have.
@@ -164,29 +164,29 @@ pub enum Outcome {
         /// The revision of the key's last put; `None` if the key was missing.
         mod_revision: Option<u64>,
     },
-    /// The answer of a get.
+    /// The response to a get.
     Get {
         /// The store's revision at the read.
         revision: u64,
-        /// What the key held.
+        /// The key's value, if the key existed.
         item: Option<Item>,
     },
-    /// The answer of a list.
+    /// The response to a list.
     List {
         /// The store's revision at the read.
         revision: u64,
-        /// All that matched, in ascending order of keys.
+        /// All matching items, in ascending key order.
         items: Vec<Item>,
     },
     /// A write had no effect and never will have; or a read failed.
     NotApplied,
-    /// A write takes effect at some time after its invocation, or never; or a read failed.
+    /// A write may take effect at any time after its invocation, or never; or a read failed.
     #[default]
     Unknown,
 }
 
 impl Outcome {
-    /// The revision that the store answered, if it answered.
+    /// The revision in the response, if there was a response.
     pub fn revision(&self) -> Option<u64> {
         match self {
             Self::Put { revision, .. }
@@ -198,12 +198,12 @@ impl Outcome {
         }
     }
 
-    /// Whether the store answered that the write has no effect.
+    /// Whether the store reported that the write has no effect.
     pub fn is_rejected(&self) -> bool {
         matches!(self, Self::NotApplied | Self::Missed { .. })
     }
 
-    /// The items that the store showed, if it was a read and the store answered.
+    /// The items that a successful read returned.
     pub fn items(&self) -> &[Item] {
         match self {
             Self::Get { item, .. } => item.as_slice(),
@@ -218,19 +218,19 @@ impl Outcome {
 pub struct Operation<Q = Op, A = Outcome> {
     /// The client.
     pub client: u64,
-    /// When it was invoked, in nanoseconds.
+    /// When the operation was invoked, in nanoseconds.
     pub invoke_ns: u64,
     /// When the client learned the outcome or gave up, in nanoseconds; `None` if the history ended first.
     pub complete_ns: Option<u64>,
-    /// What was asked for.
+    /// The request.
     pub op: Q,
-    /// What was learned.
+    /// The outcome.
     pub outcome: A,
 }
 
 impl Operation {
-    /// The time by which it took effect, if it did, in nanoseconds. `None` if there is no outcome: it may then take effect at any
-    /// time after its invocation.
+    /// The time by which the operation took effect, if it did, in nanoseconds. `None` if the outcome is unknown: it may
+    /// then take effect at any time after its invocation.
     pub fn effect_before_ns(&self) -> Option<u64> {
         if self.outcome == Outcome::Unknown { None } else { self.complete_ns }
     }
@@ -243,7 +243,7 @@ impl Operation {
         }
     }
 
-    /// Whether this is a write, and the client does not know whether it takes effect.
+    /// Whether this is a write of unknown outcome.
     pub fn is_unknown_write(&self) -> bool {
         self.op.is_write() && self.outcome == Outcome::Unknown
     }
@@ -278,7 +278,7 @@ impl fmt::Display for Op {
     }
 }
 
-/// `if v@5`, `unless v@5`; `if missing`, `unless missing` for a key that must, or must not, be missing.
+/// `if v@5`, `unless v@5`; `if missing`, `unless missing` for a condition on the key's absence.
 impl fmt::Display for Guard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if self.condition.is { "if " } else { "unless " })?;
@@ -322,7 +322,7 @@ impl fmt::Display for Item {
     }
 }
 
-/// The property whose violation means that the history itself is wrong: a bug of the recorder, not of the store.
+/// A violation of this property means that the history itself is invalid: a bug in the recorder, not in the store.
 pub const WELL_FORMED: &str = "well-formed history";
 
 /// A property that does not hold.
@@ -330,9 +330,9 @@ pub const WELL_FORMED: &str = "well-formed history";
 pub struct Violation {
     /// The property. Two violations of one property count as the same failure.
     pub property: &'static str,
-    /// What contradicts what.
+    /// A description of the contradiction.
     pub explanation: String,
-    /// Indexes into the history of the operations in conflict; empty where no client is involved.
+    /// The history indexes of the conflicting operations; empty if no client is involved.
     pub operations: Vec<usize>,
 }
 
@@ -343,7 +343,7 @@ impl Violation {
         Self { property, explanation, operations }
     }
 
-    /// The explanation and the operations in conflict, a line each.
+    /// The explanation and the conflicting operations, one per line.
     pub fn render<O: fmt::Display>(&self, history: &[O]) -> String {
         let mut text = format!("{}\n", self.explanation);
         for &index in &self.operations {
@@ -363,7 +363,7 @@ impl fmt::Display for Violation {
 
 impl std::error::Error for Violation {}
 
-/// A history as text, a line for each operation in the order of invocation.
+/// Renders a history with one line per operation, in order of invocation.
 pub fn render(history: &[Operation]) -> String {
     let mut order: Vec<usize> = (0..history.len()).collect();
     order.sort_by_key(|&index| (history[index].invoke_ns, index));
@@ -374,10 +374,10 @@ pub fn render(history: &[Operation]) -> String {
     text
 }
 
-/// Records a history while it happens.
+/// Records a history as it happens.
 ///
-/// No two events get the same time: an event in the same nanosecond as the one before gets the next nanosecond. This invents no
-/// order, since what was recorded first happened first. It loses none while a simulated clock stands still.
+/// Timestamps are unique: an event in the same nanosecond as its predecessor gets the next nanosecond. This invents no
+/// order, since events are recorded as they happen, and preserves order while a simulated clock stands still.
 #[derive(Clone, Debug)]
 pub struct Recorder<Q = Op, A = Outcome> {
     operations: Vec<Operation<Q, A>>,
@@ -396,15 +396,15 @@ impl<Q, A: Default> Recorder<Q, A> {
         Self { operations: Vec::new(), last_ns: 0 }
     }
 
-    /// Records that `client` is about to ask for `op`, and returns the operation's index. Call it before the request
-    /// can reach any server. Until the operation completes, it has the default outcome: unknown.
+    /// Records that `client` is about to send `op`, and returns the operation's index. Call it before the request can
+    /// reach any server. Until the operation completes, it has the default outcome: unknown.
     pub fn invoke(&mut self, client: u64, now_ns: u64, op: Q) -> usize {
         let invoke_ns = self.tick(now_ns);
         self.operations.push(Operation { client, invoke_ns, complete_ns: None, op, outcome: A::default() });
         self.operations.len() - 1
     }
 
-    /// Records the outcome of an operation. Call it after the answer has arrived.
+    /// Records the outcome of an operation. Call it after the response has arrived.
     ///
     /// # Panics
     /// If `index` is not an operation in flight.
@@ -432,7 +432,7 @@ impl<Q, A: Default> Recorder<Q, A> {
     }
 }
 
-/// Checks that a history is one that sequential clients with unique values can record.
+/// Checks that sequential clients with unique values could have recorded this history.
 ///
 /// # Errors
 /// A violation of [`WELL_FORMED`].

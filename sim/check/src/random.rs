@@ -1,8 +1,8 @@
-//! Random streams: the same seed always gives the same stream, on every machine.
+//! Deterministic random number streams: a seed gives the same stream on every machine.
 
-/// A SplitMix64 generator (Steele, Lea and Flood, "Fast Splittable Pseudorandom Number Generators", OOPSLA 2014).
-/// Each disk and each link has its own, so that taking one fault out of a plan does not shift the draws elsewhere.
-/// Integers only: floating point functions may differ between machines.
+/// A SplitMix64 generator (Steele, Lea and Flood, "Fast Splittable Pseudorandom Number Generators", OOPSLA 2014). Each
+/// disk and each link has its own, so that removing one fault from a plan does not shift the draws elsewhere. Integers
+/// only: floating point functions may differ between machines.
 #[derive(Clone, Debug)]
 pub struct SplitMix(u64);
 
@@ -12,7 +12,7 @@ impl SplitMix {
         Self(seed)
     }
 
-    /// The stream that belongs to a label under a seed. Different labels are independent.
+    /// The stream for a label under a seed. Streams with different labels are independent.
     pub fn labelled(seed: u64, label: &str) -> Self {
         let mut rng = Self(seed);
         let mut state = rng.next();
@@ -23,7 +23,7 @@ impl SplitMix {
         Self(state)
     }
 
-    /// The same stream goes on differently from here; each number is another continuation.
+    /// Branches the stream: each `number` selects a different continuation.
     pub fn fork(&mut self, number: u64) {
         self.0 = Self::labelled(self.next() ^ number, "fork").0;
     }
@@ -49,7 +49,7 @@ impl SplitMix {
         low + self.below(high.saturating_sub(low).saturating_add(1))
     }
 
-    /// True in `per_mille` of 1000 cases. For 0 and 1000 it takes nothing from the stream.
+    /// True with probability `per_mille` / 1000. Consumes nothing from the stream for 0 and 1000.
     pub fn chance(&mut self, per_mille: u32) -> bool {
         match per_mille {
             0 => false,
@@ -58,7 +58,7 @@ impl SplitMix {
         }
     }
 
-    /// A number in `low..=high` that is mostly near `low`: the cube of a uniform fraction. Latencies are distributed like that.
+    /// A number in `low..=high`, skewed towards `low` like a latency: the cube of a uniform fraction.
     pub fn skewed(&mut self, low: u64, high: u64) -> u64 {
         let fraction = u128::from(self.below(1 << 10));
         low + ((u128::from(high.saturating_sub(low)) * fraction * fraction * fraction) >> 30) as u64

@@ -14,9 +14,10 @@ use quorate_sim::platform::{SimPlatform, SimRuntime, global_now};
 use super::op::{AuthCall, ExchangeLog, Op, Outcome};
 use super::{etcd, rest, watch};
 
-/// No further call of an operation begins after so long: its client would not wait for the answer.
+/// An operation starts no further call after this time, since its client would not wait for the response.
 const START_WITHIN_NS: u64 = 1_500_000_000;
-/// A node lets a password wait after wrong ones. That is no failure: the client gives up after so long, and only the rules count the call as unknown.
+/// A node throttles logins after wrong passwords. This is not a failure: the client gives up after this time, and only
+/// the rules count the call as unknown.
 const THROTTLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) async fn execute(node: &Node<SimPlatform>, app: &Router, op: &Op) -> Outcome {
@@ -47,7 +48,8 @@ async fn lane(
     responses
 }
 
-/// The client also gives up when the node has stopped: a real server waits for its requests before it ends, and a simulated process does not.
+/// The client also gives up when the node has stopped: a real server drains its requests before it exits, but a
+/// simulated process does not.
 async fn unless_throttled(
     node: &Node<SimPlatform>,
     sent: impl Future<Output = AuthResult> + Send,

@@ -1,4 +1,4 @@
-//! What a client remembers: tokens, and how far the store is.
+//! A client's state: its tokens and the last revision that it saw.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +12,13 @@ use super::op::{Op, OpPurpose, Outcome};
 #[derive(Debug, Default)]
 pub struct ClientState {
     is_set_up: bool,
-    /// The last token of each user, and whether it was refused.
+    /// The last token of each user, and whether it was rejected.
     tokens: BTreeMap<&'static str, (String, bool)>,
     revision: u64,
 }
 
 impl ClientState {
-    /// Puts tokens and revisions into an operation. Now and then a token is tried again that was refused.
+    /// Fills tokens and revisions into an operation. Occasionally reuses a rejected token.
     pub(super) fn fill_in(&self, mut op: Op, rng: &mut SplitMix) -> Op {
         if op.purpose == OpPurpose::WorkAfterSetup && !self.is_set_up {
             return setup(rng);

@@ -1,4 +1,4 @@
-//! Draws operations. Clients are the administrator too, now and then: so changes come through all nodes, and overlap.
+//! Draws operations. Every client sometimes acts as root, so auth changes overlap and arrive through all nodes.
 
 use quorate_check::auth::exchange::Credential;
 use quorate_check::auth::request::{Access, Change, ROOT, Request, Step};
@@ -9,7 +9,7 @@ use quorate_sim::subject::Serials;
 use super::fixtures::{ADMIN, KEYS, LEASES, PASSWORDS, USERS, keys_from, ranges_of};
 use super::op::{AuthCall, Op, OpPurpose};
 
-/// A client that has crashed goes on under a number that is higher by a multiple of this.
+/// A crashed client continues under an id that is higher by a multiple of this.
 const CLIENT_ID_STRIDE: u64 = 1_000;
 
 pub(super) fn draw(rng: &mut SplitMix, serials: &mut Serials) -> Op {
@@ -25,7 +25,7 @@ pub(super) fn draw(rng: &mut SplitMix, serials: &mut Serials) -> Op {
     Op { purpose: if does_setup { OpPurpose::WorkAfterSetup } else { OpPurpose::Work }, ..Op::new(lanes) }
 }
 
-/// Makes the administrator, the users with their roles, and the leases; and switches login on.
+/// Creates root, the users with their roles, and the leases, and enables authentication.
 pub(super) fn setup(rng: &mut SplitMix) -> Op {
     let mut lanes =
         vec![vec![Change::AddUser(ROOT, PASSWORDS[0]), Change::Assign(ROOT, ROOT, true), Change::Switch(true)]];
@@ -36,7 +36,7 @@ pub(super) fn setup(rng: &mut SplitMix) -> Op {
     Op { purpose: OpPurpose::Setup, ..Op::new(calls.collect()) }
 }
 
-/// The same changes of rights once more, and a new put.
+/// Retries the auth changes, with a new put.
 pub(super) fn retry(op: Op, serials: &mut Serials) -> Op {
     let changes =
         |lane: Vec<AuthCall>| lane.into_iter().filter(|call| matches!(call.request, Request::Change(_))).collect();
@@ -48,7 +48,7 @@ pub(super) fn probe_write(rng: &mut SplitMix, serials: &mut Serials) -> Op {
     Op::new(vec![vec![OpGenerator { rng, serials }.marker()]])
 }
 
-/// All keys, and then all that has ever happened to them.
+/// Reads all keys, then watches their whole history.
 pub(super) fn probe_read() -> Op {
     let read = Request::Read { span: Span::all(), revision: 0, is_stale: false };
     Op::new(vec![vec![by_admin(read, true), by_admin(Request::Watch { span: Span::all(), from: 1 }, false)]])
@@ -70,7 +70,7 @@ fn put(key: &'static str, serials: &mut Serials) -> Step {
     Step::Put { key, value: value(serials), lease: 0, wants_before: false }
 }
 
-/// JSON, which no other put writes.
+/// A unique JSON value.
 fn value(serials: &mut Serials) -> String {
     let serial = serials.take();
     format!("\"c{}-{serial}\"", serials.client)
@@ -86,7 +86,7 @@ impl OpGenerator<'_> {
         all[self.rng.below(all.len() as u64) as usize].clone()
     }
 
-    /// A put follows each change: its revision says which states have the change, and watches have something to tell.
+    /// A put follows each change: its revision shows which states include the change, and it gives watches an event.
     fn administration(&mut self) -> Vec<AuthCall> {
         let changes = self.changes().into_iter();
         changes.flat_map(|change| [by_admin(Request::Change(change), self.rng.chance(500)), self.marker()]).collect()
@@ -97,7 +97,7 @@ impl OpGenerator<'_> {
         by_admin(Request::Write(put(key, self.serials)), self.rng.chance(500))
     }
 
-    /// What is taken away altogether comes back at once: otherwise nobody could do anything in most of a run.
+    /// Deleted users and roles are recreated at once; otherwise most requests of a run would be denied.
     fn changes(&mut self) -> Vec<Change> {
         let ((user, own), (_, role), [usual, other]) = (self.one_of(&USERS), self.one_of(&USERS), PASSWORDS);
         let span = self.one_of(&ranges_of(role));
@@ -125,7 +125,7 @@ impl OpGenerator<'_> {
         let ((user, role), lease) = (self.one_of(&USERS), self.one_of(&LEASES));
         let request = match self.rng.below(100) {
             0..45 => {
-                // The client's memory makes an old revision of this.
+                // `ClientState::fill_in` replaces 1 with an old revision.
                 let revision = u64::from(self.rng.chance(200));
                 Request::Read { span: self.span(), revision, is_stale: self.rng.chance(400) }
             }

@@ -16,10 +16,10 @@ use crate::messages::{HeaderOnly, LeaseGrantRequest, LeaseId, LeaseKeys, LeaseTi
 
 /// Longer than any run.
 const LEASE_TTL_S: i64 = 100_000;
-/// What a node without a leader says to a credential that it does not know.
+/// The error text of a leaderless node for an unknown credential.
 const UNCONFIRMED: &str = "does not accept the login";
 
-/// Sends what is no watch.
+/// Sends any request except a watch.
 pub(super) async fn send(app: &Router, call: &AuthCall) -> AuthResult {
     let (method, request) = request(call).expect("the REST API has what etcd's lacks");
     let credential = if call.request == Request::LogIn { &Credential::Nobody } else { &call.credential };
@@ -44,7 +44,7 @@ pub(super) fn revision(header: Option<ResponseHeader>) -> u64 {
     header.expect("every answer has a header").revision.unsigned_abs()
 }
 
-/// What an error means.
+/// Classifies an error.
 pub(super) fn from_status(status: GrpcStatus) -> AuthResult {
     match status.code {
         GrpcCode::Other(_) => from_message(status.text),
@@ -54,7 +54,7 @@ pub(super) fn from_status(status: GrpcStatus) -> AuthResult {
     }
 }
 
-/// etcd's clients compare the texts. A watch that ends has nothing else.
+/// Classifies an error by its text, as etcd's clients do. A canceled watch has only a text.
 pub(super) fn from_message(text: String) -> AuthResult {
     if text.contains("permission denied") {
         AuthResult::Forbidden
@@ -65,7 +65,7 @@ pub(super) fn from_message(text: String) -> AuthResult {
     }
 }
 
-/// The method and the request; `None` if this API has no such one.
+/// The method and the request; `None` if etcd's API has no equivalent.
 fn request(call: &AuthCall) -> Option<(&'static str, Bytes)> {
     Some(match (&call.request, &call.credential) {
         (Request::Change(change), _) => proto::change(change)?,

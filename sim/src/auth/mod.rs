@@ -1,5 +1,5 @@
-//! Clients of both APIs that come with tokens, passwords or nothing, while an administrator changes users, roles and permissions. The rules are in
-//! [`quorate_check::rights`].
+//! The authentication workload (`--api rights`): clients of both APIs send tokens, passwords or no credential while
+//! root changes users, roles and permissions. The rules are in [`quorate_check::auth`].
 
 mod client;
 mod client_state;
@@ -18,9 +18,9 @@ use axum::Router;
 use quorate::{Health, Node};
 use quorate_core::StateMachine;
 use quorate_kv::Limits;
-use quorate_sim::plan::{Plan, Workload};
+use quorate_sim::plan::{RunPlan, Workload};
 use quorate_sim::platform::SimPlatform;
-use quorate_sim::run::ReportOf;
+use quorate_sim::run::RunReportOf;
 use quorate_sim::subject::{Applied, CheckResult, OpResponse, OpStatus, Serials, Subject};
 use quorate_sim::{Recorded, SplitMix};
 
@@ -31,31 +31,31 @@ pub use rules::COVERAGE_MIN;
 
 const OPERATIONS_MAX: u32 = 300;
 
-/// These clients, as a [`Subject`].
+/// The authentication workload as a [`Subject`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AuthSubject(ServerVariant);
 
 impl AuthSubject {
-    /// The subject as a plan sets it up.
-    pub fn of(plan: &Plan) -> Self {
+    /// The subject as configured by `plan`.
+    pub fn of(plan: &RunPlan) -> Self {
         Self(ServerVariant::of(plan).unwrap_or_default())
     }
 }
 
-/// A run, and its verdict.
-pub type Report = ReportOf<AuthSubject>;
+/// The report of a run.
+pub type Report = RunReportOf<AuthSubject>;
 
 /// Runs a plan: [`quorate_sim::run::run`], compiled only once for all callers.
-pub fn run(plan: &Plan, trace_keep: usize) -> Report {
-    quorate_sim::run::run(&AuthSubject::of(plan), plan, trace_keep)
+pub fn run(plan: &RunPlan, trace_keep: usize) -> Report {
+    quorate_sim::run::run_plan(&AuthSubject::of(plan), plan, trace_keep)
 }
 
-/// Runs a plan and also returns everything that happened: [`quorate_sim::run::record`].
-pub fn record(plan: &Plan) -> (Report, Vec<Recorded>) {
-    quorate_sim::run::record(&AuthSubject::of(plan), plan)
+/// Runs a plan and also returns its trace: [`quorate_sim::run::record`].
+pub fn record(plan: &RunPlan) -> (Report, Vec<Recorded>) {
+    quorate_sim::run::record_plan(&AuthSubject::of(plan), plan)
 }
 
-/// Shortens the bursts of a long workload: an operation has several requests, and the rules compare each with all changes.
+/// Shortens the bursts of a long workload: an operation has several requests, and each is checked against all changes.
 pub(crate) fn limit(workload: &mut Workload) {
     let bursts = workload.clients * workload.bursts_ms.len() as u32;
     workload.burst_ops = workload.burst_ops.min((OPERATIONS_MAX / bursts.max(1)).max(1));

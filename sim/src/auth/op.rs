@@ -1,4 +1,4 @@
-//! What clients do in one go, and the record of it.
+//! The operations of the authentication workload, and the record of their exchanges.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,19 +12,19 @@ pub(super) type Operation = quorate_check::history::Operation<Op, Outcome>;
 /// Requests to one node.
 #[derive(Clone, Debug)]
 pub struct Op {
-    /// The calls of a lane come one after the other, and the lanes run side by side.
+    /// The calls of a lane are sequential; lanes run concurrently.
     pub(super) lanes: Vec<Vec<AuthCall>>,
     pub(super) purpose: OpPurpose,
-    /// Filled while it runs: what a node has answered counts, even if it dies before the rest.
+    /// Filled during the operation, so that a node's responses count even if it crashes before the rest.
     pub(super) log: ExchangeLog,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum OpPurpose {
     Work,
-    /// Work of the client who makes the first users, if that is not done yet.
+    /// Work of the client that creates the initial users. Replaced by `Setup` until they exist.
     WorkAfterSetup,
-    /// Makes them.
+    /// Creates the initial users.
     Setup,
 }
 
@@ -33,28 +33,28 @@ pub(super) struct AuthCall {
     pub(super) credential: Credential,
     /// Whether a password is first exchanged for a token.
     pub(super) logs_in: bool,
-    /// What the REST API cannot say goes through gRPC in any case.
+    /// Requests that the REST API cannot express always use gRPC.
     pub(super) prefers_rest: bool,
     pub(super) request: Request,
-    /// How long a watch lasts; 0: until it has told all that is past.
+    /// How long a watch lasts; 0 for until it has caught up.
     pub(super) duration_ms: u64,
 }
 
 #[derive(Clone, Debug, Default)]
 pub enum Outcome {
-    /// Every request that was sent was served or refused.
+    /// Every request that was sent was served or rejected.
     Answered(Vec<AuthResult>),
-    /// One has failed.
+    /// A request failed.
     Failed,
     #[default]
     Unknown,
 }
 
-/// The exchanges of an operation, in the order in which they began.
+/// The exchanges of an operation, in the order in which they started.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ExchangeLog(Arc<Mutex<Vec<Exchange>>>);
 
-/// The place of one exchange.
+/// A handle to one exchange in the log.
 pub(super) struct ExchangeRef<'a> {
     log: &'a ExchangeLog,
     index: usize,
@@ -71,7 +71,7 @@ impl ExchangeLog {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A request is sent now.
+    /// Records that a request is sent now.
     pub(super) fn start(&self, credential: Credential, request: Request) -> ExchangeRef<'_> {
         let (sent_ns, answered_ns, response, messages) = (global_now(), u64::MAX, AuthResult::Unknown, Vec::new());
         let mut exchanges = self.exchanges();
@@ -89,7 +89,7 @@ impl ExchangeLog {
 }
 
 impl ExchangeRef<'_> {
-    /// Only the first answer counts: what ends a watch later is none. Returns that one.
+    /// Records and returns the first response. The error that later ends a watch does not replace it.
     pub(super) fn respond(&self, response: AuthResult) -> AuthResult {
         let exchange = &mut self.log.exchanges()[self.index];
         if exchange.answered_ns == u64::MAX {

@@ -1,4 +1,4 @@
-//! The messages of etcd's service `Auth`, from its documentation.
+//! The messages of etcd's `Auth` service, written from its documentation.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -8,7 +8,7 @@ use quorate_check::auth::request::{Access, Change};
 use super::fixtures::hash;
 use crate::grpc::frame;
 
-/// Most requests are a few texts. Those that are empty are not sent.
+/// Most requests consist of a few strings. Empty ones are not encoded.
 #[derive(Clone, PartialEq, prost::Message)]
 struct StringFields {
     #[prost(string, tag = "1")]
@@ -50,7 +50,7 @@ pub(super) fn login(user: &str, password: &str) -> (&'static str, Bytes) {
     ("Auth/Authenticate", strings(&[user, password]))
 }
 
-/// Those of a change; `None` if etcd has no such one.
+/// The method and the request of a change; `None` if etcd has no equivalent.
 pub(super) fn change(change: &Change) -> Option<(&'static str, Bytes)> {
     let hashed = |password| STANDARD.encode(hash(password));
     Some(match *change {

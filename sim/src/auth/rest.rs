@@ -16,7 +16,7 @@ use super::op::AuthCall;
 /// The method, the URL and the body.
 type RequestParts = (&'static str, String, String);
 
-/// `None` if this API has no such request.
+/// `None` if the REST API has no equivalent.
 pub(super) fn request(call: &AuthCall) -> Option<http::Request<Body>> {
     let (method, url, body) = parts(call)?;
     let mut request = http::Request::builder().method(method).uri(url).header(header::CONTENT_TYPE, "application/json");
@@ -26,12 +26,12 @@ pub(super) fn request(call: &AuthCall) -> Option<http::Request<Body>> {
     Some(request.body(Body::from(body)).expect("a well-formed request"))
 }
 
-/// Sends what is no watch.
+/// Sends any request except a watch.
 pub(super) async fn send(app: &Router, wanted: &Request, request: http::Request<Body>) -> AuthResult {
     let (head, body) = app.clone().oneshot(request).await.expect("the router does not fail").into_parts();
     let body = json_of(body).await;
     let read_at = head.headers.get("quorate-revision").and_then(|value| value.to_str().ok()?.parse().ok());
-    // The answer that a key is not there has a revision.
+    // The response for a missing key has a revision.
     if !head.status.is_success() && read_at.is_none() {
         return from_problem(head.status, &body);
     }
@@ -41,18 +41,18 @@ pub(super) async fn send(app: &Router, wanted: &Request, request: http::Request<
         Request::Inspect(_) => AuthResult::Attached(body["keys"].as_array().into_iter().flatten().map(text).collect()),
         Request::Read { revision: 0, .. } => AuthResult::Served(read_at),
         Request::Write(_) | Request::Revoke(_) => AuthResult::Served(body["revision"].as_u64()),
-        // The others name no revision, an old one, or that of the users.
+        // The other responses have no revision, an old one, or the auth revision.
         _ => AuthResult::Served(None),
     }
 }
 
-/// `null` if the body is no JSON.
+/// `null` if the body is not JSON.
 pub(super) async fn json_of(body: Body) -> Value {
     let bytes = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
     serde_json::from_slice(&bytes).unwrap_or_default()
 }
 
-/// What a problem means.
+/// Classifies a problem response.
 pub(super) fn from_problem(status: StatusCode, problem: &Value) -> AuthResult {
     match status.as_u16() {
         401 => AuthResult::Unauthenticated,
@@ -113,7 +113,7 @@ fn change_parts(change: &Change) -> Option<RequestParts> {
             ("POST", "/users".to_owned(), json!({ "name": name, "password_hash": hash(password) }))
         }
         Change::DeleteUser(name) => ("DELETE", format!("/users/{name}"), Value::Null),
-        // The node would make a usual hash.
+        // The node would compute a slow default hash.
         Change::SetPassword(..) => return None,
         Change::EndTokens(name) => ("DELETE", format!("/users/{name}/tokens"), Value::Null),
         Change::AddRole(name) => ("POST", "/roles".to_owned(), json!({ "name": name })),
@@ -153,7 +153,7 @@ fn step(step: &Step) -> Option<Value> {
     }
 }
 
-/// A span as a key or a prefix, if it is one.
+/// A key range as a single key or a prefix, if it is one.
 fn keys(span: &Span) -> Option<(&'static str, &str)> {
     if span.end.is_empty() {
         Some(("key", &span.first))

@@ -1,4 +1,4 @@
-//! Judges a run by what its clients saw, and counts what it reached.
+//! Checks the clients' exchanges, and counts the run's coverage.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use quorate_sim::subject::CheckResult;
 use super::fixtures::ADMIN;
 use super::op::Operation;
 
-/// How often clients must have met each situation in a thousand seeds.
+/// The minimum of each coverage counter per thousand seeds.
 pub const COVERAGE_MIN: [(&str, u64); 9] = [
     (CHANGED, 10_000),
     (BY_TOKEN, 5_000),

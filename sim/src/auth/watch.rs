@@ -20,12 +20,12 @@ use super::{etcd, rest};
 use crate::grpc::frame;
 use crate::messages::{WatchCreate, WatchKind, WatchProgress, WatchRequest, WatchResponse};
 
-/// The time between two questions how far a watch is.
+/// The interval between progress requests.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
-/// A client waits so long for what is past.
+/// How long a client waits for a watch to catch up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Watches keys from a revision on, and takes down what it is told. Returns why it has ended.
+/// Watches keys from a revision on, and records the messages. Returns why the watch ended.
 pub(super) async fn run(
     app: &Router,
     call: &AuthCall,
@@ -72,7 +72,7 @@ async fn watch_rest(app: &Router, request: http::Request<Body>, entry: &Exchange
     AuthResult::Failed
 }
 
-/// If the history begins later, the client watches from there.
+/// If the start revision is compacted, the client retries from the compaction revision.
 async fn watch_grpc(
     app: &Router,
     call: &AuthCall,
@@ -106,7 +106,7 @@ async fn watch_grpc(
     }
 }
 
-/// First the watch, then the questions how far it is.
+/// The create request, followed by periodic progress requests.
 fn requests(span: &Span, from: u64) -> Body {
     let (key, range_end) = (span.first.clone().into(), span.end.clone().into());
     let create = WatchCreate { key, range_end, start_revision: from.cast_signed(), ..WatchCreate::default() };

@@ -14,7 +14,7 @@ use super::{herd, requests};
 use crate::grpc::{self, GrpcCode};
 use crate::messages::{CompactionRequest, HeaderOnly, LeaseGrantRequest, LeaseId};
 
-/// The store's revision, or why the operation has ended.
+/// The store's revision, or the outcome that ends the operation.
 type CallStep = Result<u64, OpResponse<Outcome>>;
 
 /// Runs in the node's process.
@@ -44,7 +44,7 @@ pub(super) async fn execute(node: &Node<SimPlatform>, etcd: &Router, op: &Op) ->
     step.map_or_else(|ended| ended, |revision| result_of(Outcome::Done { revision }))
 }
 
-/// etcd's API has no such requests, so the node is asked as the REST API asks it.
+/// etcd's API has no such requests, so the commands are proposed directly, as the REST API does.
 async fn configure(node: &Node<SimPlatform>, limits_history: bool) -> CallStep {
     if limits_history {
         propose(node, KvCommand::SetRetention(Retention { bytes: HISTORY_BYTES, ..Retention::default() })).await?;
@@ -63,7 +63,7 @@ async fn load(etcd: &Router, batches: &[impl Message]) -> CallStep {
 async fn propose(node: &Node<SimPlatform>, action: KvCommand) -> CallStep {
     match node.write(action.encode()).await.map(|written| quorate_kv::KvResponse::decode(&written.response)) {
         Ok(Ok(done)) => done.outcome.map(|_| done.revision).map_err(|error| rejected(error.to_string())),
-        // The members have not agreed on the version yet.
+        // The members have not agreed on the machine version yet.
         Ok(Err(_)) => Err(result_of(Outcome::Failed)),
         Err(WriteError::NotApplied(why)) => {
             Err(OpResponse { outcome: Outcome::Failed, disk_full: matches!(why, Reason::DiskFull(_)) })

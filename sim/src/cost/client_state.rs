@@ -1,4 +1,4 @@
-//! What a client knows of the store, and what it has to do next.
+//! A client's view of the store, and its queued follow-up operations.
 
 use std::collections::VecDeque;
 
@@ -8,19 +8,19 @@ use quorate_sim::plan::Workload;
 use super::limits::{BATCH_KEYS, DATA_KEYS, FIXED_KEYS};
 use super::op::{KeySet, Op, OpKind, Outcome, Scan, ScanMode};
 
-/// A client that has crashed goes on under a number that is higher by a multiple of this.
+/// A crashed client continues under an id that is higher by a multiple of this.
 const CLIENT_ID_STRIDE: u64 = 1_000;
-/// A follow-up takes the place of this many of 1000 operations, but never that of a herd.
+/// How many of 1000 operations a follow-up replaces. It never replaces a herd.
 const FOLLOW_UP_PER_MILLE: u32 = 850;
 
-/// See the module.
+/// A client's view of the store, and its queued follow-up operations.
 #[derive(Debug, Default)]
 pub struct ClientState {
     is_configured: bool,
     follow_ups: VecDeque<OpKind>,
-    /// The newest revision that it has seen.
+    /// The highest revision seen.
     newest: u64,
-    /// The revision of its last compaction.
+    /// The revision of the client's last compaction.
     compacted: u64,
 }
 
@@ -62,7 +62,7 @@ impl ClientState {
                     _ => Vec::new(),
                 });
             }
-            // A compaction keeps the rows of its own revision, so a put comes first. The sweep lasts for several of these.
+            // A compaction keeps the rows of its own revision, so a put comes first. The sweep spans several of these.
             OpKind::Delete(keys) => {
                 let list = OpKind::List { limit: (revision % 3 * 20).cast_signed(), revision: revision / 3 % 3 };
                 let mut next = [OpKind::Put, list, OpKind::Compact { revision: 0 }, load(keys.clone())];
@@ -75,7 +75,7 @@ impl ClientState {
                 let first = revision as u32 % (DATA_KEYS - BATCH_KEYS);
                 self.follow_ups
                     .push_back(OpKind::Load { keys: KeySet::Data(first..first + BATCH_KEYS), lease: op.id() });
-                // A short one expires.
+                // A lease with a short TTL is left to expire.
                 self.follow_ups.extend((*ttl_s > 1).then_some(OpKind::Revoke { lease: op.id() }));
             }
             OpKind::Revoke { .. } => self.follow_ups.push_front(OpKind::List { limit: 20, revision: 0 }),

@@ -9,28 +9,29 @@
 //! | `history_s` | a history that is limited in bytes, unless it is 0 |
 
 use quorate_sim::SplitMix;
-use quorate_sim::plan::{Core, Plan, Setup, Workload};
+use quorate_sim::plan::{Core, NodeSetup, RunPlan, Workload};
 
 use super::limits::{BATCH_KEYS, BUDGET, DATA_KEYS};
 use super::op::{Herd, KeySet, OpKind, Scan, ScanMode, WatcherSpec};
 
-/// About so many operations a run has. This and `WATCHERS_MAX` decide what it costs.
+/// The approximate number of operations in a run. This and `WATCHERS_MAX` determine the run's cost.
 const OPERATIONS: u32 = 72;
 const CLIENTS_MAX: u32 = 4;
 const WATCHERS_MAX: u64 = 20;
-/// This many of 1000 runs have no faults, so the leader must stay.
+/// How many of 1000 runs have no faults, so that the leader must not change.
 const FAULT_FREE_PER_MILLE: u32 = 350;
-/// The most revisions that a watcher or a read goes back.
+/// The maximum lag of a watcher or a read, in revisions.
 const LAG_MAX: u64 = 24;
-/// A transaction that is far above the budget has so many times as many rows.
+/// The rows of an oversized transaction, as a multiple of the budget.
 const OVERSIZE_FACTOR: u64 = 12;
 
-/// Replaces the workload of a seed, and the faults of some.
-pub(crate) fn adapt(plan: &mut Plan) {
+/// Replaces the plan's workload and, for some seeds, removes its faults.
+pub(crate) fn adapt(plan: &mut RunPlan) {
     let mut rng = SplitMix::labelled(plan.seed, "cost");
     if rng.chance(FAULT_FREE_PER_MILLE) {
-        let Setup { snapshot_every_entries, keep_entries, .. } = plan.setup;
-        plan.setup = Setup { snapshot_every_entries, keep_entries, ..Setup::default() };
+        let NodeSetup { snapshot_every_entries, keep_entries, .. } = plan.setup;
+        plan.setup = NodeSetup::default();
+        (plan.setup.snapshot_every_entries, plan.setup.keep_entries) = (snapshot_every_entries, keep_entries);
         (plan.nodes, plan.spares, plan.heal_ms) = (3, 0, 5_000);
         (plan.faults, plan.core) = (Vec::new(), Core::default());
         (plan.workload.bursts_ms, plan.workload.crash_per_mille) = (vec![1_500, 3_000], 0);
@@ -49,7 +50,7 @@ pub(crate) fn adapt(plan: &mut Plan) {
         delete_per_mille: rng.between(0, 150) as u32,
         conditional_per_mille: rng.between(100, 500) as u32,
         history_s: rng.chance(400).into(),
-        // Only for the time that slow disks and links get: a load and the state have about these sizes.
+        // Used only to scale the timeouts for slow disks and links: about the sizes of a load and of the state.
         padding_bytes: 8 << 10,
         keys: 40,
         api: drawn.api,
@@ -94,14 +95,14 @@ fn scan(rng: &mut SplitMix) -> Scan {
     Scan { rows, way, is_nested: rng.chance(300), is_direct: rng.chance(300) }
 }
 
-/// All keys fit into a request's memory twice.
+/// A request's memory limit holds two copies of all keys.
 fn read(rng: &mut SplitMix) -> OpKind {
     let times = [1, 1, 2, 3, 16, 32][rng.below(6) as usize];
     let revision = if rng.chance(250) { rng.between(1, LAG_MAX) } else { 0 };
     if times == 1 { OpKind::List { limit: 0, revision } } else { OpKind::Read { times, revision } }
 }
 
-/// The first watcher wants all data keys, and the others a few.
+/// The first watcher covers all data keys, the others a few each.
 fn herd(rng: &mut SplitMix) -> Herd {
     let count = rng.between(WATCHERS_MAX / 2, WATCHERS_MAX);
     let watcher = |number| {

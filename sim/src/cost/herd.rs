@@ -1,4 +1,4 @@
-//! Opens many watchers at once, as clients do that reconnect, and listens until they are up to date.
+//! A thundering herd: opens many watchers at once, like reconnecting clients, and reads until they have caught up.
 
 use std::time::Duration;
 
@@ -15,9 +15,9 @@ use crate::grpc::{ResponseFrames, frame, open};
 use crate::messages::{WatchCreate, WatchKind, WatchProgress, WatchRequest, WatchResponse};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(50);
-/// Then the client leaves with what it has.
+/// After this time the client closes the stream.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
-/// The id in a response about all watchers, and in a refusal.
+/// The watch id in a response to all watchers, and in a rejection.
 const NO_WATCHER: i64 = -1;
 
 pub(super) async fn watch(etcd: &Router, herd: &Herd) -> Outcome {
@@ -27,7 +27,7 @@ pub(super) async fn watch(etcd: &Router, herd: &Herd) -> Outcome {
     Outcome::Watched { received: received.into(), progress: progress.ok().flatten() }
 }
 
-/// The watchers have ids from 1 on.
+/// Watch ids start at 1.
 fn requests(herd: &Herd) -> impl Stream<Item = std::io::Result<Bytes>> + Send + use<> {
     let creates: Vec<_> = herd.watchers.iter().zip(1..).map(|(watcher, id)| create(watcher, id)).collect();
     let progress = stream::unfold(Duration::from_millis(herd.duration_ms), |pause| async move {
@@ -69,7 +69,7 @@ async fn receive(responses: &mut ResponseFrames, received: &mut [WatcherLog]) ->
             0 => watcher.boundaries.push(watcher.events.len()),
             compacted => watcher.end = Some(WatchEnd::Compacted(compacted)),
         }
-        // The client shares a task with the server's handler, whose next step is a poll of its own.
+        // The client shares a task with the server's handler, whose next step must be a separate poll.
         SimPlatform::yield_now().await;
     }
     None

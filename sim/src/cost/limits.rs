@@ -14,25 +14,26 @@ pub(super) const DATA_KEYS: u32 = 500;
 pub(super) const BATCH_KEYS: u32 = 50;
 pub(super) const VALUE_BYTES: usize = 40;
 
-/// The replicated work budget of a transaction. Its bytes exceed [`REQUEST_BYTES`], so a read of the current keys reaches the memory limit first.
+/// The replicated work budget of a transaction. Its bytes exceed [`REQUEST_BYTES`], so a read of the current keys
+/// reaches the memory limit first.
 pub(super) const BUDGET: Work = Work { rows: 600, bytes: 512 << 10 };
 /// The budget of a read-only transaction. At an old revision it can visit that many rows and return no key.
 pub(super) const READ_ONLY_ROWS: u64 = 100 * BUDGET.rows;
-/// The limit of the history, in runs that have one.
+/// The size limit of the history, in runs that have one.
 pub(super) const HISTORY_BYTES: u64 = 24 << 10;
 const STEP: Work = Work { rows: 16, bytes: 4 << 10 };
 const MEMORY_BYTES: u64 = 4 << 20;
 
-/// About a hundred times the real price, as the state is that much smaller.
+/// About 100 times the real cost, since the state is that much smaller.
 const ROW_PRICE: Duration = Duration::from_micros(20);
-/// No row is longer, with its key. Every limit on rows is also one on bytes.
+/// The maximum size of a row with its key, so that every row limit implies a byte limit.
 const ROW_BYTES_MAX: u64 = 256;
 
 /// A node publishes up to 512 rows at once.
 const CONSENSUS_POLL_ROWS: u64 = 512 + 32;
 /// A request may make a few reads of one step each, and looks up revisions and permissions.
 const HOST_POLL_ROWS: u64 = 4 * STEP.rows + 64;
-/// Reads have 30/80 of the 5/8 of the memory that the node leaves. A result gets 2/5 of that, and its encoding the rest.
+/// Reads get 30/80 of the 5/8 of the memory that the node leaves. A result gets 2/5 of that, its encoding the rest.
 const REQUEST_BYTES: u64 = MEMORY_BYTES / 8 * 5 / 80 * 30 / 5 * 2;
 
 /// Every command: counters, permissions, the marks of the history, and a short step of compaction.
@@ -41,16 +42,16 @@ const COMMAND_ROWS: u64 = 128;
 const PART_ROWS: u64 = 16;
 /// Each deleted key, with its history and the compaction that keeps pace with it.
 const DELETED_KEY_ROWS: u64 = 16;
-/// So many keys a command or a step of the sweep deletes,
+/// How many keys a command or a sweep step deletes.
 const SWEPT_KEYS: u64 = BUDGET.rows / 32;
-/// and so many more a write may sweep to keep pace.
+/// How many more keys a write may sweep to keep pace.
 const PACED_KEYS: u64 = BUDGET.rows / 4;
-/// A transaction reads its ranges to count them, to check them and to respond, and compaction keeps pace with its puts.
+/// A transaction reads its ranges to count, to validate and to respond, and compaction keeps pace with its puts.
 const TXN_ROWS: u64 = 5 * BUDGET.rows;
 /// A tick removes an eighth of the budget from the history, with two or three rows for each.
 const TICK_ROWS: u64 = BUDGET.rows / 2;
 
-/// The first byte of the rows of the history.
+/// The first byte of every history row.
 pub(super) const HISTORY_ROW: u8 = 0xff;
 
 pub(super) fn budgets() -> Budgets {
@@ -63,7 +64,8 @@ pub(super) fn costs() -> Costs {
     let mut costs = Costs::default().with_row_price(ROW_PRICE);
     (costs.consensus_poll_max, costs.host_poll_max) = (rows(CONSENSUS_POLL_ROWS), rows(HOST_POLL_ROWS));
     costs.request_bytes_max = Some(REQUEST_BYTES);
-    // A known gap: no budget sees the deleted keys that a scan passes over until the store's next commit. Compaction must pass over none.
+    // A known gap: no budget counts deleted keys that a scan skips before the next commit. Compaction must
+    // skip none.
     costs.exempts_removed = |key| key.first() != Some(&HISTORY_ROW);
     costs
 }

@@ -1,10 +1,11 @@
-//! Clients of etcd's API whose requests are large compared with the server's budgets. Their work is [metered](quorate_sim::cost), and takes time.
+//! The cost workload (`--api cost`): clients of etcd's API whose requests are large compared with the server's budgets.
+//! Their work is [metered](quorate_sim::cost) and takes simulated time.
 //!
 //! ```text
-//! draw, memory ─► op ─► requests ─► client, herd ─► node ─► the meter: limits
-//!                                        │            │ the log
-//!                                        ▼            ▼
-//!                                rules, watchers ◄─ past: events, history, leases
+//! draw, client_state ─► op ─► requests ─► client, herd ─► node ─► the meter: limits
+//!                                              │            │ the log
+//!                                              ▼            ▼
+//!                                      rules, watchers ◄─ mvcc: events, history, leases
 //! ```
 
 mod client;
@@ -25,9 +26,9 @@ use bytes::Bytes;
 use quorate::{Health, Node, Work};
 use quorate_core::StateMachine;
 use quorate_sim::cost::{ApplyCall, Costs};
-use quorate_sim::plan::{Plan, Workload};
+use quorate_sim::plan::{RunPlan, Workload};
 use quorate_sim::platform::SimPlatform;
-use quorate_sim::run::ReportOf;
+use quorate_sim::run::RunReportOf;
 use quorate_sim::subject::{Applied, CheckResult, OpResponse, OpStatus, Serials, Subject, VersionsByIndex};
 use quorate_sim::{Recorded, SplitMix};
 
@@ -36,21 +37,21 @@ pub(crate) use draw::adapt;
 use op::{Op, OpKind, Operation, Outcome};
 pub use rules::COVERAGE_MIN;
 
-/// These clients, as a [`Subject`].
+/// The cost workload as a [`Subject`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CostSubject;
 
-/// A run, and its verdict.
-pub type Report = ReportOf<CostSubject>;
+/// The report of a run.
+pub type Report = RunReportOf<CostSubject>;
 
 /// Runs a plan: [`quorate_sim::run::run`], compiled only once for all callers.
-pub fn run(plan: &Plan, trace_keep: usize) -> Report {
-    quorate_sim::run::run(&CostSubject, plan, trace_keep)
+pub fn run(plan: &RunPlan, trace_keep: usize) -> Report {
+    quorate_sim::run::run_plan(&CostSubject, plan, trace_keep)
 }
 
-/// Runs a plan and also returns everything that happened: [`quorate_sim::run::record`].
-pub fn record(plan: &Plan) -> (Report, Vec<Recorded>) {
-    quorate_sim::run::record(&CostSubject, plan)
+/// Runs a plan and also returns its trace: [`quorate_sim::run::record`].
+pub fn record(plan: &RunPlan) -> (Report, Vec<Recorded>) {
+    quorate_sim::run::record_plan(&CostSubject, plan)
 }
 
 impl Subject for CostSubject {

@@ -1,5 +1,5 @@
-//! The events of a run, and the rules on what the store keeps. Production's machine applies the log once more for that: [`crate::etcd`] checks
-//! its results.
+//! The MVCC events of a run, and the rules on what the store retains. The events come from a replay of the log on the
+//! production state machine, whose results [`crate::etcd`] checks.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,16 +22,17 @@ pub(super) const CHANGES_NOTHING: &str = "a transaction that is refused for the 
 const STAYS_NEAR_LIMIT: &str = "the history stays near its limit under batched writes";
 const LEAVES_NO_ROWS: &str = "a revoked lease leaves no rows";
 
-/// The readable history has at most so many times its limit and the largest entry: it is cut at marks, before a write.
+/// The readable history is at most this multiple of its limit plus the largest entry: compaction lags by one mark and
+/// write.
 const HISTORY_FACTOR: u64 = 2;
-/// What a range reads beside its keys: the start of the history, and the counters and a range tombstone for each batch of keys.
+/// The extra rows of a range read: the compaction state, and the counters and a range tombstone per batch of keys.
 const RANGE_ROWS: u64 = 32;
 /// Far more than any sweep of a run needs.
 const SWEEP_STEPS_MAX: usize = 1_000;
 
 #[derive(Default)]
 pub(super) struct EventHistory {
-    /// All events, in their order.
+    /// All events, in order.
     pub(super) events: Vec<Event>,
     /// Batches that found compacted rows, and revoked leases.
     pub(super) paced_batches: u64,
@@ -59,7 +60,7 @@ impl EventHistory {
         Ok(mvcc)
     }
 
-    /// The oldest revision that can be read at the end.
+    /// The compaction revision at the end of the run.
     pub(super) fn compacted(&self) -> u64 {
         kv::compacted(&self.state)
     }
@@ -89,15 +90,16 @@ impl EventHistory {
         }
     }
 
-    /// The number of keys that a list has at a revision.
+    /// The number of keys that a list returns at revision `at`.
     pub(super) fn keys_at(&self, at: u64) -> i64 {
         let (all, events) = (all_keys(at).key_range(), self.events.iter().take_while(|event| revision(event) <= at));
         let change = |event: &Event| i64::from(event.r#type() == EventType::Put) - i64::from(event.prev_kv.is_some());
         events.filter(|event| event.kv.as_ref().is_some_and(|kv| all.contains(&kv.key))).map(change).sum()
     }
 
-    /// The most rows that a read of all keys `at` a revision visits in a store of revision `now` or less: one for each key and for
-    /// each later change. During a sweep it also visits a range tombstone for each key with a lease, and for each put that has split one.
+    /// The most rows that a read of all keys `at` a revision visits in a store whose revision is at most `now`: one for
+    /// each key and for each later change. During a sweep it also visits a range tombstone for each key with a lease,
+    /// and for each put that has split one.
     pub(super) fn rows_to_read(&self, at: u64, now: u64) -> u64 {
         let (all, events) = (all_keys(at).key_range(), self.events.iter().take_while(|event| revision(event) <= now));
         let changes = events.filter_map(|event| event.kv.as_ref()).filter(|kv| all.contains(&kv.key));
@@ -107,7 +109,7 @@ impl EventHistory {
         (keys.len() + later + leased.len()) as u64 + self.puts_in_sweep + RANGE_ROWS
     }
 
-    /// The state after a sweep that no write disturbs. At time 0 nothing else is due.
+    /// The state after an uninterrupted sweep. At time 0 nothing else is due.
     fn swept(&self, context: &Context) -> Cow<'_, BTreeMap<Bytes, Bytes>> {
         let mut state = Cow::Borrowed(&self.state);
         for _ in 0..SWEEP_STEPS_MAX {
@@ -141,7 +143,7 @@ impl EventHistory {
         self.largest = self.largest.max(self.added_in_sweep);
     }
 
-    /// The oldest compacted rows that are still there, as many as a batch adds.
+    /// The oldest compacted rows that have not been removed, as many as a batch adds.
     fn backlog(&self) -> Vec<Bytes> {
         let rows = self.state.range(history_row(0)..history_row(self.compacted()));
         rows.take(BATCH_KEYS as usize).map(|(row, _)| row.clone()).collect()
@@ -173,7 +175,7 @@ impl EventHistory {
         }
     }
 
-    /// `core/kv/src/lease.rs` has the rows of a lease.
+    /// The row format of leases is defined in `core/kv/src/lease/`.
     fn check_revoked(&mut self, context: &Context, id: i64) -> Result<(), RuleError> {
         self.revoked_leases += 1;
         let id = id.to_be_bytes();
@@ -187,10 +189,10 @@ impl EventHistory {
     }
 }
 
-/// A property, and how it is violated.
+/// A property, and a description of its violation.
 pub(super) type RuleError = (&'static str, String);
 
-/// Before the rows of a revision, and after all earlier ones.
+/// A key between the rows of `revision` and those of all earlier revisions.
 fn history_row(revision: u64) -> Bytes {
     [&[HISTORY_ROW][..], &revision.to_be_bytes()].concat().into()
 }

@@ -1,4 +1,4 @@
-//! What clients ask for, and what they learn.
+//! The operations of the cost workload, and their outcomes.
 
 use std::fmt;
 use std::ops::Range;
@@ -15,28 +15,28 @@ pub struct Op {
     pub(super) client: u64,
     pub(super) serial: u64,
     pub(super) kind: OpKind,
-    /// An earlier operation of the client has called for it.
+    /// Whether an earlier operation of the client queued this one.
     pub(super) is_follow_up: bool,
 }
 
-/// A revision is drawn as a distance into the past, and the client's memory turns it into a revision.
+/// Revisions are drawn as a distance into the past, which `ClientState::fill_in` converts to a revision.
 #[derive(Clone, Debug)]
 pub(super) enum OpKind {
-    /// Sets the work budget, and the limit of the history.
+    /// Sets the work budget and the size limit of the history.
     Configure {
         limits_history: bool,
     },
     /// Puts the operation's own key.
     Put,
-    /// Reads that key.
+    /// Reads the operation's own key.
     Get,
-    /// Puts keys in batches. A lease of 0 is none.
+    /// Puts keys in batches. Lease 0 means none.
     Load {
         keys: KeySet,
         lease: i64,
     },
     Delete(KeySet),
-    /// Reads the first so many of all keys; all of them if it is 0. Revision 0 is the current one.
+    /// Reads the first `limit` keys, or all keys if it is 0. Revision 0 is the current one.
     List {
         limit: i64,
         revision: u64,
@@ -44,7 +44,7 @@ pub(super) enum OpKind {
     Compact {
         revision: u64,
     },
-    /// Rewrites the store of the node that is asked.
+    /// Rewrites the store of the node that receives the request.
     Defragment,
     /// Grants a lease with the operation's id.
     Grant {
@@ -71,11 +71,11 @@ pub(super) enum KeySet {
 /// A transaction that scans the fixed keys, and puts the operation's own key.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Scan {
-    /// What it counts against the budget once those keys are loaded.
+    /// The rows that count against the budget once the fixed keys are loaded.
     pub(super) rows: u64,
     pub(super) way: ScanMode,
     pub(super) is_nested: bool,
-    /// It is proposed without the node's own check, as if the state had grown since that.
+    /// Whether the node's admission check is bypassed, as if the state had grown after the check.
     pub(super) is_direct: bool,
 }
 
@@ -84,7 +84,7 @@ pub(super) enum ScanMode {
     Compare,
     Count,
     FirstKey,
-    /// The first key at an earlier revision. It may count more than `rows`.
+    /// The first key at an earlier revision. May count more than `rows`.
     Past(u64),
 }
 
@@ -92,7 +92,7 @@ pub(super) enum ScanMode {
 #[derive(Clone, Debug)]
 pub(super) struct Herd {
     pub(super) watchers: Vec<WatcherSpec>,
-    /// So long the client listens before it asks for progress.
+    /// How long the client reads before it requests progress.
     pub(super) duration_ms: u64,
 }
 
@@ -113,7 +113,7 @@ pub enum Outcome {
     Done {
         revision: u64,
     },
-    /// All keys at a revision: how many were returned, and the count of the response.
+    /// A list at a revision: the number of keys returned, and the response's `count`.
     Listed {
         revision: u64,
         keys: i64,
@@ -122,18 +122,18 @@ pub enum Outcome {
     OverBudget,
     OverMemory,
     Refused(String),
-    /// What each watcher got, and the revision up to which the node said that this is all.
+    /// What each watcher received, and the revision of the progress notification.
     Watched {
         received: Arc<[WatcherLog]>,
         progress: Option<u64>,
     },
 }
 
-/// What a watcher got.
+/// What a watcher received.
 #[derive(Clone, Debug, Default)]
 pub struct WatcherLog {
     pub(super) events: Vec<Event>,
-    /// How many events there were after each response that was not a fragment.
+    /// The number of events received after each response that was not a fragment.
     pub(super) boundaries: Vec<usize>,
     pub(super) fragments: u64,
     pub(super) end: Option<WatchEnd>,
@@ -141,7 +141,7 @@ pub struct WatcherLog {
 
 #[derive(Clone, Debug)]
 pub(super) enum WatchEnd {
-    /// The history begins at this revision.
+    /// The history is compacted to this revision.
     Compacted(u64),
     Canceled(String),
 }
@@ -155,7 +155,7 @@ impl Op {
         Self { client: serials.client, serial: serials.take(), kind, is_follow_up: false }
     }
 
-    /// No other operation has it.
+    /// An id that is unique among operations.
     pub(super) fn id(&self) -> i64 {
         (self.client << 32 | self.serial).cast_signed()
     }

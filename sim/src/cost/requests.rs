@@ -10,7 +10,7 @@ use quorate_kv::api::{
 use super::limits::{BATCH_KEYS, FIXED_KEYS, VALUE_BYTES};
 use super::op::{KeySet, Op, Scan, ScanMode};
 
-/// What the budget counts for a put, and for beginning a scan: see [`quorate_kv::txn_work`].
+/// The rows that the budget counts for a put, and for starting a scan: see [`quorate_kv::txn_work`].
 const PUT_ROWS: u64 = 7;
 const SCAN_ROWS: u64 = 32;
 
@@ -34,7 +34,7 @@ pub(super) fn all_keys(revision: u64) -> RangeRequest {
     RangeRequest { key: "d".into(), range_end: "g".into(), revision: revision.cast_signed(), ..RangeRequest::default() }
 }
 
-/// As few ranges of the fixed keys as have exactly these rows together.
+/// A transaction with the fewest ranges of fixed keys that together count exactly `rows`.
 pub(super) fn scan(op: &Op, Scan { rows, way, is_nested, .. }: Scan) -> TxnRequest {
     let (rows, overhead) = (rows - PUT_ROWS - u64::from(is_nested), SCAN_ROWS + 1 + u64::from(is_nested));
     let ranges = rows.div_ceil(overhead + u64::from(FIXED_KEYS));

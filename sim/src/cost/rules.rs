@@ -1,4 +1,5 @@
-//! Judges what clients were told, and counts what a run reached. The meter checks [`limits`](super::limits) during the run.
+//! Checks the clients' outcomes, and counts coverage. The meter enforces [`limits`](super::limits) during the
+//! run.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,7 @@ use super::mvcc::{CHANGES_NOTHING, EventHistory, RuleError};
 use super::op::{KeySet, Op, OpKind, Operation, Outcome, Scan, ScanMode, WatcherLog, revision};
 use super::watchers;
 
-/// How often clients must have met each situation in a thousand seeds.
+/// The minimum of each coverage counter per thousand seeds.
 pub const COVERAGE_MIN: [(&str, u64); 15] = [
     (AT_BUDGET, 300),
     (REJECTED_BY_NODE, 500),
@@ -50,9 +51,9 @@ const LARGE_REVISIONS: &str = "watchers that got a revision of hundreds of keys"
 const REJECTS_AT_LIMIT: &str = "a request is refused for a limit exactly if it exceeds it";
 const LISTS_ARE_COMPLETE: &str = "a list has and counts exactly the keys of its revision";
 
-/// A revision with so many events has more rows than a node publishes on the consensus thread.
+/// A revision with this many events has more rows than a node publishes on the consensus thread.
 const LARGE_EVENTS: usize = DATA_KEYS as usize / 2;
-/// What clients may be told because of other clients, or of their own retries.
+/// Errors that other clients, or a client's own retries, can cause.
 const EXPECTED: [KvError; 3] = [KvError::Compacted, KvError::FutureRevision, KvError::LeaseNotFound];
 
 pub(super) fn check_run(history: &[Operation], log: &Applied, versions: &VersionsByIndex) -> CheckResult {
@@ -73,7 +74,7 @@ fn has_loaded_fixed_keys(Operation { op, outcome, .. }: &Operation) -> bool {
     matches!((&op.kind, outcome), (OpKind::Load { keys: KeySet::Fixed(_), .. }, Outcome::Done { .. }))
 }
 
-/// The store's revision at a time is at most that of any operation that began later.
+/// An upper bound for the store's revision at a time: the lowest revision of any operation that started later.
 fn revision_max_at(history: &[Operation], time_ns: Option<u64>) -> u64 {
     let later = history.iter().filter(|later| time_ns.is_some_and(|time_ns| time_ns < later.invoke_ns));
     let revisions = later.filter_map(|later| match later.outcome {

@@ -1,4 +1,4 @@
-//! A watcher gets exactly the events of the log.
+//! A watcher receives exactly the events of the log.
 
 use quorate_check::etcd::watches::{DELIVERS_CHANGES, GAPS_ARE_REPORTED, PROGRESS_IS_TRUE, WHOLE_REVISIONS};
 use quorate_kv::api::Event;
@@ -6,7 +6,7 @@ use quorate_kv::api::Event;
 use super::mvcc::{EventHistory, RuleError};
 use super::op::{WatchEnd, WatcherLog, WatcherSpec, revision};
 
-/// `progress` is the revision up to which the node has said that its watchers have everything.
+/// `progress` is the revision of the node's progress notification.
 pub(super) fn check(
     mvcc: &EventHistory,
     watcher: &WatcherSpec,

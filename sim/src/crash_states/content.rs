@@ -1,10 +1,10 @@
-//! The bytes of files, sparse and by sector, and images of whole disks.
+//! Sparse file contents, stored by sector, and images of whole disks.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The bytes that a disk writes as one unit.
+/// The unit of a disk write.
 pub(crate) const SECTOR_BYTES: usize = 512;
 
 fn mix(a: u64, b: u64) -> u128 {

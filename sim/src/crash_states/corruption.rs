@@ -1,4 +1,4 @@
-//! Damages a medium on which everything is durable, and checks that a start notices it.
+//! Corrupts a fully durable disk image, and checks that recovery detects the corruption.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -16,14 +16,14 @@ use quorate_sim::platform::SimRuntime;
 
 const BLOCK: usize = BLOCK_BYTES as usize;
 
-/// The result of damaging the media of one history.
+/// The result of corrupting the disk of one history.
 #[derive(Clone, Debug, Default)]
 pub struct CorruptionReport {
-    /// The history.
+    /// The name of the history.
     pub name: &'static str,
-    /// How many damaged media a start was tried on.
+    /// The number of corrupt images on which a start was attempted.
     pub corrupted: u64,
-    /// How many of them the start refused. The others had lost nothing.
+    /// The number of images that the start rejected. The others had lost nothing.
     pub rejected: u64,
     /// The first violation.
     pub violation: Option<String>,
@@ -45,7 +45,7 @@ struct Corrupter {
     expected: RecoveredState,
     report: CorruptionReport,
     starts: u64,
-    /// One of this many ways to damage the medium is tried.
+    /// Only every n-th corruption is tried.
     every: u64,
     cases: u64,
 }
@@ -55,7 +55,7 @@ pub(super) async fn corrupt(
     effort: CrashEffort,
     bug: Option<PlantedBug>,
 ) -> Result<CorruptionReport, String> {
-    // This includes what no sync has confirmed yet: power losses do not matter here.
+    // The image includes unsynced writes: power loss does not matter here.
     let intact = record(history, bug).await?.end;
     let mut corrupter = Corrupter {
         with_store: history.store,
@@ -77,7 +77,7 @@ async fn open(image: &CrashImage, with_store: bool, n: u64) -> Result<RecoveredS
     let disk = RecordingDisk::new(image, None);
     let opened = NodeStorage::open(CrashPlatform::new(disk.clone()), with_store, fresh_identity(n)).await;
     let result = match opened {
-        // Damage that opening did not have to read may also be found when the data is read.
+        // Corruption in data that opening does not read may be detected on the first read instead.
         Ok(storage) => storage.recovered().await.map_err(|text| OpenFailure { text, corruption: None }),
         Err(error) => Err(error),
     };
@@ -98,7 +98,7 @@ impl Corrupter {
 
     /// Flips single bits.
     async fn flip_bits(&mut self, path: &Path, bytes: &[u8], every: usize) -> Result<(), String> {
-        // In areas that are all zero, a few bytes stand for all.
+        // All-zero areas are sampled more sparsely.
         let used = |at: usize| bytes[at / 64 * 64..].iter().take(64).any(|byte| *byte != 0);
         for at in (0..bytes.len()).filter(|at| at % if used(*at) { every } else { 32 * every } == 0) {
             let bit = 1 << (at / every % 8);
@@ -121,7 +121,7 @@ impl Corrupter {
         Ok(())
     }
 
-    /// Replaces a block by the content of another block.
+    /// Replaces a block with the content of another block.
     async fn misdirected(&mut self, files: &[(PathBuf, Vec<u8>)]) -> Result<(), String> {
         let blocks = files.iter().flat_map(|(path, bytes)| {
             bytes.chunks(BLOCK).enumerate().map(move |(block, content)| (path, block, content))
@@ -177,7 +177,7 @@ impl Corrupter {
     }
 }
 
-/// Does what a careless recovery would do: cuts the log at the damage.
+/// Imitates a careless recovery: truncates the log at the corruption.
 fn truncate_log(image: &mut CrashImage, (segment, offset): (u64, u64)) {
     if let Some(file) = image.file_mut(&data_dir().join(segment_name(segment))) {
         file.set_len(offset);

@@ -1,8 +1,8 @@
-//! A disk that takes no time and remembers every state of its medium.
+//! A disk without latency that records every state of its medium.
 //!
-//! A worker runs at once, inside the call that wakes it, so a script decides the order of everything. After each
-//! operation the disk keeps a [`PowerLossPoint`]: the medium with all unsynced changes. The legal states after a
-//! power loss follow from it.
+//! A worker runs synchronously, inside the call that wakes it, so a script determines the order of everything. After
+//! each operation the disk saves a [`PowerLossPoint`]: the medium with all unsynced changes, from which the legal
+//! states after a power loss follow.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -21,32 +21,32 @@ fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A moment at which the power may be lost.
+/// A moment at which power may be lost.
 #[derive(Clone, Debug)]
 pub(crate) struct PowerLossPoint {
     /// The last operation.
     pub(crate) what: String,
     /// The disk at that moment.
     pub(crate) medium: CrashMedium,
-    /// How many of the recorder's marks had been made by then.
+    /// The number of script marks by then.
     pub(crate) marks: usize,
 }
 
 #[derive(Default)]
 struct RecordingState {
     medium: CrashMedium,
-    /// The number of the present process. Handles of earlier ones return errors.
+    /// The number of the current process. Handles of earlier processes return errors.
     process: u64,
-    /// This many operations take effect yet; then the process is dead.
+    /// The process dies after this many more operations.
     kill_after: Option<u64>,
-    /// The sync after this many more fails.
+    /// This many more syncs succeed, then one fails.
     fail_sync: Option<u64>,
     record: bool,
     points: Vec<PowerLossPoint>,
     marks: usize,
     operations: u64,
     locked: BTreeSet<PathBuf>,
-    /// While this is set, workers wait here until they are released.
+    /// While this is set, woken workers are queued here until they are released.
     held: Option<Vec<Arc<dyn Runnable>>>,
 }
 
@@ -81,7 +81,7 @@ impl RecordingDisk {
         lock(&self.shared.state)
     }
 
-    /// The disk for the next process. The process before is dead, and its writes stay in the cache.
+    /// Kills the process and returns the disk for the next one. Unsynced writes stay in the page cache.
     pub(crate) fn kill(&self) -> Self {
         let mut state = self.lock();
         state.process += 1;
@@ -102,14 +102,14 @@ impl RecordingDisk {
         disk
     }
 
-    /// From now on every state is kept.
+    /// Starts recording every state.
     pub(crate) fn record(&self) {
         let mut state = self.lock();
         state.record = true;
         state.point(|| "the beginning".to_owned());
     }
 
-    /// Records that something was reported to the outside, or that something began.
+    /// Records a script mark: something was started or acknowledged.
     pub(crate) fn mark(&self, what: &str) {
         let mut state = self.lock();
         state.marks += 1;
@@ -124,7 +124,7 @@ impl RecordingDisk {
         self.lock().medium.clone()
     }
 
-    /// How many operations have changed anything so far.
+    /// The number of mutating operations so far.
     pub(crate) fn operations(&self) -> u64 {
         self.lock().operations
     }
@@ -134,23 +134,23 @@ impl RecordingDisk {
         self.lock().kill_after = Some(operations);
     }
 
-    /// The sync after this many more, of files and directories, fails: what it should have written counts as clean in the
-    /// cache.
+    /// Lets this many more file or directory syncs succeed, then fails one. Its pages count as clean in
+    /// the cache.
     pub(crate) fn fail_sync_after(&self, syncs: u64) {
         self.lock().fail_sync = Some(syncs);
     }
 
-    /// Called whenever a worker has published an outcome.
+    /// Sets a hook that is called whenever a worker has published an outcome.
     pub(crate) fn set_hook(&self, hook: Hook) {
         *lock(&self.shared.hook) = Some(hook);
     }
 
-    /// From now on workers wait.
+    /// Holds back workers until `release`.
     pub(crate) fn hold(&self) {
         self.lock().held = Some(Vec::new());
     }
 
-    /// Runs the workers that were woken meanwhile, the last one first: no worker may rely on another being faster.
+    /// Runs the held workers in reverse order: no worker may rely on another being faster.
     pub(crate) fn release(&self) {
         let held = self.lock().held.take();
         held.into_iter().flatten().rev().for_each(|worker| worker.run());
@@ -239,7 +239,7 @@ impl RecordingFile {
         self.disk.change(|| what(name(&self.path)), change)
     }
 
-    /// Whether a broken disk loses this write.
+    /// Whether a planted bug drops this write.
     fn drops_write(&self, state: &RecordingState, offset: u64, data: &[u8]) -> bool {
         let Some(segment) = self.segment().filter(|_| state.record) else { return false };
         if self.disk.has_bug(PlantedBug::SealsAreLost) && data.len() >= BATCH_HEADER_BYTES {
@@ -425,7 +425,7 @@ trait Runnable: Send + Sync {
     fn run(self: Arc<Self>);
 }
 
-/// Wakes a worker by running it at once.
+/// Wakes a worker by running it synchronously.
 #[derive(Clone)]
 pub(crate) struct RunWorker(Arc<dyn Runnable>);
 
@@ -445,7 +445,7 @@ impl Wake for RunWorker {
 enum RunState {
     Idle,
     Running,
-    /// It was woken while it ran, by itself.
+    /// The worker woke itself while running.
     Rewoken,
 }
 

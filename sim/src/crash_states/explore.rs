@@ -1,4 +1,4 @@
-//! Recovers the states that power losses leave in a history.
+//! Runs recovery on the states that a power loss can leave at each point of a history.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -19,21 +19,21 @@ use quorate_sim::platform::SimRuntime;
 /// The result of one history.
 #[derive(Clone, Debug, Default)]
 pub struct CrashReport {
-    /// Its name.
+    /// The name of the history.
     pub name: &'static str,
-    /// How many operations on the disk there were.
+    /// The number of disk operations.
     pub operations: u64,
-    /// At how many moments the power was lost: after every operation, and whenever something was reported to the outside.
+    /// The number of power loss points: one after every operation and every acknowledgement.
     pub points: u64,
-    /// For how many of them all legal states were tried; for the others there was a sample.
+    /// The number of points at which all legal states were tried. The others were sampled.
     pub exhaustive: u64,
     /// The largest number of combinations at one point.
     pub combinations_max: u64,
-    /// How many legal states were built.
+    /// The number of legal states that were built.
     pub states: u64,
-    /// How many of them were different. All of these were recovered, used, and started again.
+    /// The number of distinct states. Each was recovered, written to, and restarted.
     pub recovered: u64,
-    /// How many different states there were after a power loss during one of those recoveries. All of these were recovered, too.
+    /// The number of distinct states after a power loss during one of those recoveries. Each was recovered too.
     pub second_level: u64,
     /// The first violation.
     pub violation: Option<String>,
@@ -101,7 +101,7 @@ pub(super) async fn explore(
     Ok(explorer.report)
 }
 
-/// The states to try at a point. Equal states come once, by key; those in `known` come without their image.
+/// The states to try at a point, deduplicated by key. Those in `known` are returned without their image.
 fn states(
     choices: &CrashChoices<'_>,
     limit: u64,
@@ -203,7 +203,7 @@ impl Explorer {
         Ok(recovered)
     }
 
-    /// The power is lost again while a node recovers: the next start must find the same.
+    /// Loses power again during recovery: the next start must recover the same state.
     async fn crash_in_recovery(&mut self, points: &[PowerLossPoint], recovered: &RecoveredState) -> Result<(), String> {
         let new_identity = recovered.identity == fresh_identity(self.starts - 1);
         let limit = if self.with_store { 16 } else { self.effort.exhaustive_max };

@@ -1,5 +1,5 @@
-//! The scripts. A segment has eight blocks, and its header, base and seal leave only two for data, so histories
-//! soon use a second segment.
+//! The scripts. A segment has eight blocks, and its header, base and seal leave only two for data, so histories soon
+//! roll over to a second segment.
 
 use super::script::ScriptStep::{
     Abandon, Append, AppendNext, Apply, Batch, Blank, Bootstrap, BootstrapInFormerFile, Committed, DiesAfter, Idle,
@@ -289,7 +289,7 @@ pub(crate) const ALL: &[CrashHistory] = &[
         INSTALL,
         &[SyncFails(12, &Install(3, 8)), Restart(Killed), Append(1, 3, 4, 60), Restart(PowerLost)],
     ),
-    // The last sync: of the directory, after the rename that makes the new store the current one.
+    // The last sync is that of the directory, after the rename that activates the new store.
     node(
         "failed sync 13 of an install",
         INSTALL,

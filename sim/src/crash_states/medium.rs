@@ -1,4 +1,4 @@
-//! The content of a disk, and every content that it may have after a power loss.
+//! The content of a disk, and every content that a power loss can leave.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -64,7 +64,7 @@ impl CachedInode {
         }
     }
 
-    /// `keep` is a sector that a broken disk does not write.
+    /// `keep` is a sector that a planted bug leaves unwritten.
     fn sync(&mut self, keep: Option<usize>) {
         self.lens.flush();
         let durable = Arc::make_mut(&mut self.durable);
@@ -89,7 +89,7 @@ impl CachedInode {
     }
 }
 
-/// A disk at one moment: what a process sees, and what of it may survive a power loss.
+/// A disk at one moment: what a process sees, and which parts of that may survive a power loss.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CrashMedium {
     inodes: BTreeMap<u64, CachedInode>,
@@ -138,7 +138,7 @@ impl CrashMedium {
         *self.dirs.get(dir)?.get(name)?.list.last()?
     }
 
-    /// Changes the file of a name. Returns false if there is no such directory.
+    /// Points a name at an inode, or unlinks it. Returns false if there is no such directory.
     pub(crate) fn link(&mut self, dir: &Path, name: &str, inode: Option<u64>) -> bool {
         let Some(entries) = self.dirs.get_mut(dir) else { return false };
         entries.entry(name.to_owned()).or_insert_with(|| Unflushed::durable(None)).push(inode);
@@ -167,7 +167,7 @@ impl CrashMedium {
         self.inode(inode).sync(None);
     }
 
-    /// A sync that does not write one sector.
+    /// A sync that skips one sector.
     pub(crate) fn sync_all_but_one(&mut self, inode: u64) {
         let inode = self.inode(inode);
         let changed = inode.sectors.iter().find(|(_, v)| v.list.first().map(hash_of) != v.list.last().map(hash_of));
@@ -175,12 +175,12 @@ impl CrashMedium {
         inode.sync(keep);
     }
 
-    /// A failed sync: it is unknown what it has written, and no later sync writes the rest.
+    /// A failed sync: it is unknown which pages it wrote, and no later sync writes the rest.
     pub(crate) fn sync_failed(&mut self, inode: u64) {
         self.inode(inode).sync_failed();
     }
 
-    /// The same as [`CrashMedium::sync_failed`], for names.
+    /// The same as [`CrashMedium::sync_failed`], for directory entries.
     pub(crate) fn sync_dir_failed(&mut self, dir: &Path) {
         self.dirs.get_mut(dir).into_iter().flat_map(BTreeMap::values_mut).for_each(|versions| versions.dirty = false);
     }
@@ -196,7 +196,7 @@ impl CrashMedium {
         self.inodes.get_mut(&inode).expect("only this medium gives out numbers of inodes")
     }
 
-    /// Everything that a power loss decides, each with all its possible results.
+    /// Every item whose state a power loss decides, with its possible results.
     pub(crate) fn choices(&self) -> CrashChoices<'_> {
         let mut all = Vec::new();
         let mut reachable = BTreeSet::new();
@@ -227,7 +227,7 @@ impl CrashMedium {
     }
 }
 
-/// The list without repetitions: the durable value first, the newest last.
+/// The list without duplicates: the durable value first, the newest last.
 fn distinct<T: Clone, K: Ord>(list: &[T], key: impl Fn(&T) -> K) -> Vec<T> {
     let mut seen = BTreeSet::new();
     let newest = list.last().map(&key);
@@ -241,7 +241,7 @@ fn distinct<T: Clone, K: Ord>(list: &[T], key: impl Fn(&T) -> K) -> Vec<T> {
     out
 }
 
-/// What may be left of a sector if its newest write is cut.
+/// The possible contents of a sector whose newest write is torn.
 fn torn(versions: &[SectorRef], options: &[SectorRef]) -> Vec<SectorRef> {
     let [.., before, newest] = versions else { return Vec::new() };
     let (before, newest) = (bytes_of(before), bytes_of(newest));
@@ -264,7 +264,7 @@ enum Alternatives<'a> {
 
 struct CrashChoice<'a> {
     target: Alternatives<'a>,
-    /// More possible contents of a sector if it was being written.
+    /// The additional contents of a sector whose write is torn.
     torn: Vec<SectorRef>,
 }
 
@@ -289,7 +289,7 @@ pub(crate) struct CrashChoices<'a> {
 }
 
 impl CrashChoices<'_> {
-    /// How many combinations there are, including torn sectors.
+    /// The number of combinations, including torn sectors.
     pub(crate) fn count(&self) -> u64 {
         let whole = self.all.iter().fold(1_u64, |n, choice| n.saturating_mul(choice.options() as u64));
         if whole == u64::MAX {
@@ -310,7 +310,7 @@ impl CrashChoices<'_> {
         loop {
             each(self.build(&picks, None));
             for (at, choice) in self.all.iter().enumerate() {
-                // Torn sectors are tried while the pick is 0, so that each combination of the others comes once.
+                // Torn sectors are tried while the pick is 0, so that each combination of the others occurs once.
                 if picks[at] == 0 {
                     (0..choice.torn.len()).for_each(|variant| each(self.build(&picks, Some((at, variant)))));
                 }
@@ -321,8 +321,8 @@ impl CrashChoices<'_> {
         }
     }
 
-    /// Calls `each` with all changes lost, all kept, every single one lost or kept or torn, pairs if there are few, and random
-    /// combinations.
+    /// Calls `each` with: all changes lost, all kept, each single change lost or kept, pairs if there are few changes,
+    /// and random combinations, some with a torn sector.
     pub(crate) fn sample(&self, random: usize, rng: &mut SplitMix, each: &mut dyn FnMut(CrashImage)) {
         let lost = vec![0; self.all.len()];
         let kept: Vec<usize> = self.all.iter().map(CrashChoice::newest).collect();

@@ -1,23 +1,23 @@
-//! Recovers every state that a power loss can leave on a disk, with production code, and checks the result.
+//! Crash consistency testing: runs the production recovery code on every state that a power loss can leave on a disk.
 //!
 //! ```text
-//!  script ──► log store, store, node files ──► recording disk ──► points: the medium after every operation, and
-//!             (production)                                         what was reported to the outside by then
-//!                                                                    │ each unsynced sector old, new or torn; each
-//!                                                                    ▼ length and name as before or after
-//!  model: what may be there ──────► check ◄────── start (production) ◄── image, image, image, ...
-//!                                                   │ go on: append, vote, kill, start again
-//!                                                   └─► its own points: a power loss during recovery
+//!  script ──► WAL, store, node files ──► recording disk ──► points: the medium after every operation,
+//!             (production)                                  and what was acknowledged by then
+//!                                                             │ each unsynced sector old, new or torn;
+//!                                                             ▼ each length and name old or new
+//!  model: allowed states ──► check ◄── start (production) ◄── image, image, image, ...
+//!                                        │ continue: append, vote, kill, restart
+//!                                        └─► its own points: a power loss during recovery
 //! ```
 //!
-//! Which states are legal follows from the duties in [`quorate_core::disk`]. At a point with few combinations, all of them are
-//! recovered. At a point with many, these are: all lost, all kept, every single change lost, kept and torn, and a random sample. The
-//! report says how many points were of each kind.
+//! The legal states follow from the contract in [`quorate_core::disk`]. At a point with few combinations, all are
+//! recovered. Otherwise the sample is: all changes lost, all kept, each single change lost or kept, and random
+//! combinations with torn sectors. The report counts the points of each kind.
 //!
-//! The model (`model.rs`) does not know batches, blocks or files. The log must be a prefix of what was pushed, at least
-//! as long as what was acknowledged. The store must have the last durable state, or one that was begun since. The result of
-//! a power loss alone must never be called damage. In the other direction, [`damage`] changes blocks of a medium on which
-//! everything is durable: then nothing may be lost or invented without a report of damage.
+//! The model (`model.rs`) knows nothing of batches, blocks or files. The log must be a prefix of the pushed records
+//! that includes all acknowledged ones. The store must have the last durable state, or one that was started since. A
+//! power loss alone must never be reported as corruption. Conversely, [`corrupt`] changes blocks of a fully durable
+//! medium: no data may then be lost or invented without a report of corruption.
 
 mod content;
 mod corruption;
@@ -45,21 +45,21 @@ use quorate_sim::platform::run;
 pub enum PlantedBug {
     /// Syncs of the log do nothing: acknowledged records are not durable.
     LogSyncIsNoop,
-    /// Syncs of everything else do nothing.
+    /// Syncs of all other files do nothing.
     StoreSyncIsNoop,
     /// Syncs of directories do nothing, as if no code called them.
     DirSyncIsNoop,
-    /// One sector of each sync of the log is not written.
+    /// Each sync of the log skips one sector.
     SyncSkipsSector,
-    /// Writes of bytes that the cache has already are skipped: a recovered batch is not written again.
+    /// Writes of bytes that are already in the cache are skipped, so a recovered batch is not rewritten.
     RewritesAreSkipped,
     /// Seals after data are never written.
     SealsAreLost,
-    /// A damaged log is cut at the damage, and used.
+    /// A corrupt log is truncated at the corruption, and used.
     TruncatesCorruption,
 }
 
-/// How much is tried.
+/// How many cases are tried.
 #[derive(Clone, Copy, Debug)]
 pub struct CrashEffort {
     /// All combinations of a point are tried if there are at most this many.
@@ -68,14 +68,14 @@ pub struct CrashEffort {
     pub exhaustive_store_max: u64,
     /// How many random combinations are tried at any other point.
     pub samples: usize,
-    /// One of this many recovered states is also recovered with power losses during its recovery, for histories with a store.
+    /// With a store, every n-th recovered state is also tested with power losses during its recovery.
     pub second_level_every: u64,
     /// How many random combinations are tried at a point of such a recovery that has too many.
     pub second_level_samples: usize,
-    /// One byte in this many is flipped in the damage mode.
+    /// In corruption mode, a bit is flipped in every n-th byte.
     pub flip_every: usize,
-    /// One of this many ways to damage a medium with a store is tried. It must not divide the number of blocks, so that all kinds
-    /// and places are tried.
+    /// With a store, every n-th corruption is tried. This must not divide the number of blocks, so that all kinds and
+    /// positions are covered.
     pub corrupt_store_every: u64,
 }
 
@@ -90,7 +90,7 @@ impl CrashEffort {
         flip_every: 61,
         corrupt_store_every: 23,
     };
-    /// Takes some minutes.
+    /// Takes several minutes.
     pub const THOROUGH: Self = Self {
         exhaustive_max: 1 << 14,
         exhaustive_store_max: 1 << 12,
@@ -114,14 +114,13 @@ fn find(name: &str) -> Option<&'static CrashHistory> {
 /// Records a history and recovers every legal state after a power loss.
 ///
 /// # Errors
-/// If there is no such history, or it could not be recorded: production refused a step, or a restart within it recovered
-/// a state that is not allowed.
+/// The history is unknown or could not be recorded: a step failed, or a restart within it recovered a forbidden state.
 pub fn crash(name: &'static str, effort: CrashEffort, bug: Option<PlantedBug>) -> Result<CrashReport, String> {
     let history = find(name).ok_or_else(|| format!("no history is called {name:?}"))?;
     run(1, move || explore::explore(history, effort, bug))
 }
 
-/// Records a history, makes everything durable, and damages the medium block by block.
+/// Records a history, makes everything durable, and corrupts the medium block by block.
 ///
 /// # Errors
 /// The same as those of [`crash`].
@@ -188,7 +187,7 @@ pub struct CrashStatesArgs {
     jobs: u64,
 }
 
-/// The command `sim crash-states`. Exit code 1: there is a violation; 2: there is no such history.
+/// The command `sim crash-states`. Exits with 1 for a violation, and with 2 for an unknown history.
 pub fn main(args: &CrashStatesArgs) -> ExitCode {
     let effort = if args.thorough { CrashEffort::THOROUGH } else { CrashEffort::CI };
     let names = histories().into_iter().filter(|name| args.history.as_ref().is_none_or(|only| only == name));
@@ -235,19 +234,19 @@ impl fmt::Display for JobReport {
 /// The sum over all histories.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CrashTotals {
-    /// At how many moments the power was lost.
+    /// The number of power loss points.
     pub points: u64,
-    /// For how many of them all legal states were tried; for the others there was a sample.
+    /// The number of points at which all legal states were tried. The others were sampled.
     pub exhaustive: u64,
-    /// How many legal states were built.
+    /// The number of legal states that were built.
     pub states: u64,
-    /// How many of them were different. All of these were recovered, used, and started again.
+    /// The number of distinct states. Each was recovered, written to, and restarted.
     pub recovered: u64,
-    /// How many different states there were after a power loss during one of those recoveries. All of these were recovered, too.
+    /// The number of distinct states after a power loss during one of those recoveries. Each was recovered too.
     pub second_level: u64,
-    /// How many damaged media a start was tried on.
+    /// The number of corrupt images on which a start was attempted.
     pub corrupted: u64,
-    /// How many of them the start refused. The others had lost nothing.
+    /// The number of images that the start rejected. The others had lost nothing.
     pub rejected: u64,
 }
 

@@ -1,5 +1,5 @@
-//! What may be on a disk after a power loss, in the simplest terms. The log is a prefix of what was pushed, at least
-//! up to what was acknowledged. The store has the last state that was reported durable, or a later one that was begun.
+//! The model of what may be on disk after a power loss. The log is a prefix of the pushed records that includes all
+//! acknowledged ones. The store has the last state that was reported durable, or a later one that was started.
 
 use std::fmt;
 
@@ -10,14 +10,14 @@ use quorate_core::{Entry, LogId, Payload};
 
 use super::node::{LogContent, RecoveredState, StoreContent, changes};
 
-/// Something that the outside did, or that was reported to it.
+/// A request of the script, or an acknowledgement to it.
 #[derive(Clone, Debug)]
 pub(crate) enum ScriptMark {
     /// These records were passed to the log.
     Pushed(Vec<Record>),
-    /// This many of the records of this process are durable.
+    /// This many of the current process's records are durable.
     Acknowledged(usize),
-    /// The store begins to make this state durable.
+    /// The store starts to persist this state.
     StoreStarted { state: StoreContent, installed: bool },
     /// That state is durable.
     StoreDone,
@@ -25,7 +25,7 @@ pub(crate) enum ScriptMark {
     BootstrapStarted(BootstrapRecord),
     /// That record is durable.
     BootstrapDone,
-    /// A start found this state; its identity and epoch have been visible since.
+    /// A start recovered this state, and has exposed its identity and epoch.
     Started(Box<RecoveredState>),
 }
 
@@ -91,14 +91,14 @@ struct StoreCandidate {
     installed: bool,
 }
 
-/// Everything that was pushed and reported up to some moment.
+/// Everything that was pushed and acknowledged up to some moment.
 #[derive(Clone, Debug)]
 pub(crate) struct DurabilityModel {
-    /// The log as the present process found it.
+    /// The log as the current process recovered it.
     base: LogContent,
     records: Vec<Record>,
     acknowledged: usize,
-    /// The durable state, then those that were begun since; empty without a store.
+    /// The durable state, then those that were started since; empty without a store.
     stores: Vec<StoreCandidate>,
     exposed: Option<(LogIdentity, u64)>,
     bootstraps: Vec<Option<BootstrapRecord>>,
@@ -151,7 +151,7 @@ impl DurabilityModel {
         log
     }
 
-    /// The logs and stores that a start may find.
+    /// The logs and stores that a start may recover.
     fn allowed(&self) -> Vec<(LogContent, Option<StoreContent>)> {
         let mut log = self.base.clone();
         let mut allowed = Vec::new();
@@ -183,10 +183,10 @@ impl DurabilityModel {
         allowed
     }
 
-    /// Checks that a start may find this.
+    /// Checks that a start may recover `found`.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Why the state is not allowed.
     pub(crate) fn check(&self, found: &RecoveredState) -> Result<(), String> {
         if let Some((identity, epoch)) = self.exposed {
             if found.identity != identity {

@@ -1,4 +1,4 @@
-//! A node's storage with production's components, on a recording disk.
+//! A node's production storage components on a recording disk.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -144,11 +144,11 @@ pub(crate) struct StoreContent {
     pub(crate) pairs: Pairs,
 }
 
-/// Why a node refuses to start.
+/// Why a node fails to start.
 #[derive(Clone, Debug)]
 pub(crate) struct OpenFailure {
     pub(crate) text: String,
-    /// The damage in the log: segment and offset.
+    /// The segment and offset of the corruption in the log.
     pub(crate) corruption: Option<(u64, u64)>,
 }
 
@@ -170,10 +170,10 @@ pub(crate) struct NodeStorage {
 }
 
 impl NodeStorage {
-    /// Starts as a node does. `fresh` is the identity that an empty directory gets.
+    /// Opens the storage as a node does. `fresh` is the identity that an empty directory gets.
     ///
     /// # Errors
-    /// Why the node refuses.
+    /// Why the node fails to start.
     pub(crate) async fn open(
         platform: CrashPlatform,
         with_store: bool,
@@ -226,7 +226,7 @@ impl NodeStorage {
         Ok(Self { log: opened.store, store, jobs, identity, boot_epoch, bootstrap })
     }
 
-    /// The present content of the storage.
+    /// The current content of the storage.
     ///
     /// # Errors
     /// If it cannot be read.
@@ -281,7 +281,7 @@ impl NodeStorage {
         store.get_snapshot_builder().await.build_snapshot().await.map(drop)
     }
 
-    /// Does one step of a rewrite of the store, or a whole one.
+    /// Performs one step of a store rewrite, or a whole rewrite.
     pub(crate) async fn rewrite(&self, is_whole: bool) -> io::Result<()> {
         let store = self.store.as_ref().ok_or_else(|| io::Error::other("there is no store"))?;
         Ok(if is_whole { store.defragment().await } else { store.rewrite_step(Some(u64::MAX)).await.map(drop) }?)

@@ -1,4 +1,4 @@
-//! Short histories, run by production code on a recording disk, with what was reported to the outside at each time.
+//! Runs short scripts with production code on a recording disk, and records what was acknowledged at each point.
 
 use std::future::Future;
 use std::io;
@@ -34,9 +34,9 @@ pub(crate) enum Shutdown {
 /// A step of a script. Entries are written as (term, index).
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ScriptStep {
-    /// Appends commands of one term from the first index to before the second, each of about this many bytes.
+    /// Appends commands: (term, first index, end index (exclusive), approximate bytes each).
     Append(u64, u64, u64, usize),
-    /// Appends this many commands of one term at the end of the log, each of about this many bytes.
+    /// Appends commands at the end of the log: (term, count, approximate bytes each).
     AppendNext(u64, u64, usize),
     /// Appends a leader's blank entry.
     Blank(u64, u64),
@@ -46,7 +46,7 @@ pub(crate) enum ScriptStep {
     Upgrade(u64, u64),
     /// Saves a vote: term, node, whether it won.
     Vote(u64, u64, bool),
-    /// Records what is committed.
+    /// Records the last committed entry.
     Committed(u64, u64),
     /// Removes the entries after this one, or all entries.
     Truncate(Option<(u64, u64)>),
@@ -56,9 +56,9 @@ pub(crate) enum ScriptStep {
     Apply(u64),
     /// Builds a snapshot: makes the applied state durable.
     Snapshot,
-    /// Begins or continues a rewrite of the store.
+    /// Starts or continues a rewrite of the store.
     RewriteSome,
-    /// Rewrites the store to the end.
+    /// Rewrites the store completely.
     Rewrite,
     /// Receives and installs a peer's snapshot.
     Install(u64, u64),
@@ -66,7 +66,7 @@ pub(crate) enum ScriptStep {
     Abandon(u64, u64),
     /// Writes the bootstrap record: accepted, or bootstrapped.
     Bootstrap(bool),
-    /// Writes the bootstrap record as the first release did: to a file of another name.
+    /// Writes the bootstrap record under the file name that the first release used.
     BootstrapInFormerFile,
     /// Does nothing until the log has been sealed.
     Idle,
@@ -74,9 +74,9 @@ pub(crate) enum ScriptStep {
     Batch(&'static [ScriptStep]),
     /// Ends the process and starts the next.
     Restart(Shutdown),
-    /// The process dies this many operations after this step began.
+    /// The process dies this many disk operations into the step.
     DiesAfter(u64, &'static ScriptStep),
-    /// The sync after this many others in this step, of files and directories, fails.
+    /// This many file or directory syncs of the step succeed, then one fails.
     SyncFails(u64, &'static ScriptStep),
 }
 
@@ -86,7 +86,7 @@ pub(crate) struct CrashHistory {
     pub(crate) name: &'static str,
     /// Whether there is a store, or only a log.
     pub(crate) store: bool,
-    /// The steps between the first start and the beginning of the recording; `None` if the recording begins with the first start.
+    /// The steps between the first start and the recording; `None` if the recording includes the first start.
     pub(crate) setup: Option<&'static [ScriptStep]>,
     pub(crate) steps: &'static [ScriptStep],
 }
@@ -95,9 +95,9 @@ pub(crate) struct CrashHistory {
 pub(crate) struct ScriptRun {
     pub(crate) points: Vec<PowerLossPoint>,
     pub(crate) marks: Vec<ScriptMark>,
-    /// How many operations on the disk were recorded.
+    /// The number of recorded disk operations.
     pub(crate) operations: u64,
-    /// The disk in the end, once the log was idle, as the last process left it in the cache.
+    /// The final disk, including the page cache, after the log has become idle.
     pub(crate) end: CrashImage,
 }
 
@@ -119,7 +119,7 @@ impl MarkLog {
     }
 }
 
-/// An unfinished step, and what is reported to the outside when it is done.
+/// An unfinished step, and the mark that its completion produces.
 type PendingStep = (Pin<Box<dyn Future<Output = io::Result<()>> + Send>>, Option<ScriptMark>);
 
 struct ScriptDriver {
@@ -129,7 +129,7 @@ struct ScriptDriver {
     with_store: bool,
     /// The expected state of the log and the store.
     model: DurabilityModel,
-    /// The state that is applied.
+    /// The applied state.
     applied: StoreContent,
     starts: u64,
 }
@@ -137,7 +137,7 @@ struct ScriptDriver {
 /// Runs a history.
 ///
 /// # Errors
-/// A text, if production code refused a step, or lost something in a restart.
+/// A step failed, or a restart lost data.
 pub(crate) async fn record(history: &CrashHistory, bug: Option<PlantedBug>) -> Result<ScriptRun, String> {
     let disk = RecordingDisk::new(&CrashImage::default(), bug);
     let marks = MarkLog { disk: disk.clone(), list: Arc::default() };
@@ -162,7 +162,7 @@ pub(crate) async fn record(history: &CrashHistory, bug: Option<PlantedBug>) -> R
         driver.step(step).await.map_err(|e| format!("{step:?}: {e}"))?;
     }
     let (points, operations) = (disk.take_points(), disk.operations() - before);
-    // Now the last batch is sealed, too, in the image that is to be damaged.
+    // Seals the last batch in the image that will be corrupted.
     driver.step(&ScriptStep::Idle).await.map_err(|e| e.to_string())?;
     driver.disk.kill();
     drop(driver.storage.take());
@@ -199,7 +199,7 @@ impl ScriptDriver {
         self.model.pushed()
     }
 
-    /// What a step pushes to the log, and the future that ends when it is done.
+    /// Pushes a step's records to the log, and returns the future of its completion.
     fn log_step(&mut self, step: &ScriptStep) -> io::Result<Option<PendingStep>> {
         let (records, entries) = match *step {
             ScriptStep::Append(term, from, to, bytes) => {
@@ -228,7 +228,7 @@ impl ScriptDriver {
         let task: PendingStep = match records.into_iter().next() {
             None => (Box::pin(async move { storage.append(entries).await }), done),
             Some(Record::Vote(vote)) => (Box::pin(async move { storage.vote(vote).await }), done),
-            // These only get their place in the stream: when they return, nothing is durable yet.
+            // These are only queued: when they return, nothing is durable yet.
             Some(Record::Committed(id)) => (Box::pin(async move { storage.committed(id).await }), None),
             Some(Record::Truncate(after)) => (Box::pin(async move { storage.truncate(after).await }), None),
             Some(Record::Purge(up_to)) => (Box::pin(async move { storage.purge(up_to).await }), None),
@@ -329,7 +329,7 @@ impl ScriptDriver {
         for step in steps {
             let task = match *step {
                 ScriptStep::Apply(up_to) => Some((Box::pin(self.apply(up_to)?) as Pin<Box<_>>, None)),
-                // openraft asks for it after what was applied before.
+                // openraft requests a snapshot only after the preceding apply.
                 ScriptStep::Snapshot => {
                     let (snapshot, done) = self.snapshot()?;
                     let applied = tasks.pop_if(|(_, done)| done.is_none());
@@ -399,13 +399,13 @@ fn expect_failure<E>(result: Result<(), E>) -> io::Result<()> {
     }
 }
 
-/// Nothing in a script takes long, so a timeout means that it hangs.
+/// No step of a script takes long, so a timeout means a hang.
 pub(crate) async fn with_timeout<T>(what: impl Future<Output = io::Result<T>> + Send) -> io::Result<T> {
     let done = SimRuntime::timeout(Duration::from_secs(60), what).await;
     done.unwrap_or_else(|_| Err(io::Error::other("it did not finish in time")))
 }
 
-/// Continues after a recovery: writes an entry and a vote. Returns the state that must be there afterwards.
+/// Continues after a recovery: writes an entry and a vote. Returns the expected state.
 pub(crate) async fn write_more(storage: &NodeStorage, recovered: &RecoveredState) -> io::Result<RecoveredState> {
     let mut after = recovered.clone();
     let vote_term = recovered.log.vote.map_or(0, |vote| vote.term);
@@ -424,7 +424,7 @@ fn entry(term: u64, index: u64, payload: Payload) -> Entry {
     Entry { log_id: LogId::new(term, index), payload }
 }
 
-/// A command with bytes that no other command has.
+/// A command with unique bytes.
 fn command(term: u64, index: u64, bytes: usize) -> Entry {
     let mut text = format!("k{}=term {term} index {index} ", index % 3);
     if index % 5 == 4 {

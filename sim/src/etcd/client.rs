@@ -1,4 +1,4 @@
-//! A client of etcd's API. What it concludes from an error is what etcd's own clients conclude.
+//! A client of etcd's API. It interprets errors as etcd's own clients do.
 
 use std::time::Duration;
 
@@ -22,12 +22,11 @@ use super::{EtcdServices, keep_alive, watch};
 use crate::grpc::{GrpcCode, GrpcStatus, call, frame, open};
 use crate::messages::{CompactionRequest, HeaderOnly, LeaseGrantRequest, LeaseId, LeaseTtl};
 
-/// A list has fewer pages than this.
 const PAGES_MAX: usize = 1_000;
 /// A client reads a stream slowly, so that writes and compactions happen between its chunks.
 const CHUNK_PAUSE: Duration = Duration::from_millis(30);
 
-/// Sends the requests of an operation, and says what the client learned.
+/// Sends the requests of an operation, and returns its outcome.
 pub(super) async fn execute(services: EtcdServices, op: Op) -> subject::OpResponse<Outcome> {
     let EtcdServices { node, etcd: services } = services;
     let outcome = match &op {
@@ -42,7 +41,7 @@ pub(super) async fn execute(services: EtcdServices, op: Op) -> subject::OpRespon
     subject::OpResponse { outcome, disk_full: false }
 }
 
-/// etcd's API has no such request, so the node is asked as the REST API asks it.
+/// etcd's API has no such request, so the command is proposed directly, as the REST API does.
 async fn set_retention(node: &Node<SimPlatform>, seconds: u64) -> subject::OpResponse<Outcome> {
     let (outcome, disk_full) = match node.write(KvCommand::SetRetention(retain(seconds)).encode()).await {
         Ok(response) => {
@@ -128,7 +127,7 @@ async fn streamed(services: &Router, request: &RangeRequest) -> Result<RangeResp
                 }
             }
             Ok(None) => return Ok(merged),
-            // A compaction may overtake the revision that the first chunk has chosen. The client then retries without a stream.
+            // A compaction may overtake the revision of the first chunk. The client then retries without a stream.
             Err(status) if !merged.kvs.is_empty() && status.text == COMPACTED => {
                 return call(services, "KV/Range", request).await;
             }
@@ -137,12 +136,12 @@ async fn streamed(services: &Router, request: &RangeRequest) -> Result<RangeResp
     }
 }
 
-/// Reads page after page, as Kubernetes does: all at the revision of the first one, and each from the last key on.
+/// Reads page by page, as Kubernetes does: all at the revision of the first page, each starting after the last key.
 async fn read(services: &Router, first: &Range, stale: bool) -> Option<Vec<Page>> {
     let (mut range, mut pages) = (first.clone(), Vec::new());
     while pages.len() < PAGES_MAX {
         let request = range_request(&range, stale);
-        // Every second list is streamed; both methods must return the same.
+        // About half of the lists are streamed; both methods must return the same result.
         let response = match (range.span.first.len() + range.limit as usize).is_multiple_of(2) && !range.newest_first {
             true => streamed(services, &request).await,
             false => call::<RangeResponse>(services, "KV/Range", &request).await,

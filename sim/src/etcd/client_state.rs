@@ -1,4 +1,4 @@
-//! What a client knows of the store.
+//! A client's view of the store.
 
 use std::collections::BTreeMap;
 
@@ -9,27 +9,26 @@ use quorate_check::etcd::store::NO_LEASE;
 use quorate_check::etcd::watches::{Event, MessageKind, Watch};
 use quorate_check::etcd::{Op, Outcome, Page};
 
-/// The key by which clients agree on who compacts.
+/// The key through which clients elect the one that compacts.
 pub(super) const COMPACTED_KEY: &str = "compact_rev_key";
 
-/// See the module.
+/// A client's view of the store: keys, watch positions, leases and compactions.
 #[derive(Debug, Default)]
 pub struct ClientState {
-    /// The revision that last changed each key, as last seen.
+    /// The last seen mod revision of each key.
     pub(super) keys: BTreeMap<String, u64>,
-    /// The next revision that it has not seen, of each range that it has listed or watched.
+    /// The first unseen revision of each range that was listed or watched.
     pub(super) next: BTreeMap<Span, u64>,
-    /// Its leases.
     pub(super) leases: Vec<i64>,
-    /// The newest revision that it has seen.
+    /// The highest revision seen.
     pub(super) newest: u64,
-    /// The last revision of which it knows that it removed a key.
+    /// The last revision known to have deleted a key.
     pub(super) removed: u64,
-    /// Where the history begins, as far as it was told; 0 if it was not.
+    /// The last known compaction revision; 0 if there is none.
     pub(super) compacted: u64,
-    /// The version of the key by which clients agree on compactions, and the revision that the store had then.
+    /// The last seen version of [`COMPACTED_KEY`], and the store's revision at that time.
     pub(super) compactions: (u64, u64),
-    /// It is this client's turn to compact, up to this revision.
+    /// The revision to compact, if this client has won the claim.
     pub(super) compact_next: Option<u64>,
 }
 
@@ -40,7 +39,7 @@ impl ClientState {
             (Op::Write(Write::Txn(_)), Outcome::Refused(why)) if why == NO_LEASE => self.leases.clear(),
             (Op::Write(Write::Compact(_)), Outcome::Refused(_)) => self.compact_next = None,
             (Op::Read { range, .. }, Outcome::Read(pages)) => self.on_read(range, pages),
-            // What a watch told is known, however it ended.
+            // A watch's messages count, however it ended.
             (Op::Watch(watch), _) => self.on_watch(watch),
             _ => {}
         }
@@ -83,8 +82,8 @@ impl ClientState {
         }
     }
 
-    /// As `k8s.io/apiserver/pkg/storage/etcd3/compact.go`: of all clients, the one whose transaction succeeds compacts what was there when it had its
-    /// last turn or lost it.
+    /// As in `k8s.io/apiserver/pkg/storage/etcd3/compact.go`: the client whose transaction succeeds compacts to the
+    /// revision that it saw in its previous attempt.
     fn on_compaction_claim(&mut self, succeeded: bool, results: &[StepResult], revision: u64) {
         let (time, before) = self.compactions;
         if succeeded {
@@ -99,7 +98,7 @@ impl ClientState {
         self.compactions = (version, revision);
     }
 
-    /// After a list the client watches from there on.
+    /// After a list, the client watches from the list's revision on.
     fn on_read(&mut self, range: &Range, pages: &[Page]) {
         let found: Vec<&Found> = pages.iter().filter_map(|page| page.found.as_ref().ok()).collect();
         let Some(first) = found.first() else { return };

@@ -1,4 +1,4 @@
-//! What clients ask for: Kubernetes' pattern, and now and then something else.
+//! Draws operations: mostly Kubernetes' access pattern, occasionally others.
 
 use quorate_check::etcd::Op;
 use quorate_check::etcd::request::{Condition, Delete, Put, Range, Span, Step, Txn, Write};
@@ -9,19 +9,18 @@ use quorate_sim::subject::Serials;
 
 use super::client_state::{COMPACTED_KEY, ClientState};
 
-/// A client that has no lease asks for this one, which nobody has.
+/// A lease id that never exists, used by a client that has no lease.
 pub(super) const NO_LEASE: i64 = i64::MAX;
 
-/// Objects of two kinds, and all of them.
+/// Two resource prefixes, and their common prefix.
 const PREFIXES: [&str; 3] = ["/a/", "/b/", "/"];
-/// A list has pages of so many keys, if the plan does not say otherwise.
+/// The default page size of a list.
 const PAGE_ITEMS: u64 = 500;
-/// The longest watch, in milliseconds. A client waits for an answer for five seconds.
+/// The longest watch. A client waits five seconds for a response.
 const WATCH_MS_MAX: u64 = 4_000;
-/// The longest time to live of a lease, in seconds.
 const TTL_S_MAX: u64 = 3;
 
-/// Draws an operation. Where it depends on what the client knows, [`fill_in`] fills that in.
+/// Draws an operation. [`fill_in`] adds the parts that depend on the client's state.
 pub(super) fn draw(workload: &Workload, rng: &mut SplitMix, serials: &mut Serials) -> Op {
     if rng.chance(workload.read_per_mille) {
         return read(workload, rng);
@@ -48,7 +47,7 @@ pub(super) fn draw(workload: &Workload, rng: &mut SplitMix, serials: &mut Serial
     })
 }
 
-/// Two keys change in one revision, or none. The second one may get a lease that has expired.
+/// Changes two keys atomically. The second may get an expired lease.
 fn multi_put(key: String, workload: &Workload, serials: &mut Serials) -> Write {
     let (first, second) = (value(serials, workload.padding_bytes), value(serials, 0));
     let get = Range { span: Span::prefix("/"), keys_only: true, ..Range::default() };
@@ -74,7 +73,7 @@ fn read(workload: &Workload, rng: &mut SplitMix) -> Op {
     let list = Range { span, limit, ..Range::default() };
     let range = match kind {
         4..7 => list,
-        // At some revision that the client has seen: `hang` draws it.
+        // `fill_in` replaces 1 with a revision that the client has seen.
         7 => Range { revision: 1, ..list },
         8 => Range { span: Span::key(format!("/a/k{}", 2 * rng.below(4))), ..Range::default() },
         _ => match rng.below(3) {
@@ -86,13 +85,13 @@ fn read(workload: &Workload, rng: &mut SplitMix) -> Op {
     Op::Read { range, stale: rng.chance(workload.stale_per_mille) }
 }
 
-/// Fills in what the client knows: what it has seen of a key, how far it has watched, its leases.
+/// Fills in the client's state: mod revisions, watch positions and leases.
 pub(super) fn fill_in(op: Op, state: &ClientState, workload: &Workload, rng: &mut SplitMix) -> Op {
     match op {
         Op::Write(_) if state.compact_next.is_some() => {
             Op::Write(Write::Compact(state.compact_next.unwrap_or_default()))
         }
-        // What happened at exactly that revision must still be told.
+        // The events of exactly the compaction revision must still be delivered.
         Op::Write(Write::Compact(_)) if state.removed > state.compacted && rng.chance(400) => {
             Op::Write(Write::Compact(state.removed))
         }
@@ -120,14 +119,14 @@ fn one_of(leases: &[i64], rng: &mut SplitMix) -> i64 {
     leases.get(rng.below(leases.len() as u64) as usize).copied().unwrap_or(NO_LEASE)
 }
 
-/// Kubernetes lets those compact whose transaction is the first since they looked last.
+/// In Kubernetes, a client may compact if no other client has written the key since its previous attempt.
 fn claim_compaction(state: &ClientState) -> Write {
     let (time, revision) = state.compactions;
     let put = Put { key: COMPACTED_KEY.to_owned(), value: revision.to_string(), ..Put::default() };
     compare_or_get(Condition::Version(time), Step::Put(put), COMPACTED_KEY)
 }
 
-/// The last put may get a lease. A transaction that creates a key becomes one that changes or removes it, if the client knows the key.
+/// The last put may get a lease. If the client knows the key, a create becomes an update or a delete.
 fn fill_in_txn(mut txn: Txn, state: &ClientState, workload: &Workload, rng: &mut SplitMix) -> Write {
     let lease = state.leases.last().copied().filter(|_| rng.chance(250));
     let last = txn.then.iter_mut().rev().find_map(|step| if let Step::Put(put) = step { Some(put) } else { None });
@@ -152,13 +151,13 @@ fn create(put: Put) -> Write {
     Write::Txn(Txn { conditions, then: vec![Step::Put(put)], otherwise: vec![] })
 }
 
-/// Does something if a condition holds for a key, and otherwise reads the key.
+/// Runs `then` if the condition holds for `key`, and otherwise reads the key.
 fn compare_or_get(condition: Condition, then: Step, key: &str) -> Write {
     let get = Step::Range(Range { span: Span::key(key), ..Range::default() });
     Write::Txn(Txn { conditions: vec![(key.to_owned(), condition)], then: vec![then], otherwise: vec![get] })
 }
 
-/// The same with new values, since the old ones may still be written.
+/// The same operation with new values, since the old ones may still be written.
 pub(super) fn retry(op: Op, workload: &Workload, serials: &mut Serials) -> Op {
     let Op::Write(Write::Txn(mut txn)) = op else { return op };
     for step in &mut txn.then {
@@ -175,7 +174,7 @@ pub(super) fn probe_write(serials: &mut Serials) -> Op {
     Op::Write(single(Step::Put(Put { key: "alive".to_owned(), value: value(serials, 0), ..Put::default() })))
 }
 
-/// Everything that there is, or everything that ever happened.
+/// Reads all keys, or watches their whole history.
 pub(super) fn probe_read(rng: &mut SplitMix) -> Op {
     let span = Span::all();
     match rng.chance(500) {
@@ -186,12 +185,12 @@ pub(super) fn probe_read(rng: &mut SplitMix) -> Op {
     }
 }
 
-/// A number that no other lease has.
+/// A unique lease id.
 fn lease_id(serials: &mut Serials) -> i64 {
     (serials.client << 32 | serials.take()).cast_signed()
 }
 
-/// A value that no other put writes.
+/// A unique value.
 fn value(serials: &mut Serials, padding_bytes: usize) -> String {
     let serial = serials.take();
     format!("c{}-{serial}{}", serials.client, "x".repeat(padding_bytes))

@@ -1,4 +1,4 @@
-//! Keeping leases alive: a stream on which a client renews them, one after the other.
+//! Lease renewal over a `LeaseKeepAlive` stream.
 
 use axum::Router;
 use axum::body::Body;

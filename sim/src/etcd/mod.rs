@@ -1,5 +1,5 @@
-//! The same store as clients of etcd's API see it, reached through production's gRPC services. They do what Kubernetes does: they create, update and
-//! delete with transactions, list in pages, watch from there on, and compact what is old.
+//! The etcd workload (`--api etcd`), which uses the production gRPC services. Its clients behave like Kubernetes: they
+//! create, update and delete with transactions, list in pages, watch from the list's revision, and compact.
 
 mod client;
 mod client_state;
@@ -17,9 +17,9 @@ use quorate::{Health, Node};
 use quorate_check::etcd::{Op, Operation, Outcome};
 use quorate_core::StateMachine;
 use quorate_kv as kv;
-use quorate_sim::plan::{Plan, Workload};
+use quorate_sim::plan::{RunPlan, Workload};
 use quorate_sim::platform::SimPlatform;
-use quorate_sim::run::ReportOf;
+use quorate_sim::run::RunReportOf;
 use quorate_sim::subject::{Applied, CheckResult, OpResponse, OpStatus, Serials, Subject};
 use quorate_sim::{Recorded, SplitMix};
 
@@ -32,8 +32,8 @@ pub use rules::COVERAGE_MIN;
 pub struct EtcdSubject(ServerVariant);
 
 impl EtcdSubject {
-    /// The subject as a plan sets it up.
-    pub fn of(plan: &Plan) -> Self {
+    /// The subject as configured by `plan`.
+    pub fn of(plan: &RunPlan) -> Self {
         Self(ServerVariant::of(plan).unwrap_or_default())
     }
 }
@@ -45,17 +45,17 @@ pub struct EtcdServices {
     etcd: Router,
 }
 
-/// A run of the store, and its verdict.
-pub type Report = ReportOf<EtcdSubject>;
+/// The report of a run.
+pub type Report = RunReportOf<EtcdSubject>;
 
 /// Runs a plan against the store: [`quorate_sim::run::run`], compiled only once for all callers.
-pub fn run(plan: &Plan, trace_keep: usize) -> Report {
-    quorate_sim::run::run(&EtcdSubject::of(plan), plan, trace_keep)
+pub fn run(plan: &RunPlan, trace_keep: usize) -> Report {
+    quorate_sim::run::run_plan(&EtcdSubject::of(plan), plan, trace_keep)
 }
 
-/// Runs a plan and also returns everything that happened: [`quorate_sim::run::record`].
-pub fn record(plan: &Plan) -> (Report, Vec<Recorded>) {
-    quorate_sim::run::record(&EtcdSubject::of(plan), plan)
+/// Runs a plan and also returns its trace: [`quorate_sim::run::record`].
+pub fn record(plan: &RunPlan) -> (Report, Vec<Recorded>) {
+    quorate_sim::run::record_plan(&EtcdSubject::of(plan), plan)
 }
 
 impl Subject for EtcdSubject {
@@ -65,7 +65,7 @@ impl Subject for EtcdSubject {
     type Memory = ClientState;
 
     const NOT_APPLIED: Outcome = Outcome::NotApplied;
-    /// Before, there were no transactions.
+    /// Machine version 0 has no transactions.
     const FIRST_VERSION: u32 = 1;
 
     fn first_version(&self) -> u32 {

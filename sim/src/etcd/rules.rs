@@ -1,4 +1,4 @@
-//! Judges a run: by the log, and by what clients were told.
+//! Checks a run's log and its clients' outcomes, and counts its coverage.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use quorate_sim::subject::{Applied, CheckResult, Committed};
 
 use super::{draw::NO_LEASE, translate};
 
-/// How often clients must have met each situation in a thousand seeds.
+/// The minimum of each coverage counter per thousand seeds.
 pub const COVERAGE_MIN: [(&str, u64); 9] = [
     (SUCCEEDED, 10_000),
     (MISSED, 5_000),
@@ -47,7 +47,7 @@ pub(super) fn check_run(history: &[Operation], log: &Applied) -> CheckResult {
     }
 }
 
-/// Applies all rules, those about the log first. Returns the store at the end, and the operations whose place in the log is known.
+/// Applies all rules, those about the log first. Returns the final store, and the operations whose log index is known.
 fn check(history: &[Operation], log: &Applied) -> Result<(Store, Vec<(usize, u64)>), Violation> {
     let entries: Vec<Logged> = log.commands.iter().map(decode).collect::<Result<_, _>>()?;
     let ticks: Vec<LogPosition> =
@@ -82,7 +82,7 @@ fn coverage(history: &[Operation]) -> BTreeMap<&'static str, u64> {
             (Op::Write(write), Outcome::Written(response)) => match (write, &response.outcome) {
                 (_, Ok(WriteOutput::Txn(true, _))) => count(SUCCEEDED),
                 (_, Ok(WriteOutput::Txn(false, _))) => count(MISSED),
-                // A client without a lease asks for one that never was.
+                // A client without a lease renews one that never existed.
                 (Write::Renew(ids), _) if ids[..] == [NO_LEASE] => {}
                 (_, Ok(WriteOutput::Ttls(ttls))) => count(if ttls[..] == [0] { EXPIRED } else { RENEWED }),
                 _ => {}

@@ -1,4 +1,4 @@
-//! Between the messages of etcd's API and the words of the rules.
+//! Converts between the messages of etcd's API and the types of the model.
 
 use bytes::Bytes;
 use quorate_check::etcd::request::{
@@ -94,7 +94,7 @@ pub(super) fn txn_request(txn: &Txn) -> api::TxnRequest {
     }
 }
 
-/// The write that an action of the log is; `None` if no simulated client asks for such a one.
+/// A command of the log as the model's write; `None` if no simulated client sends such a command.
 pub(super) fn write(action: &KvCommand) -> Option<Write> {
     let write = match action {
         KvCommand::Init { cluster } => Write::Begin(*cluster),
@@ -116,7 +116,7 @@ pub(super) fn write(action: &KvCommand) -> Option<Write> {
     Some(write)
 }
 
-/// The limits of a history that is kept for so long.
+/// A retention by age, with the default size limit.
 pub(super) fn retain(seconds: u64) -> Retention {
     Retention { seconds, ..Retention::default() }
 }
@@ -128,7 +128,7 @@ fn txn(request: &api::TxnRequest) -> Option<Txn> {
         then: steps(&request.success)?,
         otherwise: steps(&request.failure)?,
     };
-    // Nothing was left out on the way.
+    // The conversion must be lossless.
     Some(txn).filter(|txn| txn_request(txn) == *request)
 }
 
@@ -200,7 +200,7 @@ pub(super) fn delete_result(response: &api::DeleteRangeResponse) -> StepResult {
     }
 }
 
-/// What a transaction did; `None` if no simulated client asks for such a one.
+/// The result of a transaction; `None` if no simulated client sends such a transaction.
 pub(super) fn txn_result(response: &api::TxnResponse) -> Option<WriteOutput> {
     let step = |op: &api::ResponseOp| match op.response.as_ref()? {
         api::Response::Range(range) => Some(StepResult::Range(range_result(range))),
@@ -211,7 +211,7 @@ pub(super) fn txn_result(response: &api::TxnResponse) -> Option<WriteOutput> {
     Some(WriteOutput::Txn(response.succeeded, response.responses.iter().map(step).collect::<Option<_>>()?))
 }
 
-/// The answer of the machine to an action.
+/// The state machine's response as the model's.
 pub(super) fn write_response(response: &quorate_kv::KvResponse) -> Option<WriteResponse> {
     let outcome = match &response.outcome {
         Ok(quorate_kv::KvOutcome::Empty) => Ok(WriteOutput::Done),
@@ -227,12 +227,12 @@ pub(super) fn write_response(response: &quorate_kv::KvResponse) -> Option<WriteR
     Some(WriteResponse { revision: response.revision, outcome })
 }
 
-/// An event of a watch; `None` if it lacks what every event has.
+/// A watch event as the model's; `None` if it is malformed.
 pub(super) fn event(event: &api::Event) -> Option<Event> {
     let kv = event.kv.as_ref()?;
     let (key, revision, before) = (text(&kv.key), number(kv.mod_revision), event.prev_kv.as_ref().map(key_value));
     let is_put = event.r#type() == api::EventType::Put;
-    // Of a removed key there is only this much.
+    // A delete event has only these fields.
     let removed = api::KeyValue { key: kv.key.clone(), mod_revision: kv.mod_revision, ..Default::default() };
     (is_put || removed == *kv).then(|| Event { key, revision, before, after: is_put.then(|| key_value(kv)) })
 }

@@ -1,4 +1,4 @@
-//! Watching, as Kubernetes does it: the client wants to know what was there before, and asks again and again how far the watch is.
+//! A watch client that behaves like Kubernetes: it requests `prev_kv` and sends periodic progress requests.
 
 use std::time::Duration;
 
@@ -16,16 +16,16 @@ use super::translate::{event, number, range_request, range_result, revision};
 use crate::grpc::{ResponseFrames, call, frame, open};
 use crate::messages::{WatchCancel, WatchCreate, WatchKind, WatchProgress, WatchRequest, WatchResponse};
 
-/// The time between two questions how far the watch is.
+/// The interval between progress requests.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
-/// A client gives up if it is not up to date after this long.
+/// How long a client waits for a watch to catch up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
-/// The id of an answer that is about all watches of a stream.
+/// The watch id in a response to all watches of a stream.
 const ALL: i64 = -1;
-/// The time between two requests of a client that has another watch on the stream.
+/// The pause between the initial requests of a stream with two watches.
 const REQUEST_PAUSE: Duration = Duration::from_millis(5);
 
-/// Watches until the client has had enough, or the watch ends.
+/// Watches until `watch.until` is reached, or the watch ends.
 pub(super) async fn run(services: &Router, watch: &Watch) -> Outcome {
     let (duration, up_to) = match watch.until {
         Until::Passed(ms) => (Duration::from_millis(ms), None),
@@ -42,20 +42,20 @@ pub(super) async fn run(services: &Router, watch: &Watch) -> Outcome {
     }
 }
 
-/// The header of a read of a key that is not there: so clients learn the store's revision.
+/// Learns the store's revision as clients do: from the header of a read of a missing key.
 async fn revision_now(services: &Router) -> Option<u64> {
     let range = Range { span: Span::key("nothing"), ..Range::default() };
     let response = call::<RangeResponse>(services, "KV/Range", &range_request(&range, false)).await.ok()?;
     Some(range_result(&response).revision)
 }
 
-/// Whether the stream has another watch first, of a key that is never there, from the first revision on. It ends soon if the history begins later. The
-/// client cancels it in any case, when its own watch has begun.
+/// Whether the stream first creates another watch, of a missing key from revision 1. That watch ends early if the
+/// history is compacted; in any case the client cancels it after creating its own.
 fn is_second(watch: &Watch) -> bool {
     watch.from % 3 == 1
 }
 
-/// First the watch, then the questions how far it is.
+/// The create requests, followed by periodic progress requests.
 fn requests(watch: &Watch) -> impl Stream<Item = Result<bytes::Bytes, std::io::Error>> + Send + use<> {
     let other = WatchCreate { key: "nothing".into(), start_revision: 1, ..WatchCreate::default() };
     let create = WatchKind::Create(WatchCreate {
@@ -80,8 +80,7 @@ fn requests(watch: &Watch) -> impl Stream<Item = Result<bytes::Bytes, std::io::E
     })
 }
 
-/// Takes down what it is told, until it knows everything up to a revision, or the watch ends. Returns whether it ended as it may: with all that was
-/// wanted, or since the history is gone.
+/// Records messages until the watch has reached `up_to` or ends. Returns whether it caught up or was compacted.
 async fn receive(responses: &mut ResponseFrames, watch: &Watch, up_to: Option<u64>) -> bool {
     let id = i64::from(is_second(watch));
     loop {

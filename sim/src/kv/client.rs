@@ -1,4 +1,4 @@
-//! A client of production's REST router.
+//! A client of the production REST router.
 
 use std::collections::BTreeMap;
 
@@ -18,10 +18,10 @@ use tower::ServiceExt;
 use super::text;
 use crate::percent::decoded;
 
-/// A client that reads pages gives up if the store has changed this many times between two of them.
+/// A paging client gives up once the store has changed between two pages this many times.
 const CHANGES_MAX: u32 = 100;
 
-/// Sends the requests of an operation, and says what the client learned.
+/// Sends the requests of an operation, and returns its outcome.
 pub(super) async fn execute(app: Router, op: Op) -> OpResponse<Outcome> {
     let read =
         |outcome: Option<Outcome>| OpResponse { outcome: outcome.unwrap_or(Outcome::NotApplied), disk_full: false };
@@ -40,13 +40,13 @@ pub(super) async fn execute(app: Router, op: Op) -> OpResponse<Outcome> {
         return OpResponse { outcome: no_response(&op), disk_full: false };
     };
     if op.is_write() && head.status == StatusCode::INSUFFICIENT_STORAGE {
-        // Whatever the body says: with a full disk the command is refused before it is proposed.
+        // Regardless of the body: a full disk rejects the command before it is proposed.
         return OpResponse { outcome: Outcome::NotApplied, disk_full: true };
     }
     OpResponse { outcome: parse_or_panic(&op, &head, &body), disk_full: false }
 }
 
-/// Sends a request. `None` if a part of the answer is missing: that counts as no answer.
+/// Sends a request. Returns `None` if the response is incomplete, which counts as no response.
 async fn send(
     app: &Router,
     method: &str,
@@ -63,7 +63,7 @@ async fn send(
     Some((head, body.collect().await.map(Collected::to_bytes).ok()?))
 }
 
-/// Asks as Kubernetes does.
+/// Probes liveness and readiness, as Kubernetes does.
 pub(super) async fn probe(app: &Router) -> Option<Health> {
     let (live, why_not_live) = send(app, "GET", "/livez", None, String::new()).await?;
     let (ready, why_not_ready) = send(app, "GET", "/readyz", None, String::new()).await?;
@@ -74,7 +74,7 @@ pub(super) async fn probe(app: &Router) -> Option<Health> {
     Some(Health::new(response(live, why_not_live), response(ready, why_not_ready)))
 }
 
-/// As a cache does it: the client has a copy, here any that this node has, and asks whether it still holds.
+/// Revalidates as a cache does: takes a stale copy from this node, then sends a conditional request for it.
 async fn revalidate(app: &Router, op: &Op, path: &str) -> Option<Outcome> {
     let (copy, document) = send(app, "GET", &format!("{path}?consistency=stale"), None, String::new()).await?;
     let tag = copy.headers.get(header::ETAG).and_then(|tag| tag.to_str().ok()).map(str::to_owned);
@@ -83,12 +83,12 @@ async fn revalidate(app: &Router, op: &Op, path: &str) -> Option<Outcome> {
     if head.status != StatusCode::NOT_MODIFIED {
         return Some(parse_or_panic(op, &head, &body));
     }
-    // The copy's document, with what this answer says about it.
+    // Combines the cached document with the headers of this response.
     head.status = StatusCode::OK;
     Some(parse_or_panic(op, &head, &document))
 }
 
-/// Reads all pages of a list. Each page is right on its own, so if the store changes meanwhile, the client begins again.
+/// Reads all pages of a list. Each page is consistent only in itself, so the client starts over if the store changes.
 async fn list(app: &Router, op: &Op, page_items: Option<u32>) -> Option<Outcome> {
     let Op::List { prefix, consistency, .. } = op else { return None };
     let first = format!(
@@ -165,7 +165,7 @@ fn path(key: &str) -> String {
     format!("/kv/{}", key.split('/').map(encoded).collect::<Vec<_>>().join("/"))
 }
 
-/// Percent-encoded.
+/// Percent-encodes `text`.
 fn encoded(text: &str) -> String {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
     text.bytes().map(|byte| if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") }).collect()
@@ -178,12 +178,12 @@ fn query_value(consistency: Consistency) -> &'static str {
     }
 }
 
-/// The outcome of an operation without an answer.
+/// The outcome of an operation without a response.
 fn no_response(op: &Op) -> Outcome {
     if op.is_write() { Outcome::Unknown } else { Outcome::NotApplied }
 }
 
-/// The outcome that a response reports; `None` if the server never gives such a response.
+/// The outcome that a response reports; `None` if the server never sends such a response.
 fn parse_outcome(op: &Op, head: &response::Parts, body: &[u8]) -> Option<Outcome> {
     let header = |name: &str| head.headers.get(name)?.to_str().ok()?.parse::<u64>().ok();
     let found = head.status == StatusCode::OK;
@@ -257,7 +257,7 @@ fn parse_outcome(op: &Op, head: &response::Parts, body: &[u8]) -> Option<Outcome
 /// The HTTP header for a condition.
 fn precondition(condition: Condition) -> (&'static str, String) {
     let tag = condition.mod_revision.map_or("*".to_owned(), |revision| format!("\"{revision}\""));
-    // A revision is matched with `if-match`. `*` matches any value, so `if-none-match: *` asks for a missing key.
+    // A revision is matched with `if-match`. `*` matches any value, so `if-none-match: *` requires a missing key.
     let is_match = condition.is == condition.mod_revision.is_some();
     (if is_match { "if-match" } else { "if-none-match" }, tag)
 }

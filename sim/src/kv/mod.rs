@@ -1,4 +1,4 @@
-//! The key-value store, reached through production's REST router.
+//! The default workload (`--api rest`): clients of the key-value store, through the production REST router.
 
 mod client;
 
@@ -13,9 +13,9 @@ use quorate_check::log_order::{self, Entry, LogPosition, NO_PHANTOM, kv_model};
 use quorate_check::revision_order::{self, Evidence, LogWrite};
 use quorate_core::StateMachine;
 use quorate_kv::{self as kv, KvCommand, KvOutcome, KvResponse, Limits};
-use quorate_sim::plan::{Plan, Workload};
+use quorate_sim::plan::{RunPlan, Workload};
 use quorate_sim::platform::SimPlatform;
-use quorate_sim::run::ReportOf;
+use quorate_sim::run::RunReportOf;
 use quorate_sim::scenario::Step;
 use quorate_sim::subject::{Applied, CheckResult, Committed, OpResponse, OpStatus, Serials, Subject};
 use quorate_sim::{Recorded, SplitMix};
@@ -24,34 +24,34 @@ use quorate_sim::{Recorded, SplitMix};
 #[derive(Clone, Copy, Debug, Default)]
 pub struct KvSubject;
 
-/// A run of the store, and its verdict.
-pub type Report = ReportOf<KvSubject>;
+/// The report of a run.
+pub type Report = RunReportOf<KvSubject>;
 
 /// Runs a plan against the store: [`quorate_sim::run::run`], compiled only once for all callers.
-pub fn run(plan: &Plan, trace_keep: usize) -> Report {
-    quorate_sim::run::run(&KvSubject, plan, trace_keep)
+pub fn run(plan: &RunPlan, trace_keep: usize) -> Report {
+    quorate_sim::run::run_plan(&KvSubject, plan, trace_keep)
 }
 
-/// Runs a plan and also returns everything that happened: [`quorate_sim::run::record`].
-pub fn record(plan: &Plan) -> (Report, Vec<Recorded>) {
-    quorate_sim::run::record(&KvSubject, plan)
+/// Runs a plan and also returns its trace: [`quorate_sim::run::record`].
+pub fn record(plan: &RunPlan) -> (Report, Vec<Recorded>) {
+    quorate_sim::run::record_plan(&KvSubject, plan)
 }
 
 /// Runs the steps of a scenario on a cluster of this many nodes.
 pub fn play(seed: u64, nodes: u32, steps: &[Step]) -> Report {
-    quorate_sim::run::play(&KvSubject, seed, nodes, steps)
+    quorate_sim::run::run_scenario(&KvSubject, seed, nodes, steps)
 }
 
-/// A page of a list has at most about this much. A value has up to 30,000 bytes.
+/// The approximate size limit of a list page. A value has up to 30,000 bytes.
 const PAGE_BYTES_MAX: usize = 50_000;
 
-/// Names that differ by what programs like to remove, change or decode.
+/// Keys that differ only in characters that software tends to strip, normalise or decode.
 const ODD_NAMES: [&str; 8] = ["k0", "k0/", "K0", "k0//", "k%30", "k 0", "k+0", "k0/\u{e4}?#&="];
 
 /// Prefixes of some of these names.
 const PREFIXES: [&str; 4] = ["k", "k0", "k0/", ""];
 
-/// How often clients must have met each situation in a thousand seeds.
+/// The minimum of each coverage counter per thousand seeds.
 pub const COVERAGE_MIN: [(&str, u64); 2] = [(APPLIED, 3_000), (MISSED, 4_000)];
 
 const APPLIED: &str = "conditional writes that were carried out";
@@ -61,7 +61,7 @@ impl Subject for KvSubject {
     type Service = Router;
     type Op = Op;
     type Outcome = Outcome;
-    /// Key → its value and the revision of the put, as last seen; none if it was missing.
+    /// Key → its last seen value and mod revision. Keys that were last seen missing have no entry.
     type Memory = BTreeMap<String, (String, u64)>;
 
     const NOT_APPLIED: Outcome = Outcome::NotApplied;
@@ -71,7 +71,7 @@ impl Subject for KvSubject {
     }
 
     fn serve(&self, node: &Node<SimPlatform>) -> Router {
-        // Pages are cut by their size, too, where values are large.
+        // With large values, pages are also limited by size.
         quorate_server::app(node.clone(), Limits { page_bytes_max: PAGE_BYTES_MAX, ..Limits::default() })
     }
 
@@ -82,7 +82,7 @@ impl Subject for KvSubject {
             let consistency = if stale { Consistency::Stale } else { Consistency::Linearizable };
             return if rng.chance(100) {
                 let prefix = if workload.odd_names { PREFIXES[rng.below(4) as usize] } else { "k" };
-                // Nothing is drawn where there are no backups, so that older plans stay the runs that they were.
+                // No random number is drawn if backups are disabled, so that older plans keep their runs.
                 let via = match workload.backup_per_mille > 0 && rng.chance(workload.backup_per_mille) {
                     true => ListVia::Backup,
                     false => ListVia::Pages(Some(workload.page_items).filter(|items| *items > 0)),
@@ -99,7 +99,7 @@ impl Subject for KvSubject {
         Op::Put { key, value: value(serials, workload.padding_bytes), guard: None }
     }
 
-    /// Mostly the condition of counters and locks: the key is as the client last saw it.
+    /// Adds a precondition, mostly that of counters and locks: the key is as the client last saw it.
     fn hang(&self, mut op: Op, state: &Self::Memory, workload: &Workload, rng: &mut SplitMix) -> Op {
         if let Op::Put { key, guard, .. } | Op::Delete { key, guard } = &mut op
             && rng.chance(workload.conditional_per_mille)
@@ -211,7 +211,7 @@ impl Subject for KvSubject {
         };
         let written = history.iter().enumerate().filter_map(|(index, it)| Some((index, made(&it.outcome)?))).collect();
         let evidence = Evidence { log: Some(&writes), base_revision: 0 };
-        // Two independent judges: one checks the revisions, the other executes the log.
+        // Two independent checks: one by revisions, the other by replaying the log.
         let violation = revision_order::check(history, evidence).err().or_else(|| check_responses(&decoded).err());
         let conditional = |missed| {
             let with =
@@ -224,7 +224,6 @@ impl Subject for KvSubject {
     }
 }
 
-/// A key's name from its number.
 fn key_name(number: u64, odd: bool) -> String {
     let name = ODD_NAMES.get(number as usize).filter(|_| odd);
     name.map_or_else(|| format!("k{number}"), |name| (*name).to_owned())
@@ -234,7 +233,7 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// A value that no other put writes.
+/// A unique value.
 fn value(serials: &mut Serials, padding_bytes: usize) -> String {
     let serial = serials.take();
     format!("\"c{}-{serial}{}\"", serials.client, "x".repeat(padding_bytes))
@@ -278,7 +277,7 @@ fn decode(committed: &Committed) -> Result<DecodedEntry, Violation> {
     Ok((Entry { at, serial: index, command, response }, value))
 }
 
-/// The condition, if it is one that a simulated client asks for.
+/// The model's condition; `None` if no simulated client sends such a condition.
 fn model_condition(condition: &kv::Condition) -> Option<Condition> {
     let (mod_revision, is) = match condition {
         kv::Condition::Absent => (None, true),

@@ -44,7 +44,7 @@ fn request(write: KeyedWrite) -> Result<Request<Body>, axum::http::Error> {
     request.header("idempotency-key", name).body(body)
 }
 
-/// `None` if the server never gives such an answer.
+/// `None` if the server never sends such a response.
 fn parse_outcome(op: Op, head: &response::Parts, body: Value) -> Option<Outcome> {
     let header = |name| head.headers.get(name).and_then(|value| value.to_str().ok());
     let item = |item: &Value| {

@@ -1,4 +1,5 @@
-//! Clients of the REST API that give every write an `Idempotency-Key`, and send it again at any node: above all if its outcome is unknown.
+//! The idempotency workload (`--api retries`): REST clients give every write an `Idempotency-Key` and retry it at any
+//! node, especially if its outcome is unknown.
 
 mod client;
 mod op;
@@ -10,9 +11,9 @@ use axum::Router;
 use quorate::{Health, Node};
 use quorate_core::StateMachine;
 use quorate_kv::{IdempotentCommand, Limits};
-use quorate_sim::plan::{Plan, Workload};
+use quorate_sim::plan::{RunPlan, Workload};
 use quorate_sim::platform::SimPlatform;
-use quorate_sim::run::ReportOf;
+use quorate_sim::run::RunReportOf;
 use quorate_sim::subject::{Applied, CheckResult, OpResponse, OpStatus, Serials, Subject};
 use quorate_sim::{Recorded, SplitMix};
 
@@ -20,31 +21,31 @@ use crate::variant::ServerVariant;
 use op::{KeyedWrite, Op, Operation, Outcome, WriteKind};
 pub use rules::COVERAGE_MIN;
 
-/// These clients, as a [`Subject`].
+/// The idempotency workload as a [`Subject`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RetrySubject(ServerVariant);
 
 impl RetrySubject {
-    /// The subject as a plan sets it up.
-    pub fn of(plan: &Plan) -> Self {
+    /// The subject as configured by `plan`.
+    pub fn of(plan: &RunPlan) -> Self {
         Self(ServerVariant::of(plan).unwrap_or_default())
     }
 }
 
-/// A run, and its verdict.
-pub type Report = ReportOf<RetrySubject>;
+/// The report of a run.
+pub type Report = RunReportOf<RetrySubject>;
 
 /// Runs a plan: [`quorate_sim::run::run`], compiled only once for all callers.
-pub fn run(plan: &Plan, trace_keep: usize) -> Report {
-    quorate_sim::run::run(&RetrySubject::of(plan), plan, trace_keep)
+pub fn run(plan: &RunPlan, trace_keep: usize) -> Report {
+    quorate_sim::run::run_plan(&RetrySubject::of(plan), plan, trace_keep)
 }
 
-/// Runs a plan and also returns everything that happened: [`quorate_sim::run::record`].
-pub fn record(plan: &Plan) -> (Report, Vec<Recorded>) {
-    quorate_sim::run::record(&RetrySubject::of(plan), plan)
+/// Runs a plan and also returns its trace: [`quorate_sim::run::record`].
+pub fn record(plan: &RunPlan) -> (Report, Vec<Recorded>) {
+    quorate_sim::run::record_plan(&RetrySubject::of(plan), plan)
 }
 
-/// The writes that a client may send again.
+/// The writes that a client may retry.
 #[derive(Debug, Default)]
 pub struct ClientState {
     unknown: Vec<KeyedWrite>,

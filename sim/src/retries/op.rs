@@ -1,4 +1,4 @@
-//! What clients ask for, and what they learn.
+//! The operations of the idempotency workload, and their outcomes.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,13 +10,13 @@ pub(super) type Operation = quorate_check::history::Operation<Op, Outcome>;
 #[derive(Clone, Copy, Debug)]
 pub enum Op {
     Write(KeyedWrite),
-    /// Another request under the key of a write that was answered.
+    /// A different request under the idempotency key of a completed write.
     Reuse(KeyedWrite),
-    /// Lists the keys that only one write has.
+    /// Lists the keys that have a single writer.
     List,
 }
 
-/// A request, with all of its copies.
+/// A write, identical in all its attempts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KeyedWrite {
     client: u64,
@@ -29,13 +29,13 @@ pub struct KeyedWrite {
 pub enum WriteKind {
     /// Puts a key that no other request writes.
     Put,
-    /// The same with a new lease, which ends soon.
+    /// Like `Put`, with a new lease that expires soon.
     PutWithTtl,
-    /// Puts a key that all clients share, if it is not there.
+    /// Creates the key that all clients share, if it does not exist.
     Create,
-    /// Deletes that key.
+    /// Deletes the shared key.
     Delete,
-    /// Deletes it by its prefix.
+    /// Deletes the shared key by its prefix.
     DeleteAll,
 }
 
@@ -50,17 +50,17 @@ pub enum Outcome {
         response: WriteReply,
         is_replayed: bool,
     },
-    /// 422.
+    /// Status 422: the idempotency key belongs to another request.
     Reused,
-    /// By the name of their write.
+    /// The listed keys, by the name of their write.
     Listed(BTreeMap<String, ListedKey>),
-    /// This copy had no effect.
+    /// This attempt had no effect.
     Failed,
     #[default]
     Unknown,
 }
 
-/// An answer with the status 200 or 412.
+/// A response with status 200 or 412.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WriteReply {
     pub(super) status: u16,
@@ -79,12 +79,12 @@ impl KeyedWrite {
         Self { client: serials.client, serial: serials.take(), kind, padding_bytes }
     }
 
-    /// Another request with the same name.
+    /// A different request with the same name.
     pub(super) fn other(self) -> Self {
         Self { kind: WriteKind::Put, padding_bytes: self.padding_bytes + 1, ..self }
     }
 
-    /// Its `Idempotency-Key`.
+    /// The `Idempotency-Key`.
     pub(super) fn name(&self) -> String {
         format!("c{}-{}", self.client, self.serial)
     }

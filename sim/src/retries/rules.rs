@@ -1,4 +1,4 @@
-//! Judges a run by what its clients saw, and counts what it reached.
+//! Checks that retries are idempotent, and counts the run's coverage.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use quorate_sim::subject::CheckResult;
 
 use super::op::{KeyedWrite, Op, Operation, Outcome, WriteKind, WriteReply};
 
-/// How often clients must have met each situation in a thousand seeds.
+/// The minimum of each coverage counter per thousand seeds.
 pub const COVERAGE_MIN: [(&str, u64); 4] = [(WAS_APPLIED, 100), (WAS_LOST, 100), (MISSED_AGAIN, 100), (REJECTED, 100)];
 
 const WAS_APPLIED: &str = "unknown writes whose repeat got their answer";
@@ -25,15 +25,15 @@ pub(super) fn check_run(history: &[Operation]) -> CheckResult {
     CheckResult { violation, reached, written: Vec::new() }
 }
 
-/// What is known of the copies of a write.
+/// What is known of the attempts of a write.
 #[derive(Default)]
 struct Attempts<'a> {
-    /// The first one that was answered.
+    /// The first attempt that got a response.
     responded: Option<(usize, &'a WriteReply)>,
     is_any_unknown: bool,
 }
 
-/// One client sends all copies of a write, one after the other, so the history has them in their order.
+/// One client sends all attempts of a write sequentially, so the history has them in order.
 fn check(history: &[Operation], reached: &mut BTreeMap<&'static str, u64>) -> Result<(), Violation> {
     let mut writes = BTreeMap::<KeyedWrite, Attempts<'_>>::new();
     let mut count = |what| *reached.entry(what).or_default() += 1;
@@ -78,7 +78,7 @@ impl<'a> Attempts<'a> {
     }
 }
 
-/// A key that one request writes has version 1, and the revision that its client was told.
+/// A key with a single writer has version 1, and the revision that its client received.
 fn check_listing(
     history: &[Operation],
     index: usize,

@@ -1,4 +1,4 @@
-//! The requests of each operation. They are written from etcd's documentation, and share nothing with the server.
+//! The requests of each operation, written from etcd's documentation. They share no code with the server.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ pub(super) async fn execute(gateway: GatewayClient, op: Op) -> OpResponse<Outcom
     gateway.start_leader_tasks();
     let (outcome, disk_full) = match attempt(&gateway, &op).await {
         Err(Outcome::Unknown) if !op.is_write() => (Outcome::Failed, false),
-        // No quota or alarm forbids the others.
+        // Quotas and alarms do not apply to the other operations, so the disk is full.
         Err(Outcome::NoSpace) if !matches!(op, Op::Acquire(_) | Op::Proclaim(_) | Op::Put { .. }) => {
             (Outcome::Failed, true)
         }
@@ -60,7 +60,7 @@ async fn attempt(gateway: &GatewayClient, op: &Op) -> Result<Outcome, Outcome> {
     })
 }
 
-/// A node that has waited long for the write may do without it. Its own clock counts, which may jump.
+/// Checks read-your-writes. A node may time out waiting for the write, by its own clock, which may jump.
 async fn read_back(gateway: &GatewayClient, key: &str, written: u64) -> Outcome {
     let start = SimInstant::now();
     match gateway.call("kv/range", json!({ "key": encoded(key), "serializable": true })).await {
@@ -101,12 +101,12 @@ async fn observe(gateway: &GatewayClient, name: &str, lasts_ms: u64) -> Outcome 
             holders.push(Held { key: decoded(&kv["key"]), lease: number(&kv["lease"]), created, revision });
         }
     };
-    // What it told counts, however it ends.
+    // The received messages count, however the stream ends.
     let _ = SimRuntime::timeout(Duration::from_millis(lasts_ms), listen).await;
     Outcome::Observed(holders)
 }
 
-/// etcd's API has no such request, so the node is asked as the REST API asks it.
+/// etcd's API has no such request, so the command is proposed directly, as the REST API does.
 async fn set_quota(gateway: &GatewayClient, quota_bytes: u64) -> Outcome {
     let settings = Settings::new(quota_bytes, Settings::default().txn_ops_max);
     match gateway.node.write(KvCommand::SetLimits(settings).encode()).await {
@@ -116,7 +116,7 @@ async fn set_quota(gateway: &GatewayClient, quota_bytes: u64) -> Outcome {
     }
 }
 
-/// The members come first: alarms alone may be read from an old state.
+/// Lists the members first: on their own, alarms may be read from a stale state.
 async fn list(gateway: &GatewayClient) -> Result<List, Outcome> {
     let members = gateway.call("cluster/member/list", json!({ "linearizable": true })).await?;
     let alarms = gateway.call("maintenance/alarm", json!({})).await?;

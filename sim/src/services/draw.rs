@@ -1,4 +1,4 @@
-//! What clients ask for. Most of the time they compete for one lock and one election.
+//! Draws operations. Most of the time, clients compete for one lock and one election.
 
 use quorate_sim::SplitMix;
 use quorate_sim::plan::Workload;
@@ -6,15 +6,15 @@ use quorate_sim::subject::Serials;
 
 use super::op::{Claim, ELECTION, Held, LOCK, Member, Op, Outcome};
 
-/// The longest wait, in milliseconds. A client waits for any answer for five seconds.
+/// The longest wait. A client waits five seconds for any response.
 const WAIT_MS_MAX: u64 = 2_000;
-/// Hashes are of multiples of this revision, so that clients ask for the same ones.
+/// Hashes are requested at multiples of this revision, so that clients request the same ones.
 const HASHED_EVERY: u64 = 4;
 
 /// Draws an operation. [`ClientState::fill_in`] fills in what the client knows.
 pub(super) fn draw(workload: &Workload, rng: &mut SplitMix, serials: &Serials) -> Op {
     let name = if rng.chance(500) { LOCK } else { ELECTION };
-    // Few, so that clients want the same. No node is there.
+    // Few URLs, so that clients collide. No node listens at any of them.
     let url = format!("http://absent{}:2380", rng.below(8));
     let bytes = workload.padding_bytes;
     match rng.below(50) {
@@ -38,13 +38,13 @@ pub(super) fn draw(workload: &Workload, rng: &mut SplitMix, serials: &Serials) -
     }
 }
 
-/// What a client remembers.
+/// A client's view of its locks, the alarms and the members.
 #[derive(Default)]
 pub struct ClientState {
-    /// The queue in which it may have a key.
+    /// The queue in which the client may have a key.
     wanted: Option<&'static str>,
     held: Option<Held>,
-    /// An alarm that may be raised.
+    /// An alarm that may be active.
     alarm: Option<u64>,
     lacks_space: bool,
     members: Vec<Member>,
@@ -70,7 +70,7 @@ impl ClientState {
             (Op::Compact(_), _) => Op::Compact(self.newest),
             (Op::Hash(_), _) => Op::Hash(self.newest - self.newest % HASHED_EVERY),
             (Op::Update { url, .. }, _) => self.one_of(rng, |_| true).map_or(Op::List, |id| Op::Update { id, url }),
-            // Only the run's operator knows which nodes the cluster can do without.
+            // Only the run's operator knows which real nodes can be removed safely.
             (Op::Remove(_), _) => self.one_of(rng, |member| member.name.is_empty()).map_or(Op::List, Op::Remove),
             (op, _) => op,
         }

@@ -1,4 +1,4 @@
-//! The JSON gateway of a process, without a connection.
+//! A client that calls a node's JSON gateway directly, without a connection.
 
 use std::sync::{Arc, Once};
 
@@ -34,12 +34,12 @@ impl GatewayClient {
         }
     }
 
-    /// Starts what a server runs beside its routes, once. Call it in the node's process.
+    /// Starts the server's leader tasks, once. Call it in the node's process.
     pub(super) fn start_leader_tasks(&self) {
         self.leader_tasks.call_once(|| drop(SimRuntime::spawn(quorate_server::admit_reserved(self.node.clone()))));
     }
 
-    /// The only answer to a request, or what a client concludes from the error.
+    /// The response to a unary request, or the outcome that its error implies.
     pub(super) async fn call(&self, path: &str, request: Value) -> Result<Value, Outcome> {
         let response = next(&mut self.open(path, request).await).await.expect("every call is answered");
         let Some(error) = response["error"].as_str() else { return Ok(response) };
@@ -75,7 +75,7 @@ pub(super) fn text(field: &Value) -> String {
     field.as_str().unwrap_or_default().to_owned()
 }
 
-/// 0 if it is missing or negative.
+/// 0 if the field is missing or negative.
 pub(super) fn number(field: &Value) -> u64 {
     field.as_u64().or_else(|| field.as_str()?.parse().ok()).unwrap_or_default()
 }

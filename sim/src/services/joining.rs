@@ -1,5 +1,5 @@
-//! A fourth node joins with an id that `MemberAdd` has reserved, and the leader dies meanwhile. The seed says at which step, whether the node is a
-//! learner, and whether the power fails: 16 seeds in a row have every combination.
+//! A fourth node joins with an id that `MemberAdd` has reserved, and the leader crashes meanwhile. The seed selects the
+//! stage, whether the node is a learner, and whether power is lost: 16 consecutive seeds cover every combination.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,12 +15,12 @@ use super::client;
 use super::gateway::GatewayClient;
 use super::op::{List, Op, Outcome};
 
-/// The index of the node that joins; those before it begin the cluster.
+/// The index of the joining node. The nodes before it bootstrap the cluster.
 const NEW: usize = 3;
-/// A run that takes longer waits for something that does not come.
+/// A run that takes longer is stuck.
 const RUN_NS_MAX: u64 = 60_000_000_000;
 
-/// How far a join is.
+/// The stages of a join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum JoinStage {
     Reserved,
@@ -55,7 +55,7 @@ pub fn join(seed: u64) {
 /// A client removes the member while its node joins.
 ///
 /// # Panics
-/// If the node is a member in the end.
+/// If the node remains a member.
 pub fn cancel(seed: u64) {
     run(seed, move || async move {
         let (mut fixture, id) = JoinFixture::start(seed).await;
@@ -70,7 +70,7 @@ struct JoinFixture {
 }
 
 impl JoinFixture {
-    /// Reserves an id, starts the node, and returns at the step of this seed.
+    /// Reserves an id, starts the node, and returns at the stage that the seed selects.
     async fn start(seed: u64) -> (Self, u64) {
         let (disk, link) = Default::default();
         let world = World::new(WorldConfig { seed, disk, link, trace: Trace::default() });
@@ -91,7 +91,7 @@ impl JoinFixture {
         (fixture, id)
     }
 
-    /// As the leader has applied it.
+    /// The stage according to the leader's applied state.
     async fn stage(&self) -> Option<JoinStage> {
         let leader = self.leader().await;
         let node = self.gateways[leader].node.clone();
@@ -107,7 +107,7 @@ impl JoinFixture {
         self.machines[leader].spawn(query)?.await.ok()?
     }
 
-    /// The leader dies as soon as the client is answered.
+    /// Removes the member, and crashes the leader as soon as the client has the response.
     async fn remove(&mut self, id: u64) {
         let is_gone = |outcome: &Outcome| match outcome {
             Outcome::Refused(why) => why == "member not found",
@@ -116,7 +116,7 @@ impl JoinFixture {
         self.until(0, Op::Remove(id), is_gone).await;
         self.restart(self.leader().await).await;
         self.until_all_list(|list| list.members.len() == NEW && list.member(id).is_none()).await;
-        // A list does not show the node of a cancelled seat.
+        // A member list omits the node of a canceled slot.
         while self.gateways[self.leader().await].node.cluster().nodes.len() > NEW {
             self.wait(50, "the node is still a member").await;
         }
@@ -176,7 +176,7 @@ impl Drop for JoinFixture {
     }
 }
 
-/// With the settings that `etcdctl member add` prints.
+/// Starts a node with the settings that `etcdctl member add` prints.
 async fn boot(machine: &Machine, index: usize) -> GatewayClient {
     let mut config = NodeConfig::durable(name(index), "/data").listen(addr(index)).advertise(addr(index));
     config.initial_cluster.members = (0..NEW).chain([index]).map(|index| (name(index), vec![addr(index)])).collect();

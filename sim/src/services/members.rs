@@ -1,4 +1,4 @@
-//! The rules of members and alarms. They use only what clients were told.
+//! The rules for members and alarms. They use only the clients' responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,19 +12,19 @@ const ID_STAYS: &str = "a node's public id never changes";
 
 const RAISED: &str = "raised";
 
-/// Something that only clients change.
+/// An item that only clients change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum ListItem {
     Member(u64),
     Alarm(u64),
 }
 
-/// A change of an item that was made, or may have been.
+/// A change of an item that took effect, or may have.
 struct ItemChange<'a> {
     index: usize,
     to: Option<&'a str>,
     invoke_ns: u64,
-    /// The greatest time if the outcome is unknown.
+    /// `u64::MAX` if the outcome is unknown.
     done_ns: u64,
 }
 
@@ -53,7 +53,7 @@ pub(super) fn check(history: &[Operation]) -> Result<(), Violation> {
     Ok(())
 }
 
-/// A node that takes the place of a lost one has its name and URL, and both are members for a moment.
+/// A replacement node has the name and URL of the lost one, and both are briefly members.
 fn has_duplicates(list: &List) -> bool {
     let (mut ids, mut urls) = (BTreeSet::new(), BTreeMap::new());
     list.members.iter().any(|member| {
@@ -62,7 +62,7 @@ fn has_duplicates(list: &List) -> bool {
     })
 }
 
-/// Whether a change made it so that no other one had replaced for certain.
+/// Whether `listed` is the result of a change that was not certainly overwritten.
 fn may_be_listed(changes: &[ItemChange<'_>], list: &Operation, listed: Option<&str>) -> bool {
     let last_ns = changes.iter().filter(|it| it.done_ns < list.invoke_ns).map(|it| it.invoke_ns).max();
     let may_be_last = |it: &ItemChange<'_>| Some(it.done_ns) >= last_ns && Some(it.invoke_ns) <= list.complete_ns;
@@ -75,7 +75,7 @@ fn changes(history: &[Operation]) -> BTreeMap<ListItem, Vec<ItemChange<'_>>> {
         let (item, to) = match (op, outcome) {
             (_, Outcome::Failed | Outcome::Refused(_)) => continue,
             (Op::Add { url, .. }, Outcome::Added(id)) => (ListItem::Member(*id), Some(url.as_str())),
-            // Nodes move and leave without a client.
+            // Real nodes also move and leave without a client's request.
             (Op::Update { id, .. } | Op::Remove(id), _) if !all.contains_key(&ListItem::Member(*id)) => continue,
             (Op::Update { id, url }, _) => (ListItem::Member(*id), Some(url.as_str())),
             (Op::Remove(id), _) => (ListItem::Member(*id), None),

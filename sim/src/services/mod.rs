@@ -1,10 +1,10 @@
-//! etcd's other services, reached through production's JSON gateway: locks, elections, members, alarms and hashes.
+//! The services workload (`--api services`): etcd's locks, elections, members, alarms and hashes, via the JSON gateway.
 //!
 //! ```text
 //! draw ─► op ─► client ─► gateway ─► node
 //!                 │                    │ the log
 //!                 ▼                    ▼
-//!          rules: queues, members ◄─ past: the keys at every revision, and the quota
+//!          rules: queues, members ◄─ mvcc: the keys at every revision, and the quota
 //! ```
 
 mod client;
@@ -21,9 +21,9 @@ use std::sync::Arc;
 
 use quorate::{Health, Node};
 use quorate_core::StateMachine;
-use quorate_sim::plan::{Plan, Workload};
+use quorate_sim::plan::{RunPlan, Workload};
 use quorate_sim::platform::SimPlatform;
-use quorate_sim::run::ReportOf;
+use quorate_sim::run::RunReportOf;
 use quorate_sim::subject::{Applied, CheckResult, OpResponse, OpStatus, Serials, Subject, VersionsByIndex};
 use quorate_sim::{Recorded, SplitMix};
 
@@ -33,28 +33,28 @@ use gateway::GatewayClient;
 use op::{Op, Operation, Outcome};
 pub use rules::COVERAGE_MIN;
 
-/// These services, as a [`Subject`].
+/// The services workload as a [`Subject`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ServicesSubject(ServerVariant);
 
 impl ServicesSubject {
-    /// The subject as a plan sets it up.
-    pub fn of(plan: &Plan) -> Self {
+    /// The subject as configured by `plan`.
+    pub fn of(plan: &RunPlan) -> Self {
         Self(ServerVariant::of(plan).unwrap_or_default())
     }
 }
 
-/// A run, and its verdict.
-pub type Report = ReportOf<ServicesSubject>;
+/// The report of a run.
+pub type Report = RunReportOf<ServicesSubject>;
 
 /// Runs a plan: [`quorate_sim::run::run`], compiled only once for all callers.
-pub fn run(plan: &Plan, trace_keep: usize) -> Report {
-    quorate_sim::run::run(&ServicesSubject::of(plan), plan, trace_keep)
+pub fn run(plan: &RunPlan, trace_keep: usize) -> Report {
+    quorate_sim::run::run_plan(&ServicesSubject::of(plan), plan, trace_keep)
 }
 
-/// Runs a plan and also returns everything that happened: [`quorate_sim::run::record`].
-pub fn record(plan: &Plan) -> (Report, Vec<Recorded>) {
-    quorate_sim::run::record(&ServicesSubject::of(plan), plan)
+/// Runs a plan and also returns its trace: [`quorate_sim::run::record`].
+pub fn record(plan: &RunPlan) -> (Report, Vec<Recorded>) {
+    quorate_sim::run::record_plan(&ServicesSubject::of(plan), plan)
 }
 
 impl Subject for ServicesSubject {
@@ -94,7 +94,7 @@ impl Subject for ServicesSubject {
         op
     }
 
-    /// It needs no space: an alarm may be left.
+    /// A write that needs no space, since an alarm may still be active.
     fn probe_write(&self, _rng: &mut SplitMix, _serials: &mut Serials) -> Op {
         Op::Unlock("nothing".to_owned())
     }

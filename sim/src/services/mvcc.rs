@@ -1,5 +1,5 @@
-//! The keys at every revision, and the rules of the quota. Production's machine applies the log once more for that: [`crate::etcd`] checks the
-//! machine, and here the services above it are judged.
+//! The keys at every revision, and the quota rules. The keys come from a replay of the log on the production state
+//! machine: [`crate::etcd`] checks the machine, and this workload checks the services above it.
 
 use std::collections::BTreeMap;
 
@@ -16,9 +16,9 @@ use crate::entries::entries;
 const COUNTS_BYTES: &str = "a store counts the bytes that it keeps";
 const ENFORCES_QUOTA: &str = "a store refuses to grow exactly at its quota or under an alarm";
 
-/// The first version of the machine that has a roll.
+/// The first machine version that has a member registry.
 pub(super) const VERSION: u32 = 2;
-/// What a value counts besides its bytes and those of its key.
+/// The bytes that a value counts in addition to its own and its key's.
 const OVERHEAD_BYTES: usize = 64;
 
 #[derive(Default)]
@@ -29,9 +29,9 @@ pub(super) struct RevisionHistory {
 
 pub(super) struct RevisionKeys {
     keys: Vec<KeyValue>,
-    /// What made it; `None`: a lease expired.
+    /// The command that created the revision; `None` if a lease expired.
     pub(super) cause: Option<KvCommand>,
-    /// How far the store was compacted before the next one.
+    /// The compaction revision just before the next revision.
     pub(super) compacted: u64,
 }
 
@@ -67,7 +67,7 @@ impl RevisionHistory {
         let quota = usage.settings.unwrap_or_default().quota_bytes;
         let is_full = !alarms.is_empty() || (quota > 0 && usage.used_bytes >= Some(quota));
         let is_rejected = response.as_ref().is_ok_and(|response| response.outcome == Err(KvError::NoSpace));
-        // While it compacts, each command frees some space first.
+        // During a compaction, each command frees some space first.
         if !usage.is_compacting && is_rejected != (is_full && action.as_ref().is_ok_and(grows)) {
             return Err(Violation::new(ENFORCES_QUOTA, what(), []));
         }

@@ -1,4 +1,4 @@
-//! What clients ask for, and what they learn.
+//! The operations of the services workload, and their outcomes.
 
 use std::fmt;
 
@@ -30,33 +30,33 @@ pub enum Op {
     List,
 }
 
-/// A call of `Lock` or `Campaign`. Its lease is granted first, if it is not there.
+/// A call of `Lock` or `Campaign`. Its lease is granted first, if it does not exist.
 #[derive(Clone, Copy, Debug)]
 pub struct Claim {
     pub(super) name: &'static str,
     pub(super) lease: u64,
     pub(super) ttl_s: u64,
-    /// The client gives up after this long,
+    /// How long the client waits.
     pub(super) waits_ms: u64,
-    /// and the node notices it so much later.
+    /// How much later the node notices that the client has gone.
     pub(super) lingers_ms: u64,
 }
 
-/// A key that is said to be the first of its queue at a revision.
+/// A key that was reported as the first of its queue at a revision.
 #[derive(Clone, Debug)]
 pub struct Held {
     pub(super) key: String,
     pub(super) lease: u64,
-    /// `Lock` does not say it.
+    /// The create revision, which `Lock` does not return.
     pub(super) created: Option<u64>,
     pub(super) revision: u64,
 }
 
 #[derive(Clone, Debug, Default)]
 pub enum Outcome {
-    /// With the store's revision; 0 if the answer has none.
+    /// Success, with the store's revision; 0 if the response has none.
     Done(u64),
-    /// A put has made this revision, and then the same node showed an older one.
+    /// A put created this revision, and the same node then returned an older one.
     Unseen(u64),
     Holds(Held),
     GaveUp,
@@ -68,21 +68,21 @@ pub enum Outcome {
     },
     Added(u64),
     Listed(List),
-    /// By the quota, an alarm or a full disk.
+    /// Rejected because of the quota, an alarm or a full disk.
     NoSpace,
     Refused(String),
-    /// It was not carried out. A claim may have left its key.
+    /// Not applied. An acquire call may have left its key behind.
     Failed,
     #[default]
     Unknown,
 }
 
-/// The members and alarms, with all changes before it was asked for.
+/// A linearizable listing of the members and alarms.
 #[derive(Clone, Debug)]
 pub struct List {
-    /// The node that answered,
+    /// The node that responded.
     pub(super) node: u64,
-    /// and its public id.
+    /// That node's public id.
     pub(super) own_id: u64,
     pub(super) members: Vec<Member>,
     /// The ids for which `NOSPACE` is raised.
@@ -92,7 +92,7 @@ pub struct List {
 #[derive(Clone, Debug)]
 pub struct Member {
     pub(super) id: u64,
-    /// Empty until its node has joined.
+    /// Empty until the member's node has joined.
     pub(super) name: String,
     pub(super) url: String,
     pub(super) is_learner: bool,
@@ -105,7 +105,7 @@ impl Op {
 }
 
 impl Outcome {
-    /// A revision that the store has reached; 0 if it says none.
+    /// A revision that the store has reached; 0 if the outcome has none.
     pub(super) fn revision(&self) -> u64 {
         match self {
             Self::Done(revision) | Self::Holds(Held { revision, .. }) | Self::Hashed { revision, .. } => *revision,

@@ -1,4 +1,4 @@
-//! The rules of locks and elections. The first two together are mutual exclusion.
+//! The rules for locks and elections. The first two together imply mutual exclusion.
 
 use quorate_check::history::Violation;
 use quorate_check::log_order::REAL_TIME;
@@ -42,7 +42,7 @@ fn check_first(mvcc: &RevisionHistory, name: &str, held: &Held, index: usize) ->
     }
 }
 
-/// To have held before the call is not enough.
+/// Having held the lock only before the call is not enough.
 fn check_recent(history: &[Operation], held: &Held, index: usize) -> Result<(), Violation> {
     let knew_more = |other: &Operation| {
         other.complete_ns.is_some_and(|at| at < history[index].invoke_ns) && other.outcome.revision() > held.revision
@@ -66,7 +66,7 @@ fn check_next(mvcc: &RevisionHistory, name: &str, [last, reported]: [u64; 2], in
     ))
 }
 
-/// Also of a key whose client was not told yet: no node can know that another one does not tell it.
+/// Also applies to a holder that has not been notified yet: no node can know that another is not notifying it.
 fn check_holders(mvcc: &RevisionHistory, name: &str, history: &[Operation]) -> Result<(), Violation> {
     for (before, (at, after)) in mvcc.revisions.values().zip(mvcc.revisions.iter().skip(1)) {
         let (Some(holder), Some(KvCommand::Txn(txn))) = (before.first(name), &after.cause) else { continue };

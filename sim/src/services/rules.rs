@@ -1,4 +1,4 @@
-//! Judges a run, and counts what it reached.
+//! Checks a run, and counts its coverage.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::mvcc::RevisionHistory;
 use super::op::{Op, Operation, Outcome};
 use super::{members, queues};
 
-/// How often clients must have met each situation in a thousand seeds.
+/// The minimum of each coverage counter per thousand seeds.
 pub const COVERAGE_MIN: [(&str, u64); 8] = [
     (HELD, 2_000),
     (WAITED, 300),

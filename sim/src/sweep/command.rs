@@ -1,7 +1,7 @@
 //! `sim sweep` and `sim merge`.
 //!
-//! Exit code 0: clean. 1: a property was violated. 2: wrong usage, a file that cannot be read or written, or the simulator
-//! itself failed. 3: clean, but the sweep did not reach everything that it should have.
+//! Exit code 0: clean. 1: a property was violated. 2: invalid usage, a file that cannot be read or written, or a
+//! failure of the simulator itself. 3: clean, but the sweep missed its coverage minimums.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -19,22 +19,22 @@ use super::{SweepConfig, SweepSummary, run_sweep};
 use crate::api::Api;
 use crate::replay::describe;
 
-/// The exit code for wrong usage, and for a simulator that failed.
+/// The exit code for invalid usage, and for a failure of the simulator.
 const USAGE_EXIT: u8 = 2;
 
 /// The arguments of `sim sweep`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct SweepArgs {
-    /// The range of seeds, without its end: 0..2000
+    /// The range of seeds, excluding its end: 0..2000
     #[arg(long, value_parser = range)]
     seeds: Range<u64>,
-    /// The interface that clients use
+    /// The client workload
     #[arg(long, value_enum, default_value_t)]
     api: Api,
     /// Number of threads
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=256))]
     jobs: u64,
-    /// Run only the seeds s of the range with s % N == I, written as I/N: one of N shares, for example one for each machine
+    /// Run one of N shards, written as I/N: the seeds s with s % N == I. For example, one shard per machine
     #[arg(long, default_value = "0/1")]
     shard: Shard,
     /// Start no new seed after this many minutes
@@ -57,7 +57,7 @@ pub struct MergeArgs {
     /// Files that `sim sweep --json` or `sim merge --output` wrote
     #[arg(required = true)]
     files: Vec<PathBuf>,
-    /// Write the sum to this file
+    /// Write the merged result to this file
     #[arg(short, long)]
     output: Option<PathBuf>,
 }
@@ -125,7 +125,7 @@ fn run(args: &SweepArgs) -> Result<ExitCode, SweepError> {
     Ok(verdict(failures, (config.api, summary.seeds), &summary.stats, config.shard == Shard::ALL))
 }
 
-/// The text that says which seeds ran.
+/// Describes which seeds ran.
 fn covered(config: &SweepConfig, all: u64, summary: &SweepSummary) -> String {
     let shard = if config.shard == Shard::ALL { String::new() } else { format!(" shard {}", config.shard) };
     let (start, end) = (config.seeds.start, config.seeds.end);
@@ -163,7 +163,7 @@ fn merge_files(args: &MergeArgs) -> Result<ExitCode, SweepError> {
     Ok(if verdict == ExitCode::SUCCESS && merged.missing > 0 { ExitCode::from(3) } else { verdict })
 }
 
-/// Prints what failed, or what was not reached. For one share of a sweep the latter is checked when the shares are merged.
+/// Prints the failures or the coverage gaps. The coverage of a shard is checked only when the shards are merged.
 fn verdict<'a>(
     failures: impl IntoIterator<Item = (u64, &'a str)>,
     (api, seeds): (Api, u64),

@@ -1,8 +1,8 @@
-//! Runs many seeds: a range, or a share of it, on several threads.
+//! Runs many seeds: a range, or a shard of it, on several threads.
 //!
 //! ```text
 //!  0..100000 ─┬─ shard 0/3 on one machine ──► a.json ─┐
-//!             ├─ shard 1/3 on another ──────► b.json ─┼─ sim merge ──► figures, failures, what was not reached
+//!             ├─ shard 1/3 on another ──────► b.json ─┼─ sim merge ──► statistics, failures, coverage gaps
 //!             └─ shard 2/3 on a third ──────► c.json ─┘
 //! ```
 
@@ -28,25 +28,25 @@ pub use summary::{FailureClass, by_class, table};
 use crate::api::Api;
 use crate::run::{Report, run};
 
-/// The order for a sweep.
+/// The parameters of a sweep.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SweepConfig {
-    /// The interface that clients use.
+    /// The client workload.
     pub api: Api,
     /// The seeds.
     pub seeds: Range<u64>,
-    /// The share of the seeds that this sweep runs.
+    /// The shard that this sweep runs.
     pub shard: Shard,
     /// The number of threads.
     pub jobs: u64,
-    /// No seed is started later than this after the beginning of the sweep.
+    /// No seed is started after this time has elapsed.
     pub time_max: Option<Duration>,
     /// No seed is started once one has failed.
     pub fail_fast: bool,
 }
 
 impl SweepConfig {
-    /// All of these seeds.
+    /// A sweep of all these seeds, with the REST workload.
     pub fn all(seeds: Range<u64>, jobs: u64) -> Self {
         Self { api: Api::Rest, seeds, shard: Shard::ALL, jobs, time_max: None, fail_fast: false }
     }
@@ -55,17 +55,17 @@ impl SweepConfig {
 /// The result of a sweep.
 #[derive(Debug, Default)]
 pub struct SweepSummary {
-    /// The interface that clients used.
+    /// The client workload.
     pub api: Api,
     /// How many seeds ran.
     pub seeds: u64,
-    /// The seeds that ran are exactly those of the share before this one.
+    /// Exactly the shard's seeds below this one ran.
     pub end: u64,
     /// Trace hashes by seed.
     pub hashes: BTreeMap<u64, u64>,
     /// Runs that violated a property.
     pub failures: Vec<Report>,
-    /// All figures, summed.
+    /// The summed statistics.
     pub stats: Stats,
     /// Wall-clock time.
     pub elapsed: Duration,
@@ -73,12 +73,12 @@ pub struct SweepSummary {
     pub jobs: u64,
 }
 
-/// Runs all seeds of a range on `jobs` threads. Does not stop at a failure. `each` is called with every run when it ends.
+/// Runs all seeds of a range on `jobs` threads, without stopping at a failure. Calls `each` with every finished run.
 pub fn sweep(seeds: Range<u64>, jobs: u64, each: impl FnMut(&Report, u64)) -> SweepSummary {
     run_sweep(&SweepConfig::all(seeds, jobs), each)
 }
 
-/// Runs an order. `each` is called with every run when it ends, and with the number of runs that have ended.
+/// Runs a sweep. Calls `each` with every finished run and the number of runs finished so far.
 #[expect(clippy::disallowed_methods, reason = "a sweep is outside of every run: it may look at the clock")]
 pub fn run_sweep(config: &SweepConfig, mut each: impl FnMut(&Report, u64)) -> SweepSummary {
     let started = Instant::now();
@@ -89,7 +89,7 @@ pub fn run_sweep(config: &SweepConfig, mut each: impl FnMut(&Report, u64)) -> Sw
         if late || stop.load(Ordering::Acquire) {
             return None;
         }
-        // Seeds are handed out in order, so the started ones are a prefix of the share.
+        // Seeds are handed out in order, so the started ones are a prefix of the shard.
         let seed = next.fetch_add(1, Ordering::AcqRel).checked_mul(step).and_then(|offset| first.checked_add(offset));
         seed.filter(|seed| *seed < config.seeds.end)
     };
@@ -116,7 +116,7 @@ pub fn run_sweep(config: &SweepConfig, mut each: impl FnMut(&Report, u64)) -> Sw
     });
     let last = summary.hashes.last_key_value().map(|(seed, _)| *seed);
     summary.end = match last {
-        // The rest of the range does not belong to the share.
+        // The rest of the range does not belong to the shard.
         Some(last) if last.checked_add(step).is_none_or(|next| next >= config.seeds.end) => config.seeds.end,
         Some(last) => last + 1,
         None if first >= config.seeds.end => config.seeds.end,
@@ -137,13 +137,13 @@ impl SweepSummary {
         }
     }
 
-    /// The figures as text.
+    /// The statistics as text.
     pub fn stats_text(&self) -> String {
         summary::stats_text(self.seeds, &self.stats, self.elapsed.as_secs_f64() * self.jobs as f64, self.jobs)
     }
 }
 
-/// Adds figures up.
+/// Adds `one` to `sum`.
 pub(crate) fn add(sum: &mut Stats, one: &Stats) {
     sum.simulated_ns += one.simulated_ns;
     sum.acknowledged += one.acknowledged;

@@ -1,4 +1,4 @@
-//! The result of a sweep as JSON, and the sum of many of them.
+//! Sweep results as JSON, and their merging.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -12,7 +12,7 @@ use super::{SweepSummary, add};
 use crate::api::Api;
 use crate::run::run;
 
-/// The version of the JSON's format.
+/// The version of the JSON format.
 const FORMAT: u64 = 1;
 
 /// Why a record cannot be read or merged.
@@ -34,7 +34,7 @@ impl std::fmt::Display for SweepError {
 /// A run that violated a property.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SeedFailure {
-    /// Its seed.
+    /// The seed.
     pub seed: u64,
     /// The property.
     pub property: String,
@@ -42,22 +42,22 @@ pub struct SeedFailure {
     pub explanation: String,
 }
 
-/// The result of a sweep, in a form that can be added up.
+/// The result of a sweep, in a form that can be merged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SweepRecord {
     /// The version of the simulator.
     pub version: String,
     /// The trace hash of one seed. It is the same wherever the same code runs.
     pub fingerprint: u64,
-    /// The seeds that ran, as shares of ranges.
+    /// The seeds that ran, as shards of ranges.
     pub ran: Vec<SeedRange>,
     /// How many seeds ran.
     pub seeds: u64,
     /// A hash over the trace hashes of all seeds, independent of their order.
     pub hash: u64,
-    /// Milliseconds times threads.
+    /// Elapsed milliseconds, multiplied by the number of threads.
     pub core_ms: u64,
-    /// All figures, summed.
+    /// The summed statistics.
     pub stats: Stats,
     /// The failures, by seed.
     pub failures: Vec<SeedFailure>,
@@ -69,7 +69,7 @@ fn fingerprint(api: Api) -> (String, u64) {
 }
 
 impl SweepRecord {
-    /// The record of a sweep over a share of `seeds`. Runs one more seed for the fingerprint.
+    /// The record of a sweep over a shard of `seeds`. Runs one more seed for the fingerprint.
     pub fn new(seeds: &Range<u64>, shard: Shard, summary: &SweepSummary) -> Self {
         let (version, fingerprint) = fingerprint(summary.api);
         let mixed = |(seed, hash): (&u64, &u64)| SplitMix::new(seed ^ hash.rotate_left(32)).next();
@@ -123,7 +123,7 @@ impl SweepRecord {
     /// Reads what [`SweepRecord::to_json`] wrote.
     ///
     /// # Errors
-    /// The first field that is missing or wrong.
+    /// The first field that is missing or invalid.
     pub fn from_json(text: &str) -> Result<Self, SweepError> {
         let value: Value = serde_json::from_str(text).map_err(|e| SweepError(format!("it is not JSON: {e}")))?;
         let top = JsonFields(value.as_object().ok_or_else(|| SweepError("it is not a JSON object".to_owned()))?);
@@ -192,7 +192,7 @@ impl<'a> JsonFields<'a> {
         let counts = self.object(name)?.iter().map(|(what, count)| {
             let count =
                 count.as_u64().ok_or_else(|| SweepError(format!("{what:?} in its {name:?} is not a number")))?;
-            // There are few different names, and they are needed until the program ends.
+            // There are few distinct names, and they are needed until the process exits.
             Ok((&*what.clone().leak(), count))
         });
         counts.collect()
@@ -223,16 +223,16 @@ fn failure(value: &Value) -> Result<SeedFailure, SweepError> {
 /// The sum of several sweeps.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MergedSweep {
-    /// Their sum.
+    /// The merged record.
     pub record: SweepRecord,
     /// How many seeds between the first and the last did not run.
     pub missing: u64,
 }
 
-/// Adds sweeps up. Each has a name, which errors mention.
+/// Merges sweeps. Each has a name, for use in errors.
 ///
 /// # Errors
-/// If there are no records, if they come from different code, or if a seed ran in two of them, or may have.
+/// There are no records, they come from different code, or a seed may have run in two of them.
 pub fn merge(records: Vec<(String, SweepRecord)>) -> Result<MergedSweep, SweepError> {
     let mut records = records.into_iter();
     let (first, mut sum) = records.next().ok_or_else(|| SweepError("there is nothing to merge".to_owned()))?;
@@ -278,7 +278,7 @@ fn disjoint(one: (&str, &[SeedRange]), other: (&str, &[SeedRange])) -> Result<()
     Ok(())
 }
 
-/// Replaces complete sets of shards by the range that they are shards of, and joins neighbouring ranges.
+/// Replaces each complete set of shards with its range, and joins adjacent ranges.
 fn joined(mut parts: Vec<SeedRange>) -> Vec<SeedRange> {
     parts.sort_by_key(|s| (s.seeds.start, s.seeds.end, s.shard.of, s.shard.index));
     let mut ranges: Vec<Vec<SeedRange>> = Vec::new();

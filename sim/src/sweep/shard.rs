@@ -1,4 +1,4 @@
-//! The share of a range of seeds that one sweep runs, so that many machines can share a range.
+//! Shards of a seed range, so that several machines can split a sweep.
 
 use std::fmt;
 use std::ops::Range;
@@ -7,14 +7,14 @@ use std::str::FromStr;
 /// The seeds `s` of a range with `s % of == index`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shard {
-    /// The number of the share, from 0.
+    /// The index of the shard, from 0.
     pub index: u64,
-    /// The number of shares.
+    /// The number of shards.
     pub of: u64,
 }
 
 impl Shard {
-    /// The share that has every seed.
+    /// The shard that has every seed.
     pub const ALL: Self = Self { index: 0, of: 1 };
 
     /// The first seed at or after `start`.
@@ -23,7 +23,7 @@ impl Shard {
         start.saturating_add(behind)
     }
 
-    /// How many seeds of a range are in it.
+    /// How many seeds of a range are in this shard.
     pub fn count(self, seeds: &Range<u64>) -> u64 {
         seeds.end.saturating_sub(self.first(seeds.start)).div_ceil(self.of)
     }
@@ -48,22 +48,22 @@ impl FromStr for Shard {
     }
 }
 
-/// Seeds that ran: a share of a range.
+/// Seeds that ran: a shard of a range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SeedRange {
     /// The range.
     pub seeds: Range<u64>,
-    /// The share of it that ran.
+    /// The shard that ran.
     pub shard: Shard,
 }
 
 impl SeedRange {
-    /// How many seeds these are.
+    /// The number of seeds.
     pub fn count(&self) -> u64 {
         self.shard.count(&self.seeds)
     }
 
-    /// Whether the ranges have a seed in common, whatever the shares are.
+    /// Whether the ranges overlap, regardless of their shards.
     pub fn overlaps(&self, other: &Self) -> bool {
         self.seeds.start.max(other.seeds.start) < self.seeds.end.min(other.seeds.end)
     }

@@ -1,4 +1,4 @@
-//! A sweep's result as text: the figures, and the failures by property.
+//! A sweep's result as text: the statistics, and the failures by property.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ pub fn by_class<'a>(failures: impl IntoIterator<Item = (u64, &'a str)>) -> Vec<F
             FailureClass { property: property.to_owned(), seeds }
         })
         .collect();
-    // The sort is stable: classes with equally many seeds stay in the order of their names.
+    // The sort is stable: classes of equal size stay ordered by name.
     classes.sort_by_key(|class| std::cmp::Reverse(class.seeds.len()));
     classes
 }
@@ -51,7 +51,7 @@ pub fn table(classes: &[FailureClass], api: Api) -> String {
     text
 }
 
-/// The figures of a sweep as text. `core_s` is seconds times threads.
+/// The statistics of a sweep as text. `core_s` is the elapsed seconds multiplied by the number of threads.
 pub(super) fn stats_text(seeds: u64, stats: &Stats, core_s: f64, jobs: u64) -> String {
     let core_s = core_s.max(1e-9);
     let simulated = stats.simulated_ns as f64 / 1e9;

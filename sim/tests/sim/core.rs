@@ -1,13 +1,16 @@
-//! Liveness of a core: a quorum serves whatever is wrong with the others, and a core that is not a quorum is found.
-use quorate_sim::plan::{Core, PermanentFault, Plan, Setup, Workload};
+//! Liveness of a core: a quorum serves despite any fault of the other nodes, and a minority core is detected.
+use quorate_sim::plan::{Core, PermanentFault, RunPlan};
 use quorate_sim::property::CORE_LIVENESS;
 use sim::kv::run;
 
-fn plan(nodes: u32, members: &[u32], fault: PermanentFault) -> Plan {
+fn plan(nodes: u32, members: &[u32], fault: PermanentFault) -> RunPlan {
     let others = (1..=nodes).filter(|node| !members.contains(node));
-    let core = Core { members: members.to_vec(), outsiders: others.map(|node| (node, fault)).collect() };
-    let (setup, workload) = (Setup::default(), Workload::default());
-    Plan { nodes, heal_ms: 3_000, setup, workload, faults: vec![], core, ..Plan::draw(5) }
+    let mut plan = RunPlan::new(5, nodes, 3_000);
+    (plan.spares, plan.core) = (
+        RunPlan::draw(5).spares,
+        Core { members: members.to_vec(), outsiders: others.map(|node| (node, fault)).collect() },
+    );
+    plan
 }
 
 #[test]
@@ -25,7 +28,7 @@ fn quorum_serves_under_any_permanent_fault_of_the_minority() {
         PermanentFault::Full,
     ];
     for fault in faults {
-        // The leader when the faults end may be any node: in some of these it is an outsider.
+        // Any node may lead when the faults end: in some of these cases the leader is an outsider.
         for (nodes, members) in [(3, [1, 2].as_slice()), (3, &[2, 3]), (3, &[1, 3]), (5, &[1, 3, 5])] {
             let report = run(&plan(nodes, members, fault), 0);
             assert_eq!(report.violation, None, "{fault:?}, {members:?} of {nodes}");
@@ -34,7 +37,7 @@ fn quorum_serves_under_any_permanent_fault_of_the_minority() {
     }
 }
 
-/// A plan file like this is refused; the simulator can run it nevertheless.
+/// Such a plan file is rejected, but the simulator can still run the plan.
 #[test]
 fn minority_core_violates_liveness() {
     let plan = plan(3, &[1], PermanentFault::Dead);

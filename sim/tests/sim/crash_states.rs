@@ -1,4 +1,4 @@
-//! Every legal state after a power loss is recovered, for every history; damage is noticed; and planted bugs are found.
+//! Every legal state after a power loss is recovered, corruption is detected, and planted bugs are found.
 use sim::crash_states::{CrashEffort, PlantedBug, all, corrupt, crash};
 
 #[test]
@@ -14,8 +14,8 @@ fn crash_states_keep_acknowledged_writes_and_corruption_is_detected() {
     }
 }
 
-/// Each planted bug begins to act when the recording does, so what is lost is what the history wrote. Without the bug the same
-/// histories are clean: the test above.
+/// A planted bug acts only once recording starts, so only the history's own writes are lost. The test above shows that
+/// the same histories are clean without the bug.
 #[test]
 fn planted_bugs_are_found() {
     for (bug, history) in [

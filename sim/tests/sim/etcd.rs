@@ -1,7 +1,6 @@
-//! Simulated clusters whose clients speak etcd's API, repeat their writes, or log in. `sim sweep --api etcd` runs more of them; so do `services`, `retries`,
-//! `rights` and `cost`.
+//! Short sweeps of the workloads `etcd`, `services`, `retries`, `rights` and `cost`. `sim sweep --api NAME` runs more.
 
-use quorate_sim::plan::Plan;
+use quorate_sim::plan::RunPlan;
 use sim::api::Api;
 use sim::replay::describe;
 use sim::run::run;
@@ -60,9 +59,9 @@ fn sweep(api: Api) {
 #[test]
 fn plan_records_the_api_of_its_clients() {
     let plan = Api::Etcd.draw(3);
-    let read = Plan::parse(&plan.to_text()).expect("it is a plan");
+    let read = RunPlan::parse(&plan.to_text()).expect("it is a plan");
     assert_eq!((Api::of(&read).expect("it is known"), &read), (Api::Etcd, &plan));
-    assert!(!Plan::draw(3).to_text().contains("api"), "older plans stay as they are");
+    assert!(!RunPlan::draw(3).to_text().contains("api"), "older plans stay as they are");
     let report = run(&plan, 0);
     assert!(describe(&report).contains("clean") && report.plan == plan, "{}", describe(&report));
 }

@@ -2,7 +2,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-use quorate_sim::plan::Plan;
+use quorate_sim::plan::RunPlan;
 use quorate_sim::run::Stats;
 use sim::replay::describe;
 use sim::run::{Report, record, run};
@@ -15,29 +15,29 @@ fn scratch(name: &str) -> PathBuf {
     Path::new(env!("CARGO_TARGET_TMPDIR")).join(name)
 }
 
-/// Runs a plan of the corpus, and returns what its comments demand and the run lacks.
+/// Runs a plan of the corpus, and returns the requirements in its comments that the run does not meet.
 ///
-/// - `// Reaches: NAME`: this figure of `sim replay` is not 0. `// Reaches: NAME >= 3`: it is at least 3.
+/// - `// Reaches: NAME`: this counter of `sim replay` is not 0; with `NAME >= 3`, at least 3.
 /// - `// Logs: TEXT`: some node writes a log line with this text, as `sim replay --log info` shows.
 ///
-/// `// Misses: TEXT` is for readers only: the bug needs this, and the plan does not get there.
+/// `// Misses: TEXT` is for readers only: the bug needs this situation, but the plan does not reach it.
 fn unreached(path: &str, text: &str) -> Vec<String> {
     let demands = |label| text.lines().filter_map(|line| line.strip_prefix(label)).collect::<Vec<_>>();
     let (mut counters, mut lines) = (demands("// Reaches: "), demands("// Logs: "));
     if counters.is_empty() && lines.is_empty() {
         return vec![format!("{path} has no comment `// Reaches: NAME` or `// Logs: TEXT`")];
     }
-    let plan = Plan::parse(text).unwrap_or_else(|error| panic!("{path}: {error}"));
+    let plan = RunPlan::parse(text).unwrap_or_else(|error| panic!("{path}: {error}"));
     // A recording keeps every byte of the run.
     let (report, events) = if lines.is_empty() { (run(&plan, 0), Vec::new()) } else { record(&plan) };
-    let report = Report { file: Some(path.to_owned()), ..report };
+    let report = report.with_file(Some(path.to_owned()));
     assert!(report.violation.is_none(), "{text}\n{}", describe(&report));
     counters.retain(|counter| !is_reached(&report.stats, counter));
     lines.retain(|line| !events.iter().any(|event| event.kind == "log" && event.subject.contains(line)));
     counters.iter().chain(&lines).map(|what| format!("{path} does not reach: {what}")).collect()
 }
 
-/// The figures of faults do not count: a fault is in them even if it had no effect.
+/// Fault counters do not qualify: they count a fault even if it had no effect.
 fn is_reached(stats: &Stats, counter: &str) -> bool {
     let (name, least) = counter.split_once(" >= ").unwrap_or((counter, "1"));
     let count = match name {
@@ -50,7 +50,7 @@ fn is_reached(stats: &Stats, counter: &str) -> bool {
     count.is_some_and(|count| *count >= least.parse().expect(counter))
 }
 
-/// Each plan stands for a bug. A change of timing can make a plan miss its situation, and then its clean run proves nothing.
+/// Each plan is a regression test. A timing change can make a plan miss its situation, so that it proves nothing.
 #[test]
 fn the_corpus_is_clean() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus");
@@ -91,7 +91,7 @@ fn saved_plan_has_the_trace_hash_of_its_seed() {
     };
     assert_eq!(hash(path), hash("3"));
     let printed = sim(&["plan", path]).stdout;
-    assert_eq!(String::from_utf8(printed).expect("it is text"), Plan::draw(3).to_text());
+    assert_eq!(String::from_utf8(printed).expect("it is text"), RunPlan::draw(3).to_text());
 }
 
 #[test]
@@ -112,12 +112,12 @@ fn invalid_plan_is_rejected_with_its_field_or_path() {
     }
 }
 
-/// The command that a report prints for a plan from a file runs that file.
+/// The command that a report prints for a plan file replays that file.
 #[test]
 fn a_violation_of_a_plan_file_is_reproduced_by_the_file() {
     let file = scratch("canary.plan");
     let path = file.to_str().expect("its name is text");
-    Plan { canary: true, ..Plan::draw(2) }.save(&file, "a bug on purpose").expect("there is room");
+    RunPlan::draw(2).with_canary().save(&file, "a bug on purpose").expect("there is room");
     let output = sim(&["replay", path]);
     let text = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(1), "{text}");
@@ -129,11 +129,11 @@ fn a_violation_of_a_plan_file_is_reproduced_by_the_file() {
 fn canary_plan_shrinks_to_no_faults_and_few_operations() {
     let (file, small) = (scratch("canary-to-shrink.plan"), scratch("canary-shrunk.plan"));
     let [path, small] = [&file, &small].map(|file| file.to_str().expect("its name is text"));
-    Plan { canary: true, ..Plan::draw(9) }.save(&file, "a bug on purpose").expect("there is room");
+    RunPlan::draw(9).with_canary().save(&file, "a bug on purpose").expect("there is room");
     let output = sim(&["shrink", path, "-o", small, "--runs", "300", "--jobs", "2"]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     let text = std::fs::read_to_string(small).expect("it was written");
-    let plan = Plan::load(small).expect("it is a plan");
+    let plan = RunPlan::load(small).expect("it is a plan");
     let operations = plan.workload.clients as usize * plan.workload.bursts_ms.len() * plan.workload.burst_ops as usize;
     assert!(plan.canary && plan.faults.is_empty() && operations <= 20, "{text}");
     for part in ["// Violates: ", "runs by: sim shrink ", path, "\n// to "] {
@@ -146,18 +146,18 @@ fn canary_plan_shrinks_to_no_faults_and_few_operations() {
     assert!(stdout.contains(&format!("violates: {property}")), "{stdout}");
 }
 
-/// One command does all that a person needs who is called at night.
+/// One command gives an on-call engineer the whole diagnosis.
 #[test]
 fn a_failing_plan_is_explained() {
     let (file, folder) = (scratch("to-explain.plan"), scratch("explained"));
     std::fs::create_dir_all(&folder).expect("there is room");
     let [path, into] = [&file, &folder].map(|file| file.to_str().expect("its name is text"));
-    Plan { canary: true, ..Plan::draw(9) }.save(&file, "a bug on purpose").expect("there is room");
+    RunPlan::draw(9).with_canary().save(&file, "a bug on purpose").expect("there is room");
     let output = sim(&["explain", path, "-o", into, "--runs", "60", "--futures", "3"]);
     let text = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     for part in [
-        // The property, what each node was, an event and a line of its log, and whether it could have gone otherwise.
+        // The property, the nodes' states, an event, a log line, and whether the violation was inevitable.
         "Replicas that applied the same entries have the same state.",
         ", commit ",
         "leader of term ",
@@ -168,7 +168,7 @@ fn a_failing_plan_is_explained() {
         assert!(text.contains(part), "{part:?} is missing in:\n{text}");
     }
     let small = folder.join("to-explain-small.plan");
-    assert!(Plan::load(small.to_str().expect("its name is text")).expect("it was written").faults.len() < 5);
+    assert!(RunPlan::load(small.to_str().expect("its name is text")).expect("it was written").faults.len() < 5);
     let page = std::fs::read_to_string(folder.join("to-explain-small.html")).expect("it was written");
     assert!(page.contains("\"log\",\"INFO\""), "log lines are in the page");
     assert_eq!(sim(&["explain", "3", "-o", into]).status.code(), Some(0), "nothing is wrong");

@@ -1,14 +1,15 @@
-//! What a cluster does when a node is stopped, damaged or cut off, one case a test.
+//! How a cluster behaves when a node is stopped, corrupted or partitioned, one case per test.
 //!
-//! Each begins with a cluster that node 1 leads. The rules of every run apply as well: a read that lacks an acknowledged write
-//! fails the test, and so does a cluster that does not heal after the last step. `sim/engine/src/scenario.rs` has the steps.
+//! Each test starts with a cluster that node 1 leads. The general rules apply too: a read that misses an acknowledged
+//! write fails the test, as does a cluster that does not heal after the last step. The steps are defined in
+//! [`quorate_sim::scenario`].
 use quorate_sim::plan::Place::{Identity, Log, Store};
 use quorate_sim::scenario::AS_WRITTEN;
 use quorate_sim::scenario::NodeState::*;
 use quorate_sim::scenario::Step::{self, *};
 use sim::kv::play;
 
-/// One step a line, which rustfmt would not keep in an array.
+/// Keeps one step per line, which rustfmt would not do in an array.
 macro_rules! scenario {
     (nodes: $nodes:literal; $($step:expr;)+) => { check($nodes, &[$($step),+]) };
 }

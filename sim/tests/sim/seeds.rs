@@ -1,16 +1,16 @@
-//! Simulated clusters under faults: many seeds, whether a seed repeats exactly, and whether a bug would be found.
+//! Simulated clusters under faults: many seeds, determinism, and detection of a planted bug.
 //!
-//! `SIM_SEEDS` sets how many seeds run; `SIM_SEED=n` runs one and prints everything about it. `SIM_BINARY` names a `sim` that
-//! was built differently, such as with the profile `dist`: the same seeds must give the same runs there.
+//! `SIM_SEEDS` sets the number of seeds; `SIM_SEED=n` runs one and prints its details. `SIM_BINARY` names a `sim` from
+//! another build, such as the profile `dist`, which must produce the same runs.
 //!
-//! There is no list of seeds that once failed, since every change of the drawing changes what a seed means. A plan that showed a bug
-//! is kept as a file in `sim/corpus`, which `plans.rs` runs, or a test of the part that had the bug covers it.
+//! There is no list of seeds that once failed, since every change to the generator changes what a seed means. A bug is
+//! covered by a plan in `sim/corpus`, which `plans.rs` runs, or by a test of the affected component.
 use std::collections::BTreeMap;
 use std::process::{Command, Output};
 
 use quorate_check::history::{Op, Operation, Outcome, Violation};
 use quorate_sim::coverage::missing;
-use quorate_sim::plan::Plan;
+use quorate_sim::plan::RunPlan;
 use quorate_sim::run::Stats;
 use sim::kv::{COVERAGE_MIN, Report, run};
 use sim::replay::describe;
@@ -29,7 +29,7 @@ fn sim(args: &[&str]) -> Output {
 }
 
 fn replay(seed: u64) {
-    let plan = Plan::draw(seed);
+    let plan = RunPlan::draw(seed);
     let report = run(&plan, 200);
     println!("{plan}{}\n{:#?}", report.tail.join("\n"), report.stats);
     assert!(report.violation.is_none(), "{}", describe(&report));
@@ -83,7 +83,7 @@ fn hash_line(line: &str) -> Option<(u64, u64)> {
     Some((seed.parse().ok()?, u64::from_str_radix(hash, 16).ok()?))
 }
 
-/// A replica that applies some commands twice is found by the whole pipeline, and reported with the command that runs it again.
+/// The whole pipeline detects a replica that applies some commands twice, and prints the command that reproduces it.
 #[test]
 fn the_canary_is_found() {
     for seed in ["2", "4", "9"] {
@@ -112,22 +112,13 @@ fn violation_report_has_the_commands_that_reproduce_it() {
         outcome: Outcome::Unknown,
     };
     let violation = Violation::new("a planted property", "planted".to_owned(), vec![0]);
-    let report = Report {
-        seed: 77,
-        plan: Plan::draw(77),
-        file: None,
-        hash: 0,
-        events: 0,
-        violation: Some(violation),
-        violated_ns: None,
-        history: vec![operation],
-        stats: Stats::default(),
-        tail: Vec::new(),
-    };
+    let mut report = run(&RunPlan::draw(77), 0);
+    (report.violation, report.history) = (Some(violation), vec![operation]);
     let text = describe(&report);
-    let from_a_file = describe(&Report { file: Some("x/failing.plan".to_owned()), ..report.clone() });
+    let from_a_file = describe(&report.clone().with_file(Some("x/failing.plan".to_owned())));
     assert!(from_a_file.contains(" replay x/failing.plan\n"), "{from_a_file}");
-    let edited = describe(&Report { plan: Plan { nodes: 1, ..Plan::draw(77) }, ..report });
+    report.plan.nodes = 1;
+    let edited = describe(&report);
     assert!(
         !edited.contains("replay 77") && edited.contains("explain failing.plan") && edited.contains("nodes: 1"),
         "{edited}"

@@ -1,4 +1,4 @@
-//! Sweeps that are shared among machines, stopped after a time, and added up; and their exit codes.
+//! Sharded, time-limited and merged sweeps, and their exit codes.
 
 #![expect(clippy::unwrap_used, reason = "a test")]
 
@@ -26,7 +26,7 @@ fn seed_range(start: u64, end: u64, index: u64, of: u64) -> SeedRange {
     SeedRange { seeds: start..end, shard: shard(index, of) }
 }
 
-/// The record of a sweep that did not run.
+/// A synthetic sweep record.
 fn record(ran: SeedRange) -> SweepRecord {
     SweepRecord {
         version: "1".to_owned(),
@@ -114,7 +114,7 @@ fn merge_sums_stats_failures_and_ranges() {
     assert_eq!((both.record.stats.acknowledged, both.record.stats.faults["kill"]), (10, 4));
     assert_eq!(both.record.failures.iter().map(|f| f.seed).collect::<Vec<_>>(), [3, 8]);
     assert_eq!(both.record.ran, [seed_range(0, 10, 0, 1)], "complete");
-    // A sum can be added to other records.
+    // A merged record can be merged again.
     let more = merged(&[both.record, record(seed_range(10, 20, 0, 1))]).unwrap();
     assert_eq!((more.missing, more.record.ran), (0, vec![seed_range(0, 20, 0, 1)]));
     let gap = merged(&[one, record(seed_range(10, 20, 0, 1))]).unwrap();
@@ -180,7 +180,7 @@ fn exit_codes_distinguish_clean_violation_usage_and_low_coverage() {
         printed.contains("3 seeds failed") && printed.contains("sim explain 2") && printed.contains("sim explain 4"),
         "{printed}"
     );
-    // A sweep of this many seeds must have reached something.
+    // A sweep of this many seeds must meet the coverage minimums.
     let idle = TempFile::new("idle.json", &record(seed_range(0, 5_000, 0, 1)).to_json());
     let output = sim(&["merge", idle.path()]);
     assert_eq!(output.status.code(), Some(3), "{}", text(&output));

@@ -1,4 +1,4 @@
-//! The timeline: its data has what happened, and its page works in a real browser.
+//! The timeline: its data matches the run, and its page works in a real browser.
 
 use std::path::{Path, PathBuf};
 
@@ -6,14 +6,14 @@ use e2e::Browser;
 use quorate_check::history::{Outcome, Violation};
 use quorate_check::revision_order::REAL_TIME;
 use quorate_sim::Recorded;
-use quorate_sim::plan::{Plan, Workload};
+use quorate_sim::plan::{RunPlan, Workload};
 use quorate_sim::timeline;
 use serde_json::{Value, json};
 use sim::kv::{KvSubject, Report, record, run};
 use sim::replay::commands;
 
 fn page(report: &Report, recorded: Vec<Recorded>) -> String {
-    timeline::page::<KvSubject>(report, recorded, &commands(report))
+    timeline::html::<KvSubject>(report, recorded, &commands(report))
 }
 
 fn data(page: &str) -> Value {
@@ -26,9 +26,9 @@ fn rows<'a>(data: &'a Value, of: &str) -> &'a Vec<Value> {
     data[of].as_array().unwrap_or_else(|| panic!("there are {of}"))
 }
 
-/// A clean run, for which two acknowledged operations are reported as being in conflict.
+/// A clean run with a fabricated violation between two acknowledged operations.
 fn with_violation() -> (Report, Vec<Recorded>, [usize; 2]) {
-    let (mut report, recorded) = record(&Plan::draw(3));
+    let (mut report, recorded) = record(&RunPlan::draw(3));
     let done = report.history.iter().enumerate().filter(|(_, o)| matches!(o.outcome, Outcome::Put { .. }));
     let done: Vec<usize> = done.map(|(index, _)| index).collect();
     let pair = [done[done.len() / 2], done[done.len() / 2 + 1]];
@@ -37,16 +37,18 @@ fn with_violation() -> (Report, Vec<Recorded>, [usize; 2]) {
 }
 
 /// A run of more than ten thousand events.
-fn busy() -> Plan {
-    let drawn = Plan::draw(3);
+fn busy() -> RunPlan {
+    let mut plan = RunPlan::draw(3);
     let bursts_ms = (1..12).map(|at| at * 1_000).collect();
-    let workload = Workload { clients: 8, burst_ops: 60, pause_ms_max: 4, bursts_ms, ..drawn.workload };
-    Plan { workload, nodes: 5, heal_ms: 13_000, faults: drawn.faults.into_iter().take(3).collect(), ..drawn }
+    plan.workload = Workload { clients: 8, burst_ops: 60, pause_ms_max: 4, bursts_ms, ..plan.workload };
+    (plan.nodes, plan.heal_ms) = (5, 13_000);
+    plan.faults.truncate(3);
+    plan
 }
 
 #[test]
 fn recording_and_replay_produce_the_same_run() {
-    for plan in [Plan::draw(5), Plan { canary: true, ..Plan::draw(2) }] {
+    for plan in [RunPlan::draw(5), RunPlan::draw(2).with_canary()] {
         let (replayed, (report, recorded)) = (run(&plan, 0), record(&plan));
         assert_eq!(report.hash, replayed.hash);
         assert_eq!((report.events, &report.violation), (replayed.events, &replayed.violation));
@@ -58,7 +60,7 @@ fn recording_and_replay_produce_the_same_run() {
 #[test]
 fn every_operation_fault_and_boot_of_a_run_is_in_its_data() {
     for seed in [3, 7] {
-        let (report, recorded) = record(&Plan::draw(seed));
+        let (report, recorded) = record(&RunPlan::draw(seed));
         let data = data(&page(&report, recorded));
         let operations = rows(&data, "operations");
         assert_eq!(operations.len(), report.history.len());
@@ -104,7 +106,7 @@ fn timeline_marks_and_explains_the_operations_of_a_violation() {
     assert!(pair.iter().all(|index| story.iter().any(|line| line.starts_with(&format!("#{index}: at ")))), "{story:?}");
     assert!(rows(&data, "commands").iter().any(|row| row[1].as_str().is_some_and(|c| c.ends_with("replay 3"))));
 
-    let (report, recorded) = record(&Plan { canary: true, ..Plan::draw(2) });
+    let (report, recorded) = record(&RunPlan::draw(2).with_canary());
     let data = self::data(&page(&report, recorded));
     let story = data["violation"]["story"].to_string();
     assert!(
@@ -125,7 +127,7 @@ fn timeline_command_writes_the_page_and_reports_the_result() {
     let (code, printed) = sim(&["timeline", "5", "-o", &clean]);
     assert_eq!(code, Some(0), "{printed}");
     assert!(printed.contains("clean; hash "), "{printed}");
-    Plan { canary: true, ..Plan::draw(2) }.save(Path::new(&plan), "a canary").expect("it can be written");
+    RunPlan::draw(2).with_canary().save(Path::new(&plan), "a canary").expect("it can be written");
     let (code, printed) = sim(&["timeline", &plan, "-o", &red]);
     assert_eq!(code, Some(1), "{printed}");
     let page = std::fs::read_to_string(&red).expect("it was written");
@@ -215,7 +217,7 @@ fn shows_the_violation(browser: &Browser, scratch: &Scratch) {
     assert!(pair.iter().all(|index| text("verdict").contains(&format!("#{index}"))));
     assert!(text("facts").contains("-- replay 3"));
 
-    // The page opens at the violation; from there to the whole run and back.
+    // The page opens at the violation. Zoom out to the whole run, and back.
     let view = || [metric(browser, "from"), metric(browser, "to")];
     let there = view();
     let (from, to) = (first.invoke_ns.min(last.invoke_ns) as f64, last.complete_ns.max(first.complete_ns));
@@ -255,7 +257,7 @@ fn shows_the_violation(browser: &Browser, scratch: &Scratch) {
     assert!(chosen.as_str().is_some_and(|row| row.contains(&format!("#{} client", pair[0]))), "{chosen}");
     assert_eq!(browser.run("return document.querySelector('tr.chosen').classList.contains('marked')"), true);
 
-    // The item under the mouse: each operation in conflict, at the place where it is drawn.
+    // Tooltips: hover over each conflicting operation.
     click(browser, "to-violation");
     for index in pair {
         browser.run(&format!(
@@ -271,12 +273,12 @@ fn shows_the_violation(browser: &Browser, scratch: &Scratch) {
 
 fn shows_hostile_values_as_text(browser: &Browser, scratch: &Scratch) {
     let hostile = "put k=\"</script><img src=x onerror=alert(1) class=evil>{{@script@}}'\u{2028}&lt;\"";
-    let (report, mut recorded) = record(&Plan::draw(5));
+    let (report, mut recorded) = record(&RunPlan::draw(5));
     for (kind, at) in [("client invoke", 1_000_000_000), ("client ok", 1_100_000_000)] {
         let subject = hostile.to_owned();
         recorded.push(Recorded { at, node: 1, kind, subject, numbers: [1, 99_999], payload: vec![] });
     }
-    let report = Report { file: Some("<i class=evil>.plan".to_owned()), ..report };
+    let report = report.with_file(Some("<i class=evil>.plan".to_owned()));
     open(browser, &scratch.write("hostile.html", &page(&report, recorded)));
     assert_eq!(browser.run("return document.querySelectorAll('.evil, img').length"), 0);
     browser.type_into("search", "onerror=alert");
@@ -294,7 +296,7 @@ fn draws_ten_thousand_events(browser: &Browser, scratch: &Scratch) {
     assert!(items >= 10_000.0, "{items} events");
     click(browser, "to-all");
     assert_eq!(metric(browser, "shown"), items, "all are in view");
-    // Items that would cover each other are drawn as one, and the page says which are not drawn one by one.
+    // Overlapping items are drawn as one, and the page says which items are aggregated.
     assert!(metric(browser, "drawn") < items, "{} of {items}", metric(browser, "drawn"));
     assert!(metric(browser, "arrows") <= 900.0 && metric(browser, "barred") > 0.0);
     assert!(browser.text("status").contains("messages are drawn as bars"));

@@ -1,4 +1,4 @@
-//! Nothing is refused that had its right all the time, and no valid credential is called invalid.
+//! No request is denied that was authorized throughout, and no valid credential is rejected.
 
 use super::exchange::{AuthResult, Exchange};
 use super::model::AuthModel;
@@ -8,11 +8,11 @@ use super::request::Request;
 use crate::etcd::request::Span;
 use crate::history::Violation;
 
-/// The property.
+/// Every denial has a cause.
 pub const HAS_A_REASON: &str = "nothing is refused that had its right all the time";
 
 /// # Errors
-/// The first request that was refused without a reason.
+/// The first request that was denied without a cause.
 pub fn check(permissions: &AuthModel<'_>, exchanges: &[Exchange]) -> Result<(), Violation> {
     let wrong = exchanges.iter().find(|exchange| is_wrongly_denied(permissions, exchange, exchanges));
     wrong.map_or(Ok(()), |exchange| Err(exchange.violates(HAS_A_REASON, "every order of the changes allows it")))

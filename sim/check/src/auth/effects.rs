@@ -1,5 +1,5 @@
-//! Every change of a key that a watch tells was made by a request that was not refused, and that had its rights at that revision. So this rule also
-//! judges writes whose clients got no answer.
+//! Every watch event stems from a request that was not rejected and was authorized at that revision. This rule
+//! therefore also covers writes that got no response.
 
 use std::collections::BTreeSet;
 
@@ -11,9 +11,9 @@ use super::request::{Access, Request, Step};
 use crate::etcd::request::Span;
 use crate::history::Violation;
 
-/// The first property.
+/// A rejected write has no effect.
 pub const CHANGES_NOTHING: &str = "a refused write changes nothing";
-/// The second one.
+/// Only authorized writes change keys.
 pub const WRITE_IS_AUTHORIZED: &str = "a key is changed only with the right to it";
 
 /// # Errors
@@ -49,7 +49,7 @@ pub fn check(permissions: &AuthModel<'_>, exchanges: &[Exchange]) -> Result<(), 
     Ok(())
 }
 
-/// Whether a request can give a key this value, or delete it.
+/// Whether `request` can set `key` to `value`, or delete the key if `value` is `None`.
 fn writes(request: &Request, key: &str, value: Option<&str>) -> bool {
     let does = |step: &Step| match step {
         Step::Put { key: put, value: new, .. } => *put == key && value == Some(new),

@@ -1,93 +1,93 @@
-//! One request, who sent it, and what came back.
+//! One request with its credential and its response.
 
 use std::fmt;
 
 use super::request::Request;
 use crate::history::Violation;
 
-/// What a request comes with.
+/// The credential of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Credential {
-    /// Nothing.
+    /// No credential.
     Nobody,
     /// A user and a password.
     Password(&'static str, &'static str),
-    /// What a login has returned.
+    /// A token that a login returned.
     Token(String),
 }
 
-/// What came back.
+/// The result of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AuthResult {
-    /// It was carried out, at this revision of the store if the answer says so.
+    /// Served, at this store revision if the response has one.
     Served(Option<u64>),
     /// The keys of a lease.
     Attached(Vec<String>),
     /// The token of a login.
     Token(String),
-    /// The credential is missing, or is not valid.
+    /// The credential is missing or invalid.
     Unauthenticated,
-    /// The user lacks the right.
+    /// Permission denied.
     Forbidden,
-    /// Refused for another reason, such as a user or a lease that is not there.
+    /// Rejected for another reason, such as an unknown user or lease.
     Rejected(String),
-    /// It had no effect, and never will have.
+    /// The request had no effect and never will.
     Failed,
-    /// It takes effect at some time, or never.
+    /// The request may take effect at any time, or never.
     Unknown,
 }
 
-/// What a watch says after it has begun.
+/// A message on an established watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WatchNotice {
     /// A key was changed.
     Event {
         /// The key.
         key: String,
-        /// The revision that the change made.
+        /// The revision of the change.
         revision: u64,
-        /// `None`: it was deleted.
+        /// The new value; `None` for a delete.
         value: Option<String>,
     },
-    /// It has told everything up to this revision.
+    /// All events up to this revision have been delivered.
     Progress(u64),
-    /// It ends for want of a right, or of a valid credential.
+    /// The watch is canceled for lack of a permission or a valid credential.
     Denied,
 }
 
-/// See the module.
+/// One request with its credential and its response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Exchange {
-    /// The index of the operation in the history that it is a part of.
+    /// The index of the enclosing operation in the history.
     pub operation: usize,
-    /// Who asks.
+    /// The sender's credential.
     pub credential: Credential,
-    /// For what.
+    /// The request.
     pub request: Request,
-    /// When it was sent, in nanoseconds.
+    /// When the request was sent, in nanoseconds.
     pub sent_ns: u64,
-    /// When the answer came; [`u64::MAX`] if none did.
+    /// When the response arrived; [`u64::MAX`] if none did.
     pub answered_ns: u64,
-    /// The answer.
+    /// The response.
     pub answer: AuthResult,
-    /// What a watch said later, and when.
+    /// The later messages of a watch, with their arrival times.
     pub messages: Vec<(u64, WatchNotice)>,
 }
 
 impl AuthResult {
-    /// Whether the request was carried out.
+    /// Whether the request was served.
     pub fn is_served(&self) -> bool {
         matches!(self, Self::Served(_) | Self::Attached(_) | Self::Token(_))
     }
 
-    /// Whether it was carried out, or may have been.
+    /// Whether the request was served, or may have been.
     pub fn may_have_effect(&self) -> bool {
         self.is_served() || *self == Self::Unknown
     }
 }
 
 impl Exchange {
-    /// That this exchange breaks a rule.
+    /// A violation of `property` by this exchange.
     pub(super) fn violates(&self, property: &'static str, why: &str) -> Violation {
         Violation::new(property, format!("{self}: {why}"), [self.operation])
     }

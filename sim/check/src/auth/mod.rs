@@ -1,15 +1,15 @@
-//! Checks what clients were served and refused while their rights were changed.
+//! Checks authentication and authorization while users, roles and permissions change.
 //!
 //! ```text
-//!  changes of rights ──► AuthModel: what may and what must hold ──┬──► served    nothing is served without its right
-//!                        at a moment                           ├──► refused   nothing is refused that had its right all the time
-//!                                                              ├──► tokens    a token ends with its password or its user, and only then
-//!                                                              ├──► effects   every change of a key was made with the right to it
-//!                                                              └──► watches   a watch ends when its right does
+//!  auth changes ──► AuthModel: what may and ──┬──► served    nothing is served without permission
+//!                   what must hold at a       ├──► denied    no authorized request is denied
+//!                   moment                    ├──► tokens    a token ends with its password or user, and only then
+//!                                             ├──► effects   only authorized writes change keys
+//!                                             └──► watches   revoking a permission cancels its watches
 //! ```
 //!
-//! The rules know only what was asked and answered: neither the log, nor the store's code. Requests are [ordered](moment) by the clock and by the
-//! revisions in their answers. Where that leaves the order open, or an outcome is unknown, each possibility is allowed.
+//! The rules see only requests and responses, not the log or the store's code. Requests are [ordered](moment) by the
+//! clock and by the revisions in their responses. Where the order or an outcome is unknown, any possibility passes.
 
 pub mod denied;
 pub mod effects;
@@ -28,7 +28,7 @@ use model::AuthModel;
 /// Applies all rules.
 ///
 /// # Errors
-/// The first one that does not hold.
+/// The first violation.
 pub fn check(exchanges: &[Exchange]) -> Result<(), Violation> {
     let permissions = AuthModel::of(exchanges);
     let rules = [tokens::check, served::check, denied::check, effects::check, watches::check];

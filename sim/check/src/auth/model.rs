@@ -1,4 +1,4 @@
-//! Users, roles and permissions as single facts, each with the values that it can have at a moment.
+//! Users, roles and permissions as independent facts, each with its possible values at a moment.
 
 use std::collections::BTreeMap;
 
@@ -7,16 +7,16 @@ use super::moment::Moment;
 use super::request::{Access, Change, Need, ROOT, Request};
 use crate::etcd::request::Span;
 
-/// How sure a statement about a moment is to be.
+/// How certain a statement about a moment must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Certainty {
     /// In some order of the requests, at some point of the moment.
     Possibly,
-    /// In every order, all the time.
+    /// In every order, throughout the moment.
     Certainly,
 }
 
-/// A change that was carried out, or may have been.
+/// A change that took effect, or may have.
 #[derive(Debug)]
 struct TimedChange<'a> {
     change: &'a Change,
@@ -24,7 +24,7 @@ struct TimedChange<'a> {
     is_certain: bool,
 }
 
-/// The login that a token is from.
+/// The login that issued a token.
 #[derive(Debug)]
 struct IssuedToken {
     user: &'static str,
@@ -34,12 +34,12 @@ struct IssuedToken {
     valid_at: Vec<Moment>,
 }
 
-/// All that is known about the rights in a run.
+/// Everything known about the auth state of a run.
 #[derive(Debug)]
 pub struct AuthModel<'a> {
     changes: Vec<TimedChange<'a>>,
     tokens: BTreeMap<&'a str, IssuedToken>,
-    /// For which keys each role ever had a permission.
+    /// Every key range on which a role ever had a permission.
     permissions: Vec<(&'static str, &'a Span)>,
 }
 
@@ -77,12 +77,11 @@ impl<'a> AuthModel<'a> {
         permissions
     }
 
-    /// Whether everybody may do everything.
+    /// Whether authentication is disabled.
     pub(super) fn is_auth_off(&self, holds: Certainty, at: Moment) -> bool {
         self.fact(holds, at, true, |change| if let Change::Switch(is_on) = change { Some(!is_on) } else { None })
     }
 
-    /// Whether a credential is valid.
     pub(super) fn is_valid(&self, holds: Certainty, at: Moment, credential: &Credential) -> bool {
         match credential {
             Credential::Nobody => false,
@@ -93,8 +92,8 @@ impl<'a> AuthModel<'a> {
         }
     }
 
-    /// Whether a node may call a credential invalid. One that came while login was off is not looked at. A password that was set twice may have been
-    /// checked against its first hash, which no longer counts.
+    /// Whether a node may reject a credential as invalid. A credential is not examined while authentication is
+    /// disabled. A password that was set twice may have been checked against its first, obsolete hash.
     pub(super) fn may_be_invalid(&self, at: Moment, credential: &Credential) -> bool {
         let sets_it = |timed: &&TimedChange<'_>| match *timed.change {
             Change::AddUser(user, password) | Change::SetPassword(user, password) => {
@@ -110,7 +109,7 @@ impl<'a> AuthModel<'a> {
         }
     }
 
-    /// Whether the user of a credential has these rights.
+    /// Whether the credential's user has these permissions.
     pub(super) fn allows(&self, holds: Certainty, at: Moment, credential: &Credential, needs: &[Need]) -> bool {
         let covers = |user, (access, span): &Need| {
             self.boundary_keys(span).iter().all(|key| self.allows_key(holds, at, user, *access, key))
@@ -119,12 +118,12 @@ impl<'a> AuthModel<'a> {
             || self.user(credential).is_some_and(|user| needs.iter().all(|need| covers(user, need)))
     }
 
-    /// Whether the user of a credential is the administrator.
+    /// Whether the credential's user is root and has the root role.
     pub(super) fn is_root(&self, holds: Certainty, at: Moment, credential: &Credential) -> bool {
         self.user(credential) == Some(ROOT) && self.has_role(holds, at, ROOT, ROOT)
     }
 
-    /// Whether a request that needs these rights is to be served.
+    /// Whether a request that needs these permissions is authorized.
     pub(super) fn authorizes(&self, holds: Certainty, at: Moment, credential: &Credential, needs: &[Need]) -> bool {
         self.is_auth_off(holds, at)
             || (self.is_valid(holds, at, credential) && self.allows(holds, at, credential, needs))
@@ -138,7 +137,8 @@ impl<'a> AuthModel<'a> {
         }
     }
 
-    /// If some key of a span has no permission, then the first such key is one of these: the span's first, or the one after a permission.
+    /// The candidates for the first key of a range that no permission covers: the start of the range, and the key after
+    /// each permission.
     fn boundary_keys(&self, span: &Span) -> Vec<String> {
         let after = |span: &Span| if span.end.is_empty() { format!("{}\0", span.first) } else { span.end.clone() };
         let ends = self.permissions.iter().map(|(_, permitted)| after(permitted));
@@ -175,7 +175,7 @@ impl<'a> AuthModel<'a> {
         })
     }
 
-    /// A token may also end when login is switched off.
+    /// A token may also become invalid when authentication is disabled.
     fn is_token_live(&self, holds: Certainty, at: Moment, issued: &IssuedToken) -> bool {
         let ends = |timed: &TimedChange<'_>| match *timed.change {
             Change::SetPassword(name, _) | Change::DeleteUser(name) | Change::EndTokens(name) => name == issued.user,
@@ -194,8 +194,8 @@ impl<'a> AuthModel<'a> {
         }
     }
 
-    /// Whether a fact holds, given whether it does at first, and what each change makes of it. Every change counts that is not certainly later, or
-    /// certainly replaced.
+    /// Whether a fact holds, given its initial value and the value that each change sets. A change counts unless it is
+    /// certainly later or certainly overwritten.
     fn fact(&self, holds: Certainty, at: Moment, at_first: bool, sets: impl Fn(&Change) -> Option<bool>) -> bool {
         let set: Vec<_> = self.changes.iter().filter_map(|timed| Some((timed, sets(timed.change)?))).collect();
         let done: Vec<_> = set.iter().filter(|(timed, _)| timed.is_certain && timed.at.is_before(at)).collect();

@@ -1,74 +1,74 @@
-//! What clients ask for, and the rights that it needs: as in etcd's documentation.
+//! Client requests and the permissions that they need, according to etcd's documentation.
 
 use crate::etcd::request::Span;
 
-/// The user who may do everything. Nobody changes this one after it was made.
+/// The user with all permissions. It is never modified after its creation.
 pub const ROOT: &str = "root";
 
 /// What a permission allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// Only to read.
+    /// Read only.
     Read,
-    /// Only to write.
+    /// Write only.
     Write,
-    /// Both.
+    /// Read and write.
     Both,
 }
 
 /// A change of users, roles or permissions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Switches login on or off.
+    /// Enables or disables authentication.
     Switch(bool),
-    /// A new user, and the password.
+    /// Adds a user with a password.
     AddUser(&'static str, &'static str),
-    /// A user goes, with its roles and tokens.
+    /// Deletes a user with its role assignments and tokens.
     DeleteUser(&'static str),
-    /// A user, and the new password. The tokens end, even if it is the old one.
+    /// Sets a user's password. Invalidates the user's tokens, even if the password is unchanged.
     SetPassword(&'static str, &'static str),
-    /// A user's tokens end.
+    /// Revokes a user's tokens.
     EndTokens(&'static str),
-    /// A new role.
+    /// Adds a role.
     AddRole(&'static str),
-    /// A role goes, and its users lose it.
+    /// Deletes a role and revokes it from all users.
     DeleteRole(&'static str),
-    /// A user, a role, and whether the one has the other from now on.
+    /// Grants (`true`) or revokes a user's role.
     Assign(&'static str, &'static str, bool),
-    /// A role, and what it may do with these keys from now on.
+    /// Sets or revokes (`None`) a role's permission on a key range.
     Permit(&'static str, Span, Option<Access>),
 }
 
-/// A request about keys, alone or in a transaction.
+/// A key operation, on its own or in a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Reads.
+    /// Reads keys.
     Get(Span),
     /// Sets a key.
     Put {
         /// The key.
         key: &'static str,
-        /// No other request has this value.
+        /// The value, unique among all requests.
         value: String,
-        /// 0: none.
+        /// The lease; 0 for none.
         lease: i64,
-        /// Whether the answer has what was there before.
+        /// Whether the response includes the previous value (`prev_kv`).
         wants_before: bool,
     },
-    /// Removes keys.
+    /// Deletes keys.
     Delete {
-        /// Which.
+        /// The key range.
         span: Span,
-        /// Whether the answer has what was there before.
+        /// Whether the response includes the previous values (`prev_kv`).
         wants_before: bool,
     },
     /// A transaction.
     If {
-        /// If this key is there,
+        /// The key whose existence is the condition.
         exists: &'static str,
-        /// this is done,
+        /// The success branch.
         then: Box<Step>,
-        /// and otherwise this.
+        /// The failure branch.
         otherwise: Box<Step>,
     },
 }
@@ -76,43 +76,43 @@ pub enum Step {
 /// One request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// Administration.
+    /// An administrative change.
     Change(Change),
-    /// A token for the password that the request comes with.
+    /// Exchanges the request's password for a token.
     LogIn,
-    /// Keys.
+    /// Reads keys.
     Read {
-        /// Which.
+        /// The key range.
         span: Span,
-        /// At this revision; 0: now. The rights are those of now in any case.
+        /// The revision to read; 0 for the latest. The current permissions apply in either case.
         revision: u64,
-        /// Whether an old state will do.
+        /// Whether a stale read is acceptable.
         is_stale: bool,
     },
-    /// A put, a deletion or a transaction.
+    /// A put, a delete or a transaction.
     Write(Step),
-    /// A lease with this id, which outlives the run.
+    /// Grants a lease with this id, which outlives the run.
     Grant(i64),
     /// Renews a lease.
     Renew(i64),
-    /// Ends a lease, with its keys.
+    /// Revokes a lease, which deletes its keys.
     Revoke(i64),
-    /// The keys of a lease.
+    /// Lists the keys of a lease.
     Inspect(i64),
-    /// To be told of changes.
+    /// Watches keys.
     Watch {
-        /// Of these keys.
+        /// The key range.
         span: Span,
-        /// From this revision on; 0: from now on.
+        /// The start revision; 0 for the next revision.
         from: u64,
     },
 }
 
-/// A right that a request needs: [`Access::Read`] or [`Access::Write`], to every key of a span.
+/// A permission that a request needs: [`Access::Read`] or [`Access::Write`] on every key of a range.
 pub type Need = (Access, Span);
 
 impl Step {
-    /// What it does that is no transaction, in both branches.
+    /// The steps of both branches, with nested transactions flattened.
     pub fn leaves(&self) -> Vec<&Self> {
         match self {
             Self::If { then, otherwise, .. } => [then.leaves(), otherwise.leaves()].concat(),
@@ -136,7 +136,7 @@ impl Step {
 }
 
 impl Request {
-    /// The rights that it needs in every state.
+    /// The permissions that the request needs in every state.
     pub fn needs(&self) -> Vec<Need> {
         match self {
             Self::Read { span, .. } | Self::Watch { span, .. } => vec![(Access::Read, span.clone())],
@@ -145,7 +145,7 @@ impl Request {
         }
     }
 
-    /// What it needs besides, to all keys of the leases that it names.
+    /// The access that the request also needs to all keys of the leases that it names.
     pub fn needs_of_leases(&self) -> Vec<(Access, i64)> {
         match self {
             Self::Renew(id) | Self::Revoke(id) => vec![(Access::Write, *id)],
@@ -154,7 +154,7 @@ impl Request {
         }
     }
 
-    /// The keys that it may attach to leases.
+    /// The keys that the request may attach to leases.
     pub fn attaches(&self) -> Vec<(&'static str, i64)> {
         let attached = |step: &Step| match step {
             Step::Put { key, lease, .. } if *lease != 0 => Some((*key, *lease)),
@@ -163,17 +163,17 @@ impl Request {
         self.leaves().into_iter().filter_map(attached).collect()
     }
 
-    /// See [`Step::leaves`].
+    /// The flattened steps of a write. See [`Step::leaves`].
     pub fn leaves(&self) -> Vec<&Step> {
         if let Self::Write(step) = self { step.leaves() } else { Vec::new() }
     }
 
-    /// Whether a node may answer from the state that it has. A login is such a request: an operator must get in without a quorum.
+    /// Whether a node may respond from its local state. This includes logins, which must work without a quorum.
     pub fn is_stale(&self) -> bool {
         matches!(self, Self::LogIn | Self::Read { is_stale: true, .. } | Self::Watch { .. })
     }
 
-    /// Whether it may change the store.
+    /// Whether the request may change the store.
     pub fn is_write(&self) -> bool {
         !matches!(self, Self::Read { .. } | Self::Inspect(_) | Self::Watch { .. })
     }

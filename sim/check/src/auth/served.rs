@@ -1,5 +1,5 @@
-//! Nothing is served after the change that took its right, nor before the one that gave it. A read of an old state may be judged by the rights of that
-//! state: its revision says how old they can be.
+//! No request is served before its permission is granted or after it is revoked. A stale read may be authorized by the
+//! permissions of the state that it reads: its revision bounds their age.
 
 use super::exchange::{AuthResult, Exchange};
 use super::model::AuthModel;
@@ -9,11 +9,11 @@ use super::request::{Access, Request};
 use crate::etcd::request::Span;
 use crate::history::Violation;
 
-/// The property.
+/// Every served request was authorized.
 pub const NEEDS_PERMISSION: &str = "nothing is served without its right";
 
 /// # Errors
-/// The first request that was served without.
+/// The first request that was served without permission.
 pub fn check(permissions: &AuthModel<'_>, exchanges: &[Exchange]) -> Result<(), Violation> {
     let wrong = exchanges.iter().find(|exchange| exchange.answer.is_served() && !is_allowed(permissions, exchange));
     wrong.map_or(Ok(()), |exchange| Err(exchange.violates(NEEDS_PERMISSION, "no order of the changes allows that")))

@@ -1,5 +1,5 @@
-//! A token is dead after its user's password was set, its tokens were ended, or the user was deleted: even if the user is made again with the same
-//! password. It lives through all other changes, which it does not in etcd (issue 13300).
+//! A token is invalid once its user's password is set, the user's tokens are revoked, or the user is deleted, even if
+//! the user is then recreated with the same password. Unlike in etcd (issue 13300), it survives all other changes.
 
 use super::exchange::{AuthResult, Credential, Exchange};
 use super::model::AuthModel;
@@ -7,13 +7,13 @@ use super::model::Certainty::Possibly;
 use super::moment::Moment;
 use crate::history::Violation;
 
-/// The first property.
+/// An invalidated token is never accepted.
 pub const ENDS: &str = "a token ends with its user's password";
-/// The second one.
+/// A valid token is never rejected.
 pub const LIVES: &str = "a token lives through changes that do not end it";
 
 /// # Errors
-/// The first token that was accepted or refused wrongly.
+/// The first token that was wrongly accepted or rejected.
 pub fn check(permissions: &AuthModel<'_>, exchanges: &[Exchange]) -> Result<(), Violation> {
     for exchange in exchanges.iter().filter(|exchange| matches!(exchange.credential, Credential::Token(_))) {
         let (at, token) = (Moment::of(exchange), &exchange.credential);

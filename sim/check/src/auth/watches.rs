@@ -1,5 +1,5 @@
-//! A watch ends when its right does, and only then. It tells nothing that was written after that, unless the right has come back: then the client could
-//! read it anyway.
+//! A watch is canceled if and only if its permission is revoked. It delivers no later event, unless the permission has
+//! been granted again, in which case the client could read the event anyway.
 
 use super::exchange::{Credential, Exchange, WatchNotice};
 use super::model::AuthModel;
@@ -7,16 +7,16 @@ use super::model::Certainty::{Certainly, Possibly};
 use super::moment::Moment;
 use crate::history::Violation;
 
-/// The first property.
+/// A watch delivers no event from after the revocation of its permission.
 pub const EVENT_IS_AUTHORIZED: &str = "a watch tells nothing that was written after its right had ended";
-/// The second one.
+/// A watch is canceled if and only if its permission is revoked.
 pub const ENDS_ON_REVOKE: &str = "a watch ends when its right does, and only then";
 
-/// A watch that has come past the end of its right may say how far it is so many more times.
+/// How many progress notifications a watch may still send after its permission is revoked.
 const PROGRESS_MAX: usize = 2;
 
 /// # Errors
-/// The first watch that says what it must not.
+/// The first watch that sends a forbidden message.
 pub fn check(permissions: &AuthModel<'_>, exchanges: &[Exchange]) -> Result<(), Violation> {
     for watch in exchanges.iter().filter(|exchange| !exchange.messages.is_empty()) {
         let (start, needs, mut progress) = (Moment::of(watch), watch.request.needs(), Vec::new());
@@ -38,7 +38,7 @@ pub fn check(permissions: &AuthModel<'_>, exchanges: &[Exchange]) -> Result<(), 
                         return Err(watch.violates(ENDS_ON_REVOKE, &format!("it goes on after revision {past}")));
                     }
                 }
-                // It may have come while login was off, or have been checked against an earlier hash.
+                // The password may have arrived with authentication disabled, or been checked against an old hash.
                 WatchNotice::Denied if matches!(watch.credential, Credential::Password(..)) => {}
                 WatchNotice::Denied if since(Certainly, 0) => {
                     return Err(watch.violates(ENDS_ON_REVOKE, "it was ended, and had its right all the time"));

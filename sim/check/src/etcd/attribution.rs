@@ -1,5 +1,5 @@
-//! Which client asked for which command of the log. Most writes say something that no other one does, such as a value. Those that do not are told
-//! apart by their answers, and where these are equal, too, the writes are only counted.
+//! Attributes each command in the log to a client operation. Most writes are unique, for example by their value. Equal
+//! writes are distinguished by their responses; if those are equal too, the writes are only counted.
 
 use std::collections::BTreeMap;
 
@@ -8,21 +8,20 @@ use super::{Logged, Op, Operation, Outcome};
 use crate::history::Violation;
 use crate::log_order::{DURABILITY, EXACTLY_ONCE, NO_PHANTOM, NOT_APPLIED_INVISIBLE};
 
-/// All commands of the log that say the same, and all operations that asked for it.
+/// Equal commands in the log, and all operations that requested such a command.
 #[derive(Default)]
 struct WriteGroup<'a> {
-    /// Each with its index in the log.
+    /// The log index and the response of each command.
     commands: Vec<(u64, WriteResponse)>,
     completed: Vec<(usize, &'a Outcome)>,
     unknown: u64,
     not_applied: Vec<usize>,
 }
 
-/// Finds the command of every write that was answered. Returns the index of each such operation with that of its command in the log, where there
-/// is no doubt.
+/// Finds the command of every acknowledged write. Returns (operation index, log index) for the unambiguous matches.
 ///
 /// # Errors
-/// An answer without its command, or a command that no client can have asked for.
+/// A response without a command, or a command that no client can have requested.
 pub fn check(log: &[Logged], history: &[Operation]) -> Result<Vec<(usize, u64)>, Violation> {
     let mut all: BTreeMap<Write, WriteGroup<'_>> = BTreeMap::new();
     for entry in log.iter().filter(|entry| !matches!(entry.command, Write::Begin(_))) {
@@ -47,7 +46,7 @@ pub fn check(log: &[Logged], history: &[Operation]) -> Result<Vec<(usize, u64)>,
     Ok(written)
 }
 
-/// A command can renew leases of many clients.
+/// One command can renew the leases of many clients.
 fn split_renewals(command: &Write, response: &WriteResponse) -> Vec<(Write, WriteResponse)> {
     match (command, &response.outcome) {
         (Write::Renew(ids), Ok(WriteOutput::Ttls(ttls))) => {
@@ -63,7 +62,7 @@ fn split_renewals(command: &Write, response: &WriteResponse) -> Vec<(Write, Writ
     }
 }
 
-/// A refusal has no revision.
+/// An error response has no revision.
 fn is_response(outcome: &Outcome, response: &WriteResponse) -> bool {
     match outcome {
         Outcome::Written(written) => written == response,

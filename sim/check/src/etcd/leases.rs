@@ -1,5 +1,5 @@
-//! A lease lives for its time after the last renewal, and not much longer. Time is that of the cluster here, which runs only while it has a leader;
-//! that it is never fast is for [`cluster_time`](crate::cluster_time) to check.
+//! A lease lives for its TTL after the last renewal, and not much longer. The rule uses cluster time, which advances
+//! only while there is a leader; [`cluster_time`](crate::cluster_time) checks that it never runs fast.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,27 +10,28 @@ use super::{Logged, Operation};
 use crate::history::Violation;
 use crate::log_order::LogPosition;
 
-/// A client relies on its lease until then.
+/// A client relies on its lease until the TTL has elapsed.
 pub const NEVER_EARLY: &str = "a lease lives for its time after each renewal";
-/// Others wait for what belongs to a lease whose client is gone.
+/// Other clients wait for the keys of a dead client's lease.
 pub const NOT_LATE: &str = "a lease that nobody renews ends soon";
 
-/// A leader that has applied a command after a lease had expired ends that lease within this time.
+/// Once a leader has applied a command after a lease's expiry, it must revoke the lease within this time.
 const EXPIRY_DELAY_MAX: Duration = Duration::from_secs(2);
 
-/// What is known of the leases at some place of the log.
+/// The state of the leases at some log position.
 #[derive(Default)]
 struct LeaseModel {
     /// When each lease expires.
     expiry: BTreeMap<i64, Duration>,
-    /// The first command that was answered after a lease had expired that still lives, and when the client had the answer.
+    /// The first command that was applied while an expired lease still existed, and when its client got the response.
     overdue: Option<(LogPosition, u64)>,
 }
 
-/// Checks what the log's answers say about leases. `ticks` are the entries at which leases end, and `written` has the places of operations in the log.
+/// Checks the lease responses in the log. `ticks` are the entries at which leases expire, and `written` maps operations
+/// to log indexes.
 ///
 /// # Errors
-/// The first lease that ended early, or late.
+/// The first lease that expired early or late.
 pub fn check(
     log: &[Logged],
     ticks: &[LogPosition],
@@ -60,7 +61,7 @@ impl LeaseModel {
             self.overdue = None;
             return Ok(());
         };
-        // Another leader has to find out by itself.
+        // A new leader has to detect the expiry itself.
         let Some((known, done_ns)) = self.overdue.filter(|(known, _)| known.term == at.term) else {
             self.overdue = operation.complete_ns.map(|done_ns| (at, done_ns));
             return Ok(());
@@ -99,7 +100,7 @@ impl LeaseModel {
         Ok(())
     }
 
-    /// It was granted or renewed, or is gone.
+    /// Records a grant or a renewal. A TTL of 0 means that the lease was not found.
     fn renewed(&mut self, id: i64, ttl_s: i64, entry: &Logged) -> Result<(), Violation> {
         if ttl_s > 0 {
             self.expiry.insert(id, entry.at.time + Duration::from_secs(ttl_s.unsigned_abs()));

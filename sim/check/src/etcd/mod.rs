@@ -1,15 +1,15 @@
-//! Checks what clients of etcd's API saw of a store: its transactions, its history, its watches and its leases.
+//! Checks what clients of etcd's API observed: transactions, MVCC reads, watches and leases.
 //!
 //! ```text
-//!  the committed log ──► answers: a model carries it out ──┬──► attribution   every answer to a write is that of its command in the log
-//!                                     │                    ├──► order         nobody sees an older state than others have seen before
-//!                                     ▼                    └──► leases        nothing expires early, or late
-//!                        Store: the keys at every revision ┬──► reads         a read shows the keys at its revision
-//!                                                          └──► watches       a watch tells every change once, in order
+//!  committed log ──► responses: a model applies it ──┬──► attribution   a write's response is that of its command
+//!                               │                    ├──► order         revisions respect real-time order
+//!                               ▼                    └──► leases        no lease expires early or late
+//!                  Store: the keys at every revision ┬──► reads         a read returns the keys at its revision
+//!                                                    └──► watches       every event is delivered once, in order
 //! ```
 //!
-//! The contract is that of etcd's documentation and of its robustness tests (`tests/robustness/validate`). This is another reading of it than
-//! the product's: nothing here is shared with that.
+//! The contract is that of etcd's documentation and robustness tests (`tests/robustness/validate`). The model
+//! implements it independently and shares no code with the product.
 
 pub mod attribution;
 pub mod leases;
@@ -27,57 +27,57 @@ use crate::log_order::Entry;
 use request::{Found, Range, Write, WriteResponse};
 use watches::Watch;
 
-/// A command of the log, with what the machine answered.
+/// A command in the log, with the state machine's response.
 pub type Logged = Entry<Write, WriteResponse>;
 
 /// One operation of one client.
 pub type Operation = crate::history::Operation<Op, Outcome>;
 
-/// What a client asks for.
+/// A client request.
 #[derive(Clone, Debug)]
 pub enum Op {
-    /// A change of the store.
+    /// A write.
     Write(Write),
-    /// Keys: of one request, or of as many as it takes to get all of them, at the revision of the first one.
+    /// A range read: one page, or all pages at the revision of the first.
     Read {
         /// The first request.
         range: Range,
-        /// Whether an old state will do.
+        /// Whether a stale read is acceptable.
         stale: bool,
     },
-    /// To be told of changes.
+    /// A watch.
     Watch(Watch),
 }
 
-/// What a client learns.
+/// The outcome of an operation, as its client sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Outcome {
-    /// The write took effect, and this was the answer.
+    /// The write took effect, with this response.
     Written(WriteResponse),
-    /// The write was refused for what it says: it changed nothing, and would change nothing the next time.
+    /// The write was rejected for its content: it changed nothing, and a retry would change nothing.
     Refused(String),
-    /// The answers to a read, one page after the other.
+    /// The pages of a read, in order.
     Read(Vec<Page>),
-    /// The watch ended as the client wanted, after so many messages. What they said is in the [operation](Watch::told).
+    /// The client closed the watch after this many messages. They are in the [operation](Watch::told).
     Watched(usize),
     /// A write had no effect and never will have; or a read failed.
     NotApplied,
-    /// A write takes effect at some time after its invocation, or never.
+    /// A write may take effect at any time after its invocation, or never.
     #[default]
     Unknown,
 }
 
-/// One request of a read, and its answer.
+/// One request of a read, and its response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page {
-    /// What was asked for.
+    /// The request.
     pub range: Range,
-    /// What was answered: keys, or why not.
+    /// The keys, or an error.
     pub found: Result<Found, String>,
 }
 
 impl Op {
-    /// Whether it may change the store.
+    /// Whether the operation may change the store.
     pub fn is_write(&self) -> bool {
         matches!(self, Self::Write(_))
     }

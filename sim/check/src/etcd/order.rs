@@ -1,22 +1,22 @@
-//! Nobody sees an older state than somebody has seen before.
+//! Real-time order: no operation sees an older state than one that completed before it.
 
 use super::{Op, Operation, Outcome};
 use crate::history::Violation;
 use crate::log_order::REAL_TIME;
 
-/// What an operation learnt of the order of all things.
+/// The position that an operation observed.
 struct SeenPosition {
     operation: usize,
     invoke_ns: u64,
     complete_ns: u64,
-    /// The place that it saw.
+    /// A revision or a log index.
     at: u64,
 }
 
-/// Checks the revisions of all answers, and the places of `written` operations in the log, against the order in time.
+/// Checks the revisions of all responses, and the log indexes of the `written` operations, against real-time order.
 ///
 /// # Errors
-/// An operation that began after another one had ended, and saw an older state.
+/// An operation that started after another had completed, and saw an older state.
 pub fn check(history: &[Operation], written: &[(usize, u64)]) -> Result<(), Violation> {
     let revisions =
         history.iter().enumerate().filter_map(|(index, operation)| seen(index, operation, revision(operation)?));
@@ -29,7 +29,7 @@ fn seen(operation: usize, it: &Operation, at: u64) -> Option<SeenPosition> {
     Some(SeenPosition { operation, invoke_ns: it.invoke_ns, complete_ns: it.complete_ns?, at })
 }
 
-/// The store's revision when it took effect. An operation that is content with an old state says nothing about that.
+/// The store revision at which the operation took effect. A stale read gives no such information.
 fn revision(operation: &Operation) -> Option<u64> {
     match (&operation.op, &operation.outcome) {
         (Op::Write(_), Outcome::Written(response)) => Some(response.revision),
@@ -41,7 +41,7 @@ fn revision(operation: &Operation) -> Option<u64> {
 fn check_ascending(mut seen: Vec<SeenPosition>, what: &str) -> Result<(), Violation> {
     let mut ended: Vec<usize> = (0..seen.len()).collect();
     ended.sort_by_key(|index| seen[*index].complete_ns);
-    // From now on only the place counts of those that have ended.
+    // From here on, only the position of a completed operation matters.
     let ended: Vec<(u64, u64, usize)> =
         ended.into_iter().map(|index| (seen[index].complete_ns, seen[index].at, seen[index].operation)).collect();
     seen.sort_by_key(|one| one.invoke_ns);

@@ -1,4 +1,4 @@
-//! A read shows the keys at its revision, however old that is.
+//! A read returns the keys at its revision, however old that revision is.
 
 use super::request::{Found, Range};
 use super::store::{COMPACTED, FUTURE, Store, find};
@@ -9,7 +9,7 @@ pub use crate::log_order::READS_FOLLOW;
 /// Checks all reads.
 ///
 /// # Errors
-/// One that shows something else than the store had.
+/// The first read whose result differs from the model.
 pub fn check(store: &Store, history: &[Operation]) -> Result<(), Violation> {
     for (index, operation) in history.iter().enumerate() {
         let (Op::Read { stale, .. }, Outcome::Read(pages)) = (&operation.op, &operation.outcome) else { continue };
@@ -36,7 +36,7 @@ fn check_page(store: &Store, range: &Range, found: &Found) -> Result<(), String>
     Err(format!("{range} was answered {found:?}; at revision {at} the store had {expected:?}"))
 }
 
-/// A client asks only for revisions that it has seen.
+/// A client requests only revisions that it has seen.
 fn check_error(store: &Store, range: &Range, stale: bool, why: &str) -> Result<(), String> {
     let valid = match why {
         COMPACTED => range.revision > 0 && range.revision < store.compacted(),

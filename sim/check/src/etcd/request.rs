@@ -1,4 +1,4 @@
-//! Requests to the store, and its answers.
+//! The requests and responses of the model store.
 
 use std::fmt;
 
@@ -9,22 +9,22 @@ pub struct KeyValue {
     pub key: String,
     /// The value.
     pub value: String,
-    /// The revision that created it.
+    /// The create revision.
     pub created: u64,
-    /// The revision that wrote this value.
+    /// The mod revision.
     pub changed: u64,
-    /// Writes since it was created.
+    /// The number of writes since the key was created.
     pub version: u64,
-    /// The lease that it is attached to; 0: none.
+    /// The attached lease; 0 for none.
     pub lease: i64,
 }
 
-/// Keys from the first one up to the end. An empty end: only the first; a single 0 byte: all from the first on.
+/// The keys in `[first, end)`. An empty `end` means only `first`; a single 0 byte means all keys from `first` on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Span {
     /// The first key.
     pub first: String,
-    /// The end, which does not belong to it.
+    /// The exclusive end.
     pub end: String,
 }
 
@@ -34,7 +34,7 @@ impl Span {
         Self { first: key.into(), end: String::new() }
     }
 
-    /// All keys that begin with a text, which ends with an ASCII character.
+    /// All keys with this prefix, which must end with an ASCII character.
     pub fn prefix(prefix: &str) -> Self {
         let mut end = prefix.to_owned();
         let last = end.pop().map_or('\0', |last| char::from(last as u8 + 1));
@@ -47,7 +47,7 @@ impl Span {
         Self { first: "\0".to_owned(), end: "\0".to_owned() }
     }
 
-    /// Whether a key is in it.
+    /// Whether `key` is in the range.
     pub fn contains(&self, key: &str) -> bool {
         match self.end.as_str() {
             "" => key == self.first,
@@ -57,161 +57,161 @@ impl Span {
     }
 }
 
-/// What must be so for a transaction to succeed. A key that is missing has the numbers 0, and no value.
+/// A comparison of a transaction. A missing key has no value, and all its numbers are 0.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Condition {
     /// The key's version.
     Version(u64),
-    /// The revision that created it.
+    /// The key's create revision.
     Created(u64),
-    /// The revision that last changed it.
+    /// The key's mod revision.
     Changed(u64),
-    /// Its value.
+    /// The key's value.
     Value(String),
-    /// Its lease.
+    /// The key's lease.
     Lease(i64),
 }
 
-/// To read keys.
+/// A range request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Range {
-    /// Which.
+    /// The key range.
     pub span: Span,
-    /// At this revision; 0: now.
+    /// The revision to read; 0 for the latest.
     pub revision: u64,
-    /// At most so many; 0: all.
+    /// The maximum number of keys; 0 for no limit.
     pub limit: u64,
-    /// Without their values.
+    /// Omit the values.
     pub keys_only: bool,
-    /// Only how many there are.
+    /// Return only the count.
     pub count_only: bool,
-    /// The one that was created last comes first.
+    /// Sort by create revision, descending.
     pub newest_first: bool,
 }
 
-/// To set a key.
+/// A put request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Put {
     /// The key.
     pub key: String,
-    /// Its new value.
+    /// The new value.
     pub value: String,
-    /// Its lease; 0: none.
+    /// The lease; 0 for none.
     pub lease: i64,
-    /// Whether the client wants to know what was there before.
+    /// Whether the response includes the previous value (`prev_kv`).
     pub wants_before: bool,
-    /// The key stays attached to the lease that it has.
+    /// Keep the key's current lease (`ignore_lease`).
     pub keeps_lease: bool,
 }
 
-/// To remove keys.
+/// A delete request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Delete {
-    /// Which.
+    /// The key range.
     pub span: Span,
-    /// Whether the client wants to know what was there before.
+    /// Whether the response includes the previous values (`prev_kv`).
     pub wants_before: bool,
 }
 
 /// One operation of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Step {
-    /// Reads.
+    /// Reads keys.
     Range(Range),
     /// Sets a key.
     Put(Put),
-    /// Removes keys.
+    /// Deletes keys.
     Delete(Delete),
 }
 
-/// Operations that take effect together.
+/// Operations that take effect atomically.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Txn {
-    /// If all of these hold, each for its key,
+    /// The comparisons, each with its key.
     pub conditions: Vec<(String, Condition)>,
-    /// this is done,
+    /// The success branch: runs if all comparisons hold.
     pub then: Vec<Step>,
-    /// and otherwise this.
+    /// The failure branch.
     pub otherwise: Vec<Step>,
 }
 
-/// A change of the store.
+/// A command that changes the store.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Write {
-    /// The store begins to keep its history, as that of the cluster with this id. No client asks for it.
+    /// Starts the MVCC history, for the cluster with this id. No client sends this command.
     Begin(u64),
-    /// A transaction. A single put or deletion is one without conditions.
+    /// A transaction. A single put or delete is a transaction without conditions.
     Txn(Txn),
-    /// Nobody needs the time before this revision any more.
+    /// Compacts the history before this revision.
     Compact(u64),
-    /// A new lease.
+    /// Grants a lease.
     Grant {
-        /// Its number.
+        /// The lease id.
         id: i64,
-        /// How long it lives without a renewal, in seconds.
+        /// The TTL, in seconds.
         ttl_s: i64,
     },
-    /// Leases live on.
+    /// Renews leases.
     Renew(Vec<i64>),
-    /// A lease ends now, with its keys.
+    /// Revokes a lease, which deletes its keys.
     Revoke(i64),
-    /// From now on the store forgets what is older than so many seconds.
+    /// Sets the retention period of the history, in seconds.
     Retain(u64),
 }
 
-/// What was read.
+/// The result of a range request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Found {
-    /// The store's revision when it was read.
+    /// The store revision at the read.
     pub revision: u64,
     /// The keys.
     pub items: Vec<KeyValue>,
-    /// Whether the limit has cut some off.
+    /// Whether the limit truncated the result.
     pub more: bool,
-    /// How many keys there are in the range.
+    /// The number of keys in the range.
     pub count: u64,
 }
 
-/// What a step of a transaction did.
+/// The result of one step of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StepResult {
-    /// It read.
+    /// The result of a read.
     Range(Found),
-    /// It set a key.
+    /// The result of a put.
     Put {
         /// The store's revision afterwards.
         revision: u64,
-        /// What was there before, if the client wants to know.
+        /// The previous value, if requested.
         before: Option<KeyValue>,
     },
-    /// It removed keys.
+    /// The result of a delete.
     Delete {
         /// The store's revision afterwards.
         revision: u64,
-        /// How many.
+        /// The number of deleted keys.
         deleted: u64,
-        /// What was there before, if the client wants to know.
+        /// The previous values, if requested.
         before: Vec<KeyValue>,
     },
 }
 
-/// What a write did.
+/// The result of a successful write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WriteOutput {
-    /// What was asked for.
+    /// Success, without further data.
     Done,
-    /// Whether the conditions held, and what each step did.
+    /// Whether the conditions held, and the result of each step.
     Txn(bool, Vec<StepResult>),
-    /// How long the leases live from now on, in seconds; 0 if there is no such lease.
+    /// The new TTL of each lease, in seconds; 0 if the lease was not found.
     Ttls(Vec<i64>),
 }
 
-/// The answer to a write.
+/// The response to a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WriteResponse {
     /// The store's revision afterwards.
     pub revision: u64,
-    /// What it did, or why it changed nothing: in etcd's words, which clients compare.
+    /// The result, or etcd's error text, which clients compare. An error changes nothing.
     pub outcome: Result<WriteOutput, String>,
 }
 

@@ -1,14 +1,14 @@
-//! The log is carried out by a model, and every command must have been answered as the model answers it.
+//! Applies the log to a model. Every command's response must equal the model's.
 
 use super::Logged;
 use super::store::Store;
 use crate::history::Violation;
 use crate::log_order::{FOLLOWS, LogPosition};
 
-/// Carries out the log with the `ticks` in between, and returns the store that it makes.
+/// Applies the log, interleaved with `ticks`, and returns the resulting store.
 ///
 /// # Errors
-/// The first command that was answered otherwise.
+/// The first command whose response differs from the model's.
 pub fn check(log: &[Logged], ticks: &[LogPosition]) -> Result<Store, Violation> {
     let (mut store, mut ticks) = (Store::default(), ticks.iter().peekable());
     for entry in log {

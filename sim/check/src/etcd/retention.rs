@@ -1,20 +1,19 @@
-//! How long the history is. The store makes a mark after each 32nd part of the time that it keeps; when a mark is as old as that time, the history
-//! begins there.
+//! The model of auto-compaction by age. The store marks its revision 32 times per retention period, and compacts to a
+//! mark once that mark is one period old.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 const MARKS_PER_PERIOD: u32 = 32;
-/// If nobody says otherwise, it is kept for an hour.
 const DEFAULT_PERIOD: Duration = Duration::from_secs(3_600);
 
 #[derive(Clone, Debug)]
 pub(super) struct RetentionModel {
     period: Duration,
-    /// The revision at some times.
+    /// The revision at each marked time.
     marks: BTreeMap<Duration, u64>,
     next_mark: Duration,
-    /// Where the history was last cut; 0 if it never was.
+    /// The revision of the last auto-compaction; 0 if there was none.
     pub(super) compacted: u64,
 }
 
@@ -29,7 +28,7 @@ impl RetentionModel {
         (self.period, self.next_mark) = (Duration::from_secs(seconds), Duration::ZERO);
     }
 
-    /// The revision at which the history begins for its age. The store is at `revision`.
+    /// Returns the revision up to which the history is compacted by age. The store is at `revision`.
     pub(super) fn compact_by_age(&mut self, revision: u64, now: Duration) -> u64 {
         if now >= self.next_mark {
             self.marks.insert(now, revision);

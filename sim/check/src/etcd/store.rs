@@ -1,4 +1,4 @@
-//! The store as simple as it can be: it keeps the keys as they were after every revision.
+//! The simplest possible MVCC store: a full copy of the keys at every revision.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -10,18 +10,17 @@ use super::request::{
 };
 use super::retention::RetentionModel;
 
-/// The revision that was asked for is older than the history.
+/// The requested revision has been compacted.
 pub const COMPACTED: &str = "mvcc: required revision has been compacted";
-/// The revision that was asked for does not exist yet.
+/// The requested revision does not exist yet.
 pub const FUTURE: &str = "mvcc: required revision is a future revision";
 /// There is no such lease.
 pub const NO_LEASE: &str = "requested lease not found";
 const LEASE_EXISTS: &str = "lease already exists";
 const NO_KEY: &str = "key not found";
 
-/// So many revisions are left out when a store becomes that of another cluster.
+/// How many revisions are skipped when another cluster takes over the store.
 const SKIPPED_BY_NEW_CLUSTER: u64 = 1_000_000_000;
-/// No lease lives for less than this many seconds.
 const TTL_S_MIN: i64 = 1;
 
 /// All keys at some revision.
@@ -32,11 +31,11 @@ pub type Keys = BTreeMap<String, Arc<KeyValue>>;
 pub struct Change {
     /// The key.
     pub key: String,
-    /// The revision that made it.
+    /// The revision of the change.
     pub revision: u64,
-    /// What was there before.
+    /// The previous value.
     pub before: Option<Arc<KeyValue>>,
-    /// What is there now; `None` if the key was removed.
+    /// The new value; `None` for a delete.
     pub after: Option<Arc<KeyValue>>,
 }
 
@@ -44,20 +43,20 @@ pub struct Change {
 struct RevisionState {
     keys: Keys,
     changes: Vec<Change>,
-    /// Where the history began when it was made.
+    /// The compaction revision when this revision was created.
     compacted: u64,
 }
 
-/// The store, with everything that it ever was.
+/// The model store, with all its past revisions.
 #[derive(Clone, Debug)]
 pub struct Store {
-    /// What each revision made. Revision 0 is that of a store without a history.
+    /// Revision 0 is that of a store without a history.
     revisions: BTreeMap<u64, RevisionState>,
-    /// Whose store it is, once somebody has said it.
+    /// The cluster id, once it is set.
     cluster: Option<u64>,
     /// The oldest revision that can be read.
     compacted: u64,
-    /// The time to live of each lease, in seconds, and when it expires.
+    /// Each lease's TTL in seconds, and its expiry.
     leases: BTreeMap<i64, (i64, Duration)>,
     retention: RetentionModel,
 }
@@ -80,22 +79,22 @@ impl Store {
         self.compacted
     }
 
-    /// The oldest revision that was left when the history was last cut for its age; 0 if it never was.
+    /// The revision of the last auto-compaction; 0 if there was none.
     pub fn compacted_by_age(&self) -> u64 {
         self.retention.compacted
     }
 
-    /// A node that is at this revision has compacted at least so far.
+    /// A lower bound for the compaction revision of a node that is at `revision`.
     pub(super) fn compacted_at(&self, revision: u64) -> u64 {
         self.revisions.get(&revision).map_or(0, |revision| revision.compacted)
     }
 
-    /// The keys after a revision, if it was made.
+    /// The keys at `revision`, if that revision exists.
     pub fn keys_at(&self, revision: u64) -> Option<&Keys> {
         self.revisions.get(&revision).map(|revision| &revision.keys)
     }
 
-    /// All changes from a revision on, in their order.
+    /// All changes from `revision` on, in order.
     pub fn changes_from(&self, revision: u64) -> impl Iterator<Item = &Change> {
         self.revisions.range(revision..).flat_map(|(_, revision)| &revision.changes)
     }
@@ -104,10 +103,10 @@ impl Store {
         &self.revisions[&self.revision()].keys
     }
 
-    /// Carries out a write at some time of the cluster.
+    /// Applies a write at cluster time `time`.
     pub fn apply(&mut self, write: &Write, time: Duration) -> WriteResponse {
         if self.revision() == 0 {
-            // 0 means "now" to clients.
+            // To clients, revision 0 means "latest".
             self.revisions.insert(1, RevisionState::default());
             self.compacted = 1;
         } else {
@@ -161,13 +160,12 @@ impl Store {
         *ttl_s
     }
 
-    /// Cuts the history if it is too old.
     fn auto_compact(&mut self, time: Duration) {
         let revision = self.revision();
         self.compacted = self.retention.compact_by_age(revision, time).max(self.compacted);
     }
 
-    /// Cuts the history if it is too old, and ends the leases that have expired, in the order in which they did.
+    /// Runs auto-compaction, then revokes the expired leases in order of expiry.
     pub fn expire(&mut self, time: Duration) {
         if self.revision() > 0 {
             self.auto_compact(time);
@@ -178,7 +176,7 @@ impl Store {
         due.into_iter().for_each(|(_, id)| self.revoke(id));
     }
 
-    /// Ends a lease, and removes its keys in one revision.
+    /// Revokes a lease and deletes its keys in one revision.
     fn revoke(&mut self, id: i64) {
         self.leases.remove(&id);
         let attached: Vec<_> = self.current().values().filter(|item| item.lease == id).cloned().collect();
@@ -198,7 +196,7 @@ impl Store {
         let before = self.current();
         let succeeds = txn.conditions.iter().all(|(key, condition)| holds(before.get(key), condition));
         let steps = if succeeds { &txn.then } else { &txn.otherwise };
-        // Whatever cannot be done is found before anything is done.
+        // All steps are validated before any is applied.
         steps.iter().try_for_each(|step| self.validate(step))?;
         let mut batch = WriteBatch::new(self);
         let results = steps.iter().map(|step| batch.step(step)).collect();
@@ -233,7 +231,7 @@ fn holds(item: Option<&Arc<KeyValue>>, condition: &Condition) -> bool {
     }
 }
 
-/// What a read finds among these keys. The store is at `revision`.
+/// The result of reading `range` from `keys` while the store is at `revision`.
 pub fn find(keys: &Keys, range: &Range, revision: u64) -> Found {
     let mut items: Vec<KeyValue> =
         keys.values().filter(|item| range.span.contains(&item.key)).map(|item| KeyValue::clone(item)).collect();
@@ -254,7 +252,7 @@ pub fn find(keys: &Keys, range: &Range, revision: u64) -> Found {
     Found { revision, items, more, count }
 }
 
-/// A revision that is being made.
+/// A revision under construction.
 struct WriteBatch<'a> {
     store: &'a Store,
     pending: RevisionState,

@@ -1,5 +1,5 @@
-//! What a watch promises, as etcd's robustness tests say it: it tells every change of its keys from its start on, once, in their order, and never a
-//! part of a revision. What it says of its progress is true. If the history that it needs is gone, it says so.
+//! The watch guarantees of etcd's robustness tests: a watch delivers every change of its keys from its start revision
+//! on, once, in order, and never splits a revision. Progress notifications are accurate. Compaction is reported.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,81 +9,81 @@ use super::store::{Change, Store};
 use super::{Op, Operation};
 use crate::history::Violation;
 
-/// A watch tells the changes that there were.
+/// A watch delivers exactly the changes that occurred.
 pub const DELIVERS_CHANGES: &str = "a watch tells every change from its start on, once and in order";
-/// A client that goes on after the last event must not miss the rest of its revision.
+/// A client that resumes after the last event must not miss the rest of its revision.
 pub const WHOLE_REVISIONS: &str = "a watch never tells a part of a revision";
-/// Kubernetes takes its cache for complete up to there.
+/// Kubernetes considers its cache complete up to the revision of a progress notification.
 pub const PROGRESS_IS_TRUE: &str = "a watch says how far it is only after all events up to there";
-/// A client must know that it has to read everything again.
+/// After a gap, a client must know that it has to list all keys again.
 pub const GAPS_ARE_REPORTED: &str = "a watch ends by itself only where the history is gone";
-/// Else the answer would depend on who else watches at that node.
+/// Otherwise the response would depend on the node's other watchers.
 pub const COMPACTED_IS_GONE: &str = "a watch from a revision that its node has compacted tells no changes";
 
-/// A request to be told of changes, and what came of it.
+/// A watch request and the messages that it received.
 #[derive(Clone, Debug)]
 pub struct Watch {
-    /// Of which keys.
+    /// The key range.
     pub span: Span,
-    /// From this revision on; 0: from now on.
+    /// The start revision; 0 for the next revision.
     pub from: u64,
-    /// Whether the client wants to know what was there before each change.
+    /// Whether events include the previous value (`prev_kv`).
     pub wants_before: bool,
-    /// When the client has had enough.
+    /// When the client closes the watch.
     pub until: Until,
-    /// Everything that the client was told, also if the node died then.
+    /// Every message that the client received, even if the node crashed afterwards.
     pub told: WatchLog,
 }
 
-/// When a client has had enough of a watch.
+/// When a client closes a watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Until {
-    /// After so many milliseconds.
+    /// After this many milliseconds.
     Passed(u64),
-    /// Once it knows everything up to the revision that the store had when the client asked.
+    /// Once it has caught up with the store revision at the time of the request.
     UpToDate,
 }
 
-/// The messages of a watch. All clones are the same tape.
+/// The messages of a watch. All clones share one log.
 #[derive(Clone, Debug, Default)]
 pub struct WatchLog(Arc<Mutex<Vec<Message>>>);
 
-/// What a client was told, and when.
+/// A message that a client received.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
-    /// In nanoseconds.
+    /// The arrival time, in nanoseconds.
     pub at_ns: u64,
-    /// By a store that is at this revision; 0 if it does not say.
+    /// The store revision in the header; 0 if there is none.
     pub revision: u64,
-    /// What it says.
+    /// The content.
     pub says: MessageKind,
 }
 
-/// What a message of a watch says.
+/// The content of a watch message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MessageKind {
-    /// The watch has begun.
+    /// The watch was created.
     Begun,
-    /// Changes.
+    /// Events.
     Changes(Vec<Event>),
-    /// There is nothing else up to the message's revision.
+    /// There are no further events up to the message's revision.
     Progress,
-    /// The history begins at this revision, and the watch ends.
+    /// The watch is canceled because the history is compacted to this revision.
     Compacted(u64),
-    /// It ends for another reason, or was never begun.
+    /// The watch was canceled for another reason, or was never created.
     Ended(String),
 }
 
-/// A change, as a watch tells it.
+/// A watch event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     /// The key.
     pub key: String,
-    /// The revision that made it.
+    /// The revision of the change.
     pub revision: u64,
-    /// What was there before, if the watch says so.
+    /// The previous value, if the event includes it.
     pub before: Option<KeyValue>,
-    /// What is there now; `None` if the key was removed.
+    /// The new value; `None` for a delete.
     pub after: Option<KeyValue>,
 }
 
@@ -100,7 +100,7 @@ impl WatchLog {
 }
 
 impl Watch {
-    /// The revision from which on the client has to go on; `None` if it has to read everything again.
+    /// The revision from which the client must resume; `None` if it has to list all keys again.
     pub fn next(&self) -> Option<u64> {
         let mut next = Some(self.from).filter(|from| *from > 0);
         for message in self.told.messages() {
@@ -116,10 +116,10 @@ impl Watch {
     }
 }
 
-/// Checks everything that watches told.
+/// Checks the messages of all watches.
 ///
 /// # Errors
-/// The first message that is wrong.
+/// The first incorrect message.
 pub fn check(store: &Store, history: &[Operation]) -> Result<(), Violation> {
     let compactions: Vec<(u64, u64)> = history.iter().filter_map(compaction).collect();
     for (index, operation) in history.iter().enumerate() {
@@ -135,7 +135,7 @@ pub fn check(store: &Store, history: &[Operation]) -> Result<(), Violation> {
     Ok(())
 }
 
-/// When a client asked for a compaction, and of what.
+/// The invocation time and the revision of a compaction request.
 fn compaction(operation: &Operation) -> Option<(u64, u64)> {
     match &operation.op {
         Op::Write(Write::Compact(revision)) => Some((operation.invoke_ns, *revision)),
@@ -143,16 +143,16 @@ fn compaction(operation: &Operation) -> Option<(u64, u64)> {
     }
 }
 
-/// A watch that is followed from message to message.
+/// Checks one watch, message by message.
 struct WatchChecker<'a> {
     store: &'a Store,
     compactions: &'a [(u64, u64)],
     watch: &'a Watch,
-    /// Its node had compacted at least so far when it began.
+    /// A lower bound for the node's compaction revision when the watch was created.
     compacted: u64,
-    /// The first revision of which nothing was told yet; `None` before the watch has begun.
+    /// The first revision that has not been delivered; `None` before the watch is created.
     next: Option<u64>,
-    /// The changes that are still to be told, the next one last.
+    /// The undelivered changes, in reverse order.
     pending: Vec<&'a Change>,
 }
 
@@ -204,13 +204,14 @@ impl WatchChecker<'_> {
         ))
     }
 
-    /// Whether the event says rightly what was there before. What is older than the history may be gone.
+    /// Whether the event has the correct previous value. A compacted value may be missing.
     fn is_prev_kv(&self, message: &Message, expected: &Change, event: &Event) -> bool {
         let may_lack = !self.watch.wants_before || expected.revision <= self.compacted_by(message);
         expected.before.as_deref() == event.before.as_ref() || (may_lack && event.before.is_none())
     }
 
-    /// The furthest compaction that somebody had asked for by then. When the history was cut for its age is not known here.
+    /// The highest compaction that a client had requested by then. Auto-compaction counts at any time, since its time
+    /// is not known here.
     fn compacted_by(&self, message: &Message) -> u64 {
         let requested = self.compactions.iter().filter(|(invoke_ns, _)| *invoke_ns <= message.at_ns);
         requested

@@ -1,12 +1,12 @@
-//! The second check of a client history: a search for a linearization of every key, which ignores revisions.
+//! The second check of a client history: a search for a linearization of each key that ignores revisions.
 //!
 //! It shares nothing with [`revision_order`](crate::revision_order) but the history, so that neither hides a bug of the
-//! other. A history is linearizable if and only if it is linearizable for each object alone (Herlihy & Wing 1990, "locality"), so
-//! each key is a register of its own. The search is that of Wing & Gong (1993) with the cache of Lowe (2017, "Testing
-//! for linearizability"), as in Knossos and porcupine: depth first over the orders of operations. It never visits a pair
-//! (set of ordered operations, state) twice.
+//! other. A history is linearizable if and only if it is linearizable for each object alone (Herlihy & Wing 1990,
+//! "locality"), so each key is a separate register. The search is that of Wing & Gong (1993) with the cache of Lowe
+//! (2017, "Testing for linearizability"), as in Knossos and porcupine: depth first over the orders of operations. It
+//! never visits a pair (set of ordered operations, state) twice.
 //!
-//! A list counts as one read of every key under its prefix, which is weaker than what it guarantees. Stale reads are
+//! A list counts as one read of every key under its prefix, which is weaker than its guarantee. Stale reads are
 //! ignored. A write of unknown outcome may be ordered anywhere after its invocation, or nowhere. A condition requires
 //! the value that its client saw. A write whose condition did not hold is a read of any other value.
 
@@ -18,27 +18,27 @@ use std::ops::Bound;
 use crate::history::{Consistency, Guard, Item, Op, Operation, Outcome, Violation, well_formed};
 use search::{DeadEnd, Predicate, RegisterCall, RegisterOp, RegisterValue, Search, SearchResult};
 
-/// There is an order of the operations on a key that explains all answers.
+/// Some order of the operations on a key explains all responses.
 pub const LINEARIZABLE: &str = "linearizability";
 
-/// What the search found.
+/// The result of the search.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// There is a linearization of every key.
     Linearizable,
-    /// For some key there is none.
+    /// Some key has no linearization.
     Violation(Violation),
-    /// The search of these keys ran out of steps, and no other key has a violation. Do not count this as a success.
+    /// The search ran out of steps for these keys, and no other key has a violation. This is not a success.
     Inconclusive {
         /// The keys.
         keys: Vec<String>,
     },
 }
 
-/// Searches a linearization of every key's operations, with at most `steps_max` steps for a key.
+/// Searches for a linearization of each key's operations, with at most `steps_max` steps per key.
 ///
-/// A step is one attempt to order one operation next. It takes some ten nanoseconds to a microsecond. Histories with little
-/// concurrency need a few steps for each operation; the worst case is exponential in the operations in flight at once.
+/// A step is one attempt to order one operation next, and takes from tens of nanoseconds to a microsecond. Histories
+/// with little concurrency need a few steps per operation; the worst case is exponential in the concurrency.
 pub fn check(history: &[Operation], steps_max: u64) -> Verdict {
     if let Err(violation) = well_formed(history) {
         return Verdict::Violation(violation);
@@ -73,7 +73,7 @@ fn no_order(key: &str, calls: &[RegisterCall], stuck: &DeadEnd) -> Violation {
     Violation::new(LINEARIZABLE, explanation, involved.map(operation))
 }
 
-/// The calls on every key, by invocation.
+/// The calls on each key, sorted by invocation.
 fn calls_by_key(history: &[Operation]) -> BTreeMap<&str, Vec<RegisterCall>> {
     let mut keys = BTreeSet::new();
     for operation in history {
@@ -143,7 +143,7 @@ fn calls_by_key(history: &[Operation]) -> BTreeMap<&str, Vec<RegisterCall>> {
     by_key
 }
 
-/// Numbers for values. All values that no read shows and no condition names share one number, since nothing tells them apart.
+/// Interns values. Values that no read returns and no condition names are indistinguishable, and share one id.
 struct ValueIds<'a> {
     observed: BTreeMap<(&'a str, &'a str), u32>,
 }
@@ -171,7 +171,7 @@ impl<'a> ValueIds<'a> {
     }
 }
 
-/// Drops writes of unknown outcome that no answer needs: leaving them out is then as good as any place in the order.
+/// Drops the writes of unknown outcome that no response depends on: omitting them is as good as any position.
 fn drop_useless(calls: &mut Vec<RegisterCall>) {
     let tests = || calls.iter().filter_map(|call| call.action.test());
     let deletes =

@@ -7,19 +7,19 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct RegisterValue(pub u32);
 
 impl RegisterValue {
-    /// The key is not there.
+    /// The key does not exist.
     pub(super) const MISSING: Self = Self(0);
-    /// Some value that no read ever shows and no condition names.
+    /// Any value that no read returns and no condition names.
     pub(super) const UNOBSERVED: Self = Self(1);
-    /// The number of the first value that is shown.
+    /// The id of the first observed value.
     pub(super) const FIRST_OBSERVED: u32 = 2;
 }
 
-/// What a call says about the register's state.
+/// A test of the register's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Predicate {
     pub state: RegisterValue,
-    /// Whether it is that state (`true`), or any other (`false`).
+    /// Whether the register is in `state` (`true`), or in any other state (`false`).
     pub is: bool,
 }
 
@@ -29,14 +29,14 @@ impl Predicate {
     }
 }
 
-/// What a call does to the register. With `only`, a write takes effect only in a state that passes the test.
+/// The effect of a call on the register. A write with a `guard` takes effect only in a state that passes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RegisterOp {
     Put {
         state: RegisterValue,
         guard: Option<Predicate>,
     },
-    /// `found` says whether there was something to delete, if the client knows.
+    /// `found` is whether the key existed, if the client knows.
     Delete {
         found: Option<bool>,
         guard: Option<Predicate>,
@@ -45,7 +45,7 @@ pub(super) enum RegisterOp {
 }
 
 impl RegisterOp {
-    /// The state after the action, if it can happen in `state`.
+    /// The state after the operation, if the operation is possible in `state`.
     fn apply(self, state: RegisterValue) -> Option<RegisterValue> {
         if self.test().is_some_and(|test| !test.passes(state)) {
             return None;
@@ -59,7 +59,7 @@ impl RegisterOp {
         }
     }
 
-    /// The states in which it can happen, by its condition or by what it read.
+    /// The states in which the operation is possible, given its condition or the value that it read.
     pub(super) fn test(self) -> Option<Predicate> {
         match self {
             Self::Put { guard, .. } | Self::Delete { guard, .. } => guard,
@@ -67,7 +67,7 @@ impl RegisterOp {
         }
     }
 
-    /// The state that it read, if it is a read of one definite state.
+    /// The value that was read, if this is a read of one definite value.
     fn read_value(self) -> Option<RegisterValue> {
         match self {
             Self::Read(Predicate { state, is: true }) => Some(state),
@@ -79,7 +79,7 @@ impl RegisterOp {
 /// One operation on the register.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RegisterCall {
-    /// Its index in the history.
+    /// The index in the history.
     pub operation: usize,
     pub invoke_ns: u64,
     /// If `None`, the call may be ordered anywhere after its invocation, or nowhere.
@@ -87,13 +87,12 @@ pub(super) struct RegisterCall {
     pub action: RegisterOp,
 }
 
-/// What a search found.
 pub(super) enum SearchResult {
-    /// A linearization.
+    /// There is a linearization.
     Linearized,
     /// There is no linearization.
     NoOrder(DeadEnd),
-    /// Neither was found within the budget.
+    /// The step budget ran out.
     BudgetSpent,
 }
 
@@ -102,26 +101,26 @@ pub(super) enum SearchResult {
 pub(super) struct DeadEnd {
     /// How many calls are ordered.
     pub ordered: usize,
-    /// The last one of them that writes.
+    /// The last ordered write.
     pub last_write: Option<usize>,
     /// The call that must come next, but cannot.
     pub blocked: usize,
-    /// A call that reads the last write, and so must come before another write, but cannot come yet.
+    /// A read of the last write that must precede the next write, but cannot be ordered yet.
     pub reader: Option<usize>,
-    /// The calls in flight then.
+    /// The calls in flight at that point.
     pub pending: Vec<usize>,
 }
 
-/// One call of an order, while it is searched.
+/// One call of the order under construction.
 struct SearchFrame {
     call: usize,
     /// The state before the call.
     before: RegisterValue,
-    /// Whether no other call has to be tried in its place.
+    /// Whether no alternative to this call needs to be tried.
     is_forced: bool,
 }
 
-/// A place in the list of events: 0 is the head, and 1 + n is event n.
+/// A position in the event list: 0 is the head, and 1 + n is event n.
 type EventIndex = usize;
 
 /// A doubly linked list of the events (invocations and completions) of the calls that are not ordered yet.
@@ -135,7 +134,7 @@ pub(super) struct Search<'a> {
     positions: Vec<(EventIndex, Option<EventIndex>)>,
     /// Value → reads of it that are not ordered yet.
     unread: BTreeMap<RegisterValue, usize>,
-    /// A bit for each call.
+    /// One bit per call.
     ordered: Vec<u64>,
     /// Completions left in the list.
     required: usize,
@@ -146,7 +145,7 @@ impl<'a> Search<'a> {
     pub(super) fn new(calls: &'a [RegisterCall]) -> Self {
         let mut events = Vec::with_capacity(2 * calls.len());
         for (index, call) in calls.iter().enumerate() {
-            // In the same nanosecond invocations come first, so calls that only touch are concurrent.
+            // Within one nanosecond invocations sort first, so calls that only touch are concurrent.
             events.push((call.invoke_ns, false, index));
             events.extend(call.complete_ns.map(|complete_ns| (complete_ns, true, index)));
         }
@@ -169,7 +168,7 @@ impl<'a> Search<'a> {
         Self {
             calls,
             events: events.into_iter().map(|(_, completes, call)| (call, completes)).collect(),
-            // The list is a ring: after its end comes the head.
+            // The list is circular: the head follows the last event.
             next: (1..=length).chain([0]).collect(),
             previous: [length].into_iter().chain(0..length).collect(),
             required: positions.iter().filter(|(_, completion)| completion.is_some()).count(),
@@ -179,7 +178,6 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Searches, with at most `steps_max` steps.
     pub(super) fn run(mut self, steps_max: u64) -> SearchResult {
         let mut seen: BTreeSet<(Vec<u64>, RegisterValue)> = BTreeSet::new();
         let mut stack: Vec<SearchFrame> = Vec::new();
@@ -195,7 +193,7 @@ impl<'a> Search<'a> {
             if position == self.next[0]
                 && let Some(call) = self.next_read_only(state)
             {
-                // A call that changes nothing is ordered as soon as possible. No other choice has to be tried in its place.
+                // A call that changes nothing is ordered as early as possible, without trying alternatives.
                 stack.push(SearchFrame { call, before: state, is_forced: true });
                 self.lift(call);
                 position = self.next[0];
@@ -242,12 +240,12 @@ impl<'a> Search<'a> {
         self.pending().find(unchanging)
     }
 
-    /// The state after `call`, if it may come next and it makes sense to try.
+    /// The state after `call`, if the call may come next and is worth trying.
     ///
     /// - An unknown write that changes nothing need not be ordered.
     /// - A value must not be overwritten before all its reads are ordered, since it is put only once.
-    /// - Of calls that do the same, the one that must complete first comes first: any other order that explains the
-    ///   answers can be turned into this one. Without this rule the search doubles with each unknown write.
+    /// - Among equivalent calls, the one that completes first is ordered first: any other valid order can be
+    ///   transformed into this one. Without this rule the search doubles with each unknown write.
     fn try_order(&self, call: usize, state: RegisterValue) -> Option<RegisterValue> {
         let RegisterCall { complete_ns, action, .. } = self.calls[call];
         let after = action.apply(state)?;
@@ -263,7 +261,7 @@ impl<'a> Search<'a> {
         (!dominated).then_some(after)
     }
 
-    /// The calls that may come next: those whose invocation stands before the first completion.
+    /// The calls that may come next: those invoked before the first remaining completion.
     fn pending(&self) -> impl Iterator<Item = usize> {
         let positions = std::iter::successors(Some(self.next[0]), |position| Some(self.next[*position]));
         positions
@@ -301,7 +299,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Puts the call that was lifted last back into its place.
+    /// Reinserts the call that was lifted last.
     fn unlift(&mut self, call: usize) {
         let (invocation, completion) = self.positions[call];
         for position in [completion, Some(invocation)].into_iter().flatten() {

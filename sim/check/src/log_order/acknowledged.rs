@@ -1,4 +1,4 @@
-//! Every acknowledged write is in the log, at the place and with the answer that its client got.
+//! Every acknowledged write is in the log, at the position and with the response that its client received.
 
 use super::{Call, CallResult, DURABILITY, Log, Model, Request};
 use crate::history::Violation;

@@ -1,12 +1,12 @@
-//! Finds the call that issued each command. Detects commands that no client issued, commands that took effect after "not
-//! applied" was answered, and commands that took effect twice (exactly once: Raft §8).
+//! Finds the call that issued each command. Detects commands that no client issued, that took effect after being
+//! reported as not applied, or that took effect twice (exactly once: Raft §8).
 
 use std::collections::BTreeMap;
 
 use super::{Call, CallResult, EXACTLY_ONCE, Log, Model, NO_PHANTOM, NOT_APPLIED_INVISIBLE, Request};
 use crate::history::Violation;
 
-/// Finds the call of every command: the index of each call's command in the log, if it is there.
+/// Returns the log index of each call's command, if the command is in the log.
 pub(super) fn attribute<M: Model>(log: &Log<M>, calls: &[Call<M>]) -> Result<Vec<Option<u64>>, Violation> {
     let writes = calls.iter().enumerate().filter_map(|(call, operation)| match &operation.op {
         Request::Write { serial, .. } => Some((*serial, call)),

@@ -1,4 +1,4 @@
-//! The key-value store as a sequential machine: revisions, create revisions and versions as in etcd, counted from 1.
+//! A sequential model of the key-value store, with etcd's revisions, create revisions and versions, counted from 1.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -11,37 +11,37 @@ use crate::history::Condition;
 pub enum Command {
     /// Sets a key, if the condition holds.
     Put(String, Option<Condition>),
-    /// Removes a key, if the condition holds.
+    /// Deletes a key, if the condition holds.
     Delete(String, Option<Condition>),
 }
 
-/// What the store answers.
+/// A response of the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Response {
-    /// The key has its value.
+    /// The key was set.
     Put {
-        /// The store's revision, this write counted.
+        /// The store's revision after the write.
         revision: u64,
-        /// The revision that created the key after it was last missing.
+        /// The revision that last created the key.
         create_revision: u64,
-        /// Puts since then, this one counted.
+        /// The number of puts since then, including this one.
         version: u64,
     },
-    /// The key is missing.
+    /// The key was deleted, or did not exist.
     Delete {
-        /// The store's revision, this write counted if it was one.
+        /// The store's revision afterwards.
         revision: u64,
-        /// Whether it was there before.
+        /// Whether the key existed.
         deleted: bool,
     },
     /// The condition did not hold.
     Missed {
         /// The store's revision.
         revision: u64,
-        /// The revision of the key's last put, if it is there.
+        /// The revision of the key's last put, if the key exists.
         mod_revision: Option<u64>,
     },
-    /// Any other answer. No correct store answers a client's command so.
+    /// Any other response. A correct store never returns one for a client's command.
     Other(String),
 }
 

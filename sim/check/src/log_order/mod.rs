@@ -1,19 +1,19 @@
-//! A check in the order of the log, for any state machine that has a sequential model.
+//! A linearizability check in log order, for any state machine that has a sequential model.
 //!
-//! Consensus guarantees that the committed log is the one order of all commands. So nothing has to be searched: every
-//! command has a serial number and a place in the log, every acknowledged write gives its place, and every read says how
-//! much of the log it saw. What is left is to check that these places are correct (Herlihy & Wing 1990,
-//! "Linearizability": the order contains the real-time order, and every answer is that of a sequential machine).
+//! The committed log is the total order of all commands, so no search is needed: every command has a serial number and
+//! a log position, every acknowledged write reports its position, and every read reports how much of the log it saw. It
+//! remains to check these positions (Herlihy & Wing 1990, "Linearizability": the order contains the real-time order,
+//! and every response is that of a sequential machine).
 //!
 //! ```text
-//!   log        1.1   1.2   2.5   2.6        places: (term, index), each with serial, command, response
+//!   log        1.1   1.2   2.5   2.6        positions: (term, index), each with serial, command, response
 //!   calls      w 17 ───► acknowledged at 1.2          [`EXACTLY_ONCE`] [`DURABILITY`] [`NO_PHANTOM`]
 //!                   r ───────► saw everything up to 5 [`REAL_TIME`] [`READ_YOUR_WRITES`]
 //!   model      s0 → s1 → s2 → s3 → s4       [`FOLLOWS`], [`READS_FOLLOW`]
 //! ```
 //!
-//! Each property has a file: [`attribution`](self) (which call issued a command), `acknowledged`, `real_time`, `replay`.
-//! The check takes O(n log n), and one step of the model for each command.
+//! Each property has a file: `attribution` (which call issued a command), `acknowledged`, `real_time`, `replay`. The
+//! check takes O(n log n), and one model step per command.
 
 mod acknowledged;
 mod attribution;
@@ -29,29 +29,29 @@ pub use crate::revision_order::{DURABILITY, EXACTLY_ONCE, NO_PHANTOM, NOT_APPLIE
 pub use real_time::READ_YOUR_WRITES;
 pub use replay::{FOLLOWS, READS_FOLLOW, replay};
 
-/// The log's places ascend. If not, the caller passed a wrong log.
+/// Log positions ascend. A violation means that the caller passed an invalid log.
 pub const LOG_ASCENDS: &str = "indexes and terms ascend in the log";
 
 /// Where an entry is in the log, and when it was applied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogPosition {
-    /// Its index in the log.
+    /// The log index.
     pub index: u64,
-    /// Its term.
+    /// The term.
     pub term: u64,
-    /// The cluster's time there.
+    /// The cluster time at the entry.
     pub time: Duration,
 }
 
 /// A sequential state machine: the specification with which the replicas are compared.
 pub trait Model {
-    /// What is written.
+    /// A write request.
     type Command: PartialEq + Debug;
-    /// What a write answers.
+    /// The response to a write.
     type Response: PartialEq + Debug;
-    /// What is read.
+    /// A read request.
     type Query: Debug;
-    /// What a read answers.
+    /// The response to a read.
     type Answer: PartialEq + Debug;
     /// The machine's state.
     type State;
@@ -60,33 +60,33 @@ pub trait Model {
     fn initial(&self) -> Self::State;
     /// Executes a command.
     fn write(&self, state: &mut Self::State, at: LogPosition, command: &Self::Command) -> Self::Response;
-    /// Does what is due, without a command.
+    /// Performs time-driven work, without a command.
     fn tick(&self, state: &mut Self::State, at: LogPosition) {
         let _ = (state, at);
     }
-    /// Answers a query.
+    /// Evaluates a query.
     fn read(&self, state: &Self::State, query: &Self::Query) -> Self::Answer;
 }
 
-/// A committed command, with what the machine answered.
+/// A committed command, with the state machine's response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry<C, R> {
-    /// Where it is.
+    /// The log position.
     pub at: LogPosition,
-    /// The serial number of the call that issued it. No two calls have the same.
+    /// The unique serial number of the call that issued the command.
     pub serial: u64,
-    /// What was asked for.
+    /// The command.
     pub command: C,
-    /// What was answered when it was applied.
+    /// The response when the command was applied.
     pub response: R,
 }
 
-/// What a client asks for.
+/// A client request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request<C, Q> {
     /// A command.
     Write {
-        /// The serial number of this call. No two calls have the same.
+        /// The unique serial number of this call.
         serial: u64,
         /// The command.
         command: C,
@@ -95,33 +95,33 @@ pub enum Request<C, Q> {
     Read {
         /// The query.
         query: Q,
-        /// What was asked for.
+        /// The requested consistency.
         consistency: Consistency,
     },
 }
 
-/// What a client learns.
+/// The outcome of a call, as its client sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum CallResult<R, A> {
     /// The command took effect.
     Written {
-        /// At this index of the log.
+        /// The log index.
         index: u64,
-        /// In this term.
+        /// The term.
         term: u64,
-        /// The answer.
+        /// The response.
         response: R,
     },
-    /// The query was answered.
+    /// The query succeeded.
     Read {
         /// The index of the last entry in the state that was read; `None` before any entry.
         applied: Option<u64>,
-        /// The answer.
+        /// The response.
         answer: A,
     },
     /// A write had no effect and never will have; or a read failed.
     NotApplied,
-    /// A write takes effect at some time after its invocation, or never.
+    /// A write may take effect at any time after its invocation, or never.
     #[default]
     Unknown,
 }
@@ -136,7 +136,7 @@ pub type Call<M> = Operation<
 pub type Log<M> = [Entry<<M as Model>::Command, <M as Model>::Response>];
 
 impl<Q, A, R, B> Operation<Request<Q, A>, CallResult<R, B>> {
-    /// The time by which it took effect, if it did, in nanoseconds. `None` means at any time after its invocation.
+    /// The time by which the call took effect, if it did. `None` means at any time after its invocation.
     fn effect_by_ns(&self) -> Option<u64> {
         if matches!(self.outcome, CallResult::Unknown) { None } else { self.complete_ns }
     }
@@ -146,10 +146,11 @@ impl<Q, A, R, B> Operation<Request<Q, A>, CallResult<R, B>> {
     }
 }
 
-/// Checks what clients saw against the log, and the log against the model. `ticks` are the entries that only brought the time.
+/// Checks the clients' calls against the log, and the log against the model. `ticks` only advance
+/// cluster time.
 ///
 /// # Errors
-/// The first violation of one of the properties above.
+/// The first violation of one of this module's properties.
 pub fn check<M: Model>(model: &M, log: &Log<M>, ticks: &[LogPosition], calls: &[Call<M>]) -> Result<(), Violation> {
     check_ascending::<M>(log)?;
     let placed = attribution::attribute::<M>(log, calls)?;

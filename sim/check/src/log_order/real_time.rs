@@ -1,15 +1,15 @@
-//! The order of the log contains the order in time (Herlihy & Wing 1990).
+//! Log order contains real-time order (Herlihy & Wing 1990).
 
 use super::{Call, CallResult, Model, REAL_TIME};
 use crate::history::Violation;
 
-/// A client sees what it wrote: the real-time order of one client's calls (Terry et al. 1994, "Session guarantees").
+/// Real-time order among the calls of one client (Terry et al. 1994, "Session guarantees").
 pub const READ_YOUR_WRITES: &str = "read your writes";
 
-/// Goes through all events in order of time: the place of a call may not be before that of a call that had completed when it
-/// was invoked. `placed` is the index of each call's command in the log.
+/// Scans all events in time order: a call's position must not precede that of a call that completed before it was
+/// invoked. `placed` is the log index of each call's command.
 ///
-/// Completed stale reads count, too: what they show is committed.
+/// Completed stale reads count too: the state that they return is committed.
 pub(super) fn check<M: Model>(calls: &[Call<M>], placed: &[Option<u64>]) -> Result<(), Violation> {
     let mut events = Vec::with_capacity(2 * calls.len());
     for (call, operation) in calls.iter().enumerate() {
@@ -20,7 +20,7 @@ pub(super) fn check<M: Model>(calls: &[Call<M>], placed: &[Option<u64>]) -> Resu
                 index => index,
             },
         };
-        // In the same nanosecond invocations come first, so calls that only touch are concurrent.
+        // Within one nanosecond invocations sort first, so calls that only touch are concurrent.
         events.push((operation.invoke_ns, false, call, index));
         if let Some(complete_ns) = operation.effect_by_ns() {
             events.push((complete_ns, true, call, index));

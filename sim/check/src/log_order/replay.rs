@@ -1,20 +1,21 @@
-//! Executes the log from its beginning on the sequential model. Every response must follow from the entries before it (for the
-//! key-value store: the chain of revisions, create revisions and versions), and every read must show the state at its place.
+//! Replays the whole log on the sequential model. Every response must follow from the preceding entries (for the
+//! key-value store: revisions, create revisions and versions), and every read must return the state at its position.
 
 use std::collections::BTreeMap;
 
 use super::{Call, CallResult, Log, LogPosition, Model, Request};
 use crate::history::Violation;
 
-/// The replicas answer a command as the model does.
+/// The replicas respond to a command as the model does.
 pub const FOLLOWS: &str = "responses follow from the log before them";
-/// A read shows what the model shows at its place in the log.
+/// A read returns the model's state at its log position.
 pub const READS_FOLLOW: &str = "reads see the state at their place in the log";
 
-/// Executes the log on the model, with the `ticks` in between, and compares every response, and the answer of every read among `calls`.
+/// Replays the log, interleaved with `ticks`, on the model. Compares the responses of all commands and of the `calls`'
+/// reads.
 ///
 /// # Errors
-/// The first difference, of [`FOLLOWS`] or [`READS_FOLLOW`].
+/// The first violation of [`FOLLOWS`] or [`READS_FOLLOW`].
 pub fn replay<M: Model>(model: &M, log: &Log<M>, ticks: &[LogPosition], calls: &[Call<M>]) -> Result<(), Violation> {
     let mut reads: Vec<(Option<u64>, usize)> = (calls.iter().enumerate())
         .filter_map(|(call, operation)| match operation.outcome {

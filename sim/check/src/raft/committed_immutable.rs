@@ -1,11 +1,11 @@
-//! State machine safety (Raft §5.4.3, figure 3): what is committed never changes.
+//! State machine safety (Raft §5.4.3, figure 3): committed entries never change.
 
 use std::collections::BTreeMap;
 
 use super::{At, LogEntry, disagreement, violation};
 use crate::history::Violation;
 
-/// What one node applied at an index, every node applies.
+/// All nodes apply the same entry at an index.
 pub const COMMITTED_IMMUTABLE: &str = "committed entries never change";
 
 /// State machine safety (Raft §5.4.3): if a node has applied an entry at an index, no other node will ever apply a

@@ -1,33 +1,33 @@
 //! Commitment (Raft §5.3, §5.4.2): an entry is committed once a majority has stored it, and stored means durable
-//! (figure 2, "persistent state on all servers, updated on stable storage before responding to RPCs"). While a
-//! configuration is joint that takes a majority of each half (§6).
+//! (figure 2, "persistent state on all servers, updated on stable storage before responding to RPCs"). A joint
+//! configuration requires a majority of each half (§6).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{At, violation};
 use crate::history::Violation;
 
-/// What any node knows to be committed is durable on a majority.
+/// Every entry that a node knows to be committed is durable on a majority.
 pub const COMMITTED_ON_QUORUM: &str = "committed entries are durable on a majority";
 
 /// Once an entry is committed, it is and stays on the disks of a majority of the voters.
 ///
-/// A disk may be observed some time after the entry was reported as committed. A durable, committed entry leaves a log only
-/// by a purge, which the log records. So if a log lacks the entry, it lacked it before, too, and the nodes can be observed one
-/// by one. Do not pass disks that were damaged or replaced: they say nothing.
+/// A disk may be observed some time after the entry was reported as committed. A durable, committed entry leaves a log
+/// only by a purge, which the log records. So if a log lacks the entry, it never had the entry, and the nodes can be
+/// observed one by one. Do not pass disks that were corrupted or replaced: they prove nothing.
 ///
-/// The check does not know under which configuration an entry was committed. It is one that some node had in its log when the
-/// entry was reported as committed, and that is not older than the newest committed configuration before the entry. There must
-/// be such a configuration of which a majority has the entry.
+/// The check does not know under which configuration an entry was committed. The candidates are those that some node
+/// had in its log when the entry was reported as committed, and that are not older than the newest committed
+/// configuration before the entry. A majority of at least one candidate must have the entry.
 #[derive(Clone, Debug, Default)]
 pub struct CommittedOnQuorum {
-    /// In the order of observation: the index of the entry that carried it, and its sets of voters.
+    /// In order of observation: the index of each configuration's entry, and its sets of voters.
     configs: Vec<(u64, Vec<BTreeSet<u64>>)>,
-    /// The indexes of those that are committed.
+    /// The indexes of the committed configurations.
     committed_configs: BTreeSet<u64>,
-    /// By index: the first report that it is committed.
+    /// By index: the first report that the entry is committed.
     committed: BTreeMap<u64, CommittedEntry>,
-    /// By index: the voters on whose disks it was not.
+    /// By index: the voters whose disks lacked the entry.
     lacking: BTreeMap<u64, BTreeSet<u64>>,
 }
 
@@ -56,7 +56,7 @@ impl CommittedOnQuorum {
         self.committed.entry(index).or_insert(CommittedEntry { term, reporter: at, configs });
     }
 
-    /// The disk of `voter` has this log (index → term). The entries up to `purged` were there, and are purged.
+    /// The disk of `voter` has this log (index → term). The entries up to `purged` have been purged.
     ///
     /// # Errors
     /// An entry that was reported as committed is on too few disks.

@@ -1,12 +1,12 @@
-//! Durability (Raft §5.4: "the leader ... never loses committed entries"; §8: what was acknowledged to a client stays so).
+//! Durability (Raft §5.4: "the leader ... never loses committed entries"; §8: acknowledged writes persist).
 
 use super::{At, violation};
 use crate::history::Violation;
 
-/// What one node has applied, and so may have been acknowledged, is applied by all nodes in the end.
+/// An entry that one node has applied, and so may have acknowledged, is eventually applied by all nodes.
 pub const APPLIED_STAYS: &str = "what was applied once stays applied";
 
-/// Once a cluster has come to rest, every node has applied all that any node had applied before.
+/// Once a cluster is quiescent, every node has applied every entry that any node ever applied.
 #[derive(Clone, Debug, Default)]
 pub struct AppliedStays {
     furthest: Option<(u64, At)>,
@@ -25,7 +25,7 @@ impl AppliedStays {
         self.furthest.map(|(index, _)| index)
     }
 
-    /// The cluster is at rest, all faults are over, and `at.node` has applied everything up to `applied`.
+    /// The cluster is quiescent, all faults are healed, and `at.node` has applied everything up to `applied`.
     ///
     /// # Errors
     /// Another node had applied more.

@@ -5,19 +5,19 @@ use std::collections::BTreeMap;
 use super::{At, violation};
 use crate::history::Violation;
 
-/// A term and a vote are durable before a node tells another one of them.
+/// A node persists its term and vote before sending them to another node.
 pub const DURABLE_VOTE: &str = "votes are durable before they are told";
 
-/// Current term and vote are on stable storage before a server responds to any request (Raft §5.2 and figure 2, "persistent
-/// state on all servers").
+/// Current term and vote are on stable storage before a server responds to any request (Raft §5.2 and figure 2,
+/// "persistent state on all servers").
 #[derive(Clone, Debug, Default)]
 pub struct DurableVote {
-    /// Node → the highest term that it may have told others of.
+    /// Node → the highest term that it may have sent.
     sent: BTreeMap<u64, (u64, At)>,
 }
 
 impl DurableVote {
-    /// `at.node` may answer others in `term`: its storage has reported that the vote is durable.
+    /// `at.node` may send messages in `term`: its storage has reported that the vote is durable.
     pub fn observe_sent(&mut self, at: At, term: u64) {
         let sent = self.sent.entry(at.node).or_insert((term, at));
         if sent.0 < term {
@@ -28,7 +28,7 @@ impl DurableVote {
     /// `at.node` is down, and `term` is the highest on its disk.
     ///
     /// # Errors
-    /// It has told others of a higher one.
+    /// The node has sent a higher term.
     pub fn observe_disk(&self, at: At, term: Option<u64>) -> Result<(), Violation> {
         self.compare(at, term, "finds", "on its disk")
     }
@@ -36,7 +36,7 @@ impl DurableVote {
     /// `at.node` has started, and continues in `term`.
     ///
     /// # Errors
-    /// It has told others of a higher one.
+    /// The node has sent a higher term.
     pub fn observe_start(&self, at: At, term: Option<u64>) -> Result<(), Violation> {
         self.compare(at, term, "starts in", "by its log")
     }

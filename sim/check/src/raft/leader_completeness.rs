@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{At, violation};
 use crate::history::Violation;
 
-/// What is committed is in the log of every later leader.
+/// Every committed entry is in the log of every later leader.
 pub const LEADER_COMPLETENESS: &str = "leader completeness";
 
 /// When an entry was known to be committed.
@@ -39,7 +39,7 @@ impl LeaderCompleteness {
     /// A committed entry never leaves a log, so the log may be observed any time after the election.
     ///
     /// # Errors
-    /// An entry that was known to be committed in a lower term is not there.
+    /// An entry that was known to be committed in a lower term is missing.
     pub fn observe_leader(
         &self,
         at: At,

@@ -21,11 +21,11 @@ pub struct LogMatching {
 }
 
 impl LogMatching {
-    /// `at.node` has `entries` in its log, one after the other. They may be any part of the log: all of it from time to
-    /// time, or what was appended, with the entry before it.
+    /// `at.node` has these consecutive `entries` in its log. They may be any part of the log: the whole log, or newly
+    /// appended entries with their predecessor.
     ///
     /// # Errors
-    /// The entries are not consecutive, their terms go back, or an entry contradicts one observed earlier.
+    /// The entries are not consecutive, their terms decrease, or an entry contradicts one observed earlier.
     pub fn observe(&mut self, at: At, entries: &[LogEntry]) -> Result<(), Violation> {
         let mut last: Option<&LogEntry> = None;
         for entry in entries {

@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use super::{At, violation};
 use crate::history::Violation;
 
-/// A follower still has after a crash what it had acknowledged.
+/// A follower's acknowledged entries survive a crash.
 pub const MATCH_STAYS: &str = "a follower keeps what it has acknowledged";
 
-/// "matchIndex: for each server, index of highest log entry known to be replicated on server" (Raft, figure 2). It never
-/// decreases while a leader leads. Only another leader, in a newer term, may remove such entries from a follower's log.
+/// "matchIndex: for each server, index of highest log entry known to be replicated on server" (Raft, figure 2). It
+/// never decreases while a leader leads. Only a newer leader may remove such entries from a
+/// follower's log.
 #[derive(Clone, Debug, Default)]
 pub struct MatchStays {
-    /// Node → the newest term of a leader that counted on it, the highest index that this leader knew to match, and when.
+    /// Node → the newest term with a match index for it, the highest such index, and the observation.
     matched: BTreeMap<u64, (u64, u64, At)>,
 }
 
@@ -28,7 +29,7 @@ impl MatchStays {
     /// `at.node`, whose id is `id`, is in `term`, and its log or its snapshot ends at `last`.
     ///
     /// # Errors
-    /// The leader of this term knew that it had more.
+    /// The leader of this term had a higher match index for the node.
     pub fn observe_log(&self, at: At, id: u64, term: u64, last: Option<u64>) -> Result<(), Violation> {
         match self.matched.get(&id) {
             Some((of, index, before)) if *of == term && last < Some(*index) => violation(

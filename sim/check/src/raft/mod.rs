@@ -1,9 +1,8 @@
-//! Checks of facts observed inside the nodes: the safety properties of Raft (Ongaro & Ousterhout 2014, "In search of
-//! an understandable consensus algorithm", extended version, figure 3).
+//! Checks of facts observed inside the nodes: the safety properties of Raft (Ongaro & Ousterhout 2014, "In search of an
+//! understandable consensus algorithm", extended version, figure 3).
 //!
-//! Each check gets observations in the order in which they were made, and fails as soon as two contradict each other.
-//! The properties hold across restarts, not only among nodes that run at the same time, so nothing is forgotten at a restart. A
-//! node that was wiped comes back under another id.
+//! Each check receives observations in chronological order, and fails as soon as two contradict each other. The
+//! properties hold across restarts, so observations are kept when a node restarts. A wiped node returns with a new id.
 
 mod committed_immutable;
 mod committed_on_quorum;
@@ -53,7 +52,7 @@ fn violation(property: &'static str, explanation: String) -> Result<(), Violatio
     Err(Violation::new(property, explanation, []))
 }
 
-/// Remembers the first observation of a fact, with which all later ones must agree, and returns it if this one does not.
+/// Stores the first observation of a fact, and returns that observation if this one contradicts it.
 fn disagreement<K: Ord, V: PartialEq>(first: &mut BTreeMap<K, (V, At)>, key: K, value: V, at: At) -> Option<&(V, At)> {
     match first.entry(key) {
         Entry::Vacant(entry) => {
@@ -67,7 +66,7 @@ fn disagreement<K: Ord, V: PartialEq>(first: &mut BTreeMap<K, (V, At)>, key: K, 
 /// One entry of a node's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogEntry {
-    /// Its position.
+    /// The log index.
     pub index: u64,
     /// The term of the leader that proposed it.
     pub term: u64,

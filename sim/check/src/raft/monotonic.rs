@@ -11,7 +11,7 @@ pub const MONOTONIC: &str = "monotonic term, commit and applied";
 /// The progress of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// The newest term it has seen.
+    /// The highest term seen.
     pub term: u64,
     /// The last index known to be committed; `None` before there is any.
     pub commit: Option<u64>,
@@ -27,11 +27,12 @@ pub struct Monotonic {
 }
 
 impl Monotonic {
-    /// `at.node` has made this progress. `incarnation` counts its starts. A restart may decrease all three: commit and applied
-    /// are not durable, and a term may be observed before it is durable.
+    /// `at.node` has made this progress. `incarnation` counts its starts. A restart may decrease all three: commit and
+    /// applied are not durable, and a term may be observed before it is durable.
     ///
     /// # Errors
-    /// One of the three is behind an earlier observation of the incarnation, or the node applied more than is committed.
+    /// One of the three decreased within an incarnation, or the node applied more than is
+    /// committed.
     pub fn observe(&mut self, at: At, incarnation: u64, progress: Progress) -> Result<(), Violation> {
         if progress.applied > progress.commit {
             let (applied, commit) = (progress.applied, progress.commit);

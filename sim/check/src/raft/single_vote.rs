@@ -19,7 +19,7 @@ impl SingleVote {
     /// `at.node` granted its vote of `term` to `candidate`, and the vote is durable or has been sent.
     ///
     /// # Errors
-    /// It has voted for another candidate in that term, in this incarnation or an earlier one.
+    /// The node has voted for another candidate in that term, in this incarnation or an earlier one.
     pub fn observe(&mut self, at: At, term: u64, candidate: u64) -> Result<(), Violation> {
         let Some((other, before)) = disagreement(&mut self.votes, (at.node, term), candidate, at) else {
             return Ok(());

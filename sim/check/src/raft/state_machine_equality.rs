@@ -1,5 +1,5 @@
 //! Replicas are deterministic state machines (Raft §2; Schneider 1990, "Implementing fault-tolerant services using the
-//! state machine approach"): the same commands in the same order give the same answers and the same state.
+//! state machine approach"): the same commands in the same order give the same responses and the same state.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::history::Violation;
 /// Replicas that applied the same entries are equal.
 pub const STATE_MACHINE_EQUALITY: &str = "state machine equality";
 
-/// What applying one command did, as hashes.
+/// The effect of applying one command, as hashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Effect {
     /// The hash of the response.
@@ -18,7 +18,7 @@ pub struct Effect {
     pub changes_hash: u64,
 }
 
-/// After the same entries all replicas are in the same state, and every command did the same everywhere.
+/// After the same entries all replicas have the same state, and every command had the same effect on each.
 #[derive(Clone, Debug, Default)]
 pub struct StateMachineEquality {
     states: BTreeMap<u64, (u64, At)>,
@@ -35,10 +35,10 @@ impl StateMachineEquality {
         violation(STATE_MACHINE_EQUALITY, format!("after index {applied} the state of {at} is not that of {before}"))
     }
 
-    /// The command at `index` had this effect at `at.node`. It must be known to be the same command everywhere.
+    /// The command at `index` had this effect at `at.node`. The command must be known to be the same on all nodes.
     ///
     /// # Errors
-    /// It had another effect elsewhere: `apply` is not a function of its arguments, or the states before it differed.
+    /// The effect differed on another node: `apply` is not a function of its arguments, or the prior states differed.
     pub fn observe_effect(&mut self, at: At, index: u64, effect: Effect) -> Result<(), Violation> {
         let Some((other, before)) = disagreement(&mut self.effects, index, effect, at) else { return Ok(()) };
         let what = match (other.response_hash != effect.response_hash, other.changes_hash != effect.changes_hash) {

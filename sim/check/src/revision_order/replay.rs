@@ -1,4 +1,4 @@
-//! Replays the writes on a sequential store, and compares every answer with it.
+//! Replays the writes on a sequential store, and compares every response with it.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,7 @@ impl KeyState<'_> {
     }
 }
 
-/// Replays all known writes in the order of revisions and compares every answer with the state at its revision.
+/// Replays all known writes in the order of revisions and compares every response with the state at its revision.
 pub(super) fn replay(timeline: &mut WriteOrder<'_>) -> Result<(), Violation> {
     let slots = std::mem::take(&mut timeline.slots);
     let history = timeline.history;
@@ -54,7 +54,7 @@ struct ReplayedStore<'t, 'a> {
 }
 
 impl<'a> ReplayedStore<'_, 'a> {
-    /// Applies one write and checks its answer, if there is one.
+    /// Applies one write and checks its response, if there is one.
     fn write(&mut self, revision: u64, slot: &WriteSlot<'a>) -> Result<(), Violation> {
         let old = self.cells.get(slot.key).copied();
         if slot.condition.is_some_and(|condition| !self.can_hold(condition, slot.key, revision - 1)) {
@@ -97,7 +97,7 @@ impl<'a> ReplayedStore<'_, 'a> {
         Ok(())
     }
 
-    /// Checks the answer of an operation that wrote nothing.
+    /// Checks the response of an operation that wrote nothing.
     fn read(&mut self, revision: u64, index: usize) -> Result<(), Violation> {
         let history = self.timeline.history;
         match (&history[index].op, &history[index].outcome) {
@@ -116,7 +116,7 @@ impl<'a> ReplayedStore<'_, 'a> {
         }
     }
 
-    /// Checks that the last put to `key` was the one in the answer (`told`), and that the condition did not hold.
+    /// Checks that the last put to `key` was at the `reported` revision, and that the condition did not hold.
     fn missed(&mut self, revision: u64, key: &'a str, reported: Option<u64>, index: usize) -> Result<(), Violation> {
         if self.timeline.history[index].op.condition().is_none_or(|condition| condition.holds(reported)) {
             let explanation = format!("#{index} missed at revision {revision}, although its condition held");
@@ -133,7 +133,7 @@ impl<'a> ReplayedStore<'_, 'a> {
         Err(Violation::new(READ_STATE, explanation, self.involved(key, index)))
     }
 
-    /// Whether the last put to `key` may have been at `mod_revision`, or the key missing (`None`), when the store was at `revision`.
+    /// Whether `key` may have been last put at `mod_revision`, or missing (`None`), when the store was at `revision`.
     fn can_be(&self, mod_revision: Option<u64>, key: &str, revision: u64) -> bool {
         let (present, since) = self.last_put(key);
         present == mod_revision
@@ -154,7 +154,7 @@ impl<'a> ReplayedStore<'_, 'a> {
         present != condition.mod_revision || hidden()
     }
 
-    /// The revision of the last put to `key`, if the key is known to be there, and the revision since which nothing is known of it.
+    /// The revision of the last put to `key`, if the key is known to exist, and the revision of its last known state.
     fn last_put(&self, key: &str) -> (Option<u64>, u64) {
         let cell = self.cells.get(key);
         let present = cell.filter(|cell| cell.value.is_some()).map(|cell| cell.mod_revision);
@@ -191,7 +191,7 @@ impl<'a> ReplayedStore<'_, 'a> {
             let explanation = format!("#{index} saw {item} at revision {revision}, which had {actual}");
             return Err(Violation::new(READ_STATE, explanation, self.involved(key, index)));
         };
-        // The key was there at `mod_revision` and has not changed since, so no hidden write explains a difference.
+        // The key existed at `mod_revision` and has not changed since, so no hidden write explains a difference.
         let created = agree("create revision", &mut cell.create_revision, item.create_revision);
         let agreed = created.and_then(|()| agree("version", &mut cell.version, item.version));
         agreed.map_err(|explanation| {
@@ -222,7 +222,7 @@ impl<'a> ReplayedStore<'_, 'a> {
     }
 }
 
-/// Compares a known number with the one in an answer. If it is not known yet, takes it from the answer.
+/// Compares a known number with the reported one. If none is known yet, adopts the reported one.
 fn agree(name: &str, known: &mut Option<u64>, reported: Option<u64>) -> Result<(), String> {
     match (*known, reported) {
         (Some(known), Some(reported)) if known != reported => Err(format!("{name} {reported} instead of {known}")),

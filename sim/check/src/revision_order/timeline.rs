@@ -1,4 +1,4 @@
-//! Finds the write that made each revision.
+//! Finds the write that created each revision.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -8,18 +8,18 @@ use super::{
 };
 use crate::history::{Condition, Op, Operation, Violation};
 
-/// What is known of the write that made a revision.
+/// What is known of the write that created a revision.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct WriteSlot<'a> {
     pub key: &'a str,
     /// `None` for a delete.
     pub value: Option<&'a str>,
     pub condition: Option<Condition>,
-    /// The operation that made it. It is unknown only for deletes, which have no serial number.
+    /// The writing operation. Unknown only for deletes, which have no serial number.
     pub operation: Option<usize>,
 }
 
-/// The earliest completion of all operations whose answer has this revision or a later one.
+/// The earliest completion of all operations whose response has this revision or a later one.
 #[derive(Clone, Copy, Debug)]
 struct KnownRevision {
     revision: u64,
@@ -33,9 +33,9 @@ pub(super) struct WriteOrder<'a> {
     pub slots: BTreeMap<u64, WriteSlot<'a>>,
     /// The known revisions as a sorted list, once all are found.
     revisions: Vec<u64>,
-    /// Value → the put of it.
+    /// Value → the put that wrote it.
     writers: BTreeMap<&'a str, usize>,
-    /// Operation → the revision that it is known to have made.
+    /// Operation → the revision that it is known to have created.
     placed: Vec<Option<u64>>,
     /// Sorted by revision; `by_ns` does not decrease.
     known: Vec<KnownRevision>,
@@ -84,7 +84,7 @@ impl<'a> WriteOrder<'a> {
         Ok(timeline)
     }
 
-    /// Puts every acknowledged write at its revision, and checks that all answers are within the log.
+    /// Places every acknowledged write at its revision, and checks that all responses are within the log.
     pub(super) fn place_acknowledged(&mut self) -> Result<(), Violation> {
         let end = self.evidence.log.map(|log| log.last().map_or(self.evidence.base_revision, |write| write.revision));
         for (index, operation) in self.history.iter().enumerate() {
@@ -134,7 +134,7 @@ impl<'a> WriteOrder<'a> {
         Err(Violation::new(property, explanation, slot.operation.into_iter().chain([index])))
     }
 
-    /// Puts every write whose value was read at the revision that the read's answer gives for it.
+    /// Places every write whose value was read at the mod revision that the read returned.
     pub(super) fn place_observed(&mut self) -> Result<(), Violation> {
         let history = self.history;
         for (index, operation) in history.iter().enumerate() {
@@ -198,8 +198,8 @@ impl<'a> WriteOrder<'a> {
 
     /// Finds a delete of unknown outcome for each delete of the log that was not acknowledged to a client.
     ///
-    /// Deletes of one key with one condition differ only in their invocation. The time by which such a delete must have been
-    /// invoked grows with the revision. So if any pairing works, pairing both in order does.
+    /// Deletes of one key with one condition differ only in their invocation. The time by which such a delete must have
+    /// been invoked grows with the revision. So if any pairing works, pairing both in order does.
     pub(super) fn attribute_deletes(&mut self) -> Result<(), Violation> {
         let mut unplaced: Vec<usize> = (0..self.history.len()).collect();
         unplaced.retain(|index| self.history[*index].is_unknown_write() && self.placed[*index].is_none());
@@ -237,15 +237,15 @@ impl<'a> WriteOrder<'a> {
         Ok(())
     }
 
-    /// Goes through all events in order of time: the revision of an operation may not be before that of one that had completed when
-    /// it was invoked.
+    /// Scans all events in time order: an operation's revision must not precede that of an operation that completed
+    /// before it was invoked.
     ///
-    /// Completed stale reads count, too: what they show is committed.
+    /// Completed stale reads count too: the state that they return is committed.
     pub(super) fn check_real_time(&self) -> Result<(), Violation> {
         let mut events = Vec::with_capacity(2 * self.history.len());
         for (index, operation) in self.history.iter().enumerate() {
             let Some(revision) = self.placed[index].or(operation.outcome.revision()) else { continue };
-            // In the same nanosecond invocations come first, so operations that only touch are concurrent.
+            // Within one nanosecond invocations sort first, so operations that only touch are concurrent.
             events.push((operation.invoke_ns, false, index, revision));
             if let Some(complete_ns) = operation.effect_before_ns() {
                 events.push((complete_ns, true, index, revision));
@@ -274,8 +274,8 @@ impl<'a> WriteOrder<'a> {
         Ok(())
     }
 
-    /// Checks that there are enough writes of unknown outcome to make the hidden revisions. For every revision that an answer has,
-    /// there must be at least as many such writes, invoked by then, as revisions are hidden up to it.
+    /// Checks that enough writes of unknown outcome exist to explain the hidden revisions: for every revision in a
+    /// response, at least as many such writes were invoked by then as there are hidden revisions up to it.
     pub(super) fn check_hidden(&self) -> Result<(), Violation> {
         let unplaced = self.unplaced_puts.values().chain(self.unplaced_deletes.values()).flatten();
         let mut invoked: Vec<u64> = unplaced.map(|(invoke_ns, _)| *invoke_ns).collect();
@@ -303,7 +303,7 @@ impl<'a> WriteOrder<'a> {
         if up_to <= after { 0 } else { (up_to - after) - (count(up_to) - count(after)) }
     }
 
-    /// The time of the first answer that has this revision or a later one; `u64::MAX` if there is none.
+    /// The time of the first response that has this revision or a later one; `u64::MAX` if there is none.
     fn known_by_ns(&self, revision: u64) -> u64 {
         let at = self.known.partition_point(|known| known.revision < revision);
         self.known.get(at).map_or(u64::MAX, |known| known.by_ns)
@@ -348,7 +348,7 @@ impl<'a> WriteOrder<'a> {
     }
 }
 
-/// For each revision in an answer, the earliest time at which it was known, in the order of revisions.
+/// For each revision in a response, the earliest time at which it was known, sorted by revision.
 fn known(history: &[Operation]) -> Vec<KnownRevision> {
     let mut known: Vec<KnownRevision> = history
         .iter()

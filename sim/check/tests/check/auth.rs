@@ -1,4 +1,4 @@
-//! The rules about rights, on histories that are written by hand: each with what is allowed, and what is not.
+//! Tests of the auth rules on fixed histories, each with an allowed and a forbidden case.
 
 use quorate_check::auth::exchange::{AuthResult, Credential, Exchange, WatchNotice};
 use quorate_check::auth::request::{Access, Change, ROOT, Request, Step};
@@ -8,7 +8,7 @@ use quorate_check::etcd::request::Span;
 const ADMIN: Credential = Credential::Password(ROOT, "one");
 const ANN: Credential = Credential::Password("ann", "one");
 
-/// Exchanges, one after the other.
+/// Sequential exchanges.
 #[derive(Clone)]
 struct AuthHistory {
     exchanges: Vec<Exchange>,
@@ -16,7 +16,7 @@ struct AuthHistory {
 }
 
 impl AuthHistory {
-    /// Login is on, and ann may read and write the key a.
+    /// Authentication is enabled, and ann may read and write the key a.
     fn new() -> Self {
         let changes = [
             Change::AddUser(ROOT, "one"),
@@ -58,7 +58,7 @@ impl AuthHistory {
         self.record(credential, request, now)
     }
 
-    /// The last watch says this now.
+    /// Sends `notice` on the last watch.
     fn notify(mut self, notice: WatchNotice) -> Self {
         let at_ns = 7 + 10 * self.exchanges.len() as u64;
         let mut watches = self.exchanges.iter_mut().filter(|it| matches!(it.request, Request::Watch { .. }));

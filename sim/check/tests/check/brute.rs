@@ -5,14 +5,14 @@ use quorate_check::revision_order::LogWrite;
 
 use super::store::Store;
 
-/// What an order must agree with, besides values and the order in time.
+/// What an order must agree with, besides values and real-time order.
 #[derive(Clone, Copy)]
 pub enum Strictness<'a> {
     /// Nothing. Stale reads are ignored.
     Values,
-    /// The revisions and versions in all answers.
+    /// The revisions and versions in all responses.
     Revisions,
-    /// The revisions and versions in all answers, and the log.
+    /// The revisions and versions in all responses, and the log.
     Log(&'a [LogWrite]),
 }
 
@@ -31,7 +31,7 @@ pub fn explains(history: &[Operation], strictness: Strictness<'_>) -> bool {
 struct Attempt<'a> {
     demand: Strictness<'a>,
     stale_reads: Vec<&'a Operation>,
-    /// The operations ordered so far, and the state after each; the state before all is the first.
+    /// The operations ordered so far. `states` has the initial state, then the state after each.
     order: Vec<&'a Operation>,
     states: Vec<Store>,
 }
@@ -86,7 +86,7 @@ impl<'a> Attempt<'a> {
             return false;
         }
         self.stale_reads.iter().all(|read| {
-            // The state was there, and not only after something that came after the read.
+            // The state existed, and did not depend on an operation that was invoked after the read.
             let revision = read.outcome.revision();
             let Some(at) = self.states.iter().position(|state| Some(state.revision) == revision) else { return false };
             let later = self.order.iter().position(|other| read.complete_ns.is_some_and(|end| end < other.invoke_ns));

@@ -1,10 +1,10 @@
-//! Hand-written logs whose time is right, too fast, or goes back.
+//! Fixed logs whose cluster time is correct, runs fast, or decreases.
 
 use std::time::Duration;
 
 use quorate_check::cluster_time::{NEVER_BACK, NEVER_FAST, Write, check};
 
-/// Asked for and answered, then the cluster's time; all in milliseconds.
+/// Each write is (invocation, completion, cluster time), in milliseconds.
 fn check_ms(writes: &[(u64, u64, u64)], slack_ms: u64) -> Result<(), &'static str> {
     let write = |(operation, &(invoke, complete, time)): (usize, &(u64, u64, u64))| Write {
         operation,
@@ -29,7 +29,7 @@ fn cluster_time_may_run_slow_or_stop() {
 fn fast_or_decreasing_cluster_time_is_detected() {
     assert_eq!(check_ms(&[(1_000, 1_010, 0), (2_000, 2_010, 1_100)], 0), Err(NEVER_FAST));
     assert_eq!(check_ms(&[(1_000, 1_010, 0), (2_000, 2_010, 1_100)], 50), Ok(()), "within the slack");
-    // Compared with the write before it, the last one is right.
+    // The last write is consistent with its predecessor, but not with the first.
     assert_eq!(check_ms(&[(1_000, 1_010, 0), (1_100, 3_000, 900), (1_900, 1_990, 1_100)], 0), Err(NEVER_FAST));
     assert_eq!(check_ms(&[(1_000, 1_010, 700), (5_000, 5_010, 699)], 0), Err(NEVER_BACK));
 }

@@ -1,4 +1,4 @@
-//! Hand-written runs of clients of etcd's API: one that is right, and the same with one thing wrong.
+//! Fixed histories of etcd clients: a correct one, and variants with one fault each.
 
 use std::time::Duration;
 
@@ -183,7 +183,7 @@ fn lease_expires_neither_early_nor_late() {
     let mut run = Run::new();
     run.write(Write::Grant { id: 7, ttl_s: 3 });
     let granted = run.clone();
-    // Nobody ends it.
+    // The lease is never revoked.
     (0..6).for_each(|n| _ = run.write(all(vec![put("d", &n.to_string())])));
     assert_eq!(run.check(), Err(NOT_LATE));
     let mut run = granted.clone();

@@ -1,4 +1,4 @@
-//! Hand-written histories for the search. It ignores revisions, so all are 0 here.
+//! Fixed histories for the search. It ignores revisions, so all are 0 here.
 
 use quorate_check::history::{Operation, Outcome};
 use quorate_check::linearizability::{LINEARIZABLE, Verdict, check};
@@ -114,7 +114,7 @@ fn ignored_conditions_are_found() {
         assert_valid(&then(unless(x, write.clone())));
         assert_valid(&then(rejected(only_if(x, write.clone()))));
         assert_valid(&then(rejected(only_if(None, write.clone()))));
-        // It took effect though the condition did not hold, or missed though it did.
+        // The write took effect although the condition did not hold, or failed although it did.
         assert!(conflicts(&then(only_if(x, write.clone()))).contains(&2));
         assert!(conflicts(&then(only_if(None, write.clone()))).contains(&2));
         assert!(conflicts(&then(rejected(only_if(y, write.clone())))).contains(&2));

@@ -1,4 +1,4 @@
-//! Hand-written histories for the check in the order of the log: a register that adds, and the key-value store's log.
+//! Fixed histories for the check in log order, of an accumulator and of the key-value store.
 
 use quorate_check::history::{Condition, Consistency, Operation, Violation};
 use quorate_check::log_order::kv_model::{Command, KvModel, Response};
@@ -7,7 +7,7 @@ use quorate_check::log_order::{
     NOT_APPLIED_INVISIBLE, READ_YOUR_WRITES, READS_FOLLOW, REAL_TIME, Request, replay,
 };
 
-/// Adds, and answers the sum; a query asks for the sum times something. With a tick it begins at 0 again.
+/// A command adds and returns the sum, a query returns a multiple of the sum, and a tick resets it to 0.
 struct Sum;
 
 impl Model for Sum {
@@ -50,7 +50,7 @@ fn call(client: u64, times: Times, op: Request<u64, u64>, outcome: CallResult<u6
     Operation { client, invoke_ns: times.0, complete_ns: Some(times.1), op, outcome }
 }
 
-/// (serial, what is added); (term, index), the answer.
+/// A write of (serial, addend).
 fn add(client: u64, times: Times, (serial, command): (u64, u64), outcome: CallResult<u64, u64>) -> Call<Sum> {
     call(client, times, Request::Write { serial, command }, outcome)
 }
@@ -155,7 +155,7 @@ fn command_applied_twice_is_found() {
 #[test]
 fn acknowledged_write_must_be_in_the_log() {
     for other in [
-        // Another place, another term, another answer, and nowhere.
+        // Wrong index, wrong term, wrong response, and absent from the log.
         add(2, (15, 40), (21, 7), at(1, 2, 12)),
         add(2, (15, 40), (21, 7), at(2, 3, 12)),
         add(2, (15, 40), (21, 7), at(1, 3, 7)),
@@ -169,7 +169,7 @@ fn acknowledged_write_must_be_in_the_log() {
 
 #[test]
 fn log_order_must_respect_real_time_order() {
-    // Invoked after a call with a later place had completed.
+    // Invoked after a call with a later position had completed.
     let calls = with(0, add(1, (45, 48), (11, 5), at(1, 2, 5)));
     assert_eq!(property(check(&Sum, &usual(), &calls)), REAL_TIME);
     // The same for a write of unknown outcome.
@@ -178,7 +178,7 @@ fn log_order_must_respect_real_time_order() {
     // A read that does not see a write that was acknowledged to another client.
     let calls = with(5, read(2, (85, 88), 1, Some(2), 5));
     assert_eq!(property(check(&Sum, &usual(), &calls)), REAL_TIME);
-    // Stale reads may fall behind, but later reads of other clients must see what they showed.
+    // Stale reads may fall behind, but later reads of other clients must see what they returned.
     let calls = with(2, stale(read(3, (25, 35), 2, Some(2), 10)));
     check(&Sum, &usual(), &calls).expect("a stale read");
     let mut calls = usual_calls();
@@ -210,7 +210,7 @@ fn responses_follow_from_the_log() {
 fn reads_follow_from_the_log() {
     for other in [
         read(2, (70, 80), 1, Some(6), 12),
-        // The answer is that of another place in the log.
+        // The response belongs to another log position.
         read(2, (70, 80), 1, Some(6), 5),
         stale(read(2, (70, 80), 1, Some(5), 13)),
     ] {
@@ -267,7 +267,7 @@ fn kv_model_checks_revisions_and_versions() {
         (4, delete("a", 5, true)),
         (5, put("a", 5, 1, 3)),
         (5, (Command::Put("a".to_owned(), None), Response::Other("what".to_owned()))),
-        // It took effect though the condition did not hold, or missed though it did.
+        // The write took effect although the condition did not hold, or failed although it did.
         (7, on(5, put("a", 7, 5, 3))),
         (8, on(6, missed("a", 6, Some(6)))),
         (9, on(6, missed("a", 7, Some(6)))),

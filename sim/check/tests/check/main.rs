@@ -1,4 +1,4 @@
-//! Tests of the checkers: with hand-written histories, with random ones of a simulated store, and by brute force.
+//! Tests of the checkers: with fixed histories, with random histories of a simulated store, and by brute force.
 
 mod auth;
 mod brute;

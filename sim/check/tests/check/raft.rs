@@ -1,4 +1,4 @@
-//! For every check of the nodes: observations that contradict each other, and correct ones.
+//! Tests each Raft safety check with correct and with contradictory observations.
 
 use quorate_check::history::Violation;
 use quorate_check::raft::{
@@ -53,7 +53,7 @@ fn log_matching() {
     assert_eq!(property(observe(&[log, &[(1, 1, 6)]])), LOG_MATCHING);
     // The same entry after another predecessor.
     assert_eq!(property(observe(&[&[(1, 1, 8), (2, 3, 9)], &[(1, 2, 8), (2, 3, 9)]])), LOG_MATCHING);
-    // A hole, and a term that goes back.
+    // A gap, and a decreasing term.
     assert_eq!(property(observe(&[&[(0, 1, 7), (2, 1, 8)]])), LOG_MATCHING);
     assert_eq!(property(observe(&[&[(0, 2, 7), (1, 1, 8)]])), LOG_MATCHING);
 }

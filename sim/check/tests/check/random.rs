@@ -45,7 +45,7 @@ fn a_correct_store_passes() {
     assert!(unknown_applied > 1_000 && hidden > 100, "{unknown_applied} unknown writes applied, {hidden} hidden");
 }
 
-/// Removes an acknowledged put from everything that came later: from the log, and from what reads show.
+/// Removes an acknowledged write from the log and renumbers the later revisions.
 #[test]
 fn a_dropped_write_is_caught() {
     let options = Options {
@@ -70,8 +70,7 @@ fn a_dropped_write_is_caught() {
     }
 }
 
-/// A linearizable read with an old answer is detected by its revision, and by the search if the value has changed
-/// since.
+/// A stale response to a linearizable read is detected by its revision, and by the search if the value has changed.
 #[test]
 fn a_stale_response_is_caught() {
     let options = Options {

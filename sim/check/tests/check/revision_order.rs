@@ -1,4 +1,4 @@
-//! Hand-written histories for the check by revisions: correct ones that look odd, and wrong ones for each property.
+//! Fixed histories for the check in revision order: surprising but valid ones, and invalid ones for each property.
 
 use quorate_check::history::{Operation, Outcome, WELL_FORMED};
 use quorate_check::revision_order::{
@@ -37,7 +37,7 @@ fn an_empty_history_is_valid() {
 
 #[test]
 fn concurrent_operations_may_come_in_any_order() {
-    // Both puts overlap; the read overlaps both and saw only the second revision's predecessor.
+    // The puts overlap, and the first two reads overlap both.
     valid(&[
         put(1, (0, 90), "a", "x", 2),
         put(2, (10, 80), "a", "y", 1),
@@ -159,13 +159,13 @@ fn reads_of_future_writes_and_revisions_are_found() {
     assert_eq!(wrong(&history), (REAL_TIME, vec![0, 1]));
     let history = [get(2, (0, 10), "a", Some(("x", 1)), 1), put_unknown(1, (20, 30), "a", "x")];
     assert_eq!(wrong(&history), (REAL_TIME, vec![0, 1]));
-    // A revision that no write made.
+    // A revision that no write created.
     let history = [put(1, (0, 10), "a", "x", 1), get(2, (20, 30), "a", Some(("x", 1)), 7)];
     assert_eq!(wrong(&history), (NO_PHANTOM, vec![1]));
     assert_eq!(wrong_with(&history, &log(&[("a", Some("x"))])), (READ_STATE, vec![1]));
     let history = [put(1, (0, 10), "a", "x", u64::MAX), delete(2, (20, 30), "a", u64::MAX)];
     assert_eq!(wrong(&history).0, UNIQUE_REVISIONS);
-    // An item newer than the state that it is in.
+    // An item that is newer than the revision of the read.
     let history = [put(1, (0, 90), "a", "x", 2), get(2, (20, 30), "a", Some(("x", 2)), 1)];
     assert_eq!(wrong(&history), (READ_STATE, vec![1]));
 }
@@ -193,7 +193,7 @@ fn acknowledged_writes_are_not_lost() {
 
 #[test]
 fn a_lost_update_is_found() {
-    // The second put answered as if the first had not been there.
+    // The second put's response ignores the first put.
     let history = [put_version(1, (0, 10), "a", "x", (1, 1, 1)), put_version(2, (20, 30), "a", "y", (2, 2, 1))];
     assert_eq!(wrong(&history), (REPLAY, vec![0, 1]));
     let history = [put_version(1, (0, 10), "a", "x", (1, 1, 1)), put_version(2, (20, 30), "a", "y", (2, 1, 3))];
@@ -213,7 +213,7 @@ fn phantoms_are_found() {
     assert_eq!(wrong_with(&[], &log(&[("a", Some("never put"))])), (NO_PHANTOM, vec![]));
     let history = [put(1, (0, 10), "a", "x", 1)];
     assert_eq!(wrong_with(&history, &log(&[("a", Some("x")), ("a", None)])), (NO_PHANTOM, vec![]));
-    // The outcome does not answer the request.
+    // The response is for another key.
     let mut history = [put(1, (0, 10), "a", "x", 1), get(2, (20, 30), "a", Some(("x", 1)), 1)];
     history[1].op = get(2, (0, 0), "b", None, 0).op;
     assert_eq!(wrong(&history), (READ_STATE, vec![1]));
@@ -313,7 +313,7 @@ fn a_conditional_write_may_succeed_or_fail() {
         missed(unless(None, delete(1, (90, 99), "a", 0)), None, 3),
     ];
     valid(&history);
-    // An unknown put explains a miss that nothing else does.
+    // Only the unknown put explains the failed condition.
     let rejected = missed(only_if(Some(("x", 1)), put(2, (30, 40), "a", "z", 0)), Some(2), 2);
     let history = [put(1, (0, 10), "a", "x", 1), put_unknown(1, (20, 50), "a", "y"), rejected];
     valid(&history);
@@ -325,7 +325,7 @@ fn an_ignored_condition_is_found() {
     let (x, y) = (Some(("x", 1)), Some(("y", 2)));
     let puts = [put(1, (0, 10), "a", "x", 1), put(1, (20, 30), "a", "y", 2)];
     let then = |operation: Operation| wrong(&[&puts[..], &[operation]].concat());
-    // It took effect though the condition did not hold.
+    // The write took effect although the condition did not hold.
     for write in [put(2, (40, 50), "a", "z", 3), delete(2, (40, 50), "a", 3)] {
         assert_eq!(then(only_if(x, write.clone())), (CONDITION, vec![1, 2]));
         assert_eq!(then(unless(y, write.clone())), (CONDITION, vec![1, 2]));
@@ -333,12 +333,12 @@ fn an_ignored_condition_is_found() {
     }
     assert_eq!(wrong(&[unless(None, put(1, (0, 10), "a", "x", 1))]), (CONDITION, vec![0]));
     assert_eq!(wrong(&[unless(None, delete_nothing(1, (0, 10), "a", 0))]), (CONDITION, vec![0]));
-    // It missed though the condition held.
+    // The write failed although the condition held.
     let write = || put(2, (40, 50), "a", "z", 0);
     assert_eq!(then(missed(only_if(y, write()), Some(2), 2)), (CONDITION, vec![1, 2]));
     assert_eq!(then(missed(unless(x, write()), Some(2), 2)), (CONDITION, vec![1, 2]));
     assert_eq!(wrong(&[missed(only_if(None, write()), None, 0)]), (CONDITION, vec![0]));
-    // The answer gives a wrong reason for the miss: another put, none, an old one.
+    // The response reports the wrong state: another put, a missing key, an old revision.
     assert_eq!(then(missed(only_if(y, write()), Some(1), 2)), (READ_STATE, vec![1, 2]));
     assert_eq!(then(missed(only_if(y, write()), None, 2)), (READ_STATE, vec![1, 2]));
     assert_eq!(then(missed(only_if(y, write()), Some(1), 1)), (REAL_TIME, vec![1, 2]));

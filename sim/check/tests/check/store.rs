@@ -1,4 +1,4 @@
-//! Simulates a correct store with concurrent clients: when a request takes effect, fails or is delayed is random.
+//! Simulates a correct store with concurrent clients. Requests take effect, fail or are delayed at random.
 
 use std::collections::BTreeMap;
 
@@ -12,12 +12,12 @@ pub struct Options {
     pub clients: usize,
     pub keys: usize,
     pub operations: usize,
-    /// Of all writes, how many have an unknown outcome, and how many are not applied.
+    /// The share of writes that have an unknown outcome or are not applied.
     pub failed_percent: usize,
-    /// Of all reads.
+    /// The share of reads that are stale.
     pub stale_percent: usize,
     pub lists: bool,
-    /// Of all writes.
+    /// The share of writes that have a condition.
     pub conditional_percent: usize,
 }
 
@@ -27,7 +27,7 @@ pub struct Store {
     pub revision: u64,
     pub items: BTreeMap<String, Item>,
     pub log: Vec<LogWrite>,
-    /// Conditions are judged by the value that the client saw, not by its revision.
+    /// Conditions compare the value that the client saw, not its revision.
     pub by_value: bool,
 }
 
@@ -76,7 +76,7 @@ impl Store {
     }
 }
 
-/// A client's request: not sent, in flight with the operation's index, or answered but not yet received.
+/// A client is idle, waits for the operation with this index, or has a response in transit.
 enum Client {
     Idle,
     Waiting(usize),
@@ -88,7 +88,7 @@ pub struct Run {
     pub log: Vec<LogWrite>,
 }
 
-/// Runs random clients; the last operation is a list of the whole store, after all else, if `lists`.
+/// Runs random clients. With `lists`, the history ends with a list of the whole store.
 pub fn run(seed: u64, options: Options) -> Run {
     let mut random = Random::new(seed);
     let mut store = Store::default();
@@ -162,7 +162,7 @@ fn draw(random: &mut Random, options: Options, serial: u64, history: &[Operation
     }
 }
 
-/// A condition on something that some client saw recently, or on the key being missing.
+/// A condition on a state that some client saw recently, or on the key's absence.
 fn draw_guard(random: &mut Random, options: Options, key: &str, history: &[Operation]) -> Option<Guard> {
     if !random.percent(options.conditional_percent) {
         return None;

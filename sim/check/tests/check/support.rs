@@ -1,4 +1,4 @@
-//! Short ways to write a history. Times are `(invoked, completed)` in nanoseconds.
+//! Helpers that build histories. Times are `(invoked, completed)` in nanoseconds.
 
 use quorate_check::history::{Condition, Consistency, Guard, Item, ListVia, Op, Operation, Outcome};
 use quorate_check::random::SplitMix;
@@ -63,7 +63,7 @@ fn guarded(seen: Option<(&str, u64)>, is: bool, mut write: Operation) -> Operati
     write
 }
 
-/// The write, which missed: the key was last put at `mod_revision`.
+/// The write with a failed condition: the key was last put at `mod_revision`.
 pub fn missed(mut write: Operation, mod_revision: Option<u64>, revision: u64) -> Operation {
     write.outcome = Outcome::Missed { revision, mod_revision };
     write
@@ -118,7 +118,7 @@ impl Random {
         Self(SplitMix::new(seed))
     }
 
-    /// For choices of their own.
+    /// A seed for an independent stream.
     pub fn seed(&mut self) -> u64 {
         self.0.next()
     }
