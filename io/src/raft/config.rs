@@ -89,7 +89,7 @@ mod tests {
     fn every_valid_timing_is_valid_for_openraft() {
         for (heartbeat, min, max) in [(1, 3, 5), (50, 150, 300), (100, 1000, 2000), (10_000, 30_000, 45_000)] {
             let timing = Timing::new(heartbeat, min, max).expect("valid");
-            raft_config(NodeId(7), &timing, &CompactionConfig::default(), false).expect("openraft takes it");
+            raft_config(NodeId(7), &timing, &CompactionConfig::default(), false).expect("openraft accepts it");
         }
     }
 }

@@ -140,7 +140,7 @@ impl<P: Platform> Consensus<P> {
     /// Sets the initial membership of a new cluster, on each of its members. No-op if there is a membership.
     pub(crate) async fn initialize(&self, members: &BTreeMap<NodeId, Member>) {
         if let Err(error) = self.0.initialize(nodes_to(members)).await {
-            tracing::debug!(%error, "consensus was initialized before");
+            tracing::debug!(%error, "consensus is already initialized");
         }
     }
 

@@ -355,7 +355,7 @@ impl<P: Platform> RaftClient<P> {
             SnapshotReply::Failed(failure) => {
                 // openraft retries several times a second; log each distinct rejection once.
                 if self.snapshot_error.as_ref() != Some(&failure) {
-                    tracing::warn!(to = %self.target_id, %failure, "a member refuses a snapshot");
+                    tracing::warn!(to = %self.target_id, %failure, "a member rejected a snapshot");
                 }
                 let error = Unreachable::new(&failure);
                 self.snapshot_error = Some(failure);

@@ -162,7 +162,7 @@ mod tests {
         let (open, _ended) = streams.open(FOLLOWER, at(7));
         assert_eq!((streams.first_needed(None), streams.end(None, 7)), (None, vec![]));
         streams.record_contact(FOLLOWER);
-        assert_eq!(streams.first_needed(None), Some(8), "it is there, and takes no entries");
+        assert_eq!(streams.first_needed(None), Some(8), "the follower is alive, but appends nothing");
         drop(open);
         assert!(ended.try_recv().is_err(), "the first stream was replaced");
     }
@@ -176,6 +176,6 @@ mod tests {
         assert_eq!(ended.try_recv(), Ok(None));
         assert_eq!(streams.end(Some(4), 5), [FOLLOWER]);
         assert!(ended.try_recv().is_err());
-        assert_eq!(streams.end(Some(4), 5), [], "it is told once");
+        assert_eq!(streams.end(Some(4), 5), [], "a slow follower is reported once");
     }
 }

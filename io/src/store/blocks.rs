@@ -184,10 +184,10 @@ impl BlockFile {
         let headers = read_headers(&*file, generation)?;
         let Headers { newest: header, unreadable, lost_a } = headers.map_err(OpenBlocksError::Header)?;
         if let Some(copy) = unreadable {
-            tracing::warn!(generation, copy, "a copy of the store's header is unreadable: writing it again");
+            tracing::warn!(generation, copy, "a copy of the store's header is unreadable: rewriting it");
         }
         if lost_a {
-            tracing::warn!(generation, "a write of copy A of the store's header was lost: writing it again");
+            tracing::warn!(generation, "a write of copy A of the store's header was lost: rewriting it");
         }
         let blocks = header.blocks();
         let groups = blocks.saturating_sub(1).div_ceil(GROUP_BLOCKS);
@@ -316,7 +316,7 @@ impl BlockFile {
             OPEN => Ok(()),
             FENCED => Err(io::Error::other("this store file is no longer the current one")),
             // redb tries to write when readers fill its cache, and tolerates this error.
-            _ => Err(io::Error::other("no disk worker is at work on this store file")),
+            _ => Err(io::Error::other("no disk worker job is using this store file")),
         }
     }
 
@@ -568,9 +568,7 @@ fn read_sums(file: &dyn File, group: u64) -> io::Result<Vec<u8>> {
         tracing::warn!(group, "two reads of the store's checksums differed: check disk, controller and memory");
         sums = again;
     }
-    Err(io::Error::other(
-        "every read of the store's checksums returns something else: the disk, its controller or the memory fails",
-    ))
+    Err(io::Error::other("the store's checksums differ on every read: check the disk, its controller and the memory"))
 }
 
 /// Splits a byte range into blocks: each block's number, the range within it, and the range within the buffer.

@@ -40,7 +40,7 @@ impl BloomFilter {
 
 impl fmt::Debug for BloomFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Filter")
+        f.write_str("BloomFilter")
     }
 }
 

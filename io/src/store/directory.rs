@@ -42,8 +42,8 @@ impl<D: Disk> StoreDirectory<D> {
     /// Runs `job` with this directory on its worker.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
-        job: impl FnOnce(&D, &Self) -> Result<T, StoreError> + Send + 'static,
-    ) -> Result<T, StoreError> {
+        job: impl FnOnce(&D, &Self) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
         let dir = self.clone();
         self.jobs.run(move |disk| job(disk, &dir)).await?
     }

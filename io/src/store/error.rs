@@ -27,7 +27,7 @@ pub enum StoreError {
         source: Arc<io::Error>,
     },
     /// Durable data is corrupt.
-    #[error("{} is damaged: {what}", file.display())]
+    #[error("{} is corrupt: {what}", file.display())]
     Damaged {
         /// The corrupt file.
         file: PathBuf,
@@ -47,8 +47,8 @@ pub enum StoreError {
     Snapshot(#[from] SnapshotError),
     /// The state machine panicked or failed the command.
     #[error(
-        "the state machine failed at entry {at}: {what}. Every node stops at this entry, and again at each start, until it is \
-         started with a program that can apply it"
+        "the state machine failed at entry {at}: {what}. Every node stops at this entry, and at each restart, until \
+         it is started with a binary that can apply it"
     )]
     Machine {
         /// The entry being applied.
@@ -57,7 +57,7 @@ pub enum StoreError {
         what: String,
     },
     /// The cluster uses a version that this binary does not support.
-    #[error("the cluster now uses {what} {needed}, but this program has {has}: start this node with a newer program")]
+    #[error("the cluster now uses {what} {needed}, but this binary has {has}: start this node with a newer binary")]
     OldProgram {
         /// The kind of version: state machine version or feature level.
         what: &'static str,
@@ -67,7 +67,7 @@ pub enum StoreError {
         has: u32,
     },
     /// openraft requested an operation that would violate an invariant of the store.
-    #[error("refused: {0}")]
+    #[error("rejected: {0}")]
     Refused(String),
     /// The disk worker or the log has stopped. The node is stopping, or has failed and reports the cause elsewhere.
     #[error("the store's disk worker or the log has stopped")]

@@ -33,7 +33,7 @@ impl MemoryBase {
             };
             counts.record(&key, old.is_some(), exists);
         }
-        counts.balance(self).expect("memory can be read");
+        counts.balance(self).expect("in-memory reads cannot fail");
         self.counts = Arc::new(counts.counts());
     }
 }

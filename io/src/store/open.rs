@@ -39,13 +39,13 @@ pub(crate) fn open<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>) -> Result<I
         let path = dir.join(name);
         let is_current = generation_of(name).is_none_or(|n| current == Some(n)) && !name.ends_with(".new");
         if name.starts_with("store-") && current.is_none() && *name != store_name(FIRST_GENERATION) {
-            return Err(StoreError::corrupt(&path, format!("{CURRENT}, which says whether it counts, is missing")));
+            return Err(StoreError::corrupt(&path, format!("{CURRENT}, which names the current index, is missing")));
         }
         if !is_current {
             disk.remove(&path).map_err(|e| StoreError::io(&path, e))?;
         } else if name.starts_with("damaged-") {
             let what = read_file(disk, &path).map_err(|e| StoreError::io(&path, e))?;
-            let what = format!("found while the node ran: {}", String::from_utf8_lossy(&what));
+            let what = format!("detected at run time: {}", String::from_utf8_lossy(&what));
             return Err(StoreError::corrupt(&dir.join(store_name(current.unwrap_or_default())), what));
         }
     }

@@ -168,7 +168,7 @@ pub(super) fn open_blocks<D: Disk>(
     BlockFile::open(Box::new(DeferrableFile::<D>::new(file, reserve)), generation).map_err(|error| match error {
         OpenBlocksError::Io(e) => StoreError::io(path, e),
         OpenBlocksError::Header(StoreFileError::Damaged) => {
-            StoreError::corrupt(path, "the header at offset 0: neither copy is whole")
+            StoreError::corrupt(path, "the header at offset 0: neither copy is valid")
         }
         OpenBlocksError::Header(error) => decode_error(path, error),
     })

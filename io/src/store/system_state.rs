@@ -28,7 +28,7 @@ pub(crate) struct SystemState {
 }
 
 fn unreadable(what: &str, row: &Bytes) -> StoreError {
-    StoreError::Refused(format!("what is known of {what} is unreadable: {row:?}"))
+    StoreError::Refused(format!("the stored record of {what} is unreadable: {row:?}"))
 }
 
 /// Whether all members count restores.

@@ -165,7 +165,7 @@ impl<D: Disk> StoreWriter<D> {
             let replayed = self.rewrite.as_mut().map(|rewrite| rewrite.replay(disk, &self.newest, &freeze.layer));
             if let Some(Err(error)) = replayed {
                 let error = self.abandon(error)?;
-                tracing::warn!(cause = %error.cause(), "the rewrite of the store has failed, and starts again");
+                tracing::warn!(cause = %error.cause(), "the rewrite of the store failed and will be retried");
             }
         }
         Ok(CommitResult::Done(self.newest.clone()))
@@ -250,7 +250,7 @@ impl<D: Disk> StoreWriter<D> {
             if !backing.blocks.flush().map_err(|e| StoreError::io(&backing.path, e))? {
                 return Ok(false);
             }
-            tracing::info!(file = %backing.path.display(), "there is space again: the store's commit is durable");
+            tracing::info!(file = %backing.path.display(), "disk space is free again: the store's commit is durable");
         }
         self.retired.drain(..).for_each(|file| file.set_obsolete(true));
         Ok(true)

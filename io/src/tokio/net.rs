@@ -149,7 +149,7 @@ async fn resolve(addr: &str) -> io::Result<Vec<SocketAddr>> {
     // The caller may have stopped waiting.
     let lookup = move || drop(response.send(addr.to_socket_addrs().map(Iterator::collect)));
     thread::Builder::new().name("name look-up".to_owned()).spawn(lookup)?;
-    found.await.unwrap_or_else(|_| Err(io::Error::other("the look-up ended without an answer")))
+    found.await.unwrap_or_else(|_| Err(io::Error::other("the DNS lookup ended without a result")))
 }
 
 /// Maps `EAI_AGAIN` to the kind that [`Net::resolve`] promises. The standard library keeps only glibc's or musl's text.

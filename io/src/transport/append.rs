@@ -211,7 +211,9 @@ pub(crate) fn check_response(
         AppendResponse::Success(matching) if *matching < prev || *matching > last => {
             Err("success for entries that were not sent")
         }
-        AppendResponse::Conflict(id) if Some(*id) != prev => Err("conflict at an entry that was not asked for"),
+        AppendResponse::Conflict(id) if Some(*id) != prev => {
+            Err("conflict at an entry other than the request's previous one")
+        }
         _ => Ok(()),
     }
 }
@@ -311,19 +313,19 @@ mod tests {
         assert!(held.may_delay(&commit));
         held.hold(commit.clone());
         held.window.pop_front();
-        assert!(held.covers_next(at(5)), "what is held is asked for later");
+        assert!(held.covers_next(at(5)), "the held request is a later one");
 
         let mut dropped = stream();
         dropped.hold(commit);
         dropped.take(next.clone());
         dropped.window.pop_front();
-        assert!(dropped.covers_next(at(5)), "what was dropped was asked for later");
+        assert!(dropped.covers_next(at(5)), "the dropped request is a later one");
         let first_last = dropped.dropped.take().expect("it was dropped");
         dropped.window.push_back(sent(&next, first_last));
         dropped.pieces.clear();
-        assert!(dropped.covers_next(at(5)), "also when the next is on its way");
+        assert!(dropped.covers_next(at(5)), "also while the next request is in flight");
         dropped.window.pop_front();
-        assert!(!dropped.covers_next(at(6)), "the answer to the next is one to both");
+        assert!(!dropped.covers_next(at(6)), "the next response covers both");
 
         let mut neither = stream();
         neither.take(next.clone());

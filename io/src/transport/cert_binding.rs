@@ -36,8 +36,8 @@ impl CertBindings {
         let by_name = || self.all().find(|known| is_uninitialized && known.name == peer.name);
         match self.members.get(&peer.node_id).or_else(by_name) {
             Some(known) if !self.matches(known, credential) => Err(format!(
-                "the certificate ({}) is not that of {name:?} at {}: a member's has its name as CN, or a host of its peer \
-                 addresses",
+                "the certificate ({}) is not that of {name:?} at {}: it must have the member's name as CN, or a host \
+                 of its peer addresses",
                 credential.describe(),
                 known.addrs.join(", "),
                 name = known.name,

@@ -265,7 +265,7 @@ impl<P: Platform> PeerClient<P> {
                 let at = state.last_addr.take();
                 state.avoided.extend(at);
             }
-            slot.close("another node may know more");
+            slot.close("trying another address");
         }
     }
 

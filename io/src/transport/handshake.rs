@@ -235,7 +235,7 @@ pub(super) async fn handshake<R: AsyncRuntime, N: Net>(
             identity.record_rejection(&error);
             return Err(NotSentReason::Rejected(error));
         }
-        _ => return Err(unreachable(&"not an answer to a handshake")),
+        _ => return Err(unreachable(&"not a handshake response")),
     };
     let Welcome { cluster_id, node_id, process, name, .. } = welcome;
     let peer = PeerIdentity { node_id, cluster_id, process, name };

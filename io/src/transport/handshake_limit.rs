@@ -121,8 +121,8 @@ impl<I: Instant> RejectionLog<I> {
         let suppressed = lock(&self.0).admit(I::now(), format!("{} {why}", host_of(from)));
         match suppressed {
             None => {}
-            Some(0) => tracing::warn!(from, "refused a connection to the peer address: {why}"),
-            Some(not_logged) => tracing::warn!(from, not_logged, "refused a connection to the peer address: {why}"),
+            Some(0) => tracing::warn!(from, "rejected a connection to the peer address: {why}"),
+            Some(not_logged) => tracing::warn!(from, not_logged, "rejected a connection to the peer address: {why}"),
         }
     }
 }

@@ -31,7 +31,7 @@ struct PeerProcesses {
 
 /// Held by a connection as long as it is open.
 #[derive(Debug)]
-pub(super) struct PresenceGuard(#[expect(dead_code, reason = "it counts")] Arc<()>);
+pub(super) struct PresenceGuard(#[expect(dead_code, reason = "only its reference count matters")] Arc<()>);
 
 impl KnownPeers {
     /// Records which votes and entries a peer has made durable.
@@ -67,8 +67,8 @@ impl KnownPeers {
                 tracing::error!(
                     node = %id,
                     refusal = %error,
-                    "a process with the identity of this node is refused: it runs on a copy of the node's disk, or on an \
-                     older state of it"
+                    "a process with the identity of this node is rejected: it runs on a copy of the node's disk, \
+                     or on an older state of it"
                 );
             }
         })
@@ -100,7 +100,7 @@ impl PeerProcesses {
             return Err(copied(process.boot_epoch));
         }
         if is_other && Arc::strong_count(&self.presence) > 1 {
-            let text = "another process of this node is still connected; it is being asked whether it runs";
+            let text = "another process of this node is still connected; checking whether it is alive";
             return Err(HandshakeError::new(RejectCode::Busy, text));
         }
         self.known.admit(process)?;
@@ -140,7 +140,7 @@ mod tests {
         known.finish_probe(PEER, &start(3, 13), true);
         assert_eq!(code(known.admit(PEER, &start(3, 13))), Some(RejectCode::Copied));
         drop(second);
-        assert_eq!(code(known.admit(PEER, &start(3, 13))), Some(RejectCode::Copied), "it is to start again");
+        assert_eq!(code(known.admit(PEER, &start(3, 13))), Some(RejectCode::Copied), "the duplicate must restart");
         assert_eq!(code(known.admit(PEER, &start(4, 14))), None);
     }
 
@@ -168,8 +168,8 @@ mod tests {
         drop(known.admit(PEER, &start(1, 10)).expect("no process is known"));
         known.record_promise(PEER, Promises { acknowledged, ..Promises::default() });
         assert_eq!(code(known.admit(PEER, &start(2, 11))), Some(RejectCode::RolledBack));
-        assert_eq!(code(known.admit(PEER, &start(1, 10))), None, "the process itself goes on");
-        assert_eq!(code(known.admit(PEER, &start(0, 0))), None, "one that takes no part does no harm");
+        assert_eq!(code(known.admit(PEER, &start(1, 10))), None, "the known process is still admitted");
+        assert_eq!(code(known.admit(PEER, &start(0, 0))), None, "a process outside consensus is admitted");
     }
 
     #[test]

@@ -97,7 +97,7 @@ pub enum NotSentReason {
     #[error(transparent)]
     Rejected(HandshakeError),
     /// This node rejected the peer's process: see [`quorate_core::process`].
-    #[error("the process that answers for the peer is {0}")]
+    #[error("the peer's process is {0}")]
     StaleProcess(HandshakeError),
     /// One side rejected the other's certificate or token.
     #[error("{0}")]

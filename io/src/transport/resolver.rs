@@ -78,7 +78,7 @@ impl<P: Platform> Resolver<P> {
     async fn wait_for(&self, addr: &str, mut fresh: oneshot::Receiver<LookupResult>) -> LookupResult {
         loop {
             match P::Runtime::timeout(ms(FRESH_WITHIN_MS), &mut fresh).await {
-                Ok(found) => return found.unwrap_or_else(|_| Err("the look-up was given up".to_owned())),
+                Ok(found) => return found.unwrap_or_else(|_| Err("the DNS lookup was cancelled".to_owned())),
                 Err(_) => self.start_lookup(addr),
             }
         }
@@ -118,7 +118,7 @@ impl<P: Platform> Resolver<P> {
             let found = match P::Runtime::timeout(ms(LOOKUP_TIMEOUT_MS), names.0.platform.net().resolve(&addr)).await {
                 Ok(Ok(found)) if found.is_empty() => Err("this name has no address".to_owned()),
                 Ok(found) => found.map_err(|error| error.to_string()),
-                Err(_) => Err("no name server answers".to_owned()),
+                Err(_) => Err("the DNS lookup timed out".to_owned()),
             };
             names.finish_lookup(&addr, started, &found);
         });

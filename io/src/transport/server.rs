@@ -220,12 +220,12 @@ impl<S: PeerService> Acceptor<S> {
                 let handshake = P::Runtime::timeout(ms(this.config.handshake_ms), handshake);
                 let admitted = match P::Runtime::select3(&mut closed, permit.evicted(), handshake).await {
                     Select3::First(_) => return,
-                    Select3::Second(()) => return rejections.log(&from, "too many handshakes are under way"),
+                    Select3::Second(()) => return rejections.log(&from, "too many handshakes are in flight"),
                     Select3::Third(Ok(Ok(admitted))) => admitted,
                     Select3::Third(Ok(Err(e))) if e.kind() == io::ErrorKind::PermissionDenied => {
                         return rejections.log(&from, &e.to_string());
                     }
-                    Select3::Third(Ok(Err(e))) => return tracing::debug!(from, error = %e, "connection refused"),
+                    Select3::Third(Ok(Err(e))) => return tracing::debug!(from, error = %e, "handshake failed"),
                     Select3::Third(Err(_)) => return tracing::debug!(from, "no handshake in time"),
                 };
                 drop(permit);
@@ -285,7 +285,7 @@ impl<S: PeerService> Acceptor<S> {
         }
         if differ {
             let (own, other) = (local.cluster_id, hello.cluster_id);
-            let text = format!("it is in cluster {own}, and the node that asks is in {other}");
+            let text = format!("it is in cluster {own}, and the dialling node is in {other}");
             return Err(HandshakeError::new(RejectCode::OtherCluster, text));
         }
         admitted?;

@@ -548,7 +548,7 @@ impl<P: Platform> RaftLogStorage<Types<P::Runtime>> for LogStore<P> {
         // Needs no flush of its own: it is written with the next one.
         state.push(Record::Committed(committed), None);
         let flushed = self.shared.flush_in_memory(&mut state);
-        debug_assert!(flushed.is_empty(), "a settled log has no waiters left");
+        debug_assert!(flushed.is_empty(), "an in-memory log has no pending waiters");
         Ok(())
     }
 

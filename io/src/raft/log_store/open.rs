@@ -58,8 +58,8 @@ fn recovery_advice(damage: &LogCorruption) -> &'static str {
     match damage.kind.is_newer() {
         true => "",
         false => {
-            ". Do not start this node with this directory again: remove the node from the cluster, move the directory away, and \
-             join it again with an empty one"
+            ". Do not start this node with this directory again: remove the node from the cluster, move the \
+             directory away, and join it again with an empty one"
         }
     }
 }
@@ -186,7 +186,7 @@ fn recover_dir<P: Platform>(
     log_recovery(dir, &recovered);
     if known.is_none() && (recovered.resume.base.vote.is_some() || recovered.resume.base.last.is_some()) {
         let path = dir.join(identity::FILE_NAME);
-        tracing::warn!(path = %path.display(), "this file was missing, and is written again: the log has the same identity");
+        tracing::warn!(path = %path.display(), "this file was missing: restoring it from the log");
     }
     remove_spares(disk, dir)?;
     let Recovered { mut resume, last_batch_at, entries, .. } = recovered;

@@ -91,7 +91,7 @@ impl<P: Platform> LogReader<P> {
                 }
                 (None, Some(location)) => {
                     let pin = state.segments.get(&location.segment).cloned();
-                    let pin = pin.ok_or_else(|| io::Error::other("a needed segment is not there"))?;
+                    let pin = pin.ok_or_else(|| io::Error::other("a required segment is missing"))?;
                     bytes += location.len as usize;
                     uncached.push((slot.id, location, pin));
                 }

@@ -62,8 +62,8 @@ mod tests {
         let mut took = |took, after| flushes.record(took, after);
         assert_eq!((took(SECOND, SECOND), took(FAST, SECOND), took(SECOND * 2, SECOND)), (None, None, None));
         assert_eq!(took(SECOND, SECOND), Some(DiskSpeedChange::Slow(SECOND * 2)));
-        assert!((0..100).all(|_| took(SECOND, SECOND).is_none()), "it goes on");
-        assert!((0..59).all(|_| took(FAST, SECOND).is_none()), "it may come back");
+        assert!((0..100).all(|_| took(SECOND, SECOND).is_none()), "the disk stays slow");
+        assert!((0..59).all(|_| took(FAST, SECOND).is_none()), "the disk may become slow again");
         assert_eq!(took(FAST, SECOND), Some(DiskSpeedChange::Recovered(103)));
         assert!((0..1000).all(|_| took(FAST, SECOND).is_none()));
     }

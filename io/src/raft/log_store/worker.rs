@@ -104,7 +104,7 @@ impl<D: Disk> SegmentFiles<D> {
             // Harmless: the file remains a spare, and the next start deletes it at the latest.
             if let Err(error) = self.delete(&path) {
                 let path = path.display();
-                tracing::warn!(%error, %path, "the disk is full, and a file that is no longer needed cannot be deleted");
+                tracing::warn!(%error, %path, "the disk is full, and a spare segment cannot be deleted");
                 self.spares.push((segment, pin));
             }
         }
@@ -266,10 +266,10 @@ impl<P: Platform> LogWorker<P> {
             Some(DiskSpeedChange::Slow(longest)) => {
                 let dir = self.segments.dir.display();
                 let ms = longest.as_millis();
-                tracing::warn!(%dir, "the disk is slow: syncs of the log take up to {ms} ms, and writes may wait for them");
+                tracing::warn!(%dir, "the disk is slow: syncs of the log take up to {ms} ms, which may delay writes");
             }
             Some(DiskSpeedChange::Recovered(count)) => {
-                tracing::info!("the disk is no longer slow: {count} syncs of the log were");
+                tracing::info!("the disk is no longer slow: {count} syncs of the log were slow");
             }
         }
     }

@@ -175,7 +175,7 @@ impl<P: Platform> StateMachineStore<P> {
     fn catch_panic<T>(&self, at: LogId, call: impl FnOnce() -> T) -> Result<T> {
         catch_unwind(AssertUnwindSafe(call)).map_err(|panic| {
             let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
-            self.machine_failed(at, text.unwrap_or("it did not say why").to_owned())
+            self.machine_failed(at, text.unwrap_or("it panicked without a message").to_owned())
         })
     }
 

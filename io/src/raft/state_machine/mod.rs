@@ -311,7 +311,7 @@ impl<P: Platform> StateMachineStore<P> {
         let marked = disk.write(Priority::Normal, move |writer, disk| writer.mark_corrupt(disk, &what)).await;
         // Without the marker, the next start detects the corruption only when it reads that data.
         if let Err(error) = marked {
-            tracing::warn!(%error, "the state machine's store is damaged, and this could not be recorded for the next start");
+            tracing::warn!(%error, "the state machine's store is corrupt, and this could not be recorded");
         }
     }
 

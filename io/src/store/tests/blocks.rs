@@ -224,7 +224,7 @@ fn every_corrupt_byte_of_a_block_is_detected() {
             let mut corrupt = bytes.clone();
             corrupt[at] ^= 1 << (at % 8);
             let blocks = BlockFile::open(Box::new(MemFile::of(&corrupt)), GENERATION).unwrap();
-            read(&blocks, *number).expect_err("its sum is changed");
+            read(&blocks, *number).expect_err("its checksum is corrupt");
         }
     }
     assert!(count > 10 * BLOCK_BYTES);
@@ -258,9 +258,9 @@ fn checksums_corrupt_only_in_the_page_cache_are_not_written_back() {
     let mut cached = bytes.clone();
     cached[GROUPS_AT..GROUPS_AT + BLOCK_BYTES].fill(7);
     lock(&file.0).cached = Some(cached);
-    let blocks = BlockFile::open(Box::new(file.clone()), GENERATION).expect("the header is whole");
+    let blocks = BlockFile::open(Box::new(file.clone()), GENERATION).expect("the header is valid");
     blocks.resync_header().expect("it can be written");
-    let fx = Fixture::start(file, Arc::new(blocks)).expect("the store is whole");
+    let fx = Fixture::start(file, Arc::new(blocks)).expect("the store is valid");
     fx.put(&pairs(3)).expect("it commits");
     assert_eq!(recover(&fx.file.bytes()), Ok(pairs(3)));
 }
@@ -340,7 +340,7 @@ fn one_copy_of_the_header_is_enough() {
     );
     let mut newer = bytes;
     newer[4] = 9;
-    assert_eq!(recover(&newer).unwrap(), pairs(2), "a changed byte is no new version");
+    assert_eq!(recover(&newer).unwrap(), pairs(2), "a corrupt byte is not a new version");
     newer[2 * BLOCK_BYTES + 4] = 9;
     let newer = BlockFile::open(Box::new(MemFile::of(&newer)), GENERATION);
     assert!(matches!(newer, Err(OpenBlocksError::Header(StoreFileError::Damaged))), "nor are two of them: {newer:?}");
@@ -457,7 +457,7 @@ fn header_is_never_durable_before_its_blocks() {
         for done in 0..=journal.len() {
             for image in crash_images(&start, &journal, done) {
                 let reopened = BlockFile::open(Box::new(MemFile::of(&image)), GENERATION);
-                let reopened = RedbBackend(Arc::new(reopened.expect("one copy is whole")));
+                let reopened = RedbBackend(Arc::new(reopened.expect("one copy is valid")));
                 let (mut tag, mut block) = ([0], [0; 4096]);
                 reopened.read(0, &mut tag).unwrap();
                 assert!(tag == [2] || (tag == [1] && done < journal.len()), "{space:?}, {done}: {tag:?}");

@@ -26,7 +26,7 @@ fn commit_waits_for_space_without_advancing_the_durable_index() {
         fx.apply(2, &changes(2)).await;
         let mut builder = fx.store.get_snapshot_builder().await;
         let waiting = ::tokio::time::timeout(Duration::from_millis(1200), builder.build_snapshot()).await;
-        assert!(waiting.is_err(), "it is full: {waiting:?}");
+        assert!(waiting.is_err(), "the disk is full: {waiting:?}");
         assert_eq!(fx.store.durable(), Some(LogId::new(1, 1)));
         assert!(fx.store.fault().is_none());
         // Reads and writes continue, and the dropped builder needs no cleanup.

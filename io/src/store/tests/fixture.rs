@@ -394,14 +394,14 @@ pub fn pairs(view: &StoreView) -> Pairs {
 pub fn pairs_between(view: &StoreView, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Pairs {
     let mut out = Pairs::new();
     view.range(from, to, &mut |key, value| {
-        assert!(out.last_key_value().is_none_or(|(last, _)| last.as_slice() < &key[..]), "keys rise");
+        assert!(out.last_key_value().is_none_or(|(last, _)| last.as_slice() < &key[..]), "keys ascend");
         out.insert(key.to_vec(), value.to_vec());
         true
     });
     let mut left = out.iter().rev();
     view.range_back(from, to, &mut |key, value| {
         let (next, its) = left.next().expect("the same pairs backwards");
-        assert!(next.as_slice() == &key[..] && its.as_slice() == &value[..], "they fall");
+        assert!(next.as_slice() == &key[..] && its.as_slice() == &value[..], "keys descend");
         true
     });
     assert!(left.next().is_none(), "the same pairs backwards");

@@ -89,8 +89,9 @@ fn transfer_is_cancel_safe() {
             }
             drop(receiving);
             reader = snapshot.snapshot.chunks().unwrap();
-            reader
-                .resume_from(fx.store.partial_snapshots().resume_point(LEADER, &manifest).expect("there is something"));
+            reader.resume_from(
+                fx.store.partial_snapshots().resume_point(LEADER, &manifest).expect("a part was received"),
+            );
         };
         assert!(attempts > 3, "{attempts}");
         fx.store.install_snapshot(&snapshot.meta, data).await.unwrap();
@@ -135,7 +136,7 @@ fn unreachable_receiver_retains_no_log_entries() {
         reached.mark_reached();
         drop(reached);
         drop(begin());
-        assert_eq!(sending.first_needed(None), Some(10), "what it has got is kept through attempts that fail");
+        assert_eq!(sending.first_needed(None), Some(10), "a reached receiver retains entries across failed attempts");
     });
 }
 
@@ -163,7 +164,7 @@ fn expired_and_failed_partial_snapshots_are_removed() {
         let mut corrupt = begin().await;
         corrupt.receiver().chunk(vec![0; 99].into()).await.unwrap_err();
         drop(corrupt);
-        assert_eq!(names().await, 2, "no transfer goes on after an error");
+        assert_eq!(names().await, 2, "a failed transfer is not resumable");
     });
 }
 
@@ -179,7 +180,11 @@ fn retry_gets_the_same_snapshot_until_the_log_is_purged_past_it() {
         let second = manifest(&leader.build().await.unwrap());
         let mut store = leader.store.clone();
         let mut next = async || manifest(&store.get_current_snapshot().await.unwrap().unwrap());
-        assert_eq!((next().await, sending.first_needed(None)), (second.clone(), Some(10)), "no transfer was given up");
+        assert_eq!(
+            (next().await, sending.first_needed(None)),
+            (second.clone(), Some(10)),
+            "no transfer was interrupted"
+        );
         sent.mark_reached();
         drop(sent);
         assert_eq!((next().await, sending.first_needed(None)), (first.clone(), Some(10)));

@@ -28,7 +28,7 @@ pub(super) const MAGIC: [u8; 4] = *b"QTK1";
 
 const DIALLING: &[u8] = b"dialling";
 const ACCEPTING: &[u8] = b"accepting";
-const TOKEN_MISMATCH: &str = "the two nodes have different peer tokens: give all nodes the same";
+const TOKEN_MISMATCH: &str = "the two nodes have different peer tokens: give all nodes the same token";
 
 /// A nonce or a proof.
 type ChallengeBytes = [u8; 32];
@@ -59,31 +59,31 @@ fn key(token: &PeerToken) -> hmac::Key {
 
 fn nonce() -> io::Result<ChallengeBytes> {
     let mut nonce = ChallengeBytes::default();
-    SystemRandom::new().fill(&mut nonce).map_err(|_| io::Error::other("the system gives no random bytes"))?;
+    SystemRandom::new().fill(&mut nonce).map_err(|_| io::Error::other("cannot get random bytes from the system"))?;
     Ok(nonce)
 }
 
-async fn send(socket: &mut PeerSocket, word: &[u8]) -> io::Result<()> {
-    socket.write_all(&[&MAGIC, word].concat()).await
+async fn send(socket: &mut PeerSocket, bytes: &[u8]) -> io::Result<()> {
+    socket.write_all(&[&MAGIC, bytes].concat()).await
 }
 
 async fn receive(socket: &mut PeerSocket) -> io::Result<ChallengeBytes> {
-    let (mut magic, mut word) = ([0; 4], ChallengeBytes::default());
+    let (mut magic, mut bytes) = ([0; 4], ChallengeBytes::default());
     socket.read_exact(&mut magic).await?;
     if magic != MAGIC {
         socket.put_back(&magic);
         let why = read_rejection(socket).await;
         return Err(denied(why.as_deref().unwrap_or("it does not prove the peer token: is it a peer?")));
     }
-    socket.read_exact(&mut word).await?;
-    Ok(word)
+    socket.read_exact(&mut bytes).await?;
+    Ok(bytes)
 }
 
 /// Like [`receive`], for a message from the accepting side.
 async fn receive_response(socket: &mut PeerSocket) -> io::Result<ChallengeBytes> {
     receive(socket).await.map_err(|error| match error.kind() {
         io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => denied(
-            "it closes the connection instead of proving the peer token: it stops, is busy, or is of an older release",
+            "it closed the connection instead of proving the peer token: it is stopping, busy, or an older release",
         ),
         _ => error,
     })

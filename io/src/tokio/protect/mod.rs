@@ -62,8 +62,9 @@ impl Protection {
             return Some("without TLS and without a peer token: set one of them".to_owned());
         }
         let is_open = !self.requires_tls() && !self.requires_token();
-        is_open
-            .then(|| format!("in the mode {}, which also takes unprotected connections: go on to require", self.mode))
+        is_open.then(|| {
+            format!("in the mode {}, which also accepts unprotected connections: switch to require", self.mode)
+        })
     }
 
     fn requires_tls(&self) -> bool {
@@ -96,11 +97,11 @@ impl Protection {
         let why = match (&self.tls, &self.token) {
             (Some(tls), _) if is_tls => return mtls::accept(tls, socket).await,
             (None, _) if is_tls => {
-                "the dialling node speaks TLS, and the dialled one has no peer certificate: give it one, or put the \
+                "the dialling node uses TLS, and the dialled one has no peer certificate: give it one, or put the \
                  dialling one into the mode accept"
             }
             _ if self.requires_tls() => {
-                "the dialled node requires TLS of its peers, and the dialling one does not use it: give that a peer \
+                "the dialled node requires TLS of its peers, and the dialling one does not use it: give it a peer \
                  certificate and the mode prefer or require"
             }
             (_, Some(token)) if is_challenge => {
@@ -112,7 +113,7 @@ impl Protection {
                  dialling one into the mode accept"
             }
             _ if self.requires_token() => {
-                "the dialled node requires the peer token, and the dialling one does not prove it: give that the same \
+                "the dialled node requires the peer token, and the dialling one does not prove it: give it the same \
                  token and the mode prefer or require"
             }
             _ => return Ok(socket.into_halves()),

@@ -14,7 +14,7 @@ pub(super) async fn dial(tls: &PeerTls, name: &str, socket: PeerSocket) -> io::R
     let connected = TlsConnector::from(tls.client_config()).connect(name, socket).await;
     let stream = connected.map_err(|error| match error.kind() {
         io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
-            denied("it closes the connection in the TLS handshake: it stops, is busy, or is of a release without TLS")
+            denied("it closed the connection in the TLS handshake: it is stopping, busy, or a release without TLS")
         }
         _ => tls.explained(error),
     })?;
@@ -46,6 +46,6 @@ pub(super) async fn accept(tls: &PeerTls, socket: PeerSocket) -> io::Result<(Pee
 
 fn certificate_of(stream: &TlsStream<PeerSocket>) -> io::Result<Certificate> {
     let first = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-    let first = first.ok_or_else(|| denied("it has shown no certificate"))?;
+    let first = first.ok_or_else(|| denied("it presented no certificate"))?;
     Certificate::parse(first).map_err(|error| denied(format!("its certificate is {error}")))
 }

@@ -18,7 +18,7 @@ pub(super) fn denied(why: impl Into<String>) -> io::Error {
 /// Sends the reason to the remote end, and returns it as an error.
 pub(super) async fn reject(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), why: &str) -> io::Error {
     let payload = HandshakeError::new(RejectCode::Other, why).encode();
-    let frame = encode_frame(FrameKind::Refused, 0, 0, payload).expect("the text of a refusal is cut");
+    let frame = encode_frame(FrameKind::Refused, 0, 0, payload).expect("a rejection's text is truncated to fit");
     // The remote end may be gone.
     let _ = stream.write_all(&frame.concat()).await;
     linger(stream).await;

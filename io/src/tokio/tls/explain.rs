@@ -14,7 +14,7 @@ pub(super) fn failure(error: &io::Error, own: Option<(&Path, &Certificate)>, tru
     let Some(error) = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) else { return error.to_string() };
     match error {
         Error::InvalidCertificate(error) => format!("its certificate {}", certificate_error(error, trusted)),
-        Error::NoCertificatesPresented => "it has shown no certificate, and one is required".to_owned(),
+        Error::NoCertificatesPresented => "it presented no certificate, and one is required".to_owned(),
         Error::AlertReceived(alert) => alert_text(*alert, own),
         Error::InvalidMessage(_) => "it does not speak TLS: use TLS at both ends, or at neither".to_owned(),
         Error::PeerIncompatible(why) => {
@@ -74,7 +74,7 @@ fn alert_text(alert: AlertDescription, own: Option<(&Path, &Certificate)>) -> St
             AlertDescription::CertificateRequired | AlertDescription::BadCertificate => {
                 "it requires a client certificate: give one, with its key".to_owned()
             }
-            other => format!("it has refused the TLS handshake ({other:?})"),
+            other => format!("it rejected the TLS handshake ({other:?})"),
         };
     };
     let why = match alert {
@@ -102,7 +102,7 @@ fn alert_text(alert: AlertDescription, own: Option<(&Path, &Certificate)>) -> St
         AlertDescription::NoApplicationProtocol => {
             return "it serves another protocol (ALPN): is this the right port?".to_owned();
         }
-        other => return format!("it has refused the TLS handshake ({other:?})"),
+        other => return format!("it rejected the TLS handshake ({other:?})"),
     };
-    format!("it refuses the certificate in {}: {why}", path.display())
+    format!("it rejected the certificate in {}: {why}", path.display())
 }

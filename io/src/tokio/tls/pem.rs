@@ -35,7 +35,8 @@ pub(super) fn certificates(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateD
     let why = match has(bytes, "PRIVATE KEY-----") {
         true => "has a key, and no certificate: are the two files swapped?",
         false => {
-            "has no certificate in PEM format (\"-----BEGIN CERTIFICATE-----\"); convert DER with `openssl x509 -inform der`"
+            "has no certificate in PEM format (\"-----BEGIN CERTIFICATE-----\"); \
+             convert DER with `openssl x509 -inform der`"
         }
     };
     Err(TlsError::of(path, why))
@@ -60,7 +61,7 @@ pub(super) fn key(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, T
 }
 
 fn invalid_pem(path: &Path) -> TlsError {
-    TlsError::of(path, "is not valid PEM: it is cut off or damaged; copy it again")
+    TlsError::of(path, "is not valid PEM: it is truncated or corrupt; copy it again")
 }
 
 fn has(bytes: &[u8], text: &str) -> bool {

@@ -23,7 +23,7 @@ impl TlsPolicy {
         let mut provider = CryptoProvider::clone(&provider());
         provider.cipher_suites.retain(|suite| self.allows(*suite));
         let versions = [(&TLS13, self.disable_tls13), (&TLS12, self.disable_tls12)];
-        let versions: Vec<_> = versions.into_iter().filter(|(_, is_out)| !is_out).map(|(version, _)| version).collect();
+        let versions: Vec<_> = versions.into_iter().filter(|(_, is_off)| !is_off).map(|(version, _)| version).collect();
         ServerConfig::builder_with_provider(provider.into()).with_protocol_versions(&versions).map_err(|_| {
             TlsError("no cipher suite is left: allow TLS 1.3, or a suite of ECDHE with GCM or CHACHA20".to_owned())
         })
@@ -32,7 +32,7 @@ impl TlsPolicy {
     fn allows(&self, suite: SupportedCipherSuite) -> bool {
         let name = format!("{:?}", suite.suite());
         // Go also accepts the CHACHA20 names without their suffix.
-        let is_it = |listed: &String| *listed == name || name == format!("{listed}_SHA256");
-        suite.tls13().is_some() || self.tls12_suites.is_empty() || self.tls12_suites.iter().any(is_it)
+        let is_match = |listed: &String| *listed == name || name == format!("{listed}_SHA256");
+        suite.tls13().is_some() || self.tls12_suites.is_empty() || self.tls12_suites.iter().any(is_match)
     }
 }

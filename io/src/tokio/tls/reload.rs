@@ -186,7 +186,7 @@ impl<T> ReloaderState<T> {
         let before = std::mem::replace(&mut lock(&self.current).problem, problem.clone());
         let Some(problem) = problem else { return Ok(is_changed) };
         if before.as_ref() != Some(&problem) {
-            tracing::warn!("a changed file for TLS is not used, the last good one stays: {problem}");
+            tracing::warn!("a changed TLS file was not loaded; the last valid one stays in use: {problem}");
         }
         Err(problem)
     }
@@ -203,7 +203,7 @@ impl<T> ReloaderState<T> {
         if let (CertUsage::Peer, Some(own), Some(trust)) = (self.paths.usage, &material.own, &material.trust)
             && let Err(error) = own.verify(trust)
         {
-            tracing::warn!("peers with the same CAs will refuse this node: {error}");
+            tracing::warn!("peers with the same CAs will reject this node: {error}");
         }
     }
 

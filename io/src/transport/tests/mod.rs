@@ -328,7 +328,7 @@ fn handshake_rejections_carry_their_reason() {
         assert_eq!(dial(ClusterId::NONE, PeerTarget { node: None, ..target() }).await, None);
         *pair.service.reject.lock().unwrap() = Some(HandshakeError::new(RejectCode::Removed, "gone"));
         assert_eq!(dial(CLUSTER, target()).await, Some(RejectCode::Removed));
-        assert_eq!(dial(CLUSTER, other).await, Some(RejectCode::Removed), "whomever it looked for");
+        assert_eq!(dial(CLUSTER, other).await, Some(RejectCode::Removed), "regardless of the expected node");
         assert_eq!(dial(ClusterId(5), target()).await, Some(RejectCode::OtherCluster));
     });
 }
@@ -465,9 +465,9 @@ fn full_send_queue_rejects_requests() {
             let target = target();
             let calls = (0..20).map(|_| peers.call(&target, &request, Duration::from_millis(300)));
             let results = join_all(calls).await;
-            let refused = |r: &&Result<_, _>| **r == Err(CallError::NotSent(NotSentReason::Overloaded));
+            let rejected = |r: &&Result<_, _>| **r == Err(CallError::NotSent(NotSentReason::Overloaded));
             let unknown = |r: &&Result<_, _>| **r == Err(CallError::Unknown(UnknownReason::Timeout));
-            assert!(results.iter().filter(refused).count() >= 10);
+            assert!(results.iter().filter(rejected).count() >= 10);
             assert!(results.iter().filter(unknown).count() >= 4);
         };
         futures_util::future::join(calls, stalled).await;
@@ -528,8 +528,8 @@ fn excess_concurrent_requests_are_rejected_as_not_applied() {
         let (hang, target) = (bootstrap("hang"), target());
         let calls = (0..5).map(|_| pair.peers.call(&target, &hang, Duration::from_millis(300)));
         let results = join_all(calls).await;
-        let refused = Ok(Response::Failed(WriteError::NotApplied(Reason::Overloaded)));
-        assert_eq!(results.iter().filter(|r| **r == refused).count(), 3);
+        let rejected = Ok(Response::Failed(WriteError::NotApplied(Reason::Overloaded)));
+        assert_eq!(results.iter().filter(|r| **r == rejected).count(), 3);
     });
 }
 

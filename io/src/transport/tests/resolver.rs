@@ -41,16 +41,16 @@ fn name_of_several_nodes_reaches_the_expected_node() {
 fn avoided_address_is_dialled_last() {
     run(async {
         let pair = pair(TransportConfig::default()).await;
-        let (config, blank) = (TransportConfig::default(), TestService::new());
+        let (config, other) = (TransportConfig::default(), TestService::new());
         let platform = TestPlatform(pair.net.clone());
-        let _other = PeerServer::start(&platform, "c:1", identity(3, CLUSTER), config, blank.clone()).await.unwrap();
+        let _other = PeerServer::start(&platform, "c:1", identity(3, CLUSTER), config, other.clone()).await.unwrap();
         pair.net.name("all:1", FakeDnsEntry(QUICK, vec!["c:1", "b:1"]));
         let target = PeerTarget { node: None, addrs: vec!["all:1".to_owned()] };
-        call_by_name(&pair, None, "all:1").await.expect("a node answers");
-        assert_eq!((blank.hellos.lock().unwrap().len(), pair.service.hellos.lock().unwrap().len()), (1, 0));
+        call_by_name(&pair, None, "all:1").await.expect("a node responds");
+        assert_eq!((other.hellos.lock().unwrap().len(), pair.service.hellos.lock().unwrap().len()), (1, 0));
         pair.peers.avoid_last_addr(&target);
-        call_by_name(&pair, None, "all:1").await.expect("the other one answers");
-        assert_eq!((blank.hellos.lock().unwrap().len(), pair.service.hellos.lock().unwrap().len()), (1, 1));
+        call_by_name(&pair, None, "all:1").await.expect("the other node responds");
+        assert_eq!((other.hellos.lock().unwrap().len(), pair.service.hellos.lock().unwrap().len()), (1, 1));
     });
 }
 
@@ -69,7 +69,7 @@ fn slow_lookup_continues_and_its_result_is_cached() {
             pair.net.cut_all();
             let started = std::time::Instant::now();
             while call_by_name(&pair, Some(SERVER), "slow:1").await.is_err() {}
-            assert!(started.elapsed() < connect, "the last good answer will do");
+            assert!(started.elapsed() < connect, "the cached addresses are used");
         }
     });
 }
@@ -83,7 +83,7 @@ fn stuck_lookup_does_not_delay_callers_after_dns_recovers() {
         let mut found = Box::pin(names.resolve("slow:1"));
         assert!(TokioRuntime::timeout(Duration::from_millis(500), &mut found).await.is_err());
         net.name("slow:1", FakeDnsEntry(QUICK, vec!["b:1"]));
-        let found = TokioRuntime::timeout(SECONDS, found).await.expect("another look-up has begun");
+        let found = TokioRuntime::timeout(SECONDS, found).await.expect("another lookup has started");
         assert_eq!(found, Ok(vec!["b:1".to_owned()]));
     });
 }

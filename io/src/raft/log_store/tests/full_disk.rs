@@ -159,7 +159,10 @@ fn exhausted_reserve_stops_the_node_without_data_loss() {
         };
         assert!(term > 100, "the reserve was good for {term} votes");
         assert_eq!((failed.kind(), fx.reserved()), (io::ErrorKind::StorageFull, 0));
-        assert!(store.save_vote(&vote(term + 1)).await.is_err() && store.close().await.is_err(), "it went on");
+        assert!(
+            store.save_vote(&vote(term + 1)).await.is_err() && store.close().await.is_err(),
+            "the log still accepts writes"
+        );
         drop(store);
         // Removing the failed segment may free enough space for another one.
         fx.disk.fill();
@@ -234,7 +237,7 @@ fn without_fallocate_the_disk_is_full_when_free_space_is_below_the_reserve() {
             index += 1;
             assert!(
                 fx.disk.available_bytes() > RESERVE - SEGMENT,
-                "{} are free, and nobody noticed",
+                "{} are free, but the disk is not marked as full",
                 fx.disk.available_bytes()
             );
         }

@@ -259,7 +259,7 @@ fn entry_corrupted_at_run_time_fails_the_read_and_the_log() {
         assert_eq!(error.to_string(), expected);
         assert_eq!(store.failure().unwrap().to_string(), error.to_string());
         let (sender, _flushed) = C::oneshot();
-        assert!(store.append([entry(1, 5)], IOFlushed::signal(sender)).await.is_err(), "the log goes on");
+        assert!(store.append([entry(1, 5)], IOFlushed::signal(sender)).await.is_err(), "the log still accepts appends");
     });
 }
 
