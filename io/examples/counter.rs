@@ -10,7 +10,7 @@ use quorate::{Context, NodeConfig};
 
 const SUM: Cell<i64> = Cell::new("sum");
 
-/// Every command is a number to add; the answer is the new sum.
+/// Every command is a number to add; the response is the new sum.
 struct Counter;
 
 impl StateMachine for Counter {

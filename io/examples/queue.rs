@@ -1,6 +1,6 @@
-//! A queue with priorities on three nodes in one process: `cargo run -p quorate --example queue`.
+//! A priority queue on three nodes in one process: `cargo run -p quorate --example queue`.
 //!
-//! Any node takes tasks; the leader does them. It stops on purpose, and the next leader goes on.
+//! Any node accepts tasks; the leader runs them. The example stops the leader, and the next leader continues.
 #![allow(
     clippy::disallowed_macros,
     clippy::disallowed_methods,
@@ -13,7 +13,7 @@ use quorate::typed::{Cell, Node, State, StateMachine, Table};
 use quorate::{Context, NodeConfig, WriteError};
 use serde::{Deserialize, Serialize};
 
-/// By priority, and then by age.
+/// Ordered by priority, then by age.
 const TASKS: Table<(u8, u64), String> = Table::new("tasks");
 const ADDED: Cell<u64> = Cell::new("added");
 
@@ -45,7 +45,7 @@ impl StateMachine for Queue {
     }
 }
 
-/// Takes tasks until there is none.
+/// Runs tasks until the queue is empty.
 async fn work(name: String, node: Node<Queue>) -> Result<(), WriteError> {
     while let Some(task) = node.write(&Command::Take).await? {
         println!("{name} does: {task}");

@@ -1,6 +1,7 @@
-//! How long a log of many small entries takes to open, and how much memory.
+//! Measures the time and memory needed to open a log of many small entries.
 //!
-//! `cargo run --profile dist -p quorate --example recovery_time [ENTRIES…]` measures on the disk of the current directory.
+//! `cargo run --profile dist -p quorate --example recovery_time [ENTRIES…]` measures on the disk of the current
+//! directory.
 #![allow(
     clippy::disallowed_macros,
     clippy::disallowed_methods,
@@ -28,7 +29,7 @@ type Error = Box<dyn std::error::Error>;
 const COMMAND_BYTES: usize = 100;
 const APPEND: u64 = 1000;
 
-/// Opens the log of a directory in a process of its own, so that its memory is what opening takes.
+/// Opens a directory's log in a separate process, whose memory use is then that of recovery alone.
 const OPEN: &str = "--open";
 
 fn main() -> Result<(), Error> {
@@ -94,7 +95,7 @@ async fn reopen(dir: &Path, count: u64) -> Result<(), Error> {
     Ok(store.close().await?)
 }
 
-/// The most this process has had in memory.
+/// The peak resident set size of this process.
 fn resident_kib() -> Result<u64, Error> {
     let status = std::fs::read_to_string("/proc/self/status")?;
     let line = status.lines().find(|line| line.starts_with("VmHWM:")).ok_or("no VmHWM")?;

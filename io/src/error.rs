@@ -1,4 +1,4 @@
-//! What can go wrong with a request, in terms of what its sender may conclude.
+//! Request and response types of a node: the consistency of a read, and the results of writes and reads.
 
 use bytes::Bytes;
 use quorate_core::LogId;
@@ -7,14 +7,14 @@ use quorate_core::wire::Reason;
 /// How fresh a read must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Consistency {
-    /// It sees every write that was acknowledged before the read began (read index, Raft §6.4).
+    /// Sees every write that was acknowledged before the read began (read index, Raft §6.4).
     Linearizable,
-    /// It sees the state of this node, which may be an earlier one. Needs no quorum and no leader.
+    /// Sees this node's local state, which may be outdated. Needs no quorum and no leader.
     Stale,
 }
 
 impl Consistency {
-    /// The word that the REST API uses.
+    /// The name in the REST API.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Linearizable => "linearizable",
@@ -28,11 +28,11 @@ impl Consistency {
 pub struct Written {
     /// The entry that carried the command.
     pub log_id: LogId,
-    /// What the state machine answered.
+    /// The state machine's response.
     pub response: Bytes,
 }
 
-/// A read that failed. It changed nothing: trying again is safe.
+/// A failed read. It changed nothing, so a retry is safe.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("read failed: {0}")]
 pub struct ReadError(pub Reason);

@@ -1,4 +1,4 @@
-//! Describes the content of a data directory as text. Changes nothing.
+//! Offline inspection: describes a data directory (identity, WAL and store) as text, without changing it.
 
 use std::fmt::{Display, Write};
 use std::io;
@@ -23,21 +23,21 @@ use crate::store::{StoreError, open};
 pub struct Inspection {
     /// The description, several lines.
     pub text: String,
-    /// The first damage, with its file: a node would refuse to start, or rebuild its store. Or the first file that a newer program has
-    /// written.
+    /// The first corruption, with its file: a node would fail to start, or rebuild its store. Or the first file that a
+    /// newer version wrote.
     pub damage: Option<String>,
 }
 
-/// Describes the data directory `dir`: identity, bootstrap record or admission, log, store; with `records` every record of the log.
-/// A running node may use the directory: then data that it is writing may look torn.
+/// Describes the data directory `dir`: identity, bootstrap or admission record, log and store. With `records`, lists
+/// every log record. If a running node uses the directory, writes in flight may appear torn.
 ///
 /// # Errors
-/// The directory cannot be read, or holds no data of a node.
+/// The directory cannot be read, or contains no node data.
 pub fn inspect(dir: &Path, records: bool) -> io::Result<Inspection> {
     inspect_on(&RealDisk, dir, records)
 }
 
-/// Whether a node has kept data in a directory.
+/// Whether a directory contains a node's data.
 ///
 /// # Errors
 /// The directory cannot be read.
@@ -48,20 +48,19 @@ pub fn has_data(dir: &Path) -> io::Result<bool> {
     }
 }
 
-/// Whether a file of this name is data of a node.
 fn is_data(name: &str) -> bool {
     let files = [identity::FILE_NAME, bootstrap::FILE_NAME, bootstrap::FORMER_FILE_NAME, RESTORE_MARKER];
     files.contains(&name) || parse_segment_name(name).is_some()
 }
 
-/// See [`inspect`].
+/// [`inspect`] on any disk.
 ///
 /// # Errors
 /// As for [`inspect`].
 pub fn inspect_on<D: Disk>(disk: &D, dir: &Path, records: bool) -> io::Result<Inspection> {
     let names = disk.list(dir)?;
     if !names.iter().any(|name| is_data(name)) {
-        return Err(io::Error::new(io::ErrorKind::NotFound, "no node has kept data in this directory"));
+        return Err(io::Error::new(io::ErrorKind::NotFound, "this directory contains no node data"));
     }
     let mut report = InspectReport::default();
     report.in_use(disk, dir, &names);
@@ -92,10 +91,13 @@ fn or_none(value: Option<impl Display>) -> String {
 
 fn describe_claim(claim: &Claim) -> String {
     let addrs = if claim.peer_addrs.is_empty() { "no known address".to_owned() } else { claim.peer_addrs.join(" ") };
-    format!("{}, a member of cluster {}, looks for this node; members are at {addrs}", claim.member, claim.cluster_id())
+    format!(
+        "{}, a member of cluster {}, expects a member at this node's address; members are at {addrs}",
+        claim.member,
+        claim.cluster_id()
+    )
 }
 
-/// The content of a file; `None` if it is not there.
 fn read_if_exists<D: Disk>(disk: &D, path: &Path) -> io::Result<Option<Vec<u8>>> {
     match read_file(disk, path) {
         Ok(bytes) => Ok(Some(bytes)),
@@ -106,7 +108,7 @@ fn read_if_exists<D: Disk>(disk: &D, path: &Path) -> io::Result<Option<Vec<u8>>>
 
 impl InspectReport {
     fn line(&mut self, what: &str, text: impl Display) {
-        // Writing to a string does not fail.
+        // Writing to a string cannot fail.
         let _ = writeln!(self.text, "{what:<10} {text}");
     }
 
@@ -127,7 +129,7 @@ impl InspectReport {
     }
 
     fn in_use<D: Disk>(&mut self, disk: &D, dir: &Path, names: &[String]) {
-        // Taking the lock would create its file: so only if that exists.
+        // Locking would create the lock file, so try only if the file exists.
         let lock = names.iter().any(|name| name == "lock").then(|| disk.lock(dir));
         let note = match lock {
             None | Some(Ok(_)) => "",
@@ -172,7 +174,7 @@ impl InspectReport {
                     self.line("", format_args!("forced: its initial member survived cluster {from}"));
                 }
                 if let Some(claim) = record.doubt.as_ref().and_then(|doubt| doubt.claim.as_ref()) {
-                    self.line("", format_args!("refuses all requests: {}", describe_claim(claim)));
+                    self.line("", format_args!("rejects all requests: {}", describe_claim(claim)));
                 }
                 self.members("initial member", &record.membership());
             }
@@ -214,7 +216,7 @@ impl InspectReport {
         Ok(())
     }
 
-    /// Returns what the store has applied, for the log to be compared with; `None` if that cannot be read.
+    /// Returns the store's last applied entry, for comparison with the log; `None` if the store is unreadable.
     fn store<D: Disk>(&mut self, disk: &D, dir: &Path) -> io::Result<Option<Option<LogId>>> {
         match open::inspect(disk, &dir.join("store")) {
             Ok(None) => {
@@ -223,7 +225,7 @@ impl InspectReport {
             }
             Ok(Some(store)) => {
                 let (applied, path) = (store.manifest.applied, store.path.display());
-                self.line("store", format_args!("{path}: {} pairs, every block is whole", store.pairs));
+                self.line("store", format_args!("{path}: {} pairs, every block is intact", store.pairs));
                 match applied {
                     Some(applied) => self.line("snapshot", format_args!("the store at entry {applied}")),
                     None => self.line("snapshot", "none yet: all data is in the log"),
@@ -261,7 +263,7 @@ impl InspectReport {
             self.segment(facts, len, records);
         }
         let recovered = match (applied, recover(&facts, identity, applied.flatten())) {
-            // The store cannot be read. The entries that the log has purged are in it, or in a peer's.
+            // The store is unreadable. Assume that it, or a peer's store, has the purged entries.
             (None, Err(LogCorruption { kind: CorruptionKind::StoreBehindPurge { purged, .. }, .. })) => {
                 recover(&facts, identity, Some(purged))
             }
@@ -284,14 +286,14 @@ impl InspectReport {
         let tail = match facts.tail {
             Tail::Clean => "nothing",
             Tail::Torn => "a torn batch",
-            Tail::Overtaken => "a bad batch that had been whole",
+            Tail::Overtaken => "a corrupt batch that had been complete",
         };
         let holds = match (entries().next(), entries().last()) {
             (Some(first), Some(last)) => format!("entries {first} to {last}"),
             _ => "no entries".to_owned(),
         };
         let (name, batches, end) = (segment_name(facts.segment), facts.batches.len(), facts.end());
-        let text = format!("{name}, {len} bytes: {batches} batches up to offset {end}, behind them {tail}; {holds}");
+        let text = format!("{name}, {len} bytes: {batches} batches up to offset {end}, followed by {tail}; {holds}");
         self.line("segment", text);
         if let Err(error) = &facts.header {
             self.line("", format_args!("header: {error}"));

@@ -1,4 +1,4 @@
-//! A disk worker that runs closures, one after another.
+//! A job queue: runs closures that do blocking I/O on a disk worker, one at a time.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -13,16 +13,16 @@ pub fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The worker has stopped, and the job may have been done or not.
+/// The worker has stopped. The job may or may not have run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the disk worker has stopped")]
 pub struct JobsStopped;
 
-/// What publishes a job's outcome once its I/O has taken place.
+/// Publishes a job's result after its I/O has completed.
 type JobCompletion = Box<dyn FnOnce() + Send>;
 type DiskJob<D> = Box<dyn FnOnce(&D) -> JobCompletion + Send>;
 
-/// Jobs run in the order of their arrival, except that a `High` one overtakes `Low` ones at the end of the queue.
+/// Jobs run in FIFO order, except that a `High` job overtakes `Low` jobs at the end of the queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Priority {
     Low,
@@ -30,16 +30,16 @@ pub(crate) enum Priority {
     High,
 }
 
-/// This many low-priority jobs stay ahead of each high-priority one, so that they do not starve.
+/// How many low-priority jobs stay ahead of each high-priority job, to prevent starvation.
 const LOW_AHEAD_MAX: usize = 2;
 
 struct JobQueue<D> {
     jobs: VecDeque<DiskJob<D>>,
     /// The low-priority jobs that follow `jobs`.
     low: VecDeque<DiskJob<D>>,
-    /// No handle is left, or no more jobs are taken: the worker stops when the queue is empty.
+    /// No handle is left, or the queue was finished: the worker stops when the queue is empty.
     closed: bool,
-    /// The worker has stopped: a job put here would wait permanently.
+    /// The worker has stopped: a new job would wait forever.
     stopped: bool,
 }
 
@@ -71,8 +71,8 @@ impl<D: Disk> Drop for QueueHandle<D> {
     }
 }
 
-/// A queue of closures that do synchronous disk I/O, and the [`Worker`] that runs them in order of arrival and priority, each in one step.
-/// Cheap to clone; the worker finishes the queue and stops when the last clone is dropped.
+/// A queue of closures that do blocking disk I/O. A [`Worker`] runs each in one step, by arrival and priority. Cheap to
+/// clone; the worker drains the queue and stops when the last clone is dropped.
 #[derive(Clone)]
 pub struct Jobs<D: Disk> {
     handle: Arc<QueueHandle<D>>,
@@ -99,8 +99,7 @@ impl<D: Disk> Jobs<D> {
         Self { handle: self.handle.clone(), priority }
     }
 
-    /// Queues `job`, and returns its value once its I/O has taken place. Dropping the future does
-    /// not take the job back.
+    /// Queues `job`, and returns its result after its I/O has completed. Dropping the future does not cancel the job.
     ///
     /// # Errors
     /// [`JobsStopped`], also if the job panics.
@@ -117,7 +116,7 @@ impl<D: Disk> Jobs<D> {
         receiver.await.map_err(|_| JobsStopped)
     }
 
-    /// Queues `job`; its outcome is not reported. If the worker has stopped, `job` is dropped.
+    /// Queues `job` without waiting for it. If the worker has stopped, `job` is dropped.
     pub fn post<F>(&self, job: F)
     where
         F: FnOnce(&D) + Send + 'static,
@@ -128,10 +127,10 @@ impl<D: Disk> Jobs<D> {
         }));
     }
 
-    /// Runs the jobs that are queued, and no later ones, even if other handles are left. Returns when that is done.
+    /// Waits for the queued jobs and rejects later ones, even if other handles exist.
     pub async fn finish(&self) {
         let (sender, receiver) = oneshot::channel::<()>();
-        // The sender is dropped with the last job, also if that is not run.
+        // The sender is dropped with the last job, even if that job never runs.
         self.push_and(Box::new(move |_: &D| Box::new(move || drop(sender))), |queue| queue.closed = true);
         let _ = receiver.await;
     }
@@ -143,7 +142,7 @@ impl<D: Disk> Jobs<D> {
     fn push_and(&self, job: DiskJob<D>, then: impl FnOnce(&mut JobQueue<D>)) {
         let mut queue = lock(&self.handle.queue);
         if queue.closed || queue.stopped {
-            // Released first: what the job owns may want to post a job when it is dropped.
+            // Unlock first: dropping the job's captures may post another job.
             drop(queue);
             drop(job);
             return;

@@ -7,7 +7,7 @@
 //!
 //! const SUM: Cell<i64> = Cell::new("sum");
 //!
-//! /// Every command is a number to add; the answer is the new sum.
+//! /// Every command is a number to add; the response is the new sum.
 //! struct Counter;
 //!
 //! impl StateMachine for Counter {
@@ -32,18 +32,18 @@
 //! }
 //! ```
 //!
-//! Three nodes count to three: any node takes a write. [`typed`] describes how commands and state are encoded, and how their types
-//! may change. A state machine may also work on bytes: then it is a [`StateMachine`], and its node a [`Node`].
+//! Three nodes count to three: any node accepts writes. [`typed`] describes how commands and state are encoded, and how
+//! their types may evolve. To work on raw bytes, implement [`StateMachine`] and use [`Node`].
 //!
 //! ```text
 //!  your program ── write(command) ──► Node ──► the logs of a quorum, synced ──► apply(command, state) ──► response
 //!               ── read ────────────► Node ──► a quorum confirms the leader ──► a view of the state
 //! ```
 //!
-//! # A node that keeps its data
+//! # A durable node
 //!
-//! [`NodeConfig::durable`] keeps the data in a directory. Each member of a cluster gets the same list. They start in any
-//! order, and a node that comes later joins:
+//! [`NodeConfig::durable`] stores the data in a directory. Every member of a cluster gets the same list. The members
+//! start in any order, and a node that starts late joins:
 //!
 //! ```no_run
 //! # async fn start() -> Result<(), Box<dyn std::error::Error>> {
@@ -61,28 +61,28 @@
 //!
 //! # Guarantees
 //!
-//! - [`Node::write`] returns `Ok` when the command is in the logs of a majority, synced, and applied on the leader. An
-//!   error is one of two: after [`WriteError::NotApplied`] it is safe to try again; after [`WriteError::Unknown`] the
-//!   command may have been applied, or may still be.
-//! - [`Node::read`] gives an immutable view. [`Consistency::Linearizable`] sees every write that was acknowledged
-//!   before the read began; [`Consistency::Stale`] asks no other node, and may see an earlier state. Data that cannot be read
-//!   is an error, and never looks absent.
-//! - [`Node::while_leader`] runs a task on one node of the cluster, the one that leads.
-//! - A node never ends its process. What goes wrong at the start is a [`StartError`], later a [`StopError`] from
-//!   [`Node::stopped`]; both suggest an exit code. A failed sync is not tried again: it stops the node, as damaged data does.
-//! - Dropping the last handle of a node stops it; [`Node::stop`] also waits until it has stopped, and is bounded in time.
+//! - [`Node::write`] returns `Ok` when the command is synced to the logs of a majority and applied on the leader. After
+//!   [`WriteError::NotApplied`] a retry is safe; after [`WriteError::Unknown`] the command may have been applied, or
+//!   may still be.
+//! - [`Node::read`] returns an immutable view. [`Consistency::Linearizable`] sees every write that was acknowledged
+//!   before the read began; [`Consistency::Stale`] contacts no other node, and may see an outdated state. Unreadable
+//!   data is an error, and never appears absent.
+//! - [`Node::while_leader`] runs a task on one node of the cluster: the leader.
+//! - A node never exits its process. A failure at startup is a [`StartError`], a later one a [`StopError`] from
+//!   [`Node::stopped`]; both suggest an exit code. A failed sync is not retried: like corruption, it stops the node.
+//! - Dropping the last handle of a node stops it. [`Node::stop`] also waits, for a bounded time, until it has stopped.
 //!
 //! # Where it runs
 //!
 //! On Linux. It reads with `preadv2`, and reserves disk space with `fallocate`.
 //!
-//! The same code runs in the simulator, `quorate-sim`, with thousands of seeded faults, and your state machine in it.
+//! The same code, with your state machine, runs in the simulator `quorate-sim` under thousands of seeded faults.
 
-// How the crate is built: everything here is generic over `Platform`, which names three seams: tasks, time and randomness
-// (openraft's `AsyncRuntime`), files (`quorate_core::disk::Disk`) and byte streams between peers (`net::Net`). Production
-// binds them in `tokio` and nowhere else; the simulator binds them to its own world. Outside of `tokio` there is no tokio, no
-// `std::time`, no file, socket, thread or random number but through a seam, no `select!`, no order that hashing decides, no
-// statics; nowhere `unsafe`. `clippy.toml` and `tests/tests/absences` see to it.
+// Everything here is generic over `Platform`, which has three seams: tasks, time and randomness (openraft's
+// `AsyncRuntime`), files (`quorate_core::disk::Disk`) and byte streams between peers (`net::Net`). The `tokio` module
+// binds them for production; the simulator has its own bindings. No other module uses tokio, `select!`, hash order or
+// statics, or reaches a clock, file, socket, thread or random number except through a seam. There is no `unsafe`.
+// `clippy.toml` and `tests/tests/absences` enforce this.
 
 #![cfg_attr(
     test,
@@ -149,9 +149,9 @@ pub use timings::Timings;
 pub use transport::TransportConfig;
 pub use view::View;
 
-/// Internals that the server and the simulator use. They are not part of the public interface, and change without notice.
+/// Internals for the server and the simulator. They are not public API, and change without notice.
 #[doc(hidden)]
-#[allow(missing_docs, reason = "each is described where it is")]
+#[allow(missing_docs, reason = "each item is documented at its definition")]
 pub mod inside {
     pub use crate::inspect::{has_data, inspect_on};
     pub use crate::jobs::{Jobs, JobsStopped, lock};

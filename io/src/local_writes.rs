@@ -1,7 +1,7 @@
-//! The writes that this node has taken from clients and not answered yet.
+//! The in-flight writes of this node's own clients.
 //!
-//! Each has a number, which is in the stamp of its command: see [`quorate_core::exactly_once`]. When this node applies the command, it keeps the
-//! response here. So a write whose leader is gone, or does not answer, gets its response all the same.
+//! Each write has a sequence number, which its command's stamp carries: see [`quorate_core::exactly_once`]. When this
+//! node applies the command, the response is stored here. So a write gets its response even if the leader fails.
 
 use std::collections::VecDeque;
 
@@ -12,7 +12,7 @@ use crate::error::Written;
 use crate::jobs::lock;
 use crate::sync::{Arc, Mutex};
 
-/// See the [module](self).
+/// The in-flight writes of one process, by sequence number.
 #[derive(Debug)]
 pub(crate) struct LocalWrites {
     origin: NodeId,
@@ -22,9 +22,9 @@ pub(crate) struct LocalWrites {
 
 #[derive(Debug)]
 struct WriteWindow {
-    /// The number of the first in the queue: the oldest write that is not answered.
+    /// The sequence number of the oldest in-flight write.
     first: u64,
-    /// One for each number up to the last write; `None` for a write that was answered.
+    /// One slot per sequence number from `first` on; `None` for a completed write.
     writes: VecDeque<Option<WriteState>>,
 }
 
@@ -37,20 +37,20 @@ impl WriteWindow {
 
 #[derive(Debug)]
 enum WriteState {
-    /// Not applied here yet. Tells whoever waits for that.
+    /// Not applied locally yet. The sender notifies the waiter.
     InFlight(Option<oneshot::Sender<()>>),
     Applied(Written),
 }
 
 impl LocalWrites {
-    /// The writes of a node that starts now. `run` is random. The first number comes from it: if the disk was set back to an older state, its
-    /// boot epoch is not new, and a write must not be taken for one of the process that had it before.
+    /// `run` is random, and determines the first sequence number: after a disk rollback the boot epoch repeats, and a
+    /// write must not be mistaken for one of the earlier process.
     pub(crate) fn new(origin: NodeId, boot_epoch: u64, run: u64) -> Arc<Self> {
         let window = WriteWindow { first: run >> 1, writes: VecDeque::new() };
         Arc::new(Self { origin, boot_epoch, window: Mutex::new(window) })
     }
 
-    /// Gives the next write its number.
+    /// Assigns the next sequence number to a write.
     pub(crate) fn register(self: &Arc<Self>) -> LocalWrite {
         let mut window = lock(&self.window);
         let (oldest, number) = (window.first, window.first + window.writes.len() as u64);
@@ -59,12 +59,12 @@ impl LocalWrites {
         LocalWrite { writes: self.clone(), stamp: Stamp { origin, boot_epoch, number, oldest } }
     }
 
-    /// Whether a command with this stamp is one of these writes, or was before it was answered.
+    /// Whether a command with this stamp was written by this process.
     pub(crate) fn owns(&self, stamp: &Stamp) -> bool {
         (stamp.origin, stamp.boot_epoch) == (self.origin, self.boot_epoch)
     }
 
-    /// These writes were applied here. Called before anybody can see that.
+    /// Stores the responses of locally applied writes. Called before their effects become visible.
     pub(crate) fn record_applied(&self, applied: Vec<(u64, Written)>) {
         if applied.is_empty() {
             return;
@@ -80,13 +80,13 @@ impl LocalWrites {
         }
         drop(window);
         for waiter in waiting {
-            // The write may have got its answer from the leader.
+            // The write may already have its response from the leader.
             let _ = waiter.send(());
         }
     }
 }
 
-/// A write, until it is answered.
+/// An in-flight write. Dropping it completes the write.
 #[derive(Debug)]
 pub(crate) struct LocalWrite {
     writes: Arc<LocalWrites>,
@@ -94,12 +94,12 @@ pub(crate) struct LocalWrite {
 }
 
 impl LocalWrite {
-    /// What every copy of its command carries.
+    /// The stamp that every retry of the command carries.
     pub(crate) fn stamp(&self) -> Stamp {
         self.stamp
     }
 
-    /// Waits until this node has applied it. The future may be dropped. Only one may wait at a time.
+    /// Waits until this node has applied the write. Cancel safe. Supports one waiter at a time.
     pub(crate) async fn wait_applied(&self) -> Written {
         loop {
             match self.try_response() {
@@ -109,10 +109,10 @@ impl LocalWrite {
         }
     }
 
-    /// The response, or a signal that there is one.
+    /// The response, or a receiver that signals its arrival.
     fn try_response(&self) -> Result<Written, oneshot::Receiver<()>> {
         let mut window = lock(&self.writes.window);
-        match window.get(self.stamp.number).expect("it is open until it is dropped") {
+        match window.get(self.stamp.number).expect("a write stays in the window until it is dropped") {
             WriteState::Applied(written) => Ok(written.clone()),
             WriteState::InFlight(waiter) => {
                 let (sender, receiver) = oneshot::channel();

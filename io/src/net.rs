@@ -1,5 +1,5 @@
-//! The network seam: byte streams between peers. Framing, multiplexing, deadlines and reconnects are above it
-//! ([`crate::transport`]) and the same over every binding.
+//! The network seam: byte streams between peers. Framing, multiplexing, deadlines and reconnects are built on top of it
+//! ([`crate::transport`]), and are the same for every binding.
 
 use std::fmt::Debug;
 use std::future::Future;
@@ -8,31 +8,31 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
-/// What the other end of a stream has proved to hold: a certificate of a trusted CA.
+/// The authenticated identity of a peer: a certificate from a trusted CA.
 pub trait PeerCredential: Debug + Send + Sync {
-    /// The name of its holder.
+    /// The subject's common name.
     fn common_name(&self) -> Option<&str>;
 
-    /// Whether it is valid for this host, or for that of this `host:port`.
+    /// Whether the certificate is valid for this host or `host:port`.
     fn covers(&self, addr: &str) -> bool;
 
-    /// Whether every machine has the host of this `host:port`, so that it says little about the holder.
+    /// Whether every machine has the host of this `host:port`, so that it does not identify the peer.
     fn is_shared_host(&self, addr: &str) -> bool;
 
-    /// Whose it is, for a message.
+    /// Describes the subject for messages.
     fn describe(&self) -> String;
 }
 
 /// The receiving half of a stream.
 pub trait ReadHalf: Send + 'static {
-    /// Waits for bytes and appends at least one of them to `buf`. `Ok(0)` is the end of the stream. Cancel safe:
-    /// a dropped future has taken nothing.
+    /// Waits for bytes and appends at least one to `buf`. `Ok(0)` is the end of the stream. Cancel safe: a dropped
+    /// future has consumed nothing.
     ///
     /// # Errors
-    /// The stream is broken; nothing more will come.
+    /// The stream is broken.
     fn read(&mut self, buf: &mut BytesMut) -> impl Future<Output = io::Result<usize>> + Send;
 
-    /// That of the other end, if the stream has TLS.
+    /// The peer's credential, if the stream uses TLS.
     fn credential(&self) -> Option<Arc<dyn PeerCredential>> {
         None
     }
@@ -40,11 +40,11 @@ pub trait ReadHalf: Send + 'static {
 
 /// The sending half of a stream. Dropping it closes the stream.
 pub trait WriteHalf: Send + 'static {
-    /// Writes all of `data` to the stream, in order. Waits while the peer or the network does not take it. Not cancel
-    /// safe: after the future is dropped, the stream must not be used any more.
+    /// Writes all of `data`, in order, and waits under backpressure. Not cancel safe: the stream is unusable after the
+    /// future is dropped.
     ///
     /// # Errors
-    /// The stream is broken; how much the peer got is unknown.
+    /// The stream is broken; how much the peer received is unknown.
     fn write(&mut self, data: Vec<Bytes>) -> impl Future<Output = io::Result<()>> + Send;
 }
 
@@ -58,18 +58,18 @@ pub trait Listener: Send + 'static {
     /// Waits for the next stream; the string is the peer's `host:port`, for logs and limits.
     ///
     /// # Errors
-    /// A failure of this one attempt; the listener stays usable.
+    /// This attempt failed; the listener remains usable.
     fn accept(&mut self) -> impl Future<Output = io::Result<(Self::Read, Self::Write, String)>> + Send;
 
-    /// The address that is bound, with the port that was chosen if 0 was asked for.
+    /// The bound address, with the actual port if 0 was requested.
     ///
     /// # Errors
     /// An error of the operating system.
     fn local_addr(&self) -> io::Result<String>;
 }
 
-/// Makes and accepts streams. An address is `host:port`. A name may stand for several machines, or for several addresses of
-/// one, and what it stands for changes: so it is looked up before every connect, and each address is connected to by itself.
+/// Opens and accepts streams. An address is `host:port`. A host name may resolve to several machines or addresses, and
+/// these can change, so it is resolved before every connect and each address is dialled separately.
 pub trait Net: Clone + Debug + Send + Sync + 'static {
     /// A connected stream's receiving half.
     type Read: ReadHalf;
@@ -78,30 +78,30 @@ pub trait Net: Clone + Debug + Send + Sync + 'static {
     /// See [`Listener`].
     type Listener: Listener<Read = Self::Read, Write = Self::Write>;
 
-    /// The addresses that `host:port` stands for at the moment, each once, the preferred one first, for [`Net::connect`]. May
-    /// take arbitrarily long: the caller sets the deadline.
+    /// Resolves `host:port` to distinct addresses for [`Net::connect`], in order of preference. The caller sets the
+    /// deadline.
     ///
     /// # Errors
-    /// [`TimedOut`](io::ErrorKind::TimedOut) if no name server gives an answer. Otherwise there is no such host.
+    /// [`TimedOut`](io::ErrorKind::TimedOut) if no name server responds. Otherwise the host does not exist.
     fn resolve(&self, addr: &str) -> impl Future<Output = io::Result<Vec<String>>> + Send;
 
-    /// Connects to one address that [`Net::resolve`] gave. May take arbitrarily long: the caller sets the deadline.
+    /// Connects to one address from [`Net::resolve`]. The caller sets the deadline.
     ///
     /// # Errors
     /// The peer cannot be reached.
     fn connect(&self, addr: &str) -> impl Future<Output = io::Result<(Self::Read, Self::Write)>> + Send;
 
-    /// Whether peers are asked to prove who they are.
+    /// Whether peers are authenticated.
     fn is_secure(&self) -> bool {
         false
     }
 
-    /// Protects a new stream of [`Net::connect`]. `name` is the `host:port` that was looked up. May take arbitrarily long: the
-    /// caller sets the deadline.
+    /// Secures a new stream from [`Net::connect`]. `name` is the `host:port` before resolution. The caller sets the
+    /// deadline.
     ///
     /// # Errors
-    /// [`PermissionDenied`](io::ErrorKind::PermissionDenied), with the reason, if one end does not accept the other. The first read
-    /// may fail so, too. Otherwise the stream is broken.
+    /// [`PermissionDenied`](io::ErrorKind::PermissionDenied), with the reason, if either end rejects the other; the
+    /// first read may also fail this way. Otherwise the stream is broken.
     fn secure_outbound(
         &self,
         name: &str,
@@ -112,7 +112,7 @@ pub trait Net: Clone + Debug + Send + Sync + 'static {
         std::future::ready(Ok((read, write)))
     }
 
-    /// The same for a stream of [`Listener::accept`]. It reads a bounded number of bytes.
+    /// Secures a stream from [`Listener::accept`]. Reads a bounded number of bytes.
     ///
     /// # Errors
     /// As [`Net::secure_outbound`].
@@ -127,6 +127,6 @@ pub trait Net: Clone + Debug + Send + Sync + 'static {
     /// Listens at an address.
     ///
     /// # Errors
-    /// The address is taken or is not this machine's.
+    /// The address is in use or is not local.
     fn listen(&self, addr: &str) -> impl Future<Output = io::Result<Self::Listener>> + Send;
 }

@@ -1,4 +1,4 @@
-//! The three seams in one type parameter.
+//! The platform abstraction: the runtime, disk and network seams in one type parameter.
 
 use std::fmt::Debug;
 use std::future::poll_fn;
@@ -12,19 +12,19 @@ use quorate_core::disk::Disk;
 
 use crate::net::Net;
 
-/// A moment by the clock of a platform.
+/// An instant on a platform's clock.
 pub type Moment<P> = <<P as Platform>::Runtime as AsyncRuntime>::Instant;
-/// The channels of a platform that hold one value.
+/// A platform's watch channel.
 pub type WatchOf<P> = <<P as Platform>::Runtime as AsyncRuntime>::Watch;
-/// Changes a value that others follow.
+/// The sender of a watch channel.
 pub type SenderOf<P, T> = <WatchOf<P> as Watch>::Sender<T>;
 
-/// Is called for each row of the state that is read, passed over or written, with its key and the head of its value; and without a key for
-/// each tail that is read. Readers get the bytes that it returns.
+/// Called for each row that is read, skipped or written, with its key and the head of its value; and without a key for
+/// each tail that is read. Readers get the returned bytes.
 pub type RowMeter = fn(Option<&[u8]>, Option<Bytes>) -> Option<Bytes>;
 
-/// What a node runs on: tokio, files and sockets in production, the simulator's world in a simulation. Everything
-/// else in this crate is generic over it, and is the same code in both.
+/// What a node runs on: tokio, files and sockets in production, or the simulator. The rest of this crate is generic
+/// over it, and runs the same code in both.
 pub trait Platform: Clone + Debug + Send + Sync + 'static {
     /// Tasks, time, channels, randomness.
     type Runtime: AsyncRuntime;
@@ -33,23 +33,24 @@ pub trait Platform: Clone + Debug + Send + Sync + 'static {
     /// Streams between peers.
     type Net: Net;
 
-    /// The simulator counts work with this, and charges it to the clock.
+    /// The simulator's hook for counting work and charging it to the clock.
     const ROW_METER: Option<RowMeter> = None;
 
-    /// This platform for a node that is started here. Its tasks get a runtime of their own, which ends with the one that this is called in.
+    /// This platform with a dedicated runtime for a node's tasks, which ends with the caller's runtime.
     ///
     /// # Errors
-    /// The system has no thread or no file descriptors for it.
+    /// The system is out of threads or file descriptors.
     fn with_node_runtime(self) -> io::Result<Self> {
         Ok(self)
     }
 
-    /// Starts a task on the node's runtime, wherever this is called: a caller may be in another runtime, which ends earlier.
+    /// Spawns a task on the node's runtime. The caller may be on another runtime, which could end earlier.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         drop(Self::Runtime::spawn(task));
     }
 
-    /// Runs code of the program around the node on the runtime that the node was started in. `None` if that has ended, or the code panics.
+    /// Runs application code on the host runtime, in which the node was started. `None` if that runtime has ended, or
+    /// the code panics.
     fn on_host<T: Send + 'static>(
         &self,
         task: impl Future<Output = T> + Send + 'static,
@@ -57,7 +58,7 @@ pub trait Platform: Clone + Debug + Send + Sync + 'static {
         async { Some(task.await) }
     }
 
-    /// Lets the other tasks of the current runtime run, also those whose sockets have become ready.
+    /// Yields to the other tasks of the current runtime, including those whose sockets have become ready.
     fn yield_now() -> impl Future<Output = ()> + Send {
         let mut has_yielded = false;
         poll_fn(move |cx| {
@@ -69,12 +70,12 @@ pub trait Platform: Clone + Debug + Send + Sync + 'static {
         })
     }
 
-    /// Whether the runtime that the node was started in has ended, and all of its tasks with it.
+    /// Whether the host runtime, and with it all of the node's tasks, has ended.
     fn has_ended(&self) -> bool {
         false
     }
 
-    /// Returns once that runtime has ended.
+    /// Returns once the host runtime has ended.
     fn ended(&self) -> impl Future<Output = ()> + Send {
         std::future::pending()
     }

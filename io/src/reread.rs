@@ -1,7 +1,7 @@
-//! Data that looks damaged is read once more, from the disk and not from a cache, before it counts as damaged.
+//! Before data counts as corrupt, it is read again from the disk, bypassing the page cache.
 //!
-//! For damage a node gives up its store, its log, or its place in the cluster. One bad read is no reason for that: the controller,
-//! a cable or the memory may have failed, and the data on the disk may be intact. The page cache would return the same bytes again.
+//! Corruption costs a node its store, its log, or its membership. One bad read does not justify that: the controller, a
+//! cable or the memory may have failed while the disk is intact. The page cache would return the same bytes again.
 
 use std::fmt::Display;
 use std::io;
@@ -42,12 +42,15 @@ pub(crate) fn read_decoded<D: Disk, T, E: Display>(
     Ok(decode(&read_file(disk, path)?).inspect(|_| log_bad_read(path.display(), error)))
 }
 
-/// Makes the next reads of a file come from the disk.
+/// Makes the next reads of a file bypass the page cache.
 pub(crate) fn drop_cached<D: Disk>(disk: &D, path: &Path) -> io::Result<()> {
     disk.open(path, OpenMode::Read)?.drop_cached(0, u64::MAX);
     Ok(())
 }
 
 fn log_bad_read(place: impl Display, error: impl Display) {
-    tracing::warn!(%place, %error, "a read returned wrong data, and right data when repeated: check disk, controller and memory");
+    tracing::warn!(
+        %place, %error,
+        "a read returned corrupt data, but its retry succeeded: check disk, controller and memory"
+    );
 }

@@ -1,13 +1,13 @@
-//! The settings that keep strangers out: certificates, a shared token, and how strictly they are demanded.
+//! Peer authentication settings: TLS certificates, a shared token, and how strictly they are enforced.
 
 use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-/// A shorter token could be guessed by someone who has recorded one handshake.
+/// A shorter token could be brute-forced from one recorded handshake.
 const TOKEN_BYTES_MIN: usize = 16;
 
-/// The PEM files of one end of TLS connections. They are read again when they change.
+/// The PEM files of a TLS endpoint. They are reloaded when they change.
 ///
 /// ```
 /// quorate::TlsFiles::new("tls/n1.pem", "tls/n1-key.pem").trust("tls/ca.pem");
@@ -15,11 +15,11 @@ const TOKEN_BYTES_MIN: usize = 16;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TlsFiles {
-    /// The own certificate, followed by those of intermediate CAs, if there are any.
+    /// The endpoint's certificate, followed by any intermediate CAs.
     pub cert: PathBuf,
-    /// Its private key, not encrypted: PKCS#8, PKCS#1 or SEC1.
+    /// The unencrypted private key: PKCS#8, PKCS#1 or SEC1.
     pub key: PathBuf,
-    /// The CAs whose certificates are accepted from the other end. All in the file are trusted together.
+    /// The CAs that verify the other endpoint. All CAs in the file are trusted.
     pub trusted_ca: Option<PathBuf>,
 }
 
@@ -29,23 +29,23 @@ impl TlsFiles {
         Self { cert: cert.into(), key: key.into(), trusted_ca: None }
     }
 
-    /// Accepts certificates of the CAs in this file.
+    /// Trusts the CAs in this file.
     #[must_use]
     pub fn trust(self, ca_bundle: impl Into<PathBuf>) -> Self {
         Self { trusted_ca: Some(ca_bundle.into()), ..self }
     }
 }
 
-/// How strictly a node demands TLS of its peers or, if it has no certificate, the token. A running cluster gets either without a
-/// stop: restart one node after the other with `Accept`, then with `Prefer`, then with `Require`.
+/// How strictly a node enforces TLS between peers or, without a certificate, the token. To enable either without
+/// downtime, do rolling restarts with `Accept`, then `Prefer`, then `Require`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum PeerMode {
-    /// Takes connections with and without it, and dials without it.
+    /// Accepts protected and unprotected connections, and dials unprotected.
     Accept,
-    /// Takes connections with and without it, and dials with it.
+    /// Accepts protected and unprotected connections, and dials protected.
     Prefer,
-    /// Takes and dials only connections with it.
+    /// Accepts and dials only protected connections.
     #[default]
     Require,
 }
@@ -65,12 +65,12 @@ impl FromStr for PeerMode {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let found = [Self::Accept, Self::Prefer, Self::Require].into_iter().find(|mode| mode.to_string() == text);
-        found.ok_or_else(|| format!("{text:?} is no mode: use accept, prefer or require"))
+        found.ok_or_else(|| format!("{text:?} is not a mode: use accept, prefer or require"))
     }
 }
 
-/// A secret that all nodes of a cluster share. Peers prove to each other that they know it, and never send it. It neither encrypts
-/// their traffic nor keeps it from being changed on the way: that takes TLS.
+/// A secret that all nodes of a cluster share. Peers prove that they know it without sending it. It provides neither
+/// encryption nor integrity: that takes TLS.
 ///
 /// ```
 /// let token = quorate::PeerToken::new("kDq1v0lS7mXo4TzBf9wYc2Ne").unwrap();
@@ -80,10 +80,10 @@ impl FromStr for PeerMode {
 pub struct PeerToken(Vec<u8>);
 
 impl PeerToken {
-    /// A token of these bytes, without white space at their ends. They should be random.
+    /// A token of these bytes, which should be random. Leading and trailing whitespace is trimmed.
     ///
     /// # Errors
-    /// There are fewer than 16 of them.
+    /// The token is shorter than 16 bytes.
     pub fn new(secret: impl AsRef<[u8]>) -> Result<Self, String> {
         let secret = secret.as_ref().trim_ascii();
         if secret.len() < TOKEN_BYTES_MIN {

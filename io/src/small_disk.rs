@@ -1,4 +1,4 @@
-//! For tests: the real disk with a limited capacity of its own, and a platform over it.
+//! For tests: the real disk with an artificial capacity, and a platform that uses it.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,19 +14,19 @@ use crate::tokio::{RealDisk, RealFile, TcpNet, TokioRuntime};
 #[derive(Debug)]
 struct SmallDiskState {
     capacity: u64,
-    /// What each file takes, whether written or reserved.
+    /// The space that each file occupies, whether written or reserved.
     files: BTreeMap<PathBuf, u64>,
-    /// If it copies on write: up to where each file has been written.
+    /// With copy-on-write: the written length of each file.
     written: Option<BTreeMap<PathBuf, u64>>,
-    /// Files take only what is written to them.
+    /// Files occupy only the space that is written.
     reserves_nothing: bool,
-    /// Syncs fail for lack of space, as on file systems that only notice it at write-back.
+    /// Syncs fail for lack of space, as on file systems that detect it only at write-back.
     sync_fails: bool,
-    /// Syncs do not return.
+    /// Syncs block.
     hangs: bool,
 }
 
-/// Counts the files directly in a data directory, but not those of the store: the store has tests of its own for this.
+/// Accounts for the files directly in a data directory. The store's files are exempt: it has its own tests.
 #[derive(Clone, Debug)]
 pub struct SmallDisk(Arc<Mutex<SmallDiskState>>, Arc<Condvar>);
 
@@ -45,17 +45,17 @@ impl SmallDisk {
         Self(Arc::new(Mutex::new(state)), Arc::default())
     }
 
-    /// Another program takes space, or gives it back. May be less than what is used.
+    /// Simulates another process that takes or frees space. The capacity may be below the usage.
     pub fn set_capacity(&self, capacity: u64) {
         lock(&self.0).capacity = capacity;
     }
 
-    /// From now on overwriting data takes its space a second time, until the new copy is written.
+    /// From now on, overwriting data needs its space a second time until the new copy is written.
     pub fn copy_on_write(&self) {
         lock(&self.0).written = Some(BTreeMap::new());
     }
 
-    /// From now on reserved space is not taken, as on ZFS. Set this before the first file is made.
+    /// From now on, reserving space has no effect, as on ZFS. Call this before the first file is created.
     pub fn reserve_nothing(&self) {
         lock(&self.0).reserves_nothing = true;
     }
@@ -82,7 +82,7 @@ impl SmallDisk {
         self.leave_free(0);
     }
 
-    /// Other programs take all space but this.
+    /// Simulates other processes that take all space except `bytes`.
     pub fn leave_free(&self, bytes: u64) {
         let mut state = lock(&self.0);
         state.capacity = state.files.values().sum::<u64>() + bytes;
@@ -98,13 +98,13 @@ impl SmallDisk {
         lock(&self.0).sync_fails = true;
     }
 
-    /// From now on syncs do not return; or, with `false`, they return again.
+    /// Blocks or unblocks syncs.
     pub fn hang(&self, hangs: bool) {
         lock(&self.0).hangs = hangs;
         self.1.notify_all();
     }
 
-    /// How many files and workers there are, and other handles to this disk besides this one.
+    /// The number of files, workers and other handles to this disk, excluding this one.
     pub fn handle_count(&self) -> usize {
         Arc::strong_count(&self.0) - 1
     }
@@ -163,7 +163,7 @@ impl File for SmallFile {
             return self.file.set_len(now.max(len));
         }
         if let Err(error) = self.grow(len) {
-            // As ext4 does it: what there was is taken, and the caller's to give back.
+            // Like ext4: a failed allocation keeps the space that was free, and the caller must release it.
             let free = self.disk.available_bytes();
             self.disk.resize(&self.path, now + free)?;
             self.file.set_len(now + free)?;

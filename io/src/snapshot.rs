@@ -1,4 +1,4 @@
-//! Snapshots in transfer: a view that is sent, and a store file that is being received.
+//! Snapshot data in transfer: the reader that sends a view in chunks, and the receiver that builds a store file.
 
 use std::sync::{Arc, Mutex};
 use std::{fmt, io};
@@ -16,7 +16,7 @@ use crate::store::{
     layout_for,
 };
 
-/// openraft's snapshot data: a view at the snapshot's entry, to be sent; or what a peer sent, to be installed.
+/// openraft's snapshot data: a view to send, or a received snapshot to install.
 pub struct SnapshotData(pub(crate) SnapshotSource);
 
 pub(crate) enum SnapshotSource {
@@ -24,11 +24,11 @@ pub(crate) enum SnapshotSource {
     Received(ReceivedSnapshot),
 }
 
-/// A complete snapshot, in a form in which it can replace the store's base at once.
+/// A complete snapshot that can replace the store's base at once.
 pub(crate) enum ReceivedSnapshot {
     /// For a store in memory, with its manifest.
     Memory(MemoryBase, Manifest),
-    /// A store file that does not count yet. Removed when dropped.
+    /// A store file that is not current yet. Deleted when dropped.
     File(Box<BuiltGeneration>),
 }
 
@@ -51,7 +51,7 @@ impl fmt::Debug for SnapshotData {
 }
 
 impl SnapshotData {
-    /// The digest of all changes of the state up to this snapshot.
+    /// The digest of all state changes up to this snapshot.
     pub fn digest(&self) -> Digest {
         match &self.0 {
             SnapshotSource::View(_, _, digest) => *digest,
@@ -62,7 +62,7 @@ impl SnapshotData {
     /// Reads the pairs as chunks, for sending.
     ///
     /// # Errors
-    /// `Unsupported`: this is a received snapshot, which is not sent on.
+    /// `Unsupported` for a received snapshot, which cannot be forwarded.
     pub fn chunks(&self) -> io::Result<ChunkReader> {
         match &self.0 {
             SnapshotSource::View(base, fault, _) => Ok(ChunkReader::new(base.clone(), fault.clone())),
@@ -73,11 +73,11 @@ impl SnapshotData {
     }
 }
 
-/// Cuts a view into encoded chunks, reading as it goes. Holds the view, so its pairs stay as they were.
+/// Reads a view incrementally as encoded chunks. Holds the view, so its pairs do not change.
 #[derive(Debug)]
 pub struct ChunkReader {
     pairs: BaseScan,
-    /// Of the store that is read: a page that cannot be read for a peer cannot be read for this node either.
+    /// The store's fault: a page that is unreadable for a peer is also unreadable for this node.
     fault: StoreFault,
     writer: ChunkWriter,
 }
@@ -91,19 +91,18 @@ impl ChunkReader {
         self.pairs.base()
     }
 
-    /// Skips what a receiver already has that has got up to this point.
+    /// Skips what the receiver already has, up to `point`.
     pub fn resume_from(&mut self, point: ResumePoint) {
         self.writer = ChunkWriter::resume(point.tally);
         self.pairs = BaseScan::new(self.base().clone(), Some(point.after));
     }
 
-    /// The next chunk, encoded; `None` after the last. Reads the disk, synchronously, some 256 KiB at a time, or one
-    /// value if that is longer.
+    /// The next encoded chunk; `None` after the last. Blocks on the disk for about 256 KiB, or for one larger value.
     ///
     /// # Errors
-    /// The store cannot be read, and must not be used any more; the transfer has to be given up.
+    /// The store is unreadable and must no longer be used. The transfer must be aborted.
     pub fn next_chunk(&mut self) -> io::Result<Option<Bytes>> {
-        // It is full from the start while a long value goes on.
+        // The writer starts out full while a large value continues.
         while !self.writer.is_full()
             && let Some((key, value)) = self.pairs.next_pair().inspect_err(|error| self.fault.set(error.clone()))?
         {
@@ -112,7 +111,7 @@ impl ChunkReader {
         Ok(self.writer.finish_chunk())
     }
 
-    /// As [`next_chunk`](Self::next_chunk), on another thread: the caller's sends heartbeats.
+    /// Like [`next_chunk`](Self::next_chunk), on a blocking thread: the caller's thread sends heartbeats.
     pub(crate) async fn read<R: AsyncRuntime>(mut self) -> io::Result<(Option<Bytes>, Self)> {
         R::spawn_blocking(move || Ok((self.next_chunk()?, self))).await?
     }
@@ -131,7 +130,6 @@ pub struct SnapshotParts {
     ended: bool,
 }
 
-/// One of them, encoded.
 pub(crate) enum EncodedPart {
     Manifest(Bytes),
     Chunk(Bytes),
@@ -157,10 +155,10 @@ impl SnapshotParts {
         })))
     }
 
-    /// The next bytes; `None` after the last. Reads the disk, synchronously, some 256 KiB at a time.
+    /// The next bytes; `None` after the last. Blocks on the disk for about 256 KiB at a time.
     ///
     /// # Errors
-    /// The store cannot be read, and must not be used any more. What was returned so far is incomplete, and has no trailer.
+    /// The store is unreadable and must no longer be used. The bytes so far are incomplete, and have no trailer.
     pub fn next_bytes(&mut self) -> io::Result<Option<Bytes>> {
         Ok(self.next()?.map(|part| match part {
             EncodedPart::Manifest(bytes) | EncodedPart::Chunk(bytes) | EncodedPart::Trailer(bytes) => bytes,
@@ -168,40 +166,40 @@ impl SnapshotParts {
     }
 }
 
-/// Where the pairs of a snapshot that is being received go.
+/// The destination of a received snapshot's pairs.
 enum Staging<P: Platform> {
     Memory(MemoryBase),
     Disk {
         store_dir: StoreDirectory<P::Disk>,
         generation: u64,
         layout: Option<Layout>,
-        /// Shared with the jobs: it is not lost if a caller stops waiting for one.
+        /// Shared with the jobs, so that it survives a cancelled caller.
         file: Arc<Mutex<StagedFile<P::Disk>>>,
     },
 }
 
 /// The state of a store file that is being received.
 enum StagedFile<D: Disk> {
-    /// The first chunk creates it.
+    /// The first chunk creates the file.
     Absent,
-    /// Lost after an error, which perhaps no caller has seen, or handed over: no transfer can go on from it.
+    /// Lost after an error, possibly unreported, or already handed over. No transfer can resume from it.
     Lost,
     Writing(Box<GenerationBuilder<D>>),
     Complete(Box<BuiltGeneration>),
 }
 
-/// Takes a snapshot from a peer, chunk by chunk. Dropping it abandons the transfer.
+/// Receives a snapshot from a peer, chunk by chunk. Dropping it abandons the transfer.
 ///
-/// The chunks go into a store file of their own, or into a map if the store is in memory. The store itself is not
-/// touched before openraft installs what [`SnapshotReceiver::finish`] returns, and that needs no more space: a full
-/// disk refuses the transfer, and leaves nothing behind.
+/// The chunks go into a separate store file, or into a map for an in-memory store. The store is unchanged until
+/// openraft installs the result of [`SnapshotReceiver::finish`], which needs no further space: a full disk fails the
+/// transfer, and leaves nothing behind.
 ///
-/// All of its futures may be dropped: another attempt can go on from [`SnapshotReceiver::resume`].
+/// All its futures are cancel safe: another attempt can continue from [`SnapshotReceiver::resume`].
 pub struct SnapshotReceiver<P: Platform> {
     staging: Staging<P>,
     verifier: ChunkVerifier,
     manifest: Manifest,
-    /// What was received cannot be used any more: there was an error, or it was handed over.
+    /// The received data is no longer usable: there was an error, or it was handed over.
     is_consumed: bool,
 }
 
@@ -212,12 +210,12 @@ impl<P: Platform> fmt::Debug for SnapshotReceiver<P> {
 }
 
 impl<P: Platform> SnapshotReceiver<P> {
-    /// Begins to receive a snapshot with this manifest into a map.
+    /// Receives a snapshot into a map.
     pub(crate) fn into_memory(manifest: Manifest) -> Self {
         Self::into(Staging::Memory(MemoryBase::default()), manifest)
     }
 
-    /// Begins to receive a snapshot into a new generation. Without the state machine's layout it gets format 1, which the node converts.
+    /// Receives a snapshot into a new generation. Without a layout it has format 1, which the node converts later.
     pub(crate) fn into_file(
         store_dir: StoreDirectory<P::Disk>,
         generation: u64,
@@ -238,29 +236,29 @@ impl<P: Platform> SnapshotReceiver<P> {
         &self.manifest
     }
 
-    /// How many bytes of chunks it has taken.
+    /// The bytes of chunks received so far.
     pub fn bytes(&self) -> u64 {
         self.verifier.tally().bytes
     }
 
-    /// The point after which the rest has to be sent, if what was received can be used; the next chunk is the first after it.
+    /// The point after which the sender must continue, if the received data is usable.
     pub fn resume(&mut self) -> Option<ResumePoint> {
         if self.is_consumed { None } else { self.verifier.resume() }
     }
 
-    /// Checks and stores the next chunk. After an error the transfer has to be given up.
+    /// Verifies and stores the next chunk. After an error the transfer must be aborted.
     ///
     /// # Errors
-    /// `InvalidData`: the peer sent something that is not the next chunk. `StorageFull`. Anything else: the disk
-    /// failed, which harms nothing but this transfer.
+    /// `InvalidData` if the peer did not send the next chunk, or `StorageFull`. Any other error is a disk failure,
+    /// which affects only this transfer.
     pub async fn chunk(&mut self, bytes: Bytes) -> io::Result<()> {
         self.write_chunk(bytes).await?;
         Ok(())
     }
 
-    /// Returns how many pairs of the state machine were in it.
+    /// Returns the number of state machine pairs in the chunk.
     pub(crate) async fn write_chunk(&mut self, bytes: Bytes) -> Result<u64, StoreError> {
-        // Nothing is awaited before the job is queued: so a chunk that counts as taken is always written.
+        // Nothing is awaited before the job is queued, so a chunk that counts as received is always written.
         let pairs = self.verifier.chunk(&bytes).inspect_err(|_| self.is_consumed = true)?;
         let count = pairs.iter().filter(|(key, _)| is_machine_key(key)).count() as u64;
         match &mut self.staging {
@@ -284,7 +282,7 @@ impl<P: Platform> SnapshotReceiver<P> {
         Ok(count)
     }
 
-    /// Checks the snapshot against the trailer, and makes the store file durable. Takes no more chunks after that.
+    /// Verifies the snapshot against the trailer, and syncs the store file. No more chunks are accepted afterwards.
     ///
     /// # Errors
     /// As [`SnapshotReceiver::chunk`].

@@ -1,16 +1,15 @@
-//! Transfers of snapshots: their log messages, and what is kept of a transfer that was interrupted.
+//! Resumable snapshot transfers: the state kept after an interruption, and progress logging.
 //!
-//! A transfer has no time limit; only silence ends it. When it is tried again within [`RESUME_TTL`], it goes on
-//! where it stopped:
+//! A transfer has only an idle timeout. If it is retried within [`RESUME_TTL`], it resumes where it stopped:
 //!
 //! ```text
-//!   sender    SnapshotSends: the view that was sent, and in the log what comes after it (`node/disk/compaction.rs`);
-//!             openraft, which asks for the newest snapshot at every attempt, gets that one
-//!   receiver  PartialSnapshot: the half of a store file that it has, on its disk
-//!   between   a ResumePoint: how far the receiver has got
+//!   sender    SnapshotSends: the view that was sent, and the log entries after it (`node/disk/compaction.rs`);
+//!             openraft requests the newest snapshot for every attempt, and gets this one
+//!   receiver  PartialSnapshot: the partial store file on its disk
+//!   between   a ResumePoint: the receiver's progress
 //! ```
 //!
-//! Both halves are of the same state, because both are what one node had applied at one log id.
+//! Both parts belong to the same state, because both are what one node had applied at one log id.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,17 +26,16 @@ use crate::platform::{Moment, Platform};
 use crate::snapshot::SnapshotReceiver;
 use crate::store::{ApplyState, BaseView};
 
-/// How long both sides keep their part of a transfer that was interrupted.
+/// How long both sides keep their part of an interrupted transfer.
 const RESUME_TTL: Duration = Duration::from_secs(60);
 
-/// Longest time from when openraft asks for a snapshot until it sends it, and from when the snapshot has arrived until its
-/// receiver gets the entries after it.
+/// The longest expected time from openraft's request for a snapshot until it is sent, and from its arrival until the
+/// receiver gets the following entries.
 const OFFER_TTL: Duration = Duration::from_secs(3);
 
-/// Between two log messages about a transfer.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The snapshots that are being sent, and those whose sending was interrupted recently. Clones share them.
+/// The snapshots that are being sent, or were recently interrupted. Clones share them.
 #[derive(Debug)]
 pub(crate) struct SnapshotSends<R: AsyncRuntime> {
     snapshots: Arc<Mutex<Vec<SentSnapshot<R>>>>,
@@ -46,7 +44,7 @@ pub(crate) struct SnapshotSends<R: AsyncRuntime> {
     credit: Arc<AtomicU64>,
 }
 
-/// The entry after a snapshot that openraft has just asked for, or that has just arrived, and when that was.
+/// When openraft last requested a snapshot or one last arrived, and the index after that snapshot.
 type SnapshotOffer<R> = (<R as AsyncRuntime>::Instant, u64);
 
 #[derive(Debug)]
@@ -55,13 +53,13 @@ struct SentSnapshot<R: AsyncRuntime> {
     to: NodeId,
     position: ApplyState,
     base: BaseView,
-    /// When its sending was interrupted; `None` while it is being sent.
+    /// When the transfer was interrupted; `None` while it runs.
     interrupted_at: Option<R::Instant>,
-    /// When its receiver was last reached, by an attempt that has ended.
+    /// When an earlier attempt last reached the receiver.
     reached_at: Option<R::Instant>,
-    /// The receiver was reached by the attempt that is under way.
+    /// The current attempt has reached the receiver.
     is_reached: bool,
-    /// The log has purged entries after it.
+    /// The log has purged entries after this snapshot.
     overtaken: bool,
 }
 
@@ -71,7 +69,7 @@ impl<R: AsyncRuntime> SentSnapshot<R> {
     }
 }
 
-/// A snapshot that is being sent. Dropping it marks it as interrupted.
+/// A snapshot that is being sent. Dropping the guard marks the transfer as interrupted.
 #[derive(Debug)]
 pub(crate) struct SendGuard<R: AsyncRuntime> {
     all: SnapshotSends<R>,
@@ -91,7 +89,7 @@ impl<R: AsyncRuntime> Default for SnapshotSends<R> {
 }
 
 impl<R: AsyncRuntime> SnapshotSends<R> {
-    /// Begins to send a snapshot to a node. This replaces an interrupted attempt with the same snapshot.
+    /// Registers a transfer to a node. It replaces an interrupted attempt with the same snapshot.
     pub(crate) fn start(&self, to: NodeId, position: ApplyState, base: BaseView) -> SendGuard<R> {
         let mut all = lock(&self.snapshots);
         let is_same =
@@ -112,7 +110,7 @@ impl<R: AsyncRuntime> SnapshotSends<R> {
         SendGuard { all: self.clone(), number }
     }
 
-    /// The newest of the interrupted snapshots, for the next attempt, which is about to begin.
+    /// The newest interrupted snapshot, for the next attempt.
     pub(crate) fn newest_interrupted(&self) -> Option<(ApplyState, BaseView)> {
         let mut all = lock(&self.snapshots);
         let interrupted = all.iter_mut().filter(|sent| sent.interrupted_at.is_some());
@@ -120,7 +118,7 @@ impl<R: AsyncRuntime> SnapshotSends<R> {
         Some((newest.position.clone(), newest.base.clone()))
     }
 
-    /// The snapshot with this manifest, if its sending was interrupted.
+    /// The snapshot with this manifest, if its transfer was interrupted.
     pub(crate) fn find_interrupted(&self, manifest: &Manifest) -> Option<(ApplyState, BaseView)> {
         let all = lock(&self.snapshots);
         let mut interrupted = all.iter().filter(|sent| sent.interrupted_at.is_some());
@@ -128,7 +126,7 @@ impl<R: AsyncRuntime> SnapshotSends<R> {
         Some((sent.position.clone(), sent.base.clone()))
     }
 
-    /// openraft has asked for a snapshot up to here, and is perhaps about to send it.
+    /// Records that openraft has requested a snapshot up to this entry, and may be about to send it.
     pub(crate) fn record_offer(&self, up_to: Option<LogId>) {
         self.retain_from(up_to.map_or(0, |last| last.index.saturating_add(1)));
     }
@@ -137,15 +135,15 @@ impl<R: AsyncRuntime> SnapshotSends<R> {
         *lock(&self.offered) = Some((R::Instant::now(), next));
     }
 
-    /// The first entry after `gone` that a receiver of one of these snapshots needs, or may still need.
+    /// The first entry after `purged` that a receiver of one of these snapshots needs, or may still need.
     pub(crate) fn first_needed(&self, purged: Option<u64>) -> Option<u64> {
         let offered = lock(&self.offered).filter(|(at, _)| at.elapsed() < OFFER_TTL).map(|(_, next)| next);
         let all = lock(&self.snapshots);
         all.iter().map(SentSnapshot::first_needed).chain(offered).filter(|first| Some(*first) > purged).min()
     }
 
-    /// The log purges entries up to this one, even if they are needed. The receiver of an older snapshot would need another one
-    /// at once, so no attempt goes on with it. Returns the receivers to which that happens while they are sent one.
+    /// Records a purge up to `up_to`. The receiver of an older snapshot would need another one at once, so such a
+    /// transfer is not resumed. Returns the receivers whose running transfer is overtaken.
     pub(crate) fn record_purge(&self, up_to: u64) -> Vec<NodeId> {
         let mut all = lock(&self.snapshots);
         let overtaken = all.iter_mut().filter(|sent| !sent.overtaken && sent.first_needed() <= up_to);
@@ -158,13 +156,13 @@ impl<R: AsyncRuntime> SnapshotSends<R> {
         receivers
     }
 
-    /// The bytes by which the log may exceed its limit: as many as a transfer has sent. So a transfer that is faster than the writes is not
-    /// overtaken while the volume has room, and a slower one gains nothing.
+    /// The bytes by which the log may exceed its limit: as many as a transfer has sent. So a transfer that outpaces the
+    /// writes is not overtaken while the volume has space, and a slower one gains nothing.
     pub(crate) fn credit(&self) -> u64 {
         self.credit.load(Ordering::Relaxed)
     }
 
-    /// No receiver is far behind any more. Ends the credit, unless a transfer is under way.
+    /// Called when no receiver lags any more. Resets the credit, unless a transfer is in progress.
     pub(crate) fn caught_up(&self) {
         if lock(&self.snapshots).is_empty() {
             self.credit.store(0, Ordering::Relaxed);
@@ -178,7 +176,7 @@ impl<R: AsyncRuntime> SnapshotSends<R> {
 }
 
 impl<R: AsyncRuntime> SendGuard<R> {
-    /// The receiver has answered, and may keep what it gets.
+    /// The receiver has responded, and may keep what it receives.
     pub(crate) fn mark_reached(&self) {
         let mut all = lock(&self.all.snapshots);
         if let Some(sent) = all.iter_mut().find(|sent| sent.number == self.number) {
@@ -187,7 +185,7 @@ impl<R: AsyncRuntime> SendGuard<R> {
         }
     }
 
-    /// So many bytes of it were sent in all.
+    /// Records the total bytes sent.
     pub(crate) fn record_sent(&self, bytes: u64) {
         self.all.credit.fetch_max(bytes, Ordering::Relaxed);
     }
@@ -205,7 +203,7 @@ impl<R: AsyncRuntime> SendGuard<R> {
 impl<R: AsyncRuntime> Drop for SendGuard<R> {
     fn drop(&mut self) {
         let mut all = lock(&self.all.snapshots);
-        // A receiver that was never reached has nothing of it. One that was reached before has kept its part since then.
+        // A receiver that was never reached has nothing to resume. Otherwise its part dates from the last contact.
         let is_resumable = |sent: &SentSnapshot<R>| !sent.overtaken && (sent.is_reached || sent.reached_at.is_some());
         all.retain(|sent| sent.number != self.number || is_resumable(sent));
         if let Some(sent) = all.iter_mut().find(|sent| sent.number == self.number) {
@@ -215,7 +213,7 @@ impl<R: AsyncRuntime> Drop for SendGuard<R> {
     }
 }
 
-/// Where a store keeps a snapshot that it has received in part. Clones share it.
+/// A store's partially received snapshot. Clones share it.
 #[derive(Clone)]
 pub(crate) struct PartialSnapshots<P: Platform>(Arc<Mutex<PartialState<P>>>);
 
@@ -223,7 +221,7 @@ struct PartialState<P: Platform> {
     partial: Option<PartialSnapshot<P>>,
     /// The nodes that are sending a snapshot to this one, and how to cancel each transfer.
     senders: Vec<(NodeId, oneshot::Sender<()>)>,
-    /// The store releases its directory: nothing is kept any more.
+    /// The store is releasing its directory, so nothing is kept.
     is_closed: bool,
 }
 
@@ -240,7 +238,7 @@ impl<P: Platform> Default for PartialSnapshots<P> {
 }
 
 impl<P: Platform> PartialSnapshots<P> {
-    /// How much this store has of the snapshot that `from` begins to send.
+    /// The resume point for the snapshot that `from` starts to send.
     pub(crate) fn resume_point(&self, from: NodeId, manifest: &Manifest) -> Option<ResumePoint> {
         let mut state = lock(&self.0);
         let partial =
@@ -254,7 +252,7 @@ impl<P: Platform> PartialSnapshots<P> {
         (partial.from == from && partial.receiver.manifest() == manifest).then_some(partial.receiver)
     }
 
-    /// Keeps a receiver for a while, if it is of use.
+    /// Keeps a resumable receiver for up to [`RESUME_TTL`].
     fn park(&self, from: NodeId, mut receiver: SnapshotReceiver<P>) {
         if receiver.resume().is_some() {
             let partial = PartialSnapshot { from, receiver, since: Moment::<P>::now() };
@@ -265,9 +263,9 @@ impl<P: Platform> PartialSnapshots<P> {
         }
     }
 
-    /// Notes that `from` sends a snapshot, until the returned future is dropped; that future completes when the
-    /// next attempt cancels this one. `None` if there is an earlier attempt of the same node, whose lost connection
-    /// has not been noticed yet: that attempt is cancelled, and keeps what it has for the next one.
+    /// Registers a transfer from `from` until the returned future is dropped; the future completes when a later attempt
+    /// cancels this one. `None` if an earlier attempt by the same node is still registered because its lost connection
+    /// went unnoticed: that attempt is cancelled, and keeps its data for the next one.
     pub(crate) fn register_sender(&self, from: NodeId) -> Option<oneshot::Receiver<()>> {
         let mut state = lock(&self.0);
         state.senders.retain(|(_, cancel)| !cancel.is_canceled());
@@ -283,13 +281,13 @@ impl<P: Platform> PartialSnapshots<P> {
         Some(receiver)
     }
 
-    /// From now on nothing is kept.
+    /// Deletes the partial snapshot, and keeps none from now on.
     pub(crate) fn close(&self) {
         lock(&self.0).is_closed = true;
         self.expire(true);
     }
 
-    /// Deletes partial snapshots that are too old, or all of them if their space is needed.
+    /// Deletes an expired partial snapshot; with `all`, any partial snapshot.
     pub(crate) fn expire(&self, all: bool) {
         let mut state = lock(&self.0);
         let old = state.partial.take_if(|partial| all || partial.since.elapsed() >= RESUME_TTL);
@@ -299,7 +297,7 @@ impl<P: Platform> PartialSnapshots<P> {
     }
 }
 
-/// A snapshot that is being received. When this is dropped, the part that was received is kept for the next attempt.
+/// A snapshot that is being received. Dropping the guard keeps the received part for the next attempt.
 pub(crate) struct ReceiveGuard<P: Platform> {
     from: NodeId,
     receiver: Option<SnapshotReceiver<P>>,
@@ -324,18 +322,18 @@ impl<P: Platform> Drop for ReceiveGuard<P> {
     }
 }
 
-/// Logs the progress of a transfer, not too often. Dropping it logs that the transfer was given up.
+/// Logs the progress of a transfer at intervals. Dropping it before completion logs an abort.
 #[derive(Debug)]
 pub(crate) struct TransferProgress<R: AsyncRuntime> {
     /// Direction and peer, as in "from node 1".
     direction: String,
     started: R::Instant,
     logged_at: R::Instant,
-    /// Of this attempt.
+    /// Bytes of this attempt.
     bytes: u64,
-    /// Of earlier ones.
+    /// Bytes of earlier attempts.
     resumed_bytes: u64,
-    /// About the size of the snapshot, if it is known.
+    /// The approximate size of the snapshot, if known.
     total: Option<u64>,
     is_finished: bool,
 }
@@ -343,11 +341,11 @@ pub(crate) struct TransferProgress<R: AsyncRuntime> {
 const MIB: u64 = 1 << 20;
 
 impl<R: AsyncRuntime> TransferProgress<R> {
-    /// Begins; `before` is how many bytes are there from an earlier attempt.
+    /// `resumed_bytes` were transferred by earlier attempts.
     pub(crate) fn start(direction: String, resumed_bytes: u64) -> Self {
         match resumed_bytes {
             0 => tracing::info!("a snapshot {direction} begins"),
-            _ => tracing::info!(mib = resumed_bytes / MIB, "a snapshot {direction} goes on where it was interrupted"),
+            _ => tracing::info!(mib = resumed_bytes / MIB, "a snapshot {direction} resumes where it was interrupted"),
         }
         let now = R::Instant::now();
         Self { direction, started: now, logged_at: now, bytes: 0, resumed_bytes, total: None, is_finished: false }
@@ -372,7 +370,7 @@ impl<R: AsyncRuntime> TransferProgress<R> {
         }
     }
 
-    /// All of it has been sent. A store file is written once more when it is closed, which takes a large one minutes.
+    /// All chunks have arrived. Closing the store file writes it once more, which takes minutes for a large one.
     pub(crate) fn arrived(&self) {
         if self.started.elapsed() >= LOG_INTERVAL {
             tracing::info!(mib = self.mib(), "a snapshot {} has arrived and is being made durable", self.direction);

@@ -1,5 +1,5 @@
-//! What threads of this crate wait for each other with. `tests/threads.rs` builds the files that use this with locks that try many orders of
-//! events.
+//! Synchronization primitives. `tests/threads.rs` compiles the files that import these with shuttle's locks instead, to
+//! explore thread schedules.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 pub(crate) use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};

@@ -1,15 +1,15 @@
-//! How long something takes, as a histogram that threads fill without a lock.
+//! A lock-free latency histogram.
 
 use std::array;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// The bound of the first bucket. Each next one is twice as long, so 1 ms is among them, and the last is 16.384 s.
+/// The first bucket's upper bound. Each following bound doubles, so 1 ms is among them, and the last is 16.384 s.
 const FIRST_BOUND_NS: u64 = 125_000;
 const BOUNDS: usize = 18;
 
-/// How long something took, all the times that it happened.
+/// A snapshot of a latency histogram.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Timings {
     counts: [u64; BOUNDS + 1],
@@ -17,33 +17,33 @@ pub struct Timings {
 }
 
 impl Timings {
-    /// How often it happened.
+    /// The number of observations.
     pub fn count(&self) -> u64 {
         self.counts.iter().sum()
     }
 
-    /// How long it took in all.
+    /// The sum of all observations.
     pub fn sum(&self) -> Duration {
         self.sum
     }
 
-    /// Rising bounds, each with how often it took at most that long, and longer than the bound before. The last bucket has no bound.
+    /// The ascending upper bounds, each with its count, which is not cumulative. The last bucket is unbounded.
     pub fn buckets(&self) -> impl Iterator<Item = (Option<Duration>, u64)> {
         let bounds = (0..BOUNDS).map(|bucket| Some(Duration::from_nanos(FIRST_BOUND_NS << bucket)));
         bounds.chain([None]).zip(self.counts)
     }
 }
 
-/// Gathers [`Timings`].
+/// Collects [`Timings`].
 #[derive(Debug, Default)]
 pub struct Histogram {
     counts: [AtomicU64; BOUNDS + 1],
-    /// Nanoseconds would overflow: ten thousand streams that last for three weeks have more than 2^64.
+    /// Nanoseconds would overflow: ten thousand streams that last for three weeks exceed 2^64.
     sum_us: AtomicU64,
 }
 
 impl Histogram {
-    /// It happened once more.
+    /// Records one observation.
     pub fn record(&self, took: Duration) {
         let took_ns = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         let bucket = took_ns.div_ceil(FIRST_BOUND_NS).next_power_of_two().ilog2() as usize;
@@ -51,7 +51,7 @@ impl Histogram {
         self.sum_us.fetch_add(took_ns.saturating_add(500) / 1000, Relaxed);
     }
 
-    /// What was recorded until now.
+    /// A snapshot of the observations so far.
     pub fn timings(&self) -> Timings {
         let counts = array::from_fn(|bucket| self.counts[bucket].load(Relaxed));
         Timings { counts, sum: Duration::from_micros(self.sum_us.load(Relaxed)) }

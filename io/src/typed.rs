@@ -1,4 +1,4 @@
-//! A node whose commands, answers and state are your own types.
+//! A node whose commands, responses and state are your own types.
 //!
 //! [`StateMachine`], [`Table`] and [`Cell`] are explained in [`quorate_core::typed`].
 
@@ -19,9 +19,10 @@ use crate::tokio::TokioPlatform;
 
 /// A [`quorate::Node`](crate::Node) that replicates an `M`. Cheap to clone; all clones are the same node.
 ///
-/// All methods that are not about commands and state are those of that node: `leadership()`, `add_member(…)`, `stop()` and others.
+/// All methods unrelated to commands and state come from that node: `leadership()`, `add_member(…)`, `stop()`, etc.
 ///
-/// The examples use the `Counter` of the [first page](crate): it adds each command to the cell `SUM`, and answers with the sum.
+/// The examples use the `Counter` of the [crate documentation](crate): it adds each command to the cell `SUM`, and
+/// returns the sum.
 pub struct Node<M, P: Platform = TokioPlatform> {
     node: node::Node<P>,
     machine: PhantomData<fn() -> M>,
@@ -71,16 +72,19 @@ impl<M: StateMachine, P: Platform> Node<M, P> {
     /// ```
     ///
     /// # Errors
-    /// After [`WriteError::NotApplied`] a retry is safe; after [`WriteError::Unknown`] a retry may apply the command twice.
+    /// After [`WriteError::NotApplied`] a retry is safe; after [`WriteError::Unknown`] a retry may apply the command
+    /// twice.
     pub async fn write(&self, command: &M::Command) -> Result<M::Response, WriteError> {
         let command = encode(command).map_err(|why| WriteError::NotApplied(Reason::Invalid(why)))?;
         let written = self.node.write(command).await?;
         decode(&written.response).map_err(|why| {
-            WriteError::Unknown(Reason::Failed(format!("the leader runs another program, whose response is: {why}")))
+            WriteError::Unknown(Reason::Failed(format!(
+                "the leader runs another version, whose response cannot be decoded: {why}"
+            )))
         })
     }
 
-    /// Runs `query` on a state that has every write that was acknowledged before, and returns its result.
+    /// A linearizable read: runs `query` on a state with every previously acknowledged write, and returns its result.
     ///
     /// ```
     #[doc = include_str!("doctest/counter.txt")]
@@ -91,13 +95,13 @@ impl<M: StateMachine, P: Platform> Node<M, P> {
     /// ```
     ///
     /// # Errors
-    /// No quorum answered in time, or something could not be read. Trying again is always safe.
+    /// No quorum responded in time, or the data is unreadable. A retry is always safe.
     pub async fn read<T>(&self, query: impl FnOnce(&State<'_>) -> T) -> Result<T, ReadError> {
         self.read_at(|state, _| query(state)).await
     }
 
-    /// As [`Node::read`], with the [time](crate::View::now) of the cluster. So a reader sees what has ended although nobody has removed it yet, and how
-    /// long the rest will last.
+    /// Like [`Node::read`], with the [cluster time](crate::View::now). So a reader can tell what has expired but is not
+    /// yet removed, and how long the rest will last.
     ///
     /// ```
     #[doc = include_str!("doctest/counter.txt")]
@@ -116,7 +120,7 @@ impl<M: StateMachine, P: Platform> Node<M, P> {
         self.read_as(Consistency::Linearizable, query).await
     }
 
-    /// Runs `query` on the state of this node, which may be an earlier one, and returns its result. Asks no other node.
+    /// A stale read: runs `query` on this node's local state, which may be outdated. Contacts no other node.
     ///
     /// ```
     #[doc = include_str!("doctest/counter.txt")]
@@ -129,7 +133,7 @@ impl<M: StateMachine, P: Platform> Node<M, P> {
     /// ```
     ///
     /// # Errors
-    /// The node has stopped, or something could not be read.
+    /// The node has stopped, or the data is unreadable.
     pub async fn read_stale<T>(&self, query: impl FnOnce(&State<'_>) -> T) -> Result<T, ReadError> {
         self.read_as(Consistency::Stale, |state, _| query(state)).await
     }

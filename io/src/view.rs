@@ -1,4 +1,4 @@
-//! What a read returns.
+//! The result of a read: a snapshot of the state.
 
 use std::ops::Bound;
 use std::time::Duration;
@@ -12,13 +12,13 @@ use crate::store;
 
 /// The state after some entry: immutable, cheap to clone, and readable for as long as it is held.
 ///
-/// If the disk fails or data is damaged, reading returns an error: the data never looks absent.
+/// A disk failure or corruption makes a read return an error: the data never appears absent.
 ///
 /// In the examples, the state machine of `node` takes commands of the form `key=value`.
 #[derive(Clone, Debug)]
 pub struct View {
     state: store::StoreView,
-    /// The time when it was read, if the leader has told it.
+    /// The cluster time of the read, if the leader reported it.
     now: Duration,
 }
 
@@ -32,7 +32,7 @@ impl View {
         Self { now, ..self }
     }
 
-    /// The last entry that is applied in this view; `None` if this node has received nothing of a cluster yet.
+    /// The last applied entry in this view; `None` if this node has received nothing from a cluster yet.
     ///
     /// ```
     #[doc = include_str!("doctest/pairs.txt")]
@@ -45,7 +45,7 @@ impl View {
         self.state.applied()
     }
 
-    /// The [time](quorate_core::Context::time) of the cluster at that entry.
+    /// The [cluster time](quorate_core::Context::time) at the last applied entry.
     ///
     /// ```
     #[doc = include_str!("doctest/pairs.txt")]
@@ -59,12 +59,12 @@ impl View {
         self.state.time().now()
     }
 
-    /// The [time](quorate_core::Context::time) of the cluster when this was read: what the leader said that a quorum confirmed. So it shows how long
-    /// a deadline in the state is still away, also while nobody writes.
+    /// The [cluster time](quorate_core::Context::time) of the read, as reported by a leader that a quorum confirmed. It
+    /// shows the time remaining until a deadline in the state, even while the cluster is idle.
     ///
-    /// Never before [`View::time`], which is also the answer for a stale read, and while the cluster has members that do not know the time yet.
-    /// With the next leader it may go back: what no command has told is forgotten with the leader, and a deadline is then so much
-    /// further away.
+    /// Never before [`View::time`], and equal to it for a stale read or while a member does not support cluster time.
+    /// It may go back under the next leader: time that no command has recorded is lost with the old leader, which
+    /// postpones deadlines by that amount.
     ///
     /// ```
     #[doc = include_str!("doctest/pairs.txt")]
@@ -79,7 +79,7 @@ impl View {
         self.now
     }
 
-    /// The members of the cluster at the last entry that this state has.
+    /// The cluster's membership at the last applied entry.
     ///
     /// ```
     #[doc = include_str!("doctest/pairs.txt")]
@@ -104,7 +104,7 @@ impl View {
     /// ```
     ///
     /// # Errors
-    /// It could not be read.
+    /// The value is unreadable.
     pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>, ReadError> {
         self.query(|state| state.get(key.as_ref()))
     }
@@ -129,7 +129,7 @@ impl View {
     /// ```
     ///
     /// # Errors
-    /// Not all of them could be read.
+    /// Some of the pairs are unreadable.
     pub fn range(
         &self,
         from: Bound<&[u8]>,
@@ -152,12 +152,13 @@ impl View {
     /// ```
     ///
     /// # Errors
-    /// Something that `query` read could not be read from the disk: then its result is not returned.
+    /// Data that `query` accessed is unreadable. Its result is then discarded.
     pub fn query<T>(&self, query: impl FnOnce(&dyn StateRef) -> T) -> Result<T, ReadError> {
         self.checked(query(&self.state))
     }
 
-    /// As [`View::query`]; `None` if the query passes over more removed rows than so many, which [`Metered`](crate::Metered) does not see.
+    /// Like [`View::query`]; `None` if the query skips more than `removed_max` tombstones, which
+    /// [`MeteredState`](crate::MeteredState) does not see.
     #[doc(hidden)]
     pub fn query_bounded<T>(
         &self,

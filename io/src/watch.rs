@@ -1,7 +1,7 @@
-//! A channel that holds only the latest value. It is cheap while no task waits, and wakes waiting tasks in order of arrival.
-//! It works on any runtime: production and the simulator use the same.
+//! A watch channel, which holds only the latest value. It is cheap while no task waits, and wakes waiters in FIFO
+//! order. It works on any runtime, so production and the simulator share it.
 //!
-//! No waker is woken or dropped, and no value dropped, while the list of waiting tasks is locked.
+//! No waker is woken or dropped, and no value is dropped, while the waiter list is locked.
 
 use std::future::poll_fn;
 use std::mem;
@@ -25,12 +25,12 @@ struct ChannelShared<T> {
 
 #[derive(Debug)]
 struct ChannelState {
-    /// Of the value, and changed with it: only while the value is locked.
+    /// The value's version. Changes only while the value is locked.
     version: u64,
     senders: usize,
     receivers: usize,
     next_ticket: u64,
-    /// By ticket, which is the order of arrival. Few at a time, and they come and go with every change.
+    /// Sorted by ticket, the order of arrival. The list is short, and is cleared by every change.
     waiting: Vec<(u64, Waker)>,
 }
 
@@ -48,7 +48,7 @@ impl ChannelState {
         }
     }
 
-    /// A waiter gives up.
+    /// Removes a cancelled waiter.
     #[must_use]
     fn leave(&mut self, ticket: u64) -> Option<Waker> {
         let at = self.waiting.binary_search_by_key(&ticket, |(ticket, _)| *ticket).ok()?;
@@ -78,7 +78,7 @@ impl<T> ChannelShared<T> {
         }
         let mut state = lock(&self.state);
         if state.waiting.is_empty() {
-            // Keeps the memory of the list for later.
+            // Reuses the list's allocation.
             state.waiting = waiting;
         }
         true
@@ -157,14 +157,14 @@ impl<T> Drop for Sender<T> {
     }
 }
 
-/// Sees the value, and waits for changes that it has not seen.
+/// Reads the value, and waits for unseen changes.
 #[derive(Debug)]
 pub struct Receiver<T> {
     shared: Arc<ChannelShared<T>>,
     seen: u64,
 }
 
-/// A waiting receiver's place in the queue, given up when the future is dropped.
+/// A receiver's entry in the waiter list, removed when the future is dropped.
 struct QueuedReceiver<'a> {
     state: &'a Mutex<ChannelState>,
     ticket: Option<u64>,

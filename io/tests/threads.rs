@@ -1,8 +1,8 @@
-//! What the simulator cannot try, since it has one thread: the parts in which threads wait for each other, in many orders of events.
+//! Concurrency tests for what the single-threaded simulator cannot cover: synchronization under many thread schedules.
 //!
-//! These are the files of production. Only their locks and threads are those of [shuttle](https://docs.rs/shuttle), which runs one thread at a time and
-//! chooses the next one at every lock. A thread that waits permanently fails the test. shuttle prints the order that failed, and how to
-//! repeat it.
+//! These are the production files, compiled with the locks and threads of [shuttle](https://docs.rs/shuttle), which
+//! runs one thread at a time and picks the next at every lock. A deadlock fails the test. shuttle prints the failing
+//! schedule, and how to replay it.
 
 use std::cell::Cell;
 use std::future::pending;
@@ -50,9 +50,9 @@ use watch::OrderedWatch;
 use worker::Unpark;
 use write_limit::WriteLimit;
 
-/// So many orders of events are tried in each of two ways.
+/// The number of schedules for each of the two schedulers.
 const SCHEDULES: usize = 5_000;
-/// The second way changes the order at so many places only: that finds what random orders rarely meet.
+/// The number of priority changes for the PCT scheduler, which finds what random schedules rarely hit.
 const PCT_DEPTH: usize = 3;
 
 fn explore_schedules(test: impl Fn() + Clone + Send + Sync + 'static) {
@@ -83,7 +83,7 @@ fn tick(clock: &Mutex<u64>) -> u64 {
     *now
 }
 
-/// Also if a task gives the work up: then those that waited for it ask again.
+/// Even if a task cancels the work: its waiters then retry.
 #[test]
 fn single_flight_result_is_never_older_than_the_call() {
     explore_schedules(|| {
@@ -94,7 +94,7 @@ fn single_flight_result_is_never_older_than_the_call() {
             let began = loop {
                 let (result, is_first) = shared.join();
                 if number == 0 {
-                    // This task gives up, also if the others wait for its work.
+                    // This task cancels, even if others wait for its work.
                     assert!(!is_first || shared.work(pending).now_or_never().is_none());
                     return;
                 }
@@ -108,7 +108,7 @@ fn single_flight_result_is_never_older_than_the_call() {
             assert!(began > called, "the work began at {began}, the call at {called}");
         });
         join(callers);
-        assert!(flight.join().1, "no task is at work");
+        assert!(flight.join().1, "no task is running");
     });
 }
 
@@ -128,12 +128,12 @@ fn single_flight_shares_a_round_and_late_callers_get_the_next() {
             done.get()
         });
         work.now_or_never().expect("nothing waits");
-        let received = |receiver: oneshot::Receiver<i32>| receiver.now_or_never().expect("told").ok();
+        let received = |receiver: oneshot::Receiver<i32>| receiver.now_or_never().expect("the result was sent").ok();
         assert_eq!(
             (received(first), received(second), received(late.take().expect("joined"))),
             (Some(1), Some(1), Some(2))
         );
-        assert!(flight.join().1, "no task is at work");
+        assert!(flight.join().1, "no task is running");
     });
 }
 
@@ -257,7 +257,7 @@ fn a_job_of_normal_priority_overtakes_none_and_is_overtaken_by_none() {
     });
 }
 
-/// Otherwise its thread would wait permanently.
+/// Otherwise its thread would wait forever.
 #[test]
 fn worker_stops_when_the_last_handle_is_dropped() {
     explore_schedules(|| {
@@ -301,7 +301,7 @@ fn watch_receiver_misses_no_change() {
     });
 }
 
-/// openraft sends what it has borrowed, and sends it again if it is told of it again.
+/// openraft sends the value that it has borrowed, and would resend it after a second notification.
 #[test]
 fn borrowed_watch_value_is_not_notified_again() {
     const CHANGES: u64 = 3;
@@ -311,10 +311,10 @@ fn borrowed_watch_value_is_not_notified_again() {
         let sending =
             threads(1, move |_| (1..=CHANGES).for_each(|value| shared.send(value).expect("there is a receiver")));
         for _ in 0..=CHANGES {
-            // Between the changing of a value and of its version there must be nothing for this to see.
+            // The value and its version must change atomically.
             let last = *receiver.borrow_and_update();
             let received = receiver.changed().now_or_never();
-            assert!(received.is_none() || *receiver.borrow_watched() > last, "told of {last} again");
+            assert!(received.is_none() || *receiver.borrow_watched() > last, "notified of {last} again");
             thread::yield_now();
         }
         join(sending);
@@ -341,7 +341,7 @@ fn receivers_are_woken_by_a_change_and_in_order() {
             let waker = Arc::new(Note(number as u32, woken.clone())).into();
             assert!(future.as_mut().poll(&mut std::task::Context::from_waker(&waker)).is_pending());
         }
-        // One gives up.
+        // One receiver cancels.
         drop(futures.remove(1));
         assert!(!sender.send_if_modified(|_| false));
         assert!(lock(&woken).is_empty());
@@ -423,7 +423,7 @@ fn signal_wakes_early_and_late_subscribers() {
     });
 }
 
-/// Also if a write that waits gives up.
+/// Even if a waiting write is cancelled.
 #[test]
 fn every_write_gets_a_permit_within_the_limit() {
     explore_schedules(|| {
@@ -456,9 +456,9 @@ fn permits_are_granted_in_fifo_order() {
         let (mut second, mut third, mut fourth) = (acquire(60), acquire(10), acquire(10));
         assert!([&mut second, &mut third, &mut fourth].into_iter().all(|waiting| waiting.now_or_never().is_none()));
         drop(second);
-        assert!(third.as_mut().now_or_never().is_none(), "that one has given up is not noticed yet");
+        assert!(third.as_mut().now_or_never().is_none(), "the cancellation is not noticed yet");
         drop(first);
-        let third = third.now_or_never().expect("there is room");
+        let third = third.now_or_never().expect("there is capacity");
         let fourth = fourth.now_or_never().expect("for two");
         assert_eq!(limit.writes(), 2);
         drop((third, fourth));
@@ -478,7 +478,7 @@ fn local_write_gets_its_response_before_or_after_waiting() {
     explore_schedules(|| {
         let writes = LocalWrites::new(NodeId(7), 3, 0);
         let (first, second) = (writes.register(), writes.register());
-        assert_eq!(first.wait_applied().now_or_never(), None, "it may be asked again");
+        assert_eq!(first.wait_applied().now_or_never(), None, "waiting is cancel safe");
         let applier =
             thread::spawn(move || writes.record_applied(vec![(0, written(10)), (1, written(11)), (99, written(12))]));
         assert_eq!((block_on(second.wait_applied()), block_on(first.wait_applied())), (written(11), written(10)));

@@ -1,18 +1,17 @@
-//! A backup of a running cluster, and a new cluster from one.
+//! Backup of a running cluster, and restore into a new cluster.
 //!
-//! A backup is a snapshot as one sequence of bytes ([`quorate_core::snapshot::PartReader`]). Its state has every write that
-//! was acknowledged before the backup began. If the cluster has lost its quorum, a backup can still be made of what one node
-//! has.
+//! A backup is a snapshot as one byte sequence ([`quorate_core::snapshot::PartReader`]). It contains every write that
+//! was acknowledged before the backup began. Without a quorum, one node's local state can still be backed up.
 //!
-//! Restoring bootstraps a cluster of one node: a new identity, a new cluster id, and the state under a log id of term 0, so
-//! that every entry of the new cluster is newer. Others join it.
+//! A restore bootstraps a single-node cluster that others can join. It has a new node id and cluster id. The state gets
+//! a log id in term 0, so that every entry of the new cluster is newer.
 //!
 //! ```text
-//! mark ──► bootstrap record ──► store with the state ──► log and identity ──► no mark
+//! marker ──► bootstrap record ──► store with the state ──► log and identity ──► no marker
 //! ```
 //!
-//! A directory with the mark belongs to no node: a start refuses it, and the next restore begins again there. Opening the empty log
-//! resets it to the store, as after any snapshot that was installed.
+//! A directory with the marker belongs to no node: startup rejects it, and the next restore starts over. Opening the
+//! empty log resets it to the store, as after any snapshot installation.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -38,17 +37,17 @@ use crate::reserve::replace_file_reserved;
 use crate::snapshot::{ChunkReader, ReceivedSnapshot, SnapshotParts, SnapshotReceiver};
 use crate::store::{StoreDirectory, StoreError};
 
-/// Longest wait for the state to be durable up to where a backup begins.
+/// How long a backup waits for its state to become durable.
 const DURABLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Longest wait for space on a full disk.
+/// How long a backup waits for space on a full disk.
 const DISK_FULL_TIMEOUT: Duration = Duration::from_secs(5);
-/// Between two requests for a snapshot, if the first was of an older state.
+/// The interval between snapshot requests while the durable state is too old.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 impl<P: Platform> Node<P> {
-    /// A consistent backup: the concatenation of what [`SnapshotParts::next_bytes`] returns. Any node can make one. As long as
-    /// the value is held, the store does not reuse the space that writes free. A linearizable backup has every write that
-    /// was acknowledged before; a stale one has what this node has applied, asks no other node, and needs no quorum.
+    /// A consistent backup: the concatenated results of [`SnapshotParts::next_bytes`]. Works on any node. While the
+    /// value is held, the store does not reuse the space that writes free. A linearizable backup has every write that
+    /// was acknowledged before the call; a stale backup has this node's applied state, and needs no quorum.
     ///
     /// ```
     /// # async fn example(node: quorate::Node) -> Result<(), Box<dyn std::error::Error>> {
@@ -64,13 +63,13 @@ impl<P: Platform> Node<P> {
     /// ```
     ///
     /// # Errors
-    /// As of a [read](Self::read); or the state does not become durable, for example because the disk is full.
+    /// As for a [read](Self::read); or the state does not become durable, for example because the disk is full.
     pub async fn backup(&self, consistency: Consistency) -> Result<SnapshotParts, ReadError> {
         let wanted = self.read(consistency).await?.applied();
         self.durable_state(wanted).await.map(SnapshotParts::new)
     }
 
-    /// Waits until the durable state has an entry that is applied.
+    /// Waits until the durable state includes the applied entry `wanted`.
     pub(super) async fn durable_state(&self, wanted: Option<LogId>) -> Result<(Manifest, ChunkReader), ReadError> {
         let mut snapshots = self.inner.ctx.consensus.snapshots();
         let started = Moment::<P>::now();
@@ -104,10 +103,10 @@ pub enum RestoreError {
         "{} is not empty; a backup is restored into an empty directory, or one that does not exist", .0.display()
     )]
     NotEmpty(PathBuf),
-    /// The bytes are not a complete, undamaged backup.
+    /// The backup is incomplete or corrupt.
     #[error("the backup cannot be used: {error}. {} has no data yet: restore another backup there", dir.display())]
     Backup {
-        /// The data directory. The next attempt deletes what has been written there.
+        /// The data directory. The next attempt deletes the partial data.
         dir: PathBuf,
         /// What is wrong.
         error: SnapshotError,
@@ -115,9 +114,9 @@ pub enum RestoreError {
     /// The backup cannot be read.
     #[error("the backup cannot be read: {error}. {} has no data yet: restore it there again", dir.display())]
     Read {
-        /// The data directory. The next attempt deletes what has been written there.
+        /// The data directory. The next attempt deletes the partial data.
         dir: PathBuf,
-        /// The error of the source of the bytes.
+        /// The error from the backup's source.
         error: io::Error,
     },
     /// The directory cannot be used.
@@ -136,14 +135,14 @@ impl RestoreError {
     }
 }
 
-/// The new cluster that was made from a backup.
+/// The new cluster that a restore created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Restored {
     /// The new cluster.
     pub cluster_id: ClusterId,
     /// Its only member.
     pub node_id: NodeId,
-    /// How many key-value pairs the state has.
+    /// The number of key-value pairs in the state.
     pub pairs: u64,
 }
 
@@ -167,7 +166,7 @@ pub(crate) async fn restore_on<P: Platform>(
     restored
 }
 
-/// Holds the lock of a directory until all jobs that write there have ended.
+/// Holds a directory's lock until all jobs that write there have finished.
 struct DirLockGuard<P: Platform> {
     lock: Option<<P::Disk as Disk>::Lock>,
     jobs: Jobs<P::Disk>,
@@ -213,10 +212,10 @@ async fn restore_into<P: Platform>(
     Ok(Restored { cluster_id: record.cluster_id(), node_id: fresh.node_id, pairs })
 }
 
-/// Marks a directory that is empty, or that an earlier attempt has left; false if it holds something else.
+/// Writes the marker into an empty directory, or clears an earlier attempt. Returns false if there is other data.
 fn prepare_dir<D: Disk>(disk: &D, dir: &Path) -> io::Result<bool> {
     let names = disk.list(dir)?;
-    // The lock's file is there already, and a new ext4 volume has a `lost+found`.
+    // The lock file already exists, and a new ext4 volume has `lost+found`.
     let mut others = names.iter().filter(|name| !["lock", "lost+found", RESTORE_MARKER].contains(&name.as_str()));
     if !names.iter().any(|name| name == RESTORE_MARKER) {
         if others.next().is_some() {
@@ -237,8 +236,7 @@ fn prepare_dir<D: Disk>(disk: &D, dir: &Path) -> io::Result<bool> {
     Ok(true)
 }
 
-/// Puts the state of a backup into a new store, as the state of the cluster that `record` bootstraps. Returns how many pairs
-/// it has.
+/// Imports a backup into a new store, as the state of the cluster that `record` bootstraps. Returns the pair count.
 async fn import_backup<P: Platform>(
     store_dir: &StoreDirectory<P::Disk>,
     layout: Option<Layout>,
@@ -269,7 +267,7 @@ async fn import_backup<P: Platform>(
                 (Part::Trailer(trailer), Some(mut active)) => {
                     received = Some(active.complete(trailer).await.map_err(failed)?);
                 }
-                // The reader returns the manifest first, and nothing behind the trailer.
+                // The reader returns the manifest first, and nothing after the trailer.
                 (Part::Chunk(_) | Part::Trailer(_), None) => {}
             }
         }
@@ -282,11 +280,11 @@ async fn import_backup<P: Platform>(
     Ok(pairs)
 }
 
-/// The manifest of the state in the new cluster: applied up to an entry before its first, with the membership that bootstraps it.
+/// The manifest for the new cluster: the bootstrap membership, and an applied entry that precedes all new entries.
 fn restored_manifest(manifest: &Manifest, record: &BootstrapRecord) -> Manifest {
-    // The entry at 0 is the first one of every cluster.
+    // Index 0 is the first entry of every cluster.
     let applied = Some(LogId::new(0, manifest.applied.map_or(1, |id| id.index.max(1))));
-    // The cluster goes on with the version of the state machine that has made this state, at least.
+    // The cluster continues with at least the state machine version that produced this state.
     let made_by = &manifest.membership.membership;
     let record = record.clone().with_versions(made_by.machine_version(), made_by.feature_level().max(FEATURE_LEVEL));
     let membership = StoredMembership { log_id: applied, membership: record.membership() };

@@ -1,4 +1,4 @@
-//! What a node is started with.
+//! A node's configuration.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -17,17 +17,17 @@ use crate::security::{PeerMode, PeerToken, TlsFiles};
 use crate::store::Thresholds;
 use crate::transport::TransportConfig;
 
-/// Any free port, for peers on the same machine.
+/// Any free loopback port.
 const ANY_PORT: &str = "127.0.0.1:0";
-/// Longer settings are cut to this: a clock cannot add them.
+/// Longer durations are clamped to this, so that adding them to an instant cannot overflow.
 const TIME_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// Where a node keeps its log, its vote and its state.
+/// Where a node stores its log, vote and state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Storage {
-    /// In this directory, which is created if need be and belongs to this node alone.
+    /// In this directory, which is created if necessary and must not be shared.
     Dir(PathBuf),
-    /// In memory. The node gets a new identity at every start: it is not the member that it was before.
+    /// In memory. The node gets a new identity, and so is a new member, at every start.
     Memory,
 }
 
@@ -44,9 +44,9 @@ impl Storage {
 /// Whether a node without history may bootstrap a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InitialState {
-    /// It may, together with the peers on its list.
+    /// It may, together with the other peers of its initial cluster.
     New,
-    /// It may not: it has lost its disk, or was never added.
+    /// It may not: it has lost its disk, or has yet to be added.
     Existing,
 }
 
@@ -55,14 +55,14 @@ pub enum InitialState {
 /// ```
 /// use quorate::NodeConfig;
 ///
-/// // IsolatedContainer. Its data is in this directory.
+/// // A single node.
 /// NodeConfig::durable("n1", "data/n1");
 ///
-/// // One of three that bootstrap a cluster. Each gets the same list, and they start in any order.
+/// // One of three nodes that bootstrap a cluster. Each gets the same list, and they start in any order.
 /// let list = [("n1", "10.0.0.1:2380"), ("n2", "10.0.0.2:2380"), ("n3", "10.0.0.3:2380")];
 /// NodeConfig::durable("n1", "data/n1").bootstrap(list);
 ///
-/// // One that joins a cluster, by way of any of its members.
+/// // A node that joins a cluster through any of its members.
 /// NodeConfig::durable("n4", "data/n4").listen("10.0.0.4:2380").join(["10.0.0.1:2380", "10.0.0.2:2380"]);
 ///
 /// // Everything else is a field.
@@ -72,70 +72,72 @@ pub enum InitialState {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct NodeConfig {
-    /// The node's name on the list of the initial cluster; for people, not an identity.
+    /// The node's name in the initial cluster. It is a label, not an identity.
     pub name: String,
-    /// Where its data is.
+    /// Where the node stores its data.
     pub storage: Storage,
-    /// `host:port` to listen at for peers. If `None`, it is this node's first address on the list of the initial cluster, or
-    /// else a free port of the loopback interface. Several have commas between them, and need `peer_addrs`.
+    /// The `host:port` on which to listen for peers. Defaults to this node's first address in the initial cluster, or
+    /// else a free loopback port. A comma-separated list is allowed, and requires `peer_addrs`.
     pub peer_listen: Option<String>,
-    /// `host:port` addresses where peers reach this node. If empty, they are this node's addresses on the list of the initial
-    /// cluster, or else the address where it listens.
+    /// The `host:port` addresses advertised to peers. If empty, they default to this node's addresses in the initial
+    /// cluster, or else its listen address.
     pub peer_addrs: Vec<String>,
-    /// Mutual TLS with peers. The certificate must be valid for the hosts of `peer_addrs`, for servers and for clients, and the
-    /// files must name the CAs to trust.
+    /// Mutual TLS between peers. The certificate must be valid for the hosts of `peer_addrs`, for both server and
+    /// client authentication, and the files must name the trusted CAs.
     pub peer_tls: Option<TlsFiles>,
-    /// The secret that a connection between peers proves if it has no TLS. Not the token of `initial_cluster`, which is no secret.
+    /// The shared secret that authenticates peer connections without TLS. Unrelated to the token of `initial_cluster`,
+    /// which is not secret.
     pub peer_token: Option<PeerToken>,
-    /// How strictly `peer_tls` is demanded or, without it, `peer_token`. Without both it has no effect.
+    /// How strictly `peer_tls`, or else `peer_token`, is enforced. Has no effect without either.
     pub peer_mode: PeerMode,
-    /// `host:port` addresses where clients reach this node's REST API, if it has one.
+    /// The `host:port` addresses of this node's client API, if it has one.
     pub api_addrs: Vec<String>,
-    /// The nodes that bootstrap the cluster; if empty, this node alone. Only used while there is no cluster yet.
+    /// The nodes that bootstrap the cluster; if empty, this node alone. Used only until a cluster exists.
     pub initial_cluster: InitialCluster,
-    /// Whether this node begins its cluster alone, and others are to join it. Set by itself if `initial_cluster` names nobody.
+    /// Whether this node bootstraps alone, for others to join. Set automatically if `initial_cluster` is empty.
     ///
-    /// Such a node may have lost its data, and cannot know. So at its first start it listens for about two seconds at its peer address, and
-    /// up to 35 if DNS is slow or down. If a cluster looks for it there, it asks that one for its place. If that happens later, it refuses
-    /// requests. A node with a list, even one that names only itself, does neither; nor does one at a port that is chosen at the start.
+    /// Such a node cannot know whether it has lost its data. So at its first start it listens on its peer address for
+    /// about two seconds, or up to 35 if DNS is slow or down. If a cluster dials it during that time, it rejoins that
+    /// cluster. If that happens later, it rejects requests. A node with an initial cluster, even one that names only
+    /// itself, does neither; nor does a node on an ephemeral port.
     pub begins_alone: bool,
-    /// How long the nodes of the list wait for the rest of it before only some of them bootstrap the cluster, counted from when
-    /// they last heard of one more. A node that comes later joins; but a cluster of two of three tolerates no failure until then.
-    /// So this must be longer than it takes to start all nodes of the list. Nodes in memory always wait for the whole list.
+    /// How long the initial members wait for the rest before they bootstrap without them, counted from the last
+    /// arrival. A late node joins, but until then two of three nodes tolerate no failure. So this must exceed the time
+    /// that it takes to start all initial members. In-memory nodes always wait for all of them.
     pub bootstrap_grace: Duration,
     /// Whether this node may bootstrap a cluster.
     pub initial_state: InitialState,
-    /// `host:port` peer addresses of members of a cluster to join instead of bootstrapping one; one that answers is enough.
-    /// A node that belongs to a cluster already only uses them as further addresses to look for its peers.
+    /// The `host:port` peer addresses of a cluster to join instead of bootstrapping; one reachable member suffices. A
+    /// node that already belongs to a cluster uses them only as additional addresses for its peers.
     pub join: Vec<String>,
-    /// For the survivor of a majority that is lost permanently: makes it the only member of a new cluster, which has the data
-    /// that this node has, and refuses members of the old one. Writes that others had acknowledged without this node are
-    /// lost. The node must have the data directory of a member; its initial cluster and `join` do not matter.
+    /// Disaster recovery after the permanent loss of a majority: makes this node the only member of a new cluster,
+    /// which has this node's data and rejects members of the old cluster. Writes that this node had not received are
+    /// lost, even if acknowledged. Requires a member's data directory; the initial cluster and `join` are ignored.
     ///
-    /// It is done once: later starts with this setting change nothing, even when others have joined since. After a start
-    /// without the setting it works again.
+    /// The setting takes effect once: later starts with it change nothing, even after others have joined. A start
+    /// without the setting re-arms it.
     pub force_new_cluster: bool,
     /// Heartbeats and elections.
     pub timing: Timing,
     /// How long a write or a linearizable read may take, including forwarding and elections.
     pub request_timeout: Duration,
-    /// Longest command, in bytes. A longer one is refused.
+    /// The maximum size of a command, in bytes. A larger command is rejected.
     pub command_bytes_max: usize,
-    /// At most this many writes are under way at this node at once. Others wait for them, and are refused after
+    /// The maximum number of writes in flight on this node. Further writes wait, and are rejected after
     /// [`request_timeout`](Self::request_timeout).
     pub writes_in_flight_max: usize,
-    /// While more bytes than this are under way or wait for the log's disk, writes are refused as overload. The reserve
-    /// sets a limit too: see [`in_flight_bytes_max`](Self::in_flight_bytes_max).
+    /// Writes are rejected as overload while more bytes than this are in flight or not yet flushed to the log. The
+    /// reserve also sets a limit: see [`in_flight_bytes_max`](Self::in_flight_bytes_max).
     pub unflushed_bytes_max: usize,
-    /// Disk space that is reserved in the data directory, in bytes, so that a full disk stops writes and not the node.
-    /// What is under way when the disk turns out to be full must fit into it: on a leader the writes that consensus has been
-    /// given, on a follower a window of appends. So it must be at least the sum of
-    /// - a log segment: the disk is found full when one is made;
-    /// - the larger of `command_bytes_max` and a window: `transport.stream_bytes_max` and one request more, of
+    /// Bytes of disk space reserved in the data directory, so that a full disk stops writes but not the node. The
+    /// reserve must hold whatever is in flight when the disk fills up: on a leader the proposed writes, on a follower
+    /// one window of appends. So it must be at least the sum of
+    /// - one log segment, because a full disk is detected when a segment is created;
+    /// - the larger of `command_bytes_max` and a window: `transport.stream_bytes_max` plus one request of
     ///   `transport.append_bytes_max` or one command;
-    /// - an eighth of it, which stays for votes, blank entries and restarts, at 64 KiB for six votes or one restart.
+    /// - an eighth of the reserve, for votes, no-op entries and restarts (64 KiB per six votes or one restart).
     ///
-    /// With the defaults that is 28 MiB at least; 64 MiB have room for writes of 40 MiB.
+    /// With the defaults the minimum is 28 MiB; 64 MiB leave 40 MiB for writes.
     pub reserve_bytes: u64,
     /// The log store.
     pub log: LogConfig,
@@ -145,25 +147,25 @@ pub struct NodeConfig {
     pub compaction: CompactionConfig,
     /// Connections to peers.
     pub transport: TransportConfig,
-    /// What this program is taken to know: see [`FEATURE_LEVEL`]. The simulator has nodes that know less.
+    /// The [`FEATURE_LEVEL`] that this binary supports. The simulator lowers it to model older versions.
     #[doc(hidden)]
     pub feature_level: u32,
-    /// The simulator has smaller ones.
+    /// The store's thresholds. The simulator lowers them.
     #[doc(hidden)]
     pub store_thresholds: Thresholds,
-    /// An invalid value that a method of this type was given: the start returns it as an error.
+    /// An invalid argument to a builder method, returned as an error at startup.
     builder_error: Option<String>,
-    /// A listener that is open already.
+    /// A listener that is already bound.
     pub(crate) listener: Option<BoundListener>,
 }
 
 impl NodeConfig {
-    /// A node that keeps its data in `dir`, which is created if need be and belongs to this node alone.
+    /// A node that stores its data in `dir`, which is created if necessary and must not be shared.
     pub fn durable(name: impl Into<String>, dir: impl Into<PathBuf>) -> Self {
         Self::new(name.into(), Storage::Dir(dir.into()))
     }
 
-    /// A node that loses everything when it stops. When it starts again it has a new identity.
+    /// A node that loses all data when it stops, and restarts with a new identity.
     pub fn in_memory(name: impl Into<String>) -> Self {
         Self::new(name.into(), Storage::Memory)
     }
@@ -201,19 +203,19 @@ impl NodeConfig {
         }
     }
 
-    /// Listens at this `host:port` for peers, which reach it there if nothing else is [advertised](Self::advertise).
+    /// Listens for peers on this `host:port`, which is also the default [advertised](Self::advertise) address.
     #[must_use]
     pub fn listen(self, addr: impl Into<String>) -> Self {
         Self { peer_listen: Some(addr.into()), ..self }
     }
 
-    /// Tells peers that they reach this node at this `host:port`.
+    /// Advertises this `host:port` to peers.
     #[must_use]
     pub fn advertise(self, addr: impl Into<String>) -> Self {
         Self { peer_addrs: vec![addr.into()], ..self }
     }
 
-    /// Bootstraps a cluster with these nodes, by name and `host:port`; this node is one of them. All get the same list.
+    /// Bootstraps a cluster of these names and `host:port` addresses, including this node. All get the same list.
     #[must_use]
     pub fn bootstrap<N: Into<String>, A: Into<String>>(mut self, members: impl IntoIterator<Item = (N, A)>) -> Self {
         self.initial_cluster.members.clear();
@@ -231,13 +233,13 @@ impl NodeConfig {
         self
     }
 
-    /// Joins the cluster of which these are members, by `host:port`. One that answers is enough.
+    /// Joins the cluster that has members at these `host:port` addresses. One reachable member suffices.
     #[must_use]
     pub fn join<A: Into<String>>(self, addrs: impl IntoIterator<Item = A>) -> Self {
         Self { join: addrs.into_iter().map(Into::into).collect(), ..self }
     }
 
-    /// Speaks mutual TLS with its peers.
+    /// Enables mutual TLS between peers.
     ///
     /// ```
     /// use quorate::{NodeConfig, TlsFiles};
@@ -250,19 +252,19 @@ impl NodeConfig {
         Self { peer_tls: Some(files), ..self }
     }
 
-    /// Without TLS, talks only to peers that know this secret.
+    /// Authenticates peers without TLS by this shared secret.
     #[must_use]
     pub fn peer_token(self, token: PeerToken) -> Self {
         Self { peer_token: Some(token), ..self }
     }
 
-    /// Demands TLS, or the token, this strictly.
+    /// Sets how strictly TLS or the token is enforced.
     #[must_use]
     pub fn peer_mode(self, mode: PeerMode) -> Self {
         Self { peer_mode: mode, ..self }
     }
 
-    /// With the defaults that depend on other settings filled in.
+    /// Fills in the defaults that depend on other settings.
     pub(crate) fn with_defaults(mut self) -> Result<Self, StartError> {
         if let Some(error) = self.builder_error {
             return Err(StartError::Config(error));
@@ -275,7 +277,7 @@ impl NodeConfig {
         if self.peer_addrs.is_empty() {
             self.peer_addrs = if listed.is_empty() { vec![listen.clone()] } else { listed };
         }
-        // Nobody can look for it at a port that is not known yet.
+        // No cluster can claim a node on an ephemeral port.
         let can_be_first = self.join.is_empty() && self.initial_state == InitialState::New && !listen.ends_with(":0");
         self.begins_alone = can_be_first && (self.begins_alone || self.initial_cluster.members.is_empty());
         if self.initial_cluster.members.is_empty() {
@@ -284,7 +286,7 @@ impl NodeConfig {
         Ok(self)
     }
 
-    /// Replaces the address to listen at, whose port was 0, by the one that was bound.
+    /// Replaces the listen address, whose port was 0, with the bound address.
     pub(crate) fn set_bound_addr(&mut self, addr: &str) {
         let Some(requested) = self.peer_listen.replace(addr.to_owned()) else { return };
         let listed = self.initial_cluster.members.get_mut(&self.name).into_iter().flatten();
@@ -293,7 +295,7 @@ impl NodeConfig {
         }
     }
 
-    /// Whether peers can dial the addresses that this node advertises.
+    /// Checks that peers can dial the advertised addresses.
     pub(crate) fn check_addresses(&self) -> Result<(), StartError> {
         let is_undialable = |addr: &&String| {
             let (host, port) = addr.rsplit_once(':').unwrap_or((addr, ""));
@@ -307,23 +309,23 @@ impl NodeConfig {
         }
     }
 
-    /// The addresses of each other node on the list of the initial cluster.
+    /// The addresses of each other node in the initial cluster.
     pub(crate) fn listed_peers(&self) -> impl Iterator<Item = Vec<String>> {
         self.initial_cluster.members.iter().filter(|(name, _)| **name != self.name).map(|(_, addrs)| addrs.clone())
     }
 
-    /// The name that the list of the initial cluster has for these addresses, or else the addresses.
+    /// The name for these addresses in the initial cluster, or else the addresses.
     pub(crate) fn name_at(&self, addrs: &[String]) -> String {
         let listed = self.initial_cluster.members.iter().find(|(_, listed)| *listed == addrs);
         listed.map_or_else(|| addrs.join(","), |(name, _)| name.clone())
     }
 
-    /// The addresses of `join`, one by one.
+    /// Each address of `join` as a separate peer.
     pub(crate) fn join_peers(&self) -> impl Iterator<Item = Vec<String>> {
         self.join.iter().map(|addr| vec![addr.clone()])
     }
 
-    /// How many bytes of commands may be under way: all of them fit into the reserve if the disk is full.
+    /// The limit on command bytes in flight, chosen so that they fit into the reserve if the disk fills up.
     pub fn in_flight_bytes_max(&self) -> usize {
         match self.storage {
             Storage::Memory => self.unflushed_bytes_max,
@@ -335,7 +337,7 @@ impl NodeConfig {
         }
     }
 
-    /// Whether the reserve is large enough for what `reserve_bytes` names.
+    /// Checks the minimum size that `reserve_bytes` documents.
     pub(crate) fn check_reserve(&self) -> Result<(), StartError> {
         let transport = &self.transport;
         let window = transport.stream_bytes_max.saturating_add(transport.append_bytes_max.max(self.command_bytes_max));
@@ -344,7 +346,7 @@ impl NodeConfig {
             return Ok(());
         }
         Err(StartError::Config(format!(
-            "reserve_bytes is {} and unflushed_bytes_max {}: that leaves {} bytes for commands that are under way when \
+            "reserve_bytes is {} and unflushed_bytes_max {}: that leaves {} bytes for commands that are in flight when \
              the disk is full, but {needed} may be needed; raise them, or lower the log's segment_bytes ({}), \
              command_bytes_max or the transport's limits",
             self.reserve_bytes,

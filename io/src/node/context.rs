@@ -1,4 +1,4 @@
-//! What all parts of a node stand on: its settings, consensus, log, store and connections.
+//! What all components of a node share: configuration, consensus, log, store and transport, with helpers on them.
 
 use std::io;
 use std::path::Path;
@@ -22,9 +22,9 @@ use crate::reserve::{Reserve, replace_file_reserved};
 use crate::transport::{CallError, CertBindings, NodeNames, PeerClient, PeerServer, PeerTarget, SharedIdentity};
 
 /// The error text for a response whose type does not match the request.
-pub(crate) const UNEXPECTED_RESPONSE: &str = "an answer to another question";
+pub(crate) const UNEXPECTED_RESPONSE: &str = "a response of the wrong type";
 
-/// See the [module](self).
+/// The base layer of a node. It refers to no other component.
 pub(crate) struct NodeContext<P: Platform> {
     pub(crate) config: NodeConfig,
     pub(crate) platform: P,
@@ -35,15 +35,15 @@ pub(crate) struct NodeContext<P: Platform> {
     pub(crate) dir: DataDir<P>,
     /// Sends requests to other nodes.
     pub(crate) transport: PeerClient<P>,
-    /// Takes theirs.
+    /// Receives requests from other nodes.
     pub(crate) server: Mutex<Option<PeerServer>>,
 }
 
-/// What a node holds of its data directory, besides the log and the store; nothing in memory mode.
+/// A node's handles to its data directory, besides the log and the store. Empty in memory mode.
 pub(crate) struct DataDir<P: Platform> {
     /// Writes the small files.
     pub(crate) jobs: Option<Jobs<P::Disk>>,
-    /// Space for what must be written on a full disk.
+    /// Space for writes that must succeed on a full disk.
     pub(crate) reserve: Option<Reserve<P::Disk>>,
     /// Held as long as the node uses the directory.
     pub(crate) lock: DirLock<P>,
@@ -107,7 +107,7 @@ impl<P: Platform> NodeContext<P> {
         lock(&self.server).as_ref().map_or_else(String::new, |server| server.local_addr().to_owned())
     }
 
-    /// With TLS, binds these members to their certificates; while there are none, the nodes of the initial cluster.
+    /// With TLS, binds the members to their certificates; while there are no members, the initial cluster.
     pub(crate) fn bind_certificates(&self, members: &MemberConfig) {
         if self.config.peer_tls.is_none() {
             return;
@@ -115,7 +115,7 @@ impl<P: Platform> NodeContext<P> {
         let list = &self.config.initial_cluster.members;
         let mut bindings = CertBindings::default();
         for (id, member) in members.all() {
-            // The list may be newer than the membership: an operator has moved the member.
+            // The initial cluster may be newer than the membership, if an operator has moved the member.
             let moved = list.get(&member.name).into_iter().flatten().filter(|addr| !member.peer_addrs.contains(addr));
             let addrs = member.peer_addrs.iter().chain(moved).cloned().collect();
             bindings.members.insert(id, NodeNames { name: member.name.clone(), addrs });
@@ -130,7 +130,7 @@ impl<P: Platform> NodeContext<P> {
         }
     }
 
-    /// Makes a small file of the data directory durable; does nothing in memory mode.
+    /// Durably replaces a small file in the data directory. Does nothing in memory mode.
     pub(crate) async fn persist(&self, name: &str, bytes: Vec<u8>) -> Result<(), StopError> {
         let Self { config, dir: DataDir { jobs, reserve, .. }, .. } = self;
         let (Storage::Dir(dir), Some(jobs)) = (&config.storage, jobs) else { return Ok(()) };
@@ -154,7 +154,7 @@ impl<P: Platform> NodeContext<P> {
         self.leader_term().is_some()
     }
 
-    /// The term in which this node leads, as far as it knows.
+    /// The term in which this node believes that it leads.
     pub(crate) fn leader_term(&self) -> Option<u64> {
         self.consensus.leader_term()
     }
@@ -182,7 +182,7 @@ impl<P: Platform> NodeContext<P> {
         }
         let mut applied = self.store.applied_watch();
         let reached = applied.wait_until(|applied| *applied >= Some(index));
-        // Then nothing is applied any more.
+        // Nothing is applied after consensus has stopped.
         let ended = self.consensus.watch().stopped();
         match P::Runtime::timeout(timeout, P::Runtime::select2(reached, ended)).await {
             Ok(Select2::First(_)) => Ok(()),

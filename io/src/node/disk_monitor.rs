@@ -1,4 +1,4 @@
-//! Notices a disk that hangs or is full, a directory that is gone, and a store that has failed.
+//! Background tasks that detect a stalled or full disk, a deleted data directory, a lost lock, and a failed store.
 
 use std::io;
 use std::time::Duration;
@@ -10,14 +10,13 @@ use crate::jobs::lock;
 use crate::node::StopError;
 use crate::platform::{AsyncRuntime, Platform};
 
-/// Between two looks.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// A disk that has not written an entry after this many looks hangs.
+/// A disk is stalled if an entry is still unflushed after this many polls.
 const STALL_POLLS: u32 = 3;
 
 impl<P: Platform> NodeInner<P> {
-    /// Hands leadership over while the disk hangs. A leader needs no disk to send heartbeats, nor to commit what the others write:
-    /// it would lead permanently, and take no more writes once too many wait for its disk.
+    /// Transfers leadership while the disk is stalled. A leader needs no disk to send heartbeats or to commit what
+    /// followers write, so it would lead forever, and reject all writes once too many wait for its disk.
     pub(crate) async fn watch_disk_stall(&self) {
         let (mut first, mut polls) = (None, 0);
         loop {
@@ -31,9 +30,9 @@ impl<P: Platform> NodeInner<P> {
         }
     }
 
-    /// Stops the node when its directory was deleted or replaced. Its open files can still be written and synced then, but a
-    /// restart would not find them: nothing in them may be acknowledged. And when another process has taken the lock of the
-    /// directory: then nothing more may be written there.
+    /// Stops the node when its directory is deleted or replaced: the open files can still be written and synced, but a
+    /// restart would not find them, so nothing in them may be acknowledged. Also stops the node, and all its writes,
+    /// when another process has taken the directory's lock.
     pub(crate) async fn watch_directory(&self) {
         // On the store's worker, the check would wait for commits.
         let (Some(dir), Some(jobs)) = (self.ctx.config.storage.dir(), self.ctx.log.jobs()) else { return };
@@ -62,16 +61,16 @@ impl<P: Platform> NodeInner<P> {
         }
     }
 
-    /// Stops the node when its store fails, even if only a read has failed.
+    /// Stops the node when its store fails, even on a read.
     pub(crate) async fn watch_store(&self) {
         let error = self.ctx.store.failed().await;
         self.ctx.store.mark_corrupt().await;
         self.life.fail(StopError::from(&error));
-        // It neither leads nor votes from here on.
+        // The node must neither lead nor vote from now on.
         self.ctx.consensus.shutdown().await;
     }
 
-    /// While the disk is full: hands leadership over, and frees space.
+    /// While the disk is full: transfers leadership, and frees space.
     pub(crate) async fn watch_full_disk(&self) {
         let (Some(reserve), Some(jobs)) = (&self.ctx.dir.reserve, self.ctx.log.jobs()) else { return };
         loop {
@@ -86,7 +85,7 @@ impl<P: Platform> NodeInner<P> {
                 continue;
             }
             if !self.life.is_stopping() {
-                // First, since a full disk may hang as well.
+                // First, because a full disk may also stall.
                 self.leaders.step_down().await;
             }
             self.compaction.purge_for_space().await;

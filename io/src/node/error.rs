@@ -1,4 +1,4 @@
-//! Why a node does not start, and why it stopped.
+//! Startup errors, fatal runtime errors, and their exit codes.
 
 use std::io;
 use std::path::PathBuf;
@@ -12,15 +12,15 @@ use crate::store::StoreError;
 
 /// Exit codes for a process that runs a node. 0 is a clean stop, 2 is bad usage (from the command line parser).
 pub mod exit_code {
-    /// Anything that is not listed.
+    /// Any other failure.
     pub const FAILED: u8 = 1;
-    /// Durable data is damaged: starting again will not help, see the message for what will.
+    /// Durable data is corrupt. A restart will not help; the message says what will.
     pub const DAMAGED: u8 = 3;
-    /// The disk failed while the node ran or started: repair or replace the disk, then start again.
+    /// The disk failed: repair or replace it, then restart.
     pub const DISK_FAILED: u8 = 4;
     /// This node is not a member of the cluster, or not with this identity or data: see the message.
     pub const NOT_A_MEMBER: u8 = 5;
-    /// The state machine's store is damaged; log and vote are intact. Start the node again: it rebuilds its state.
+    /// The state machine's store is corrupt; log and vote are intact. Restart the node, and it rebuilds its state.
     pub const STORE_DAMAGED: u8 = 6;
 }
 
@@ -28,12 +28,12 @@ pub mod exit_code {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// The peer address cannot be listened at.
+    /// The peer address cannot be bound.
     #[error("cannot listen for peers at {addr}: {error}")]
     Listen {
         /// As configured.
         addr: String,
-        /// What the operating system says.
+        /// The operating system's error.
         error: io::Error,
     },
     /// Another process uses the data directory.
@@ -44,7 +44,7 @@ pub enum StartError {
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// What the operating system says.
+        /// The operating system's error.
         error: io::Error,
     },
     /// The log cannot be opened.
@@ -53,21 +53,22 @@ pub enum StartError {
     /// The store cannot be opened.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The state is lost, the log does not reach back to its beginning, and no other member is known that could have the state.
+    /// The store is lost, the log has been purged, and no other member is known that could send the state.
     #[error(
         "{damage}. The log of this node lacks entries up to {}, and no other member is known that could have the \
-         state. Nothing was changed. If there are other members, start this node with --join and the address of one: it gets the \
-         state from there. Else restore all of {} from a copy; or move it away, and bootstrap a new cluster from a backup", snapshot.index, dir.display()
+         state. Nothing was changed. If there are other members, start this node with --join and the address of one: \
+         it gets the state from there. Else restore all of {} from a copy; or move it away, and bootstrap a new \
+         cluster from a backup", snapshot.index, dir.display()
     )]
     StateLost {
         /// The data directory.
         dir: PathBuf,
-        /// What is damaged.
+        /// The corruption.
         damage: Box<StoreError>,
-        /// There was a snapshot up to here, and the log does not have all that was in it.
+        /// The last entry of the lost snapshot. The log lacks some entries up to it.
         snapshot: LogId,
     },
-    /// The bootstrap record, or that of the admission, is damaged.
+    /// The bootstrap or admission record is corrupt.
     #[error("{}: {error}", path.display())]
     Record {
         /// The file.
@@ -75,44 +76,46 @@ pub enum StartError {
         /// What is wrong.
         error: RecordFileError,
     },
-    /// The directory holds files of several nodes.
+    /// The directory contains files of several nodes.
     #[error(
-        "{}: the record of the cluster does not name the node that the log belongs to; files of different nodes are mixed, \
-         or the log was removed. Move the directory away and join this node again with an empty one", .0.display()
+        "{}: the record of the cluster does not name the node that the log belongs to; files of different nodes are \
+         mixed, or the log was removed. Move the directory away and join this node again with an empty one",
+        .0.display()
     )]
     MixedUp(PathBuf),
-    /// Restoring a backup into the directory was not completed.
+    /// A restore into the directory was interrupted.
     #[error(
         "{}: restoring a backup into this directory was not completed. Restore it again: the directory need not be \
          emptied first", .0.display()
     )]
     HalfRestored(PathBuf),
-    /// There is no cluster to go on from.
+    /// A new cluster was to be forced, but the directory has no cluster's data.
     #[error(
-        "force a new cluster: {} has no data of a cluster. The setting is for a member that survived the loss of a majority: \
-         start that node, with its data directory. Without the setting a node bootstraps or joins a cluster", .0.display()
+        "force a new cluster: {} has no data of a cluster. The setting is for a member that survived the loss of a \
+         majority: start that node, with its data directory. Without the setting a node bootstraps or joins a cluster",
+        .0.display()
     )]
     NothingToForce(PathBuf),
-    /// Another survivor has forced a new cluster already.
+    /// Another survivor has already forced a new cluster.
     #[error(
         "force a new cluster: member {0:?} of the old cluster has forced one already. Two new clusters would have two \
          different states: move the data directory of this node away, and let it join"
     )]
     ForcedBefore(String),
-    /// The list of the initial cluster does not name this node.
+    /// The initial cluster does not name this node.
     #[error(transparent)]
     Bootstrap(#[from] BootstrapError),
     /// A setting is invalid.
     #[error("{0}")]
     Config(String),
-    /// Consensus does not start on what was recovered, what it reads as it starts is damaged, or this node was removed from
-    /// its cluster.
+    /// Consensus cannot start from the recovered state, it read corrupt data, or this node was removed from its
+    /// cluster.
     #[error(transparent)]
     Consensus(StopError),
 }
 
 impl StartError {
-    /// The exit code for a process that cannot go on: see [`exit_code`].
+    /// The suggested exit code for the process: see [`exit_code`].
     pub fn exit_code(&self) -> u8 {
         match self {
             Self::Log(OpenError::Damage { .. } | OpenError::Identity { .. }) | Self::Record { .. } => {
@@ -134,14 +137,14 @@ impl StartError {
     }
 }
 
-/// Why a running node has stopped by itself. It no longer answers requests, and no longer votes.
+/// Why a running node has stopped by itself. It no longer serves requests or votes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StopError {
-    /// Its storage failed. What it had acknowledged is safe. It must not go on, since it can no longer write.
+    /// The storage failed, so the node can no longer write. Acknowledged data is safe.
     #[error("storage failed: {0}")]
     Storage(String),
-    /// An entry of the log that had been durable is no longer what was written. It was not sent or applied.
+    /// A durable log entry is corrupt. It was not sent or applied.
     #[error(
         "{}: {what}. Do not start this node with this directory again: remove the node from the cluster, move the \
          directory away, and join it again with an empty one", dir.display()
@@ -149,90 +152,91 @@ pub enum StopError {
     LogDamaged {
         /// The data directory.
         dir: PathBuf,
-        /// File, offset, and what is wrong there.
+        /// The file, the offset, and the corruption.
         what: String,
     },
-    /// Its data directory was deleted, moved away or replaced while it ran. The node notices within some seconds: what it
-    /// acknowledged in between is on the other members only.
+    /// The data directory was deleted, moved or replaced at runtime. Detection takes a few seconds; writes that the
+    /// node acknowledged in that time exist only on the other members.
     #[error(
-        "{} is no longer the directory that this node was started with: it was deleted, moved or replaced, and a restart would \
-         not find what is written now. If it was moved, move it back and start this node again; if it is lost, remove \
-         the node from the cluster and join it again with an empty one", .0.display()
+        "{} is no longer the directory that this node was started with: it was deleted, moved or replaced, and a \
+         restart would not find what is written now. If it was moved, move it back and start this node again; if it is \
+         lost, remove the node from the cluster and join it again with an empty one", .0.display()
     )]
     DirectoryGone(PathBuf),
-    /// Another process has locked its data directory. A network file system can lose a lock, say when its server restarts.
+    /// Another process has locked the data directory. A network file system can lose a lock when its server restarts.
     #[error(
-        "another process has locked {}: this node had the lock, and the file system has lost it, as network file systems do when \
-         their server restarts. It writes nothing more there. Make sure that only one process is started with this directory", .0.display()
+        "another process has locked {}: this node had the lock, and the file system has lost it, as network file \
+         systems do when their server restarts. It writes nothing more there. Make sure that only one process is \
+         started with this directory", .0.display()
     )]
     LockLost(PathBuf),
-    /// The state machine's store is damaged; log and vote are intact.
+    /// The state machine's store is corrupt; log and vote are intact.
     #[error("{0}. The log is intact: start this node again, and it rebuilds its state under the same identity")]
     StoreDamaged(String),
-    /// It can neither bootstrap nor join a cluster.
+    /// The node can neither bootstrap nor join a cluster.
     #[error(transparent)]
     Bootstrap(#[from] BootstrapError),
-    /// It was removed from its cluster, or replaced.
+    /// The node was removed from its cluster, or replaced.
     #[error(
-        "this node was removed from cluster {0}: it no longer serves or votes. Its identity is never used again. To add \
-         it again, start it with an empty data directory and let it join"
+        "this node was removed from cluster {0}: it no longer serves or votes. Its identity is never used again. To \
+         add it again, start it with an empty data directory and let it join"
     )]
     Removed(ClusterId),
-    /// Another process runs, or has run since, with the identity of this node.
+    /// Another process is running, or has since run, with this node's identity.
     #[error(
-        "another process has the identity of this node, so one of the two runs on a copy of the other's data directory: {0}. \
-         Never start copies of one data directory: stop the other process; or give this node an empty directory, and let it \
-         join the cluster as a new member"
+        "another process has the identity of this node, so one of the two runs on a copy of the other's data \
+         directory: {0}. Never start copies of one data directory: stop the other process; or give this node an empty \
+         directory, and let it join the cluster as a new member"
     )]
     Copied(String),
-    /// The disk lacks something that this node had acknowledged.
+    /// The disk was rolled back: it lacks data that this node had acknowledged.
     #[error(
-        "the data directory of this node is an older state of itself, from a copy or a snapshot of the disk: {0}. If the newer \
-         state still exists, start this node with that. If not, remove this node from the cluster, move the directory away, and \
-         start the node with an empty one"
+        "the data directory of this node is an older state of itself, from a copy or a snapshot of the disk: {0}. If \
+         the newer state still exists, start this node with that. If not, remove this node from the cluster, move the \
+         directory away, and start the node with an empty one"
     )]
     RolledBack(String),
-    /// Its leader lacks what this node has committed: too many members run on older states of their disks.
+    /// The leader lacks entries that this node has committed: too many members run on rolled-back disks.
     #[error(
-        "{leader} leads this cluster, and {what}: while this node was down, other members were started with older states of their \
-         data directories. Nothing was deleted here. To keep what this node has, stop the \
-         others, start this one with --force-new-cluster, and let them join it with empty directories. To keep what they have, \
+        "{leader} leads this cluster, and {what}: while this node was down, other members were started with older \
+         states of their data directories. Nothing was deleted here. To keep what this node has, stop the others, \
+         start this one with --force-new-cluster, and let them join it with empty directories. To keep what they have, \
          remove this node from the cluster, move its directory away, and start it with an empty one"
     )]
     Contradicted {
-        /// Who leads.
+        /// The leader.
         leader: String,
-        /// What that one has or does, and what this node remembers instead.
+        /// How the leader's log conflicts with this node's.
         what: String,
     },
-    /// The members agree on something that this program lacks: see [`StateMachine::version`](quorate_core::StateMachine::version).
+    /// The cluster uses a [version](quorate_core::StateMachine::version) that this binary does not support.
     #[error("{}", StoreError::OldProgram { what, needed: *needed, has: *has })]
     OldProgram {
-        /// What it is: a version of the state machine, or a feature level.
+        /// The kind of version: state machine version or feature level.
         what: &'static str,
-        /// What the cluster uses.
+        /// The version that the cluster uses.
         needed: u32,
-        /// What this program has.
+        /// The version that this binary supports.
         has: u32,
     },
-    /// The state machine panicked, or gave up on a command. What was acknowledged is in the log.
+    /// The state machine panicked, or could not apply a command. Acknowledged writes are in the log.
     #[error("{}", StoreError::Machine { at: *at, what: what.clone() })]
     Machine {
-        /// The entry that it was given.
+        /// The entry that was being applied.
         at: LogId,
-        /// What it said.
+        /// The state machine's message.
         what: String,
     },
     /// Consensus stopped.
     #[error("consensus stopped: {0}")]
     Raft(String),
-    /// It was stopped in good order, while a caller waited for something that only a running node does.
+    /// The node was stopped gracefully while the caller was waiting for it.
     #[error("the node was stopped")]
     Stopped,
 }
 
 impl StopError {
-    /// The exit code for a process that cannot go on: see [`exit_code`].
+    /// The suggested exit code for the process: see [`exit_code`].
     pub fn exit_code(&self) -> u8 {
         match self {
             Self::Storage(_) | Self::DirectoryGone(_) => exit_code::DISK_FAILED,
@@ -251,7 +255,7 @@ impl StopError {
 }
 
 impl From<StopError> for Reason {
-    /// Why a request was not served by a node that has stopped by itself.
+    /// Why a failed node did not serve a request.
     fn from(error: StopError) -> Self {
         match error {
             StopError::Removed(cluster) => Self::Removed(cluster),

@@ -1,6 +1,6 @@
-//! Questions that the program around a node asks the programs around all members: [`quorate_core::wire::FanoutQuery`].
+//! Fanout (scatter-gather) queries from the host application to all members: [`quorate_core::wire::FanoutQuery`].
 //!
-//! Nothing is sent, and no task runs, unless somebody asks.
+//! There is no traffic and no task unless a query is in flight.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -17,23 +17,23 @@ use crate::jobs::lock;
 use crate::platform::{AsyncRuntime, Platform};
 use crate::transport::PeerTarget;
 
-/// So many questions of one topic are answered at a time.
+/// The limit on concurrent queries per topic.
 const IN_FLIGHT_MAX: usize = 64;
-/// A handler that takes longer is dropped: whoever asked has given up.
+/// A slower handler is cancelled, because the sender has timed out.
 const HANDLER_TIMEOUT: Duration = Duration::from_secs(10);
-const TIMED_OUT: &str = "its answer takes too long";
+const TIMED_OUT: &str = "its handler timed out";
 
-/// Why a member has not answered a question.
+/// Why a member returned no result for a fanout query.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum FanoutError {
-    /// It cannot be reached, or was too late.
+    /// The member is unreachable, or timed out.
     #[error("{0}")]
     Unreachable(String),
-    /// It is up, and its program knows no questions.
-    #[error("older program")]
+    /// The member's version does not support fanout queries.
+    #[error("older version")]
     OlderVersion,
-    /// It is up, and says why it does not answer.
+    /// The member rejected the query, for this reason.
     #[error("{0}")]
     Rejected(String),
 }
@@ -41,7 +41,7 @@ pub enum FanoutError {
 type QueryResult<T> = Result<T, FanoutError>;
 type FanoutHandler = Arc<dyn Fn(Bytes) -> BoxFuture<'static, Result<Bytes, String>> + Send + Sync>;
 
-/// See the [module](self).
+/// Sends fanout queries, and dispatches received ones to the handler of their topic.
 pub(crate) struct Fanout<P: Platform> {
     ctx: Arc<NodeContext<P>>,
     handlers: Mutex<BTreeMap<String, FanoutHandler>>,
@@ -59,23 +59,23 @@ impl<P: Platform> Fanout<P> {
         lock(&self.handlers).insert(topic.to_owned(), Arc::new(move |body| handler(body).boxed()));
     }
 
-    /// What this node says.
+    /// This node's reply to a query.
     pub(crate) async fn reply(&self, query: FanoutQuery) -> FanoutReply {
         self.run_handler(query).await.map_or_else(FanoutReply::Refusal, FanoutReply::Answer)
     }
 
     async fn run_handler(&self, FanoutQuery { topic, body }: FanoutQuery) -> Result<Bytes, String> {
-        check_length("question", &body, QUERY_BYTES_MAX)?;
+        check_length("query", &body, QUERY_BYTES_MAX)?;
         let handler = lock(&self.handlers).get(&topic).cloned();
-        let handler = handler.ok_or("it is starting, or its program does not know this question")?;
-        // The map has one reference, and each question under way has one.
+        let handler = handler.ok_or("it is starting, or its version does not know this query")?;
+        // The map holds one reference, and so does each query in flight.
         if Arc::strong_count(&handler) > IN_FLIGHT_MAX + 1 {
-            return Err("it is answering too many questions".to_owned());
+            return Err("it has too many queries in flight".to_owned());
         }
         let handled = self.ctx.platform.on_host(async move { handler(body).await });
         let response = P::Runtime::timeout(HANDLER_TIMEOUT, handled).await.map_err(|_| TIMED_OUT)?;
-        let response = response.ok_or("its program has failed to answer")??;
-        check_length("answer", &response, REPLY_BYTES_MAX).map(|()| response)
+        let response = response.ok_or("its handler failed")??;
+        check_length("response", &response, REPLY_BYTES_MAX).map(|()| response)
     }
 
     pub(crate) async fn query_all(
@@ -103,7 +103,7 @@ impl<P: Platform> Fanout<P> {
     }
 
     async fn query_peer(&self, to: &PeerTarget, query: FanoutQuery, timeout: Duration) -> QueryResult<FanoutReply> {
-        check_length("question", &query.body, QUERY_BYTES_MAX).map_err(FanoutError::Rejected)?;
+        check_length("query", &query.body, QUERY_BYTES_MAX).map_err(FanoutError::Rejected)?;
         match self.ctx.transport.call(to, &Request::Bootstrap(query.into_ping()), timeout).await {
             Ok(Response::Bootstrap(payload)) => FanoutReply::in_response(&payload).ok_or(FanoutError::OlderVersion),
             Ok(Response::Failed(failure)) => Err(FanoutError::Rejected(failure.reason().to_string())),

@@ -1,4 +1,4 @@
-//! The parts of a node. Each owns its state, and holds the parts that it uses: only such as come before it here.
+//! The components of a node. Each owns its state, and refers only to components that precede it in [`NodeInner`].
 
 use std::sync::Arc;
 
@@ -20,31 +20,29 @@ use crate::local_writes::LocalWrites;
 use crate::platform::Platform;
 use crate::raft::streams::AppendStreams;
 
-/// See the [module](self).
+/// All components of a node.
 pub(crate) struct NodeInner<P: Platform> {
-    /// Settings, consensus, log, store and connections.
+    /// Configuration, consensus, log, store and transport.
     pub(crate) ctx: Arc<NodeContext<P>>,
-    /// Whether it runs, and why not.
+    /// Running, stopping or failed.
     pub(crate) life: Arc<Lifecycle<P>>,
-    /// What it knows of each peer.
+    /// The known state of each peer.
     pub(crate) tracker: Arc<PeerTracker<P>>,
-    /// Whose disk is full.
+    /// Which disks are full.
     pub(crate) space: Arc<SpaceTracker<P>>,
-    /// Keeps the log short.
+    /// Log compaction.
     pub(crate) compaction: Arc<LogCompactor<P>>,
-    /// Gets it into its cluster.
+    /// Bootstrap, join and rejoin.
     pub(crate) cluster: Arc<ClusterFormation<P>>,
-    /// Who leads; hands over.
+    /// Leader contact, leases and leadership transfer.
     pub(crate) leaders: Arc<LeaderState<P>>,
-    /// Reads.
     pub(crate) reads: Arc<ReadPath<P>>,
-    /// Writes.
     pub(crate) writes: Arc<WritePath<P>>,
-    /// Asks the peers how they are.
+    /// Pings the peers.
     pub(crate) peers: Arc<PeerProber<P>>,
-    /// Changes the members.
+    /// Membership changes.
     pub(crate) members: Arc<MemberChanges<P>>,
-    /// Asks and answers the questions of the program around it.
+    /// The host application's queries to all members.
     pub(crate) fanout: Fanout<P>,
 }
 

@@ -1,4 +1,4 @@
-//! Whether a node runs, and why it has stopped. Its tasks end with it.
+//! A node's lifecycle: running, stopping or failed, and the cancellation of its background tasks.
 
 use std::io;
 use std::path::Path;
@@ -12,20 +12,18 @@ use crate::platform::{AsyncRuntime, Platform, Select3, SenderOf, Watch, WatchOf,
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::StateMachineStore;
 
-/// How stopping ended, once it has.
+/// The result of the shutdown, once it has finished.
 type StopResult = Option<Result<(), StopError>>;
 
-/// How far the life of a node is.
 pub(crate) struct Lifecycle<P: Platform> {
-    /// It was asked to stop.
+    /// A stop was requested.
     stopping: AtomicBool,
-    /// It was removed from its cluster, and finishes what is under way.
+    /// The node was removed from its cluster, and is draining requests.
     leaving: AtomicBool,
-    /// The first failure; the node has then stopped.
+    /// The first failure, which stops the node.
     failure: Mutex<SenderOf<P, Option<StopError>>>,
     /// `true` while a failed node sends its last ping: see [`fail_with_last_ping`](Self::fail_with_last_ping).
     sends_last_ping: Mutex<SenderOf<P, bool>>,
-    /// How stopping ended, once it has.
     finished: Mutex<SenderOf<P, StopResult>>,
     /// Turns `true` when the background tasks should end.
     shutdown: Mutex<SenderOf<P, bool>>,
@@ -45,12 +43,12 @@ impl<P: Platform> Lifecycle<P> {
         }
     }
 
-    /// Whether the node has stopped, by itself or not.
+    /// Whether the shutdown has finished.
     pub(crate) fn has_ended(&self) -> bool {
         lock(&self.finished).borrow_watched().is_some()
     }
 
-    /// Why the node has stopped by itself, if it has.
+    /// The error that stopped the node, if any.
     pub(crate) fn failure(&self) -> Option<StopError> {
         lock(&self.failure).borrow_watched().clone()
     }
@@ -58,7 +56,7 @@ impl<P: Platform> Lifecycle<P> {
     /// Records the first failure.
     pub(crate) fn fail(&self, error: StopError) {
         let error = match error {
-            // A removed node need not be able to apply what comes after its removal.
+            // A removed node need not support the entries after its removal.
             StopError::OldProgram { .. } if self.ctx.member(self.ctx.node_id()).is_none() => {
                 StopError::Removed(self.ctx.identity.cluster())
             }
@@ -74,7 +72,8 @@ impl<P: Platform> Lifecycle<P> {
         });
     }
 
-    /// Records a failure at once, but delays [`stopped`](Self::stopped) until `ping` is done, because the host may exit then.
+    /// Records a failure at once, but delays [`stopped`](Self::stopped) until `ping` is done, because the host may exit
+    /// then.
     pub(crate) async fn fail_with_last_ping(&self, error: StopError, ping: impl Future<Output = ()>) {
         lock(&self.sends_last_ping).send_if_different(true);
         self.fail(error);
@@ -98,10 +97,10 @@ impl<P: Platform> Lifecycle<P> {
         self.leaving.load(Ordering::Acquire)
     }
 
-    /// Stops this node: it was removed.
+    /// Stops this node because it was removed.
     pub(crate) async fn leave(&self) {
         self.fail(StopError::Removed(self.ctx.identity.cluster()));
-        // It neither leads nor votes from here on.
+        // The node must neither lead nor vote from now on.
         self.ctx.consensus.shutdown().await;
     }
 
@@ -113,12 +112,11 @@ impl<P: Platform> Lifecycle<P> {
         });
     }
 
-    /// It was removed.
     pub(crate) fn mark_leaving(&self) {
         self.leaving.store(true, Ordering::Release);
     }
 
-    /// It is asked to stop. Returns whether for the first time.
+    /// Returns whether this is the first stop request.
     pub(crate) fn mark_stopping(&self) -> bool {
         !self.stopping.swap(true, Ordering::Relaxed)
     }
@@ -127,7 +125,7 @@ impl<P: Platform> Lifecycle<P> {
         lock(&self.shutdown).send_if_different(true);
     }
 
-    /// Stopping has ended. The first result counts.
+    /// Records the result of the shutdown. The first result wins.
     pub(crate) fn end(&self, result: Result<(), StopError>) {
         lock(&self.finished).send_if_modified(|finished| {
             let first = finished.is_none();
@@ -136,7 +134,7 @@ impl<P: Platform> Lifecycle<P> {
         });
     }
 
-    /// Waits until stopping has ended.
+    /// Waits until the shutdown has finished.
     pub(crate) async fn ended(&self) -> Result<(), StopError> {
         let mut finished = lock(&self.finished).subscribe();
         match finished.wait_until(Option::is_some).await {
@@ -145,7 +143,7 @@ impl<P: Platform> Lifecycle<P> {
         }
     }
 
-    /// Waits until stopping has ended, or the node has failed.
+    /// Waits until the shutdown has finished, or the node has failed.
     pub(crate) async fn stopped(&self) -> Result<(), StopError> {
         let Self { failure, finished, .. } = self;
         let (mut failure, mut finished) = (lock(failure).subscribe(), lock(finished).subscribe());
@@ -164,7 +162,7 @@ impl<P: Platform> Lifecycle<P> {
         }
     }
 
-    /// Consensus stops permanently at the first storage error, and the node with it.
+    /// Fails the node when consensus stops, as it does permanently at the first storage error.
     pub(crate) async fn watch_consensus(&self) {
         self.ctx.consensus.watch().stopped().await;
         if !self.is_stopping() {
@@ -174,7 +172,7 @@ impl<P: Platform> Lifecycle<P> {
     }
 }
 
-/// Why consensus has ended on this log and store. An error of the storage is clearer than its own.
+/// Why consensus stopped. Prefers a storage error, which is clearer than the error from consensus.
 pub(crate) fn stop_cause<P: Platform>(
     storage: &Storage,
     log: &LogStore<P>,
@@ -187,7 +185,7 @@ pub(crate) fn stop_cause<P: Platform>(
     store.fault().map_or_else(|| StopError::Raft(raft.to_owned()), |error| StopError::from(&error))
 }
 
-/// Damage needs an operator; after any other failure of the log a restart may help.
+/// Corruption needs an operator; after any other log failure a restart may help.
 pub(crate) fn log_failure(storage: &Storage, error: &io::Error) -> StopError {
     let dir = storage.dir().map(Path::to_owned).unwrap_or_default();
     match error.kind() {

@@ -1,4 +1,4 @@
-//! What a node has counted and timed. Each part keeps its own numbers; this gathers them.
+//! A node's metrics, collected from the counters and histograms of its components.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
@@ -10,66 +10,67 @@ use crate::platform::Platform;
 use crate::raft::consensus::RaftProgress;
 use crate::timings::Timings;
 
-/// The numbers of a node, for any monitoring system. Counts and timings begin when the node starts. An index is 0 while there is no such entry.
+/// A node's metrics, for any monitoring system. Counters and timings start at zero when the node starts. An index is 0
+/// while there is no such entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Metrics {
-    /// Whether it is a member without a vote.
+    /// Whether the node is a non-voting member.
     pub is_learner: bool,
-    /// In how many terms it has seen a leader.
+    /// The number of terms in which the node has seen a leader.
     pub leaders_seen: u64,
-    /// The last entry of its log.
+    /// The index of the last log entry.
     pub last_index: u64,
-    /// The last entry that it knows to be committed.
+    /// The index of the last entry known to be committed.
     pub committed_index: u64,
-    /// The last entry that it has applied.
+    /// The index of the last applied entry.
     pub applied_index: u64,
-    /// The last entry that its durable state has.
+    /// The index of the last entry in the durable state.
     pub snapshot_index: u64,
-    /// Writes that are under way: its own, and those that were forwarded to it.
+    /// Writes in flight, both local and forwarded to this node.
     pub writes_pending: u64,
     /// Calls of [`Node::write`] that returned an error.
     pub writes_failed: u64,
-    /// About the bytes of the entries in its log.
+    /// The approximate size of the entries in the log.
     pub log_bytes: u64,
-    /// Those of them that are not durable yet.
+    /// The part of `log_bytes` that is not durable yet.
     pub log_unflushed_bytes: u64,
-    /// Writing and syncing a batch of the log. There is none in memory mode.
+    /// The latency of writing and syncing a log batch. Empty in memory mode.
     pub log_flushes: Timings,
-    /// The length of the file of its durable state; 0 in memory mode.
+    /// The file size of the durable state; 0 in memory mode.
     pub store_file_bytes: u64,
-    /// Bytes of keys and values that are applied, and not in the durable state yet.
+    /// Bytes of keys and values that are applied but not yet in the durable state.
     pub store_dirty_bytes: u64,
-    /// Applying a batch of entries.
+    /// The latency of applying a batch of entries.
     pub applies: Timings,
-    /// Making the applied state durable, which is how a snapshot is made. The pauses that spread it over time do not count.
+    /// The latency of committing the applied state, which is how a snapshot is taken. Excludes pacing pauses.
     pub store_commits: Timings,
-    /// How often a leader's snapshot has replaced its state.
+    /// The number of snapshots installed from a leader.
     pub snapshots_installed: u64,
     /// The other members.
     pub peers: BTreeMap<NodeId, PeerMetrics>,
 }
 
-/// What a node has counted about another member.
+/// A node's metrics about another member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PeerMetrics {
-    /// Bytes that were sent to it, without handshakes.
+    /// Bytes sent to the peer, excluding handshakes.
     pub sent_bytes: u64,
-    /// Bytes that came from it, without handshakes.
+    /// Bytes received from the peer, excluding handshakes.
     pub received_bytes: u64,
-    /// Requests that it has not answered, and streams for which there was no connection.
+    /// Requests without a response, and streams that could not connect.
     pub failures: u64,
-    /// Snapshots that this node, as the leader, has sent to it.
+    /// Snapshots that this node has sent to the peer as leader.
     pub snapshots_sent: u64,
-    /// From a ping to its answer. There is about one a second.
+    /// Ping round-trip times, about one per second.
     pub round_trips: Timings,
-    /// The last entry that it is known to have; `None` unless this node leads.
+    /// The last entry known to be replicated to the peer; `None` unless this node leads.
     pub matched_index: Option<u64>,
 }
 
 impl<P: Platform> Node<P> {
-    /// What this node has counted and timed. It needs no leader, and waits for no disk.
+    /// This node's metrics. Needs no leader and no disk I/O.
     ///
     /// ```
     /// # fn example(node: quorate::Node) {
@@ -87,7 +88,7 @@ impl<P: Platform> Node<P> {
         Metrics {
             is_learner: members.get(own).is_some() && members.voters().all(|id| id != own),
             leaders_seen: self.inner.leaders.leaders_seen(),
-            // The state may be ahead of what the log has noted: after a start, or a snapshot.
+            // After startup or a snapshot, the state may be ahead of the log's commit index.
             committed_index: index(log.committed().max(applied)),
             last_index: log.last_index().unwrap_or(0),
             applied_index: index(applied),

@@ -8,10 +8,10 @@
 //!        └── response ◄── state machine store ◄── committed entries
 //! ```
 //!
-//! [`Node::start`] opens the data directory, recovers, and returns. [`Node::health`] and [`Node::leadership`] say whether
-//! a leader is known yet. A node never exits or aborts its process: [`Node::stopped`] returns what goes wrong later.
+//! [`Node::start`] opens the data directory, recovers, and returns. [`Node::health`] and [`Node::leadership`] report
+//! whether a leader is known yet. A node never exits or aborts its process: [`Node::stopped`] returns later failures.
 //!
-//! [`inner`] lists what a node is made of, and [`tasks`] what it does in the background.
+//! [`inner`] lists a node's components, and [`tasks`] its background tasks.
 
 mod backup;
 mod cluster;
@@ -73,20 +73,21 @@ use crate::raft::state_machine::StateMachineStore;
 use inner::NodeInner;
 use on_tokio::TokioPlatform;
 
-/// A member of a cluster, or a node that is about to bootstrap or join one. Cheap to clone; all clones are the same node.
+/// A member of a cluster, or a node that is about to bootstrap or join one. Cheap to clone; all clones are the same
+/// node.
 ///
-/// Dropping the last clone stops the node in the background; [`Node::stop`] also waits until it has stopped. A node that was
-/// started on [another platform](Node::start_on) goes on.
+/// Dropping the last clone stops the node in the background; [`Node::stop`] also waits until it has stopped. A node on
+/// [another platform](Node::start_on) keeps running.
 ///
-/// This one works on bytes; [`typed::Node`](crate::typed::Node) on your own types.
+/// This type works on bytes; [`typed::Node`](crate::typed::Node) works on your own types.
 ///
 /// ```
 /// use quorate::{Bytes, Consistency, Context, Node, NodeConfig, StateMachine, StateMut};
 ///
 /// /// Keeps the last command.
-/// struct Drain;
+/// struct Last;
 ///
-/// impl StateMachine for Drain {
+/// impl StateMachine for Last {
 ///     fn apply(&self, _: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
 ///         state.put("last".into(), command.clone());
 ///         Bytes::new()
@@ -95,7 +96,7 @@ use on_tokio::TokioPlatform;
 ///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let node = Node::start(NodeConfig::in_memory("n1"), Drain).await?;
+/// let node = Node::start(NodeConfig::in_memory("n1"), Last).await?;
 /// node.write("hello".into()).await?;
 /// let view = node.read(Consistency::Linearizable).await?;
 /// assert_eq!(view.get(b"last")?, Some("hello".into()));
@@ -106,7 +107,7 @@ use on_tokio::TokioPlatform;
 #[derive(Clone)]
 pub struct Node<P: Platform = TokioPlatform> {
     inner: Arc<NodeInner<P>>,
-    /// `None` in the node's own tasks: they would keep it running.
+    /// `None` in the node's own tasks, which must not keep it alive.
     _owner: Option<Arc<NodeOwner<P>>>,
 }
 
@@ -128,8 +129,8 @@ impl<P: Platform> fmt::Debug for Node<P> {
 }
 
 impl<P: Platform> Node<P> {
-    /// Like [`Node::start`], on another platform than tokio: on that of the simulator. Such a node is stopped by
-    /// [`Node::stop`] only.
+    /// Like [`Node::start`], on a platform other than tokio, such as the simulator. Only [`Node::stop`] stops such a
+    /// node.
     ///
     /// # Errors
     /// See [`StartError`]. Nothing is left running.
@@ -139,7 +140,7 @@ impl<P: Platform> Node<P> {
         start::start(platform.with_node_runtime().map_err(no_thread)?, config, Arc::new(machine)).await
     }
 
-    /// The same node, with a handle that stops it when the last clone is dropped.
+    /// A handle that stops the node when its last clone is dropped.
     fn owned(self) -> Self {
         Self { inner: self.inner.clone(), _owner: Some(Arc::new(NodeOwner(Some(self)))) }
     }
@@ -154,18 +155,18 @@ impl<P: Platform> Node<P> {
         &self.inner.ctx.config.name
     }
 
-    /// The cluster that this node belongs to; [`ClusterId::NONE`] if it is in none yet.
+    /// The cluster that this node belongs to; [`ClusterId::NONE`] if it has none yet.
     pub fn cluster_id(&self) -> ClusterId {
         self.inner.ctx.identity.cluster()
     }
 
-    /// The address at which this node listens for peers, with the port that was chosen if 0 was asked for.
+    /// The address on which this node listens for peers, with the actual port if 0 was requested.
     pub fn peer_addr(&self) -> String {
         self.inner.ctx.peer_addr()
     }
 
-    /// From now on `handler` answers the questions of this topic, in place of an earlier one. Its error is told to the node that asks. It must
-    /// not hold a handle of this node, which would then never be dropped.
+    /// Sets or replaces the handler for fanout queries on `topic`. Its error is returned to the sender. The handler
+    /// must not hold a handle of this node, which would then never be dropped.
     #[doc(hidden)]
     pub fn register_fanout<F>(&self, topic: &str, handler: impl Fn(Bytes) -> F + Send + Sync + 'static)
     where
@@ -174,7 +175,7 @@ impl<P: Platform> Node<P> {
         self.inner.fanout.register(topic, handler);
     }
 
-    /// Asks all members at once, and this node also if it is none. It needs no leader, and ends `within` this time.
+    /// Queries all members concurrently, and this node even if it is not a member. Needs no leader.
     #[doc(hidden)]
     pub async fn fanout_query(
         &self,
@@ -185,7 +186,7 @@ impl<P: Platform> Node<P> {
         self.inner.fanout.query_all(FanoutQuery { topic: topic.to_owned(), body }, timeout).await
     }
 
-    /// For metrics and triggers of consensus that this interface does not cover.
+    /// The openraft handle, for metrics and triggers that this API does not cover.
     #[doc(hidden)]
     pub fn raft(&self) -> &Raft<P> {
         self.inner.ctx.consensus.raft()
@@ -203,17 +204,16 @@ impl<P: Platform> Node<P> {
         &self.inner.ctx.store
     }
 
-    /// Starts a commit of this node's store, after which scans no longer pass over the rows that were removed before.
+    /// Starts a commit of this node's store, after which scans no longer have to skip earlier tombstones.
     #[doc(hidden)]
     pub async fn start_commit(&self) {
-        // An error only says that consensus has ended.
+        // An error only means that consensus has stopped.
         let _ = self.inner.ctx.consensus.trigger_snapshot().await;
     }
 
-    /// The version of the state machine that commands are applied with now: the newest that every member has. It never
-    /// decreases. Commands that only this version knows may be written from then on: see
-    /// [`StateMachine::version`](quorate_core::StateMachine::version). A member that is away holds it back, until it comes back with a
-    /// newer program or is removed.
+    /// The active state machine version: the newest that every member supports. It never decreases. Commands that need
+    /// this version may be written from now on: see [`StateMachine::version`](quorate_core::StateMachine::version). A
+    /// member that is down holds the version back until it returns with a newer binary or is removed.
     pub fn machine_version(&self) -> u32 {
         self.inner.ctx.store.view().membership().membership.machine_version()
     }

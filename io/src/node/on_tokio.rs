@@ -1,4 +1,4 @@
-//! A node on tokio, files and TCP, for production.
+//! The production entry points: a node on tokio, real files and TCP.
 
 use std::io;
 use std::sync::Arc;
@@ -14,24 +14,24 @@ pub(crate) use crate::tokio::{BoundListener, RealDisk, TokioPlatform};
 use crate::tokio::{Protection, warn_if_accessible};
 
 impl Node {
-    /// Opens the data directory, recovers, and starts the node: it bootstraps a cluster with the peers on the list of the initial
-    /// cluster, or goes on in the cluster that it belongs to. Returns once recovered, without waiting for peers or a leader. The
-    /// node's tasks run on a thread of their own, so a program that blocks its runtime causes no election. They end with the runtime that this
-    /// is called in.
+    /// Opens the data directory, recovers, and starts the node. The node bootstraps a cluster with its initial peers,
+    /// or resumes in the cluster that it belongs to. Returns after recovery, without waiting for peers or a leader. The
+    /// node's tasks run on their own thread, so blocking the caller's runtime causes no election. They end with the
+    /// caller's runtime.
     ///
     /// # Errors
     /// See [`StartError`]. Nothing is left running.
     ///
-    /// The future may be dropped: then the node is stopped in the background, and the directory is in use until that is done. The
-    /// same happens when the last handle of the node is dropped.
+    /// If the future is dropped, the node stops in the background, and the directory stays locked until it has stopped.
+    /// The same happens when the node's last handle is dropped.
     pub async fn start(config: NodeConfig, machine: impl StateMachine) -> Result<Self, StartError> {
         start(config, Arc::new(machine)).await
     }
 }
 
 impl NodeConfig {
-    /// Settings for this many nodes that form a cluster on this machine, in memory: `n1`, `n2` and so on. Each listens at a free
-    /// port already, so that no other process can take it before the node starts. For tests and trials.
+    /// Configurations for a local in-memory cluster of nodes named `n1`, `n2` and so on, for tests and experiments.
+    /// Each has already bound a free port, so no other process can take the port before the node starts.
     ///
     /// # Errors
     /// No port is free.
@@ -49,11 +49,11 @@ impl NodeConfig {
     }
 }
 
-/// Restores a [backup](Node::backup) into the data directory of `config`, which must be empty. The directory then belongs to a node
-/// that is alone in a new cluster. Of `config` only the storage, name, peer addresses and token are used.
+/// Restores a [backup](Node::backup) into the data directory of `config`, which must be empty. The directory then
+/// belongs to the only member of a new cluster. Uses only the storage, name, peer addresses and token of `config`.
 ///
 /// # Errors
-/// See [`RestoreError`]. After an error the directory belongs to no node, and can be restored into again.
+/// See [`RestoreError`]. After an error the directory belongs to no node, and the restore can be retried.
 pub async fn restore(
     config: &NodeConfig,
     backup: impl Stream<Item = io::Result<Bytes>>,
@@ -61,8 +61,8 @@ pub async fn restore(
     restore_on(&TokioPlatform::default(), config, None, backup).await
 }
 
-/// As [`restore`], with the [layout](quorate_core::StateMachine::layout) of the state machine. Without it, the node rewrites the whole state once
-/// after its first start, which takes time and as much disk space again.
+/// Like [`restore`], with the state machine's [layout](quorate_core::StateMachine::layout). Without the layout, the
+/// node rewrites the whole state after its first start, which takes time and twice the disk space.
 ///
 /// # Errors
 /// As [`restore`].
@@ -74,12 +74,11 @@ pub async fn restore_with_layout(
     restore_on(&TokioPlatform::default(), config, Some(layout), backup).await
 }
 
-/// Neither generic nor `async`, so that the code of a node is compiled with this crate, and not again with every program that
-/// starts one.
+/// Neither generic nor `async`, so that the node is compiled once in this crate, not in every dependent crate.
 fn start(config: NodeConfig, machine: Arc<dyn StateMachine>) -> BoxFuture<'static, Result<Node, StartError>> {
     Box::pin(async move {
         let mut config = config.with_defaults()?;
-        // The port is advertised to peers, so it has to be known.
+        // The port is advertised to peers, so it must be known first.
         let addr = config.peer_listen.clone().unwrap_or_default();
         if config.listener.is_none() && addr.ends_with(":0") {
             let bound = BoundListener::bind(&addr).map_err(|error| StartError::Listen { addr, error })?;
@@ -100,7 +99,7 @@ fn peer_security(config: &NodeConfig) -> Result<Protection, StartError> {
     let protection = protection.map_err(|error| StartError::Config(format!("TLS between peers: {error}")))?;
     if let (Some(files), Err(why)) = (&config.peer_tls, protection.check_addresses(&config.peer_addrs)) {
         let why = format!("TLS between peers: {}: {why}", files.cert.display());
-        // A node that is alone may stay so.
+        // A single node may never get peers, so it only warns.
         if config.listed_peers().chain(config.join_peers()).next().is_some() {
             return Err(StartError::Config(why));
         }

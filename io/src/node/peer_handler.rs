@@ -1,7 +1,7 @@
-//! Handles the requests of peers: Raft's go to consensus, the others to the node.
+//! Handles peer requests: Raft RPCs go to consensus, the others to the node's components.
 //!
-//! Consensus relies on correct peers. So besides the checks of the wire's decoders, a request in the name of a candidate or a leader
-//! is taken only from that node itself, and only within the cluster.
+//! Consensus assumes correct peers. So in addition to the decoders' checks, a request on behalf of a candidate or
+//! leader is accepted only from that node, and only within the cluster.
 
 use std::collections::BTreeSet;
 use std::future::ready;
@@ -43,9 +43,9 @@ type PulledParts = BoxStream<'static, PulledPart>;
 /// Dispatches the requests that the peer server receives.
 pub(crate) struct PeerHandler<P: Platform> {
     node: Arc<NodeInner<P>>,
-    /// No votes before: a node that has restarted does not remember which leader's lease it acknowledged.
+    /// No votes before this time: a restarted node does not remember which leader's lease it acknowledged.
     quiet_until: Moment<P>,
-    /// The processes with the identity of this node that have been logged.
+    /// The duplicate processes with this node's identity that were logged.
     logged_duplicates: Mutex<BTreeSet<u64>>,
 }
 
@@ -57,13 +57,13 @@ fn storage(e: io::Error) -> WriteError {
 }
 
 impl<P: Platform> PeerHandler<P> {
-    /// Votes and pre-votes are answered with an error for the first `quiet`.
+    /// Vote and pre-vote requests are rejected for the first `quiet`.
     pub(crate) fn new(node: &Arc<NodeInner<P>>, quiet: Option<Duration>) -> Self {
         let quiet_until = Moment::<P>::now() + quiet.unwrap_or_default();
         Self { node: node.clone(), quiet_until, logged_duplicates: Mutex::default() }
     }
 
-    /// For a request that `from` sends in the name of `vote`.
+    /// Authorizes a request that `from` sends on behalf of `vote`.
     fn consensus_for(&self, from: &PeerIdentity, vote: &Vote) -> Result<&Consensus<P>, WriteError> {
         self.node.ctx.check_same_cluster(from.cluster_id)?;
         if vote.node != from.node_id {
@@ -72,8 +72,8 @@ impl<P: Platform> PeerHandler<P> {
         Ok(&self.node.ctx.consensus)
     }
 
-    /// Not before the lease has run out that this node may have acknowledged to a leader, and not before the other members could
-    /// say that its disk is a copy or an older state.
+    /// Not until any lease that this node acknowledged has expired, and the other members have had the chance to report
+    /// its disk as a copy or a rollback.
     fn may_vote(&self) -> bool {
         Moment::<P>::now() >= self.quiet_until && self.node.tracker.is_disk_accepted()
     }
@@ -81,7 +81,7 @@ impl<P: Platform> PeerHandler<P> {
     async fn vote(&self, from: &PeerIdentity, request: VoteRequest, pre: bool) -> Result<Response, WriteError> {
         let consensus = self.consensus_for(from, &request.vote)?;
         if !pre {
-            // A candidate makes its own vote durable before it asks others for theirs.
+            // A candidate persists its own vote before it requests others.
             let promises = Promises { term: request.vote.term, ..Promises::default() };
             self.node.ctx.identity.known().record_promise(from.node_id, promises);
         }
@@ -115,9 +115,9 @@ impl<P: Platform> PeerHandler<P> {
         consensus.transfer(request).await.map(Response::TransferLeader)
     }
 
-    /// The answer to a node with the id of this one. Of two members on copies of one disk, the other members know which was there
-    /// first. Of two that belong to no cluster, one has to stop. Two that are each alone in their cluster both go on, since neither
-    /// knows whose data is needed; that keeps them from being ready (`peers/other_clusters.rs`).
+    /// Rejects a peer that has this node's id. If both are members on copies of one disk, the other members know which
+    /// came first. If neither has a cluster, one must stop. If each is a single-node cluster, both keep running,
+    /// because neither knows whose data is needed, but neither is ready (`peers/other_clusters.rs`).
     fn reject_duplicate_id(&self, hello: &Hello) -> HandshakeError {
         let own = self.node.ctx.identity.get();
         if hello.process.run == own.process.run {
@@ -130,12 +130,13 @@ impl<P: Platform> PeerHandler<P> {
         let text = "this node has the same id: one of the two runs on a copy of the other's data directory";
         let mut logged = lock(&self.logged_duplicates);
         if logged.len() < DUPLICATES_LOGGED_MAX && logged.insert(hello.process.run) {
-            tracing::error!(node = %own.node_id, from = hello.name, "another process runs with the identity of this node");
+            let (node, from) = (own.node_id, &hello.name);
+            tracing::error!(%node, from, "another process runs with the identity of this node");
         }
         HandshakeError::new(RejectCode::NotThisNode, text)
     }
 
-    /// Receives a snapshot, or the rest of one. If this future is dropped, what has been received is kept for the next attempt.
+    /// Receives or resumes a snapshot. If the future is dropped, the received part is kept for the next attempt.
     async fn receive(&self, from: NodeId, meta: &SnapshotMeta, parts: &mut Parts) -> Result<SnapshotData, WriteError> {
         let store = &self.node.ctx.store;
         let Some(cancelled) = store.partial_snapshots().register_sender(from) else {
@@ -151,8 +152,8 @@ impl<P: Platform> PeerHandler<P> {
         received.inspect(|_| progress.done()).inspect_err(|failure| progress.abort(failure))
     }
 
-    /// The requests up to the first command that a full disk cannot take, and whether there was such a command. They come no faster than
-    /// this node [applies](super::writes::backlog) them.
+    /// Passes on requests until a full disk rejects a command; the flag reports whether that happened. Applies
+    /// [backpressure](super::writes::backlog) if the state machine lags.
     fn until_full(&self, requests: Appends) -> (Appends, Arc<AtomicBool>) {
         let rejected = Arc::new(AtomicBool::new(false));
         let start = (self.node.clone(), requests, rejected.clone(), UncheckedAppends::new());
@@ -231,9 +232,9 @@ impl<P: Platform> PeerService for PeerHandler<P> {
             let speaks_for_itself = request.vote.node == peer.node_id;
             let is_accepted =
                 member && speaks_for_itself && node.peers.check_log_matches(&request.vote, request.ids()).is_ok();
-            // A node that is just being admitted refuses until it knows that it is a member, and the leader tries again.
+            // A node that is being admitted rejects appends until it learns of its admission; the leader retries.
             if !is_accepted && cluster != ClusterId::NONE {
-                tracing::warn!(peer = %peer.node_id, member, speaks_for_itself, "append refused");
+                tracing::warn!(peer = %peer.node_id, member, speaks_for_itself, "append rejected");
             }
             ready(is_accepted)
         });
@@ -248,7 +249,7 @@ impl<P: Platform> PeerService for PeerHandler<P> {
 
     async fn snapshot(&self, from: PeerIdentity, mut parts: Parts) -> Result<Vote, WriteError> {
         let Some(SnapshotPart::Begin { vote, meta }) = parts.next().await else {
-            return Err(invalid("a snapshot without a beginning"));
+            return Err(invalid("a snapshot without a header"));
         };
         let consensus = self.consensus_for(&from, &vote)?;
         if self.node.space.disk_full() {
@@ -256,20 +257,20 @@ impl<P: Platform> PeerService for PeerHandler<P> {
         }
         self.node.peers.check_log_matches(&vote, meta.last_log_id).map_err(invalid)?;
         let (last, log) = (meta.last_log_id, &self.node.ctx.log);
-        // This node may have installed it already, and the answer was lost. If it installed it again, consensus would forget that
-        // it has written the entries after it.
+        // The snapshot may be installed already, with the response lost. Reinstalling it would make consensus forget
+        // the entries after it.
         let has_it = || consensus.has_vote(&vote) && last.is_none_or(|last| log.contains(last));
         let response = if has_it() {
             vote
         } else {
             let snapshot = self.receive(from.node_id, &meta, &mut parts).await?;
-            // Consensus installs it after what is to be applied, and does nothing else meanwhile: this node would answer no heartbeat.
+            // Consensus would block until the apply backlog is empty, and respond to no heartbeat meanwhile.
             let mut applied = self.node.ctx.store.applied_watch();
             let _ = applied.wait_until(|applied| log.apply_backlog(*applied).entries == 0).await;
             if has_it() { vote } else { consensus.install(&vote, &meta, snapshot).await? }
         };
-        // The leader relies on everything in the snapshot being durable here. Consensus does not install what this node has
-        // committed already, and then answers before the log is durable.
+        // The leader relies on the whole snapshot being durable here. Consensus skips a snapshot that this node has
+        // already committed, and then responds before the log is durable.
         if let Some(last) = last.filter(|_| response == vote) {
             log.wait_durable(last).await.map_err(storage)?;
         }
@@ -277,7 +278,7 @@ impl<P: Platform> PeerService for PeerHandler<P> {
     }
 
     fn on_disconnect(&self, peer: NodeId) {
-        // A node that has just restarted does not vote, and does not ask for votes.
+        // A node that has just restarted neither votes nor campaigns.
         if self.may_vote() {
             let node = self.node.clone();
             self.node.life.spawn(async move { node.leaders.on_peer_disconnect(peer).await });
@@ -289,7 +290,7 @@ impl<P: Platform> PeerService for PeerHandler<P> {
     }
 }
 
-/// Receives everything after the beginning.
+/// Receives everything after `Begin`.
 async fn receive_chunks<P: Platform>(
     parts: &mut Parts,
     receiver: &mut SnapshotReceiver<P>,
@@ -302,7 +303,7 @@ async fn receive_chunks<P: Platform>(
                 receiver.chunk(chunk).await.map_err(storage)?;
             }
             Some(SnapshotPart::End(trailer)) => break trailer,
-            Some(SnapshotPart::Begin { .. }) => return Err(invalid("a snapshot that begins twice")),
+            Some(SnapshotPart::Begin { .. }) => return Err(invalid("a snapshot with two headers")),
             None => return Err(invalid("the snapshot was abandoned")),
         }
     };

@@ -1,4 +1,4 @@
-//! Whether this node takes requests, and trying a request again until its deadline, at whichever node leads.
+//! What all requests share: the availability check, and retries with backoff until the deadline, across leader changes.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -13,20 +13,20 @@ use super::lifecycle::Lifecycle;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 use crate::raft::consensus::SoftStateWatch;
 
-/// Shortest and longest pause before a request that was not applied is tried again.
+/// The minimum and maximum backoff before a request that was not applied is retried.
 const RETRY_MIN: Duration = Duration::from_millis(10);
 const RETRY_MAX: Duration = Duration::from_millis(200);
-/// How often a node that waits for an answer checks whether there is another leader. Nearly every answer comes before that.
+/// How often a waiting request checks for a leader change. Nearly every response arrives sooner.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What writes, reads and changes of the members have in common.
+/// The state shared by writes, reads and membership changes.
 pub(crate) struct RequestContext<P: Platform> {
     pub(super) ctx: Arc<NodeContext<P>>,
     pub(super) life: Arc<Lifecycle<P>>,
     pub(super) cluster: Arc<ClusterFormation<P>>,
 }
 
-/// The pauses between attempts at one request.
+/// The deadline and backoff of one request.
 pub(crate) struct RequestRetry<'a, P: Platform> {
     requests: &'a RequestContext<P>,
     soft_state: SoftStateWatch<P>,
@@ -41,7 +41,7 @@ impl<P: Platform> RequestRetry<'_, P> {
         self.deadline.saturating_duration_since(Moment::<P>::now())
     }
 
-    /// Waits until there is another leader, or for a short time: an unreachable leader may soon answer again.
+    /// Waits for a leader change or for the backoff: an unreachable leader may soon respond again.
     pub(crate) async fn pause(&mut self, reason: Reason) -> Result<(), WriteError> {
         let left = self.left();
         if left.is_zero() {
@@ -50,9 +50,9 @@ impl<P: Platform> RequestRetry<'_, P> {
         tracing::debug!(%reason, "trying again");
         let known = self.leader;
         let new_leader = self.soft_state.wait_until(|state| state.leader != known);
-        // After the pause without another leader it is tried again as well.
+        // The request is also retried if the leader stays the same.
         if let Ok(Err(_)) = P::Runtime::timeout(self.pause.min(left), new_leader).await {
-            // Consensus has ended: there will be no other leader, so there is nothing to wait for.
+            // Consensus has stopped, so there will be no other leader.
             return Err(WriteError::NotApplied(self.requests.stop_reason(Reason::Stopping)));
         }
         self.leader = self.soft_state.newest().leader;
@@ -60,7 +60,7 @@ impl<P: Platform> RequestRetry<'_, P> {
         if self.requests.life.is_stopping() {
             return Err(WriteError::NotApplied(Reason::Stopping));
         }
-        // Without time left no attempt is begun: its outcome would be unknown.
+        // No attempt starts after the deadline: its outcome would be unknown.
         if self.left().is_zero() { Err(WriteError::NotApplied(reason)) } else { Ok(()) }
     }
 }
@@ -76,8 +76,7 @@ impl<P: Platform> RequestContext<P> {
         Ok(RequestRetry { requests: self, soft_state, leader, deadline, pause: RETRY_MIN })
     }
 
-    /// Waits for the answer to a proposal to `leader`. If the command can be proposed again, not longer than until this node knows of another
-    /// leader.
+    /// Waits for the response to a proposal to `leader`. For a retryable command, gives up when the leader changes.
     pub(crate) async fn await_response<T: Send>(
         &self,
         leader: NodeId,
@@ -88,7 +87,7 @@ impl<P: Platform> RequestContext<P> {
         let until = Moment::<P>::now() + timeout;
         loop {
             let left = until.saturating_duration_since(Moment::<P>::now());
-            // A timer, and no watch: that would be one more lock for each write.
+            // Polls instead of watching, because a watch would add a lock to every write.
             let wait = if is_retryable { left.min(POLL_INTERVAL) } else { left };
             if let Ok(response) = P::Runtime::timeout(wait, response.as_mut()).await {
                 return Ok(response);
@@ -102,14 +101,14 @@ impl<P: Platform> RequestContext<P> {
         }
     }
 
-    /// Why this node no longer takes requests, if it has stopped or is about to.
+    /// Why this node accepts no requests, if it has stopped, was removed or is fenced.
     pub(crate) fn unavailable_reason(&self) -> Option<Reason> {
         let removed = || self.life.is_leaving().then(|| Reason::Removed(self.ctx.identity.cluster()));
         let fenced = || self.cluster.fenced_reason().map(Reason::NotAdmitted);
         self.life.failure().map(Reason::from).or_else(removed).or_else(fenced)
     }
 
-    /// The reason why the node stops, for a request that fails because it does.
+    /// Replaces [`Reason::Stopping`] with the cause of the stop, if known.
     pub(crate) fn stop_reason(&self, reason: Reason) -> Reason {
         match reason {
             Reason::Stopping => self.unavailable_reason().unwrap_or(reason),

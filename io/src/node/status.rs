@@ -1,4 +1,4 @@
-//! What a node says about itself and its cluster.
+//! Cluster status, leadership, and the liveness and readiness checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,9 +10,8 @@ use super::{MissingPeer, Node, StopError};
 use crate::platform::{AsyncRuntime, Platform};
 use crate::raft::consensus::SoftStateWatch;
 
-/// Between two checks whether a node is ready.
 const READY_POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// A node is not ready while one command takes longer than a request may, and not live once it takes so many times as long.
+/// A node is not ready while one command exceeds the request timeout, and not live after this many timeouts.
 const STUCK_FACTOR: u32 = 12;
 
 /// The cluster as one node sees it.
@@ -21,29 +20,29 @@ const STUCK_FACTOR: u32 = 12;
 pub struct ClusterStatus {
     /// The cluster; [`ClusterId::NONE`] before it is bootstrapped.
     pub cluster_id: ClusterId,
-    /// The node that says so.
+    /// The reporting node.
     pub node_id: NodeId,
-    /// The newest term it has seen.
+    /// The highest term that the node has seen.
     pub term: u64,
-    /// The leader, as far as it knows.
+    /// The leader, as far as the node knows.
     pub leader: Option<NodeId>,
     /// Every member, by id.
     pub nodes: Vec<MemberStatus>,
-    /// The members whose disks are full, as far as it knows.
+    /// The members whose disks are known to be full.
     pub disk_full: BTreeSet<NodeId>,
-    /// The members that cannot keep up with what is written, as the leader says: their network or their disk is too slow. They get snapshots of
-    /// the state, and are behind.
+    /// The members that, according to the leader, cannot keep up with the write rate because of a slow network or disk.
+    /// They lag, and receive snapshots.
     pub too_slow: BTreeSet<NodeId>,
-    /// The members whose state differed from this node's at the last entry at which they were compared.
+    /// The members whose state diverged from this node's at the last comparison.
     pub differ: BTreeSet<NodeId>,
     /// Why members are unreachable.
     pub unreachable: BTreeMap<NodeId, String>,
-    /// Nodes that the node's configuration names (its initial cluster, or `join`) and that are no members: they do not answer,
-    /// or belong to another cluster.
+    /// Configured peers (in the initial cluster or `join`) that are not members: they do not respond, or belong to
+    /// another cluster.
     pub missing: Vec<MissingPeer>,
 }
 
-/// Whether a process should be restarted, and whether it should be sent requests.
+/// Liveness and readiness: whether a process should be restarted, and whether it should receive requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Health {
@@ -64,28 +63,28 @@ impl Health {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Leadership {
-    /// The newest term that the node has seen.
+    /// The highest term that the node has seen.
     pub term: u64,
     /// The leader, if one is known.
     pub leader: Option<NodeId>,
-    /// Whether that is this node.
+    /// Whether this node is the leader.
     pub is_local: bool,
 }
 
-/// Follows [`Leadership`].
+/// A watch on [`Leadership`].
 pub struct LeadershipWatch<P: Platform> {
     soft_state: SoftStateWatch<P>,
     seen: Leadership,
 }
 
 impl<P: Platform> LeadershipWatch<P> {
-    /// As it is now.
+    /// The current value.
     pub fn current(&self) -> Leadership {
         let state = self.soft_state.current();
         Leadership { term: state.vote.term, leader: state.leader, is_local: state.leads() }
     }
 
-    /// Waits until it differs from what was returned last; `None` once the node has stopped.
+    /// Waits until the value differs from the previous result; `None` once the node has stopped.
     pub async fn changed(&mut self) -> Option<Leadership> {
         loop {
             let now = self.current();
@@ -99,12 +98,12 @@ impl<P: Platform> LeadershipWatch<P> {
 }
 
 impl<P: Platform> Node<P> {
-    /// Every member and what it is doing, as this node sees it.
+    /// Every member and its status, as this node sees it.
     ///
     /// ```
     /// # async fn example(node: quorate::Node) -> Result<(), Box<dyn std::error::Error>> {
     /// for (id, why) in node.cluster().unreachable {
-    ///     println!("{id} does not answer: {why}");
+    ///     println!("{id} does not respond: {why}");
     /// }
     /// # Ok(())
     /// # }
@@ -149,13 +148,13 @@ impl<P: Platform> Node<P> {
         }
     }
 
-    /// The newest membership in this node's log. That of a [view](crate::View::membership) may be older.
+    /// The latest membership in this node's log. A [view's](crate::View::membership) may be older.
     #[doc(hidden)]
     pub fn membership(&self) -> Membership {
         self.inner.ctx.consensus.members().membership()
     }
 
-    /// Follows who leads. The first [`LeadershipWatch::changed`] returns at once if a leader is known.
+    /// Watches the leadership. The first [`LeadershipWatch::changed`] returns at once if a leader is known.
     ///
     /// ```
     /// # async fn example(node: quorate::Node) -> Result<(), Box<dyn std::error::Error>> {
@@ -170,11 +169,11 @@ impl<P: Platform> Node<P> {
         LeadershipWatch { soft_state: self.inner.ctx.consensus.watch(), seen: Leadership::default() }
     }
 
-    /// Whether the node works, and whether it can serve. A node whose disk is full is ready as long as it has all that was written: it serves
-    /// reads, and the leader decides about each write whether there is space for it.
+    /// Whether the node is live, and whether it is ready to serve. A node with a full disk is ready as long as it has
+    /// missed no write: it serves reads, and the leader decides whether there is space for each write.
     ///
-    /// While one command takes longer than the [request timeout](crate::NodeConfig::request_timeout), the node is not ready. After twelve times as
-    /// long, it is not live.
+    /// While one command takes longer than the [request timeout](crate::NodeConfig::request_timeout), the node is not
+    /// ready. After twelve times that, it is not live.
     ///
     /// ```
     /// # async fn example(node: quorate::Node) -> Result<(), Box<dyn std::error::Error>> {
@@ -189,8 +188,8 @@ impl<P: Platform> Node<P> {
         Health { ready: live.clone().and_then(|()| self.check_ready()), live }
     }
 
-    /// Waits until this node is ready to serve: it belongs to a cluster that has a leader. That takes a quorum, so start all nodes
-    /// before you wait for one. Until then [`health`](Self::health) says why it is not ready.
+    /// Waits until this node is ready: it belongs to a cluster that has a leader. That needs a quorum, so start all
+    /// nodes before you wait for one. Meanwhile [`health`](Self::health) says why the node is not ready.
     ///
     /// ```
     /// # async fn example(node: quorate::Node) -> Result<(), Box<dyn std::error::Error>> {
@@ -200,7 +199,7 @@ impl<P: Platform> Node<P> {
     /// ```
     ///
     /// # Errors
-    /// Why it has stopped.
+    /// The node has stopped.
     pub async fn ready(&self) -> Result<(), StopError> {
         while self.health().ready.is_err() {
             if let Ok(ended) = P::Runtime::timeout(READY_POLL_INTERVAL, self.stopped()).await {
@@ -227,7 +226,7 @@ impl<P: Platform> Node<P> {
             let why = if cluster.awaits_admission() {
                 &cluster.waiting_reason()
             } else if cluster.is_listening() {
-                "this node waits for a moment whether a cluster looks for it, before it bootstraps one alone"
+                "this node briefly listens for an existing cluster before it bootstraps one alone"
             } else {
                 "the cluster is not bootstrapped yet: waiting for the others of the initial cluster"
             };
@@ -239,7 +238,7 @@ impl<P: Platform> Node<P> {
         let why = "the disk of this node is full, and others have written more since: free space there";
         fail_if(space.has_dropped_commands(), why)?;
         let why = "the state of this node differs from that of most others: stop it, remove it from the cluster, and \
-                   start it with an empty data directory and the same program as theirs";
+                   start it with an empty data directory and the same binary as theirs";
         fail_if(tracker.has_diverged(), why)?;
         cluster.fenced_reason().map_or(Ok(()), Err)?;
         peers.check_majority_cluster()?;
@@ -269,15 +268,15 @@ impl<P: Platform> Node<P> {
         }
     }
 
-    /// Whether this node can forward requests to the leader, and knows where clients reach it.
+    /// Checks that this node can forward requests to the leader, and knows the leader's client addresses.
     fn check_reachable(&self, leader: NodeId) -> Result<(), String> {
         let NodeInner { ctx, tracker, leaders, .. } = &*self.inner;
         let (now, timeout) = (tracker.uptime(), leaders.contact_timeout());
         let missing = tracker.members().get(&leader).and_then(|peer| peer.missing.reason_after(now, timeout));
         match missing {
-            Some(why) => Err(format!("the leader, {}, does not answer: {why}", ctx.display_name(leader))),
+            Some(why) => Err(format!("the leader, {}, does not respond: {why}", ctx.display_name(leader))),
             None if tracker.has_responded(leader) => Ok(()),
-            None => Err(format!("the leader, {}, has not answered yet", ctx.display_name(leader))),
+            None => Err(format!("the leader, {}, has not responded yet", ctx.display_name(leader))),
         }
     }
 }

@@ -1,13 +1,13 @@
-//! How a node stops.
+//! Graceful shutdown.
 //!
 //! | step | takes at most |
 //! |---|---|
-//! | writes under way end | `DRAIN_TIMEOUT` in [`writes`](super::writes) |
-//! | a leader hands over | [`TRANSFER_TIMEOUT`] for its turn, and again for the next leader |
-//! | a node that a peer has refused sends its last ping | [`SHUTDOWN_TIMEOUT`] |
+//! | writes in flight drain | `DRAIN_TIMEOUT` in [`writes`](super::writes) |
+//! | a leader transfers leadership | [`TRANSFER_TIMEOUT`] for the permit, and again for the transfer |
+//! | a node that a peer has rejected sends its last ping | [`SHUTDOWN_TIMEOUT`] |
 //! | tasks and connections end | |
-//! | consensus ends, then the log, then the store | [`SHUTDOWN_TIMEOUT`] each |
-//! | the directory is released, if nothing writes there | |
+//! | consensus stops, then the log, then the store | [`SHUTDOWN_TIMEOUT`] each |
+//! | the directory is unlocked, if no write is pending | |
 
 use std::time::Duration;
 
@@ -20,17 +20,17 @@ use crate::platform::{AsyncRuntime, Platform, Select2};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::StateMachineStore;
 
-/// Longest wait for each of consensus, the log and the store to end.
+/// How long consensus, the log and the store may each take to stop.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl<P: Platform> Node<P> {
-    /// Hands leadership over, if this node leads and another voter can take it, and goes on as a follower: for a
-    /// process that will stop, but has requests to finish first. Writes under way get a moment to be committed before.
+    /// Transfers leadership, if this node leads and another voter is available, and continues as a follower. For a
+    /// process that must finish requests before it stops. Writes in flight get a moment to commit first.
     ///
     /// ```
     /// # async fn example(node: quorate::Node) -> Result<(), Box<dyn std::error::Error>> {
     /// node.resign().await;
-    /// // Answer the clients that are still connected. Then:
+    /// // Finish the requests of connected clients. Then:
     /// node.stop().await?;
     /// # Ok(())
     /// # }
@@ -42,7 +42,7 @@ impl<P: Platform> Node<P> {
         }
     }
 
-    /// Waits until the node has stopped: because [`stop`](Self::stop) was called, or by itself.
+    /// Waits until the node has stopped, after [`stop`](Self::stop) or a failure.
     ///
     /// ```
     /// # async fn example(node: quorate::Node) -> Result<(), Box<dyn std::error::Error>> {
@@ -55,14 +55,14 @@ impl<P: Platform> Node<P> {
     /// ```
     ///
     /// # Errors
-    /// Why it has stopped by itself.
+    /// The failure that stopped the node.
     pub async fn stopped(&self) -> Result<(), StopError> {
         self.inner.life.stopped().await
     }
 
-    /// Stops: refuses new writes, finishes those under way, hands leadership over, stops consensus, makes the log
-    /// durable, and releases the directory. Bounded in time: what a hung disk does not finish is left to recovery. May
-    /// be called more than once; every call returns when the node has stopped.
+    /// Stops gracefully: rejects new writes, drains those in flight, transfers leadership, stops consensus, syncs the
+    /// log, and unlocks the directory. Takes bounded time: what a stalled disk does not finish is left to recovery.
+    /// Idempotent; every call returns when the node has stopped.
     ///
     /// ```
     /// # async fn example(node: quorate::Node) -> Result<(), Box<dyn std::error::Error>> {
@@ -73,11 +73,11 @@ impl<P: Platform> Node<P> {
     /// ```
     ///
     /// # Errors
-    /// Why the node had stopped by itself, or why its log, store or state machine failed meanwhile. It has stopped all the same.
+    /// The node had already failed, or its log, store or state machine failed meanwhile. It has stopped regardless.
     pub async fn stop(&self) -> Result<(), StopError> {
         let NodeInner { ctx, life, .. } = &*self.inner;
         if life.mark_stopping() {
-            // In a task of its own: a caller that gives up does not leave a half-stopped node.
+            // Spawned, so that a cancelled caller does not leave a half-stopped node.
             let node = self.clone();
             ctx.platform.spawn(async move { node.inner.life.end(node.shut_down().await) });
         }
@@ -85,7 +85,7 @@ impl<P: Platform> Node<P> {
         if let Select2::Second(()) = ended
             && !life.has_ended()
         {
-            // That task has ended with the runtime, or runs in another one and does the same.
+            // That task died with the runtime, or runs in another runtime and does the same.
             life.end(self.shut_down().await);
         }
         life.ended().await
@@ -98,7 +98,7 @@ impl<P: Platform> Node<P> {
             writes.drain().await;
             leaders.resign(|_, _, _| true).await;
         }
-        // A peer may also have refused this node during the drain.
+        // A peer may also have rejected this node during the drain.
         let _ = P::Runtime::timeout(SHUTDOWN_TIMEOUT, life.wait_for_last_ping()).await;
         life.end_tasks();
         if let Some(server) = lock(&ctx.server).take() {
@@ -110,20 +110,20 @@ impl<P: Platform> Node<P> {
         let idle =
             P::Runtime::timeout(SHUTDOWN_TIMEOUT, close_storage(&ctx.log, &ctx.store, ctx.dir.jobs.as_ref())).await;
         if idle.is_ok() {
-            // Otherwise something may still write there: the directory is not free.
+            // Otherwise a write may still be pending, and the directory must stay locked.
             drop(lock(&ctx.dir.lock).take());
         }
         match (failed, closed) {
             (Some(error), _) => Err(error),
             (None, Ok(Ok(()))) => ctx.store.fault().map_or(Ok(()), |error| Err(StopError::from(&error))),
             (None, Ok(Err(error))) => Err(log_failure(&ctx.config.storage, &error)),
-            (None, Err(_)) => Err(StopError::Storage("the disk does not answer".to_owned())),
+            (None, Err(_)) => Err(StopError::Storage("the disk does not respond".to_owned())),
         }
     }
 }
 
-/// Waits until nothing writes in a node's directory any more, even if parts of the node still exist: a snapshot that is being
-/// built or received holds the store. The log is closed already.
+/// Waits until nothing writes to the directory, even if parts of the node still exist: a snapshot that is being built
+/// or received holds the store. The log must already be closed.
 pub(crate) async fn close_storage<P: Platform>(
     log: &LogStore<P>,
     store: &StateMachineStore<P>,

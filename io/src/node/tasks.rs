@@ -1,4 +1,4 @@
-//! What a node does in the background. Every task ends when the node shuts down.
+//! A node's background tasks. Every task ends when the node shuts down.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use super::inner::NodeInner;
 use crate::platform::Platform;
 
 impl<P: Platform> NodeInner<P> {
-    /// Starts the background tasks. For the first `quiet` this node does not ask for votes.
+    /// Starts the background tasks. This node does not campaign for the first `quiet`.
     pub(crate) fn start_tasks(self: &Arc<Self>, quiet: Option<Duration>) {
         self.run(|node| async move { node.life.watch_consensus().await });
         self.run(|node| async move { node.leaders.send_heartbeats().await });

@@ -6,8 +6,8 @@ use quorate_core::disk::{Disk, File};
 
 use super::Reserve;
 
-/// Leaves the reserve alone, also on a volume that reserves nothing: there a write fails if less would be free afterwards than is
-/// left of the reserve.
+/// A file that never consumes the reserve. On a volume that reserves nothing, a write fails if it would leave less free
+/// space than the remaining reserve.
 #[derive(Debug)]
 pub(crate) struct DeferrableFile<D: Disk> {
     file: D::File,

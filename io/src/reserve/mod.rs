@@ -1,17 +1,16 @@
-//! Reserved disk space for what must still be written when the disk is full.
+//! The reserve (a ballast file): disk space for writes that must succeed when the disk is full.
 //!
-//! A file `reserve` in the data directory has space allocated and no content. Some writes need space and must not be
-//! refused (a vote, a blank entry, a purge, the segment they go into). When such a write finds no space, it gives pieces of
-//! the reserve back to the file system, and goes on. From then on the disk counts as full, until the reserve is filled up
-//! again and as much space is free besides it as the log allocates at a time. Before a node takes a client's write it
-//! checks [`Reserve::is_full`].
+//! The file `reserve` in the data directory has allocated space and no content. Some writes must not fail: a vote, a
+//! no-op entry, a purge, and the segment that holds them. When such a write runs out of space, it releases chunks of
+//! the reserve and retries. The disk then counts as full until the reserve is refilled and there is also space for one
+//! log segment. A node checks [`Reserve::is_full`] before it accepts a client's write.
 //!
-//! It is also allocated piece by piece: btrfs frees no part of what was allocated in one call before all of it is free.
+//! The reserve is also allocated in chunks, because btrfs frees one call's allocation only as a whole.
 //!
-//! Some file systems reserve nothing: ZFS accepts the call and makes a sparse file, ext3 and most network file systems refuse it.
-//! Zeros that are written instead would hold nothing where the volume compresses or copies on write; and over a network a lack of
-//! space may be reported only by a sync, which is final. On such a volume the file is sparse, and its length says how much has to
-//! be free. Every write that finds less counts as one that found no space. So everything else works as on the other volumes.
+//! Some file systems reserve nothing: ZFS accepts the call and creates a sparse file, while ext3 and most network file
+//! systems reject it. Writing zeros would reserve nothing on a compressing or copy-on-write volume, and a network file
+//! system may report a lack of space only on sync, which is fatal. On such a volume the file is sparse, and its length
+//! is the space that must stay free. A write that finds less counts as out of space. Everything else is the same.
 
 mod deferrable;
 
@@ -28,15 +27,15 @@ pub(crate) use deferrable::DeferrableFile;
 
 /// Name of the reserve's file in the data directory.
 pub(crate) const FILE_NAME: &str = "reserve";
-/// It is given back in at most this many pieces: other programs take free space too.
+/// The reserve is released in up to this many chunks, because other processes also take free space.
 const CHUNKS: u64 = 16;
 
-/// Whether an operation failed because there is no space.
+/// Whether an operation failed for lack of space.
 pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// Runs an operation that must not fail for lack of space, with space from the reserve if need be.
+/// Runs an operation that must not fail for lack of space, spending the reserve if necessary.
 fn with_reserve<D: Disk, T>(reserve: Option<&Reserve<D>>, mut op: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     match reserve {
         Some(reserve) => reserve.spend(op),
@@ -44,8 +43,7 @@ fn with_reserve<D: Disk, T>(reserve: Option<&Reserve<D>>, mut op: impl FnMut() -
     }
 }
 
-/// As `replace_file` of the disk seam, with space from the reserve. A sync that failed is not tried again, whatever it
-/// says.
+/// Like `replace_file` of the disk seam, with space from the reserve. A failed sync is never retried.
 pub(crate) fn replace_file_reserved<D: Disk>(
     disk: &D,
     reserve: Option<&Reserve<D>>,
@@ -69,23 +67,23 @@ struct ReserveState<D: Disk> {
     disk: D,
     path: PathBuf,
     bytes: u64,
-    /// How much must be free besides the reserve, or it would be spent again at once.
+    /// The free space needed besides the reserve, which would otherwise be spent again at once.
     margin: u64,
     file: Mutex<D::File>,
     /// Length of the reserve's file.
     remaining: AtomicU64,
     full: AtomicBool,
-    /// The file takes no space: as much has to be free as is left of it.
+    /// The file occupies no space, so its length must be free on the volume.
     sparse: AtomicBool,
-    /// For a sparse one: how much was written by [`DeferrableFile`]s since the last look at the free space.
+    /// For a sparse reserve: bytes that [`DeferrableFile`]s have written since the last check of the free space.
     written: AtomicU64,
     /// How many operations are spending the reserve. Meanwhile a [`DeferrableFile`] finds no space. Otherwise a store
     /// commit could take each chunk as it is released, before there is enough for a log segment.
     spenders: AtomicUsize,
 }
 
-/// The reserve of one data directory. Cheap to clone; all clones are one reserve. Everything but
-/// [`is_full`](Self::is_full) and [`mark_full`](Self::mark_full) does I/O, and belongs inside a worker's step.
+/// The reserve of one data directory. Cheap to clone; clones share the reserve. Every method except
+/// [`is_full`](Self::is_full) and [`mark_full`](Self::mark_full) may do I/O, and must run in a worker's step.
 #[derive(Clone)]
 pub struct Reserve<D: Disk> {
     inner: Arc<ReserveState<D>>,
@@ -98,8 +96,8 @@ impl<D: Disk> fmt::Debug for Reserve<D> {
 }
 
 impl<D: Disk> Reserve<D> {
-    /// Opens the reserve of `dir` and fills it up to `bytes` if there is space for them and for `margin` more; if there
-    /// is not, the disk counts as full from the start.
+    /// Opens the reserve of `dir`, and fills it to `bytes` if that leaves `margin` free. Otherwise the disk counts as
+    /// full from the start.
     ///
     /// # Errors
     /// Any I/O error except a lack of space.
@@ -124,17 +122,17 @@ impl<D: Disk> Reserve<D> {
         Ok(reserve)
     }
 
-    /// Whether the disk was found full, and the reserve has not been filled up again since.
+    /// Whether the disk was found full, and the reserve has not been refilled since.
     pub fn is_full(&self) -> bool {
         self.inner.full.load(Ordering::Acquire)
     }
 
-    /// Whether the volume reserves nothing, so that other programs can take the space.
+    /// Whether the volume reserves nothing, so that other processes can take the space.
     pub fn is_sparse(&self) -> bool {
         self.inner.sparse.load(Ordering::Acquire)
     }
 
-    /// Marks the disk as full if other programs have taken what should stay free.
+    /// Marks the disk as full if other processes have taken the space that should stay free.
     pub fn check_free_space(&self) {
         if !self.is_free(self.remaining()) {
             self.mark_full();
@@ -145,12 +143,13 @@ impl<D: Disk> Reserve<D> {
         self.inner.remaining.load(Ordering::Acquire)
     }
 
-    /// Whether so many bytes are free on a volume that reserves nothing. On others the file itself holds them.
+    /// Whether `bytes` are free on a volume that reserves nothing. On other volumes the file itself holds them.
     fn is_free(&self, bytes: u64) -> bool {
         !self.is_sparse() || self.inner.disk.free_bytes(&self.inner.path).is_none_or(|free| free >= bytes)
     }
 
-    /// Whether a write that can wait leaves what has to be free. While the disk is not full, one look is good for a piece.
+    /// Whether a deferrable write leaves enough space free. Unless the disk is full, one check covers a chunk of
+    /// writes.
     fn has_space_for(&self, bytes: u64) -> bool {
         if self.inner.spenders.load(Ordering::Acquire) > 0 {
             return false;
@@ -166,45 +165,44 @@ impl<D: Disk> Reserve<D> {
         self.is_free(self.remaining().saturating_add(bytes))
     }
 
-    /// Whether at least a quarter of it is left.
+    /// Whether at least a quarter of the reserve is left.
     pub(crate) fn has_quarter_left(&self) -> bool {
         self.remaining() >= self.inner.bytes / 4
     }
 
-    /// An operation that can wait has found the disk full.
+    /// Records that an operation has found the disk full.
     pub fn mark_full(&self) {
         if !self.inner.full.swap(true, Ordering::AcqRel) {
             let needed = self.bytes_needed();
             tracing::warn!(
                 reserve = %self.inner.path.display(),
-                "the disk is full: writes are refused until {} MiB are free, including what is left of the reserve. If the \
-                 volume is smaller than that, set a smaller reserve",
+                "the disk is full: writes are rejected until {} MiB are free, including what is left of the reserve. \
+                 If the volume is smaller than that, set a smaller reserve",
                 needed.div_ceil(1 << 20)
             );
         }
     }
 
-    /// At most this many bytes must be free before the disk no longer counts as full.
+    /// An upper bound on the free space needed before the disk no longer counts as full.
     fn bytes_needed(&self) -> u64 {
         self.inner.bytes.saturating_add(self.inner.margin)
     }
 
-    /// How much of that is not allocated now.
+    /// The part of [`bytes_needed`](Self::bytes_needed) that is not allocated.
     pub(crate) fn missing_bytes(&self) -> u64 {
         self.bytes_needed().saturating_sub(if self.is_sparse() { 0 } else { self.remaining() })
     }
 
-    /// Runs an operation that must succeed: when there is no space, gives back a piece of the reserve and tries again. `op` may
-    /// be called several times.
+    /// Runs an operation that must succeed: on a lack of space, releases a chunk of the reserve and retries `op`.
     ///
     /// # Errors
-    /// Those of `op`; a lack of space once the reserve is used up.
+    /// The errors of `op`; a lack of space once the reserve is exhausted.
     pub fn spend<T>(&self, op: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         let mut guard = None;
         self.retry(op, || _ = guard.get_or_insert_with(|| CountGuard::new(&self.inner.spenders)))
     }
 
-    /// As [`spend`](Self::spend), for an operation on a [`DeferrableFile`], which its own [`SpendGuard`] would exclude.
+    /// Like [`spend`](Self::spend), for an operation on a [`DeferrableFile`], which `spend` would lock out.
     pub(crate) fn spend_unguarded<T>(&self, op: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         self.retry(op, || {})
     }
@@ -229,7 +227,7 @@ impl<D: Disk> Reserve<D> {
         }
     }
 
-    /// Gives a piece back for a write that makes room afterwards; false if no more than half would be left.
+    /// Releases a chunk for a write that frees space afterwards; false if less than half of the reserve would be left.
     ///
     /// # Errors
     /// The disk fails.
@@ -244,24 +242,24 @@ impl<D: Disk> Reserve<D> {
         self.inner.bytes.div_ceil(CHUNKS).max(1)
     }
 
-    /// Shrinks the reserve by a piece; false if nothing is left of it.
+    /// Shrinks the reserve by one chunk; false if it is empty.
     fn release_chunk(&self) -> io::Result<bool> {
         let file = lock(&self.inner.file);
         let len = file.len()?;
         if len == 0 {
             return Ok(false);
         }
-        // The last piece, or what is left of it.
+        // Removes the last chunk, which may be partial.
         let left = (len - 1) / self.chunk_bytes() * self.chunk_bytes();
         file.set_len(left)?;
         file.sync()?;
         self.inner.remaining.store(left, Ordering::Release);
-        // A refill may have ended meanwhile.
+        // A refill may have finished meanwhile.
         self.inner.full.store(true, Ordering::Release);
         Ok(true)
     }
 
-    /// Fills it up again, if there is space; then the disk is not full any more.
+    /// Refills the reserve if there is space. The disk then no longer counts as full.
     ///
     /// # Errors
     /// Any I/O error except a lack of space.
@@ -285,7 +283,7 @@ impl<D: Disk> Reserve<D> {
             }
             Err(error) if !is_full(&error) => Err(error),
             _ => {
-                // A file system may have allocated all free space: other programs need some of it.
+                // A failed allocation may have taken all free space, which other processes also need.
                 file.set_len(before)?;
                 self.mark_full();
                 Ok(())

@@ -1,4 +1,4 @@
-//! A backup of a running cluster, and new clusters from it.
+//! Backup of a running cluster, and restore into new clusters.
 
 use std::io;
 use std::path::Path;
@@ -35,7 +35,7 @@ fn backup_under_load_restores_to_a_new_cluster() {
             nodes.push(start(n, &addresses, &dir.0).await.unwrap());
         }
         write_all(&nodes[0], 1).await;
-        // What is acknowledged before a backup begins is in it, whichever node makes it, and writes go on meanwhile.
+        // A backup on any node contains all earlier acknowledged writes, and does not block new ones.
         nodes[1].write(b"last: acknowledged".as_slice().into()).await.unwrap();
         let writer = nodes[0].clone();
         let (bytes, ()) = futures_util::join!(backup(&nodes[2]), write_all(&writer, 2));
@@ -54,7 +54,7 @@ fn backup_under_load_restores_to_a_new_cluster() {
         let leader = nodes.iter().find(|node| node.leadership().current().is_local).unwrap();
         let mut newest_token = leader.while_leader(async |fence| fence.token).await.unwrap() + 1000;
 
-        // It outlives the old cluster, takes writes, and is still there after a restart.
+        // The restored cluster outlives the old one, accepts writes, and survives a restart.
         for node in nodes {
             node.stop().await.unwrap();
         }
@@ -103,11 +103,11 @@ fn corrupt_or_incomplete_backup_is_not_restored() {
             let error = restored(&config, parts).await.unwrap_err();
             assert_eq!(error.exit_code(), code, "{name}: {error}");
             assert!(error.to_string().contains("has no data yet"), "{name}: {error}");
-            // As after a crash at that point: it neither starts nor is it taken for an empty directory.
+            // As after a crash at that point: the directory neither starts nor counts as empty.
             let start = TestNode::start(config, Pairs).await.unwrap_err();
             assert_eq!(start.exit_code(), exit_code::DAMAGED, "{name}: {start}");
         }
-        // A crash just before the log is there.
+        // A crash just before the log is created.
         let config = config_at(&dir.0.join("no-log"), &addresses);
         restored(&config, whole.into_iter().map(Ok).collect()).await.unwrap();
         let path = dir.0.join("no-log");

@@ -1,4 +1,4 @@
-//! Bootstrap a cluster from a list of which not all are there, on real files and sockets.
+//! Bootstrap with some initial members absent, on real files and sockets.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -39,7 +39,7 @@ fn two_of_three_bootstrap_after_the_grace_period_and_the_third_joins() {
         wait_for_voters(&nodes).await;
         assert!(nodes[2].read(Consistency::Linearizable).await.is_ok());
         assert!(dir.0.join("n0/admission").exists() && !dir.0.join("n0/bootstrap").exists());
-        // It is a cluster like any other: it works without one member, and every member can come back.
+        // The result is an ordinary cluster: it works without one member, and every member can return.
         nodes.remove(0).stop().await.unwrap();
         nodes[0].write(b"key2value".as_slice().into()).await.unwrap();
         nodes.push(start(2, &addrs, &dir, 1000).await);
@@ -54,11 +54,11 @@ fn two_of_three_bootstrap_after_the_grace_period_and_the_third_joins() {
 fn bootstrap_waits_for_all_members_during_the_grace_period() {
     run(async {
         let (dir, addrs) = (Dir::new("all-of-three"), addrs(3));
-        // Long enough for a machine that is busy.
+        // Long enough for a busy machine.
         let mut nodes = vec![start(0, &addrs, &dir, 60_000).await, start(1, &addrs, &dir, 60_000).await];
         TokioRuntime::sleep(Duration::from_secs(1)).await;
         assert!(nodes.iter().all(|node| node.cluster().cluster_id == ClusterId::NONE));
-        // Started again in the middle of it.
+        // Restart during the bootstrap.
         nodes.remove(0).stop().await.unwrap();
         nodes.push(start(2, &addrs, &dir, 60_000).await);
         nodes.push(start(0, &addrs, &dir, 60_000).await);
@@ -75,7 +75,7 @@ fn four_of_five_nodes_bootstrap_but_two_do_not() {
     run(async {
         let (dir, addrs) = (Dir::new("of-five"), addrs(5));
         let mut nodes = vec![start(4, &addrs, &dir, 200).await, start(1, &addrs, &dir, 200).await];
-        // Many times the grace.
+        // Many times the grace period.
         TokioRuntime::sleep(Duration::from_secs(4)).await;
         for node in &nodes {
             assert!(node.cluster().cluster_id == ClusterId::NONE && node.health().ready.is_err());

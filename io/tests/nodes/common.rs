@@ -89,7 +89,7 @@ pub async fn write_all(node: &TestNode, tag: u8) {
     }
 }
 
-/// All that is applied is in the store, and the log has nothing of it any more.
+/// Snapshots everything applied and, with `purge`, purges it from the log.
 pub async fn snapshot_and_purge(node: &TestNode, purge: bool) -> LogId {
     let applied = node.store().applied().unwrap();
     node.raft().trigger().snapshot().await.unwrap();

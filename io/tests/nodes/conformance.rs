@@ -1,5 +1,5 @@
-//! The production bindings against the suites that the simulated ones pass too, so that these cannot drift from what
-//! they stand for.
+//! Runs the production bindings through the same conformance suites as the simulated ones, so that the two cannot drift
+//! apart.
 
 #[path = "../../../sim/engine/src/conformance/disk.rs"]
 mod disk;

@@ -1,4 +1,4 @@
-//! Data directories that were copied, or restored from an older state of themselves.
+//! Data directories that were copied or rolled back.
 
 use std::path::Path;
 use std::time::Duration;
@@ -38,7 +38,7 @@ fn leads(node: &TestNode) -> bool {
     node.leadership().current().is_local
 }
 
-/// The last entry that all have applied.
+/// Waits until all nodes have applied the same entry.
 async fn wait_for_same_state(nodes: &[&TestNode]) {
     until("the same state", async || nodes.iter().all(|node| node.store().applied() == nodes[0].store().applied()))
         .await;
@@ -59,7 +59,7 @@ async fn start_copy(n: usize, addrs: &[String], dir: &Path) -> TestNode {
     Node::start(config, Pairs).await.unwrap()
 }
 
-/// The copy has stopped, and nothing else has happened.
+/// Checks that the copy stops, and that the cluster is unaffected.
 async fn only_the_copy_stops(copy: &TestNode, nodes: &[TestNode]) {
     let error = stop_error(copy).await;
     assert!(matches!(error, StopError::Copied(_)), "{error}");
@@ -87,7 +87,7 @@ fn copy_of_a_stopped_members_disk_is_rejected() {
     });
 }
 
-/// Its boot epoch is later than the member's, and it may have all that the member has.
+/// The copy's boot epoch is later than the member's, and it may have all of the member's data.
 #[test]
 fn copy_of_a_running_members_disk_is_rejected() {
     run(async {
@@ -99,7 +99,7 @@ fn copy_of_a_running_members_disk_is_rejected() {
     });
 }
 
-/// As when three machines were made from an image of one that had run the node before.
+/// As when three machines are cloned from an image on which the node has run.
 #[test]
 fn copies_of_a_single_node_are_not_ready_until_one_is_left() {
     run(async {
@@ -114,7 +114,7 @@ fn copies_of_a_single_node_are_not_ready_until_one_is_left() {
         for n in 0..3 {
             nodes.push(start(n, &all, &dir.0).await.unwrap());
         }
-        let why = |node: &TestNode| node.health().ready.expect_err("it has been told of a copy");
+        let why = |node: &TestNode| node.health().ready.expect_err("the node has detected a copy");
         until("each has seen the others", async || {
             nodes.iter().all(|node| node.health().ready.is_err_and(|why| why.contains("has the identity of this node")))
         })
@@ -141,7 +141,7 @@ async fn check_rollback_is_rejected(leader: bool) {
         write(&nodes[0], &format!("{key:04}")).await;
     }
     wait_for_same_state(&nodes.iter().collect::<Vec<_>>()).await;
-    // What a leader has is told by pings.
+    // Followers learn the leader's durable state from pings.
     TokioRuntime::sleep(Duration::from_millis(2_100)).await;
     let id = nodes[n].node_id();
     nodes.remove(n).stop().await.unwrap();
@@ -167,7 +167,7 @@ fn leader_with_rolled_back_disk_is_rejected() {
     run(check_rollback_is_rejected(true));
 }
 
-/// All nodes are stopped, and a majority of them is started that lacks what was committed. The third has it.
+/// All nodes stop, and a majority restarts without committed entries that the third node has.
 #[test]
 fn node_ahead_of_a_rolled_back_majority_stops_and_keeps_its_data() {
     run(async {
@@ -195,7 +195,7 @@ fn node_ahead_of_a_rolled_back_majority_stops_and_keeps_its_data() {
         let error = stop_error(&longest).await;
         assert!(matches!(error, StopError::Contradicted { .. }), "{error}");
         assert_eq!(error.exit_code(), exit_code::NOT_A_MEMBER);
-        assert!(longest.store().applied() >= had, "it has lost what it had");
+        assert!(longest.store().applied() >= had, "the node has lost applied entries");
         assert!(longest.stop().await.is_err());
         write(&nodes[1], "more").await;
     });

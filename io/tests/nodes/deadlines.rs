@@ -1,4 +1,4 @@
-//! The time of the cluster, and deadlines of a state machine.
+//! Cluster time, and state machine deadlines.
 
 use std::time::{Duration, Instant};
 
@@ -8,10 +8,10 @@ use quorate::{Consistency, Context, NodeConfig};
 use crate::common::{run, until};
 
 const TTL: Duration = Duration::from_millis(500);
-/// When the lock ends.
+/// When the lock expires.
 const LOCK: Cell<Duration> = Cell::new("lock");
 
-/// Every command takes the one lock for a while, if it is free.
+/// Every command acquires the only lock for the TTL, if it is free.
 struct Lock;
 
 impl StateMachine for Lock {
@@ -56,7 +56,7 @@ fn lock_expires_on_time_and_the_idle_cluster_writes_nothing() {
             until("the lock has ended", async || node.read_stale(|state| LOCK.get(state)).await.unwrap().is_none())
                 .await;
         }
-        // By clocks that are wrong by a twentieth at most.
+        // Allows for a clock drift of 5%.
         assert!(started.elapsed() >= TTL * 95 / 100, "after {:?}", started.elapsed());
         let view = async |n: usize| quorate::Node::read(&nodes[n], Consistency::Linearizable).await.unwrap();
         let started = Instant::now();

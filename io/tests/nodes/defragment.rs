@@ -1,4 +1,4 @@
-//! Returning disk space on request.
+//! Defragmentation on request.
 
 use quorate::Consistency;
 

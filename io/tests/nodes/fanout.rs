@@ -1,4 +1,4 @@
-//! Questions to all members.
+//! Fanout queries to all members.
 
 use std::future::{pending, ready};
 use std::time::Duration;
@@ -33,8 +33,8 @@ fn fanout_query_returns_a_response_or_error_per_member() {
         let long = Bytes::from(vec![0; QUERY_BYTES_MAX + 1]);
         for (topic, body, part) in [
             ("other", Bytes::new(), "does not know"),
-            ("long", Bytes::new(), "answer has"),
-            ("echo", long, "question has"),
+            ("long", Bytes::new(), "response has"),
+            ("echo", long, "query has"),
         ] {
             let responses = nodes[0].fanout_query(topic, body, TIMEOUT).await;
             let rejected =
@@ -44,7 +44,7 @@ fn fanout_query_returns_a_response_or_error_per_member() {
         let responses = nodes[0].fanout_query("never", Bytes::new(), Duration::from_millis(50)).await;
         assert!(matches!(responses[&nodes[1].node_id()], Err(FanoutError::Unreachable(_))), "{responses:?}");
 
-        // It needs no quorum.
+        // A fanout query needs no quorum.
         for node in &nodes[1..] {
             node.stop().await.unwrap();
         }

@@ -1,4 +1,4 @@
-//! Who may read a data directory.
+//! File permissions of a data directory.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -10,7 +10,7 @@ use quorate::Node;
 use crate::common::{Dir, Pairs, addrs, config, run, snapshot_and_purge};
 use crate::logged;
 
-/// Set for the process that has the umask.
+/// Set in the child process that has the umask.
 const IN_CHILD: &str = "QUORATE_TEST_UMASK";
 
 /// Returns how many files there are.
@@ -23,7 +23,7 @@ fn check_modes(path: &Path) -> usize {
     }
 }
 
-/// A umask is of a whole process: so the test runs itself in others.
+/// The umask is process-wide, so the test runs itself in child processes.
 #[test]
 fn files_are_owner_only_under_any_umask() {
     if let Some(dir) = std::env::var_os(IN_CHILD) {
@@ -49,7 +49,7 @@ fn files_are_owner_only_under_any_umask() {
 fn world_readable_directory_is_used_with_a_warning() {
     logged::capture();
     run(async {
-        // The first one is as Kubernetes leaves it for a group.
+        // The first mode is what Kubernetes sets for a group.
         for (mode, warnings) in [(0o2770, 0), (0o755, 1)] {
             let dir = Dir::new("open-directory");
             let data = dir.0.join("n0");

@@ -1,4 +1,4 @@
-//! A first node that has no list, and that others have joined, is started again without its data.
+//! A first node without an initial cluster, which others have joined, restarts without its data.
 
 use std::path::Path;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::common::{Dir, Pairs, TestNode, addrs, run, until, with};
 
 const KEY: &[u8] = b"key1";
 
-/// Node `n`; all but the first join that one.
+/// Node `n`; all others join the first node.
 fn config(n: usize, addrs: &[String], dir: &Path) -> NodeConfig {
     let config = NodeConfig::durable(format!("n{n}"), dir.join(format!("n{n}"))).listen(&addrs[n]);
     let config = if n == 0 { config } else { config.join([&addrs[0]]) };
@@ -65,14 +65,14 @@ fn wiped_first_node_rejoins_once_its_old_member_is_removed() {
         let old = nodes[1].cluster().cluster_id;
         nodes.remove(0).stop().await.unwrap();
         std::fs::remove_dir_all(dir.0.join("n0")).unwrap();
-        // A supervisor starts it again and again.
+        // A supervisor restarts the node repeatedly.
         for _ in 0..2 {
             let wiped = start(0, &addrs, &dir).await;
             let error = stop_error(wiped.clone()).await;
             assert!(is_already_bootstrapped(&error) && wiped.cluster_id() == ClusterId::NONE, "{error}");
             assert!(wiped.stop().await.is_err());
         }
-        // The command that it names helps, though nobody looks for the old member any more.
+        // The command that the error suggests works, although no member dials the old one any more.
         nodes[0].remove_member("n0", false).await.unwrap();
         let back = start(0, &addrs, &dir).await;
         until("ready", async || back.health().ready.is_ok()).await;
@@ -83,7 +83,7 @@ fn wiped_first_node_rejoins_once_its_old_member_is_removed() {
     });
 }
 
-/// Whoever removes a machine and wipes it may want to use it for something else.
+/// An operator who removes and wipes a machine may want to repurpose it.
 #[test]
 fn removed_and_wiped_first_node_stops_with_recovery_advice() {
     run(async {
@@ -109,7 +109,7 @@ fn removed_and_wiped_first_node_stops_with_recovery_advice() {
     });
 }
 
-/// A script that replaces it pauses nowhere: the others dial the blank node before they know all of the removal.
+/// A replacement script does not pause: the others dial the wiped node before they have all learned of the removal.
 #[test]
 fn immediately_replaced_first_node_serves_no_second_cluster() {
     run(async {
@@ -119,7 +119,7 @@ fn immediately_replaced_first_node_serves_no_second_cluster() {
         nodes[0].remove_member("n0", false).await.unwrap();
         std::fs::remove_dir_all(dir.0.join("n0")).unwrap();
         let wiped = start(0, &addrs, &dir).await;
-        let rejects = async || wiped.health().ready.is_err_and(|why| why.contains("looks for"));
+        let rejects = async || wiped.health().ready.is_err_and(|why| why.contains("at the address of this node"));
         until("it serves nothing", async || wiped.health().live.is_err() || rejects().await).await;
         assert!(wiped.read(quorate::Consistency::Linearizable).await.is_err());
         let _ = wiped.stop().await;
@@ -137,7 +137,7 @@ async fn start_others_without_data(addrs: &[String], dir: &Dir) -> [TestNode; 2]
     [start(1, addrs, dir).await, start(2, addrs, dir).await]
 }
 
-/// "Stop, delete, start", one node after the other.
+/// "Stop, delete, start", node by node.
 #[test]
 fn cluster_wiped_node_by_node_bootstraps_again() {
     run(async {
@@ -151,7 +151,7 @@ fn cluster_wiped_node_by_node_bootstraps_again() {
         assert!(is_already_bootstrapped(&error), "{error}");
         assert!(wiped.stop().await.is_err());
         let text = quorate::inspect(&dir.0.join("n0"), false).unwrap().text;
-        assert!(text.contains("looks for this node") && text.contains(&old.to_string()), "{text}");
+        assert!(text.contains("expects a member") && text.contains(&old.to_string()), "{text}");
         assert!(text.contains(&addrs[1]) && text.contains(&addrs[2]), "{text}");
         for node in nodes {
             node.stop().await.unwrap();
@@ -161,7 +161,7 @@ fn cluster_wiped_node_by_node_bootstraps_again() {
         let waits =
             async || first.health().ready.is_err_and(|why| why.contains("no longer exists, start this node once"));
         until("it says what it waits for", waits).await;
-        // Longer than it takes to give up: silence proves nothing.
+        // Longer than the grace period: silence proves nothing.
         TokioRuntime::sleep(Duration::from_secs(3)).await;
         assert!(waits().await);
         let others = start_others_without_data(&addrs, &dir).await;
@@ -175,7 +175,7 @@ fn cluster_wiped_node_by_node_bootstraps_again() {
     });
 }
 
-/// A second cluster that refuses requests, since the old one is back; and the others, which are the old one.
+/// Returns a second cluster that is fenced because the old cluster is back, and the old cluster's members.
 async fn two_clusters(addrs: &[String], dir: &Dir) -> (TestNode, [TestNode; 2]) {
     for node in cluster(addrs, dir).await.into_iter().rev() {
         node.stop().await.unwrap();
@@ -219,21 +219,21 @@ fn second_cluster_stops_serving_when_the_old_cluster_returns() {
         for node in others {
             node.stop().await.unwrap();
         }
-        // Also after a restart, when nobody tells it again.
+        // The fence survives a restart, without a new claim.
         for _ in 0..2 {
             let error = second.write(command.clone().into()).await.unwrap_err();
             let WriteError::NotApplied(Reason::NotAdmitted(text)) = &error else { panic!("{error}") };
-            assert!(text.contains("looks for \"n0\"") && text.contains("move its data directory away"), "{text}");
+            assert!(text.contains("expects \"n0\"") && text.contains("move its data directory away"), "{text}");
             assert!(second.read(Consistency::Stale).await.is_err());
             let health = second.health();
-            assert!(health.live.is_ok() && health.ready.unwrap_err().contains("looks for \"n0\""));
+            assert!(health.live.is_ok() && health.ready.unwrap_err().contains("expects \"n0\""));
             second.stop().await.unwrap();
             let text = quorate::inspect(&dir.0.join("n0"), false).unwrap().text;
-            assert!(text.contains("refuses all requests") && text.contains(&addrs[1]), "{text}");
+            assert!(text.contains("rejects all requests") && text.contains(&addrs[1]), "{text}");
             second = start(0, &addrs, &dir).await;
         }
         second.stop().await.unwrap();
-        // An operator says that it is a cluster of its own. Nothing of it was deleted.
+        // An operator declares the node a cluster of its own. None of its data was deleted.
         let listed = config(0, &addrs, &dir.0).bootstrap([("n0", &addrs[0])]);
         for config in [listed, config(0, &addrs, &dir.0)] {
             let node = Node::start(config, Pairs).await.unwrap();
@@ -245,8 +245,7 @@ fn second_cluster_stops_serving_when_the_old_cluster_returns() {
     });
 }
 
-/// Staging was set up with production's settings, its address for peers included: staging looks for its own first node at
-/// production's address.
+/// Staging has production's settings, including its peer address, so it dials its first node at production's address.
 #[test]
 fn single_node_ignores_foreign_probes_for_a_live_member() {
     run(async {
@@ -262,7 +261,7 @@ fn single_node_ignores_foreign_probes_for_a_live_member() {
         let production = start(0, &addrs, &dir).await;
         until("ready", async || production.health().ready.is_ok()).await;
         assert_ne!(production.cluster_id(), first.cluster_id());
-        // Several times what a member needs to miss another one.
+        // Several times what a member needs to consider another one lost.
         for _ in 0..10 {
             production.write([KEY, b"value"].concat().into()).await.unwrap();
             TokioRuntime::sleep(Duration::from_secs(1)).await;
@@ -274,7 +273,7 @@ fn single_node_ignores_foreign_probes_for_a_live_member() {
     });
 }
 
-/// Dials as a member with a program from before the field that says whom it looks for. Returns whether that was refused.
+/// Dials as a member whose version predates the dial target in the handshake. Returns whether that was rejected.
 async fn is_old_hello_rejected(addr: &str) -> bool {
     let hello = Hello {
         version_min: PROTOCOL_VERSION,

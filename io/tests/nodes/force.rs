@@ -1,4 +1,4 @@
-//! `--force-new-cluster`: the survivor of a majority that is lost permanently, on real files and sockets.
+//! `--force-new-cluster` after the permanent loss of a majority, on real files and sockets.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -18,7 +18,7 @@ use crate::common::{
 use crate::rebuild::corrupt_store;
 
 async fn forced(config: &NodeConfig) -> Result<TestNode, StartError> {
-    // It looks for the old cluster for so long.
+    // How long the node probes the old cluster.
     let bootstrap_grace = Duration::from_millis(500);
     let config = with(config.clone(), |config| {
         config.force_new_cluster = true;
@@ -57,7 +57,7 @@ async fn wait_for_voters(nodes: &[&TestNode], names: &[&str]) {
     until("the voters", async || nodes.iter().all(|node| members(node) == expected)).await;
 }
 
-/// What a node of this identity hears at the address.
+/// The handshake error that a node with this identity gets at `addr`.
 async fn handshake_error(addr: &str, node_id: NodeId, cluster_id: ClusterId) -> (RejectCode, String) {
     let process = Process { boot_epoch: 100, run: 1, term: 1_000, last: Some(LogId::new(1_000, 1_000_000)) };
     let identity = LocalIdentity { cluster_id, node_id, process, name: "n1".to_owned(), membership: None };
@@ -79,7 +79,7 @@ fn forced_cluster_keeps_its_data_and_rejects_old_members() {
             nodes.push(start(n, &addrs, &dir.0).await.unwrap());
         }
         write_all(&nodes[0], 1).await;
-        // Some of it in the store, some in the log only.
+        // Some data is in the store, and some only in the log.
         let up_to = snapshot_and_purge(&nodes[0], true).await;
         write(&nodes[1], "tail").await;
         nodes[0].read(Consistency::Linearizable).await.unwrap();
@@ -89,7 +89,7 @@ fn forced_cluster_keeps_its_data_and_rejects_old_members() {
             node.stop().await.unwrap();
         }
 
-        // Alone it refuses, however often it is started.
+        // Without the setting, the survivor rejects requests, however often it restarts.
         let survivor = config(0, &addrs, &dir.0);
         let quick = with(survivor.clone(), |config| config.request_timeout = Duration::from_secs(2));
         let node = Node::start(quick, Pairs).await.unwrap();
@@ -107,7 +107,7 @@ fn forced_cluster_keeps_its_data_and_rejects_old_members() {
         write(&node, "next").await;
         assert_eq!(restores(&node), 1, "ids of lost entries come again");
 
-        // One of the old ones: it is refused with the reason, and has no quorum.
+        // An old member is rejected with the reason, and has no quorum.
         let gone = start(1, &addrs, &dir.0).await.unwrap();
         let (code, text) = handshake_error(&addrs[0], ids[1], old).await;
         assert_eq!(code, RejectCode::OtherCluster);
@@ -115,7 +115,7 @@ fn forced_cluster_keeps_its_data_and_rejects_old_members() {
         assert!(gone.health().ready.is_err() && gone.node_id() == ids[1]);
         gone.stop().await.unwrap();
 
-        // Left on by mistake, at first alone, then with others: nothing happens.
+        // A setting that is left on by mistake has no effect, first alone and then with other members.
         node.stop().await.unwrap();
         let node = forced(&survivor).await.unwrap();
         wait_ready(&node).await;
@@ -123,7 +123,7 @@ fn forced_cluster_keeps_its_data_and_rejects_old_members() {
         for n in [1, 2] {
             std::fs::remove_dir_all(dir.0.join(format!("n{n}"))).unwrap();
         }
-        // One joins; one comes with the old list.
+        // One node joins; one starts with the old initial cluster.
         let joining = with(config(1, &addrs, &dir.0), |config| config.join = vec![addrs[0].clone()]);
         let second = Node::start(joining, Pairs).await.unwrap();
         let third = start(2, &addrs, &dir.0).await.unwrap();
@@ -136,7 +136,7 @@ fn forced_cluster_keeps_its_data_and_rejects_old_members() {
         assert_has(&third, &["tail", "next"]).await;
         assert_eq!((restores(&node), restores(&third)), (1, 1));
 
-        // The majority is lost once more: one start without it makes it work again. An admitted node does it, too.
+        // The majority is lost again: a start without the setting re-arms it. It also works on an admitted node.
         for node in [node, second, third] {
             node.stop().await.unwrap();
         }
@@ -175,7 +175,7 @@ fn interrupted_force_is_completed_by_the_next_start() {
         for node in nodes {
             node.stop().await.unwrap();
         }
-        // The record is durable, the log is as it was; later: the log is changed, and that is not written down.
+        // First the record is durable and the log unchanged; later the log is changed but the record is still pending.
         let (config, data_dir) = (config(0, &addrs, &dir.0), dir.0.join("n0"));
         let pending = BootstrapRecord::forced(old, 77, "test", "n0", id, &addrs[..1]);
         for round in 0..3 {
@@ -205,11 +205,11 @@ fn force_without_data_or_in_memory_is_rejected() {
         assert!(error.to_string().contains("n0"), "{error}");
         let error = forced(&with(config.clone(), |config| config.storage = Storage::Memory)).await.unwrap_err();
         assert!(matches!(error, StartError::Config(_)), "{error}");
-        // The directory is as good as empty.
+        // The directory still counts as empty.
         let node = start(0, &addrs, &dir.0).await.unwrap();
         wait_ready(&node).await;
         node.stop().await.unwrap();
-        // The store is damaged, and the log does not reach back: no node has the state, and nothing is forced.
+        // The store is corrupt and the log is purged: no node has the state, and nothing is forced.
         let node = start(0, &addrs, &dir.0).await.unwrap();
         write_all(&node, 1).await;
         snapshot_and_purge(&node, true).await;

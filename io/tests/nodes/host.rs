@@ -1,4 +1,4 @@
-//! What a program does that runs nodes inside of it: it panics, gives up, and ends runtimes while others go on.
+//! What a host application does to its nodes: panics, cancellations, and runtimes that end while others continue.
 
 use std::pin::pin;
 use std::sync::{Arc, Barrier};
@@ -15,7 +15,7 @@ use crate::common::{Dir, until};
 
 type Hosted = Node;
 
-/// Puts each command under itself. It cannot stand one of them, unless it was corrected.
+/// Stores each command as a key. Panics on one command, unless corrected.
 struct Words {
     is_corrected: bool,
 }
@@ -52,14 +52,14 @@ fn state_machine_panic_stops_the_node_and_a_fixed_version_recovers() {
         let node = start(&dir, false).await.unwrap();
         node.write("a".into()).await.unwrap();
         assert!(matches!(node.write("fatal".into()).await, Err(WriteError::Unknown(_))));
-        let Err(StopError::Machine { at, what }) = node.stopped().await else { panic!("it goes on") };
+        let Err(StopError::Machine { at, what }) = node.stopped().await else { panic!("the node keeps running") };
         assert!(what == "a bug" && at.index > 0, "{at}: {what}");
         assert!(node.health().live.is_err());
         assert!(node.read(Consistency::Stale).await.is_err());
         let _ = node.stop().await;
         drop(node);
 
-        // The same program would panic permanently, and says so.
+        // The same binary would panic again, and startup reports that.
         let rejected = start(&dir, false).await.map(drop);
         assert!(matches!(&rejected, Err(StartError::Consensus(StopError::Machine { .. }))), "{rejected:?}");
         let node = start(&dir, true).await.unwrap();
@@ -70,7 +70,7 @@ fn state_machine_panic_stops_the_node_and_a_fixed_version_recovers() {
 
 #[test]
 fn stop_returns_a_state_machine_panic_during_shutdown() {
-    /// Meets the test twice, and panics.
+    /// Waits at the barrier twice, and panics.
     struct Late(Arc<Barrier>);
     impl StateMachine for Late {
         fn apply(&self, _: &Context, _: &Bytes, _: &mut dyn StateMut) -> Bytes {
@@ -100,7 +100,7 @@ fn cancelled_start_leaves_a_usable_directory() {
         for micros in (0..4_000).step_by(100) {
             let _ = timeout(Duration::from_micros(micros), start(&dir, false)).await;
         }
-        // The last attempts may not have ended yet: until then the directory is in use, and no other error is right.
+        // The last attempts may still be running. Until they end, `Locked` is the only valid error.
         let mut tries = 0;
         let node = loop {
             match start(&dir, false).await {
@@ -121,14 +121,14 @@ fn node_outlives_the_runtimes_of_its_callers() {
     let main = multi_thread_runtime();
     let node = main.block_on(start(&dir, false)).unwrap();
     for word in ["a", "b", "c"] {
-        // Each of them ends in the middle of a read.
+        // Each runtime ends in the middle of a read.
         Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
             node.write(word.into()).await.unwrap();
             let _ = timeout(Duration::from_micros(50), node.read(Consistency::Linearizable)).await;
         });
     }
     assert!(main.block_on(has(&node, "c")));
-    // And one that does not wait until the node has stopped.
+    // And a runtime that ends before the node has stopped.
     Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
         let _ = timeout(Duration::from_micros(1), node.stop()).await;
     });
@@ -209,13 +209,13 @@ fn in_memory_writes_wait_for_log_compaction() {
         for writer in writers.collect::<Vec<_>>() {
             most = most.max(writer.await.unwrap());
         }
-        // 80 MB were written. Those that are under way are in it, too.
+        // 80 MB were written. The log also holds the writes in flight.
         assert!(most < 6 << 20, "{most} bytes");
         node.stop().await.unwrap();
     });
 }
 
-/// Answers with as many bytes as a command says.
+/// Responds with as many bytes as the command specifies.
 struct SizedResponder;
 
 impl StateMachine for SizedResponder {
@@ -227,7 +227,7 @@ impl StateMachine for SizedResponder {
 #[test]
 fn large_response_is_returned_through_every_node() {
     multi_thread_runtime().block_on(async {
-        // Dropping one stops it.
+        // Dropping a node stops it.
         let mut nodes = Vec::new();
         for config in NodeConfig::local_cluster(3).unwrap() {
             nodes.push(Node::start(config, SizedResponder).await.unwrap());

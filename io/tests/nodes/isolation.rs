@@ -1,4 +1,4 @@
-//! Consensus waits neither for the program's runtime nor for a large command.
+//! Consensus waits neither for the host's runtime nor for a large command.
 
 use std::ops::Bound::Unbounded;
 use std::time::Duration;
@@ -10,11 +10,11 @@ use tokio::runtime::Builder;
 
 use crate::common::{Pairs, run};
 
-/// Whether the leader stays while the only worker of its host is blocked.
+/// Whether the leader survives while its host's only worker is blocked.
 fn keeps_its_leader() -> bool {
     let hosts = [(); 3].map(|()| Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap());
     let configs = NodeConfig::local_cluster(3).unwrap();
-    // The followers' lease, and then their longest timeout.
+    // The followers' lease, plus their maximum election timeout.
     let blocked = Duration::from_millis(3 * configs[0].timing.election_timeout_max_ms());
     let start = |(host, config): (&tokio::runtime::Runtime, _)| host.block_on(Node::start(config, Pairs)).unwrap();
     let nodes: Vec<Node> = hosts.iter().zip(configs).map(start).collect();
@@ -30,7 +30,7 @@ fn keeps_its_leader() -> bool {
         hosts[leader].spawn(async move { block.send(()).map(|()| released.recv()) });
         is_blocked.await.unwrap();
         tokio::time::sleep(blocked).await;
-        // Enough of them that their batches wait for the blocked runtime.
+        // Enough writes that their batches wait for the blocked runtime.
         let writes = async |node: &Node| try_join_all((0..20).map(|_| node.write("key1".into()))).await.is_ok();
         let written = writes(&nodes[(leader + 1) % 3]).await && writes(&nodes[leader]).await;
         stays = written && nodes.iter().all(|node| node.leadership().current().term == term);
@@ -41,11 +41,11 @@ fn keeps_its_leader() -> bool {
 
 #[test]
 fn leader_keeps_committing_while_the_host_runtime_is_blocked() {
-    // A busy machine causes an election now and then.
+    // A busy machine causes an occasional election.
     assert!((0..5).any(|_| keeps_its_leader()));
 }
 
-/// A command is a number. It replaces the state by so many rows, each of which has the command as its value.
+/// A command is a row count. It replaces the state with that many rows, each with the command as its value.
 struct Rows;
 
 impl StateMachine for Rows {
@@ -61,7 +61,7 @@ fn number(bytes: &[u8]) -> u32 {
     u32::from_be_bytes(bytes.try_into().unwrap())
 }
 
-/// The number of rows, which must all be of one command.
+/// The number of rows, which must all come from one command.
 fn consistent_row_count(state: &dyn StateRef) -> u32 {
     let mut values = Vec::new();
     state.range(Unbounded, Unbounded, &mut |_, value| {

@@ -10,25 +10,25 @@ use tracing::{Event, Level, Metadata, Subscriber};
 
 static LINES: Mutex<Vec<(Option<ThreadId>, String)>> = Mutex::new(Vec::new());
 
-/// From now on they are kept.
+/// Starts to capture log lines.
 pub fn capture() {
     static INIT: Once = Once::new();
     INIT.call_once(|| {
         tracing::subscriber::set_global_default(LogCapture(None)).unwrap();
     });
-    // A node passes the subscriber of this thread on to its own.
+    // A node passes this thread's subscriber on to its own thread.
     std::mem::forget(tracing::subscriber::set_default(LogCapture(Some(thread::current().id()))));
     tracing::callsite::rebuild_interest_cache();
 }
 
-/// Those with this text that the tasks of this test's nodes have logged.
+/// The lines with this text that this test's nodes have logged.
 pub fn in_this_test(text: &str) -> Vec<String> {
     let lines = LINES.lock().unwrap();
     let own = lines.iter().filter(|(thread, line)| *thread == Some(thread::current().id()) && line.contains(text));
     own.map(|(_, line)| line.clone()).collect()
 }
 
-/// How many have this text, of any thread.
+/// The number of lines with this text, from any thread.
 pub fn count_all(text: &str) -> usize {
     LINES.lock().unwrap().iter().filter(|(_, line)| line.contains(text)).count()
 }

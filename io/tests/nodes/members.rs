@@ -1,4 +1,4 @@
-//! Changes of the membership, on real nodes in one process.
+//! Membership changes on real nodes in one process.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use quorate_core::{Context, NodeId, StateMachine, StateMut};
 
 use crate::common::{Dir, TestNode, addrs, run, until, with};
 
-/// Every command is a key of eight bytes; its value counts how often it came.
+/// Every command is an eight-byte key; its value counts how often it was applied.
 struct Keys;
 
 impl StateMachine for Keys {
@@ -64,7 +64,7 @@ fn ids(nodes: &[&TestNode]) -> BTreeSet<NodeId> {
     nodes.iter().map(|node| node.node_id()).collect()
 }
 
-/// All of them are the voters, as each of them knows, and each is ready.
+/// Waits until every node is ready, and sees exactly these nodes as voters.
 async fn wait_for_voters(nodes: &[&TestNode]) {
     let expected = ids(nodes);
     until("the voters", async || {
@@ -85,7 +85,7 @@ async fn assert_removed(node: &TestNode) {
     assert_eq!(node.stop().await, Err(error));
 }
 
-/// Writes without end, each key until it is acknowledged; unknown outcomes are sent again.
+/// Writes continuously, and retries each key until it is acknowledged, even after an unknown outcome.
 struct Writer {
     ends: Arc<AtomicBool>,
     written: Arc<AtomicU64>,
@@ -109,7 +109,7 @@ impl Writer {
         Self { ends, written, task }
     }
 
-    /// A few more are written, and then no more; how many were.
+    /// Stops after a few more writes, and returns their total.
     async fn end(self) -> u64 {
         let before = self.written.load(Ordering::Relaxed);
         until("more writes", async || self.written.load(Ordering::Relaxed) > before + 20).await;
@@ -119,7 +119,7 @@ impl Writer {
     }
 }
 
-/// Every key that was acknowledged is there.
+/// Checks that every acknowledged key exists.
 async fn has_all(node: &TestNode, written: u64) {
     let view = node.read(Consistency::Linearizable).await.unwrap();
     let missing: Vec<_> = (0..written).filter(|key| view.get(key.to_be_bytes()).unwrap().is_none()).collect();
@@ -136,33 +136,33 @@ fn cluster_grows_to_five_and_shrinks_to_three_under_writes() {
         let (dir, addrs) = (Dir::new("grow"), addrs(5));
         let one = start(dir.config("n0", &addrs[0])).await;
         let writer = Writer::start(&one);
-        // One joins by itself, through an address of which only the second is right; one is added.
+        // One node joins by itself, with only its second address valid; one is added.
         let join = [&addrs[4], &addrs[0]];
         let two = start(dir.joining("n1", &addrs[1], &join)).await;
         let existing = InitialState::Existing;
         let three = start(with(dir.config("n2", &addrs[2]), |config| config.initial_state = existing)).await;
         assert!(three.health().ready.unwrap_err().contains("waits to be admitted"));
-        // From any node: this one may not even be a member yet.
+        // Any node accepts the request: this one may not even be a member yet.
         until("added", async || two.add_member(member("n2", &addrs[2])).await.is_ok()).await;
         wait_for_voters(&[&one, &two, &three]).await;
-        // Asked again, it says that it is done.
+        // A second request conflicts with the existing member.
         assert!(matches!(one.add_member(member("n2", &addrs[2])).await, Err(MemberError::Conflict(_))));
 
         let four = start(dir.joining("n3", &addrs[3], &[&addrs[1]])).await;
         let five = start(dir.joining("n4", &addrs[4], &[&addrs[2]])).await;
         wait_for_voters(&[&one, &two, &three, &four, &five]).await;
 
-        // The leader goes first, by itself; then another one, by id.
+        // The leader removes itself first; then another member is removed by id.
         let all = [&one, &two, &three, &four, &five];
         let leader = one.leadership().current().leader.unwrap();
         let leader = *all.iter().find(|node| node.node_id() == leader).unwrap();
         let name = one.cluster().nodes.iter().find(|m| m.id == leader.node_id()).unwrap().member.name.clone();
         let removed_id = leader.remove_member(&name, false).await.unwrap();
-        assert_eq!(removed_id, leader.node_id(), "it answers first");
+        assert_eq!(removed_id, leader.node_id(), "the leader responds before it stops");
         assert_removed(leader).await;
         let mut left: Vec<_> = all.into_iter().filter(|node| node.node_id() != removed_id).collect();
         wait_for_voters(&left).await;
-        // The writer writes through the first node, as long as that is a member.
+        // The writer uses the first node for as long as it is a member.
         let gone = left.pop().unwrap();
         let by = left.iter().copied().find(|node| node.node_id() != gone.node_id()).unwrap();
         until("removed", async || match by.remove_member(&gone.node_id().to_string(), false).await {
@@ -199,7 +199,7 @@ async fn bootstrapped(dir: &Dir, names: &[&str], addrs: &[String]) -> Vec<TestNo
     nodes
 }
 
-/// The one that leads comes first.
+/// Moves the leader to the front.
 async fn leader_first(mut nodes: Vec<TestNode>) -> Vec<TestNode> {
     until("a leader", async || nodes.iter().any(|node| node.leadership().current().is_local)).await;
     nodes.sort_by_key(|node| !node.leadership().current().is_local);
@@ -211,8 +211,8 @@ fn name_of(node: &TestNode) -> String {
     cluster.nodes.into_iter().find(|member| member.id == node.node_id()).unwrap().member.name
 }
 
-/// More is written while a snapshot is sent than the log keeps for followers that are behind: its receiver must be able to go
-/// on from there, and not need another one.
+/// More is written during the snapshot transfer than the log retains for lagging followers. The receiver must be able
+/// to continue from that snapshot, without another one.
 #[test]
 fn new_member_catches_up_from_one_snapshot_under_writes() {
     run(async {
@@ -227,11 +227,11 @@ fn new_member_catches_up_from_one_snapshot_under_writes() {
             assert!(join_all(writes).await.iter().all(Result::is_ok));
         }
         let writers: Vec<Writer> = (0..4).map(|_| Writer::start(&one)).collect();
-        // Otherwise the snapshot may be an early one, and so many bytes follow it that the receiver makes one of its own.
+        // Otherwise an early snapshot could be followed by so many bytes that the receiver takes its own.
         let applied = one.store().applied();
         until("a snapshot of all large values", async || one.store().durable() >= applied).await;
         let other = start(dir.joining("b", &addrs[1], &[&addrs[0]])).await;
-        // It makes none of its own.
+        // The receiver takes no snapshot of its own.
         let snapshot = || other.raft().metrics().borrow_watched().snapshot.as_ref().map(|id| id.index);
         until("a snapshot", async || snapshot().is_some()).await;
         let first = snapshot();
@@ -240,7 +240,7 @@ fn new_member_catches_up_from_one_snapshot_under_writes() {
             let written = writer.end().await;
             has_all(&other, written).await;
         }
-        assert_eq!(snapshot(), first, "it needed another one");
+        assert_eq!(snapshot(), first, "the receiver needed a second snapshot");
         one.stop().await.unwrap();
         other.stop().await.unwrap();
     });
@@ -265,19 +265,19 @@ fn node_removed_while_down_reports_removal_at_every_start() {
         }
         assert_eq!(nodes[0].cluster().term, term, "it has not disturbed the cluster");
 
-        // With an empty directory it is another node. Its name is on the list and not in the membership: it comes back.
+        // With an empty directory it is a new node. Its name is listed but not a member's, so it joins.
         std::fs::remove_dir_all(dir.0.join("c")).unwrap();
         let again =
             start(with(dir.config("c", &addrs[2]), |config| config.initial_cluster = list(&names, &addrs))).await;
         wait_for_voters(&[&nodes[0], &nodes[1], &again]).await;
         assert!(again.node_id() != down.node_id());
         has_all(&again, 0).await;
-        // And without: it knows where it belongs, whatever it is told to join.
+        // With its data, the node stays in its cluster, whatever `join` says.
         again.stop().await.unwrap();
         let again = start(dir.joining("c", &addrs[2], &[&addrs[0]])).await;
         wait_for_voters(&[&nodes[0], &nodes[1], &again]).await;
 
-        // One that loses its disk while it is a member is not let in under its name.
+        // A member that loses its disk is not admitted under its name.
         again.stop().await.unwrap();
         std::fs::remove_dir_all(dir.0.join("c")).unwrap();
         let wiped = [
@@ -304,7 +304,7 @@ fn joint_configuration_is_completed_after_a_leader_crash() {
         let (dir, addrs) = (Dir::new("joint"), addrs(4));
         let nodes = leader_first(bootstrapped(&dir, &["a", "b", "c", "d"], &addrs).await).await;
         let (leader, other, gone) = (&nodes[0], &nodes[1], nodes[3].node_id());
-        // From there it goes on: any node that is elected has it in its log.
+        // From the joint configuration on, any node that can be elected has the change in its log.
         let mut metrics = other.raft().server_metrics();
         let joint = metrics.wait_until(|m| m.membership_config.membership().get_joint_config().len() > 1);
         let change = openraft::ChangeMembers::RemoveVoters(BTreeSet::from([gone]));
@@ -314,11 +314,14 @@ fn joint_configuration_is_completed_after_a_leader_crash() {
             joint = joint => drop(joint.unwrap()),
             done = change => panic!("both steps are done: {done:?}"),
         }
-        // It commits nothing any more by itself.
+        // The old leader commits nothing more.
         let _ = leader.raft().shutdown().await;
         let expected = ids(&[leader, other, &nodes[2]]);
         let left = [other, &nodes[2]];
-        until("the end of it", async || left.iter().all(|node| !is_joint(node) && voters(node) == expected)).await;
+        until("the end of the joint configuration", async || {
+            left.iter().all(|node| !is_joint(node) && voters(node) == expected)
+        })
+        .await;
         assert_removed(&nodes[3]).await;
         for node in &nodes {
             let _ = node.stop().await;
@@ -341,7 +344,7 @@ fn all_addresses_change_at_once() {
         for (name, addr) in names.iter().zip(&new) {
             nodes.push(start(with(dir.config(name, addr), |config| config.initial_cluster = list(&names, &new))).await);
         }
-        // It is on no list: it finds one of the others, and tells where it is.
+        // This node is on no list: it contacts another member, and reports its address.
         nodes.push(start(dir.joining("d", &new[3], &[&new[1]])).await);
         let nodes: Vec<_> = nodes.iter().collect();
         assert_eq!(ids(&nodes), before);
@@ -365,7 +368,7 @@ fn in_memory(name: &str, addr: &str, list: &InitialCluster) -> NodeConfig {
     with(NodeConfig::in_memory(name).listen(addr), |config| config.initial_cluster = list.clone())
 }
 
-/// Three nodes in memory, the leader first; with the address of each.
+/// Three in-memory nodes, the leader first.
 async fn three_in_memory(list: &InitialCluster) -> Vec<TestNode> {
     let mut nodes = Vec::new();
     for (name, addrs) in &list.members {
@@ -425,7 +428,7 @@ fn lost_in_memory_majority_is_not_replaced() {
             let _ = node.stop().await;
             restarted.push(start(in_memory(&name, &list.members[&name][0], &list)).await);
         }
-        // Long enough for elections, and for bootstrapping a cluster if they were to.
+        // Long enough for elections, and for a wrongful bootstrap.
         TokioRuntime::sleep(Duration::from_secs(4)).await;
         let three = voters(&survivor);
         assert!(three.len() == 3 && three.contains(&survivor.node_id()));
@@ -439,7 +442,7 @@ fn lost_in_memory_majority_is_not_replaced() {
             survivor.read(Consistency::Stale).await.unwrap().get(key).unwrap().is_some(),
             "what is left is not lost"
         );
-        // It makes a new cluster.
+        // The survivor's data can seed a new cluster.
         let mut backup = survivor.backup(Consistency::Stale).await.unwrap();
         let parts: Vec<_> = std::iter::from_fn(|| backup.next_bytes().unwrap()).map(Ok).collect();
         let dir = Dir::new("from-memory");
@@ -471,7 +474,7 @@ fn quorum_losing_and_concurrent_member_changes_are_rejected() {
         assert!(matches!(&nobody, Err(MemberError::NotFound(text)) if text.contains("nobody")), "{nobody:?}");
         let unreachable = leader.add_member(member("x", &addrs[3])).await;
         assert!(matches!(unreachable, Err(MemberError::Unreachable(_))), "{unreachable:?}");
-        // The one that is lost may go.
+        // The lost member can be removed.
         leader.remove_member(&names[2], false).await.unwrap();
         wait_for_voters(&[leader, follower]).await;
 
@@ -479,17 +482,17 @@ fn quorum_losing_and_concurrent_member_changes_are_rejected() {
             with(dir.config(name, addr), |config| config.initial_state = InitialState::Existing)
         };
         let (x, y) = (start(waiting("x", &addrs[3])).await, start(waiting("y", &addrs[4])).await);
-        // No node answered there a moment ago, and it is not dialled again at once.
-        until("it is named otherwise", async || {
+        // The address was just unreachable, so the next dial waits for a backoff.
+        until("a name conflict", async || {
             matches!(leader.add_member(member("z", &addrs[3])).await, Err(MemberError::Conflict(_)))
         })
         .await;
-        // Without the follower nothing can be committed: the first change is still under way when the second comes.
+        // Without the follower nothing commits, so the first change is still in flight when the second arrives.
         follower.raft().shutdown().await.unwrap();
         let (first, second) = (member("x", &addrs[3]), member("y", &addrs[4]));
         let (first, second) = tokio::join!(leader.add_member(first), leader.add_member(second));
         assert!(first.is_err());
-        assert!(matches!(&second, Err(MemberError::Conflict(text)) if text.contains("under way")), "{second:?}");
+        assert!(matches!(&second, Err(MemberError::Conflict(text)) if text.contains("in progress")), "{second:?}");
         for node in [x, y].iter().chain(&nodes) {
             let _ = node.stop().await;
         }
@@ -510,7 +513,7 @@ fn learner_can_take_leadership_only_after_promotion() {
         until("caught up", async || two.store().applied() == one.store().applied()).await;
         TokioRuntime::sleep(Duration::from_secs(1)).await;
         assert_eq!(voters(&one), ids(&[&one]));
-        assert!(two.health().ready.is_ok(), "it is what it is to be");
+        assert!(two.health().ready.is_ok(), "a permanent learner is ready");
         assert!(matches!(one.transfer_leadership(Some("b")).await, Err(MemberError::Conflict(_))));
         assert!(matches!(one.transfer_leadership(None).await, Err(MemberError::Unreachable(_))));
         has_all(&two, 1).await;
@@ -530,7 +533,7 @@ fn learner_can_take_leadership_only_after_promotion() {
         assert_eq!(one.transfer_leadership(None).await, Ok(one.node_id()));
         let written = writer.end().await;
         has_all(&two, written).await;
-        // Restarted it is still a member, whatever it is told to join.
+        // After a restart the node is still a member, whatever `join` says.
         two.stop().await.unwrap();
         let two = start(dir.joining("b", &addrs[1], &[&addrs[2]])).await;
         wait_for_voters(&[&one, &two]).await;
@@ -546,7 +549,7 @@ fn leadership_is_not_transferred_to_a_member_being_removed() {
         let (dir, addrs) = (Dir::new("successor"), addrs(3));
         let nodes = leader_first(bootstrapped(&dir, &["a", "b", "c"], &addrs).await).await;
         let [leader, successor, third] = &nodes[..] else { panic!("three") };
-        // By its id: a name is looked up first, and then either request may be the first to begin.
+        // By id: a name is resolved first, and then either request could start first.
         let (term, id) = (leader.leadership().current().term, successor.node_id().to_string());
         let (gone, led) = tokio::join!(leader.remove_member(&id, false), leader.transfer_leadership(Some(&id)));
         assert_eq!(gone, Ok(successor.node_id()));

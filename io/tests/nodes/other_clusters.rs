@@ -1,4 +1,4 @@
-//! Lists, tokens and flags that say something else than what is.
+//! Misconfigured initial clusters, tokens and flags.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ fn unlisted_node_joins_only_when_added() {
         let production = start(0, &addrs[..1], &dir.0).await.unwrap();
         until("ready", async || production.health().ready.is_ok()).await;
         let staging = start(1, &addrs, &dir.0).await.unwrap();
-        // Many times what joining takes.
+        // Many times the duration of a join.
         TokioRuntime::sleep(Duration::from_secs(2)).await;
         assert_eq!(names(&production), ["n0"]);
         assert!(staging.health().ready.is_err() && staging.health().live.is_ok());
@@ -47,8 +47,10 @@ fn different_cluster_token_blocks_join_and_add() {
         let mut joins = with(config(1, &addrs, &dir.0), |config| config.join = vec![addrs[0].clone()]);
         joins.initial_cluster.token = "staging".to_owned();
         let joins = start_with(joins).await;
-        let error =
-            TokioRuntime::timeout(Duration::from_secs(20), joins.stopped()).await.expect("it is told").unwrap_err();
+        let error = TokioRuntime::timeout(Duration::from_secs(20), joins.stopped())
+            .await
+            .expect("the node is rejected")
+            .unwrap_err();
         let StopError::Bootstrap(BootstrapError::NotAdmitted(text)) = &error else { panic!("{error}") };
         assert!(text.contains("staging") && text.contains("test"), "{text}");
         assert!(joins.stop().await.is_err());
@@ -67,7 +69,7 @@ fn different_cluster_token_blocks_join_and_add() {
     });
 }
 
-/// As it happens when the flag stays in the environment of all nodes.
+/// As when the flag stays in the environment of all nodes.
 #[test]
 fn force_new_cluster_has_no_effect_on_a_healthy_cluster() {
     run(async {

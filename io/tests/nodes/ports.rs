@@ -3,8 +3,8 @@
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Free addresses that no other test of this process gets. They are below the range from which the system chooses ports, so they
-/// stay free while their node is stopped.
+/// Free addresses that no other test in this process gets. The ports are below the ephemeral range, so they stay free
+/// while their node is stopped.
 pub fn addrs(count: usize) -> Vec<String> {
     const PORTS: u32 = 20_000;
     static TRIED: AtomicU32 = AtomicU32::new(0);

@@ -1,4 +1,4 @@
-//! What a node says of itself to probes and operators, and to clients when it goes.
+//! What a node reports to probes and operators, and to clients when it is removed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,7 +14,7 @@ async fn start_with(config: NodeConfig) -> TestNode {
     Node::start(config, Pairs).await.unwrap()
 }
 
-/// With an API, as far as others are told.
+/// Starts a node that advertises an API address.
 async fn start_api(n: usize, addrs: &[String], dir: &Dir) -> TestNode {
     start_with(with(config(n, addrs, &dir.0), |config| config.api_addrs = vec![format!("api-{n}:8080")])).await
 }
@@ -42,7 +42,7 @@ async fn stop(nodes: Vec<TestNode>) {
     }
 }
 
-/// Moved with its old list: the others look for it where it was.
+/// The node moves but keeps its old list, so the others dial its old address.
 #[test]
 fn unreachable_node_is_not_ready_until_it_reports_its_listen_address() {
     run(async {
@@ -57,7 +57,7 @@ fn unreachable_node_is_not_ready_until_it_reports_its_listen_address() {
             assert!(unreachable.health().ready.is_err() && unreachable.health().live.is_ok());
             TokioRuntime::sleep(Duration::from_millis(100)).await;
         }
-        assert!(!unreachable.has_leader() && !holds(&unreachable, b"deaf"), "it was to be out of reach");
+        assert!(!unreachable.has_leader() && !holds(&unreachable, b"deaf"), "the node should be unreachable");
         unreachable.stop().await.unwrap();
 
         let reachable = start_with(moved(addrs[3].clone())).await;
@@ -68,7 +68,7 @@ fn unreachable_node_is_not_ready_until_it_reports_its_listen_address() {
     });
 }
 
-/// What connects to the one address reaches the other, until the task is given up: a firewall that can be closed.
+/// Forwards connections until the task is aborted: a firewall that can be closed.
 async fn tcp_proxy(from: &str, to: String) -> tokio::task::JoinHandle<()> {
     let listener = tokio::net::TcpListener::bind(from).await.unwrap();
     tokio::spawn(async move {
@@ -84,7 +84,7 @@ async fn tcp_proxy(from: &str, to: String) -> tokio::task::JoinHandle<()> {
     })
 }
 
-/// It goes on sending heartbeats, but the others can pass nothing on to it.
+/// The leader keeps sending heartbeats, but the followers cannot forward requests to it.
 #[test]
 fn leader_without_inbound_connections_transfers_leadership() {
     run(async {
@@ -104,7 +104,7 @@ fn leader_without_inbound_connections_transfers_leadership() {
             futures_util::future::join_all(written).await.iter().all(Result::is_ok)
         })
         .await;
-        // No node can tell the old one.
+        // No node can notify the old leader.
         assert!((0..3).any(|n| n != leader && nodes[n].leadership().current().is_local));
         stop(nodes).await;
     });
@@ -117,7 +117,7 @@ fn a_leader_without_a_quorum_is_not_ready() {
         let mut nodes = start_three(&addrs, &dir).await;
         let leader = nodes.iter().position(|node| node.leadership().current().is_local).unwrap();
         let leader = nodes.remove(leader);
-        // They do not hand anything over, and are no less gone.
+        // Followers stop without a leadership transfer.
         stop(nodes).await;
         until("it knows", async || leader.health().ready.is_err()).await;
         assert!(leader.health().live.is_ok());
@@ -166,7 +166,7 @@ fn status_reports_why_a_listed_peer_is_missing() {
     });
 }
 
-/// As on a signal: its clients are to go elsewhere, and nothing has failed.
+/// As on a signal: clients must go elsewhere, and nothing has failed.
 #[test]
 fn removed_node_drains_in_flight_requests_and_reports_its_removal() {
     run(async {
@@ -182,7 +182,7 @@ fn removed_node_drains_in_flight_requests_and_reports_its_removal() {
                     number += 1;
                     let key = [&[client; 4], number.to_be_bytes().as_slice()].concat();
                     match node.write(key.into()).await {
-                        Ok(_) => assert!(rejected.is_empty(), "it took writes again"),
+                        Ok(_) => assert!(rejected.is_empty(), "the node accepted writes again"),
                         Err(error) => rejected.push(error),
                     }
                     if let Err(error) = node.read(Consistency::Linearizable).await {

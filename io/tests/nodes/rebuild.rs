@@ -1,4 +1,4 @@
-//! Nodes on real disks whose stores are damaged, at rest and while they run.
+//! Nodes on real disks whose stores are corrupted, at rest and at runtime.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -19,7 +19,7 @@ fn store_file(dir: &Path, n: usize) -> PathBuf {
     dir.join(store_name(generation))
 }
 
-/// A byte of every block, the header's excepted.
+/// Flips one bit in every block except the header.
 pub fn corrupt_store(dir: &Path, n: usize) {
     use std::os::unix::fs::FileExt;
     let file = std::fs::File::options().read(true).write(true).open(store_file(dir, n)).unwrap();
@@ -57,7 +57,7 @@ fn member_rebuilds_a_corrupt_store_from_a_peer_and_keeps_its_id() {
         for node in &nodes {
             snapshot_and_purge(node, true).await;
         }
-        // Above the snapshot: that stays in the log, and is not in what is pulled.
+        // This entry is after the snapshot: it stays in the log, and is not pulled.
         nodes[0].write(b"tail: in the log".as_slice().into()).await.unwrap();
         same_state(&nodes[0], &nodes[2]).await;
 
@@ -77,14 +77,14 @@ fn member_rebuilds_a_corrupt_store_from_a_peer_and_keeps_its_id() {
             snapshot_and_purge(node, true).await;
         }
 
-        // While it runs: a restart, so that no page is in the cache, then damage, then a read.
+        // At runtime: restart to empty the cache, corrupt the store, then read.
         victim.stop().await.unwrap();
         let victim = start(2, &addrs, &dir.0).await.unwrap();
         corrupt_store(&dir.0, 2);
         let reader = victim.clone();
         let view = reader.read(Consistency::Stale).await.unwrap();
         let unread = (0..PAIRS).filter(|n| view.get(n.to_be_bytes()).is_err()).count();
-        assert!(unread > 0, "what is damaged never looks absent");
+        assert!(unread > 0, "corrupt data never appears absent");
         let stopped = TokioRuntime::timeout(Duration::from_secs(10), victim.stopped()).await.unwrap().unwrap_err();
         assert_eq!(stopped.exit_code(), exit_code::STORE_DAMAGED, "{stopped}");
         assert_eq!(victim.stop().await.unwrap_err(), stopped);
@@ -127,16 +127,16 @@ fn single_node_replays_its_log_or_fails_with_recovery_advice() {
             assert!(matches!(error, StartError::StateLost { .. }), "{error}");
             assert_eq!(error.exit_code(), exit_code::DAMAGED);
             assert!(
-                ["--join", "restore all of", "from a backup"].iter().all(|way| error.to_string().contains(way)),
+                ["--join", "restore all of", "from a backup"].iter().all(|part| error.to_string().contains(part)),
                 "{error}"
             );
         }
-        // redb's header may have been written again, as it was; nothing else.
+        // redb may have rewritten its header unchanged; nothing else was written.
         assert_eq!(std::fs::read(store_file(&dir.0, 0)).unwrap()[16_384..], before[16_384..]);
     });
 }
 
-/// One wrong read may have been all there was to it.
+/// The cause may have been a single bad read.
 #[test]
 fn corruption_marker_is_cleared_if_the_store_is_intact() {
     run(async {
@@ -154,7 +154,7 @@ fn corruption_marker_is_cleared_if_the_store_is_intact() {
         assert!(!marker.exists());
         node.stop().await.unwrap();
 
-        // If it is there, nothing has changed: the log has let go of what the store had.
+        // With real corruption the marker stays, and the start fails: the log has purged what the store had.
         corrupt_store(&dir.0, 0);
         std::fs::write(&marker, "the block at offset 20480: its checksum is wrong").unwrap();
         let error = start(0, &addrs, &dir.0).await.unwrap_err();
@@ -163,7 +163,7 @@ fn corruption_marker_is_cleared_if_the_store_is_intact() {
     });
 }
 
-/// A process that takes the lock writes a token of its own into the locked file.
+/// A process that takes the lock writes its own token into the lock file.
 #[test]
 fn a_node_that_has_lost_the_lock_of_its_directory_stops() {
     run(async {

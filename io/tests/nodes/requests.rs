@@ -1,4 +1,4 @@
-//! What a request learns at a node that cannot serve it.
+//! Requests on a node that cannot serve them.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ impl StateMachine for Nothing {
     }
 }
 
-/// There will be no news of a leader any more, so waiting for it is over at once, and permanently.
+/// No leader can ever appear, so the request stops waiting at once.
 #[test]
 fn a_request_at_a_node_whose_consensus_has_ended_fails_at_once() {
     let addrs = addrs(3);
@@ -25,13 +25,13 @@ fn a_request_at_a_node_whose_consensus_has_ended_fails_at_once() {
     let members = addrs.iter().enumerate().map(|(n, addr)| (format!("n{n}"), vec![addr.clone()])).collect();
     config.initial_cluster = InitialCluster { token: "alone".to_owned(), members };
     config.request_timeout = Duration::from_secs(20);
-    // Two threads: the loop that this is about would never let the other one go on.
+    // Two threads: a busy retry loop would starve the other task.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(async {
         let node: Node = Node::start(config, Nothing).await.unwrap();
         let reader = node.clone();
         let reading = tokio::spawn(async move { reader.read(Consistency::Linearizable).await.map(drop) });
-        // It waits for a leader that will not come.
+        // The read waits for a leader that never appears.
         tokio::time::sleep(Duration::from_millis(100)).await;
         assert!(!reading.is_finished());
         node.raft().shutdown().await.unwrap();
@@ -44,7 +44,7 @@ fn a_request_at_a_node_whose_consensus_has_ended_fails_at_once() {
     });
 }
 
-/// An import: the next document comes as soon as the last one is answered.
+/// An import: each document is sent as soon as the previous one is acknowledged.
 #[test]
 fn writer_faster_than_the_store_gets_backpressure() {
     run(async {

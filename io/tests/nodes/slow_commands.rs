@@ -1,4 +1,4 @@
-//! A command takes long to apply, and clients go on writing.
+//! A command is slow to apply, and clients keep writing.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::common::{run, until, with};
 
-/// Keeps a [`Machine`] busy until it is dropped, also when a test fails: its thread must end.
+/// Keeps a [`Machine`] busy until dropped, so that its thread ends even if a test fails.
 #[derive(Default)]
 struct Busy(Arc<AtomicBool>);
 
@@ -28,7 +28,7 @@ impl Drop for Busy {
     }
 }
 
-/// Keeps all commands. It takes as long for the command `wait` as it is kept busy.
+/// Stores all commands. Blocks on the command `wait` until it is released.
 struct Machine(Arc<AtomicBool>);
 
 impl StateMachine for Machine {
@@ -41,7 +41,7 @@ impl StateMachine for Machine {
     }
 }
 
-/// Three nodes, and what keeps each of them busy.
+/// Three nodes, each with its [`Busy`] handle.
 async fn start_three(change: impl Fn(&mut NodeConfig)) -> Vec<(Node, Busy)> {
     let mut nodes = Vec::new();
     for config in NodeConfig::local_cluster(3).unwrap() {
@@ -58,8 +58,8 @@ fn command(number: u32) -> Bytes {
     Bytes::copy_from_slice(&number.to_be_bytes())
 }
 
-/// One command after the other is committed while the first is applied, more than openraft's channel to the state machine has room for by
-/// default. Returns whether the leader has stayed.
+/// While the first command is applied, commits more commands than openraft's apply channel holds by default. Returns
+/// whether the leader survived.
 async fn keeps_its_leader() -> bool {
     let nodes = start_three(|config| config.request_timeout = Duration::from_secs(60)).await;
     let (leader, _) = nodes.iter().find(|(node, _)| node.leadership().current().is_local).unwrap();
@@ -74,7 +74,7 @@ async fn keeps_its_leader() -> bool {
             return false;
         }
     }
-    // Long enough for the others to elect another one.
+    // Long enough for the others to elect a new leader.
     sleep(Duration::from_secs(1)).await;
     let stays = nodes.iter().all(|(node, _)| node.leadership().current().term == before.term);
     nodes.iter().for_each(|(_, busy)| busy.release());
@@ -86,15 +86,15 @@ async fn keeps_its_leader() -> bool {
 
 #[test]
 fn slow_commands_depose_no_leader() {
-    // One thread for all: whatever blocks it blocks the heartbeats of all.
+    // One thread for all nodes: blocking it blocks all heartbeats.
     run(async {
-        // On a busy machine there is another reason now and then.
+        // A busy machine causes an occasional election.
         for _ in 0..5 {
             if keeps_its_leader().await {
                 return;
             }
         }
-        panic!("every one of them has");
+        panic!("the leader was deposed in every attempt");
     });
 }
 
@@ -109,7 +109,7 @@ fn slow_command_bounds_queued_writes_and_times_out_reads() {
         node.ready().await.unwrap();
         let before = node.log().last_index().unwrap();
         assert!(matches!(node.write("wait".into()).await, Err(WriteError::Unknown(Reason::Timeout))));
-        // Their clients give up, one crowd after the other.
+        // Successive waves of clients time out.
         let mut results = Vec::new();
         for wave in 0..4 {
             results = join_all((0..30).map(|client| node.write(command(wave * 30 + client)))).await;
@@ -123,7 +123,7 @@ fn slow_command_bounds_queued_writes_and_times_out_reads() {
         node.read(Consistency::Stale).await.unwrap();
 
         busy.release();
-        until("writes are taken again", async || node.write("last".into()).await.is_ok()).await;
+        until("writes are accepted again", async || node.write("last".into()).await.is_ok()).await;
         let view = node.read(Consistency::Linearizable).await.unwrap();
         assert!(view.get("wait").unwrap().is_some() && view.get("last").unwrap().is_some());
         node.stop().await.unwrap();
@@ -143,7 +143,7 @@ fn slow_follower_bounds_its_apply_backlog_and_keeps_its_leader() {
         for number in 0..400 {
             leader.write(command(number)).await.unwrap();
         }
-        // The leader tries again and again.
+        // The leader keeps retrying.
         sleep(Duration::from_millis(2_500)).await;
         let taken = slow.log().last_index().unwrap() - before.1;
         assert!((80..200).contains(&taken), "{taken} of 400 entries");
@@ -169,7 +169,7 @@ fn a_stuck_command_makes_a_node_not_ready_then_not_live_until_it_ends() {
 
         busy.release();
         until("it recovers", async || node.health().ready.is_ok() && node.health().live.is_ok()).await;
-        until("it takes writes", async || node.write("next".into()).await.is_ok()).await;
+        until("it accepts writes", async || node.write("next".into()).await.is_ok()).await;
         node.stop().await.unwrap();
     });
 }

@@ -1,4 +1,4 @@
-//! A follower whose network carries less than clients write.
+//! A follower whose bandwidth is below the write rate.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use crate::common::{Dir, Pairs, TestNode, addrs, config, run, until, with};
 
 const LOG_BYTES_MAX: usize = 2 << 20;
 const VALUE_BYTES: usize = 20_000;
-/// What each connection to the slow node carries in a second.
+/// The bandwidth of each connection to the slow node.
 const BYTES_PER_SEC: f64 = 1e6;
 
-/// Accepts connections for a node, and passes on slowly what it gets.
+/// A throttling proxy in front of a node.
 async fn slow_link(listener: TcpListener, to: String) {
     while let Ok((mut dialled, _)) = listener.accept().await {
         let Ok(mut node) = TcpStream::connect(&to).await else { continue };
@@ -29,7 +29,7 @@ async fn slow_link(listener: TcpListener, to: String) {
                     }
                 }
             };
-            // Whichever ends first ends the connection.
+            // The connection ends when either direction ends.
             tokio::select! {
                 () = slowly => {}
                 _ = tokio::io::copy(&mut responses, &mut back) => {}
@@ -42,7 +42,7 @@ async fn start(config: NodeConfig) -> TestNode {
     Node::start(with(config, |config| config.compaction.log_bytes_max = LOG_BYTES_MAX), Pairs).await.unwrap()
 }
 
-/// Writes more than the slow node can get meanwhile, and returns the greatest length of the leader's log.
+/// Writes faster than the slow node can receive, and returns the peak size of the leader's log.
 async fn write_much(leader: &TestNode) -> usize {
     let writers = (0..8_u32).map(|writer| {
         let leader = leader.clone();
@@ -77,7 +77,7 @@ fn slow_follower_does_not_block_log_compaction() {
         until("it leads", async || nodes[0].transfer_leadership(Some("n0")).await.is_ok()).await;
 
         let most = write_much(&nodes[0]).await;
-        // 24 MB were written. Clients wait when the log is twice as long as it should be.
+        // 24 MB were written. Clients wait when the log reaches twice its limit.
         assert!(most < 5 * LOG_BYTES_MAX / 2, "{most} bytes");
         let slow = nodes[2].node_id();
         for node in &nodes[..2] {
@@ -115,7 +115,7 @@ fn log_is_retained_for_a_snapshot_transfer_that_outpaces_writes() {
             command.resize(VALUE_BYTES, 1);
             leader.write(command.into()).await.unwrap().log_id
         };
-        // The link takes five seconds for these.
+        // Sending these over the link takes five seconds.
         for key in 0..250 {
             write(key).await;
         }

@@ -1,4 +1,4 @@
-//! The interface that a program meets first: typed machines, settings that cannot be wrong, tasks for the leader.
+//! The API that an application meets first: typed state machines, configuration checks, and leader tasks.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -19,7 +19,7 @@ enum Command {
     Add(i64),
 }
 
-/// As a later version of the program has it.
+/// The command type of a later version.
 #[derive(Serialize, Deserialize)]
 enum LaterCommand {
     Add(i64),
@@ -62,8 +62,8 @@ fn typed_counter_replicates_across_three_nodes() {
             assert_eq!(steps, [40, 2, -2]);
         }
         let wrong = nodes[0].read(|state| Cell::<String>::new("sum").get(state)).await.unwrap_err();
-        assert!(wrong.to_string().contains("\"sum\" has something else"), "{wrong}");
-        assert_eq!(nodes[0].read(|state| SUM.get(state)).await.unwrap(), Some(40), "a wrong question does no harm");
+        assert!(wrong.to_string().contains("\"sum\" holds data that this binary cannot decode"), "{wrong}");
+        assert_eq!(nodes[0].read(|state| SUM.get(state)).await.unwrap(), Some(40), "a mistyped read does no harm");
     });
 }
 
@@ -89,7 +89,7 @@ fn unknown_command_stops_the_old_version_and_the_new_one_applies_it() {
         assert_eq!(node.write(&Command::Add(7)).await.unwrap(), 7);
         let reset = encode(&LaterCommand::Reset).unwrap();
         assert!(matches!(raw.write(reset).await, Err(WriteError::Unknown(_))));
-        let Err(StopError::Machine { what, .. }) = node.stopped().await else { panic!("it goes on") };
+        let Err(StopError::Machine { what, .. }) = node.stopped().await else { panic!("the node keeps running") };
         assert!(what.contains("does not know the command") && what.contains("Reset"), "{what}");
         let _ = node.stop().await;
         drop((node, raw));
@@ -131,7 +131,7 @@ fn leader_task_runs_only_on_the_leader_and_follows_transfers() {
             leader.resign().await;
             until("it runs elsewhere", async || newest.load(Ordering::SeqCst) > token).await;
         }
-        // One that comes to an end does so on the node that leads.
+        // A task that completes does so on the leader.
         let tasks = nodes.iter().map(|node| Box::pin(node.while_leader(|_| async { node.node_id() })));
         let (done, at, _) = select_all(tasks).await;
         assert_eq!(done.unwrap(), nodes[at].node_id());
@@ -144,7 +144,7 @@ fn dropping_the_last_handle_stops_the_node_and_unlocks_its_directory() {
         let dir = Dir::new("typed-dropped");
         let config = NodeConfig::durable("n1", &dir.0);
         for sum in 1..4 {
-            // The one before may still be stopping: this one waits for its directory.
+            // The previous node may still be stopping, so this start waits for the directory.
             let node = Node::start(config.clone(), Counter).await.unwrap();
             let other = node.clone();
             drop(node);
@@ -159,14 +159,14 @@ fn invalid_settings_are_named_in_the_error() {
         let twice = [("n1", "127.0.0.1:1"), ("n1", "127.0.0.1:2")];
         let same = [("n1", "127.0.0.1:1"), ("n2", "127.0.0.1:1")];
         let config = || NodeConfig::in_memory("n1");
-        for (config, says) in [
+        for (config, expected) in [
             (config().bootstrap(twice), "\"n1\" is listed twice"),
             (config().bootstrap(same), "127.0.0.1:1 is listed twice"),
             (config().listen("0.0.0.0:0"), "where they reach this node"),
             (config().bootstrap([("n2", "127.0.0.1:1")]), "n1"),
         ] {
             let error = Node::start(config, Counter).await.map(drop).unwrap_err();
-            assert!(error.to_string().contains(says), "{error}");
+            assert!(error.to_string().contains(expected), "{error}");
         }
         let mut no_timeouts = config();
         (no_timeouts.request_timeout, no_timeouts.bootstrap_grace) = (Duration::MAX, Duration::MAX);

@@ -1,4 +1,4 @@
-//! Programs are replaced one node at a time, and what `apply` does changes with them.
+//! Rolling upgrades that change what `apply` does.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use crate::common::{Dir, addrs, config, run, until};
 
 const SUM: Cell<u64> = Cell::new("sum");
 
-/// A step counts once, and twice since version 1. The careless program has forgotten to say that it is another one.
+/// A step counts once, and twice from version 1 on. `Unversioned` changes the behaviour without a new version.
 #[derive(Clone, Copy, PartialEq)]
 enum Binary {
     Old,
@@ -46,11 +46,11 @@ async fn start_three(addrs: &[String], dir: &Path) -> Vec<Node<Binary>> {
     nodes
 }
 
-/// Stops a node and starts it with another program.
+/// Restarts a node with another binary.
 async fn replace(nodes: &mut Vec<Node<Binary>>, n: usize, addrs: &[String], dir: &Path, binary: Binary) {
     nodes.remove(n).stop().await.unwrap();
     let node = start(n, addrs, dir, binary).await.unwrap();
-    // The careless one may never be: it replays what was applied, and differs at once.
+    // The unversioned binary may never become ready: it replays the log, and diverges at once.
     if binary != Binary::Unversioned {
         node.ready().await.unwrap();
     }
@@ -71,14 +71,14 @@ fn a_new_version_takes_effect_everywhere_at_once_and_permanently() {
         let (dir, addrs) = (Dir::new("versions-upgrade"), addrs(3));
         let mut nodes = start_three(&addrs, &dir.0).await;
         for n in 0..3 {
-            assert_eq!(nodes[2].write(&100).await.unwrap(), 100 * (n as u64 + 1), "not all have the new program");
+            assert_eq!(nodes[2].write(&100).await.unwrap(), 100 * (n as u64 + 1), "not all have the new binary");
             replace(&mut nodes, n, &addrs, &dir.0, Binary::New).await;
         }
         for node in &nodes {
             until("the new version", async || node.machine_version() == 1).await;
         }
         assert_eq!(nodes[0].write(&100).await.unwrap(), 500);
-        // What is applied again is applied as it was.
+        // A replay uses the version that was active originally.
         for n in 0..3 {
             replace(&mut nodes, n, &addrs, &dir.0, Binary::New).await;
         }
@@ -87,7 +87,7 @@ fn a_new_version_takes_effect_everywhere_at_once_and_permanently() {
 
         nodes.remove(1).stop().await.unwrap();
         let rejected = start(1, &addrs, &dir.0, Binary::Old).await.map(drop).unwrap_err();
-        let is_old = |error: &StartError| error.to_string().contains("start this node with a newer program");
+        let is_old = |error: &StartError| error.to_string().contains("start this node with a newer binary");
         assert!(is_old(&rejected) && !matches!(rejected, StartError::Store(StoreError::Damaged { .. })), "{rejected}");
         let again = start(1, &addrs, &dir.0, Binary::New).await.unwrap();
         assert_eq!(again.write(&1).await.unwrap(), 502);
@@ -104,7 +104,7 @@ fn replica_divergence_is_detected_and_reported() {
         let diverged = nodes[1].node_id();
         nodes[0].write(&100).await.unwrap();
         for node in [&nodes[0], &nodes[2]] {
-            until("it is told", async || node.cluster().differ.contains(&diverged)).await;
+            until("the divergence is reported", async || node.cluster().differ.contains(&diverged)).await;
             assert_eq!(node.cluster().differ.len(), 1);
             assert!(node.health().ready.is_ok(), "{:?}", node.health());
         }

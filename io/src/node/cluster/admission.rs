@@ -1,9 +1,9 @@
-//! Becoming a member of a cluster that others have bootstrapped.
+//! Joining a cluster that other nodes have bootstrapped.
 //!
-//! A blank node that bootstraps nothing *waits*. It repeatedly asks the addresses in its configuration to be admitted
-//! ([`NodeConfig::join`](crate::NodeConfig), or the list of the initial cluster); or an operator tells the cluster to add it, and
-//! the leader contacts it. Either way the leader has put it into a committed membership by the time it learns of that. It
-//! then makes the [`Admission`] durable, and only then takes part in consensus. It never initializes consensus.
+//! An uninitialized node that does not bootstrap *waits* for admission. It repeatedly sends join requests to its
+//! configured addresses ([`NodeConfig::join`](crate::NodeConfig), or the initial cluster); or an operator adds it, and
+//! the leader contacts it. In both cases its membership is committed before the node learns of it. The node persists
+//! the [`Admission`], and only then takes part in consensus. It never initializes consensus.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -27,24 +27,24 @@ use crate::platform::{AsyncRuntime, Platform};
 use crate::reserve::Reserve;
 use crate::transport::PeerTarget;
 
-/// Between two rounds of asking all addresses.
+/// The interval between rounds of join requests.
 pub(crate) const JOIN_INTERVAL: Duration = Duration::from_millis(300);
-/// How long a node may take to make its admission durable before it answers the leader "not yet".
+/// How long a node waits for its admission to become durable before it tells the leader to retry.
 const PERSIST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a data directory says of the cluster that its node belongs to.
+/// The records in a data directory that identify the node's cluster.
 #[derive(Default)]
 pub(crate) struct ClusterRecords {
-    /// Of a node that was among the initial members.
+    /// Present if the node was an initial member.
     pub(crate) bootstrap: Option<BootstrapRecord>,
-    /// What it has promised to the nodes that it is to bootstrap a cluster with; unused once there is a cluster.
+    /// The node's promise in the bootstrap protocol; unused once there is a cluster.
     pub(crate) promise: Option<Promise>,
-    /// Of a node that was admitted.
+    /// Present if the node was admitted.
     pub(crate) admission: Option<Admission>,
 }
 
 impl ClusterRecords {
-    /// Reads them, and writes them again as they are.
+    /// Reads the records, and rewrites them unchanged: see [`read_record`].
     pub(crate) async fn read<P: Platform>(
         jobs: &Jobs<P::Disk>,
         dir: &Path,
@@ -67,7 +67,7 @@ impl ClusterRecords {
         bootstrapped.or(self.admission.map(|admission| admission.cluster)).unwrap_or_default()
     }
 
-    /// Whether they are about the node that the log belongs to.
+    /// Whether the records describe the node that owns the log.
     pub(crate) fn belong_to(&self, identity: &LogIdentity) -> bool {
         let id = identity.node_id;
         let initial_member = |record: &BootstrapRecord| record.membership().members.contains_key(&id);
@@ -78,8 +78,8 @@ impl ClusterRecords {
 }
 
 impl<P: Platform> ClusterFormation<P> {
-    /// Asks the nodes at these addresses to be admitted, until one of them confirms it, or refuses permanently. `bootstrapped` is a
-    /// peer of the initial cluster that belongs to a cluster already, and that cluster.
+    /// Sends join requests to `addrs` until one is accepted or permanently rejected. `bootstrapped` names a peer of the
+    /// initial cluster that already belongs to a cluster, and that cluster.
     pub(crate) async fn join(self: &Arc<Self>, addrs: Vec<Vec<String>>, bootstrapped: Option<(String, ClusterId)>) {
         let request = self.join_request();
         while self.awaits_admission() && self.try_join_each(&addrs, &request, bootstrapped.as_ref()).await {
@@ -87,7 +87,6 @@ impl<P: Platform> ClusterFormation<P> {
         }
     }
 
-    /// Asks to be admitted.
     pub(crate) fn join_request(&self) -> Request {
         let member = announced_member(lock(&self.announcement).clone());
         let config = &self.ctx.config;
@@ -98,7 +97,7 @@ impl<P: Platform> ClusterFormation<P> {
         self.ctx.member_request(MemberAction::Join { id: self.ctx.node_id(), member, listed_as })
     }
 
-    /// Sends this request once to each of the nodes. Returns whether this node still waits.
+    /// Sends `request` once to each of `nodes`. Returns whether this node still awaits admission.
     pub(crate) async fn try_join_each(
         self: &Arc<Self>,
         nodes: &[Vec<String>],
@@ -130,18 +129,18 @@ impl<P: Platform> ClusterFormation<P> {
         true
     }
 
-    /// Whether this node has no cluster, bootstraps none, and has not been admitted yet.
+    /// Whether this node has no cluster, is not bootstrapping one, and has not been admitted yet.
     pub(crate) fn awaits_admission(&self) -> bool {
         self.awaits_admission.load(Ordering::Acquire) && !self.life.is_stopping()
     }
 
-    /// This node is blank and bootstraps nothing.
+    /// Starts to wait for admission instead of bootstrapping.
     pub(crate) fn await_admission(&self) {
         lock(&self.announcement).waits = true;
         self.awaits_admission.store(true, Ordering::Release);
     }
 
-    /// The leader of a cluster says that this node is a member.
+    /// Handles a leader's notification that this node is a member.
     pub(crate) async fn handle_admit(self: &Arc<Self>, cluster: ClusterId, at: LogId) -> Response {
         self.admit(cluster, at).await;
         if self.ctx.identity.cluster() == cluster {
@@ -154,7 +153,7 @@ impl<P: Platform> ClusterFormation<P> {
         let target = PeerTarget { node: None, addrs: addrs.to_vec() };
         let response = self.ctx.transport.call(&target, request, self.ctx.config.request_timeout).await;
         if matches!(response, Ok(Response::Failed(_) | Response::NotLeader(_))) {
-            // One name may stand for all nodes, and others of them may have a cluster, or a leader.
+            // One host name may resolve to all nodes, and another of them may have a cluster or a leader.
             self.ctx.transport.avoid_last_addr(&target);
         }
         match response {
@@ -171,10 +170,10 @@ impl<P: Platform> ClusterFormation<P> {
         }
     }
 
-    /// Belongs to the cluster from now on, if it waited for one. Returns when that is durable, or after a while.
+    /// Joins `cluster` if this node awaits admission. Returns when the admission is durable, or after a timeout.
     async fn admit(self: &Arc<Self>, cluster: ClusterId, at: LogId) {
         if self.awaits_admission.swap(false, Ordering::AcqRel) {
-            // In a task of its own: the caller may stop waiting.
+            // Spawned, because the caller may be cancelled.
             let this = self.clone();
             self.life.spawn(async move {
                 let admission = Admission { cluster, node: this.ctx.node_id(), at };
@@ -198,15 +197,15 @@ impl<P: Platform> ClusterFormation<P> {
                 P::Runtime::sleep(Duration::from_millis(5)).await;
             }
         };
-        // If it takes longer, the leader tells this node again.
+        // After a timeout the leader repeats its notification.
         let _ = P::Runtime::timeout(PERSIST_TIMEOUT, persisted).await;
     }
 }
 
-/// The outcome of asking once.
+/// The outcome of one join request.
 enum JoinOutcome {
     Admitted(MemberDone),
     Retry(String),
-    /// It will not be admitted, unless an operator acts.
+    /// Permanent, unless an operator intervenes.
     Rejected(String),
 }

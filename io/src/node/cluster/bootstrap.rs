@@ -1,4 +1,4 @@
-//! Drives [`Bootstrap`]: asks the peers, makes what it decides durable, and starts consensus with the result.
+//! Drives the [`Bootstrap`] protocol: polls the peers, persists its decisions, and initializes consensus.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -27,17 +27,15 @@ use crate::reread::read_decoded;
 use crate::reserve::{Reserve, replace_file_reserved};
 use crate::transport::{PeerIdentity, PeerTarget};
 
-/// Between two rounds of asking all peers: the shortest pause while all of them answer, since then it is soon over; doubled
-/// each time while some do not.
+/// The pause between polling rounds: minimal while all peers respond, with exponential backoff otherwise.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
-/// How often the first initial member checks whether the others can vote, before it leaves the election to the timeouts.
+/// How often the first initial member checks that the others can vote, before it falls back on election timeouts.
 const POLLS_MAX: u32 = 20;
-/// For one peer's answer.
 const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Reads a record of a data directory, and writes it again as it is: if a sync of it had failed in an earlier process,
-/// what is read is not yet on the medium.
+/// Reads a record from the data directory, and rewrites it unchanged: if an earlier process failed to sync the file,
+/// the content may be only in the page cache.
 pub(crate) async fn read_record<P: Platform, R: Send + 'static>(
     jobs: &Jobs<P::Disk>,
     path: PathBuf,
@@ -58,8 +56,8 @@ pub(crate) async fn read_record<P: Platform, R: Send + 'static>(
     }
 }
 
-/// Reads the bootstrap record of a data directory. In one of the first release (f27805c) it has another name, and gets that of today before
-/// anything else changes there. It is copied, since a power loss can take both names from a file that was only renamed.
+/// Reads the bootstrap record of a data directory. The first release (f27805c) used another file name, which is
+/// migrated before any other change. The file is copied, because a power loss during a rename can lose both names.
 #[doc(hidden)]
 pub async fn read_bootstrap<P: Platform>(
     jobs: &Jobs<P::Disk>,
@@ -73,7 +71,8 @@ pub async fn read_bootstrap<P: Platform>(
     let Some(record) = read_record::<P, _>(jobs, former.clone(), reserve, BootstrapRecord::from_file).await? else {
         return Ok(None);
     };
-    tracing::info!(dir = %dir.display(), "an earlier release has written this data: {FORMER_FILE_NAME} becomes {FILE_NAME}");
+    let dir = dir.display();
+    tracing::info!(%dir, "an earlier release has written this data: {FORMER_FILE_NAME} becomes {FILE_NAME}");
     let (reserve, bytes) = (reserve.clone(), record.to_file());
     let copied = run_io(jobs, &path, move |disk, path| {
         replace_file_reserved(disk, Some(&reserve), path, &bytes)?;
@@ -84,7 +83,7 @@ pub async fn read_bootstrap<P: Platform>(
 }
 
 impl<P: Platform> ClusterFormation<P> {
-    /// Answers any node with this node's announcement. The announcement of a member says where it can be reached.
+    /// Responds to a ping with this node's announcement. Records the addresses that a member announces.
     pub(crate) fn handle_bootstrap(&self, from: &PeerIdentity, announced: Bytes) -> Bytes {
         if let Ok(announced) = Announcement::decode(announced)
             && announced.node_id == from.node_id.0
@@ -99,7 +98,7 @@ impl<P: Platform> ClusterFormation<P> {
         self.own_announcement()
     }
 
-    /// The announcement that this node sends to others.
+    /// This node's encoded announcement, the payload of pings and their responses.
     pub(crate) fn own_announcement(&self) -> Bytes {
         let digests = self.ctx.store.digests().into_iter();
         let digests = digests.map(|(index, digest)| DigestAt { index, digest: digest.to_number() }).collect();
@@ -107,12 +106,12 @@ impl<P: Platform> ClusterFormation<P> {
         let announcement = Announcement { disk_full, misses_leader, digests, ..lock(&self.announcement).clone() };
         let mut bytes = announcement.with_promises(&self.ctx.log.promises()).encode_to_vec();
         let too_slow = self.compaction.slow_followers.all().into_iter().map(|id| id.0).collect();
-        // In this format, more fields can follow.
+        // Concatenated protobuf messages decode as one message.
         bytes.extend(LeaderAnnouncement { too_slow }.encode_to_vec());
         bytes.into()
     }
 
-    /// Bootstraps the cluster. Returns when that is done, or cannot be done, or the node stops.
+    /// Bootstraps the cluster. Returns on success, on failure, or when the node stops.
     pub(crate) async fn bootstrap(self: &Arc<Self>, mut bootstrap: Bootstrap) {
         if self.try_rejoin(&mut bootstrap).await {
             return;
@@ -163,11 +162,11 @@ impl<P: Platform> ClusterFormation<P> {
         }
     }
 
-    /// Makes this node a member of the cluster of a bootstrapped record, and initializes consensus if that has not been done.
-    /// All members do so with the same membership, which is what makes it safe.
+    /// Enters the cluster of a bootstrapped record, and initializes consensus if necessary. This is safe because all
+    /// members initialize with the same membership.
     pub(crate) async fn enter_cluster(self: &Arc<Self>, record: &BootstrapRecord) {
         let cluster = record.cluster_id();
-        // Before any peer's vote request is taken: a node that has voted cannot be initialized any more.
+        // Before accepting any vote request: a node that has voted can no longer be initialized.
         self.ctx.consensus.initialize(&record.membership().members).await;
         self.ctx.identity.set_cluster(cluster);
         {
@@ -180,7 +179,7 @@ impl<P: Platform> ClusterFormation<P> {
         tracing::info!("this node, {}, belongs to cluster {cluster}", self.ctx.display_name(self.ctx.node_id()));
     }
 
-    /// A node that was down while the cluster was bootstrapped may have data of an older one: an operator must not delete it.
+    /// A node that was down during the bootstrap may have an older cluster's data, which an operator must not delete.
     fn warn_absent_members(&self, record: &BootstrapRecord) {
         let initial_members = record.membership().members;
         let listed = self.ctx.config.initial_cluster.members.keys();
@@ -188,15 +187,15 @@ impl<P: Platform> ClusterFormation<P> {
         let absent: Vec<_> = absent.map(String::as_str).collect();
         if !absent.is_empty() {
             tracing::warn!(
-                "this is a new, empty cluster without {}, which did not answer in time: if a node that did not answer has data \
-                 that is needed, stop the others, move their new data directories away, and start that node first",
+                "this is a new, empty cluster without {}, which did not respond in time: if such a node has data that \
+                 is needed, stop the others, move their new data directories away, and start that node first",
                 absent.join(", ")
             );
         }
     }
 
-    /// All initial members have the same log. The one with the lowest id campaigns as soon as the others can vote. Otherwise all
-    /// of them would wait for an election timeout, and some would campaign at the same time.
+    /// All initial members have the same log. The lowest id campaigns as soon as the others can vote. Otherwise all
+    /// would wait for an election timeout, and some would campaign simultaneously.
     async fn start_first_election(&self, record: &BootstrapRecord) {
         let initial_members = record.membership().members;
         if initial_members.keys().next() != Some(&self.ctx.node_id()) {
@@ -221,8 +220,8 @@ impl<P: Platform> ClusterFormation<P> {
         }
     }
 
-    /// Asks all peers for their announcements. A peer with a wrong name counts as missing: it notices its mistake by itself, since
-    /// one of the listed addresses is its own.
+    /// Polls all peers for their announcements. A peer with the wrong name counts as missing: it detects the
+    /// misconfiguration itself, because one of the listed addresses is its own.
     async fn poll_peers(&self, bootstrap: &mut Bootstrap) -> Result<(), StopError> {
         let own = &Bytes::from(bootstrap.announcement().encode_to_vec());
         let peers: Vec<_> = bootstrap.peers().map(|(name, addrs)| (name.clone(), addrs.clone())).collect();
@@ -233,7 +232,8 @@ impl<P: Platform> ClusterFormation<P> {
         for ((name, addrs), response) in peers.iter().zip(join_all(calls).await) {
             let (level, why) = match response {
                 Ok(announcement) if announcement.waits && announcement.cluster == 0 => {
-                    let why = "it was started to join a cluster (join, or an initial state of existing), not to bootstrap one";
+                    let why = "it was started to join a cluster (join, or an initial state of existing), not to \
+                               bootstrap one";
                     (Level::INFO, why.to_owned())
                 }
                 Ok(announcement) => match bootstrap.handle_announcement(name, announcement) {

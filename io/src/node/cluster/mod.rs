@@ -1,4 +1,4 @@
-//! How a node gets into its cluster: it bootstraps one, is admitted to one, or finds the one whose data it has lost.
+//! Cluster formation: a node bootstraps a cluster, joins one, or rejoins the one whose data it has lost.
 
 pub(crate) mod admission;
 pub(crate) mod bootstrap;
@@ -17,13 +17,13 @@ use super::tracker::PeerTracker;
 use crate::platform::Platform;
 use rejoin::RejoinState;
 
-/// What a node says and knows of its cluster.
+/// A node's state for bootstrapping, joining and rejoining.
 pub(crate) struct ClusterFormation<P: Platform> {
-    /// What this node shows to others that have no cluster.
+    /// What this node tells peers about itself in pings.
     pub(crate) announcement: Mutex<Announcement>,
-    /// Which member this node may be without its data.
+    /// Evidence that this node is a member that has lost its data.
     rejoin: Mutex<RejoinState>,
-    /// Whether it is blank, bootstraps nothing, and has not been admitted to a cluster yet.
+    /// Whether the node is uninitialized, is not bootstrapping, and has not been admitted yet.
     awaits_admission: AtomicBool,
     ctx: Arc<NodeContext<P>>,
     life: Arc<Lifecycle<P>>,

@@ -1,5 +1,5 @@
-//! A node that was started without a list of initial members may have lost its data. Members say whom they look for when they dial, and
-//! this node carries out what [`quorate_core::predecessor`] decides about that.
+//! Split-brain protection for a node that starts without an initial cluster, and may be a member that lost its data. A
+//! dialling member names the peer that it expects (a *claim*); [`quorate_core::predecessor`] decides what follows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -24,38 +24,38 @@ use crate::node::tracker::{PING_INTERVAL, PeerState};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 use crate::transport::PeerTarget;
 
-/// Between two looks at what a blank node has heard.
+/// How often an uninitialized node checks for claims.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// DNS counts as slow if a look-up takes longer. Also the pause before a failed look-up is retried.
+/// DNS counts as slow if a lookup takes longer. Also the pause before a failed lookup is retried.
 const DNS_SLOW_AFTER: Duration = Duration::from_millis(500);
-/// How long a blank node waits for DNS: a single node must be able to start without it.
+/// How long an uninitialized node waits for DNS: a single node must be able to start without it.
 const DNS_TIMEOUT: Duration = Duration::from_secs(30);
 /// See [`Doubt::after_an_hour`].
 const HOUR: Duration = Duration::from_secs(60 * 60);
-/// A member that has found the lost one elsewhere is believed for so long, though others miss that one.
+/// How long a report that the lost member was found elsewhere overrides the claims of other members.
 const FOUND_TTL: Duration = Duration::from_secs(5 * 60);
-/// At most so many foreign clusters are logged, and so many removed members remembered.
+/// The limit on logged foreign clusters, and on remembered removed members.
 const REMEMBERED_MAX: usize = 16;
 
-/// What a node knows of its predecessor, and of members that were removed.
+/// What a node knows about claims on its address, and about removed members.
 #[derive(Default)]
 pub(crate) struct RejoinState {
-    /// While this node has not bootstrapped a cluster yet.
+    /// Present while this node listens for claims before bootstrapping.
     listening: Option<Listening>,
-    /// The cluster that this node asks for its place.
+    /// The cluster that this node is trying to rejoin.
     joining: Option<Claim>,
-    /// As in the record of the cluster that this node has bootstrapped.
+    /// Mirrors the field in this node's bootstrap record.
     doubt: Option<Doubt>,
-    /// The member that has last found the lost one elsewhere, as long as it is believed.
+    /// The last member that found the lost member elsewhere, for up to [`FOUND_TTL`].
     found_by: Option<Claim>,
-    /// Clusters whose members were logged.
+    /// Clusters whose claims were logged.
     logged: BTreeSet<ClusterId>,
-    /// The names of removed members, by their addresses: such a machine may start again without data.
+    /// The names of removed members by address: such a machine may restart without data.
     removed: BTreeMap<String, String>,
 }
 
 impl RejoinState {
-    /// Where the node stands; `None` if it is about to enter a cluster.
+    /// `None` if the node is about to enter a cluster.
     fn status(&self, cluster: ClusterId, has_others: bool) -> Option<SingleNodeState> {
         match &self.doubt {
             _ if cluster == ClusterId::NONE => {
@@ -67,20 +67,20 @@ impl RejoinState {
         }
     }
 
-    /// The cluster that looks for this node, which therefore serves nothing.
+    /// The claim that has fenced this node, which then serves no requests.
     fn claim(&self) -> Option<&Claim> {
         self.doubt.as_ref()?.claim.as_ref()
     }
 
-    /// Takes a verdict over. Returns whether there is something to log or to keep.
+    /// Applies a verdict. Returns whether there is something to log or persist.
     fn apply(&mut self, decision: Verdict, claim: &Claim) -> bool {
         let is_disputed = |by: &Claim| by.cluster == claim.cluster && by.member != claim.member;
         match decision {
             Verdict::Ignore => false,
-            // Only the cluster that looked for this node can have found the other one.
+            // Only the cluster that claimed this node can withdraw the claim.
             Verdict::Serve if self.claim().is_none_or(|before| before.cluster != claim.cluster) => false,
             Verdict::Tell => self.logged.len() < REMEMBERED_MAX && self.logged.insert(claim.cluster_id()),
-            // Members that disagree must not turn this node off and on all the time.
+            // Conflicting reports from members must not make this node flap.
             Verdict::Refuse if self.found_by.as_ref().is_some_and(is_disputed) => false,
             Verdict::Refuse | Verdict::Serve => {
                 let claim = Some(claim.clone());
@@ -103,12 +103,13 @@ impl RejoinState {
     }
 }
 
-/// Why this node does not serve the cluster that it has bootstrapped.
+/// Why this node does not serve the cluster that it bootstrapped.
 fn describe_fence(claim: &Claim, name: &str) -> String {
     format!(
-        "{:?}, a member of cluster {}, looks for {name:?} at the address of this node. So this node has lost the data of that \
-         cluster, and is alone in an empty one. Stop it, move its data directory away, and start it with the address of a member to \
-         join. If it is to be a cluster of its own, start it with an initial cluster that names only this node",
+        "{:?}, a member of cluster {}, expects {name:?} at the address of this node. So this node has lost the data of \
+         that cluster, and is alone in an empty one. Stop it, move its data directory away, and start it with the \
+         address of a member to join. If it is to be a cluster of its own, start it with an initial cluster that names \
+         only this node",
         claim.member,
         claim.cluster_id(),
     )
@@ -119,7 +120,7 @@ pub(crate) fn claimed_error(claim: &Claim) -> BootstrapError {
 }
 
 impl<P: Platform> ClusterFormation<P> {
-    /// A member of another cluster has dialled this node, and looks for another one.
+    /// Handles a handshake from a member of another cluster that expects a different node at this address.
     pub(crate) fn handle_probe(self: &Arc<Self>, hello: &Hello, wanted: Option<&DialTarget>) {
         let NodeContext { config, identity, .. } = &*self.ctx;
         if !config.begins_alone {
@@ -140,16 +141,16 @@ impl<P: Platform> ClusterFormation<P> {
         let (member, cluster) = (&claim.member, claim.cluster_id());
         match decision {
             Verdict::Refuse => {
-                tracing::error!("this node takes no more requests: {}", describe_fence(&claim, &config.name))
+                tracing::error!("this node rejects all requests: {}", describe_fence(&claim, &config.name))
             }
             Verdict::Serve => tracing::warn!(
-                "this node takes requests again: cluster {cluster} has found the member that it looked for elsewhere"
+                "this node accepts requests again: cluster {cluster} has found its missing member elsewhere"
             ),
             _ => {
                 return tracing::warn!(
-                    "{member:?}, a member of cluster {cluster}, looks for another node at the address of this one. If this node has lost \
-                     the data of that cluster, stop it, move its data directory away, and start it with the address of a \
-                     member to join; otherwise remove the lost member there"
+                    "{member:?}, a member of cluster {cluster}, expects another node at the address of this one. If \
+                     this node has lost the data of that cluster, stop it, move its data directory away, and start it \
+                     with the address of a member to join; otherwise remove the lost member there"
                 );
             }
         }
@@ -164,7 +165,7 @@ impl<P: Platform> ClusterFormation<P> {
         });
     }
 
-    /// Why this node serves nothing, if it has bootstrapped a cluster beside the one that it belongs to.
+    /// Why this node is fenced, if it bootstrapped a second cluster beside the one that it belongs to.
     pub(crate) fn fenced_reason(&self) -> Option<String> {
         if !self.ctx.config.begins_alone {
             return None;
@@ -173,17 +174,18 @@ impl<P: Platform> ClusterFormation<P> {
         state.claim().map(|claim| describe_fence(claim, &self.ctx.config.name))
     }
 
-    /// Whether this node has not bootstrapped a cluster yet because it listens.
+    /// Whether this node is still listening for claims before it bootstraps.
     pub(crate) fn is_listening(&self) -> bool {
         lock(&self.rejoin).listening.is_some()
     }
 
-    /// Why this node waits to be admitted, and what to do if that takes long.
+    /// Why this node awaits admission, with advice for the operator.
     pub(crate) fn waiting_reason(&self) -> String {
         match &lock(&self.rejoin).joining {
             Some(claim) => format!(
-                "this node had no data, and {:?}, a member of cluster {}, looked for it: it waits until that cluster admits it. If that \
-                 cluster no longer exists, start this node once with an initial cluster that names only this node",
+                "this node had no data, and {:?}, a member of cluster {}, expected a member at its address: it waits \
+                 until that cluster admits it. If that cluster no longer exists, start this node once with an initial \
+                 cluster that names only this node",
                 claim.member,
                 claim.cluster_id()
             ),
@@ -194,8 +196,8 @@ impl<P: Platform> ClusterFormation<P> {
         }
     }
 
-    /// For a node that is to bootstrap a cluster alone: finds out first whether it belongs to one, and then asks that one for its place.
-    /// Returns whether it has got that, or stops.
+    /// Before a single-node bootstrap: checks whether a cluster claims this node, and if so rejoins it. Returns whether
+    /// the node was admitted or is stopping.
     pub(crate) async fn try_rejoin(self: &Arc<Self>, bootstrap: &mut Bootstrap) -> bool {
         if !self.ctx.config.begins_alone || bootstrap.promise().record().is_some() {
             return false;
@@ -206,14 +208,14 @@ impl<P: Platform> ClusterFormation<P> {
         })
     }
 
-    /// The record of a cluster that this node bootstraps, in doubt if it does so alone and without a list.
+    /// Marks the record as in doubt if this node bootstraps alone and without an initial cluster.
     pub(crate) fn with_doubt(&self, mut record: BootstrapRecord) -> BootstrapRecord {
         record.doubt = self.ctx.config.begins_alone.then(Doubt::default);
         record
     }
 
-    /// This node belongs to the cluster of `record`. If that was in doubt, ends this after hours of service, or at once if the node has a
-    /// list by now.
+    /// If `record` is in doubt, clears the doubt after some hours of service, or at once if the node now has an initial
+    /// cluster.
     pub(crate) fn track_doubt(self: &Arc<Self>, record: &BootstrapRecord) {
         let Some(doubt) = record.doubt.clone() else { return };
         let this = self.clone();
@@ -237,7 +239,7 @@ impl<P: Platform> ClusterFormation<P> {
         });
     }
 
-    /// From now on, handshakes say which members this node looks for.
+    /// Updates the members that this node names in its handshakes.
     pub(crate) fn update_wanted_peers(&self) {
         let membership = self.ctx.consensus.members().membership();
         let own = self.ctx.node_id();
@@ -254,7 +256,7 @@ impl<P: Platform> ClusterFormation<P> {
         let members = others.map(|(id, member)| (*id, wanted(&member.name, contact(id), Some(*id)))).collect();
         let state = lock(&self.rejoin);
         let removed = state.removed.iter().filter(|(_, name)| membership.members.values().all(|m| m.name != **name));
-        // It may have been removed to be used for something else: so it is not told where to ask.
+        // The machine may have been repurposed, so it gets no addresses to join.
         let removed = removed.map(|(addr, name)| {
             (addr.clone(), DialTarget { peer_addrs: Vec::new(), ..wanted(name, Contact::Lost, None) })
         });
@@ -262,15 +264,15 @@ impl<P: Platform> ClusterFormation<P> {
         self.ctx.identity.set_wanted(members, removed);
     }
 
-    /// Whether this node was told of an address at which a removed member was.
+    /// Whether this node's configuration lists the address of a removed member.
     pub(crate) fn lists_removed_peer(&self) -> bool {
-        // Before the lock: this asks consensus, and others take the two locks in this order.
+        // Lock order: this call takes the consensus lock, which comes before `rejoin`.
         let configured = self.tracker.configured_non_members();
         let removed = &lock(&self.rejoin).removed;
         configured.iter().flatten().any(|addr| removed.contains_key(addr))
     }
 
-    /// A member was removed. If its machine starts again without data, it is to hear of this cluster.
+    /// Remembers a removed member, so that its machine learns of this cluster if it restarts without data.
     pub(crate) fn remember_removed(&self, member: &Member) {
         let mut state = lock(&self.rejoin);
         while state.removed.len() >= REMEMBERED_MAX {
@@ -279,7 +281,7 @@ impl<P: Platform> ClusterFormation<P> {
         state.removed.extend(member.peer_addrs.iter().map(|addr| (addr.clone(), member.name.clone())));
     }
 
-    /// While this node refuses requests: finds out whether the cluster that looks for it still exists.
+    /// While this node is fenced: checks whether the claiming cluster still exists.
     async fn watch_claim(&self) {
         let mut gone_since = None;
         loop {
@@ -290,13 +292,13 @@ impl<P: Platform> ClusterFormation<P> {
                 if let Some(doubt) = &mut lock(&self.rejoin).doubt {
                     doubt.claim.take_if(|now| *now == claim);
                 }
-                tracing::warn!("this node takes requests again: cluster {} no longer exists", claim.cluster_id());
+                tracing::warn!("this node accepts requests again: cluster {} no longer exists", claim.cluster_id());
                 return self.persist_doubt().await;
             }
         }
     }
 
-    /// Whether the cluster of a claim has been gone for a while; `since` is when that began.
+    /// Whether the claiming cluster has been gone for the grace period; `since` tracks when it disappeared.
     async fn is_cluster_gone(&self, claim: &Claim, since: &mut Option<Moment<P>>) -> bool {
         let own = &self.own_announcement();
         let responses = claim.peer_addrs.iter().map(|addr| async move {
@@ -317,7 +319,7 @@ impl<P: Platform> ClusterFormation<P> {
                 let (ListenResult::Join(claim) | ListenResult::Stop(claim)) = self.listen_for_claims().await else {
                     return Ok(false);
                 };
-                // So that it asks after a restart, too: once the lost member is removed, nobody says any more where to ask.
+                // Persisted for restarts: after the lost member is removed, no peer sends the addresses again.
                 self.persist_claim(bootstrap, Some(&claim)).await?;
                 if claim.peer_addrs.is_empty() {
                     return Err(claimed_error(&claim).into());
@@ -340,7 +342,7 @@ impl<P: Platform> ClusterFormation<P> {
         Ok(())
     }
 
-    /// Asks the cluster that looks for this node to be admitted. Returns whether that cluster is gone.
+    /// Sends join requests to the claiming cluster. Returns whether that cluster is gone.
     async fn join_until_gone(self: &Arc<Self>, bootstrap: &mut Bootstrap) -> Result<bool, StopError> {
         lock(&self.rejoin).joining.clone_from(&bootstrap.promise().claim);
         self.await_admission();
@@ -348,17 +350,17 @@ impl<P: Platform> ClusterFormation<P> {
         let (request, mut gone_since) = (self.join_request(), None);
         while self.awaits_admission() {
             let Some(claim) = lock(&self.rejoin).joining.clone() else { break };
-            // Its members may have moved.
+            // The members may have moved.
             self.persist_claim(bootstrap, Some(&claim)).await?;
             let nodes: Vec<_> = claim.peer_addrs.iter().map(|addr| vec![addr.clone()]).collect();
             if !self.try_join_each(&nodes, &request, Some(&(claim.member.clone(), claim.cluster_id()))).await {
                 break;
             }
-            // Unless it is being admitted at this moment.
+            // The swap fails if this node is being admitted concurrently.
             if self.is_cluster_gone(&claim, &mut gone_since).await
                 && self.awaits_admission.swap(false, Ordering::AcqRel)
             {
-                tracing::warn!("cluster {} no longer exists: this node waits no longer for it", claim.cluster_id());
+                tracing::warn!("cluster {} no longer exists: this node stops waiting for it", claim.cluster_id());
                 lock(&self.rejoin).joining = None;
                 lock(&self.announcement).waits = false;
                 self.tracker.retain_missing(|_| false);
@@ -369,7 +371,7 @@ impl<P: Platform> ClusterFormation<P> {
         Ok(false)
     }
 
-    /// Listens for as long as a member that is up needs to dial this node: it does so for every ping, unless it has failed just before.
+    /// Listens for as long as a live member needs to dial this node: it dials for every ping, except during a backoff.
     async fn listen_for_claims(&self) -> ListenResult {
         let (config, rejoin) = (&self.ctx.config, &self.rejoin);
         let round_trip = Duration::from_millis(config.timing.rpc_timeout_ms());
@@ -377,7 +379,7 @@ impl<P: Platform> ClusterFormation<P> {
         lock(rejoin).listening = Some(Listening::new(timeout));
         let mut started = Moment::<P>::now();
         if self.wait_for_dns().await {
-            // Members need up to a round of pings, which slow look-ups stretch, to notice that DNS is back.
+            // Members need up to one ping round, prolonged by slow lookups, to notice that DNS is back.
             started = Moment::<P>::now() + PING_INTERVAL * 2;
         }
         loop {
@@ -392,8 +394,8 @@ impl<P: Platform> ClusterFormation<P> {
         }
     }
 
-    /// Silence proves nothing while members cannot look up this node's names. So if DNS is slow or down, waits until it responds, or
-    /// until a member claims this node. Returns whether DNS was slow or down.
+    /// Silence proves nothing while members cannot resolve this node's names. So if DNS is slow or down, waits until it
+    /// responds, or until a member claims this node. Returns whether DNS was slow or down.
     async fn wait_for_dns(&self) -> bool {
         let addrs = &self.ctx.config.peer_addrs;
         let lookups = join_all(addrs.iter().map(|addr| self.until_dns_responds(addr)));
@@ -402,9 +404,9 @@ impl<P: Platform> ClusterFormation<P> {
             return false;
         }
         tracing::warn!(
-            "DNS is slow or down, so an existing cluster may be unable to reach this node at {}: it waits up to {} s for DNS \
-             before it bootstraps a cluster. If it is to be a cluster of its own, start it with an initial cluster that names \
-             only this node",
+            "DNS is slow or down, so an existing cluster may be unable to reach this node at {}: it waits up to {} s \
+             for DNS before it bootstraps a cluster. If it is to be a cluster of its own, start it with an initial \
+             cluster that names only this node",
             addrs.join(", "),
             DNS_TIMEOUT.as_secs()
         );
@@ -414,7 +416,7 @@ impl<P: Platform> ClusterFormation<P> {
                 P::Runtime::sleep(POLL_INTERVAL).await;
             }
         };
-        // After the timeout the node goes on without DNS.
+        // After the timeout the node continues without DNS.
         let _ = P::Runtime::timeout(DNS_TIMEOUT, P::Runtime::select2(lookups, claimed)).await;
         true
     }
@@ -426,7 +428,7 @@ impl<P: Platform> ClusterFormation<P> {
         }
     }
 
-    /// Makes it durable whether this node is certain of its cluster.
+    /// Persists the current doubt in the bootstrap record.
     async fn persist_doubt(&self) {
         loop {
             let doubt = lock(&self.rejoin).doubt.clone();
@@ -435,7 +437,7 @@ impl<P: Platform> ClusterFormation<P> {
             if let Err(error) = self.ctx.persist(FILE_NAME, record.to_file()).await {
                 return self.life.fail(error);
             }
-            // It may have changed meanwhile, and this write may have come last.
+            // A concurrent change may have been overwritten by this write.
             if lock(&self.rejoin).doubt == doubt {
                 return;
             }
@@ -475,7 +477,7 @@ mod tests {
         assert!(state.apply(Verdict::Serve, &claim(7, "n3")));
         assert_eq!(state.doubt, in_doubt().doubt, "the hours stay");
         assert!(!state.apply(Verdict::Refuse, &claim(7, "n2")) && state.claim().is_none());
-        // It has heard from the lost member only just before.
+        // That member's last contact with the lost member was earlier.
         assert!(state.apply(Verdict::Refuse, &claim(7, "n3")) && state.claim().is_some());
     }
 

@@ -1,4 +1,4 @@
-//! Makes snapshots, and purges the log up to them.
+//! Log compaction: triggers snapshots, and purges the Raft log up to them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,18 +16,18 @@ use crate::raft::streams::AppendStreams;
 
 /// How often the log is purged.
 const PURGE_INTERVAL: Duration = Duration::from_millis(100);
-/// Longest wait for the store to have less in memory, once a snapshot was asked for.
+/// How long to wait for a triggered snapshot to relieve the store's memory pressure.
 const PRESSURE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The log takes at most one part in this many of its volume.
+/// The log uses at most `1 / VOLUME_DIVISOR` of its volume.
 const VOLUME_DIVISOR: u64 = 4;
-/// A follower keeps up if it lacks less than one part in this many of the longest log.
+/// A follower keeps up if it lags by less than `1 / LAG_DIVISOR` of the maximum log size.
 const LAG_DIVISOR: usize = 4;
 
-/// How long the log may be, and who needs it.
+/// Limits the size of the log, and tracks which entries followers need.
 pub(crate) struct LogCompactor<P: Platform> {
-    /// The log is cut when it has more bytes. Writes wait while it has more than twice as many.
+    /// The log is purged above this size. Writes wait above twice this size.
     bytes_max: AtomicUsize,
-    /// What followers still need of it.
+    /// The replication streams, which know the entries that followers still need.
     streams: AppendStreams<P::Runtime>,
     pub(crate) slow_followers: SlowFollowers<Moment<P>>,
     ctx: Arc<NodeContext<P>>,
@@ -48,8 +48,8 @@ impl<P: Platform> LogCompactor<P> {
         self.bytes_max.load(Ordering::Relaxed)
     }
 
-    /// Consensus makes a snapshot after a number of entries. This task makes one because of bytes, since entries may be large: too many are
-    /// applied and not durable, or too many are in the log.
+    /// Consensus triggers snapshots by entry count. Because entries may be large, this task also triggers them by size:
+    /// when too many bytes are applied but not durable, or are in the log.
     pub(crate) async fn compact(&self) {
         let volume_bytes = self.volume_bytes().await;
         let bytes_max = within_volume(self.ctx.config.compaction.log_bytes_max, volume_bytes);
@@ -82,7 +82,7 @@ impl<P: Platform> LogCompactor<P> {
         }
     }
 
-    /// How much longer the log may be while a snapshot is sent, and until its receiver has caught up.
+    /// How many extra bytes the log may hold during a snapshot transfer, and until the receiver has caught up.
     fn credit(&self, log_bytes_max: usize) -> usize {
         let (sending, purged) = (self.ctx.store.sending(), self.ctx.consensus.progress().purged());
         if sending.credit() > 0 {
@@ -94,14 +94,14 @@ impl<P: Platform> LogCompactor<P> {
         usize::try_from(sending.credit()).unwrap_or(usize::MAX)
     }
 
-    /// Purges entries that the store has, and makes the store durable with the others.
+    /// Purges the entries that are durable in the store, and triggers a snapshot of the rest.
     pub(crate) async fn purge_for_space(&self) {
         let Some(up_to) = self.ctx.log.purge_point(self.ctx.config.reserve_bytes as usize / 2) else { return };
         let consensus = &self.ctx.consensus;
         let progress = consensus.progress();
         let (snapshot, purged) = (progress.snapshot(), progress.purged());
-        // An error only says that consensus has ended.
-        // Followers without space take no snapshot, but may still take entries.
+        // Followers with a full disk accept no snapshot, but may still accept entries. The errors ignored below only
+        // mean that consensus has stopped.
         let needed = self.streams.first_needed(purged);
         let up_to = Purgeable { must: None, may: snapshot.min(Some(up_to)) }.up_to(needed);
         if let Some(up_to) = up_to.filter(|up_to| Some(*up_to) > purged) {
@@ -113,14 +113,14 @@ impl<P: Platform> LogCompactor<P> {
         }
     }
 
-    /// Purges what no other node needs, and what has to go. All entries after a snapshot that is being sent are needed, also if
-    /// sending was interrupted and will go on: otherwise its receiver would need another one at once. Returns up to which entry consensus
-    /// was `asked` to purge; `None` if there was nothing to do.
+    /// Purges entries that no peer needs, and entries that must go. All entries after a snapshot in transfer are
+    /// needed, even if the transfer is interrupted and will resume: otherwise the receiver would need another snapshot
+    /// at once. Returns the index passed to consensus, the next call's `requested`; `None` if there was nothing to do.
     async fn purge(&self, purgeable: Purgeable, requested: Option<u64>) -> Result<Option<u64>, RaftStopped> {
         let (sending, streams) = (self.ctx.store.sending(), &self.streams);
         let purged = self.ctx.consensus.progress().purged();
         if let Some(purged) = purged {
-            // A stream has nothing to send after entries that are gone: its follower needs a snapshot.
+            // A stream cannot continue after purged entries: its follower needs a snapshot.
             streams.end(None, purged);
         }
         let purge_floor = purged.max(purgeable.must);
@@ -128,17 +128,17 @@ impl<P: Platform> LogCompactor<P> {
         let needed = after_snapshot.into_iter().chain(streams.first_needed(purge_floor)).min();
         let Some(up_to) = purgeable.up_to(needed).filter(|up_to| Some(*up_to) > purged) else { return Ok(None) };
         let overtaken = sending.record_purge(up_to);
-        // A leader that still sends these entries postpones the purge, and forgets it when it stops leading. After that consensus takes only a
-        // request that goes further.
+        // A leader that is still sending these entries postpones the purge, and forgets it when it steps down. After
+        // that, consensus accepts only a request with a higher index.
         let is_forgotten = !self.ctx.is_leader() && requested == Some(up_to);
         self.ctx.consensus.purge(up_to + u64::from(is_forgotten)).await?;
-        // Consensus purges when their streams have ended. If it opens one again before it knows of this purge, the next round ends that.
+        // Consensus purges once these streams have ended. If it reopens one first, the next round ends that stream.
         let ended = purgeable.must.map_or_else(Vec::new, |must| streams.end(purged, must));
         for follower in overtaken.into_iter().chain(ended).filter(|_| self.ctx.is_leader()) {
             if self.slow_followers.add(follower) {
                 tracing::warn!(
-                    "{} cannot keep up with what is written, and lacks more than the log may hold: it gets snapshots until it does. \
-                     Its network, or its disk, is too slow",
+                    "{} cannot keep up with what is written, and lacks more than the log may hold: it gets snapshots \
+                     until it does. Its network, or its disk, is too slow",
                     self.ctx.display_name(follower)
                 );
             }
@@ -146,7 +146,7 @@ impl<P: Platform> LogCompactor<P> {
         Ok(Some(up_to))
     }
 
-    /// Finds out which slow followers keep up again.
+    /// Removes and logs the slow followers that have recovered.
     fn update_slow_followers(&self, log_bytes_max: usize) {
         let slow = &self.slow_followers;
         if !self.ctx.is_leader() {
@@ -167,7 +167,7 @@ impl<P: Platform> LogCompactor<P> {
     }
 }
 
-/// The log takes only a part of a small volume.
+/// Caps the log size on a small volume.
 fn within_volume(log_bytes: usize, volume_bytes: Option<u64>) -> usize {
     let part = volume_bytes.and_then(|bytes| usize::try_from(bytes / VOLUME_DIVISOR).ok());
     part.map_or(log_bytes, |part| log_bytes.min(part))

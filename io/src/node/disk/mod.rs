@@ -1,4 +1,4 @@
-//! The space on a node's disk: keeps the log short, reclaims the store's garbage, and says what a full disk still takes.
+//! Disk space management: log compaction, garbage collection of the store, and behaviour on a full disk.
 
 mod compaction;
 mod full;

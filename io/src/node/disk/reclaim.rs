@@ -1,4 +1,4 @@
-//! Gives disk space back without an operator, and converts the store to its newest format.
+//! Background defragmentation: reclaims disk space, and converts the store to the newest format.
 
 use std::time::Duration;
 
@@ -7,15 +7,16 @@ use crate::platform::{AsyncRuntime, Platform, WatchReceiver};
 use crate::store::RowSizeEstimate;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The wait after a rewrite has failed. It doubles with each further failure.
+/// The backoff after a failed rewrite. It doubles with each failure.
 const RETRY_MIN: Duration = Duration::from_secs(5);
 const RETRY_MAX: Duration = Duration::from_secs(15 * 60);
-/// A store that applies fewer entries than this between two looks is not committed soon by the number of its entries.
+/// With fewer entries per poll the store is quiet: the entry count will not trigger a commit soon.
 const QUIET_ENTRIES_MAX: u64 = 100;
-/// A few rows can be far larger than the mean. So a quiet store that has changed is committed at one of this many looks, unless it is small.
+/// A few rows can be far larger than the mean. So once in this many polls, a quiet store that has changed is committed
+/// unless it is small.
 const WORST_CASE_EVERY: u64 = 30;
 
-/// Rewrites the store whenever that is due.
+/// Rewrites the store whenever a rewrite is due.
 pub(crate) async fn reclaim<P: Platform>(ctx: &NodeContext<P>) {
     let (store, mut retry, mut last) = (&ctx.store, RETRY_MIN, 0);
     for round in 1.. {
@@ -41,7 +42,8 @@ pub(crate) async fn reclaim<P: Platform>(ctx: &NodeContext<P>) {
                 tracing::warn!(
                     cause = %error.cause(),
                     retry_s = retry.as_secs(),
-                    "the store cannot be rewritten, so it neither shrinks nor gets the newest format: check the disk and its free space"
+                    "the store cannot be rewritten, so it neither shrinks nor gets the newest format: check the disk \
+                     and its free space"
                 );
                 P::Runtime::sleep(retry).await;
                 retry = (2 * retry).min(RETRY_MAX);

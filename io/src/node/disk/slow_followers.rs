@@ -1,4 +1,4 @@
-//! Followers that cannot keep up with what is written. The log cannot hold for long what they lack, so they get snapshots.
+//! Followers that cannot keep up with the write rate. The log cannot retain what they lack, so they receive snapshots.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
@@ -9,10 +9,10 @@ use quorate_core::NodeId;
 use crate::jobs::lock;
 use crate::platform::Instant;
 
-/// A follower keeps up again when it has needed nothing that was purged for so long, and is near the end of the log.
+/// A follower has recovered if it has needed no purged entry for this long, and is near the end of the log.
 const RECOVERED_AFTER: Duration = Duration::from_secs(60);
 
-/// The slow followers of this leader, and when something that each needed was purged last.
+/// This leader's slow followers, each with the last time that an entry it needed was purged.
 #[derive(Debug)]
 pub(crate) struct SlowFollowers<I>(Mutex<BTreeMap<NodeId, I>>);
 
@@ -21,7 +21,7 @@ impl<I: Instant> SlowFollowers<I> {
         Self(Mutex::default())
     }
 
-    /// Something that a follower needed was purged. Returns whether it kept up before.
+    /// Records the purge of an entry that `follower` needed. Returns whether the follower is newly slow.
     pub(crate) fn add(&self, follower: NodeId) -> bool {
         lock(&self.0).insert(follower, I::now()).is_none()
     }
@@ -30,14 +30,14 @@ impl<I: Instant> SlowFollowers<I> {
         lock(&self.0).keys().copied().collect()
     }
 
-    /// Removes and returns the followers that keep up again.
+    /// Removes and returns the followers that have recovered.
     pub(crate) fn recovered(&self, is_near_the_end: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
         let mut all = lock(&self.0);
         let keeps_up = |id: &NodeId, since: &I| since.elapsed() >= RECOVERED_AFTER && is_near_the_end(*id);
         all.extract_if(.., |id, since| keeps_up(id, since)).map(|(id, _)| id).collect()
     }
 
-    /// This node does not lead any more.
+    /// Called when this node no longer leads.
     pub(crate) fn clear(&self) {
         lock(&self.0).clear();
     }

@@ -1,18 +1,18 @@
-//! When a node may ask for votes.
+//! When a node may campaign.
 
 use std::time::Duration;
 
 use super::LeaderState;
 use crate::platform::{AsyncRuntime, Platform};
 
-/// How often a node checks whether its peers have been asked about its disk.
+/// How often a node checks whether its peers have accepted its disk.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// After this many of the longest election timeouts without a leader, a node with a full disk campaigns.
+/// After this many maximum election timeouts without a leader, a node with a full disk campaigns.
 const FULL_DISK_TIMEOUTS: u32 = 4;
 
 impl<P: Platform> LeaderState<P> {
-    /// Decides whether this node may campaign: not during the first `quiet` (a restarted voter does not remember whose lease it
-    /// acknowledged), and not while the disk is full and there is a leader, or may soon be one.
+    /// Enables and disables campaigning. It is off for the first `quiet` (a restarted voter does not remember whose
+    /// lease it acknowledged), and while the disk is full and there is a leader or may soon be one.
     pub(crate) async fn control_campaigning(&self, quiet: Option<Duration>) {
         if let Some(quiet) = quiet {
             P::Runtime::sleep(quiet).await;

@@ -1,4 +1,4 @@
-//! A leader changes the members, or hands over, one change at a time.
+//! Serializes a leader's membership changes and leadership transfers.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -7,19 +7,19 @@ use super::LeaderState;
 use crate::jobs::lock;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 
-/// Between two looks whether it is the turn of a change that waits.
+/// How often a waiting change polls for the permit.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// What asked for a change of the membership.
+/// Who requested a membership change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ChangeOrigin {
-    /// An operator: a second such change is refused while one is under way.
+    /// An operator. The change is rejected while another operator's change is in flight.
     Operator,
-    /// A node by itself: such a change waits for its turn, and so does a leader that hands leadership over.
+    /// A node itself. The change waits for the permit, as does a leadership transfer.
     Node,
 }
 
-/// The turn to change the membership, given up when dropped.
+/// The exclusive permit to change the membership, released when dropped.
 pub(crate) struct ChangePermit<'a>(&'a Mutex<Option<ChangeOrigin>>);
 
 impl Drop for ChangePermit<'_> {
@@ -29,7 +29,7 @@ impl Drop for ChangePermit<'_> {
 }
 
 impl<P: Platform> LeaderState<P> {
-    /// The turn to change the membership; `None` if another change is under way.
+    /// Acquires the permit; `None` if another change is in flight.
     pub(crate) async fn change_permit(&self, origin: ChangeOrigin, deadline: Moment<P>) -> Option<ChangePermit<'_>> {
         loop {
             let holder = {

@@ -1,14 +1,14 @@
-//! Which node leads, and whether this node hears from it.
+//! Leader contact: which node leads, and whether this node is in contact with it.
 //!
-//! A node is *led* while its leader replicates to it, or, if it leads itself, while a quorum answers it. A node that is
-//! not led serves no writes and no linearizable reads, even if it remembers a leader, and its state becomes
-//! outdated: it is not ready.
+//! A node *has a leader* while the leader replicates to it or, if it leads itself, while a quorum responds (check
+//! quorum). Otherwise it serves no writes and no linearizable reads, even if it remembers a leader, and its state
+//! becomes stale: it is not ready.
 //!
-//! An election must not make all nodes unready at once: requests wait for it. At worst an election takes two of the longest
-//! election timeouts, one before it begins and one until it ends, and a second round takes two more. So a node counts as led
-//! for four of them after it last heard of a leader.
+//! An election must not make all nodes unready at once, because requests wait for it. At worst an election takes two
+//! maximum election timeouts, one to begin and one to end, and a second round takes two more. So a node has a leader
+//! for four such timeouts after its last contact.
 //!
-//! Each change is logged once: which node leads, why there is a new leader, and that there is none.
+//! Each change is logged once: the new leader, the cause of the change, and the loss of a quorum.
 
 use std::time::Duration;
 
@@ -20,29 +20,29 @@ use crate::node::Node;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 use LeaderChangeCause::{ProcessEnded, TakenOver, Transferred};
 
-/// For how many of the longest election timeouts a node counts as led without hearing of a leader.
+/// For how many maximum election timeouts after its last contact a node still has a leader.
 const CONTACT_TIMEOUTS: u32 = 4;
 
-/// What a node has heard of leaders.
+/// A node's record of its contact with leaders.
 pub(crate) struct LeaderContact<I> {
-    /// The newest leader since the start, its term, and when this node first heard of it.
+    /// The latest leader since startup, its term, and the time of the first contact with it.
     leader: Option<(NodeId, u64, I)>,
-    /// When this node last heard of a leader; at first, when it started.
+    /// The last contact with a leader; initially the time of startup.
     last_contact: I,
-    /// Why another node is to lead, if this node knows, and since when.
+    /// The known cause of an imminent leader change, and when it became known.
     change_cause: Option<(LeaderChangeCause, I)>,
-    /// In how many terms it has heard of one.
+    /// The number of terms in which this node has seen a leader.
     leaders_seen: u64,
 }
 
-/// Why a leadership ends before an election timeout has passed.
+/// Why the leader changes before an election timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LeaderChangeCause {
-    /// It was handed over.
+    /// The leader transferred its leadership.
     Transferred,
-    /// The process of the leader is gone.
+    /// The leader's process has exited.
     ProcessEnded,
-    /// Another node asks for votes as after one of these two, and this node does not know yet which.
+    /// Another node campaigns for one of these two causes, and this node does not know which.
     TakenOver,
 }
 
@@ -53,8 +53,8 @@ impl<I: Instant> LeaderContact<I> {
 }
 
 impl<P: Platform> Node<P> {
-    /// Whether this node hears from its leader, or, if it leads itself, from a quorum. During an election it still counts as led for a moment.
-    /// [`Node::leadership`] may name a leader that this node does not reach any more.
+    /// Whether this node is in contact with its leader or, if it leads, with a quorum. Briefly remains true during an
+    /// election. [`Node::leadership`] may name a leader that this node no longer reaches.
     pub fn has_leader(&self) -> bool {
         self.inner.leaders.check_leader().is_ok()
     }
@@ -65,31 +65,30 @@ impl<P: Platform> LeaderState<P> {
         self.ctx.election_timeout() * CONTACT_TIMEOUTS
     }
 
-    /// In how many terms this node has heard of a leader.
+    /// The number of terms in which this node has seen a leader.
     pub(crate) fn leaders_seen(&self) -> u64 {
         lock(&self.contact).leaders_seen
     }
 
-    /// How long this node has not heard of a leader.
     pub(crate) fn since_last_contact(&self) -> Duration {
         lock(&self.contact).last_contact.elapsed()
     }
 
-    /// An append came from a leader that this node follows already. Noted at once, since its answer may take as long as a sync.
+    /// Records an append from the current leader. Called on arrival, because the response may wait for a sync.
     pub(crate) fn record_append(&self, vote: &Vote) {
         if self.ctx.consensus.has_vote(vote) {
             self.record_contact(vote.node, vote.term);
         }
     }
 
-    /// A leader counts as hearing of itself.
+    /// A leader counts as in contact with itself.
     pub(crate) fn record_self_contact(&self) {
         if let Some(term) = self.ctx.leader_term() {
             self.record_contact(self.ctx.node_id(), term);
         }
     }
 
-    /// This node follows this leader, or is it.
+    /// Records contact with `leader`, which may be this node, and logs a change of leader.
     pub(crate) fn record_contact(&self, leader: NodeId, term: u64) {
         let now = Moment::<P>::now();
         let (before, silence, cause) = {
@@ -112,15 +111,15 @@ impl<P: Platform> LeaderState<P> {
             Some(TakenOver) if was_local => "this node handed leadership over".to_owned(),
             Some(TakenOver) => format!("the process of {previous} has ended, or it has handed leadership over"),
             None if was_local => "elected by others while this node led without a quorum".to_owned(),
-            None => format!("elected after {previous} was not heard for {} ms", silence.as_millis()),
+            None => format!("elected after {previous} was silent for {} ms", silence.as_millis()),
         };
         tracing::info!(term, "{name} leads: {why}");
     }
 
-    /// The current leader will soon no longer lead.
+    /// Records why the current leader is about to change.
     pub(crate) fn record_change_cause(&self, cause: LeaderChangeCause) {
         let mut contact = lock(&self.contact);
-        // A node that takes over from a process that has ended asks for votes as after a handover: keep the known reason.
+        // A failover requests votes as a transfer does: keep the known cause.
         if self.recent(contact.change_cause) != Some(ProcessEnded) {
             contact.change_cause = Some((cause, Moment::<P>::now()));
         }
@@ -131,12 +130,12 @@ impl<P: Platform> LeaderState<P> {
         cause.filter(|(_, at)| at.elapsed() <= self.contact_timeout()).map(|(cause, _)| cause)
     }
 
-    /// Whether this node has begun to hand leadership over, and no other node leads yet.
+    /// Whether a leadership transfer has begun, and no other node leads yet.
     pub(crate) fn is_transferring(&self) -> bool {
         self.recent(lock(&self.contact).change_cause) == Some(Transferred)
     }
 
-    /// Whether this node is led, or why not: see the [module](self).
+    /// Whether this node [has a leader](self), or why not.
     pub(crate) fn check_leader(&self) -> Result<(), String> {
         let (leader, timeout) = (lock(&self.contact).leader, self.contact_timeout());
         match leader {
@@ -144,28 +143,28 @@ impl<P: Platform> LeaderState<P> {
             Some(_) if self.since_last_contact() <= timeout => Ok(()),
             Some(_) => {
                 let (ms, hint) = (timeout.as_millis(), self.connectivity_hint());
-                Err(format!("no leader has been heard of for more than {ms} ms{hint}"))
+                Err(format!("no contact with a leader for more than {ms} ms{hint}"))
             }
-            None => Err(format!("no leader has been heard of since this node started{}", self.connectivity_hint())),
+            None => Err(format!("no contact with a leader since this node started{}", self.connectivity_hint())),
         }
     }
 
-    /// Whether other nodes answer this one, but it has not heard of a leader for long.
+    /// Whether peers respond to this node, but no leader has reached it for a long time.
     pub(crate) fn is_unreachable(&self) -> bool {
         let is_late = !self.ctx.is_leader() && self.since_last_contact() > self.contact_timeout();
         is_late && self.tracker.members().values().any(|peer| peer.reachable)
     }
 
-    /// Logs when there is no quorum any more, and when there is one again.
+    /// Logs when the quorum is lost and regained.
     pub(crate) async fn watch_leaders(&self) {
         let mut watch = self.ctx.consensus.watch();
         let mut lost = None;
         loop {
-            // A follower hears of its leader by appends.
+            // A follower records contact on appends.
             self.record_self_contact();
             let now = Moment::<P>::now();
             if !self.is_member() {
-                // It has no leader to hear of yet.
+                // There is no leader to expect yet.
                 lock(&self.contact).last_contact = now;
             }
             let is_overdue = || self.ctx.is_leader() || self.since_last_contact() > self.contact_timeout();
@@ -182,19 +181,19 @@ impl<P: Platform> LeaderState<P> {
                 _ => {}
             }
             if let Ok(Err(_)) = P::Runtime::timeout(self.ctx.election_timeout(), watch.changed()).await {
-                // Consensus has ended.
+                // Consensus has stopped.
                 return;
             }
         }
     }
 
-    /// Whether a quorum answers this leader.
+    /// Whether a quorum responds to this leader.
     fn check_quorum(&self) -> Result<(), String> {
         let (now, timeout) = (Moment::<P>::now(), self.contact_timeout());
         let is_late = |at: Moment<P>| now.saturating_duration_since(at) > timeout;
         let has_led = lock(&self.contact).leader.filter(|(id, ..)| *id == self.ctx.node_id());
         if has_led.is_none_or(|(.., since)| !is_late(since)) {
-            // It has not led for long enough to tell.
+            // Too early in this leadership to decide.
             return Ok(());
         }
         let (progress, own) = (self.ctx.consensus.progress(), self.ctx.node_id());
@@ -204,20 +203,20 @@ impl<P: Platform> LeaderState<P> {
             return Ok(());
         }
         let (ms, silent) = (timeout.as_millis(), silent_voters(&membership, responds));
-        Err(format!("this node leads, and has had no answer for more than {ms} ms from {silent}"))
+        Err(format!("this node leads, and has had no response for more than {ms} ms from {silent}"))
     }
 
-    /// What an operator should check: voters that are missing, or this node's address if a quorum is there.
+    /// What an operator should check: the missing voters or, if a quorum is reachable, this node's address.
     fn connectivity_hint(&self) -> String {
         let membership = self.ctx.consensus.members().membership();
         let own = self.ctx.node_id();
         let responds = |id: NodeId| id == own || self.tracker.is_reachable(id);
         if !membership.members.is_empty() && !membership.has_quorum(responds) {
-            return format!("; too few voters answer: not {}", silent_voters(&membership, responds));
+            return format!("; too few voters respond: missing {}", silent_voters(&membership, responds));
         }
         let addrs = self.ctx.config.peer_addrs.join(", ");
         match self.is_unreachable() {
-            true => format!("; other nodes answer this one, so check that they can reach it at {addrs}"),
+            true => format!("; other nodes respond to this one, so check that they can reach it at {addrs}"),
             false => String::new(),
         }
     }

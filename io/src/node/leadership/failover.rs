@@ -1,12 +1,13 @@
-//! Followers notice at once when the process of their leader has ended, not only after an election timeout.
+//! Fast failover: followers detect the exit of the leader's process without waiting for an election timeout.
 //!
-//! When a process ends, its operating system closes its connections. A follower that sees all connections of its leader close
-//! dials the leader's addresses. If each of them refuses the connection, the machine is up and no process listens: the leader
-//! is gone. Then the follower with the lowest id campaigns, like one that was asked to take over (Ongaro 2014, §3.10), since
-//! otherwise voters would refuse so soon after they heard of a leader. The other followers campaign in turn if it does not get
-//! elected. Votes are given and counted as always. If the leader still runs, it is deposed by an election like any other.
+//! When a process exits, the operating system closes its connections. A follower that sees all connections from its
+//! leader close dials the leader's addresses. If each refuses the connection, the machine is up and the leader is gone.
+//! The follower with the lowest id then campaigns as in a leadership transfer (Ongaro 2014, §3.10), because voters
+//! would otherwise reject a vote request so soon after leader contact. If it is not elected, the other followers
+//! campaign in turn. Votes are granted and counted as usual. If the leader is still running, an ordinary election
+//! deposes it.
 //!
-//! A follower that cannot find out, because the machine is down or the network is cut, waits for the election timeout.
+//! If the leader's machine is down or the network is partitioned, followers wait for the election timeout.
 
 use std::time::Duration;
 
@@ -17,9 +18,9 @@ use super::contact::LeaderChangeCause;
 use crate::platform::{AsyncRuntime, Platform};
 use crate::transport::PeerTarget;
 
-/// How many heartbeats a candidate gets to be elected before the next one campaigns.
+/// How many heartbeat intervals a candidate has to win before the next follower campaigns.
 const STAGGER_HEARTBEATS: u32 = 2;
-/// How often the addresses are dialled: an operating system may close a process's listener after its connections.
+/// How many times the addresses are dialled: the operating system may close a listener after the connections.
 const PROBES_MAX: u32 = 5;
 const PROBE_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -32,7 +33,7 @@ struct FollowedLeader {
 }
 
 impl<P: Platform> LeaderState<P> {
-    /// Called when all connections that a peer had dialled are closed. Campaigns if that peer led and its process has ended.
+    /// Called when all inbound connections from `peer` have closed. Campaigns if it was the leader and has exited.
     pub(crate) async fn on_peer_disconnect(&self, peer: NodeId) {
         let Some(FollowedLeader { vote, target, rank }) = self.followed_leader(peer) else { return };
         let mut probes = 1;
@@ -49,11 +50,11 @@ impl<P: Platform> LeaderState<P> {
             return;
         }
         let name = self.ctx.display_name(peer);
-        tracing::info!("the process of the leader, {name}, has ended: this node asks for votes");
+        tracing::info!("the process of the leader, {name}, has ended: this node campaigns");
         self.ctx.consensus.force_election(&vote, self.ctx.node_id()).await;
     }
 
-    /// The leadership of this peer, if it leads and this node could take over.
+    /// `None` unless `peer` leads and this node could take over.
     fn followed_leader(&self, peer: NodeId) -> Option<FollowedLeader> {
         let own = self.ctx.node_id();
         let state = self.ctx.consensus.soft_state();

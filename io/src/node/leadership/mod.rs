@@ -1,4 +1,4 @@
-//! Who leads: what a node hears of its leader, and what a leader does.
+//! Leadership: leader contact, campaigning, failover, leases, cluster time and leadership transfer.
 
 mod campaign;
 mod change_permit;
@@ -25,15 +25,13 @@ use crate::raft::consensus::SoftState;
 use contact::LeaderContact;
 use time::LeaderTime;
 
-/// What a node knows of leaders, itself included.
+/// A node's state about leaders, including itself.
 pub(crate) struct LeaderState<P: Platform> {
-    /// What it has heard of them.
     contact: Mutex<LeaderContact<Moment<P>>>,
-    /// How long it has led.
     time: LeaderTime<Moment<P>>,
-    /// How many tasks of [`while_leader`](crate::Node::while_leader) run here.
+    /// How many [`while_leader`](crate::Node::while_leader) tasks are running.
     tasks: AtomicUsize,
-    /// What asked for the change that is under way at this leader.
+    /// Who holds the permit for the membership change in flight.
     change_origin: Mutex<Option<ChangeOrigin>>,
     ctx: Arc<NodeContext<P>>,
     life: Arc<Lifecycle<P>>,

@@ -1,11 +1,11 @@
-//! Work that only the leader of the cluster does.
+//! Leader-only tasks, guarded by a leader lease and a fencing token.
 //!
-//! A leader that is cut off believes that it leads until it hears of another leader. So what counts is when a quorum has last
-//! confirmed it. Voters elect no other node for the shortest election timeout after they have heard from a leader, and the time
-//! of a confirmation is that of the request that it answers (Raft §6.4.1, leases): within that time, by clocks that may drift
-//! apart by [`CLOCK_DRIFT_PER_MILLE`], there is no other leader. There are two exceptions. A leader that hands leadership over ends
-//! its tasks first. And voters do not wait for a leader whose machine refuses their connections, as after the end of its process:
-//! if in fact a firewall refuses them, the old leader goes on for up to a heartbeat.
+//! A partitioned leader believes that it leads until it learns of another leader. So a task depends on when a quorum
+//! last confirmed the leader. Voters elect no other node for the minimum election timeout after leader contact, and a
+//! confirmation dates from the request that it acknowledges (Raft §6.4.1, leases). Within that time, allowing for a
+//! clock drift of [`CLOCK_DRIFT_PER_MILLE`], there is no other leader, with two exceptions. A leader that transfers
+//! leadership ends its tasks first. And voters do not wait for a leader whose machine refuses their connections, as
+//! after a process exit: if a firewall is the real cause, the old leader continues for up to one heartbeat interval.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -19,23 +19,23 @@ use crate::node::{Node, StopError};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Select2};
 use crate::sync::CountGuard;
 
-/// A fencing token: proves a leadership to systems outside of the cluster.
+/// A fencing token, which identifies a leadership to external systems.
 ///
-/// A task whose whole machine was paused may go on for a moment after another node has begun to lead. So a system that the task
-/// changes must refuse a token that is less than one that it has seen.
+/// A task on a paused machine may briefly continue after another node has become leader. So a system that the task
+/// modifies must reject a token that is lower than one it has seen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub struct Fence {
-    /// Greater with every leadership, also after the cluster was [restored](quorate_core::Context::restores): then the terms begin again.
+    /// Increases with every leadership, even after a [restore](quorate_core::Context::restores) resets the term.
     pub token: u64,
 }
 
 impl<P: Platform> Node<P> {
-    /// Runs `task` while this node leads and a quorum has recently confirmed it, and drops it when that ends. When the node leads
-    /// again, `task` is called again. Once the task completes, its result is returned.
+    /// Runs `task` while this node holds the leader lease, that is, while a quorum has recently confirmed it, and drops
+    /// the task when the lease ends. Calls `task` again when the node leads again. Returns the task's result.
     ///
-    /// All nodes may call it: one of them runs the task. The task is dropped at an `.await`: what it does between two of them is not
-    /// interrupted, and must take much less than an election timeout.
+    /// All nodes may call this; one runs the task. The task is dropped only at an `.await`, so the work between two of
+    /// them must take much less than an election timeout.
     ///
     /// ```
     /// use quorate::typed::{Node, State, StateMachine};
@@ -57,7 +57,7 @@ impl<P: Platform> Node<P> {
     /// ```
     ///
     /// # Errors
-    /// The node has stopped, by itself or not.
+    /// The node has stopped or failed.
     pub async fn while_leader<T: Send, F>(&self, mut task: impl FnMut(Fence) -> F) -> Result<T, StopError>
     where
         F: Future<Output = T> + Send,
@@ -73,7 +73,7 @@ impl<P: Platform> Node<P> {
 }
 
 impl<P: Platform> LeaderState<P> {
-    /// Waits until no task of [`while_leader`](Node::while_leader) runs here, but not for long.
+    /// Waits up to two heartbeat intervals for the [`while_leader`](Node::while_leader) tasks to end.
     pub(crate) async fn await_leader_tasks(&self) {
         for _ in 0..8 {
             if self.tasks.load(Ordering::Acquire) == 0 {
@@ -83,7 +83,7 @@ impl<P: Platform> LeaderState<P> {
         }
     }
 
-    /// Returns when it is no longer certain that this node leads in that term.
+    /// Returns when the lease for `fence` has ended.
     async fn lease_lost(&self, fence: Fence) {
         while let Some((now, left)) = self.leader_lease()
             && now == fence
@@ -93,8 +93,8 @@ impl<P: Platform> LeaderState<P> {
         }
     }
 
-    /// The term in which this node leads, and for how long no other node can; `None` if it does not lead, is about to hand over, or
-    /// leads a cluster that it should not have bootstrapped.
+    /// The fence of this leadership, and the remaining lease time. `None` if this node does not lead, is about to
+    /// transfer leadership, or leads a cluster that it should not have bootstrapped.
     fn leader_lease(&self) -> Option<(Fence, Duration)> {
         if self.life.is_stopping() || self.is_transferring() || self.cluster.fenced_reason().is_some() {
             return None;
@@ -103,14 +103,14 @@ impl<P: Platform> LeaderState<P> {
         let lease = timing.election_timeout_min_ms() * (1000 - CLOCK_DRIFT_PER_MILLE) / 1000;
         let (term, confirmed) = self.ctx.consensus.progress().quorum_acked()?;
         let state = self.ctx.store.view();
-        // Before that, what was done last may not be applied, such as a restore.
+        // Until an entry of this term is applied, earlier changes, such as a restore, may be unapplied.
         state.applied().filter(|applied| applied.term == term)?;
         let token = fenced(state.restores(), term);
         let until = confirmed + Duration::from_millis(lease);
         Some((Fence { token }, until.saturating_duration_since(Moment::<P>::now())))
     }
 
-    /// Waits until this node leads, and a quorum has recently confirmed it.
+    /// Waits until this node holds the leader lease.
     async fn wait_for_lease(&self) -> Result<Fence, StopError> {
         let mut stopped = self.life.stopped().boxed();
         loop {

@@ -1,7 +1,8 @@
-//! The leader's part of the [cluster's time](quorate_core::cluster_time).
+//! The leader's clock, from which the [cluster time](quorate_core::cluster_time) is derived.
 //!
-//! In every command the leader says how long it has led. Nothing is proposed only to let time pass, unless the state waits for it: when its
-//! [deadline](quorate_core::StateMachine::next_deadline) has come, the leader proposes a *tick*, which is a command that has only the time.
+//! Every command carries the leader's elapsed time in its term. An idle cluster proposes nothing until a
+//! [deadline](quorate_core::StateMachine::next_deadline) is due; then the leader proposes a *tick*, a command with only
+//! the time.
 
 use std::sync::Mutex;
 
@@ -15,15 +16,15 @@ use crate::platform::{Instant, Platform};
 use crate::store::StoreView;
 use crate::view::View;
 
-/// From this [feature level](quorate_core::FEATURE_LEVEL) on, all members know the time.
+/// The [feature level](quorate_core::FEATURE_LEVEL) from which all members support cluster time.
 const CLUSTER_TIME_LEVEL: u32 = 2;
 
 /// How long this node has led.
 pub(crate) struct LeaderTime<I> {
-    /// The clock counts from here.
+    /// The clock's origin.
     started: I,
     clock: Mutex<LeaderClock>,
-    /// The term of the leader that this node has last asked for a read index, and how long that one had led.
+    /// The term and elapsed time that the leader reported with its latest read index.
     last_reported: Mutex<(u64, u64)>,
 }
 
@@ -34,32 +35,32 @@ impl<I: Instant> LeaderTime<I> {
 }
 
 impl<P: Platform> LeaderState<P> {
-    /// A command as the leader of `term` proposes it now.
+    /// Adds the current time of the leader of `term` to a command.
     pub(crate) fn with_leader_time(&self, term: u64, command: Command) -> Command {
         Command { led_ns: self.has_cluster_time().then(|| self.read_clock_ns(term)), ..command }
     }
 
-    /// How long this node has led in this term, in nanoseconds, if it still does and all members know the time.
+    /// How long this node has led in `term`; `None` if it no longer leads, or cluster time is not active.
     pub(crate) fn leader_elapsed_ns(&self, term: u64) -> Option<u64> {
         let led_ns = self.has_cluster_time().then(|| self.read_clock_ns(term))?;
-        // Asked last: the clock may have begun with a later term.
+        // Checked last: the clock may have restarted for a later term.
         (self.ctx.leader_term() == Some(term)).then_some(led_ns)
     }
 
-    /// Notes when a quorum has last confirmed this leader. Returns its term, if the state waits for a tick.
+    /// Records the latest quorum confirmation. Returns the leader's term if a tick is due.
     pub(crate) fn advance_time(&self) -> Option<u64> {
-        // While writes are refused for want of space, nobody can renew anything.
+        // While writes are rejected for lack of space, clients cannot renew anything.
         if !self.has_cluster_time() || self.space.no_space_to_commit() {
             return None;
         }
         let (term, at) = self.ctx.consensus.progress().quorum_acked()?;
-        // First the time that the last confirmation covers.
+        // First read the time that the previous confirmation covers.
         let led_ns = self.read_clock_ns(term);
         lock(&self.time.clock).confirm(term, at.saturating_duration_since(self.time.started));
         self.ctx.store.is_tick_due(term, led_ns).then_some(term)
     }
 
-    /// Takes the time from what a leader answers.
+    /// Records the time in a leader's response.
     pub(crate) fn record_leader_time(&self, response: ResponseEnvelope) -> Response {
         if let (Response::ReadIndex(index), Some(led_ns)) = (&response.response, response.led_ns) {
             let mut reported = lock(&self.time.last_reported);
@@ -68,7 +69,7 @@ impl<P: Platform> LeaderState<P> {
         response.response
     }
 
-    /// The state with the time by the leader of this term, which a quorum has just confirmed.
+    /// A view with the current time of the leader of `term`, which a quorum has just confirmed.
     pub(crate) fn with_time(&self, term: u64, view: StoreView) -> View {
         let local = self.leader_elapsed_ns(term).map(|led_ns| (term, led_ns));
         let (term, led_ns) = local.unwrap_or_else(|| *lock(&self.time.last_reported));
@@ -76,7 +77,7 @@ impl<P: Platform> LeaderState<P> {
         View::new(view).read_at(now)
     }
 
-    /// Whether all members know the time. The clock must not count before: it would jump with the first command that has the time.
+    /// Whether all members support cluster time. A clock that ran earlier would jump with the first timed command.
     fn has_cluster_time(&self) -> bool {
         self.ctx.store.feature_level() >= CLUSTER_TIME_LEVEL
     }

@@ -1,4 +1,4 @@
-//! Handing leadership over: before a node stops, and when it cannot lead well.
+//! Leadership transfer: before a node stops, and when it is unfit to lead.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,25 +11,25 @@ use crate::node::tracker::PeerState;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 use crate::transport::PeerTarget;
 
-/// Longest wait for another node to take leadership over when a leader stops.
+/// How long a stopping leader waits for another node to take over.
 pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
-/// Between two looks for a follower that has the whole log.
+/// How often the leader polls for a follower that has caught up.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 impl<P: Platform> LeaderState<P> {
-    /// Hands leadership over before this node stops. A node that has not heard of the new leader yet forwards to this one, which
-    /// answers it to try again.
+    /// Transfers leadership before this node stops. Then lingers, so that nodes that still forward to this one are told
+    /// to retry.
     pub(crate) async fn resign(&self, eligible: impl Fn(&NodeId, &PeerState, bool) -> bool) {
         if self.transfer_to_best(eligible).await {
             P::Runtime::sleep(2 * self.ctx.heartbeat()).await;
         }
     }
 
-    /// Hands leadership over because this node cannot lead well, say because its disk is full. Only to a voter that has the
-    /// whole log: any other would refuse, and leave the cluster without a leader until it elects one.
+    /// Transfers leadership because this node is unfit to lead, for example with a full disk. The target must have the
+    /// whole log: any other voter would reject the transfer, leaving the cluster leaderless until an election.
     pub(crate) async fn step_down(&self) {
         let eligible = |_: &NodeId, peer: &PeerState, caught_up: bool| peer.reachable && !peer.disk_full && caught_up;
-        // While there are writes, a follower has the whole log only now and then.
+        // Under load, a follower has the whole log only intermittently.
         let until = Moment::<P>::now() + TRANSFER_TIMEOUT / 2;
         while self.pick_transferee(eligible).is_none() && self.ctx.is_leader() && Moment::<P>::now() < until {
             P::Runtime::sleep(POLL_INTERVAL).await;
@@ -37,8 +37,8 @@ impl<P: Platform> LeaderState<P> {
         self.transfer_to_best(eligible).await;
     }
 
-    /// The voter with the longest log, of those that are `fit` by what is known of them and by whether they have the whole
-    /// log; `None` if there is none, or if this node does not lead.
+    /// The eligible voter with the longest log; `None` if there is none, or if this node does not lead. The last
+    /// argument of `eligible` says whether the voter has the whole log.
     pub(crate) fn pick_transferee(&self, eligible: impl Fn(&NodeId, &PeerState, bool) -> bool) -> Option<NodeId> {
         let own = self.ctx.node_id();
         let progress = self.ctx.consensus.progress();
@@ -53,9 +53,9 @@ impl<P: Platform> LeaderState<P> {
         voters.max_by_key(|id| (!peer(id).disk_full, progress.matched(*id)))
     }
 
-    /// Asks a follower to lead until this node no longer leads: repeatedly, since the follower may still lack an entry. If
-    /// it does not take over, consensus sends no more heartbeats (its transfer ends only when there is another
-    /// leader), and the cluster elects a leader by itself.
+    /// Retries the transfer to `next`, which may still lack an entry, until this node no longer leads. If `next` does
+    /// not take over, consensus sends no more heartbeats (its transfer ends only with another leader), and the cluster
+    /// holds an election.
     pub(crate) async fn transfer_to(&self, next: NodeId, timeout: Duration) {
         let (consensus, own) = (&self.ctx.consensus, self.ctx.node_id());
         tracing::info!("handing leadership over to {}", self.ctx.display_name(next));
@@ -73,8 +73,8 @@ impl<P: Platform> LeaderState<P> {
         let _ = P::Runtime::timeout(timeout, transfer).await;
     }
 
-    /// Hands leadership to the [best voter](Self::pick_transferee), and returns whether there is one. Not while the membership is being changed:
-    /// that may remove that voter.
+    /// Transfers leadership to the [best voter](Self::pick_transferee), and returns whether there was one. Waits for a
+    /// membership change in flight, which might remove that voter.
     async fn transfer_to_best(&self, eligible: impl Fn(&NodeId, &PeerState, bool) -> bool) -> bool {
         let Some(_permit) = self.change_permit(ChangeOrigin::Node, Moment::<P>::now() + TRANSFER_TIMEOUT).await else {
             return false;

@@ -1,5 +1,5 @@
-//! How a node asks the leader to change the members, and asks the next leader if that one dies or hangs meanwhile.
-//! [`quorate_core::membership::retry`] decides which requests can be sent again.
+//! Forwards a membership change to the leader, and retries at the next leader if that one fails or stalls.
+//! [`quorate_core::membership::retry`] decides which requests are safe to retry.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -24,7 +24,7 @@ impl<P: Platform> MemberChanges<P> {
         Ok(self.submit_change(action).await?.node)
     }
 
-    /// Lets the leader make a change, on this node or another.
+    /// Submits a change to the leader, which may be this node.
     pub(crate) async fn submit_change(&self, action: MemberAction) -> Result<MemberDone, MemberChangeError> {
         if let Some(reason) = self.requests.unavailable_reason() {
             return Err(WriteError::NotApplied(reason).into());
@@ -43,8 +43,8 @@ impl<P: Platform> MemberChanges<P> {
         }
     }
 
-    /// The same request with the id of the member that it names, and whether it can be sent again. If this node does not learn the
-    /// newest members in time, say because its disk is full, the leader gets the name, and only once.
+    /// Replaces a member's name in the request with its id, and returns whether the request is retryable. If this node
+    /// cannot read the latest membership in time, for example with a full disk, the name is sent, without retries.
     async fn resolve_member_id(&self, action: MemberAction, timeout: Duration) -> (MemberAction, bool) {
         // A name may look like an id.
         let is_id = |who: &str| retry::id_of(who).is_some_and(|id| self.ctx.member(id).is_some());
@@ -55,19 +55,19 @@ impl<P: Platform> MemberChanges<P> {
         let members = self.newest_state(timeout).await;
         match members.and_then(|state| find(&state.membership().membership, who).ok()) {
             Some(id) => (retry::by_id(action, id), true),
-            // The leader says what is wrong with the name.
+            // The leader reports what is wrong with the name.
             None => (action, false),
         }
     }
 
-    /// A state that has every change of the members that was made before this call.
+    /// A view that includes every membership change committed before this call.
     async fn newest_state(&self, timeout: Duration) -> Option<StoreView> {
         let read = self.reads.read(Consistency::Linearizable);
         P::Runtime::timeout(timeout, read).await.ok()?.ok()?;
         Some(self.ctx.store.view())
     }
 
-    /// After an attempt whose outcome is uncertain: asks again, until the members show that it is done.
+    /// After an attempt with an unknown outcome: retries until the membership shows the change.
     async fn retry_unknown(
         &self,
         action: &MemberAction,
@@ -81,7 +81,7 @@ impl<P: Platform> MemberChanges<P> {
             }
             reason = match self.attempt_change(action, true, retry.left()).await {
                 AttemptResult::Done(done) => return Ok(done),
-                // The earlier attempt may still be under way, or may have succeeded.
+                // The earlier attempt may still be in flight, or may have succeeded.
                 AttemptResult::Failed(MemberChangeError::Rejected(error)) => {
                     if error.kind != MemberErrorKind::Conflict {
                         return self.check_applied(action, retry.left()).await.ok_or(error.into());
@@ -102,13 +102,13 @@ impl<P: Platform> MemberChanges<P> {
         Some(MemberDone { cluster: self.ctx.identity.cluster(), node, at: members.log_id? })
     }
 
-    /// One attempt: here, if this node leads, else at the leader.
+    /// One attempt: local if this node leads, else forwarded.
     async fn attempt_change(&self, action: &MemberAction, is_retryable: bool, left: Duration) -> ChangeAttempt {
         let Some((leader, target)) = self.ctx.leader() else { return AttemptResult::Retry(Reason::NoLeader) };
         if leader == self.ctx.node_id() {
             return self.lead_change(action, left).await;
         }
-        // The leader gets less time than this node has left, so that its answer arrives in time.
+        // The leader gets a shorter deadline, so that its response arrives in time.
         let deadline_ms = u64::try_from((left * 9 / 10).as_millis()).unwrap_or(u64::MAX);
         let request = Request::Member(MemberRequest { deadline_ms, action: action.clone() });
         let unknown = |reason| AttemptResult::Failed(WriteError::Unknown(reason).into());

@@ -1,6 +1,6 @@
-//! How a leader changes the membership: one change at a time, each through joint consensus, bounded by
-//! the request's deadline. A leader also completes, without being asked, changes that a crash or a deadline left half done, and
-//! promotes learners; so both survive a change of the leader.
+//! The leader's side of membership changes: one at a time, through joint consensus, within the request's deadline. A
+//! reconciliation loop also completes changes that a crash or a timeout interrupted, and promotes learners, so both
+//! survive a leader change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,9 +25,9 @@ use crate::transport::PeerTarget;
 
 /// How often a leader checks whether there is a change to finish or a learner to promote.
 const RECONCILE_INTERVAL: Duration = Duration::from_millis(200);
-/// Between two checks of a change that is under way.
+/// How often a change in flight is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// How long a node that is added may take to answer: with its announcement, and to the news that it was admitted.
+/// The timeout for the requests to a new member: its ping, and the notification of its admission.
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl<P: Platform> MemberChanges<P> {
@@ -55,7 +55,7 @@ impl<P: Platform> MemberChanges<P> {
         }
     }
 
-    /// Finishes changes and promotes learners without a request. Runs as long as the node does.
+    /// The reconciliation loop: completes interrupted changes and promotes learners until the node stops.
     pub(crate) async fn reconcile(&self) {
         loop {
             P::Runtime::sleep(RECONCILE_INTERVAL).await;
@@ -69,11 +69,11 @@ impl<P: Platform> MemberChanges<P> {
             Reason::DiskFull(names) => format!(", and waits for disk space at {names}: free some there"),
             _ => "; try again when it is done".to_owned(),
         };
-        rejected(Conflict, format!("another change of the membership is under way{why}"))
+        rejected(Conflict, format!("another change of the membership is in progress{why}"))
     }
 
-    /// A leader that was deposed, and does not know it yet, may refuse what its successor would do; and a node that is refused
-    /// its place stops. So a leader that refuses first confirms that it still leads, and that it used the newest membership.
+    /// A deposed leader may reject what its successor would accept, and a rejected joiner stops. So before rejecting, a
+    /// leader confirms that it still leads, and that it used the latest membership.
     async fn confirm_rejection(
         &self,
         error: MemberChangeError,
@@ -101,7 +101,7 @@ impl<P: Platform> MemberChanges<P> {
             _ => None,
         };
         let cluster = self.ctx.identity.cluster();
-        // A member that has just died must not count towards a quorum, and one that is there must not be replaced.
+        // A member that has just died must not count towards a quorum, and a live member must not be replaced.
         let (reachable_ids, is_outdated) = match action {
             MemberAction::Moved { .. } => (None, false),
             MemberAction::Join { id, member, .. } => {
@@ -120,15 +120,15 @@ impl<P: Platform> MemberChanges<P> {
             let verdict = if seen.committed { seen.view().decide(change) } else { Verdict::Wait };
             let proposal = match verdict {
                 Verdict::Refuse(error) => return Err(error.into()),
-                // `at` is there: a membership has members.
+                // `at` is present, because the membership has members.
                 Verdict::Done => {
                     return Ok(AttemptResult::Done(MemberDone { cluster, node, at: seen.at.unwrap_or_default() }));
                 }
                 // A retried join must not undo a removal: the node stops when it learns of the removal.
                 Verdict::Propose(_) if is_outdated => {
                     let text =
-                        format!("node {node} is no member, and was admitted to a cluster after it asked to join");
-                    tracing::info!("refused an outdated request to join: {text}");
+                        format!("node {node} is not a member, and was admitted to a cluster after it asked to join");
+                    tracing::info!("rejected an outdated request to join: {text}");
                     return Err(rejected(NotFound, text));
                 }
                 Verdict::Propose(proposal) => Some(proposal),
@@ -144,7 +144,7 @@ impl<P: Platform> MemberChanges<P> {
                 ConfChangeResult::Committed(_) if finishes => {}
                 ConfChangeResult::Committed(at) => {
                     if matches!(action, MemberAction::Add { .. }) {
-                        // Once here; `reconcile` tells it again until it has heard.
+                        // Sent once here; `reconcile` retries.
                         self.send_admit(node, at).await;
                     }
                     return Ok(AttemptResult::Done(MemberDone { cluster, node, at }));
@@ -157,34 +157,34 @@ impl<P: Platform> MemberChanges<P> {
         }
     }
 
-    /// A node that asked to be admitted may be gone when the leader handles its request. Then a node that was started in its place
-    /// could not join. Returns the node's current announcement.
+    /// Returns a joiner's current announcement. The joiner may have exited since its request; admitting it would then
+    /// block the node that replaces it.
     async fn probe_joiner(&self, id: NodeId, member: &Member) -> ChangeResult<Announcement> {
-        // By its address alone: it may have asked before, from another one.
+        // Dial by address only: the node may have sent an earlier request from another address.
         let target = PeerTarget { node: None, addrs: member.peer_addrs.clone() };
         let why = match self.ctx.ping(&target, self.cluster.own_announcement(), PING_TIMEOUT).await {
             Ok(announced) if announced.node_id == id.0 => return self.check_token(&announced).map(|()| announced),
-            Ok(announced) => format!("node {} answers there", NodeId(announced.node_id)),
+            Ok(announced) => format!("node {} responds there", NodeId(announced.node_id)),
             Err(error) => error.to_string(),
         };
         let text = format!("the leader does not reach node {id} at {}: {why}", member.peer_addrs.join(", "));
         Err(rejected(Unreachable, text))
     }
 
-    /// Refuses a node that was started with a different initial cluster token, however it asks to join.
+    /// Rejects a node that was started with a different initial cluster token, however it asks to join.
     fn check_token(&self, announcement: &Announcement) -> ChangeResult<()> {
         let (own, is_initial_member) = {
             let announcement = lock(&self.cluster.announcement);
             (announcement.token.clone(), announcement.record.is_some())
         };
-        // A member that was admitted without a token does not know that of its cluster.
+        // A member that was admitted without a token does not know its cluster's token.
         let knows = is_initial_member || own != DEFAULT_TOKEN;
         if announcement.token == own || announcement.token == DEFAULT_TOKEN || !knows {
             return Ok(());
         }
         let text = format!(
-            "{:?} was started with the initial cluster token {:?}, and this cluster has {own:?}: start it with the same, if \
-             it is to be a member",
+            "{:?} was started with the initial cluster token {:?}, and this cluster has {own:?}: start it with the \
+             same, if it is to be a member",
             announcement.name, announcement.token
         );
         Err(rejected(OtherToken, text))
@@ -192,7 +192,7 @@ impl<P: Platform> MemberChanges<P> {
 
     /// `None` if this node does not lead, or is no longer a member.
     fn member_view(&self) -> Option<MembershipView> {
-        // A member that has not answered for this long counts as gone: a follower acknowledges every heartbeat.
+        // A follower acknowledges every heartbeat, so a longer silence means that it is down.
         let silence_max = 2 * self.ctx.election_timeout();
         let (now, full, own) = (Moment::<P>::now(), self.space.full_members(), self.ctx.node_id());
         let progress = self.ctx.consensus.progress();
@@ -211,7 +211,7 @@ impl<P: Platform> MemberChanges<P> {
         };
         let (members, committed) = (progress.members(), progress.is_config_committed());
         let membership = members.membership();
-        // A leader that has removed itself leads for a moment longer, and must not change the membership any more.
+        // A leader that has removed itself leads briefly afterwards, but must not change the membership.
         if !membership.members.contains_key(&own) {
             return None;
         }
@@ -220,7 +220,7 @@ impl<P: Platform> MemberChanges<P> {
     }
 
     async fn propose_members(&self, proposal: &Proposal, at: Option<LogId>, timeout: Duration) -> ConfChangeResult {
-        // A member that leaves has no name afterwards.
+        // Described first, because a removed member's name is gone afterwards.
         let description = self.describe(proposal);
         tracing::debug!("changing the membership: {description}");
         let proposed = self.ctx.consensus.change_members(proposal, at);
@@ -249,7 +249,7 @@ impl<P: Platform> MemberChanges<P> {
         parts.join(", ")
     }
 
-    /// Asks the node that is to be added for its identity. It must have the `name`, if there is one.
+    /// Fetches and validates the identity of the node to be added. Its name must be `name`, if given.
     pub(super) async fn probe_new_member(
         &self,
         name: Option<&str>,
@@ -260,11 +260,11 @@ impl<P: Platform> MemberChanges<P> {
         let target = PeerTarget { node: None, addrs: peer_addrs.to_vec() };
         let addrs = peer_addrs.join(", ");
         if peer_addrs.iter().any(|addr| self.ctx.config.peer_addrs.contains(addr)) {
-            // It would take itself for a process on a copy of its disk.
+            // The leader would mistake itself for a process on a copy of its disk.
             return conflict(format!("{addrs} is the address of the leader itself"));
         }
         let announcement = self.ctx.ping(&target, Bytes::new(), RPC_TIMEOUT).await.map_err(|why| {
-            rejected(Unreachable, format!("no node that could be added answers at {addrs}: {why}; start it first"))
+            rejected(Unreachable, format!("no node that could be added responds at {addrs}: {why}; start it first"))
         })?;
         let id = NodeId(announcement.node_id);
         let name = name.unwrap_or(&announcement.name);
@@ -290,20 +290,20 @@ impl<P: Platform> MemberChanges<P> {
         Ok((id, Member { peer_addrs: peer_addrs.to_vec(), stays_learner, ..announced_member(announcement) }))
     }
 
-    /// Tells a new member that it was admitted.
+    /// Notifies a new member of its admission.
     async fn send_admit(&self, id: NodeId, at: LogId) {
         let Some(member) = self.ctx.member(id) else { return };
         let action = MemberAction::Admit { cluster: self.ctx.identity.cluster(), at };
         let request = Request::Member(MemberRequest { deadline_ms: RPC_TIMEOUT.as_millis() as u64, action });
         let target = PeerTarget { node: Some(id), addrs: member.peer_addrs };
         let response = self.ctx.transport.call(&target, &request, RPC_TIMEOUT).await;
-        tracing::debug!(member = %id, told = ?response, "told a new member that it was admitted");
+        tracing::debug!(member = %id, told = ?response, "notified a new member of its admission");
     }
 
     async fn reconcile_once(&self) {
         let Some(seen) = self.member_view().filter(|seen| seen.committed) else { return };
         if let Some(at) = seen.at {
-            // It has nothing of the log, so it may not know that it is a member. A voter has known it.
+            // A learner without log entries may not know that it is a member. A voter does.
             let silent = seen.progress.iter().filter(|(id, s)| s.behind.is_none() && !seen.membership.is_voter(**id));
             let silent = silent.map(|(id, _)| *id);
             join_all(silent.map(|id| self.send_admit(id, at))).await;
@@ -315,7 +315,7 @@ impl<P: Platform> MemberChanges<P> {
         let Some(_permit) = self.leaders.change_permit(ChangeOrigin::Node, Moment::<P>::now() + timeout).await else {
             return;
         };
-        // Looked up only now that it is this task's turn. A member that has just died must not become a voter or count as one.
+        // Re-read under the permit. A member that has just died must not become a voter or count as one.
         let reachable_ids = self.peers.reachable_members().await;
         let Some(mut seen) = self.member_view().filter(|seen| seen.committed) else { return };
         seen.set_reachable(&reachable_ids);
@@ -326,9 +326,9 @@ impl<P: Platform> MemberChanges<P> {
         }
     }
 
-    /// Hands leadership over, and waits until another node leads.
+    /// Transfers leadership, and waits until another node leads.
     async fn lead_transfer(&self, to: Option<&str>, deadline: Moment<P>) -> ChangeResult<ChangeAttempt> {
-        // A change that is under way may remove the new leader: consensus would wait for it permanently.
+        // A change in flight may remove the new leader, and consensus would wait for it forever.
         let _permit =
             self.leaders.change_permit(ChangeOrigin::Node, deadline).await.ok_or_else(|| self.in_flight_error())?;
         let reachable_ids = self.peers.reachable_members().await;
@@ -339,7 +339,7 @@ impl<P: Platform> MemberChanges<P> {
             None => {
                 let eligible = |id: &NodeId, peer: &PeerState, _| reachable_ids.contains(id) && !peer.disk_full;
                 let best = self.leaders.pick_transferee(eligible);
-                best.ok_or_else(|| rejected(Unreachable, "no other voter answers that could lead"))?
+                best.ok_or_else(|| rejected(Unreachable, "no other reachable voter can lead"))?
             }
         };
         if next == own {
@@ -350,11 +350,11 @@ impl<P: Platform> MemberChanges<P> {
             return Err(rejected(Conflict, format!("{name:?} is a learner: promote it first")));
         }
         if !reachable_ids.contains(&next) {
-            return Err(rejected(Unreachable, format!("{name:?} does not answer: it cannot lead")));
+            return Err(rejected(Unreachable, format!("{name:?} does not respond: it cannot lead")));
         }
         let state = seen.progress.get(&next).copied().unwrap_or_default();
         if state.disk_full && !self.space.disk_full() {
-            return Err(rejected(Conflict, format!("the disk of {name:?} is full: it would refuse writes")));
+            return Err(rejected(Conflict, format!("the disk of {name:?} is full: it would reject writes")));
         }
         if state.behind.is_some_and(|entries| entries > CAUGHT_UP_ENTRIES) {
             return Err(rejected(Conflict, format!("{name:?} has not caught up; try again later")));
@@ -362,7 +362,7 @@ impl<P: Platform> MemberChanges<P> {
         self.leaders.transfer_to(next, time_left::<P>(deadline)).await;
         let mut watch = self.ctx.consensus.watch();
         let follows = watch.wait_until(|roles| roles.other_leader().is_some());
-        // An election may take a moment more.
+        // The election may take a moment longer.
         let _ = P::Runtime::timeout(time_left::<P>(deadline).max(POLL_INTERVAL), follows).await;
         match watch.current().other_leader() {
             Some(node) => Ok(AttemptResult::Done(MemberDone { cluster, node, at })),
@@ -393,7 +393,7 @@ fn time_left<P: Platform>(deadline: Moment<P>) -> Duration {
     deadline.saturating_duration_since(Moment::<P>::now())
 }
 
-/// The change of this membership that an action asks for.
+/// The membership change that an action requests.
 fn change_of(action: &MemberAction, added: Option<&(NodeId, Member)>, membership: &Membership) -> ChangeResult<Change> {
     Ok(match (action, added) {
         (_, Some((id, member))) => Change::Add { id: *id, member: member.clone() },

@@ -1,5 +1,5 @@
-//! The membership of the cluster: adding, removing and promoting members, and handing leadership over, from any node. The
-//! leader's part is in [`leader`]; [`quorate_core::membership`] decides what is proposed.
+//! Membership changes from any node: adding, removing and promoting members, and transferring leadership. The leader's
+//! side is in [`leader`]; [`quorate_core::membership`] decides what is proposed.
 
 mod forward;
 mod leader;
@@ -29,41 +29,41 @@ use crate::platform::{AsyncRuntime, Platform};
 use crate::raft::consensus::{AttemptResult, MemberConfig};
 use crate::transport::PeerIdentity;
 
-/// How long a removed node goes on, and its peers stay connected to it: requests under way still get an answer.
+/// How long a removed node keeps running, and its peers stay connected, so that requests in flight can complete.
 const REMOVAL_GRACE: Duration = Duration::from_secs(1);
 
-/// A node that is to become a member.
+/// A node to add to the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewMember {
-    /// Its name, which must be the one it was started with.
+    /// The name that the node was started with.
     pub name: String,
-    /// `host:port` addresses where peers reach it, in order of preference.
+    /// Its `host:port` peer addresses, in order of preference.
     pub peer_addrs: Vec<String>,
     /// Whether it stays a learner: it receives the log and never votes.
     pub learner: bool,
 }
 
-/// Why a change of the membership was not made, or is not known to be.
+/// Why a membership change failed, or has an unknown outcome.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MemberError {
     /// No member has this name or id.
     #[error("{0}")]
     NotFound(String),
-    /// It conflicts with the current membership: another change is under way, a name or an address is taken, or the node is a
-    /// voter already.
+    /// The change conflicts with the current membership: another change is in flight, a name or address is taken, or
+    /// the node is already a voter.
     #[error("{0}")]
     Conflict(String),
-    /// Too few voters of the new configuration can be reached to be its quorum.
+    /// The reachable voters would not be a quorum of the new configuration.
     #[error("{0}")]
     WouldLoseQuorum(String),
-    /// The node that is to be added, or to lead, does not answer.
+    /// The node that is to be added, or to lead, does not respond.
     #[error("{0}")]
     Unreachable(String),
-    /// Nothing was changed: trying again is safe.
+    /// Nothing was changed, so a retry is safe.
     #[error("not applied: {0}")]
     NotApplied(Reason),
-    /// The membership may have been changed, or may still be: look at the members before trying again.
+    /// The change may have been applied, or may still be: check the membership before retrying.
     #[error("outcome unknown: {0}")]
     Unknown(Reason),
 }
@@ -119,9 +119,9 @@ type ChangeResult<T> = Result<T, MemberChangeError>;
 type ChangeAttempt = AttemptResult<MemberDone, MemberChangeError>;
 
 impl<P: Platform> Node<P> {
-    /// Makes the node at these addresses a member and returns its id. It must be blank, and wait with
+    /// Adds the node at these addresses, and returns its id. The node must be uninitialized, and started with
     /// [`NodeConfig::join`](super::NodeConfig) or [`InitialState::Existing`](super::InitialState). It becomes a learner
-    /// at once, and a voter when it has caught up, unless it is to stay a learner; the caller does not wait for that.
+    /// at once. Unless it is to stay one, it is promoted in the background when it has caught up.
     ///
     /// ```
     /// # async fn example(node: quorate::Node) -> Result<(), Box<dyn std::error::Error>> {
@@ -140,7 +140,7 @@ impl<P: Platform> Node<P> {
         self.inner.members.change(MemberAction::Add { name, peer_addrs, stays_learner }).await
     }
 
-    /// The id and the name of the node that waits at these addresses to be [added](Self::add_member). It changes nothing.
+    /// The id and name of the node that waits at these addresses to be [added](Self::add_member). Changes nothing.
     ///
     /// ```
     /// # async fn example(node: quorate::Node) -> Result<(), Box<dyn std::error::Error>> {
@@ -150,21 +150,21 @@ impl<P: Platform> Node<P> {
     /// ```
     ///
     /// # Errors
-    /// [`MemberError::Unreachable`] if no node answers there, [`MemberError::Conflict`] if the one there cannot be added.
+    /// [`MemberError::Unreachable`] if no node responds, [`MemberError::Conflict`] if the node cannot be added.
     pub async fn newcomer_at(&self, peer_addrs: &[String]) -> Result<(NodeId, String), MemberError> {
         let (id, member) = self.inner.members.probe_new_member(None, peer_addrs, false).await?;
         Ok((id, member.name))
     }
 
-    /// Removes a member: `who` is its id, as 16 hexadecimal digits, or its name. Unless `force` is set, a removal is
-    /// refused if the voters that can be reached would be no quorum after it. A node that is removed stops itself.
+    /// Removes a member: `who` is its name, or its id as 16 hexadecimal digits. Unless `force` is set, the removal is
+    /// rejected if the remaining reachable voters would not be a quorum. A removed node stops itself.
     ///
     /// ```
     /// # async fn example(node: quorate::Node) -> Result<(), Box<dyn std::error::Error>> {
     /// use quorate::MemberError;
     ///
     /// match node.remove_member("n3", false).await {
-    ///     Ok(_) | Err(MemberError::NotFound(_)) => println!("n3 is no member"),
+    ///     Ok(_) | Err(MemberError::NotFound(_)) => println!("n3 is not a member"),
     ///     Err(error) => return Err(error.into()),
     /// }
     /// # Ok(())
@@ -177,7 +177,7 @@ impl<P: Platform> Node<P> {
         self.inner.members.change(MemberAction::Remove { who: who.to_owned(), force }).await
     }
 
-    /// Makes a learner that has caught up a voter: `who` as in [`Node::remove_member`].
+    /// Promotes a learner that has caught up to a voter. `who` is as in [`Node::remove_member`].
     ///
     /// ```
     /// # async fn example(node: quorate::Node) -> Result<(), Box<dyn std::error::Error>> {
@@ -192,8 +192,8 @@ impl<P: Platform> Node<P> {
         self.inner.members.change(MemberAction::Promote { who: who.to_owned() }).await
     }
 
-    /// Hands leadership to a voter: `to` is an id or a name as in [`Node::remove_member`]; `None` is the voter with the longest
-    /// log. Returns the new leader.
+    /// Transfers leadership to a voter, and returns the new leader. `to` is an id or a name as in
+    /// [`Node::remove_member`]; `None` selects the voter with the longest log.
     ///
     /// ```
     /// # async fn example(node: quorate::Node) -> Result<(), Box<dyn std::error::Error>> {
@@ -209,7 +209,7 @@ impl<P: Platform> Node<P> {
     }
 }
 
-/// Makes changes of the members, and follows them.
+/// Executes membership changes, and reacts to them.
 pub(crate) struct MemberChanges<P: Platform> {
     pub(super) ctx: Arc<NodeContext<P>>,
     pub(super) life: Arc<Lifecycle<P>>,
@@ -223,8 +223,8 @@ pub(crate) struct MemberChanges<P: Platform> {
 }
 
 impl<P: Platform> MemberChanges<P> {
-    /// Handles a change that another node asks for. For a member, this node makes it only if it leads. A blank node may ask any
-    /// member to be admitted.
+    /// Handles a peer's membership request. Only the leader handles a member's request; an uninitialized node may send
+    /// its join request to any member.
     pub(crate) async fn handle_member(&self, from: &PeerIdentity, request: MemberRequest) -> Response {
         let cluster = self.ctx.identity.cluster();
         let not_ready = |why: &str| Response::Failed(not_ready(why));
@@ -236,25 +236,26 @@ impl<P: Platform> MemberChanges<P> {
             MemberAction::Admit { .. } => return invalid("the sender does not belong to that cluster"),
             _ if cluster == ClusterId::NONE && self.cluster.awaits_admission() => {
                 return not_ready(
-                    "that node waits to be admitted, too. If there is no cluster yet, start the nodes without join, and with an \
-                     initial state of new",
+                    "that node waits to be admitted, too. If there is no cluster yet, start the nodes without join, \
+                     and with an initial state of new",
                 );
             }
             _ if cluster == ClusterId::NONE => return not_ready("this node belongs to no cluster itself"),
-            // Its certificate was checked for the name of its handshake, where a long one is cut.
+            // The certificate was checked against the name in the handshake, which truncates long names.
             MemberAction::Join { member, .. }
                 if from.cluster_id == ClusterId::NONE
                     && member.name != from.name
                     && member.name.len() <= NAME_BYTES_MAX =>
             {
-                return invalid("a node joins under the name with which it greets");
+                return invalid("a node must join under the name in its handshake");
             }
             MemberAction::Join { id, member, listed_as }
                 if from.cluster_id == ClusterId::NONE && from.node_id == id && !self.is_listed(&member, &listed_as) =>
             {
                 let text = format!(
-                    "the initial cluster of {} has no {:?} at {}, so this node may belong to another cluster. To let it join \
-                     anyway, start it with addresses to join, or add it from a member; otherwise correct its initial cluster",
+                    "the initial cluster of {} has no {:?} at {}, so this node may belong to another cluster. To let \
+                     it join anyway, start it with addresses to join, or add it from a member; otherwise correct its \
+                     initial cluster",
                     self.ctx.config.name,
                     member.name,
                     listed_as.join(", ")
@@ -265,13 +266,13 @@ impl<P: Platform> MemberChanges<P> {
                 self.submit_change(request.action).await.map_or_else(AttemptResult::Failed, AttemptResult::Done)
             }
             _ if from.cluster_id != cluster => return not_ready("not members of the same cluster"),
-            // Its record says which certificates are a member's.
+            // A member's record determines which certificates may act as that member.
             MemberAction::Moved { id, .. } if id != from.node_id => {
-                return invalid("only a member itself says that it has moved");
+                return invalid("only a member itself may report that it has moved");
             }
             action => {
                 if let MemberAction::Moved { id, peer_addrs, .. } = &action {
-                    // Also if this node does not lead: there may be no leader before it has asked that node for its vote.
+                    // Even on a follower: an election may need the moved node's vote.
                     self.ctx.transport.add_hint(Some(*id), peer_addrs);
                 }
                 let timeout = Duration::from_millis(request.deadline_ms).min(self.ctx.config.request_timeout);
@@ -286,14 +287,14 @@ impl<P: Platform> MemberChanges<P> {
         }
     }
 
-    /// Whether this node knows a committed membership without `node` that is newer than the one that `node` relies on.
+    /// Whether `node` is absent from a committed membership that is newer than the one it relies on.
     pub(crate) fn has_seen_removed(&self, node: NodeId, relies_on: Option<LogId>) -> bool {
         let committed = self.ctx.consensus.soft_state().committed;
         committed.log_id() > relies_on && committed.get(node).is_none()
     }
 
-    /// Follows the membership: updates what handshakes say of it and the addresses of peers, disconnects members that were
-    /// removed, and stops this node if it was removed.
+    /// Watches the membership: updates handshakes and peer addresses, disconnects removed members, and stops this node
+    /// if it was removed.
     pub(crate) async fn watch_members(self: &Arc<Self>) {
         let mut watch = self.ctx.consensus.watch();
         let (own, listed) = (self.ctx.node_id(), &self.ctx.config.initial_cluster.members);
@@ -302,7 +303,7 @@ impl<P: Platform> MemberChanges<P> {
             let state = watch.newest();
             self.ctx.bind_certificates(&state.members);
             for (id, member) in state.others() {
-                // Only as further addresses: names are no identities. But the list may be newer than the membership.
+                // Only hints, because a name is not an identity. But the list may be newer than the membership.
                 let listed = listed.get(&member.name).into_iter().flatten();
                 let addrs: Vec<_> = listed.chain(&member.peer_addrs).cloned().collect();
                 self.ctx.transport.add_hint(Some(id), &addrs);
@@ -320,9 +321,9 @@ impl<P: Platform> MemberChanges<P> {
                 self.cluster.update_wanted_peers();
             }
             if at.is_some() && at == newest && members.get(own).is_none() {
-                // As when it is asked to stop: it finishes requests under way, and takes no new ones.
+                // As in a graceful stop: finish the requests in flight, and accept no new ones.
                 self.life.mark_leaving();
-                tracing::info!("this node was removed from its cluster: it finishes requests under way, and stops");
+                tracing::info!("this node was removed from its cluster: it finishes the requests in flight, and stops");
                 P::Runtime::sleep(REMOVAL_GRACE).await;
                 self.writes.drain().await;
                 return self.life.leave().await;
@@ -334,20 +335,21 @@ impl<P: Platform> MemberChanges<P> {
         }
     }
 
-    /// Whether the cluster knows this node's program, and the node has its final role: voter, unless it is to stay a learner.
+    /// Checks that the cluster knows this node's version, and that the node is a voter or a permanent learner.
     pub(crate) fn check_joined(&self) -> Result<(), String> {
         let members = self.ctx.consensus.members();
         let why = match members.get(self.ctx.node_id()) {
             None if self.space.disk_full() => {
-                "this node was admitted to its cluster, but its disk is full: it cannot take the data from the leader"
+                "this node was admitted to its cluster, but its disk is full: it cannot receive the data from the \
+                 leader"
             }
-            None => "this node was admitted to its cluster and has not heard from the leader yet",
+            None => "this node was admitted to its cluster and has had no contact with the leader yet",
             // Otherwise the next upgrade of another node could activate a version that this node does not support.
             Some(member)
                 if member.machine_version > self.ctx.store.machine_version()
                     || member.feature_level > self.ctx.config.feature_level =>
             {
-                "the cluster does not know yet that this node has an older program than before"
+                "the cluster does not know yet that this node has an older version than before"
             }
             Some(member) if member.stays_learner || members.voters().any(|id| id == self.ctx.node_id()) => {
                 return Ok(());
@@ -357,7 +359,7 @@ impl<P: Platform> MemberChanges<P> {
         Err(why.to_owned())
     }
 
-    /// Whether a node that asks because of its initial cluster is also in that of this node, with the same addresses.
+    /// Whether a node that joins because of its initial cluster is also in this node's, with the same addresses.
     fn is_listed(&self, member: &Member, listed_as: &Vec<String>) -> bool {
         listed_as.is_empty() || self.ctx.config.initial_cluster.members.get(&member.name) == Some(listed_as)
     }

@@ -1,4 +1,5 @@
-//! A member tells the leader that it has moved, was renamed or runs another program. [`quorate_core::membership::correction`] decides what it says.
+//! A member updates its own record after a change of address, name or version. [`quorate_core::membership::correction`]
+//! decides what it reports.
 
 use quorate_core::bootstrap::BootstrapError;
 use quorate_core::membership::correction::{Correction, correction};
@@ -11,7 +12,7 @@ use crate::platform::Platform;
 use crate::transport::PeerTarget;
 
 impl<P: Platform> MemberChanges<P> {
-    /// Tells the leader this node's addresses, its name and the version of its state machine, if the membership has others.
+    /// Sends this node's addresses, name and versions to the leader, if the membership has different ones.
     pub(super) async fn update_own_member(&self) {
         let config = &self.ctx.config;
         let own = self.ctx.node_id();
@@ -33,8 +34,9 @@ impl<P: Platform> MemberChanges<P> {
                 self.life.fail(StopError::Bootstrap(BootstrapError::NameTaken { name, known }));
             }
             Ok(_) if is_unreached => tracing::warn!(
-                "no leader reached this node at {}, so it has told the cluster that it also listens at {}. If it has moved, \
-                 correct its own entry in the initial cluster, or the address that it advertises to peers",
+                "no leader reached this node at {}, so it has reported to the cluster that it also listens at {}. If \
+                 it has moved, correct its own entry in the initial cluster, or the address that it advertises to \
+                 peers",
                 config.peer_addrs.join(", "),
                 listens.unwrap_or_default()
             ),
@@ -48,13 +50,13 @@ impl<P: Platform> MemberChanges<P> {
             Ok(_) => tracing::info!("the cluster now knows that this node is at {}", config.peer_addrs.join(", ")),
             Err(error) => {
                 tracing::debug!(%error, "the cluster does not know the new addresses of this node yet");
-                // The leader that this node last heard of may no longer lead.
+                // The last known leader may no longer lead.
                 self.discover_leader(&action).await;
             }
         }
     }
 
-    /// This node as it was started.
+    /// This node's member record according to its configuration.
     fn local_member(&self) -> Member {
         let config = &self.ctx.config;
         Member {
@@ -67,38 +69,38 @@ impl<P: Platform> MemberChanges<P> {
         }
     }
 
-    /// Where this node listens, if that is a single address that it does not advertise.
+    /// The listen address, if it is a specific address that this node does not advertise.
     fn unadvertised_addr(&self) -> Option<String> {
         let addr = self.ctx.peer_addr();
         let host = addr.rsplit_once(':').map_or("", |(host, _)| host);
-        // 0.0.0.0 and [::] stand for all addresses, and cannot be dialled.
+        // The wildcards 0.0.0.0 and [::] cannot be dialled.
         let is_one = host.chars().any(|c| !"0.:[]".contains(c));
         (is_one && !self.ctx.config.peer_addrs.contains(&addr)).then_some(addr)
     }
 
-    /// Whether another member has the name that this node was started with, in a membership at least as new as `at`.
+    /// Whether another member has this node's configured name, in a membership at least as new as `at`.
     fn is_name_taken(&self, at: LogId) -> bool {
         let state = self.ctx.consensus.soft_state();
         state.members.log_id() >= Some(at) && state.others().any(|(_, other)| other.name == self.ctx.config.name)
     }
 
-    /// A leader that does not have this node's address cannot reach it. So this node asks any peer that it can reach for the
-    /// leader, and then tells the leader, also if that became a member while this node was away. All members that this node's
-    /// log names may have been removed since: so it also asks the addresses in its configuration.
+    /// A leader cannot reach a node whose address it lacks. So this node asks its peers for the leader, which may have
+    /// joined while this node was down, and sends `action` there. It also tries its configured addresses, because all
+    /// members in its log may have been removed since.
     async fn discover_leader(&self, action: &MemberAction) {
         let state = self.ctx.consensus.soft_state();
         let others = state.others().map(|(id, member)| PeerTarget { node: Some(id), addrs: member.peer_addrs.clone() });
         self.send_to_leader(self.ctx.member_request(action.clone()), others.chain(self.configured_peers())).await;
     }
 
-    /// For a node that was admitted, and whose log does not have it as a member yet: asks the addresses in its configuration, and
-    /// the members that its log names. It may have been removed since, or the leader may not have its address.
+    /// For an admitted node whose log does not list it yet: contacts its configured addresses and the members in its
+    /// log. The node may have been removed since, or the leader may lack its address.
     async fn announce_self(&self) {
         if self.ctx.identity.cluster() == ClusterId::NONE {
             return;
         }
         let request = match self.ctx.config.peer_addrs.is_empty() {
-            // It has no address to tell.
+            // There is no address to report.
             true => Request::Bootstrap(self.cluster.own_announcement()),
             false => self.ctx.member_request(moved(self.ctx.node_id(), self.local_member())),
         };
@@ -107,7 +109,7 @@ impl<P: Platform> MemberChanges<P> {
         self.send_to_leader(request, self.configured_peers().chain(members)).await;
     }
 
-    /// The addresses in this node's configuration: those to join, and those of the initial cluster.
+    /// The configured peers: `join`, then the initial cluster.
     fn configured_peers(&self) -> impl Iterator<Item = PeerTarget> {
         let config = &self.ctx.config;
         config.join_peers().chain(config.listed_peers()).map(|addrs| PeerTarget { node: None, addrs })

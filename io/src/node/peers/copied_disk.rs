@@ -1,5 +1,5 @@
-//! Another process with the identity of a member: on a copy of its disk, or on an older state of it. Which process is refused,
-//! and why, is in [`quorate_core::process`].
+//! Detects a process that uses a member's identity on a copied or rolled-back disk. [`quorate_core::process`] decides
+//! which process is rejected.
 
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ use crate::node::StopError;
 use crate::platform::{AsyncRuntime, Platform};
 use crate::transport::PeerTarget;
 
-/// How long a process that runs may take to answer.
+/// How long a live process may take to respond.
 const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The reason to stop this node, if a peer refuses it because of its disk.
+/// The stop error for a peer's rejection of this node's disk.
 fn disk_stop_error(error: HandshakeError) -> StopError {
     match error.code {
         RejectCode::RolledBack | RejectCode::StaleEpoch => StopError::RolledBack(error.text),
@@ -25,22 +25,22 @@ fn disk_stop_error(error: HandshakeError) -> StopError {
 }
 
 impl<P: Platform> PeerProber<P> {
-    /// Stops this node once a peer says that it runs on a copy of its disk, or on an older state of it.
+    /// Stops this node when a peer reports its disk as a copy or a rollback.
     pub(crate) async fn watch_identity(&self) {
         let error = self.ctx.identity.disk_rejection().await;
         self.life.fail_with_last_ping(disk_stop_error(error), self.report_promises()).await;
     }
 
-    /// Pings the peers that this process has met. It may be the original, refused by a peer that met the copy first. A follower
-    /// learns what is durable on its leader only from pings, and would accept a copy that lacks what was committed since the last one.
+    /// Pings the peers that this process has met. It may be the original, rejected by a peer that met the copy first. A
+    /// follower learns the leader's durable state only from pings, and would accept a copy that lacks later commits.
     async fn report_promises(&self) {
-        // It neither leads nor votes from here on, so its promises are final. A hung disk can keep consensus from ending.
+        // After the shutdown this node's promises are final. A stalled disk can block the shutdown.
         let _ = P::Runtime::timeout(RPC_TIMEOUT, self.ctx.consensus.shutdown()).await;
         self.ping_members(|id| self.ctx.identity.known().is_known(id)).await;
     }
 
-    /// Stops this node if its leader has other entries than those that this node has committed. Consensus relies on a correct leader, and
-    /// would take them for the same ones.
+    /// Stops this node if the leader's entries conflict with this node's committed entries. Consensus assumes a correct
+    /// leader, and would treat them as equal.
     pub(crate) fn check_log_matches(
         &self,
         leader: &Vote,
@@ -52,9 +52,9 @@ impl<P: Platform> PeerProber<P> {
         Err(error)
     }
 
-    /// Called when a process connects with the identity of a peer while an earlier process with that identity is still connected. If
-    /// the earlier one answers, there are two. If not, for example because its machine has lost power, it is disconnected, and the
-    /// new one may take its place.
+    /// Called when a process connects with a peer's identity while an earlier process is still connected. If the
+    /// earlier process responds, the new one is a duplicate. If not, for example after a power loss, the earlier
+    /// process is disconnected and the new one may replace it.
     pub(crate) async fn probe_known_process(&self, id: NodeId, other: Process) {
         let known = self.ctx.identity.known();
         if !known.start_probe(id) {

@@ -1,4 +1,4 @@
-//! Asks the other nodes how they are, and writes what they say into the [tracker](super::tracker).
+//! Failure detection: pings the peers, and records their responses in the [tracker](super::tracker).
 
 mod copied_disk;
 mod other_clusters;
@@ -23,16 +23,16 @@ use super::tracker::{MissingPeer, PING_INTERVAL, PeerTracker};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 use crate::transport::{CallError, PeerTarget};
 
-/// How long a member that is up may take to answer.
+/// How long a live member may take to respond.
 pub(crate) const PING_TIMEOUT: Duration = Duration::from_secs(1);
 /// The shortest pause between two rounds of pings.
 const PING_PAUSE_MIN: Duration = Duration::from_millis(100);
-/// After this many late answers in a row a peer counts as far away, and not just as busy.
+/// After this many consecutive slow pings, a peer counts as distant rather than busy.
 const SLOW_PINGS_MAX: u32 = 5;
-/// After this many rounds in which most voters could not connect to it, a leader hands over.
+/// A leader steps down after this many rounds in which most voters could not connect to it.
 const UNREACHABLE_ROUNDS: u32 = 3;
 
-/// See the [module](self).
+/// Pings the members, and the other nodes that the configuration names.
 pub(crate) struct PeerProber<P: Platform> {
     pub(super) ctx: Arc<NodeContext<P>>,
     pub(super) life: Arc<Lifecycle<P>>,
@@ -49,16 +49,16 @@ impl<P: Platform> PeerProber<P> {
             let state = watch.current();
             let others = state.others().map(|(id, m)| (id, PeerTarget { node: Some(id), addrs: m.peer_addrs.clone() }));
             let peers: Vec<(NodeId, PeerTarget)> = others.collect();
-            // There are none until consensus has read them.
+            // There are no members until consensus has loaded them.
             let is_member = state.members.all().next().is_some();
             self.cluster.update_wanted_peers();
-            // Any node answers with its announcement. This node's own says where it is now.
+            // Every node responds with its announcement. The request announces this node's current addresses.
             let ping = Request::Bootstrap(self.cluster.own_announcement());
             let pings = peers.iter().map(|(id, target)| async {
                 let sent = Moment::<P>::now();
                 let response = self.ctx.transport.call(target, &ping, PING_TIMEOUT).await;
                 let took = sent.elapsed();
-                // At once: another peer may delay the end of this round.
+                // Recorded at once, because another peer may delay the end of this round.
                 self.record_ping(*id, target, &response);
                 if response.is_ok() {
                     self.record_round_trip(*id, took);
@@ -69,7 +69,7 @@ impl<P: Platform> PeerProber<P> {
             if responses.iter().any(|response| response.as_ref().is_err_and(CallError::is_removal)) {
                 return self.life.leave().await;
             }
-            // A peer that is busy has yet to find out whether another process runs with this node's identity.
+            // A busy peer has yet to check whether another process has this node's identity.
             let was_admitted = self.ctx.identity.get().membership.is_some();
             let knows_peers = is_member || (self.ctx.log.last_index().is_none() && !was_admitted);
             if knows_peers && !responses.iter().any(is_disk_unverified) {
@@ -87,19 +87,19 @@ impl<P: Platform> PeerProber<P> {
             self.tracker.members().retain(|id, _| is_peer(id));
             self.ctx.identity.traffic().retain(is_peer);
             P::Runtime::sleep(PING_PAUSE_MIN).await;
-            // A new member is asked soon, and so is a leader: until the leader has answered, this node is not ready.
+            // Ping a new member or leader early: this node is not ready until the leader has responded.
             let is_missed = watch.wait_until(|state| {
                 state.others().any(|(id, _)| !is_peer(&id))
                     || state.other_leader().is_some_and(|id| is_peer(&id) && !self.tracker.has_responded(id))
             });
             if let Ok(Err(_)) = P::Runtime::timeout(PING_INTERVAL - PING_PAUSE_MIN, is_missed).await {
-                // Consensus has ended.
+                // Consensus has stopped.
                 return;
             }
         }
     }
 
-    /// The members that answer when they are asked now, this one included.
+    /// The members that respond to a ping now, including this node.
     pub(crate) async fn reachable_members(&self) -> BTreeSet<NodeId> {
         self.ping_members(|_| true).await.into_iter().chain([self.ctx.node_id()]).collect()
     }
@@ -115,13 +115,13 @@ impl<P: Platform> PeerProber<P> {
         join_all(sent).await.into_iter().flatten().collect()
     }
 
-    /// Whether this node leads, and the voters that can connect to it are no quorum. Its heartbeats may arrive all the same, on
-    /// connections that it has opened itself: a firewall does that.
+    /// Whether this node leads, but the voters that can connect to it are not a quorum. Behind a firewall, its
+    /// heartbeats may still arrive over outbound connections.
     fn lacks_inbound_quorum(&self) -> bool {
         self.ctx.is_leader() && self.tracker.no_quorum_without(|peer| peer.leader_unreachable)
     }
 
-    /// Notes how long a peer took to answer. If every answer takes longer than a leader waits for it, no leader stays in office.
+    /// Records a round-trip time. If every round trip exceeds the leader's RPC timeout, no leader is stable.
     fn record_round_trip(&self, id: NodeId, took: Duration) {
         self.ctx.identity.traffic().of(id).round_trips.record(took);
         let timing = &self.ctx.config.timing;
@@ -132,15 +132,15 @@ impl<P: Platform> PeerProber<P> {
             drop(peers);
             let (took, wanted) = (took.as_millis(), took.as_millis() * 4);
             tracing::warn!(
-                "{} is far away: its answers take {took} ms, but a leader waits only {} ms for one; give every \
-                 node election timeouts of at least {wanted} ms",
+                "{} has a high latency: its responses take {took} ms, but a leader waits only {} ms for one; give \
+                 every node election timeouts of at least {wanted} ms",
                 self.ctx.display_name(id),
                 timing.rpc_timeout_ms(),
             );
         }
     }
 
-    /// Notes what a peer answered to a ping.
+    /// Records the result of a ping.
     fn record_ping(&self, id: NodeId, target: &PeerTarget, response: &Result<Response, CallError>) {
         let name = self.ctx.display_name(id);
         let mut peers = self.tracker.members();
@@ -176,21 +176,20 @@ impl<P: Platform> PeerProber<P> {
             }
         }
         let has_diverged = !differed && peer.diverged_at.is_some();
-        // Every write takes this lock, and a line of the log may have to wait for its reader.
+        // Every write takes this lock, and logging may block.
         drop(peers);
         event.log();
         if has_diverged {
             tracing::error!(
                 "the state of this node differs from that of {}: their state machines got different results from the \
-                 same commands. Either `apply` depends on more than its arguments, or the two nodes run different programs \
-                 that have the same version",
+                 same commands. Either `apply` depends on more than its arguments, or the two nodes run different \
+                 binaries that have the same version",
                 self.ctx.display_name(id)
             );
         }
     }
 
-    /// Whether a replica with these digests has another state than this one, and the entry at which they were compared; `None` if
-    /// they have no entry in common.
+    /// The latest entry at which both replicas have a digest, and whether the digests differ; `None` if there is none.
     fn compare_digests(&self, digests: &[DigestAt]) -> Option<(DigestAt, bool)> {
         let both = digests.iter().map(|at| (*at, self.ctx.store.digest_at(at.index), Digest::from_number(at.digest)));
         let mut known = both.filter(|(_, here, there)| *here != Digest::UNKNOWN && *there != Digest::UNKNOWN);
@@ -198,7 +197,7 @@ impl<P: Platform> PeerProber<P> {
     }
 }
 
-/// Whether a peer still has to check this node's disk, or says that it is a copy or an older state.
+/// Whether a peer has yet to verify this node's disk, or reports it as a copy or a rollback.
 fn is_disk_unverified(response: &Result<Response, CallError>) -> bool {
     let error = response.as_ref().err().and_then(CallError::handshake_error);
     error.is_some_and(|error| error.code == RejectCode::Busy || error.is_stale_disk())

@@ -1,10 +1,10 @@
-//! Checks whether the peers that a node's configuration names belong to its cluster. A list that was copied from another cluster,
-//! a backup that was restored on every node of a list, or `--join` given to a node with data of its own: each leaves several
-//! clusters where the operator means one, and every one of them works. So nodes in another cluster are named in the log, and a
-//! node is not ready as long as more nodes are in another cluster than in its own: then its data is not what clients want.
+//! Split-brain detection: checks that the configured peers belong to this node's cluster. A list copied from another
+//! cluster, a backup restored on every node, or `--join` on a node with its own data each leaves several working
+//! clusters where the operator intends one. So foreign nodes are logged, and a node is not ready while they outnumber
+//! the members of its own cluster: its data is then not what clients want.
 //!
-//! Machines may be made from one image of a machine that had run a node alone. Then each is a cluster of one, with the same id. No
-//! node can know which of them clients want: each one whose configuration names another is not ready.
+//! Machines cloned from an image of a single-node cluster are each a cluster of one, with the same id. No node can know
+//! which one clients want, so every node whose configuration names another is not ready.
 
 use std::time::Duration;
 
@@ -19,23 +19,22 @@ use crate::node::tracker::missing::call_reason;
 use crate::platform::{AsyncRuntime, Platform};
 use crate::transport::{CallError, PeerTarget};
 
-/// Between two rounds of asking: at first, and later. It stays at the first value as long as any node is in another cluster, or a member
-/// was removed that may come back without data.
+/// The initial and the maximum interval between probe rounds. There is no backoff while a node is in another cluster,
+/// or a removed member may return without data.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(60);
-/// How long one peer may take to answer.
 const RPC_TIMEOUT: Duration = Duration::from_secs(1);
-/// What to do about a copy of a node that is alone.
-const COPY_ADVICE: &str = "one of the two runs on a copy of the other's data directory, as when both machines were made from one \
-                      image. Each is a cluster of its own. Find out which has the data that is needed, stop the other one, move \
-                      its data directory away, and start it again";
+/// Advice for copies of a single-node cluster.
+const COPY_ADVICE: &str = "one of the two runs on a copy of the other's data directory, as when both machines were \
+                           made from one image. Each is a cluster of its own. Find out which has the data that is \
+                           needed, stop the other one, move its data directory away, and start it again";
 
 impl<P: Platform> PeerProber<P> {
-    /// Finds out which addresses of the initial cluster, or of `join`, belong to another cluster than this node's, and logs them.
+    /// Finds and logs the addresses in the initial cluster or `join` that belong to another cluster.
     pub(crate) async fn watch_cluster_ids(&self) {
         let mut pause = PROBE_INTERVAL;
         loop {
-            // At once when it has a cluster: it must not count as ready before it has asked.
+            // Probe as soon as there is a cluster, so that readiness reflects the result.
             if self.ctx.identity.cluster() != ClusterId::NONE {
                 self.probe_listed_peers().await;
                 let is_settled = self.tracker.foreign_peers().is_empty();
@@ -49,7 +48,7 @@ impl<P: Platform> PeerProber<P> {
         }
     }
 
-    /// Whether this node is in the same cluster as most of the nodes that its configuration names.
+    /// Checks that this node is in the same cluster as most of its configured peers.
     pub(crate) fn check_majority_cluster(&self) -> Result<(), String> {
         let foreign = self.tracker.foreign_peers();
         if let Some((addrs, _)) = foreign.iter().find(|(_, found)| found.is_copy) {
@@ -61,9 +60,9 @@ impl<P: Platform> PeerProber<P> {
         }
         let addrs: Vec<_> = foreign.keys().map(|addrs| addrs.join(" ")).collect();
         Err(format!(
-            "this node is in cluster {}, which has fewer members ({members}) than there are nodes of its list elsewhere: {}. \
-             If the data of this node is not needed, stop it, move its data directory away, and start it again; if it is needed, \
-             do that with the other nodes",
+            "this node is in cluster {}, which has fewer members ({members}) than there are nodes of its list \
+             elsewhere: {}. If the data of this node is not needed, stop it, move its data directory away, and start \
+             it again; if it is needed, do that with the other nodes",
             self.ctx.identity.cluster(),
             addrs.join(", ")
         ))
@@ -80,7 +79,7 @@ impl<P: Platform> PeerProber<P> {
         }));
         for ((addrs, name), response) in listed.iter().zip(&names).zip(responses.await) {
             match response {
-                // The peer is blank, or in this cluster by now.
+                // The peer is uninitialized, or has joined this cluster.
                 Ok(_) => {
                     self.tracker.mark_found(name);
                     self.tracker.set_foreign(name, None);
@@ -91,7 +90,7 @@ impl<P: Platform> PeerProber<P> {
         self.tracker.expire_foreign(is_named);
     }
 
-    /// A node of the configuration is missing, or in another cluster.
+    /// Records that a configured peer is missing, or in another cluster.
     fn record_probe_error(&self, addrs: &[String], name: &str, error: &CallError) {
         let code = error.handshake_error().map(|error| error.code);
         let is_copy = code == Some(RejectCode::NotThisNode);
@@ -116,9 +115,10 @@ impl<P: Platform> PeerProber<P> {
             ?addrs,
             cluster = %self.ctx.identity.cluster(),
             answer = response,
-            "the initial cluster, or the list of addresses to join, names a node of another cluster: the two clusters share no \
-             data. If they are to be one cluster, first find out which has the data that is needed (perhaps the smaller one). Stop \
-             the node whose data is not needed, move its data directory away, and start it again; otherwise correct the list"
+            "the initial cluster, or the list of addresses to join, names a node of another cluster: the two clusters \
+             share no data. If they are to be one cluster, first find out which has the data that is needed (perhaps \
+             the smaller one). Stop the node whose data is not needed, move its data directory away, and start it \
+             again; otherwise correct the list"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Following what a node applies.
+//! A watch on the applied index.
 
 use quorate_core::LogId;
 
@@ -7,15 +7,15 @@ use crate::platform::{AsyncRuntime, Platform, Select2, WatchReceiver};
 use crate::raft::consensus::SoftStateWatch;
 use crate::raft::state_machine::AppliedWatch;
 
-/// Follows the last entry that a node has applied, so that a program learns of changes without asking for them again and again.
+/// Watches the last entry that a node has applied, so that an application learns of changes without polling.
 ///
 /// ```
 /// use quorate::{Bytes, Consistency, Context, Node, NodeConfig, StateMachine, StateMut};
 ///
 /// /// Keeps the last command.
-/// struct Drain;
+/// struct Last;
 ///
-/// impl StateMachine for Drain {
+/// impl StateMachine for Last {
 ///     fn apply(&self, _: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
 ///         state.put("last".into(), command.clone());
 ///         Bytes::new()
@@ -24,7 +24,7 @@ use crate::raft::state_machine::AppliedWatch;
 ///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let node = Node::start(NodeConfig::in_memory("n1"), Drain).await?;
+/// let node = Node::start(NodeConfig::in_memory("n1"), Last).await?;
 /// let mut applied = node.applied();
 /// node.write("hello".into()).await?;
 /// while applied.changed().await.is_some() {
@@ -40,13 +40,13 @@ use crate::raft::state_machine::AppliedWatch;
 pub struct Applied<P: Platform> {
     applied: AppliedWatch<P>,
     seen: Option<LogId>,
-    /// Ends when nothing is applied any more.
+    /// Closes when consensus stops.
     soft_state: SoftStateWatch<P>,
 }
 
 impl<P: Platform> Applied<P> {
-    /// Waits until another entry is the last one than when this was called before. Several may have been applied meanwhile, or the state of
-    /// another node may have been installed. `None` once the node has stopped.
+    /// Waits until the last applied entry differs from the previous result. Several entries may have been applied, or a
+    /// snapshot installed. `None` once the node has stopped.
     pub async fn changed(&mut self) -> Option<LogId> {
         let seen = self.seen;
         let changed = self.applied.wait_until(|applied| *applied != seen);
@@ -60,7 +60,7 @@ impl<P: Platform> Applied<P> {
 }
 
 impl<P: Platform> Node<P> {
-    /// Follows what this node applies. The first [`Applied::changed`] returns at once if anything was applied.
+    /// Watches what this node applies. The first [`Applied::changed`] returns at once if anything was applied.
     pub fn applied(&self) -> Applied<P> {
         Applied {
             applied: self.inner.ctx.store.applied_watch(),

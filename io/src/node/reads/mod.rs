@@ -1,4 +1,5 @@
-//! Reads, on any node: a quorum confirms the leader, and this node reads once it has applied what was committed by then.
+//! The read path. A linearizable read uses a read index: a quorum confirms the leader, and this node waits until it has
+//! applied everything that was committed by then.
 
 mod applied;
 mod single_flight;
@@ -23,11 +24,11 @@ use crate::raft::consensus::AttemptResult;
 use crate::view::View;
 use single_flight::SingleFlight;
 
-/// Reads that wait for a read index.
+/// Batches concurrent reads into shared read index rounds.
 pub(crate) struct ReadPath<P: Platform> {
-    /// From this node, which leads.
+    /// Rounds that this node runs as leader.
     local: SingleFlight<AttemptResult<LogId>>,
-    /// From the leader.
+    /// Rounds that are forwarded to the leader.
     forwarded: SingleFlight<AttemptResult<LogId>>,
     ctx: Arc<NodeContext<P>>,
     life: Arc<Lifecycle<P>>,
@@ -36,8 +37,8 @@ pub(crate) struct ReadPath<P: Platform> {
 }
 
 impl<P: Platform> Node<P> {
-    /// Runs a query that may take long, such as one over many keys, on a thread for such work. [`View::query`] would run it on the caller's
-    /// thread, where other tasks wait for it.
+    /// Runs a slow query, such as a large scan, on a blocking thread. [`View::query`] runs on the caller's thread, and
+    /// would delay other tasks.
     ///
     /// ```
     /// # use quorate::{Bytes, Consistency, Context, Node, NodeConfig, StateMachine, StateMut};
@@ -77,7 +78,7 @@ impl<P: Platform> Node<P> {
     ) -> Result<T, ReadError> {
         let view = view.clone();
         let found = P::Runtime::spawn_blocking(move || view.query(query)).await;
-        found.map_err(|error| ReadError(Reason::Failed(format!("the query ended by itself: {error}"))))?
+        found.map_err(|error| ReadError(Reason::Failed(format!("the query did not complete: {error}"))))?
     }
 
     /// A consistent, immutable view of the state.
@@ -87,14 +88,14 @@ impl<P: Platform> Node<P> {
     /// use quorate::Consistency;
     ///
     /// let view = node.read(Consistency::Linearizable).await?;
-    /// // Both are of the same moment.
+    /// // Both values are from the same state.
     /// let (from, to) = (view.get(b"from")?, view.get(b"to")?);
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
-    /// See [`ReadError`]. A read changes nothing: trying again is always safe.
+    /// See [`ReadError`]. A read changes nothing, so a retry is always safe.
     pub async fn read(&self, consistency: Consistency) -> Result<View, ReadError> {
         self.inner.reads.read(consistency).await
     }
@@ -133,7 +134,7 @@ impl<P: Platform> ReadPath<P> {
         }
     }
 
-    /// Answers another node that asks for a read index.
+    /// Handles a peer's read index request.
     pub(crate) async fn handle_read_index(self: &Arc<Self>) -> ResponseEnvelope {
         match self.read_index(self.ctx.config.request_timeout).await {
             AttemptResult::Done(index) => ResponseEnvelope {
@@ -145,7 +146,7 @@ impl<P: Platform> ReadPath<P> {
         }
     }
 
-    /// The read index, from this node if it leads.
+    /// The read index, if this node leads.
     pub(crate) async fn read_index(self: &Arc<Self>, timeout: Duration) -> AttemptResult<LogId> {
         let (found, is_first) = self.local.join();
         if is_first {
@@ -161,7 +162,7 @@ impl<P: Platform> ReadPath<P> {
         round.await.unwrap_or(AttemptResult::Retry(Reason::Timeout))
     }
 
-    /// The read index, from another node that leads.
+    /// The read index from a remote leader.
     async fn remote_read_index(self: &Arc<Self>, timeout: Duration) -> AttemptResult<LogId> {
         let (found, is_first) = self.forwarded.join();
         if is_first {
@@ -184,14 +185,14 @@ impl<P: Platform> ReadPath<P> {
     }
 }
 
-/// The read index that several requests wait for together.
+/// Waits for the result of a shared read index round.
 async fn await_read_index<P: Platform>(
     found: oneshot::Receiver<AttemptResult<LogId>>,
     timeout: Duration,
 ) -> AttemptResult<LogId> {
     match P::Runtime::timeout(timeout, found).await {
         Err(_) => AttemptResult::Retry(Reason::Timeout),
-        // The task that asked for it was stopped with the node.
+        // The round's task was stopped with the node.
         Ok(found) => found.unwrap_or(AttemptResult::Retry(Reason::Stopping)),
     }
 }

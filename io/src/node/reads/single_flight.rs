@@ -1,16 +1,15 @@
-//! Work that one task does for all callers that wait for it: many reads need one round of messages, not one each.
+//! Single flight: one task does the work for all waiting callers, so that many reads share one round of messages.
 
 use futures_channel::oneshot;
 
 use crate::jobs::lock;
 use crate::sync::Mutex;
 
-/// A caller that comes while the work is being done waits until it has been done once more: a result must not be older than the
-/// call that it answers.
+/// A caller that arrives during a round waits for the next round: a result must not be older than its call.
 pub(crate) struct SingleFlight<T>(Mutex<FlightState<T>>);
 
 struct FlightState<T> {
-    /// A task does the work, or is about to.
+    /// A task is doing the work, or is about to.
     is_running: bool,
     /// The callers that get the next result.
     next: Vec<oneshot::Sender<T>>,
@@ -22,7 +21,7 @@ impl<T> Default for SingleFlight<T> {
     }
 }
 
-/// Releases all callers that wait if the work is dropped half done.
+/// Releases all waiters if the work is cancelled.
 struct FlightGuard<'a, T>(&'a SingleFlight<T>);
 
 impl<T> Drop for FlightGuard<'_, T> {
@@ -43,19 +42,19 @@ impl<T: Clone> SingleFlight<T> {
         (receiver, !std::mem::replace(&mut waiting.is_running, true))
     }
 
-    /// Does the work for as long as a caller waits for it.
+    /// Runs rounds of work until no caller is waiting.
     pub(crate) async fn work<W: Future<Output = T>>(&self, work: impl Fn() -> W) {
         let guard = FlightGuard(self);
         while let Some(waiters) = self.next() {
             let result = work().await;
-            // An error only says that a caller no longer waits.
+            // An error only means that the caller no longer waits.
             waiters.into_iter().for_each(|sender| drop(sender.send(result.clone())));
         }
-        // Another task may do the work by now.
+        // Another task may have taken over by now.
         std::mem::forget(guard);
     }
 
-    /// The callers that wait for the work; `None` ends it.
+    /// The waiters of the next round; `None` ends the work.
     fn next(&self) -> Option<Vec<oneshot::Sender<T>>> {
         let mut waiting = lock(&self.0);
         waiting.is_running = !waiting.next.is_empty();

@@ -1,4 +1,4 @@
-//! A node's data directory before the node runs: its lock, its reserve, and what opening it returns.
+//! The data directory during startup: its lock, its reserve, and the result of opening it.
 
 use std::io;
 use std::path::Path;
@@ -22,14 +22,14 @@ use crate::raft::state_machine::StateMachineStore;
 use crate::reserve::{self, Reserve};
 use crate::store::StoreDirectory;
 
-/// Name of a file that marks a data directory in which a restore was not completed.
+/// The name of the file that marks an incomplete restore.
 pub(crate) const RESTORE_MARKER: &str = "restoring";
 
-/// A node that is started waits this long for the process that uses its data directory.
+/// How long startup waits for another process to release the data directory.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What a node starts with: read from its data directory, or new in memory mode.
+/// A node's storage at startup: recovered from its data directory, or new in memory mode.
 pub(crate) struct OpenedStorage<P: Platform> {
     pub(crate) log: LogStore<P>,
     pub(crate) store: StateMachineStore<P>,
@@ -53,13 +53,13 @@ pub(crate) struct Recovery<'a, P: Platform> {
     pub(crate) readers: Jobs<P::Disk>,
 }
 
-/// What works in a data directory. The directory is in use until all of it has ended.
+/// The lock and the workers of a data directory. The directory is in use until all of them have ended.
 pub(crate) struct DirHandles<P: Platform> {
     pub(crate) lock: DirLock<P>,
     pub(crate) jobs: Vec<Jobs<P::Disk>>,
 }
 
-/// Locks a data directory. While another process has it, this tries again for some seconds: a node that is restarted may still be stopping.
+/// Locks a data directory, retrying for a few seconds: during a restart the old process may still be stopping.
 pub(crate) async fn lock_dir<P: Platform>(
     jobs: &Jobs<P::Disk>,
     dir: &Path,
@@ -98,7 +98,7 @@ pub(crate) async fn open_reserve<P: Platform>(
     run_io(jobs, &path, move |disk, _| Reserve::open(disk, &job_dir, bytes, segment_bytes)).await
 }
 
-/// Where the state machine's store is.
+/// The directory of the state machine's store.
 pub(crate) fn store_directory<D: Disk>(
     jobs: &Jobs<D>,
     dir: &Path,
@@ -114,7 +114,7 @@ pub(crate) fn store_directory<D: Disk>(
     }
 }
 
-/// A new random identity: never derived from a name, never used again.
+/// A new random identity: never derived from a name, and never reused.
 pub(crate) fn fresh_identity<P: Platform>() -> LogIdentity {
     let mut rng = P::Runtime::thread_rng();
     let uuid = u128::from(rng.next_u64()) << 64 | u128::from(rng.next_u64());

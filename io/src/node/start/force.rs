@@ -1,9 +1,9 @@
-//! Carries out [`NodeConfig::force_new_cluster`]: what is decided, and why a crash does no harm, is in
-//! [`quorate_core::bootstrap::forcing`].
+//! Implements [`NodeConfig::force_new_cluster`]. [`quorate_core::bootstrap::forcing`] has the decisions, and explains
+//! why they are crash safe.
 //!
-//! An operator may forget to remove the setting, and then it applies to every start, also in a healthy cluster. So the node
-//! first starts as a member of its old cluster, and asks the other members: if they are a quorum with it, nothing is forced.
-//! While it asks it answers others that ask at the same time.
+//! If an operator forgets to remove the setting, it applies to every start, even in a healthy cluster. So the node
+//! first starts as a member of its old cluster and probes the other members: if a quorum is reachable, nothing is
+//! forced. Meanwhile it responds to the probes of other members.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -26,7 +26,7 @@ fn decide(config: &NodeConfig, records: &ClusterRecords) -> Forcing {
     forcing(config.force_new_cluster, records.bootstrap.as_ref(), records.cluster())
 }
 
-/// Whether this node is already the only member of a forced cluster: no other node has data for it.
+/// Whether this node is already the only member of a forced cluster, so that no other node has its data.
 pub(crate) fn is_sole_member(config: &NodeConfig, records: &ClusterRecords) -> bool {
     matches!(decide(config, records), Forcing::Finish(_))
 }
@@ -36,7 +36,7 @@ pub(crate) fn is_pending(config: &NodeConfig, records: &ClusterRecords) -> bool 
     decide(config, records) == Forcing::Begin
 }
 
-/// Refuses a directory without data of a cluster, before anything is written to it.
+/// Rejects a directory without a cluster's data, before anything is written to it.
 pub(crate) fn check(config: &NodeConfig, dir: &Path, records: &ClusterRecords) -> Result<(), StartError> {
     match decide(config, records) {
         Forcing::NoCluster => Err(StartError::NothingToForce(dir.to_owned())),
@@ -53,8 +53,8 @@ pub(crate) async fn apply<P: Platform>(config: &NodeConfig, opened: &mut OpenedS
         Forcing::DoneBefore => {
             tracing::warn!(
                 cluster = %from,
-                "force a new cluster: an earlier start has done it, so this start changes nothing. Remove the setting: it works \
-                 again after a start without it"
+                "force a new cluster: an earlier start has done it, so this start changes nothing. Remove the setting: \
+                 it works again after a start without it"
             );
             return Ok(());
         }
@@ -74,14 +74,14 @@ pub(crate) async fn apply<P: Platform>(config: &NodeConfig, opened: &mut OpenedS
     let (from, cluster) = (record.forced_from().unwrap_or_default(), record.cluster_id());
     tracing::warn!(
         %from, %cluster, %node, %last,
-        "force a new cluster: this node is now the only member of a new cluster, with the data that it had of the old one. Writes \
-         that the other members acknowledged and this node had not received are lost. Never start the other members with their \
-         old data again: delete their data directories, and let them join"
+        "force a new cluster: this node is now the only member of a new cluster, with the data that it had of the old \
+         one. Writes that the other members acknowledged and this node had not received are lost. Never start the \
+         other members with their old data again: delete their data directories, and let them join"
     );
     Ok(())
 }
 
-/// Makes the record durable. It takes precedence over the record of an admission to the old cluster, which is then deleted.
+/// Persists the record. It supersedes an admission record of the old cluster, which is then deleted.
 async fn persist<P: Platform>(
     dir: &Path,
     opened: &mut OpenedStorage<P>,
@@ -99,32 +99,32 @@ async fn persist<P: Platform>(
     Ok(())
 }
 
-/// Between two rounds of asking the members of the old cluster.
+/// The interval between probes of the old cluster's members.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 impl<P: Platform> Node<P> {
-    /// Whether the old cluster has a quorum, with this node. Asks for as long as it may take to start all its members together
-    /// ([`NodeConfig::bootstrap_grace`]).
+    /// Whether the old cluster, including this node, has a quorum. Probes for as long as all its members may need to
+    /// start ([`NodeConfig::bootstrap_grace`]).
     pub(crate) async fn should_skip_force(&self) -> Result<bool, StartError> {
         let grace = self.inner.ctx.config.bootstrap_grace;
         let until = Moment::<P>::now() + grace;
         let seconds = grace.as_secs();
-        tracing::warn!("force a new cluster: looking for the members of the old cluster first, for {seconds} s");
+        tracing::warn!("force a new cluster: probing the members of the old cluster first, for {seconds} s");
         loop {
             if let Some(error) = self.inner.life.failure() {
-                // It returns the same error.
+                // `stop` returns the same error.
                 let _ = self.stop().await;
                 return Err(StartError::Consensus(error));
             }
             let membership = self.inner.ctx.consensus.members().membership();
             let reachable = self.inner.peers.reachable_members().await;
             let is_quorum = |voters: &BTreeSet<NodeId>| voters.intersection(&reachable).count() > voters.len() / 2;
-            // Consensus has not read its membership yet, if there is none.
+            // The membership is empty until consensus has loaded it.
             if !membership.configs.is_empty() && membership.configs.iter().all(is_quorum) {
                 tracing::error!(
                     cluster = %self.inner.ctx.identity.cluster(),
-                    "force a new cluster: nothing is forced, since the cluster has a quorum. This node goes on as a member of it. \
-                     Remove the setting"
+                    "force a new cluster: nothing is forced, since the cluster has a quorum. This node continues as a \
+                     member of it. Remove the setting"
                 );
                 return Ok(true);
             }
@@ -136,8 +136,9 @@ impl<P: Platform> Node<P> {
                 let is_empty = self.inner.ctx.log.last_index().is_none() && self.inner.ctx.store.durable().is_none();
                 if is_empty {
                     tracing::error!(
-                        "force a new cluster: nothing is forced, since this node was admitted to its cluster and has no data of \
-                         it yet. It waits for the other members. Use the setting on a member that has the data"
+                        "force a new cluster: nothing is forced, since this node was admitted to its cluster and has \
+                         no data of it yet. It waits for the other members. Use the setting on a member that has the \
+                         data"
                     );
                 }
                 return Ok(is_empty);
@@ -146,7 +147,7 @@ impl<P: Platform> Node<P> {
         }
     }
 
-    /// The name of a member that says that it belongs to another cluster now.
+    /// The name of a member that now belongs to another cluster.
     fn member_in_other_cluster(&self, membership: &Membership) -> Option<String> {
         let peers = self.inner.tracker.members();
         let is_foreign = |error: &HandshakeError| error.code == RejectCode::OtherCluster;

@@ -1,5 +1,4 @@
-//! Starting a node: directory, store, log, consensus, listener, in this order. A start that fails leaves nothing
-//! running.
+//! Node startup: directory, store, log, consensus and listener, in this order. A failed start leaves nothing running.
 
 pub(crate) mod directory;
 mod force;
@@ -34,11 +33,11 @@ use crate::transport::{LocalIdentity, PeerClient, PeerServer, SharedIdentity};
 use directory::{DirHandles, OpenedStorage};
 use open::{open_dir, open_memory};
 
-/// A frame or a snapshot chunk is longer than the command in it by less than this.
+/// An upper bound on what a frame or a snapshot chunk adds to the size of a command.
 const COMMAND_OVERHEAD_BYTES: usize = 64 << 10;
 
-/// What a start has begun. All of it is ended before the data directory is released, whether a caller still waits for the node
-/// or not.
+/// What startup has acquired. All of it is shut down before the data directory is released, even if the caller was
+/// cancelled.
 struct StartupResources<P: Platform> {
     handles: DirHandles<P>,
     data: Option<(LogStore<P>, StateMachineStore<P>)>,
@@ -55,7 +54,7 @@ impl<P: Platform> StartupResources<P> {
             let _ = node.stop().await;
         }
         if let Some((log, store)) = self.data.take() {
-            // An error here would only hide the reason for which the start ends.
+            // An error here would hide the original one.
             let _ = log.close().await;
             close_storage(&log, &store, None).await;
         }
@@ -66,7 +65,7 @@ impl<P: Platform> StartupResources<P> {
     }
 }
 
-/// Starts a node in a task of its own. If the caller gives up, what has begun is ended.
+/// Starts a node in a separate task, which cleans up if the caller is cancelled.
 pub(crate) async fn start<P: Platform>(
     platform: P,
     config: NodeConfig,
@@ -133,9 +132,9 @@ async fn run_startup<P: Platform>(
             Ok(assembled) => assembled,
             Err(error) => {
                 resources.release().await;
-                // Consensus replays the log as it starts, and reads the store for that. If it has found damage, the store is
-                // marked by now, and rebuilt when it is opened again. If the log has failed as well, this process does not know
-                // what is on the disk, and must not go on.
+                // Starting consensus replays the log, which reads the store. If that found corruption, the store is now
+                // marked, and is rebuilt when reopened. If the log has also failed, the disk's content is unknown, and
+                // this process must not continue.
                 let can_rebuild = matches!(store.fault(), Some(StoreError::Damaged { .. })) && log.failure().is_none();
                 if !can_rebuild || has_rebuilt {
                     return Err(error);
@@ -154,21 +153,21 @@ async fn run_startup<P: Platform>(
     }
 }
 
-/// What is left to do once a node is assembled.
+/// The remaining steps after a node is assembled.
 struct LaunchPlan {
     quiet: Option<Duration>,
     mode: StartMode,
 }
 
-/// How a node gets into a cluster.
+/// How a node enters a cluster.
 enum StartMode {
-    /// It has bootstrapped one, with this record.
+    /// The node has bootstrapped a cluster with this record.
     Bootstrapped(BootstrapRecord),
-    /// It was admitted to one.
+    /// The node was admitted earlier.
     Admitted,
-    /// It is to bootstrap one.
+    /// The node has yet to bootstrap.
     Bootstrap(Box<Bootstrap>),
-    /// It waits to be admitted, and asks at these addresses.
+    /// The node awaits admission, and sends join requests to these addresses.
     Wait(Vec<Vec<String>>),
 }
 
@@ -186,7 +185,7 @@ async fn assemble<P: Platform>(
     if !probes_first {
         force::apply(&config, &mut opened).await?;
     }
-    // Checked before anything runs, so that a mistake of an operator is returned as an error.
+    // Checked before anything runs, so that a misconfiguration is returned as an error.
     let mode = start_mode(&config, &opened)?;
     let is_admitted = opened.records.admission.is_some();
     let quiet = opened.has_history.then(|| config.timing.quiet_after_restart());
@@ -230,13 +229,13 @@ impl<P: Platform> Node<P> {
     async fn launch(&self, plan: LaunchPlan) -> Result<(), StartError> {
         match &plan.mode {
             StartMode::Bootstrapped(record) => self.inner.cluster.enter_cluster(record).await,
-            // Before a leader can contact it to admit it.
+            // Must precede listening, after which a leader can admit this node.
             StartMode::Wait(_) => self.inner.cluster.await_admission(),
             StartMode::Admitted | StartMode::Bootstrap(_) => {}
         }
         self.inner.ctx.transport.add_hint(None, &self.inner.ctx.config.join);
         if let Err(error) = listen(self, plan.quiet).await {
-            // An error here would only hide the reason.
+            // An error here would hide the original one.
             let _ = self.stop().await;
             return Err(error);
         }
@@ -281,7 +280,7 @@ fn start_mode<P: Platform>(config: &NodeConfig, opened: &OpenedStorage<P>) -> Re
     match &opened.records.bootstrap {
         Some(record) if record.bootstrapped => return Ok(StartMode::Bootstrapped(record.clone())),
         _ if opened.records.admission.is_some() => return Ok(StartMode::Admitted),
-        // It may have to bootstrap a cluster that it has accepted, whatever its settings say now.
+        // An accepted bootstrap may have to be completed, whatever the configuration says now.
         _ if opened.records.promise.as_ref().is_some_and(|promise| promise.record().is_some()) => {}
         _ if !config.join.is_empty() => return Ok(StartMode::Wait(config.join_peers().collect())),
         _ if config.initial_state == InitialState::Existing => {

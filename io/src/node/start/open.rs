@@ -1,4 +1,4 @@
-//! Opening a data directory, or memory in its place: first the store, then the log, and a rebuild if the store is damaged.
+//! Opens a node's storage, on disk or in memory: the store, then the log, with a rebuild if the store is corrupt.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::raft::state_machine::{OpenedStore, StoreLocation, StoreOwner};
 use crate::reserve::Reserve;
 use crate::store::{self, StoreError};
 
-/// How often a store is rebuilt in one start at most: a disk that damages it each time cannot be relied on.
+/// The limit on rebuilds per start: a disk that corrupts the store every time is unreliable.
 const REBUILDS_MAX: u32 = 3;
 
 pub(crate) async fn open_dir<P: Platform>(
@@ -56,10 +56,13 @@ pub(crate) async fn open_dir<P: Platform>(
             Err(error) if rebuilt < REBUILDS_MAX => {
                 let rechecks = matches!(error, StartError::Store(_)) && !std::mem::replace(&mut rechecked, true);
                 let corruption = store_corruption(error, &store_dir.dir)?;
-                // A store is given up only for damage that a second look finds again. It gets one such look: a store that reads
-                // well and still does not open is of no use.
+                // A store is discarded only if a second read confirms the corruption. There is one such recheck: a
+                // store that reads correctly and still does not open is useless.
                 if rechecks && store_dir.run(store::open::is_intact).await? {
-                    tracing::warn!(damage = %corruption, "the store was reported damaged, but all of it reads well now: this node goes on with it");
+                    tracing::warn!(
+                        damage = %corruption,
+                        "the store was reported corrupt, but a full reread found no error: this node continues with it"
+                    );
                     continue;
                 }
                 recovery.rebuild(corruption).await?;
@@ -112,7 +115,7 @@ pub(crate) async fn open_memory<P: Platform>(
     })
 }
 
-/// The damage, if `error` says that only the state is lost.
+/// Returns the corruption if `error` means that only the store is lost.
 fn store_corruption(error: StartError, store_dir: &Path) -> Result<StoreError, StartError> {
     match error {
         StartError::Store(corruption @ StoreError::Damaged { .. }) => Ok(corruption),

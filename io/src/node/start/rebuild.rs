@@ -1,26 +1,26 @@
-//! Rebuilds a store that is damaged, or behind its log, before consensus starts. The node keeps its identity.
+//! Rebuilds a store that is corrupt, or behind its log, before consensus starts. The node keeps its identity.
 //!
 //! ```text
-//!   damage found by a read ──► marker in the store's directory ──► the node stops, exit code 6 ──► next start ─┐
-//!   damage found by opening the store, or a store behind the purged part of the log ───────────────────────────┤
-//!                                      no damage is found when all of the store is read again: it goes on ◄────┤
-//!                                                                                                              ▼
-//!             the log has all: an empty store                the log goes on from a snapshot, at P, or was
-//!                                  │                         behind it: a peer's snapshot at or above P
-//!                                  └───────────────────┬──────────────────────────┘
-//!                                        the usual start: replay of the log
+//!   corruption found by a read ──► marker in the store's directory ──► stop with exit code 6 ──► next start ─┐
+//!   corruption found on opening, or a store behind the purged part of the log ───────────────────────────────┤
+//!                                         a full reread finds no corruption: the store is kept ◄─────────────┤
+//!                                                                                                            ▼
+//!           the log is complete: an empty store          the log continues from a snapshot at P, or was
+//!                              │                         behind it: a peer's snapshot at or above P
+//!                              └───────────────────┬──────────────────────────┘
+//!                                      normal startup: log replay
 //! ```
 //!
-//! Why this is safe. The vote and the log are not touched, so this node keeps every vote and every entry that it
-//! acknowledged. A snapshot has committed entries only. So if the log has a different entry at the snapshot's last index,
-//! that entry and those after it were never committed; and if the log ends before that index, all its entries
-//! are in the snapshot. In these two cases opening the log resets it to the snapshot, as after any other
-//! snapshot. In all others the log keeps every entry after the snapshot. An empty store replays everything that this
-//! node ever acknowledged: a snapshot is acknowledged only once the log has a record of it.
+//! Safety: the vote and the log are not modified, so this node keeps every vote and entry that it acknowledged. A
+//! snapshot contains only committed entries. So if the log has a different entry at the snapshot's last index, that
+//! entry and its successors were never committed; and if the log ends before that index, all its entries are in the
+//! snapshot. In these two cases opening the log resets it to the snapshot, as after any other snapshot. Otherwise the
+//! log keeps every entry after the snapshot. An empty store replays everything that this node ever acknowledged,
+//! because a snapshot is acknowledged only once the log has a record of it.
 //!
-//! Until it is done the node has no server and no consensus: it does not vote, serves nothing, and does not learn new
-//! addresses of peers. If all peers move meanwhile, it has to be started again with the new addresses (`--join`). If it was
-//! removed from its cluster, the peers that it asks say so, and it does not start.
+//! During the rebuild the node runs no server and no consensus: it does not vote, serve requests, or learn new peer
+//! addresses. If all peers move meanwhile, it must be restarted with their new addresses (`--join`). If it was removed
+//! from its cluster, the peers report that, and it does not start.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -44,20 +44,23 @@ use crate::snapshot_transfer::{SendGuard, TransferProgress};
 use crate::store::{GenerationBuilder, StoreError, directory};
 use crate::transport::{CallError, LocalIdentity, PeerClient, PeerIdentity, PeerTarget, PullStream, SharedIdentity};
 
-/// Between two rounds of asking all peers.
+/// The interval between rounds of requests to all peers.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a peer that has sent a part is asked for the rest, before other peers are asked, which begin from the start.
+/// How long an interrupted transfer is resumed from the same peer, before starting over with another.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl<P: Platform> Recovery<'_, P> {
-    /// Replaces a damaged store by a new one. Waits for a peer that has the state for as long as it takes.
+    /// Replaces a corrupt store with a new one. Waits indefinitely for a peer that has the state.
     pub(crate) async fn rebuild(&self, corruption: StoreError) -> Result<(), StartError> {
         let Some(log) = log_store::peek(&self.readers, self.dir).await? else {
             // A store without a log belongs to no node.
             return Err(corruption.into());
         };
         let generation = self.store_dir.run(directory::next_generation).await?;
-        tracing::warn!(damage = %corruption, "the state machine's store is damaged: this node rebuilds it; the log is intact");
+        tracing::warn!(
+            damage = %corruption,
+            "the state machine's store is corrupt: this node rebuilds it; the log is intact"
+        );
         match log.snapshot {
             None => self.create_empty(generation).await?,
             Some(snapshot) => {
@@ -72,7 +75,7 @@ impl<P: Platform> Recovery<'_, P> {
         Ok(())
     }
 
-    /// Makes an empty store: the log has everything from the first entry on.
+    /// Creates an empty store, for a log that is complete from its first entry.
     async fn create_empty(&self, generation: u64) -> Result<(), StoreError> {
         let created = self.store_dir.run(move |disk, dir| {
             directory::remove_others(disk, dir, generation)?;
@@ -82,8 +85,8 @@ impl<P: Platform> Recovery<'_, P> {
         created.await
     }
 
-    /// The nodes that may have the state: the members of the newest known configuration, those of the bootstrap record, and the
-    /// addresses of the list of the initial cluster, in this order. None if this node is alone in a forced cluster.
+    /// The nodes that may have the state, in order: the latest known members, those of the bootstrap record, and the
+    /// configured addresses. Empty if this node is the only member of a forced cluster.
     fn sources(&self, log: &LogSummary) -> Vec<PeerTarget> {
         if force::is_sole_member(self.config, &self.records) {
             return Vec::new();
@@ -97,13 +100,13 @@ impl<P: Platform> Recovery<'_, P> {
         let configured = self.config.listed_peers().chain(self.config.join_peers());
         known
             .chain(configured.map(|addrs| PeerTarget { node: None, addrs }))
-            // An initial member and the node that has replaced it may have the same address.
+            // An initial member and its replacement may have the same address.
             .filter(|target| !target.addrs.is_empty() && seen.insert((target.node, target.addrs.clone())))
             .collect()
     }
 
-    /// Returns whether a peer had the state. Gives up only if this node is to force a new cluster, after the time for
-    /// which it looks for the old one.
+    /// Returns whether a peer had the state. Gives up only if this node is to force a new cluster, after the bootstrap
+    /// grace period.
     async fn pull_from(
         &self,
         sources: &[PeerTarget],
@@ -116,7 +119,7 @@ impl<P: Platform> Recovery<'_, P> {
         let identity = SharedIdentity::new(LocalIdentity {
             cluster_id: self.records.cluster(),
             node_id: log.identity.node_id,
-            // The epoch of this start is durable only once the log is opened.
+            // This start's boot epoch becomes durable only when the log is opened.
             process: Process { boot_epoch: log.boot_epoch, ..Process::default() },
             name: self.config.name.clone(),
             membership: self.records.admission.map(|admission| admission.at),
@@ -158,7 +161,7 @@ impl<P: Platform> Recovery<'_, P> {
         }
     }
 
-    /// Pulls a snapshot from a peer. If that is interrupted, what has been received stays in `begun`.
+    /// Pulls a snapshot from a peer. After an interruption the received part stays in `partial`.
     async fn pull(
         &self,
         peers: &PeerClient<P>,
@@ -183,9 +186,9 @@ impl<P: Platform> Recovery<'_, P> {
             return Err(peer_error("its snapshot is older than the one that this node had"));
         }
         if !resumes || partial.as_ref().is_none_or(|receiver| *receiver.manifest() != manifest) {
-            // What was received of another snapshot is deleted first: it has the same name.
+            // Delete the part of another snapshot first: it has the same file name.
             *partial = None;
-            // Only now: as long as no peer has the state, what is left of the damaged store stays.
+            // The remains of the corrupt store are kept until a peer has the state.
             self.store_dir.run(move |disk, dir| directory::remove_others(disk, dir, generation)).await?;
         }
         let layout = Some(self.machine.layout());
@@ -214,20 +217,20 @@ async fn receive<P: Platform>(
                 receiver.write_chunk(chunk).await?;
             }
             PulledPart::End(trailer) => break Trailer::decode(&trailer).map_err(peer_error)?,
-            PulledPart::Begin(_) | PulledPart::Failed(_) => return Err(peer_error("a snapshot that begins twice")),
+            PulledPart::Begin(_) | PulledPart::Failed(_) => return Err(peer_error("a snapshot with two headers")),
         }
     };
     progress.arrived();
     Ok(receiver.complete(trailer).await?)
 }
 
-/// Why a pull did not succeed.
+/// Why a pull failed.
 #[derive(Debug, thiserror::Error)]
 enum PullError {
-    /// Another peer may have it, or the same one later.
+    /// Another peer, or a later attempt, may succeed.
     #[error("{0}")]
     Peer(String),
-    /// No peer will send the state to this node any more.
+    /// No peer will send the state to this node again.
     #[error("this node was removed from its cluster")]
     Removed,
     #[error(transparent)]
@@ -264,12 +267,12 @@ async fn next_part<R: AsyncRuntime>(stream: &mut PullStream<R>) -> Result<Pulled
 struct PullSender<R: AsyncRuntime> {
     parts: SnapshotParts,
     progress: TransferProgress<R>,
-    /// Dropped when the last part is on its way.
+    /// Dropped when the last part has been sent.
     sending: Option<SendGuard<R>>,
 }
 
 impl<R: AsyncRuntime> PullSender<R> {
-    /// The next part to send; `None` after the last. It waits for the disk.
+    /// The next part to send; `None` after the last. Blocks on the disk.
     fn next(mut self) -> Option<(PulledPart, Self)> {
         let part = match self.parts.next() {
             Ok(part) => part?,
@@ -299,7 +302,7 @@ impl<R: AsyncRuntime> PullSender<R> {
 }
 
 impl<P: Platform> NodeContext<P> {
-    /// Sends this node's durable state to a member whose own is lost.
+    /// Sends this node's durable state to a member that has lost its own.
     pub(crate) fn serve_pull(
         self: &Arc<Self>,
         from: &PeerIdentity,
@@ -336,7 +339,7 @@ impl<P: Platform> NodeContext<P> {
         });
         let (manifest, chunks) = rest.unwrap_or_else(|| store.durable_state());
         if manifest.applied < Some(at_least) {
-            // The peer asks again.
+            // The peer retries.
             let _ = self.consensus.trigger_snapshot().await;
             return Err(not_ready("this node has no snapshot that is new enough yet"));
         }

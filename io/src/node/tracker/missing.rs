@@ -1,4 +1,4 @@
-//! Why a node is missing: for `/readyz`, for `/cluster/nodes`, and for the log. Each reason is logged once, however often this node tries again.
+//! Why a peer is missing, for `/readyz`, `/cluster/nodes` and the log. Each reason is logged once, despite retries.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,19 +7,19 @@ use tracing::Level;
 
 use crate::transport::{CallError, NotSentReason};
 
-/// Nodes are started one after another: one that is missing for less than this is not logged.
+/// Nodes start one after another, so a shorter absence is not logged.
 const LOG_AFTER: Duration = Duration::from_secs(2);
-/// At most this many reasons are logged for one node, until it is there.
+/// The limit on logged reasons per absence.
 const REASONS_MAX: usize = 8;
 
-/// A node that another one's configuration names, and that it cannot reach or that refuses to talk to it.
+/// A configured peer that is unreachable, or rejects this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MissingPeer {
-    /// Its name on the list of the initial cluster, or the address where it was asked.
+    /// The peer's name in the initial cluster, or else its address.
     pub name: String,
-    /// The addresses at which it was asked.
+    /// The addresses that were dialled.
     pub peer_addrs: Vec<String>,
-    /// Why it is missing.
+    /// Why the peer is missing.
     pub why: String,
 }
 
@@ -30,13 +30,13 @@ pub(crate) struct Absence(Option<AbsenceRecord>);
 struct AbsenceRecord {
     peer: MissingPeer,
     since: Duration,
-    /// The reasons that were logged, without digits: another port or term is no new reason.
+    /// The logged reasons, without digits: another port or term is not a new reason.
     logged: BTreeSet<String>,
 }
 
 impl Absence {
-    /// The peer did not answer, or refused. `told` is the level at which this is logged, `None` if it is logged elsewhere: a
-    /// warning is about a peer that is there and refuses.
+    /// Records that the peer did not respond, or rejected this node. `level` is the log level (a warning for a
+    /// rejection), or `None` if the caller logs.
     pub(crate) fn record_failure(&mut self, now: Duration, peer: MissingPeer, level: Option<Level>) -> AbsenceEvent {
         let fresh = || AbsenceRecord { peer: peer.clone(), since: now, logged: BTreeSet::new() };
         let record = self.0.get_or_insert_with(fresh);
@@ -49,13 +49,13 @@ impl Absence {
         }
     }
 
-    /// It is there, or is not expected any more.
+    /// The peer is back, or is no longer expected.
     pub(crate) fn clear(&mut self) -> AbsenceEvent {
         let logged = self.0.take().filter(|record| !record.logged.is_empty());
         logged.map_or(AbsenceEvent::None, |record| AbsenceEvent::Back(record.peer.name))
     }
 
-    /// Why it is missing, if that has lasted for `at_least`.
+    /// Why the peer is missing, if it has been missing for `at_least`.
     pub(crate) fn reason_after(&self, now: Duration, at_least: Duration) -> Option<String> {
         let record = self.0.as_ref().filter(|record| now.saturating_sub(record.since) >= at_least);
         record.map(|record| record.peer.why.clone())
@@ -66,7 +66,7 @@ impl Absence {
     }
 }
 
-/// What there is to log about a node, once no lock is held.
+/// What to log about a peer after the lock is released.
 #[must_use]
 pub(crate) enum AbsenceEvent {
     None,
@@ -81,7 +81,7 @@ impl AbsenceEvent {
             Self::Missing(MissingPeer { name, peer_addrs, why }, level) => {
                 let addrs = peer_addrs.join(",");
                 match level {
-                    Level::WARN => tracing::warn!(addrs, "{name} does not talk to this node: {why}"),
+                    Level::WARN => tracing::warn!(addrs, "{name} rejects this node: {why}"),
                     _ => tracing::info!(addrs, "{name} is missing: {why}"),
                 }
             }
@@ -90,12 +90,12 @@ impl AbsenceEvent {
     }
 }
 
-/// The error without the outcome of the request, which does not matter for a mere question.
+/// The error text without the request's outcome, which is irrelevant for a read-only request.
 pub(crate) fn call_reason(error: &CallError) -> String {
     match error {
         CallError::NotSent(NotSentReason::Unreachable(why)) => why.clone(),
         CallError::NotSent(NotSentReason::Rejected(error)) => error.text.clone(),
         CallError::NotSent(error) => error.to_string(),
-        CallError::Unknown(error) => format!("no answer: {error}"),
+        CallError::Unknown(error) => format!("no response: {error}"),
     }
 }

@@ -1,4 +1,4 @@
-//! All that a node knows of the others, in one record for each. (Which process of a peer it talks to is known to the transport.)
+//! A node's knowledge of its peers, one record each. (The transport tracks the identity of each peer's process.)
 
 pub(crate) mod missing;
 
@@ -19,67 +19,66 @@ use crate::jobs::lock;
 use crate::platform::{Instant, Moment, Platform};
 use missing::{Absence, AbsenceEvent};
 
-/// How often peers are pinged, so that `/cluster/nodes` shows on every node which members can be reached.
+/// How often peers are pinged, so that `/cluster/nodes` on every node shows which members are reachable.
 pub(crate) const PING_INTERVAL: Duration = Duration::from_secs(1);
-/// A member that was not heard from for so many rounds of pings is lost, or cut off.
+/// After this many missed pings a member counts as lost or partitioned.
 const LOST_AFTER: u32 = 3;
-/// A node that has not answered for this many rounds no longer counts as being in another cluster.
+/// After this many rounds without a response, a node no longer counts as being in another cluster.
 const SILENT_ROUNDS_MAX: u32 = 10;
 
-/// See the [module](self).
+/// The state of the members, and of the configured peers that are not members.
 pub(crate) struct PeerTracker<P: Platform> {
     started: Moment<P>,
     members: Mutex<BTreeMap<NodeId, PeerState>>,
-    /// Nodes that this node's configuration names and that are no members, by their names or addresses.
+    /// Configured peers that are not members, by name or address.
     listed: Mutex<BTreeMap<String, ListedPeer>>,
-    /// Whether every member that could be reached since the start has accepted this node's process.
+    /// Whether every member that was reachable since startup has accepted this node's process.
     is_disk_accepted: AtomicBool,
     ctx: Arc<NodeContext<P>>,
 }
 
-/// What is known of a member.
+/// The known state of a member, mostly from its last ping response.
 #[derive(Default)]
 pub(crate) struct PeerState {
-    /// Whether it answered the last ping.
+    /// Whether the last ping succeeded.
     pub(crate) reachable: bool,
-    /// Whether it has answered since this node started.
+    /// Whether any ping has succeeded since this node started.
     pub(crate) has_responded: bool,
-    /// Whether it was heard from since this node started.
+    /// Whether there was any contact since this node started.
     had_contact: bool,
-    /// How many pings it has not answered since it was last heard from.
+    /// Failed pings since the last contact.
     missed_pings: u32,
-    /// Why it does not answer.
+    /// Why the member does not respond.
     pub(crate) missing: Absence,
-    /// Where clients reach it, as it said when it last answered.
+    /// The member's client addresses.
     pub(crate) api_addrs: Vec<String>,
-    /// How many of its last answers to pings came too late for a heartbeat.
+    /// Consecutive ping responses that were too slow for a heartbeat.
     pub(crate) slow_pings: u32,
-    /// Whether it said, when it last answered, that it cannot connect to the leader that it follows.
+    /// Whether the member cannot connect to its leader.
     pub(crate) leader_unreachable: bool,
-    /// Whether its disk was full when it last answered.
     pub(crate) disk_full: bool,
-    /// The members that cannot keep up with what is written, as it said when it last answered. Only a leader knows.
+    /// The slow followers that the member reported. Only a leader knows them.
     pub(crate) too_slow: BTreeSet<NodeId>,
-    /// The digest of its state at the last entry at which the two were compared, if it differed from this node's.
+    /// The member's digest at the last comparison, if it differed from this node's.
     pub(crate) diverged_at: Option<DigestAt>,
-    /// Why it does not talk to this node, if it said so at the last ping.
+    /// Why the member rejected the last ping's handshake.
     pub(crate) handshake_error: Option<HandshakeError>,
 }
 
-/// What is known of a node that is named and is no member.
+/// The known state of a configured peer that is not a member.
 struct ListedPeer {
     addrs: Vec<String>,
     missing: Absence,
     foreign: Option<ForeignPeer>,
 }
 
-/// A node is in another cluster, or its disk is a copy of this node's, or the other way round.
+/// A node in another cluster, or a node whose disk is a copy of this node's or vice versa.
 #[derive(Clone)]
 pub(crate) struct ForeignPeer {
     pub(crate) is_copy: bool,
-    /// The text of its answer.
+    /// The text of its handshake error.
     pub(crate) message: String,
-    /// For how many rounds since then it has not answered.
+    /// Rounds without a response since then.
     pub(crate) silent_rounds: u32,
 }
 
@@ -92,12 +91,11 @@ impl PeerState {
         }
     }
 
-    /// It has answered, or has sent a ping itself.
+    /// The member has responded, or has sent a ping itself.
     pub(crate) fn record_contact(&mut self) {
         (self.missed_pings, self.had_contact) = (0, true);
     }
 
-    /// It has not answered a ping.
     pub(crate) fn record_missed_ping(&mut self) {
         self.missed_pings = self.missed_pings.saturating_add(1);
     }
@@ -115,7 +113,7 @@ impl<P: Platform> PeerTracker<P> {
         self.started.elapsed()
     }
 
-    /// The members, without this node. Do not ask consensus while this is held: conditions on its watch take this lock.
+    /// The other members. Do not call consensus while holding the guard: predicates on its watch take this lock.
     pub(crate) fn members(&self) -> MutexGuard<'_, BTreeMap<NodeId, PeerState>> {
         lock(&self.members)
     }
@@ -124,22 +122,21 @@ impl<P: Platform> PeerTracker<P> {
         self.members().get(&id).is_some_and(|peer| peer.reachable)
     }
 
-    /// Whether a member has answered since this node started.
+    /// Whether a member has responded since this node started.
     pub(crate) fn has_responded(&self, id: NodeId) -> bool {
         self.members().get(&id).is_some_and(|peer| peer.has_responded)
     }
 
-    /// Whether all members that can be reached have been asked whether this node's disk is a copy or an older state.
+    /// Whether all reachable members have verified that this node's disk is neither a copy nor a rollback.
     pub(crate) fn is_disk_accepted(&self) -> bool {
         self.is_disk_accepted.load(Ordering::Acquire)
     }
 
-    /// They have.
     pub(crate) fn mark_disk_accepted(&self) {
         self.is_disk_accepted.store(true, Ordering::Release);
     }
 
-    /// No node of this node's cluster, or one that bootstraps it with this node, is at these addresses. See [`Absence::miss`].
+    /// Records that no current or prospective member is at these addresses. See [`Absence::record_failure`].
     pub(crate) fn mark_missing(&self, addrs: &[String], why: String, level: Option<Level>) {
         let (now, name) = (self.uptime(), self.ctx.config.name_at(addrs));
         let peer = MissingPeer { name: name.clone(), peer_addrs: addrs.to_vec(), why };
@@ -148,38 +145,38 @@ impl<P: Platform> PeerTracker<P> {
         event.log();
     }
 
-    /// This node of the configuration is there.
+    /// Records that a configured peer has responded.
     pub(crate) fn mark_found(&self, name: &str) {
         let event = lock(&self.listed).get_mut(name).map_or(AbsenceEvent::None, |listed| listed.missing.clear());
         event.log();
     }
 
-    /// The configuration names these; others are not missing any more.
+    /// Clears the absences of the peers for which `is_named` is false.
     pub(crate) fn retain_missing(&self, is_named: impl Fn(&str) -> bool) {
         let mut listed = lock(&self.listed);
         listed.iter_mut().filter(|(name, _)| !is_named(name)).for_each(|(_, it)| it.missing = Absence::default());
     }
 
-    /// The nodes that the configuration names and that are missing.
+    /// The configured peers that are missing.
     pub(crate) fn missing(&self) -> Vec<MissingPeer> {
         lock(&self.listed).values().filter_map(|listed| listed.missing.peer().cloned()).collect()
     }
 
-    /// A node of the configuration that was [missed](Self::miss) is in another cluster; `None`: it is not. Returns what was known before.
+    /// Sets whether a [missing](Self::mark_missing) peer is in another cluster. Returns the previous value.
     pub(crate) fn set_foreign(&self, name: &str, now: Option<ForeignPeer>) -> Option<ForeignPeer> {
         let mut listed = lock(&self.listed);
         let listed = listed.get_mut(name)?;
         std::mem::replace(&mut listed.foreign, now)
     }
 
-    /// A node of the configuration did not answer. It may still be where it was.
+    /// Records that a configured peer did not respond. It may still be in its other cluster.
     pub(crate) fn record_no_response(&self, name: &str) {
         if let Some(found) = lock(&self.listed).get_mut(name).and_then(|listed| listed.foreign.as_mut()) {
             found.silent_rounds += 1;
         }
     }
 
-    /// Forgets where nodes are that are not named any more, or silent for long.
+    /// Forgets foreign peers that are no longer configured, or have been silent for too long.
     pub(crate) fn expire_foreign(&self, is_named: impl Fn(&str) -> bool) {
         lock(&self.listed).retain(|name, listed| {
             listed.foreign.take_if(|found| !is_named(name) || found.silent_rounds >= SILENT_ROUNDS_MAX);
@@ -187,13 +184,13 @@ impl<P: Platform> PeerTracker<P> {
         });
     }
 
-    /// The nodes in other clusters, by their addresses.
+    /// The nodes in other clusters, by address.
     pub(crate) fn foreign_peers(&self) -> BTreeMap<Vec<String>, ForeignPeer> {
         let listed = lock(&self.listed);
         listed.values().filter_map(|listed| Some((listed.addrs.clone(), listed.foreign.clone()?))).collect()
     }
 
-    /// Whether some peers are `unfit`, and the voters that are fit and can be reached are no quorum.
+    /// Whether some peers are excluded, and the remaining reachable voters are not a quorum.
     pub(crate) fn no_quorum_without(&self, is_excluded: impl Fn(&PeerState) -> bool) -> bool {
         let without: BTreeSet<_> = {
             let peers = self.members();
@@ -211,7 +208,7 @@ impl<P: Platform> PeerTracker<P> {
         leader.is_some_and(|id| self.members().get(&id).is_some_and(|peer| !peer.reachable))
     }
 
-    /// Whether a quorum of voters has one and the same state, and this node has another.
+    /// Whether a quorum of voters agrees on a state that differs from this node's.
     pub(crate) fn has_diverged(&self) -> bool {
         let others: Vec<_> = self.members().iter().filter_map(|(id, peer)| Some((*id, peer.diverged_at?))).collect();
         if others.is_empty() {
@@ -222,7 +219,7 @@ impl<P: Platform> PeerTracker<P> {
         others.iter().any(|(_, at)| agree(at))
     }
 
-    /// The addresses of other nodes in this node's configuration, without those of members.
+    /// The addresses of the configured peers that are not members.
     pub(crate) fn configured_non_members(&self) -> Vec<Vec<String>> {
         let config = &self.ctx.config;
         let members = self.ctx.consensus.members();

@@ -1,12 +1,14 @@
-//! Limits what waits for the state machine. It may take seconds for a command, and the entries after that one wait.
+//! Backpressure from the state machine: bounds the apply backlog, which grows while a slow command is applied.
 //!
-//! Consensus hands committed entries to the state machine through a channel. If that were full, the core would wait: it would
-//! send no heartbeats, answer none, and not vote. So the channel has room for whatever comes (`raft/config.rs`), and less is let in:
+//! Consensus passes committed entries to the state machine through a channel. A full channel would block the Raft core,
+//! which would then neither send nor acknowledge heartbeats, nor vote. So the channel never fills up
+//! (`raft/config.rs`), and admission is limited instead:
 //!
-//! - A *leader* takes no writes while more entries of its log are not applied than writes may be under way. Entries are counted, not
-//!   requests: those of clients that have given up, and of earlier leaders, wait as well.
-//! - A *follower* is given whatever the leader commits, and may apply it more slowly. It takes no entries while several times as many
-//!   wait here. Only committed ones count, since others may need the next entries to be committed.
+//! - A *leader* accepts no writes while its unapplied entries exceed the limit on writes in flight. It counts entries,
+//!   not requests, because entries from cancelled requests and earlier leaders also wait.
+//! - A *follower* receives whatever the leader commits, and may apply it more slowly. It accepts no entries while its
+//!   backlog is several times that limit. Only committed entries count, because the others may need later entries to
+//!   commit.
 
 use std::time::Duration;
 
@@ -16,11 +18,11 @@ use super::WritePath;
 use crate::platform::{AsyncRuntime, Platform, WatchReceiver};
 use crate::raft::log_store::LogSize;
 
-/// At a follower this many times as many entries may wait as at a leader: a follower that applies as fast as the leader never refuses
-/// any, and does not keep the leader from a quorum.
+/// A follower's backlog limit as a multiple of the leader's. So a follower that applies as fast as the leader never
+/// rejects entries, and never costs the leader its quorum.
 const FOLLOWER_FACTOR: usize = 4;
 
-/// What a stream has brought since this node last checked whether it keeps up: a check takes locks.
+/// What a stream has delivered since the last backlog check, which takes locks.
 pub(crate) struct UncheckedAppends(LogSize);
 
 impl UncheckedAppends {
@@ -37,14 +39,14 @@ impl UncheckedAppends {
 }
 
 impl<P: Platform> WritePath<P> {
-    /// How many entries may wait at a leader: as many as writes may be under way.
+    /// A leader's backlog limit, equal to the limit on writes in flight.
     pub(crate) fn unapplied_max(&self) -> LogSize {
         let config = &self.ctx.config;
         LogSize { entries: config.writes_in_flight_max, bytes: config.in_flight_bytes_max() }
     }
 
-    /// Waits until this follower has applied enough to take the entries of a request. `false`: that takes too long, and the leader has
-    /// to send them again.
+    /// Waits until this follower's backlog has room for the request's entries. Returns `false` on a timeout; the leader
+    /// then resends them.
     pub(crate) async fn wait_for_capacity(&self, request: &AppendRequest, unchecked: &mut UncheckedAppends) -> bool {
         if request.entries.is_empty() {
             return true;
@@ -61,7 +63,7 @@ impl<P: Platform> WritePath<P> {
             return true;
         }
         let mut applied = self.ctx.store.applied_watch();
-        // Sooner than the leader gives the stream up: otherwise it would begin another one, and each would hold what it has brought.
+        // Shorter than the leader's stream timeout: otherwise it would open more streams, each holding its entries.
         let timeout = Duration::from_millis(self.ctx.config.transport.append_idle_ms / 2);
         let caught_up = applied.wait_until(|applied| keeps_up(*applied));
         matches!(P::Runtime::timeout(timeout, caught_up).await, Ok(Ok(_)))

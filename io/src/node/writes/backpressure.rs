@@ -1,5 +1,5 @@
-//! Whether a write may begin: its size, the node, how many writes are under way, and whether the disk and the state machine keep up. (Whether
-//! there is space for it is known only when it is proposed.)
+//! Admission control and backpressure for writes: checks the size, the node's availability, the writes in flight, and
+//! whether the disk and the state machine keep up. (Disk space is checked when the write is proposed.)
 
 use std::time::Duration;
 
@@ -11,43 +11,42 @@ use crate::jobs::lock;
 use crate::node::requests::RequestRetry;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 
-/// How often a node that refuses writes says so in its log.
+/// How often an overloaded node logs that it rejects writes.
 const OVERLOAD_LOG_INTERVAL: Duration = Duration::from_secs(60);
-/// The longest delay of a write while the store's commits fall behind. Beyond that, writes wait for the commit.
+/// The maximum delay of a write while the store's commits lag. Beyond that, writes wait for the commit.
 const DELAY_MAX: Duration = Duration::from_millis(100);
 
-/// Writes that were refused because there were too many.
+/// Rate-limits the log message about overload.
 pub(super) struct OverloadLog<I> {
-    /// How many since the last log message about them.
+    /// Writes rejected since the last message.
     pub(super) rejected: u64,
-    /// When that was logged.
     pub(super) logged_at: Option<I>,
 }
 
 impl<P: Platform> WritePath<P> {
-    /// Waits until a write of this node's own client may begin. Its time runs from now on.
+    /// Admits a local client's write. Its request timeout starts now.
     pub(crate) async fn admit_local(&self, bytes: usize) -> Result<(WritePermit, RequestRetry<'_, P>), WriteError> {
         self.check_write(bytes)?;
         let mut retry = self.requests.retry()?;
         let permit = self.permit(bytes, retry.left()).await?;
-        // A client that is merely faster than the disk waits for it. Its write has a permit by now, so not too many wait.
+        // A client that is only faster than the disk waits. The permit bounds the number of waiters.
         while self.is_overloaded() {
             retry.pause(Reason::Overloaded).await?;
         }
         Ok((permit, retry))
     }
 
-    /// Waits until a write that another node has forwarded may begin.
+    /// Admits a write that another node has forwarded.
     pub(crate) async fn admit_forwarded(&self, bytes: usize, timeout: Duration) -> Result<WritePermit, WriteError> {
         self.check_write(bytes)?;
         if self.is_overloaded() {
-            // The node that forwarded it waits, and tries again.
+            // The forwarding node backs off and retries.
             return Err(WriteError::NotApplied(Reason::Overloaded));
         }
         self.permit(bytes, timeout).await
     }
 
-    /// Logs that writes are refused, at most once a minute.
+    /// Logs rejected writes, at most once a minute.
     pub(crate) fn log_overload(&self) {
         let now = Moment::<P>::now();
         let mut overload = lock(&self.overload);
@@ -57,7 +56,7 @@ impl<P: Platform> WritePath<P> {
             overload.logged_at = Some(now);
             tracing::warn!(
                 refused,
-                "overloaded: this node refuses writes, since too many wait for a disk, a quorum or the state machine"
+                "overloaded: this node rejects writes, since too many wait for a disk, a quorum or the state machine"
             );
         }
     }
@@ -71,7 +70,7 @@ impl<P: Platform> WritePath<P> {
         self.requests.unavailable_reason().map_or(Ok(()), |reason| Err(WriteError::NotApplied(reason)))
     }
 
-    /// Waits until few enough writes are under way, and then for the [delay](commit_delay).
+    /// Waits for a permit, and then for the [delay](commit_delay).
     async fn permit(&self, bytes: usize, timeout: Duration) -> Result<WritePermit, WriteError> {
         let permit = P::Runtime::timeout(timeout, self.limit.acquire(bytes)).await;
         let delay = commit_delay(self.ctx.store.dirty_bytes(), self.ctx.config.store.dirty_bytes_max);
@@ -84,9 +83,9 @@ impl<P: Platform> WritePath<P> {
         }
     }
 
-    /// Whether the disk does not keep up, or the state machine of a leader. Either three times as many bytes are not durable in the
-    /// store as trigger a snapshot; or too many bytes wait for this node's own flush, which others may have committed; or the log grows
-    /// faster than it is purged; or too many entries wait to be [applied](super::backlog).
+    /// Whether the disk, or a leader's state machine, is falling behind: the store's dirty bytes exceed three times the
+    /// snapshot threshold; too many bytes await this node's flush, even if others have committed them; the log grows
+    /// faster than it is purged; or the [apply backlog](super::backlog) is too long.
     fn is_overloaded(&self) -> bool {
         let config = &self.ctx.config;
         let (applied, dirty_bytes) = self.ctx.store.progress();
@@ -98,8 +97,8 @@ impl<P: Platform> WritePath<P> {
     }
 }
 
-/// Slows writers to the speed of the store's commits, so that they seldom have to stop. The delay grows from nothing, when the next commit is due
-/// while one is under way, to [`DELAY_MAX`] at the point where the node is overloaded.
+/// Throttles writers to the store's commit rate, so that they rarely stall. The delay grows from zero, when the next
+/// commit is due while one is running, to [`DELAY_MAX`] at the overload threshold.
 fn commit_delay(dirty_bytes: u64, dirty_bytes_max: u64) -> Duration {
     let excess = dirty_bytes.saturating_sub(dirty_bytes_max.saturating_mul(2)).min(dirty_bytes_max);
     DELAY_MAX.mul_f64(excess as f64 / dirty_bytes_max.max(1) as f64)

@@ -1,8 +1,8 @@
-//! Group commit: a leader gives its proposals to consensus in batches.
+//! Group commit: a leader submits its proposals to consensus in batches.
 //!
-//! A round of replication costs each node a sync, messages and several wake-ups, however few entries it has. Consensus has its own thread, and would
-//! begin a round with the first proposal. So under load a batch waits, briefly, for the requests that are ready on the host's runtime (design:
-//! PostgreSQL's `commit_delay` and `commit_siblings`).
+//! A replication round costs each node a sync, messages and several wake-ups, however few entries it has. Consensus
+//! runs on its own thread, and would start a round with the first proposal. So under load a batch briefly waits for the
+//! requests that are ready on the host's runtime (design: PostgreSQL's `commit_delay` and `commit_siblings`).
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -12,14 +12,14 @@ use crate::node::context::NodeContext;
 use crate::platform::{AsyncRuntime, Platform};
 use crate::raft::consensus::PreparedProposal;
 
-/// A batch waits only if the previous one and the entries in flight are so many together. The writes of a single client never wait.
+/// A batch waits only if the previous batch and the entries in flight add up to this. A single client never waits.
 const SIBLINGS_MIN: usize = 2;
-/// A batch of so many proposals waits for no more.
+/// A batch of this size stops waiting.
 const FULL_LEN: usize = 256;
-/// Longest wait of a batch, also if the host's runtime is blocked.
+/// The maximum delay of a batch, even if the host's runtime is blocked.
 const DELAY_MAX: Duration = Duration::from_millis(2);
 
-/// See the [module](self).
+/// Collects proposals into the next batch.
 pub(super) struct Batcher<P: Platform> {
     ctx: Arc<NodeContext<P>>,
     next: Mutex<ProposalBatch<P>>,
@@ -49,12 +49,12 @@ impl<P: Platform> Batcher<P> {
         let NodeContext { log, store, platform, .. } = &*self.ctx;
         let in_flight = log.usage(store.applied()).unapplied.entries;
         if in_flight + lock(&self.next).previous_len >= SIBLINGS_MIN {
-            // However it ends, the batch is submitted.
+            // The batch is submitted whatever the result.
             let _ = P::Runtime::timeout(DELAY_MAX, platform.on_host(self.clone().yield_while_growing())).await;
         }
     }
 
-    /// Lets the other tasks of the current runtime run for as long as they add proposals.
+    /// Yields to the other tasks of the current runtime for as long as they add proposals.
     async fn yield_while_growing(self: Arc<Self>) {
         let mut before = 0;
         loop {
@@ -75,7 +75,7 @@ impl<P: Platform> Batcher<P> {
     }
 }
 
-/// A batch that is not submitted yet. If the node's runtime ends first, its proposers learn that.
+/// A batch that is not submitted yet. If the node's runtime ends first, dropping it notifies the proposers.
 struct PendingBatch<P: Platform>(Option<Arc<Batcher<P>>>);
 
 impl<P: Platform> PendingBatch<P> {

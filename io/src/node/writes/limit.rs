@@ -1,4 +1,4 @@
-//! Limits how many writes, and how many bytes of them, are under way at once. Other writes wait for a permit, and get it in turn.
+//! A FIFO semaphore that limits the count and the bytes of writes in flight.
 
 use std::collections::VecDeque;
 
@@ -7,7 +7,6 @@ use futures_channel::oneshot;
 use crate::jobs::lock;
 use crate::sync::{Arc, Mutex};
 
-/// See the [module](self).
 #[derive(Debug)]
 pub(crate) struct WriteLimit {
     writes_max: usize,
@@ -22,7 +21,7 @@ struct LimitState {
     waiting: VecDeque<(usize, oneshot::Sender<WritePermit>)>,
 }
 
-/// The permit of a write, until it is dropped.
+/// A write's permit, released when dropped.
 #[derive(Debug)]
 pub(crate) struct WritePermit {
     limit: Arc<WriteLimit>,
@@ -34,8 +33,7 @@ impl WriteLimit {
         Arc::new(Self { writes_max, bytes_max, state: Mutex::default() })
     }
 
-    /// Waits for a permit for this many bytes. A write that is larger than the limit gets one when it is alone. The future may be
-    /// dropped.
+    /// Waits for a permit for `bytes`. A write above the byte limit is admitted when it is alone. Cancel safe.
     pub(crate) async fn acquire(self: &Arc<Self>, bytes: usize) -> WritePermit {
         loop {
             let granted = {
@@ -63,12 +61,12 @@ impl WriteLimit {
         false
     }
 
-    /// How many writes are under way.
+    /// The number of writes in flight.
     pub(crate) fn writes(&self) -> usize {
         lock(&self.state).writes
     }
 
-    /// Gives permits to the writes that have waited longest, as far as the limit allows.
+    /// Grants permits to the oldest waiters, up to the limit.
     fn admit(self: &Arc<Self>) {
         loop {
             let (permit, sender) = {
@@ -83,7 +81,7 @@ impl WriteLimit {
                 }
                 (WritePermit { limit: self.clone(), bytes }, sender)
             };
-            // If that write no longer waits, the permit is dropped here, which admits the next one.
+            // If the waiter was cancelled, the permit is dropped here, which admits the next waiter.
             drop(sender.send(permit));
         }
     }

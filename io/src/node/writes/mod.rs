@@ -1,8 +1,9 @@
-//! Writes, on any node: a node that does not lead forwards them to the leader.
+//! The write path: a leader proposes a write, and any other node forwards it to the leader.
 //!
-//! A write is proposed until its deadline. After an attempt whose outcome is uncertain it is proposed again under the same
-//! [stamp](quorate_core::exactly_once), so it is applied once. It ends as *unknown* if the deadline comes first, or if this node got a snapshot
-//! instead of the entry (design: FoundationDB's `commit_unknown_result`, and its idempotency ids).
+//! A write is retried until its deadline. A retry after an unknown outcome carries the same
+//! [stamp](quorate_core::exactly_once), so the write is applied once. The result is *unknown* if the deadline passes
+//! first, or if this node received a snapshot instead of the entry (design: FoundationDB's `commit_unknown_result` and
+//! idempotency ids).
 
 pub(crate) mod backlog;
 mod backpressure;
@@ -39,23 +40,23 @@ use limit::WriteLimit;
 pub use slow_forwarded::SlowForwarded;
 pub use stopwatch::{Stopwatch, WriteTimes};
 
-/// From this [feature level](quorate_core::FEATURE_LEVEL) on, all members know stamps.
+/// The [feature level](quorate_core::FEATURE_LEVEL) from which all members support stamps.
 const STAMP_LEVEL: u32 = 1;
-/// Longest wait for requests under way when a node stops.
+/// How long a stopping node waits for writes in flight.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The writes that are under way.
+/// The writes in flight.
 pub(crate) struct WritePath<P: Platform> {
-    /// Limits this node's writes, and those that other nodes forward to it.
+    /// Limits both local and forwarded writes.
     limit: Arc<WriteLimit>,
     batcher: Arc<Batcher<P>>,
-    /// Those of its own clients.
+    /// The writes of this node's own clients.
     local: Arc<LocalWrites>,
-    /// How many of these have ended with an error.
+    /// How many local writes have failed.
     failed: AtomicU64,
     slow_forwarded: SlowForwarded,
     overload: Mutex<OverloadLog<Moment<P>>>,
-    /// Whether a tick is under way. There is one at a time, however slowly it is applied.
+    /// Whether a tick is in flight. There is at most one, however slowly it is applied.
     is_ticking: AtomicBool,
     ctx: Arc<NodeContext<P>>,
     life: Arc<Lifecycle<P>>,
@@ -68,7 +69,7 @@ pub(crate) struct WritePath<P: Platform> {
 impl<P: Platform> Node<P> {
     /// Commits a command and returns the state machine's response. Works on any node.
     ///
-    /// It is applied at most once, however often the leader changes meanwhile.
+    /// The command is applied at most once, however often the leader changes meanwhile.
     ///
     /// ```
     /// # async fn example(node: quorate::Node) -> Result<(), Box<dyn std::error::Error>> {
@@ -84,18 +85,19 @@ impl<P: Platform> Node<P> {
     /// ```
     ///
     /// # Errors
-    /// After [`WriteError::NotApplied`] a retry is safe; after [`WriteError::Unknown`] a retry may apply the command twice.
+    /// After [`WriteError::NotApplied`] a retry is safe; after [`WriteError::Unknown`] a retry may apply the command
+    /// twice.
     pub async fn write(&self, command: Bytes) -> Result<Written, WriteError> {
         self.inner.writes.write(command, &mut Stopwatch::default()).await
     }
 
-    /// As [`Node::write`]. [`Node::write_times`] then says where the time went, also if the future is dropped.
+    /// Like [`Node::write`]. [`Node::write_times`] then returns the latency breakdown, even if the future is dropped.
     #[doc(hidden)]
     pub async fn write_timed(&self, command: Bytes, stopwatch: &mut Stopwatch<P>) -> Result<Written, WriteError> {
         self.inner.writes.write(command, stopwatch).await
     }
 
-    /// Reads a stopwatch. That takes locks.
+    /// Reads a stopwatch. Takes locks.
     #[doc(hidden)]
     pub fn write_times(&self, stopwatch: &Stopwatch<P>) -> WriteTimes {
         stopwatch.read(&self.inner.ctx)
@@ -147,21 +149,21 @@ impl<P: Platform> WritePath<P> {
         written
     }
 
-    /// How many writes are under way.
+    /// The number of writes in flight.
     pub(crate) fn pending(&self) -> usize {
         self.limit.writes()
     }
 
-    /// How many writes of this node's own clients have ended with an error.
+    /// How many local writes have failed.
     pub(crate) fn failed(&self) -> u64 {
         self.failed.load(Ordering::Relaxed)
     }
 
-    /// Handles a write that another node forwarded. It is not forwarded further.
+    /// Handles a write that another node forwarded. It is not forwarded again.
     pub(crate) async fn handle_write(&self, forwarded: ForwardWrite) -> Response {
         let timeout = Duration::from_millis(forwarded.deadline_ms).min(self.ctx.config.request_timeout);
         let started = Moment::<P>::now();
-        // Within half of the time: the other node must learn that it was not applied before its own time is over.
+        // Half of the timeout, so that the sender learns of a rejection before its own deadline.
         let _permit = match self.admit_forwarded(forwarded.command.bytes.len(), timeout / 2).await {
             Ok(permit) => permit,
             Err(error) => return Response::Failed(error),
@@ -185,18 +187,18 @@ impl<P: Platform> WritePath<P> {
         }
     }
 
-    /// Has a command committed and applied, if this node leads in `term`: the time in a command counts only there.
+    /// Commits and applies a command, if this node leads in `term`: the command's time is valid only in that term.
     pub(crate) async fn propose(
         &self,
         term: u64,
         command: Command,
         timeout: Duration,
     ) -> AttemptResult<AppliedCommand> {
-        // Before consensus sees it: an entry that it has been given must be written.
+        // Checked before consensus sees the entry, because a proposed entry must be written.
         if self.space.no_space_to_commit() {
             return AttemptResult::Failed(WriteError::NotApplied(Reason::DiskFull(self.space.full_member_names())));
         }
-        // A tick can be proposed again, too.
+        // A tick is also safe to retry.
         let is_retryable = command.stamp.is_some() || command.is_tick;
         let (proposed, pending) = Consensus::prepare(term, self.leaders.with_leader_time(term, command));
         self.batcher.add(proposed);
@@ -207,11 +209,11 @@ impl<P: Platform> WritePath<P> {
 
     pub(crate) async fn drain(&self) {
         if P::Runtime::timeout(DRAIN_TIMEOUT, self.idle()).await.is_err() {
-            tracing::warn!("this node stops while writes are under way: their clients do not learn the outcome");
+            tracing::warn!("this node stops while writes are in flight: their clients do not learn the outcome");
         }
     }
 
-    /// Returns when no write is under way.
+    /// Returns when no write is in flight.
     pub(crate) async fn idle(&self) {
         while self.limit.writes() > 0 {
             P::Runtime::sleep(Duration::from_millis(5)).await;
@@ -220,21 +222,22 @@ impl<P: Platform> WritePath<P> {
 
     async fn write_with_retries(&self, command: Bytes, stopwatch: &mut Stopwatch<P>) -> Result<Written, WriteError> {
         let (_permit, mut retry) = self.admit_local(command.len()).await?;
-        // In a cluster with a member that does not know stamps, no attempt follows an uncertain one.
+        // While a member does not support stamps, an unknown outcome is not retried.
         let local = (self.ctx.store.feature_level() >= STAMP_LEVEL).then(|| self.local.register());
         let command = Command { stamp: local.as_ref().map(LocalWrite::stamp), ..command.into() };
         loop {
             match self.attempt_write(&command, &retry, stopwatch).await {
                 AttemptResult::Done((log_id, Some(response))) => return Ok(Written { log_id, response }),
-                // No earlier attempt can have been applied. So its number is not new, or the replicas know no member with this id.
+                // No earlier attempt can have been applied, so the sequence number was reused, or the replicas know no
+                // member with this id.
                 AttemptResult::Done((_, None)) => {
                     let why =
-                        "it was removed, or its disk was set back to an older state: restart it, and look at its log";
+                        "it was removed, or its disk was rolled back to an older state: restart it, and check its log";
                     return Err(WriteError::NotApplied(Reason::NotAdmitted(why.to_owned())));
                 }
                 AttemptResult::Failed(error) => {
                     return match (error, &local) {
-                        // Boxed, since it is rare: the future of a write is moved several times, and should be small.
+                        // Boxed because it is rare: a write's future is moved several times, and should be small.
                         (WriteError::Unknown(reason), Some(local)) => {
                             self.retry_unknown(local, command, retry, reason, stopwatch).boxed().await
                         }
@@ -246,8 +249,8 @@ impl<P: Platform> WritePath<P> {
         }
     }
 
-    /// Waits until this node has applied a write whose outcome is uncertain. Until the leader is known to have applied it, proposes the
-    /// `command` again.
+    /// After an unknown outcome: waits until this node has applied the write, and retries `command` until the leader is
+    /// known to have applied it.
     async fn retry_unknown(
         &self,
         local: &LocalWrite,
@@ -261,8 +264,8 @@ impl<P: Platform> WritePath<P> {
             while retry.pause(reason).await.is_ok() {
                 reason = match self.attempt_write(&command, &retry, stopwatch).await {
                     AttemptResult::Done((log_id, Some(response))) => return Some(Written { log_id, response }),
-                    // This copy came after the one that was applied. A node that has applied both has the response, unless it got a
-                    // snapshot instead of the first: then nobody can tell it any more.
+                    // This attempt was a duplicate. Once this node has applied it, the original's response is known,
+                    // unless a snapshot replaced the original: then the response is lost.
                     AttemptResult::Done((log_id, None)) => {
                         let _ = self.ctx.wait_applied(log_id, retry.left()).await;
                         return None;
@@ -275,7 +278,7 @@ impl<P: Platform> WritePath<P> {
         };
         match P::Runtime::select2(local.wait_applied(), propose).await {
             Select2::First(written) | Select2::Second(Some(written)) => Ok(written),
-            // It may have been applied in the last moment.
+            // The write may have been applied at the last moment.
             Select2::Second(None) => {
                 let written = local.wait_applied().now_or_never();
                 written.ok_or_else(|| WriteError::Unknown(self.space.uncommitted_reason(uncertain)))
@@ -283,7 +286,7 @@ impl<P: Platform> WritePath<P> {
         }
     }
 
-    /// One attempt: here, if this node leads, else at the leader.
+    /// One attempt: local if this node leads, else forwarded.
     async fn attempt_write(
         &self,
         command: &Command,

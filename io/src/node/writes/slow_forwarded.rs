@@ -1,4 +1,4 @@
-//! The times of slow writes that other nodes have forwarded to this one. Those nodes know only how long they waited for the answer.
+//! The latency breakdown of slow forwarded writes. The forwarding nodes know only the total time.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, OnceLock};
@@ -9,21 +9,21 @@ use crate::jobs::lock;
 
 const WRITES_MAX: usize = 1024;
 
-/// The times of slow writes that other nodes have forwarded to this one.
+/// The latency breakdown of the slow writes that other nodes have forwarded to this one.
 #[derive(Debug, Default)]
 pub struct SlowForwarded {
     threshold: OnceLock<Duration>,
-    /// With the index of each entry, the newest first.
+    /// Keyed by log index, newest first.
     writes: Mutex<VecDeque<(u64, WriteTimes)>>,
 }
 
 impl SlowForwarded {
-    /// From now on the writes are kept that take this long. Until then none is timed. Only the first call counts.
+    /// Starts to record writes that take at least `time`. Until then none is timed. Only the first call has an effect.
     pub fn set_threshold(&self, time: Duration) {
         self.threshold.get_or_init(|| time);
     }
 
-    /// The latest of them, each with the index of its entry.
+    /// The latest slow writes, each with its log index.
     pub fn writes(&self) -> Vec<(u64, WriteTimes)> {
         lock(&self.writes).iter().copied().collect()
     }

@@ -1,5 +1,5 @@
-//! Where the time of one write goes. The write itself notes only when it begins to wait for something else. What happened to its entry is
-//! looked up afterwards, if anybody asks.
+//! The latency breakdown of one write. The write records only its stage transitions; the timeline of its log entry is
+//! looked up later, on demand.
 
 use std::time::Duration;
 
@@ -9,29 +9,29 @@ use crate::node::context::NodeContext;
 use crate::platform::{Instant, Moment, Platform};
 use crate::raft::consensus::{AppliedCommand, AttemptResult};
 
-/// The parts of a write's time. They do not overlap.
+/// The stages of a write's latency. They do not overlap.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WriteTimes {
-    /// Before it was let in: too many writes were under way, here or at the leader.
+    /// Waiting for admission, locally or at the leader.
     pub queue: Duration,
-    /// Without a leader, and at leaders that did not answer.
+    /// Waiting for a leader, or for leaders that did not respond.
     pub leader: Duration,
-    /// While this node wrote and synced its log.
+    /// Writing and syncing this node's log.
     pub log_sync: Duration,
-    /// The rest until it was committed, if this node leads.
+    /// The remaining time until the commit, if this node leads.
     pub quorum: Duration,
-    /// From then until it was applied.
+    /// From the commit until the write was applied.
     pub apply: Duration,
-    /// The rest until the leader answered, if that is another node.
+    /// The remaining time until the response, if another node leads.
     pub forwarded: Duration,
 }
 
-/// Follows one write. The default does not run, and reads no clock.
+/// Times one write. The default stopwatch is disabled, and reads no clock.
 pub struct Stopwatch<P: Platform> {
     stage: WriteStage,
     /// When the stage began.
     since: Option<Moment<P>>,
-    /// Of the earlier stages.
+    /// The totals of the earlier stages.
     times: WriteTimes,
     index: Option<u64>,
 }
@@ -51,12 +51,12 @@ impl<P: Platform> Default for Stopwatch<P> {
 }
 
 impl<P: Platform> Stopwatch<P> {
-    /// One that runs from this moment on.
+    /// A stopwatch that has been running since `started`.
     pub fn since(started: Moment<P>) -> Self {
         Self { since: Some(started), ..Self::default() }
     }
 
-    /// The index of its entry, if another node has led and has answered.
+    /// The write's log index, if a remote leader has responded.
     pub fn forwarded_index(&self) -> Option<u64> {
         self.index.filter(|_| matches!(self.stage, WriteStage::Forwarded))
     }
@@ -68,7 +68,7 @@ impl<P: Platform> Stopwatch<P> {
         self.stage = if is_local { WriteStage::Proposed } else { WriteStage::Forwarded };
     }
 
-    /// An attempt that failed counts for the reason why it did, and so does the pause after it.
+    /// A failed attempt, and the backoff after it, count towards the stage that caused the failure.
     pub(super) fn end_attempt(&mut self, attempt: &AttemptResult<AppliedCommand>) {
         match attempt {
             AttemptResult::Done((log_id, _)) => self.index = Some(log_id.index),
@@ -78,13 +78,13 @@ impl<P: Platform> Stopwatch<P> {
         }
     }
 
-    /// The times until now, also of a write that has not ended.
+    /// The times so far, even if the write is still in flight.
     pub(super) fn read(&self, NodeContext { log, store, .. }: &NodeContext<P>) -> WriteTimes {
         let (mut times, now) = (self.times, Moment::<P>::now());
         let Some(since) = self.since else { return times };
         let mut until = now;
         if let WriteStage::Proposed = self.stage {
-            // The index of a write without an answer is not known. The first entry that is not applied stands for it.
+            // Without a response the index is unknown; the first unapplied entry stands in for it.
             let index = self.index.unwrap_or_else(|| store.applied().map_or(0, |applied| applied.index + 1));
             until = log.timeline().committed_at(index).map_or(now, |at| at.max(since).min(now));
             times.apply = now.saturating_duration_since(until);

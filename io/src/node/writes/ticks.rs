@@ -1,4 +1,4 @@
-//! Commands that have only the [time](crate::node::leadership): a leader proposes one when a deadline of the state has come.
+//! Ticks: commands that carry only the [time](crate::node::leadership), proposed when a state machine deadline is due.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -8,11 +8,11 @@ use quorate_core::Command;
 use super::WritePath;
 use crate::platform::{AsyncRuntime, Platform};
 
-/// While the store's commits lag, a tick is proposed only after so many heartbeats.
+/// While the store's commits lag, a tick is postponed by this many heartbeat intervals.
 const POSTPONED_MAX: u32 = 16;
 
 impl<P: Platform> WritePath<P> {
-    /// While this node leads: notes when a quorum confirms it, and proposes a tick when the state waits for one.
+    /// While this node leads: records quorum confirmations, and proposes a tick when one is due.
     pub(crate) async fn run_ticker(self: &Arc<Self>) {
         let mut watch = self.ctx.consensus.watch();
         let mut postponed = 0;
@@ -24,7 +24,7 @@ impl<P: Platform> WritePath<P> {
             {
                 let this = self.clone();
                 self.life.spawn(async move {
-                    // Whatever becomes of it: if the state still waits afterwards, there will be another one.
+                    // The result is irrelevant: if the deadline is still due, another tick follows.
                     let _ = this.propose(term, Command::tick(), this.ctx.config.request_timeout).await;
                     this.is_ticking.store(false, Ordering::Release);
                 });
@@ -33,7 +33,7 @@ impl<P: Platform> WritePath<P> {
         }
     }
 
-    /// Ticks that do background work would then take the room of clients' writes.
+    /// While commits lag, ticks that do background work would crowd out client writes.
     fn commits_lag(&self) -> bool {
         self.ctx.store.dirty_bytes() > self.ctx.config.store.dirty_bytes_max.saturating_mul(3) / 2
     }

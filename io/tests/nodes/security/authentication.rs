@@ -1,4 +1,4 @@
-//! Who gets into a cluster with TLS or a token, and who does not.
+//! Which peers a cluster with TLS or a token accepts and rejects.
 
 use std::net::TcpListener;
 
@@ -29,7 +29,7 @@ fn tls_binds_each_member_to_its_own_certificate() {
         for node in &nodes {
             node.write(vec![7; 1 << 20].into()).await.unwrap();
         }
-        assert_eq!(logged::in_this_test("refused a connection"), [""; 0]);
+        assert_eq!(logged::in_this_test("rejected a connection"), [""; 0]);
 
         let plain = send_hello(TcpStream::connect(addr).await.unwrap(), &joiner_hello()).await.unwrap();
         fails_with(plain, &["requires TLS"]);
@@ -47,19 +47,19 @@ fn tls_binds_each_member_to_its_own_certificate() {
             fails_with(hello_with_files(&ca.node("n2"), addr, hello).await, &["CN=n2", "is not that of \"n3\""]);
             let elsewhere = ca.issue("any", &["10.0.0.9"], |_| {});
             fails_with(hello_with_files(&elsewhere, addr, hello).await, &["is not that of \"n3\""]);
-            // By its name, as CN or as a host, wherever it has moved; and by its address.
+            // Accepted by name, as CN or as host, wherever the member has moved; and by address.
             for own in [ca.issue("n3", &["10.0.0.9"], |_| {}), ca.issue("any", &["n3"], |_| {}), ca.node("any")] {
                 assert_eq!(hello_with_files(&own, addr, hello).await, Ok(()));
             }
         }
-        for why in ["requires TLS", "shown no certificate", "another CA", "is a client's", "is not that of"] {
+        for why in ["requires TLS", "presented no certificate", "another CA", "is a client's", "is not that of"] {
             until(why, async || !logged::in_this_test(why).is_empty()).await;
         }
         stop(nodes).await;
     });
 }
 
-/// As kubeadm and cfssl make them: the CN says nothing.
+/// As kubeadm and cfssl issue them: the CN identifies no node.
 #[test]
 fn host_certificates_work_for_bootstrap_join_and_snapshot() {
     let dir = Dir::new("tls-of-hosts");
@@ -159,13 +159,13 @@ fn stalled_handshakes_neither_block_peers_nor_flood_the_log() {
             stalled.push(TcpStream::connect(addr).await.unwrap());
         }
         assert_eq!(hello_with_files(&ca.node("newcomer"), addr, &joiner_hello()).await, Ok(()));
-        // One host has 16 places, and the newcomer has taken one.
+        // One host has 16 handshake slots, and the joiner has taken one.
         for stream in &mut stalled[..85] {
             assert_eq!(stream.read(&mut [0]).await.unwrap(), 0);
         }
-        assert_eq!(logged::in_this_test("refused a connection").len(), 1);
+        assert_eq!(logged::in_this_test("rejected a connection").len(), 1);
 
-        // Five other hosts want more places than there are. They push each other out, and not one who came before them.
+        // Five other hosts need more slots than exist. They evict each other, but not an earlier connection.
         let mut first = TcpStream::connect(addr).await.unwrap();
         stalled.clear();
         assert_eq!(hello_with_files(&ca.node("newcomer"), addr, &joiner_hello()).await, Ok(()));
@@ -179,7 +179,7 @@ fn stalled_handshakes_neither_block_peers_nor_flood_the_log() {
         assert_eq!(stalled[0].read(&mut [0]).await.unwrap(), 0);
         fails_with(send_hello(&mut first, &joiner_hello()).await.unwrap(), &["requires TLS"]);
 
-        // A first message of 60 KB, a byte in each record: it is ended before it is whole.
+        // A first message of 60 KB, one byte per record: the connection is closed before it is complete.
         let mut endless = TcpStream::connect(addr).await.unwrap();
         let message = [1, 0, 0xea, 0x60].into_iter().chain([0; 20_000]);
         let _ = endless.write_all(&message.flat_map(|byte| [0x16, 3, 1, 0, 1, byte]).collect::<Vec<u8>>()).await;
@@ -191,7 +191,7 @@ fn stalled_handshakes_neither_block_peers_nor_flood_the_log() {
 #[test]
 fn token_proof_cannot_be_reflected_or_replayed() {
     run(async {
-        // The test is at the address of the second node.
+        // The test listens on the second node's address.
         let unknown_peer = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (own, other) = (addrs(1).remove(0), unknown_peer.local_addr().unwrap().to_string());
         let node =
@@ -201,7 +201,7 @@ fn token_proof_cannot_be_reflected_or_replayed() {
         dialled.read_exact(&mut nonce).await.unwrap();
         dialled.write_all(&nonce).await.unwrap();
         dialled.read_exact(&mut proof).await.unwrap();
-        // Sent back, it gets no hello.
+        // A reflected proof gets no hello.
         dialled.write_all(&proof).await.unwrap();
         assert_eq!(dialled.read(&mut [0]).await.unwrap_or(0), 0);
 

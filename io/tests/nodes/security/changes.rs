@@ -1,4 +1,4 @@
-//! A cluster changes its protection while it takes writes, and none fails.
+//! A cluster changes its peer security under writes, and no write fails.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -50,7 +50,7 @@ fn certificates_and_ca_rotate_under_writes() {
     let configs = [0, 1, 2].map(|n| config(n, &addrs, &dir.0).peer_tls(mounts[n].files()));
     run(async {
         let mut nodes = cluster(configs.clone()).await;
-        // Each step with a visitor who shows that it is done: the CA of its certificate, the one it trusts, whether it gets in.
+        // Each step has a probe that shows completion: its issuer, the CA that it trusts, and whether it is accepted.
         let steps = [
             (&old, vec![&old, &new], (&new, &old, true)),
             (&new, vec![&old, &new], (&old, &new, true)),

@@ -1,4 +1,4 @@
-//! Loading files, and loading them again.
+//! Loading and reloading TLS and token files.
 
 use std::fs;
 use std::path::Path;
@@ -110,7 +110,7 @@ fn keys_in_the_older_formats_of_openssl_are_read() {
     }
 }
 
-/// What the server and the client say of one handshake.
+/// The server's and the client's result of one handshake.
 async fn handshake(server: &ServerTls, client: &ClientTls, host: &str) -> (Result<(), String>, Result<(), String>) {
     let (near, far) = tokio::io::duplex(1 << 16);
     let accepted = TlsAcceptor::from(server.config()).accept(far);
@@ -140,7 +140,7 @@ fn listener_follows_its_client_certificate_mode() {
         fails_with(handshake(&required, &anonymous, "n1").await.0, &["no certificate"]);
         let (accepted, dialled) = handshake(&none, &anonymous, "n2").await;
         fails_with(dialled, &["not valid for n2, but for n1, 10.0.0.1:"]);
-        fails_with(accepted, &["it refuses the certificate", "valid for n1, 10.0.0.1"]);
+        fails_with(accepted, &["it rejected the certificate", "valid for n1, 10.0.0.1"]);
 
         for version in [&TLS12, &TLS13] {
             let mut roots = rustls::RootCertStore::empty();
@@ -154,7 +154,7 @@ fn listener_follows_its_client_certificate_mode() {
                 let (accepted, dialled) = tokio::join!(accepted, resuming.connect(server_name("n1").unwrap(), near));
                 drop(accepted.unwrap());
                 let mut dialled = dialled.unwrap();
-                // Tickets would come now.
+                // Session tickets would arrive now.
                 let _ = tokio::io::AsyncReadExt::read_u8(&mut dialled).await;
                 assert_eq!(dialled.get_ref().1.protocol_version(), Some(version.version));
                 assert_eq!(dialled.get_ref().1.handshake_kind(), Some(rustls::HandshakeKind::Full));
@@ -163,7 +163,7 @@ fn listener_follows_its_client_certificate_mode() {
     });
 }
 
-/// The verdicts on `own` of a listener and of a client that both trust `trusted`. They have certificates of `ca` themselves.
+/// How a listener and a client that both trust `trusted` verify `own`. Their own certificates are from `ca`.
 async fn verify_both_ways(ca: &Ca, trusted: &Path, own: &TlsFiles) -> [Result<(), String>; 2] {
     let listener = ServerTls::load(&ca.node("listener").trust(trusted), ClientCerts::Required, &[]).unwrap();
     let as_client = ClientTls::load(Some(&ca.path), Some((&own.cert, &own.key)), &[]).unwrap();
@@ -232,7 +232,7 @@ fn a_pinned_certificate_authenticates_only_itself() {
         let [_, as_server] = verify_both_ways(&ca, &trusted, &elsewhere).await;
         fails_with(as_server, &["not valid for 127.0.0.1"]);
 
-        // An end does not load a certificate that has expired, so the clocks are set forward.
+        // An endpoint does not load an expired certificate, so the clocks are set forward.
         let brief = unknown.issue("n4", &[], |it| it.not_after = date_time_ymd(3000, 1, 1));
         let listener = ServerTls::load(&ca.node("n5").trust(&brief.cert), ClientCerts::Required, &[]).unwrap();
         let client = ClientTls::load(Some(&ca.path), Some((&brief.cert, &brief.key)), &[]).unwrap();
@@ -336,7 +336,7 @@ fn invalid_key_pair_keeps_the_last_good_pair_and_cas_still_reload() {
     assert_eq!(tls.loaded().trusted.len(), 1);
 }
 
-/// With the seconds of its life that are left.
+/// A certificate that expires in `seconds`.
 pub fn short_lived(ca: &Ca, name: &str, seconds: u64) -> TlsFiles {
     let end = std::time::UNIX_EPOCH.elapsed().unwrap() + Duration::from_secs(seconds);
     ca.issue(name, &["127.0.0.1"], |it| it.not_after = date_time_ymd(1970, 1, 1) + Duration::from_secs(end.as_secs()))

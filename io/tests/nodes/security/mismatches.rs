@@ -1,4 +1,4 @@
-//! Two nodes whose settings differ: they get along, or both say why not.
+//! Two nodes with different security settings: they interoperate, or both explain why not.
 
 use quorate::inside::tls::{Certificate, date};
 use quorate::{Node, NodeConfig, PeerMode};
@@ -37,7 +37,7 @@ fn both_peers_explain_a_security_mismatch() {
     let wrong = |config: NodeConfig| config.peer_token(token(1));
     let migrating = |config: NodeConfig| tls(secret(config)).peer_mode(PeerMode::Accept);
     type Settings<'a> = &'a dyn Fn(NodeConfig) -> NodeConfig;
-    // With what each says of the other, and what is logged by an end that refuses.
+    // Each case has the error on either node, and the log line of the rejecting node.
     let cases: [(Settings<'_>, Settings<'_>, [&str; 3]); 6] = [
         (&tls, &plain, ["does not speak TLS", "requires TLS", "has no peer certificate"]),
         (&tls, &foreign, ["another CA than those in", "theirs.pem", "does not trust its CA"]),
@@ -92,7 +92,7 @@ fn peer_of_an_expired_ca_is_rejected_in_both_directions() {
         let configs = two();
         let nodes = vec![start(configs.0.peer_tls(first)).await, start(configs.1.peer_tls(second)).await];
         wait_for_unready_reason(&nodes[1], &format!("its certificate {why}")).await;
-        until("the refusal", async || {
+        until("the rejection", async || {
             !logged::in_this_test(&format!("peer address: its certificate {why}")).is_empty()
         })
         .await;
@@ -114,17 +114,17 @@ fn expired_certificate_is_rejected_with_its_date() {
         let when = format!("expired on {}", date(certificate.not_after));
         wait_for_unready_reason(
             &nodes[0],
-            &format!("it refuses the certificate in {}: it {when}", files.cert.display()),
+            &format!("it rejected the certificate in {}: it {when}", files.cert.display()),
         )
         .await;
         wait_for_unready_reason(&nodes[1], &format!("its certificate {when}")).await;
-        until("the refusal", async || {
+        until("the rejection", async || {
             !logged::in_this_test(&format!("peer address: its certificate {when}")).is_empty()
         })
         .await;
         until("its own error", async || logged::count_all(&format!("{} {when}", files.cert.display())) == 1).await;
 
-        // Renewed, it gets in without a restart.
+        // After renewal the node is accepted without a restart.
         let renewed = ca.node("n1");
         std::fs::copy(&renewed.cert, &files.cert).unwrap();
         std::fs::copy(&renewed.key, &files.key).unwrap();

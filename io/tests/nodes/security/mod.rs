@@ -1,4 +1,4 @@
-//! TLS and the token between peers.
+//! TLS and token authentication between peers.
 
 mod authentication;
 mod changes;
@@ -26,7 +26,7 @@ fn token(number: u8) -> PeerToken {
     PeerToken::new([b'a' + number; 20]).unwrap()
 }
 
-/// Starts them all, and waits until they are ready.
+/// Starts all nodes, and waits until they are ready.
 async fn cluster(configs: impl IntoIterator<Item = NodeConfig>) -> Vec<Node> {
     let nodes = join_all(configs.into_iter().map(start)).await;
     for node in &nodes {
@@ -36,7 +36,7 @@ async fn cluster(configs: impl IntoIterator<Item = NodeConfig>) -> Vec<Node> {
 }
 
 async fn start(mut config: NodeConfig) -> Node {
-    // No write is to fail because the machine is busy.
+    // No write may fail because the machine is busy.
     config.request_timeout = Duration::from_secs(30);
     Node::start(config, Pairs).await.unwrap()
 }
@@ -51,7 +51,7 @@ fn addr_of(config: &NodeConfig) -> String {
     config.initial_cluster.members[&config.name][0].clone()
 }
 
-/// Of a process that takes no part, so that it is not taken for a copy of a member.
+/// A hello from a non-participating process, so that it is not mistaken for a copy of a member.
 fn hello(cluster_id: ClusterId, node_id: NodeId, name: &str) -> Hello {
     Hello {
         version_min: PROTOCOL_VERSION,
@@ -70,7 +70,7 @@ fn joiner_hello() -> Hello {
     hello(ClusterId::NONE, NodeId(77), "newcomer")
 }
 
-/// Whether the node welcomes this hello, or why not.
+/// Whether the node accepts this hello, or why not.
 async fn send_hello(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     hello: &Hello,

@@ -49,12 +49,12 @@ impl Ca {
         to.to_owned()
     }
 
-    /// Its own certificate and key.
+    /// The CA's own certificate and key.
     pub fn itself(&self) -> TlsFiles {
         TlsFiles::new(&self.path, self.path.with_extension("key"))
     }
 
-    /// A node's, for the loopback interface.
+    /// A node certificate for the loopback interface.
     pub fn node(&self, name: &str) -> TlsFiles {
         self.issue(name, &["127.0.0.1"], |_| {})
     }
@@ -81,7 +81,7 @@ pub fn bundle(to: &Path, parts: &[&Path]) -> PathBuf {
     to.to_owned()
 }
 
-/// Files behind a link that is turned, as Kubernetes mounts a secret.
+/// Files behind a symlink that is swapped, as Kubernetes mounts a secret.
 pub struct Mount {
     dir: PathBuf,
     version: u32,

@@ -1,15 +1,14 @@
-//! What a node does while its disk, or a peer's, is full.
+//! How a node behaves while its disk, or a peer's, is full (`ENOSPC`).
 //!
-//! It keeps answering reads and voting. It takes no commands: a leader refuses them before consensus sees them (an entry
-//! that it was given must be written, or the node stops), a follower refuses appends from the first new command
-//! on. It still takes commands of earlier terms, as long as a quarter of the reserve is left: they may have been under way
-//! when the disks became full, and no new leader can commit anything before they are committed. Everything else in an append,
-//! and votes, truncations and purges, use the space of the [reserve](crate::reserve). A leader hands leadership to a voter that
-//! has space. A node that does not lead does not campaign, unless there is no leader: then a leader without space is better
-//! than none, since reads need one.
+//! The node keeps serving reads and voting, but accepts no commands. A leader rejects them before they reach consensus,
+//! because a proposed entry must be written or the node stops. A follower rejects an append from its first new command
+//! on. It still accepts commands of earlier terms while a quarter of the reserve is left: they may have been in flight
+//! when the disks filled up, and a new leader can commit nothing before them. All other entries, and votes, truncations
+//! and purges, use the [reserve](crate::reserve). A leader transfers leadership to a voter that has space. A follower
+//! does not campaign unless there is no leader: reads need a leader, even one without space.
 //!
-//! The log itself may be what fills the disk. So it is purged, except for entries that the store lacks, and entries that followers
-//! without space can still take: they take no snapshot. The store may use half of the reserve to make durable what it lacks.
+//! The log itself may have filled the disk. So it is purged, except for entries that the store lacks and entries that
+//! full followers, which accept no snapshot, can still accept. The store may use half of the reserve to commit.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,15 +24,15 @@ use crate::platform::Platform;
 use crate::reserve::Reserve;
 
 impl<P: Platform> Node<P> {
-    /// Whether this node's disk is full: a write found no space, and there has been none since. Then the node takes no commands.
+    /// Whether this node's disk is full: a write ran out of space, and none was freed since. It accepts no commands.
     pub fn disk_full(&self) -> bool {
         self.inner.space.disk_full()
     }
 }
 
-/// Who has space on its disk, and what follows from that.
+/// Tracks which members have a full disk, and decides what to reject.
 pub(crate) struct SpaceTracker<P: Platform> {
-    /// Whether the newest commands from the leader found no space on this node's disk.
+    /// Whether the leader's latest commands were dropped because this node's disk is full.
     dropped_commands: AtomicBool,
     ctx: Arc<NodeContext<P>>,
     tracker: Arc<PeerTracker<P>>,
@@ -49,7 +48,7 @@ impl<P: Platform> SpaceTracker<P> {
         self.ctx.dir.reserve.as_ref().is_some_and(Reserve::is_full)
     }
 
-    /// Whether others have written something for which this node has no space. Until it has some, linearizable reads here wait.
+    /// Whether this follower is missing writes for lack of space. Its linearizable reads wait until there is space.
     pub(crate) fn has_dropped_commands(&self) -> bool {
         self.disk_full() && self.dropped_commands.load(Ordering::Relaxed) && !self.ctx.is_leader()
     }
@@ -69,13 +68,13 @@ impl<P: Platform> SpaceTracker<P> {
         self.full_members().into_iter().map(|id| self.ctx.display_name(id)).collect::<Vec<_>>().join(", ")
     }
 
-    /// Whether a command that this leader took could not be committed for lack of space: it has none, or the voters that
-    /// have space and can be reached are no quorum.
+    /// Whether this leader cannot commit a command for lack of space: its own disk is full, or the reachable voters
+    /// with space are not a quorum.
     pub(crate) fn no_space_to_commit(&self) -> bool {
         self.disk_full() || self.tracker.no_quorum_without(|peer| peer.disk_full)
     }
 
-    /// Why something that was proposed is not committed when its time is over: for want of space, if too many disks are full.
+    /// Why a proposal was not committed by its deadline: lack of space if too many disks are full, else `otherwise`.
     pub(crate) fn uncommitted_reason(&self, otherwise: Reason) -> Reason {
         match self.tracker.no_quorum_without(|peer| peer.disk_full) || self.has_dropped_commands() {
             true => Reason::DiskFull(self.full_member_names()),
@@ -83,8 +82,8 @@ impl<P: Platform> SpaceTracker<P> {
         }
     }
 
-    /// Removes from an append what a full disk has no space for: the first command that must be refused, and all entries after
-    /// it. Returns whether it removed anything. Commands that the log already has stay, so that a new leader learns of them.
+    /// On a full disk, truncates an append at the first command that must be rejected. Returns whether it removed
+    /// anything. Commands that are already in the log stay, so that a new leader learns of them.
     pub(crate) fn strip_commands(&self, request: &mut AppendRequest) -> bool {
         let full = self.ctx.dir.reserve.as_ref().filter(|reserve| reserve.is_full());
         let first = full.and_then(|reserve| {
@@ -96,7 +95,7 @@ impl<P: Platform> SpaceTracker<P> {
             };
             request.entries.iter().position(is_rejected)
         });
-        // A heartbeat says nothing about it.
+        // A heartbeat has no commands to drop, so it leaves the flag unchanged.
         if !request.entries.is_empty() {
             self.dropped_commands.store(first.is_some(), Ordering::Relaxed);
         }

@@ -1,4 +1,4 @@
-//! Three nodes in one process, whose disks fill up and get space again, or hang.
+//! Three nodes in one process, whose disks fill up, are freed, or stall.
 
 use std::ops::Bound;
 use std::time::{Duration, Instant};
@@ -78,7 +78,7 @@ impl Cluster {
         Node::start_on(SmallPlatform::new(&self.disks[number]), config, Keys).await.unwrap()
     }
 
-    /// The one that leads and says so itself.
+    /// The node that considers itself the leader.
     async fn leader(&self) -> usize {
         eventually("a leader", || self.nodes.iter().position(|node| node.leadership().current().is_local)).await
     }
@@ -89,7 +89,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// All acknowledged keys, as `node` reads them.
+    /// Checks that `node` reads all acknowledged keys.
     async fn check(&self, node: usize) {
         let view = self.nodes[node].read(Consistency::Linearizable).await.unwrap();
         let mut found = Vec::new();
@@ -103,7 +103,7 @@ impl Cluster {
         assert!(missing.is_empty(), "{missing:?} of {} are missing", self.written);
     }
 
-    /// Whether `node` shows just these with full disks.
+    /// Whether `node` reports exactly these members as full.
     fn shows_full(&self, node: usize, full: &[usize]) -> bool {
         let full = full.iter().map(|&n| self.nodes[n].node_id()).collect();
         self.nodes[node].cluster().disk_full == full
@@ -131,7 +131,7 @@ fn is_rejected(result: Result<(), WriteError>) -> bool {
     match result {
         Ok(()) => false,
         Err(WriteError::NotApplied(Reason::DiskFull(names))) => {
-            assert!(names.starts_with('n') && names.contains('('), "it says whose: {names}");
+            assert!(names.starts_with('n') && names.contains('('), "no member is named: {names}");
             true
         }
         Err(error) => panic!("{error}"),
@@ -156,7 +156,10 @@ fn full_follower_rejects_commands_and_catches_up_when_space_is_freed() {
         for _ in 0..20 {
             cluster.write(leader).await.unwrap();
         }
-        assert!(stuck.is_some() && cluster.nodes[follower].log().last_index() == stuck, "it takes commands");
+        assert!(
+            stuck.is_some() && cluster.nodes[follower].log().last_index() == stuck,
+            "the full follower accepts commands"
+        );
         let health = cluster.nodes[follower].health();
         assert!(health.live.is_ok(), "{health:?}");
         assert!(health.ready.is_err_and(|why| why.contains("is full")), "linearizable reads there would wait");
@@ -189,8 +192,8 @@ fn full_leader_transfers_leadership_and_does_not_campaign() {
             TokioRuntime::sleep(Duration::from_millis(5)).await;
         }
         assert!(rejections > 0);
-        // Each leader goes in turn. A node with a full disk has the whole log and could win; it waits for the others to campaign.
-        // On a machine that is too busy it may win all the same, and hands over again.
+        // Stop each leader in turn. The full node has the whole log and could win, but waits for the others to
+        // campaign. On a busy machine it may win anyway, and then transfers leadership again.
         let (mut leader, mut won) = (cluster.leader().await, 0);
         for _ in 0..3 {
             // A new leader may not have appended its first entry yet.
@@ -251,12 +254,12 @@ fn reads_survive_restarts_when_all_disks_are_full() {
                 Err(error) => panic!("{error}"),
             }
         }
-        assert!(unknown < 3, "{unknown} writes were taken without space for them");
+        assert!(unknown < 3, "{unknown} writes were accepted without space for them");
         eventually("all disks are full", || (0..3).all(|n| cluster.shows_full(n, &[0, 1, 2])).then_some(())).await;
         for through in 0..3 {
             let start = Instant::now();
             assert!(is_rejected(cluster.write(through).await));
-            assert!(start.elapsed() < Duration::from_secs(1), "refused after {:?}", start.elapsed());
+            assert!(start.elapsed() < Duration::from_secs(1), "rejected after {:?}", start.elapsed());
             cluster.check(through).await;
         }
         for node in &cluster.nodes {
@@ -280,8 +283,8 @@ fn reads_survive_restarts_when_all_disks_are_full() {
     });
 }
 
-/// The leader had taken the write before it knew that the others have no space. So it is in the leader's log, and is committed as soon
-/// as there is space: to call it *not applied* would be wrong. A change of the members behind it waits, too.
+/// The leader accepted the write before it knew that the followers are full. The entry is in its log and commits as
+/// soon as there is space, so *not applied* would be wrong. A later membership change waits, too.
 #[test]
 fn blocked_write_has_unknown_outcome_and_names_the_full_disks() {
     TokioRuntime::run(async {
@@ -298,7 +301,7 @@ fn blocked_write_has_unknown_outcome_and_names_the_full_disks() {
                 Ok(()) => {}
                 Err(WriteError::Unknown(reason)) => break reason,
                 Err(WriteError::NotApplied(_)) => {
-                    // The leader had just asked how they are.
+                    // The leader had just pinged the followers.
                     others.iter().for_each(|&n| cluster.disks[n].set_capacity(AMPLE));
                     eventually("space", || cluster.shows_full(leader, &[]).then_some(())).await;
                     others.iter().for_each(|&n| cluster.disks[n].fill());
@@ -326,10 +329,10 @@ fn blocked_write_has_unknown_outcome_and_names_the_full_disks() {
     });
 }
 
-/// What a leader had taken before it knew that the others are full stands before the first entry of any new leader.
+/// Entries that a leader accepted before it knew that the followers are full precede any new leader's first entry.
 #[test]
 fn entries_of_earlier_terms_reach_full_followers_so_that_a_new_leader_can_serve() {
-    // If the restart is slow, the followers elect one of themselves, who may drop the entry.
+    // If the restart is slow, the followers elect another leader, which may drop the entry.
     assert!((0..3).any(|_| TokioRuntime::run(a_restarted_leader_commits_its_last_entry())), "the old leader never won");
 }
 
@@ -361,7 +364,7 @@ async fn a_restarted_leader_commits_its_last_entry() -> bool {
 fn log_is_purged_when_it_fills_the_disk() {
     TokioRuntime::run(async {
         let mut cluster = Cluster::start(1).await;
-        // For the reserve, and for 600 commands or so. All are of one key.
+        // Enough for the reserve and about 600 commands, all for one key.
         cluster.disks[0].set_capacity(16 << 20);
         let mut rejections = 0;
         for _ in 0..1500 {
@@ -400,7 +403,7 @@ fn single_node_starts_on_a_full_disk_and_serves_reads() {
     });
 }
 
-/// On such a volume other programs can take the space at any time, also while nothing is written here.
+/// On a sparse volume, other processes can take the space at any time, even while the node is idle.
 #[test]
 fn sparse_reserve_rejects_writes_before_the_disk_is_full() {
     TokioRuntime::run(async {
@@ -409,7 +412,7 @@ fn sparse_reserve_rejects_writes_before_the_disk_is_full() {
         let mut cluster = Cluster::on(vec![disk]).await;
         cluster.write(0).await.unwrap();
         for _ in 0..3 {
-            // Half of what the node wants to keep.
+            // Half of the reserve.
             cluster.disks[0].leave_free(2 << 20);
             eventually("it notices", || cluster.nodes[0].disk_full().then_some(())).await;
             assert!(is_rejected(cluster.write(0).await));
@@ -462,14 +465,14 @@ fn leader_with_stalled_disk_transfers_leadership() {
         let other = (old + 1) % 3;
         cluster.write(other).await.unwrap();
         cluster.disks[old].hang(true);
-        // The others are a quorum: this is committed, and its own disk has it not.
+        // The followers are a quorum, so this write commits without the leader's disk.
         cluster.write(other).await.unwrap();
         let next = eventually("another leader", || {
             (0..3).find(|&n| n != old && cluster.nodes[n].leadership().current().is_local)
         });
         let next = next.await;
         cluster.write(next).await.unwrap();
-        // It can follow no leader before it has written down which.
+        // The old leader cannot follow the new one until it has persisted its vote.
         cluster.disks[old].hang(false);
         eventually("it follows", || (!cluster.nodes[old].leadership().current().is_local).then_some(())).await;
         cluster.write(old).await.unwrap();
@@ -478,7 +481,7 @@ fn leader_with_stalled_disk_transfers_leadership() {
     });
 }
 
-/// A snapshot waits until the log has all that is in it: after a failure of the log, permanently.
+/// A snapshot waits until the log has flushed all its entries, which never happens after a log failure.
 #[test]
 fn log_failure_during_a_snapshot_releases_all_disk_handles() {
     TokioRuntime::run(async {
@@ -493,7 +496,7 @@ fn log_failure_during_a_snapshot_releases_all_disk_handles() {
         let is_ahead = || node.log().first_unflushed().is_some_and(|first| node.store().applied() >= Some(first));
         eventually("it applies what is not durable", || is_ahead().then_some(())).await;
         node.raft().trigger().snapshot().await.unwrap();
-        // Behind it in both queues: the builder is at work then.
+        // Queued behind the snapshot in both queues, so the builder is running afterwards.
         node.raft().with_raft_state(|_| ()).await.unwrap();
         node.raft().with_state_machine(|_| Box::pin(async {})).await.unwrap();
         disk.fail_syncs();
@@ -501,7 +504,7 @@ fn log_failure_during_a_snapshot_releases_all_disk_handles() {
         assert!(node.stopped().await.is_err());
         assert!(node.stop().await.is_err());
         drop(node);
-        // This test's own, and the cluster's.
+        // Two handles remain: this test's and the cluster's.
         eventually("its disk is not in use", || (disk.handle_count() == 1).then_some(())).await;
         for node in &cluster.nodes {
             node.stop().await.unwrap();
