@@ -17,11 +17,11 @@
 //! crash-states`: see `src/main.rs`. Plans that exposed a bug are kept in `sim/corpus`, planted bugs in `sim/mutants`.
 //!
 //! ```
-//! use quorate_sim::plan::Plan;
+//! use quorate_sim::plan::RunPlan;
 //! use sim::kv::run;
 //! use sim::replay::describe;
 //!
-//! let report = run(&Plan::draw(7), 0);
+//! let report = run(&RunPlan::draw(7), 0);
 //! assert!(report.violation.is_none(), "{}", describe(&report));
 //! ```
 

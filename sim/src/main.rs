@@ -10,7 +10,7 @@ use quorate_sim::{log, shrink};
 use sim::allocator::keep_freed_memory;
 use sim::api::Api;
 use sim::replay::{binary, describe};
-use sim::run::{Report, explain, failure, page, run};
+use sim::run::{explain, failure, page, run};
 use sim::{crash_states, sweep};
 
 /// The exit code that a shell reports for a process killed by SIGPIPE.

@@ -108,7 +108,7 @@ pub fn page(plan: &RunPlan, file: Option<String>) -> (Report, String) {
     }
 }
 
-/// Explains what a plan violates: [`quorate_sim::explain::explain`].
+/// Explains what a plan violates: [`quorate_sim::explain::explain_plan`].
 pub fn explain(
     plan: (&RunPlan, &str),
     effort: Effort,

@@ -47,6 +47,7 @@
 
 pub mod auth;
 pub mod cluster_time;
+mod compat;
 pub mod etcd;
 pub mod history;
 pub mod linearizability;
@@ -54,3 +55,8 @@ pub mod log_order;
 pub mod raft;
 pub mod random;
 pub mod revision_order;
+
+#[doc(hidden)]
+#[deprecated]
+#[allow(deprecated)]
+pub use self::compat::rights;

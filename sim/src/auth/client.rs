@@ -28,7 +28,7 @@ pub(super) async fn execute(node: &Node<SimPlatform>, app: &Router, op: &Op) -> 
     } else if responses.contains(&AuthResult::Failed) {
         Outcome::Failed
     } else {
-        Outcome::Answered(responses)
+        Outcome::Responded(responses)
     }
 }
 

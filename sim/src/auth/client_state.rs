@@ -40,7 +40,7 @@ impl ClientState {
     }
 
     pub(super) fn update(&mut self, op: &Op, outcome: &Outcome) {
-        if let (OpPurpose::Setup, Outcome::Answered(responses)) = (op.purpose, outcome) {
+        if let (OpPurpose::Setup, Outcome::Responded(responses)) = (op.purpose, outcome) {
             self.is_set_up = responses.len() == op.lanes.iter().flatten().count();
         }
         for exchange in op.log.exchanges().iter() {

@@ -2,7 +2,7 @@
 
 use quorate_check::auth::exchange::Credential;
 use quorate_check::auth::request::{Access, Change, ROOT, Request, Step};
-use quorate_check::etcd::request::Span;
+use quorate_check::etcd::request::KeyRange;
 use quorate_sim::SplitMix;
 use quorate_sim::subject::Serials;
 
@@ -50,8 +50,8 @@ pub(super) fn probe_write(rng: &mut SplitMix, serials: &mut Serials) -> Op {
 
 /// Reads all keys, then watches their whole history.
 pub(super) fn probe_read() -> Op {
-    let read = Request::Read { span: Span::all(), revision: 0, is_stale: false };
-    Op::new(vec![vec![by_admin(read, true), by_admin(Request::Watch { span: Span::all(), from: 1 }, false)]])
+    let read = Request::Read { span: KeyRange::all(), revision: 0, is_stale: false };
+    Op::new(vec![vec![by_admin(read, true), by_admin(Request::Watch { span: KeyRange::all(), from: 1 }, false)]])
 }
 
 fn by_admin(request: Request, prefers_rest: bool) -> AuthCall {
@@ -159,12 +159,12 @@ impl OpGenerator<'_> {
         }
     }
 
-    fn span(&mut self) -> Span {
+    fn span(&mut self) -> KeyRange {
         match self.rng.below(100) {
-            0..60 => Span::key(self.one_of(&KEYS)),
-            60..80 => Span::prefix("b/"),
+            0..60 => KeyRange::key(self.one_of(&KEYS)),
+            60..80 => KeyRange::prefix("b/"),
             80..96 => keys_from(self.one_of(&KEYS)),
-            _ => Span::all(),
+            _ => KeyRange::all(),
         }
     }
 

@@ -5,7 +5,7 @@ use axum::body::Body;
 use bytes::Bytes;
 use quorate_check::auth::exchange::{AuthResult, Credential};
 use quorate_check::auth::request::{Request, Step};
-use quorate_check::etcd::request::Span;
+use quorate_check::etcd::request::KeyRange;
 use quorate_kv::api::{self, ResponseHeader};
 
 use super::fixtures::authorization;
@@ -88,7 +88,7 @@ fn request(call: &AuthCall) -> Option<(&'static str, Bytes)> {
     })
 }
 
-fn range(span: &Span) -> api::RangeRequest {
+fn range(span: &KeyRange) -> api::RangeRequest {
     api::RangeRequest { key: span.first.clone().into(), range_end: span.end.clone().into(), ..Default::default() }
 }
 

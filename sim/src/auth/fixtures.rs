@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use quorate_check::auth::exchange::Credential;
 use quorate_check::auth::request::ROOT;
-use quorate_check::etcd::request::Span;
+use quorate_check::etcd::request::KeyRange;
 
 /// Each user with its initial role.
 pub(super) const USERS: [(&str, &str); 2] = [("ann", "red"), ("bob", "blue")];
@@ -24,15 +24,15 @@ pub(super) fn hash(password: &str) -> &'static str {
 }
 
 /// All keys from `first` on.
-pub(super) fn keys_from(first: &str) -> Span {
-    Span { first: first.to_owned(), end: "\0".to_owned() }
+pub(super) fn keys_from(first: &str) -> KeyRange {
+    KeyRange { first: first.to_owned(), end: "\0".to_owned() }
 }
 
 /// The ranges on which a role can have permissions. Some requests need two of them together.
-pub(super) fn ranges_of(role: &str) -> [Span; 3] {
+pub(super) fn ranges_of(role: &str) -> [KeyRange; 3] {
     match role == USERS[0].1 {
-        true => [Span::key("a"), Span::prefix("b/"), Span::key("c")],
-        false => [Span { first: "a".to_owned(), end: "b/1".to_owned() }, keys_from("b/1"), Span::key("b/0")],
+        true => [KeyRange::key("a"), KeyRange::prefix("b/"), KeyRange::key("c")],
+        false => [KeyRange { first: "a".to_owned(), end: "b/1".to_owned() }, keys_from("b/1"), KeyRange::key("b/0")],
     }
 }
 

@@ -45,12 +45,12 @@ impl AuthSubject {
 /// The report of a run.
 pub type Report = RunReportOf<AuthSubject>;
 
-/// Runs a plan: [`quorate_sim::run::run`], compiled only once for all callers.
+/// Runs a plan: [`quorate_sim::run::run_plan`], compiled only once for all callers.
 pub fn run(plan: &RunPlan, trace_keep: usize) -> Report {
     quorate_sim::run::run_plan(&AuthSubject::of(plan), plan, trace_keep)
 }
 
-/// Runs a plan and also returns its trace: [`quorate_sim::run::record`].
+/// Runs a plan and also returns its trace: [`quorate_sim::run::record_plan`].
 pub fn record(plan: &RunPlan) -> (Report, Vec<Recorded>) {
     quorate_sim::run::record_plan(&AuthSubject::of(plan), plan)
 }
@@ -112,7 +112,7 @@ impl Subject for AuthSubject {
 
     fn fate(outcome: &Outcome) -> OpStatus {
         match outcome {
-            Outcome::Answered(_) => OpStatus::Done,
+            Outcome::Responded(_) => OpStatus::Done,
             Outcome::Failed => OpStatus::NotApplied,
             Outcome::Unknown => OpStatus::Unknown,
         }

@@ -43,7 +43,7 @@ pub(super) struct AuthCall {
 #[derive(Clone, Debug, Default)]
 pub enum Outcome {
     /// Every request that was sent was served or rejected.
-    Answered(Vec<AuthResult>),
+    Responded(Vec<AuthResult>),
     /// A request failed.
     Failed,
     #[default]

@@ -6,7 +6,7 @@ use axum::http::{self, StatusCode, header};
 use http_body_util::BodyExt;
 use quorate_check::auth::exchange::{AuthResult, Credential};
 use quorate_check::auth::request::{Access, Change, Request, Step};
-use quorate_check::etcd::request::Span;
+use quorate_check::etcd::request::KeyRange;
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
@@ -154,12 +154,12 @@ fn step(step: &Step) -> Option<Value> {
 }
 
 /// A key range as a single key or a prefix, if it is one.
-fn keys(span: &Span) -> Option<(&'static str, &str)> {
+fn keys(span: &KeyRange) -> Option<(&'static str, &str)> {
     if span.end.is_empty() {
         Some(("key", &span.first))
-    } else if *span == Span::all() {
+    } else if *span == KeyRange::all() {
         Some(("prefix", ""))
     } else {
-        (*span == Span::prefix(&span.first)).then_some(("prefix", &span.first))
+        (*span == KeyRange::prefix(&span.first)).then_some(("prefix", &span.first))
     }
 }

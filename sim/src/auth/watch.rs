@@ -9,7 +9,7 @@ use futures_util::{StreamExt, stream};
 use http_body_util::BodyExt;
 use openraft_rt::AsyncRuntime;
 use quorate_check::auth::exchange::{AuthResult, WatchNotice};
-use quorate_check::etcd::request::Span;
+use quorate_check::etcd::request::KeyRange;
 use quorate_kv::api::EventType;
 use quorate_sim::platform::SimRuntime;
 use serde_json::Value;
@@ -29,7 +29,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) async fn run(
     app: &Router,
     call: &AuthCall,
-    (span, from): (&Span, u64),
+    (span, from): (&KeyRange, u64),
     by_rest: Option<http::Request<Body>>,
     entry: &ExchangeRef<'_>,
 ) -> AuthResult {
@@ -76,7 +76,7 @@ async fn watch_rest(app: &Router, request: http::Request<Body>, entry: &Exchange
 async fn watch_grpc(
     app: &Router,
     call: &AuthCall,
-    (span, mut from): (&Span, u64),
+    (span, mut from): (&KeyRange, u64),
     entry: &ExchangeRef<'_>,
 ) -> AuthResult {
     'watch: loop {
@@ -107,7 +107,7 @@ async fn watch_grpc(
 }
 
 /// The create request, followed by periodic progress requests.
-fn requests(span: &Span, from: u64) -> Body {
+fn requests(span: &KeyRange, from: u64) -> Body {
     let (key, range_end) = (span.first.clone().into(), span.end.clone().into());
     let create = WatchCreate { key, range_end, start_revision: from.cast_signed(), ..WatchCreate::default() };
     let progress = stream::repeat(()).then(|()| async {

@@ -106,7 +106,7 @@ async fn response_to<R: Message + Default>(
 }
 
 fn rejected(why: String) -> OpResponse<Outcome> {
-    result_of(if why == KvError::TooMuchWork.to_string() { Outcome::OverBudget } else { Outcome::Refused(why) })
+    result_of(if why == KvError::TooMuchWork.to_string() { Outcome::OverBudget } else { Outcome::Rejected(why) })
 }
 
 fn result_of(outcome: Outcome) -> OpResponse<Outcome> {

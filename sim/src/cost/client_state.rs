@@ -6,7 +6,7 @@ use quorate_sim::SplitMix;
 use quorate_sim::plan::Workload;
 
 use super::limits::{BATCH_KEYS, DATA_KEYS, FIXED_KEYS};
-use super::op::{KeySet, Op, OpKind, Outcome, Scan, ScanMode};
+use super::op::{KeySet, Op, OpKind, Outcome, ScanMode, ScanTxn};
 
 /// A crashed client continues under an id that is higher by a multiple of this.
 const CLIENT_ID_STRIDE: u64 = 1_000;
@@ -40,7 +40,7 @@ impl ClientState {
             OpKind::Compact { revision }
             | OpKind::Read { revision: revision @ 1.., .. }
             | OpKind::List { revision: revision @ 1.., .. }
-            | OpKind::Scan(Scan { way: ScanMode::Past(revision), .. }) => go_back(revision),
+            | OpKind::Scan(ScanTxn { mode: ScanMode::AtRevision(revision), .. }) => go_back(revision),
             OpKind::Watch(herd) => herd.watchers.iter_mut().for_each(|watcher| go_back(&mut watcher.from)),
             _ => {}
         }

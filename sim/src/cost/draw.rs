@@ -12,7 +12,7 @@ use quorate_sim::SplitMix;
 use quorate_sim::plan::{Core, NodeSetup, RunPlan, Workload};
 
 use super::limits::{BATCH_KEYS, BUDGET, DATA_KEYS};
-use super::op::{Herd, KeySet, OpKind, Scan, ScanMode, WatcherSpec};
+use super::op::{Herd, KeySet, OpKind, ScanMode, ScanTxn, WatcherSpec};
 
 /// The approximate number of operations in a run. This and `WATCHERS_MAX` determine the run's cost.
 const OPERATIONS: u32 = 72;
@@ -83,16 +83,16 @@ fn batches(rng: &mut SplitMix, count_max: u64) -> KeySet {
     KeySet::Data(first * BATCH_KEYS..(first + count) * BATCH_KEYS)
 }
 
-fn scan(rng: &mut SplitMix) -> Scan {
+fn scan(rng: &mut SplitMix) -> ScanTxn {
     let rows = match rng.below(100) {
         0..30 => BUDGET.rows,
         30..55 => BUDGET.rows + 1,
         55..80 => rng.between(BUDGET.rows / 2, 2 * BUDGET.rows),
         _ => OVERSIZE_FACTOR * BUDGET.rows,
     };
-    let way = [ScanMode::Compare, ScanMode::Count, ScanMode::FirstKey, ScanMode::Past(rng.below(LAG_MAX))]
+    let mode = [ScanMode::Compare, ScanMode::Count, ScanMode::FirstKey, ScanMode::AtRevision(rng.below(LAG_MAX))]
         [rng.below(4) as usize];
-    Scan { rows, way, is_nested: rng.chance(300), is_direct: rng.chance(300) }
+    ScanTxn { rows, mode, is_nested: rng.chance(300), is_direct: rng.chance(300) }
 }
 
 /// A request's memory limit holds two copies of all keys.

@@ -44,12 +44,12 @@ pub struct CostSubject;
 /// The report of a run.
 pub type Report = RunReportOf<CostSubject>;
 
-/// Runs a plan: [`quorate_sim::run::run`], compiled only once for all callers.
+/// Runs a plan: [`quorate_sim::run::run_plan`], compiled only once for all callers.
 pub fn run(plan: &RunPlan, trace_keep: usize) -> Report {
     quorate_sim::run::run_plan(&CostSubject, plan, trace_keep)
 }
 
-/// Runs a plan and also returns its trace: [`quorate_sim::run::record`].
+/// Runs a plan and also returns its trace: [`quorate_sim::run::record_plan`].
 pub fn record(plan: &RunPlan) -> (Report, Vec<Recorded>) {
     quorate_sim::run::record_plan(&CostSubject, plan)
 }

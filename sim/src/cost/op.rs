@@ -53,7 +53,7 @@ pub(super) enum OpKind {
     Revoke {
         lease: i64,
     },
-    Scan(Scan),
+    Scan(ScanTxn),
     /// Reads all keys several times in one request. Revision 0 is the current one.
     Read {
         times: usize,
@@ -70,10 +70,10 @@ pub(super) enum KeySet {
 
 /// A transaction that scans the fixed keys, and puts the operation's own key.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Scan {
+pub(super) struct ScanTxn {
     /// The rows that count against the budget once the fixed keys are loaded.
     pub(super) rows: u64,
-    pub(super) way: ScanMode,
+    pub(super) mode: ScanMode,
     pub(super) is_nested: bool,
     /// Whether the node's admission check is bypassed, as if the state had grown after the check.
     pub(super) is_direct: bool,
@@ -85,7 +85,7 @@ pub(super) enum ScanMode {
     Count,
     FirstKey,
     /// The first key at an earlier revision. May count more than `rows`.
-    Past(u64),
+    AtRevision(u64),
 }
 
 /// Watchers on one stream.
@@ -121,7 +121,7 @@ pub enum Outcome {
     },
     OverBudget,
     OverMemory,
-    Refused(String),
+    Rejected(String),
     /// What each watcher received, and the revision of the progress notification.
     Watched {
         received: Arc<[WatcherLog]>,

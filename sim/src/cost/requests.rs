@@ -8,7 +8,7 @@ use quorate_kv::api::{
 };
 
 use super::limits::{BATCH_KEYS, FIXED_KEYS, VALUE_BYTES};
-use super::op::{KeySet, Op, Scan, ScanMode};
+use super::op::{KeySet, Op, ScanMode, ScanTxn};
 
 /// The rows that the budget counts for a put, and for starting a scan: see [`quorate_kv::txn_work`].
 const PUT_ROWS: u64 = 7;
@@ -35,18 +35,18 @@ pub(super) fn all_keys(revision: u64) -> RangeRequest {
 }
 
 /// A transaction with the fewest ranges of fixed keys that together count exactly `rows`.
-pub(super) fn scan(op: &Op, Scan { rows, way, is_nested, .. }: Scan) -> TxnRequest {
+pub(super) fn scan(op: &Op, ScanTxn { rows, mode, is_nested, .. }: ScanTxn) -> TxnRequest {
     let (rows, overhead) = (rows - PUT_ROWS - u64::from(is_nested), SCAN_ROWS + 1 + u64::from(is_nested));
     let ranges = rows.div_ceil(overhead + u64::from(FIXED_KEYS));
     let (keys, mut scans) = (rows - ranges * overhead, TxnRequest::default());
     for number in 0..ranges {
         let (key, range_end) = KeySet::Fixed(0..((keys + number) / ranges) as u32).bounds();
         let range = RangeRequest { key, range_end, limit: 1, ..RangeRequest::default() };
-        match way {
+        match mode {
             ScanMode::Compare => scans.compare.push(all_exist(range)),
             ScanMode::Count => scans.success.push(Request::Range(RangeRequest { count_only: true, ..range }).into()),
             ScanMode::FirstKey => scans.success.push(Request::Range(range).into()),
-            ScanMode::Past(at) => {
+            ScanMode::AtRevision(at) => {
                 scans.success.push(Request::Range(RangeRequest { revision: at.cast_signed(), ..range }).into())
             }
         }

@@ -9,7 +9,7 @@ use quorate_sim::subject::{Applied, CheckResult, VersionsByIndex};
 
 use super::limits::{BUDGET, DATA_KEYS, READ_ONLY_ROWS};
 use super::mvcc::{CHANGES_NOTHING, EventHistory, RuleError};
-use super::op::{KeySet, Op, OpKind, Operation, Outcome, Scan, ScanMode, WatcherLog, revision};
+use super::op::{KeySet, Op, OpKind, Operation, Outcome, ScanMode, ScanTxn, WatcherLog, revision};
 use super::watchers;
 
 /// The minimum of each coverage counter per thousand seeds.
@@ -94,8 +94,8 @@ fn check(
     let wrong = |what: &str| Err((REJECTS_AT_LIMIT, format!("{what}; the work budget is {BUDGET}")));
     match (&op.kind, outcome) {
         (OpKind::Scan(scan), Outcome::Done { .. }) if is_loaded && scan.rows > BUDGET.rows => wrong("it was applied"),
-        (OpKind::Scan(Scan { rows, way, .. }), Outcome::OverBudget)
-            if *rows > BUDGET.rows || matches!(way, ScanMode::Past(_)) =>
+        (OpKind::Scan(ScanTxn { rows, mode, .. }), Outcome::OverBudget)
+            if *rows > BUDGET.rows || matches!(mode, ScanMode::AtRevision(_)) =>
         {
             let key = op.own_key();
             let put = mvcc.events.iter().find(|event| event.kv.as_ref().is_some_and(|kv| kv.key == key));
@@ -114,7 +114,7 @@ fn check(
         }
         (_, Outcome::OverBudget) => wrong("it was refused for its work"),
         (_, Outcome::OverMemory) => wrong("it was refused for its memory"),
-        (_, Outcome::Refused(why)) if !EXPECTED.iter().any(|error| error.to_string() == *why) => wrong(why),
+        (_, Outcome::Rejected(why)) if !EXPECTED.iter().any(|error| error.to_string() == *why) => wrong(why),
         (OpKind::Watch(herd), Outcome::Watched { received, progress }) => {
             herd.watchers.iter().zip(received.iter()).try_for_each(|(watcher, received)| {
                 let checked = watchers::check(mvcc, watcher, received, *progress);

@@ -6,7 +6,7 @@ use axum::Router;
 use openraft_rt::AsyncRuntime;
 use prost::Message;
 use quorate::{Node, Reason, WriteError};
-use quorate_check::etcd::request::{Range, Span, Step, Write, WriteOutput, WriteResponse};
+use quorate_check::etcd::request::{KeyRange, Range, Step, Write, WriteOutput, WriteResponse};
 use quorate_check::etcd::store::COMPACTED;
 use quorate_check::etcd::{Op, Outcome, Page};
 use quorate_kv::api::{DeleteRangeResponse, PutResponse, RangeRequest, RangeResponse, ResponseHeader, TxnResponse};
@@ -153,7 +153,7 @@ async fn read(services: &Router, first: &Range, stale: bool) -> Option<Vec<Page>
         };
         let next = found.as_ref().ok().and_then(|found| {
             let last = found.items.last().filter(|_| found.more && !range.newest_first)?;
-            let span = Span { first: format!("{}\0", last.key), end: range.span.end.clone() };
+            let span = KeyRange { first: format!("{}\0", last.key), end: range.span.end.clone() };
             let revision = if range.revision == 0 { found.revision } else { range.revision };
             Some(Range { span, revision, ..range.clone() })
         });

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_check::etcd::request::{
-    Found, KeyValue, Range, Span, Step, StepResult, Txn, Write, WriteOutput, WriteResponse,
+    KeyRange, KeyValue, Range, RangeResult, Step, StepResult, Txn, Write, WriteOutput, WriteResponse,
 };
 use quorate_check::etcd::store::NO_LEASE;
 use quorate_check::etcd::watches::{Event, MessageKind, Watch};
@@ -18,7 +18,7 @@ pub struct ClientState {
     /// The last seen mod revision of each key.
     pub(super) keys: BTreeMap<String, u64>,
     /// The first unseen revision of each range that was listed or watched.
-    pub(super) next: BTreeMap<Span, u64>,
+    pub(super) next: BTreeMap<KeyRange, u64>,
     pub(super) leases: Vec<i64>,
     /// The highest revision seen.
     pub(super) newest: u64,
@@ -100,7 +100,7 @@ impl ClientState {
 
     /// After a list, the client watches from the list's revision on.
     fn on_read(&mut self, range: &Range, pages: &[Page]) {
-        let found: Vec<&Found> = pages.iter().filter_map(|page| page.found.as_ref().ok()).collect();
+        let found: Vec<&RangeResult> = pages.iter().filter_map(|page| page.found.as_ref().ok()).collect();
         let Some(first) = found.first() else { return };
         self.newest = self.newest.max(first.revision);
         let is_list = range.revision == 0 && !range.count_only && !range.newest_first;

@@ -1,7 +1,7 @@
 //! Draws operations: mostly Kubernetes' access pattern, occasionally others.
 
 use quorate_check::etcd::Op;
-use quorate_check::etcd::request::{Condition, Delete, Put, Range, Span, Step, Txn, Write};
+use quorate_check::etcd::request::{Condition, Delete, KeyRange, Put, Range, Step, Txn, Write};
 use quorate_check::etcd::watches::{Until, Watch, WatchLog};
 use quorate_sim::SplitMix;
 use quorate_sim::plan::Workload;
@@ -33,9 +33,9 @@ pub(super) fn draw(workload: &Workload, rng: &mut SplitMix, serials: &mut Serial
         1 => Write::Grant { id: lease_id(serials), ttl_s: rng.between(1, TTL_S_MAX).cast_signed() },
         2 | 3 => Write::Renew(vec![0]),
         4 => Write::Revoke(0),
-        5 => single(Step::Delete(Delete { span: Span::key(key), wants_before: rng.chance(500) })),
+        5 => single(Step::Delete(Delete { span: KeyRange::key(key), wants_before: rng.chance(500) })),
         6 if rng.chance(200) => {
-            let span = Span::prefix(PREFIXES[rng.below(3) as usize]);
+            let span = KeyRange::prefix(PREFIXES[rng.below(3) as usize]);
             single(Step::Delete(Delete { span, wants_before: rng.chance(500) }))
         }
         6 | 7 => {
@@ -50,7 +50,7 @@ pub(super) fn draw(workload: &Workload, rng: &mut SplitMix, serials: &mut Serial
 /// Changes two keys atomically. The second may get an expired lease.
 fn multi_put(key: String, workload: &Workload, serials: &mut Serials) -> Write {
     let (first, second) = (value(serials, workload.padding_bytes), value(serials, 0));
-    let get = Range { span: Span::prefix("/"), keys_only: true, ..Range::default() };
+    let get = Range { span: KeyRange::prefix("/"), keys_only: true, ..Range::default() };
     let steps = [
         Step::Put(Put { key: format!("{key}/status"), value: second, wants_before: true, ..Put::default() }),
         Step::Put(Put { key, value: first, ..Put::default() }),
@@ -60,7 +60,7 @@ fn multi_put(key: String, workload: &Workload, serials: &mut Serials) -> Write {
 }
 
 fn read(workload: &Workload, rng: &mut SplitMix) -> Op {
-    let span = Span::prefix(PREFIXES[rng.below(3) as usize]);
+    let span = KeyRange::prefix(PREFIXES[rng.below(3) as usize]);
     let kind = rng.below(10);
     if kind < 4 {
         let until = match rng.chance(150) {
@@ -75,7 +75,7 @@ fn read(workload: &Workload, rng: &mut SplitMix) -> Op {
         4..7 => list,
         // `fill_in` replaces 1 with a revision that the client has seen.
         7 => Range { revision: 1, ..list },
-        8 => Range { span: Span::key(format!("/a/k{}", 2 * rng.below(4))), ..Range::default() },
+        8 => Range { span: KeyRange::key(format!("/a/k{}", 2 * rng.below(4))), ..Range::default() },
         _ => match rng.below(3) {
             0 => Range { keys_only: true, ..list },
             1 => Range { count_only: true, ..list },
@@ -136,7 +136,7 @@ fn fill_in_txn(mut txn: Txn, state: &ClientState, workload: &Workload, rng: &mut
     let seen = state.keys.get(&key).copied().filter(|_| !txn.conditions.is_empty() && rng.chance(950));
     let Some(seen) = seen else { return Write::Txn(txn) };
     let change = match rng.chance(workload.delete_per_mille) {
-        true => Step::Delete(Delete { span: Span::key(&key), wants_before: false }),
+        true => Step::Delete(Delete { span: KeyRange::key(&key), wants_before: false }),
         false => Step::Put(put),
     };
     compare_or_get(Condition::Changed(seen), change, &key)
@@ -153,7 +153,7 @@ fn create(put: Put) -> Write {
 
 /// Runs `then` if the condition holds for `key`, and otherwise reads the key.
 fn compare_or_get(condition: Condition, then: Step, key: &str) -> Write {
-    let get = Step::Range(Range { span: Span::key(key), ..Range::default() });
+    let get = Step::Range(Range { span: KeyRange::key(key), ..Range::default() });
     Write::Txn(Txn { conditions: vec![(key.to_owned(), condition)], then: vec![then], otherwise: vec![get] })
 }
 
@@ -176,7 +176,7 @@ pub(super) fn probe_write(serials: &mut Serials) -> Op {
 
 /// Reads all keys, or watches their whole history.
 pub(super) fn probe_read(rng: &mut SplitMix) -> Op {
-    let span = Span::all();
+    let span = KeyRange::all();
     match rng.chance(500) {
         true => Op::Read { range: Range { span, ..Range::default() }, stale: false },
         false => {

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use quorate_check::etcd::request::{
-    Condition, Delete, Found, KeyValue, Put, Range, Span, Step, StepResult, Txn, Write, WriteOutput, WriteResponse,
+    Condition, Delete, KeyRange, KeyValue, Put, Range, RangeResult, Step, StepResult, Txn, Write, WriteOutput,
+    WriteResponse,
 };
 use quorate_check::etcd::watches::Event;
 use quorate_kv::{KvCommand, Retention, api};
@@ -24,8 +25,8 @@ pub(super) fn revision(header: Option<&api::ResponseHeader>) -> u64 {
     header.map_or(0, |header| number(header.revision))
 }
 
-fn span(key: &Bytes, range_end: &Bytes) -> Span {
-    Span { first: text(key), end: text(range_end) }
+fn span(key: &Bytes, range_end: &Bytes) -> KeyRange {
+    KeyRange { first: text(key), end: text(range_end) }
 }
 
 pub(super) fn range_request(range: &Range, stale: bool) -> api::RangeRequest {
@@ -179,8 +180,8 @@ pub(super) fn key_value(kv: &api::KeyValue) -> KeyValue {
     }
 }
 
-pub(super) fn range_result(response: &api::RangeResponse) -> Found {
-    Found {
+pub(super) fn range_result(response: &api::RangeResponse) -> RangeResult {
+    RangeResult {
         revision: revision(response.header.as_ref()),
         items: response.kvs.iter().map(key_value).collect(),
         more: response.more,

@@ -7,7 +7,7 @@ use axum::body::Body;
 use futures_util::{Stream, stream};
 use openraft_rt::AsyncRuntime;
 use quorate_check::etcd::Outcome;
-use quorate_check::etcd::request::{Range, Span};
+use quorate_check::etcd::request::{KeyRange, Range};
 use quorate_check::etcd::watches::{Message, MessageKind, Until, Watch};
 use quorate_kv::api::RangeResponse;
 use quorate_sim::platform::{SimRuntime, global_now};
@@ -44,7 +44,7 @@ pub(super) async fn run(services: &Router, watch: &Watch) -> Outcome {
 
 /// Learns the store's revision as clients do: from the header of a read of a missing key.
 async fn revision_now(services: &Router) -> Option<u64> {
-    let range = Range { span: Span::key("nothing"), ..Range::default() };
+    let range = Range { span: KeyRange::key("nothing"), ..Range::default() };
     let response = call::<RangeResponse>(services, "KV/Range", &range_request(&range, false)).await.ok()?;
     Some(range_result(&response).revision)
 }

@@ -10,7 +10,7 @@ use quorate_sim::subject::OpResponse;
 use serde_json::{Value, json};
 
 use super::gateway::{GatewayClient, decoded, encoded, next, number, text};
-use super::op::{Claim, ELECTION, Held, LOCK, List, Member, Op, Outcome};
+use super::op::{AcquireCall, ELECTION, HolderKey, LOCK, ListedMember, MemberListing, Op, Outcome};
 
 /// Runs in the node's process.
 pub(super) async fn execute(gateway: GatewayClient, op: Op) -> OpResponse<Outcome> {
@@ -29,8 +29,8 @@ pub(super) async fn execute(gateway: GatewayClient, op: Op) -> OpResponse<Outcom
 async fn attempt(gateway: &GatewayClient, op: &Op) -> Result<Outcome, Outcome> {
     let alarm = |action, id| ("maintenance/alarm", json!({ "action": action, "memberID": id, "alarm": "NOSPACE" }));
     let (path, request) = match op {
-        Op::Acquire(claim) => return acquire(gateway, *claim).await,
-        Op::Observe { name, lasts_ms } => return Ok(observe(gateway, name, *lasts_ms).await),
+        Op::Acquire(request) => return acquire(gateway, *request).await,
+        Op::Observe { name, duration_ms } => return Ok(observe(gateway, name, *duration_ms).await),
         Op::Quota(bytes) => return Ok(set_quota(gateway, *bytes).await),
         Op::List => return list(gateway).await.map(Outcome::Listed),
         Op::Unlock(key) => ("lock/unlock", json!({ "key": encoded(key) })),
@@ -40,7 +40,7 @@ async fn attempt(gateway: &GatewayClient, op: &Op) -> Result<Outcome, Outcome> {
         Op::Put { key, bytes } => ("kv/put", json!({ "key": encoded(key), "value": encoded(&"x".repeat(*bytes)) })),
         Op::Compact(revision) => ("kv/compaction", json!({ "revision": revision })),
         Op::Hash(revision) => ("maintenance/hashkv", json!({ "revision": revision })),
-        Op::Raise(id) => alarm("ACTIVATE", id),
+        Op::RaiseAlarm(id) => alarm("ACTIVATE", id),
         Op::Disarm(id) => alarm("DEACTIVATE", id),
         Op::Add { url, is_learner } => ("cluster/member/add", json!({ "peerURLs": [url], "isLearner": is_learner })),
         Op::Update { id, url } => ("cluster/member/update", json!({ "ID": id, "peerURLs": [url] })),
@@ -65,44 +65,49 @@ async fn read_back(gateway: &GatewayClient, key: &str, written: u64) -> Outcome 
     let start = SimInstant::now();
     match gateway.call("kv/range", json!({ "key": encoded(key), "serializable": true })).await {
         Ok(read) if revision(&read) < written && start.elapsed() < Duration::from_millis(300) => {
-            Outcome::Unseen(written)
+            Outcome::StaleRead(written)
         }
         _ => Outcome::Done(written),
     }
 }
 
-async fn acquire(gateway: &GatewayClient, claim: Claim) -> Result<Outcome, Outcome> {
-    match gateway.call("lease/grant", json!({ "ID": claim.lease, "TTL": claim.ttl_s })).await {
-        Ok(_) | Err(Outcome::Refused(_)) => {}
+async fn acquire(gateway: &GatewayClient, request: AcquireCall) -> Result<Outcome, Outcome> {
+    match gateway.call("lease/grant", json!({ "ID": request.lease, "TTL": request.ttl_s })).await {
+        Ok(_) | Err(Outcome::Rejected(_)) => {}
         Err(outcome) => return Err(outcome),
     }
-    let mut call = Box::pin(enqueue(gateway.clone(), claim));
-    if let Ok(held) = SimRuntime::timeout(Duration::from_millis(claim.waits_ms), &mut call).await {
-        return held.map(Outcome::Holds);
+    let mut call = Box::pin(enqueue(gateway.clone(), request));
+    if let Ok(held) = SimRuntime::timeout(Duration::from_millis(request.timeout_ms), &mut call).await {
+        return held.map(Outcome::Acquired);
     }
-    drop(SimRuntime::spawn(SimRuntime::timeout(Duration::from_millis(claim.lingers_ms), call)));
-    Ok(Outcome::GaveUp)
+    drop(SimRuntime::spawn(SimRuntime::timeout(Duration::from_millis(request.linger_ms), call)));
+    Ok(Outcome::TimedOut)
 }
 
-async fn enqueue(gateway: GatewayClient, Claim { name, lease, .. }: Claim) -> Result<Held, Outcome> {
+async fn enqueue(gateway: GatewayClient, AcquireCall { name, lease, .. }: AcquireCall) -> Result<HolderKey, Outcome> {
     let path = if name == LOCK { "lock/lock" } else { "election/campaign" };
     let response = gateway.call(path, json!({ "name": encoded(name), "lease": lease })).await?;
     let own = response.get("leader").unwrap_or(&response);
-    Ok(Held { key: decoded(&own["key"]), lease, created: own.get("rev").map(number), revision: revision(&response) })
+    Ok(HolderKey {
+        key: decoded(&own["key"]),
+        lease,
+        created: own.get("rev").map(number),
+        revision: revision(&response),
+    })
 }
 
-async fn observe(gateway: &GatewayClient, name: &str, lasts_ms: u64) -> Outcome {
+async fn observe(gateway: &GatewayClient, name: &str, duration_ms: u64) -> Outcome {
     let mut holders = Vec::new();
     let listen = async {
         let mut responses = gateway.open("election/observe", json!({ "name": encoded(name) })).await;
         while let Some(response) = next(&mut responses).await.as_ref().and_then(|line| line.get("result")) {
             let (kv, revision) = (&response["kv"], revision(response));
             let created = Some(number(&kv["create_revision"]));
-            holders.push(Held { key: decoded(&kv["key"]), lease: number(&kv["lease"]), created, revision });
+            holders.push(HolderKey { key: decoded(&kv["key"]), lease: number(&kv["lease"]), created, revision });
         }
     };
     // The received messages count, however the stream ends.
-    let _ = SimRuntime::timeout(Duration::from_millis(lasts_ms), listen).await;
+    let _ = SimRuntime::timeout(Duration::from_millis(duration_ms), listen).await;
     Outcome::Observed(holders)
 }
 
@@ -117,16 +122,16 @@ async fn set_quota(gateway: &GatewayClient, quota_bytes: u64) -> Outcome {
 }
 
 /// Lists the members first: on their own, alarms may be read from a stale state.
-async fn list(gateway: &GatewayClient) -> Result<List, Outcome> {
+async fn list(gateway: &GatewayClient) -> Result<MemberListing, Outcome> {
     let members = gateway.call("cluster/member/list", json!({ "linearizable": true })).await?;
     let alarms = gateway.call("maintenance/alarm", json!({})).await?;
-    let member = |member: &Value| Member {
+    let member = |member: &Value| ListedMember {
         id: number(&member["ID"]),
         name: text(&member["name"]),
         url: text(&member["peerURLs"][0]),
         is_learner: member["isLearner"] == true,
     };
-    Ok(List {
+    Ok(MemberListing {
         node: gateway.node.node_id().0,
         own_id: number(&members["header"]["member_id"]),
         members: members["members"].as_array().into_iter().flatten().map(member).collect(),
@@ -134,7 +139,7 @@ async fn list(gateway: &GatewayClient) -> Result<List, Outcome> {
     })
 }
 
-fn leader(held: &Held) -> Value {
+fn leader(held: &HolderKey) -> Value {
     json!({ "name": encoded(ELECTION), "key": encoded(&held.key), "rev": held.created, "lease": held.lease })
 }
 

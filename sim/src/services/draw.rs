@@ -4,7 +4,7 @@ use quorate_sim::SplitMix;
 use quorate_sim::plan::Workload;
 use quorate_sim::subject::Serials;
 
-use super::op::{Claim, ELECTION, Held, LOCK, Member, Op, Outcome};
+use super::op::{AcquireCall, ELECTION, HolderKey, LOCK, ListedMember, Op, Outcome};
 
 /// The longest wait. A client waits five seconds for any response.
 const WAIT_MS_MAX: u64 = 2_000;
@@ -18,22 +18,22 @@ pub(super) fn draw(workload: &Workload, rng: &mut SplitMix, serials: &Serials) -
     let url = format!("http://absent{}:2380", rng.below(8));
     let bytes = workload.padding_bytes;
     match rng.below(50) {
-        0..3 => Op::Observe { name, lasts_ms: rng.skewed(20, WAIT_MS_MAX) },
+        0..3 => Op::Observe { name, duration_ms: rng.skewed(20, WAIT_MS_MAX) },
         3..7 => Op::Put { key: format!("k{}", rng.below(workload.keys.into())), bytes },
         7 => Op::Compact(0),
         8..12 => Op::Hash(0),
         12 => Op::Quota(rng.skewed(2, 100) * (100 + bytes as u64)),
-        13 => Op::Raise(serials.client),
+        13 => Op::RaiseAlarm(serials.client),
         14..17 => Op::Add { url, is_learner: rng.chance(200) },
         17..19 => Op::Update { id: 0, url },
         19..21 => Op::Remove(0),
         21..25 => Op::List,
-        _ => Op::Acquire(Claim {
+        _ => Op::Acquire(AcquireCall {
             name,
             lease: serials.client,
             ttl_s: rng.between(1, 3),
-            waits_ms: rng.skewed(2, WAIT_MS_MAX),
-            lingers_ms: rng.skewed(1, WAIT_MS_MAX),
+            timeout_ms: rng.skewed(2, WAIT_MS_MAX),
+            linger_ms: rng.skewed(1, WAIT_MS_MAX),
         }),
     }
 }
@@ -43,11 +43,11 @@ pub(super) fn draw(workload: &Workload, rng: &mut SplitMix, serials: &Serials) -
 pub struct ClientState {
     /// The queue in which the client may have a key.
     wanted: Option<&'static str>,
-    held: Option<Held>,
+    held: Option<HolderKey>,
     /// An alarm that may be active.
     alarm: Option<u64>,
     lacks_space: bool,
-    members: Vec<Member>,
+    members: Vec<ListedMember>,
     newest: u64,
 }
 
@@ -66,7 +66,9 @@ impl ClientState {
                 (1..3, _) => Op::Proclaim(held.clone()),
                 _ => Op::Resign(held.clone()),
             },
-            (Op::Acquire(claim), None) => Op::Acquire(Claim { name: self.wanted.unwrap_or(claim.name), ..claim }),
+            (Op::Acquire(request), None) => {
+                Op::Acquire(AcquireCall { name: self.wanted.unwrap_or(request.name), ..request })
+            }
             (Op::Compact(_), _) => Op::Compact(self.newest),
             (Op::Hash(_), _) => Op::Hash(self.newest - self.newest % HASHED_EVERY),
             (Op::Update { url, .. }, _) => self.one_of(rng, |_| true).map_or(Op::List, |id| Op::Update { id, url }),
@@ -80,17 +82,17 @@ impl ClientState {
         self.newest = self.newest.max(outcome.revision());
         self.lacks_space = matches!(outcome, Outcome::NoSpace);
         match (op, outcome) {
-            (_, Outcome::Holds(held)) => (self.wanted, self.held) = (None, Some(held.clone())),
+            (_, Outcome::Acquired(held)) => (self.wanted, self.held) = (None, Some(held.clone())),
             (_, Outcome::Listed(list)) => self.members.clone_from(&list.members),
-            (Op::Acquire(claim), _) => self.wanted = Some(claim.name),
+            (Op::Acquire(request), _) => self.wanted = Some(request.name),
             (Op::Unlock(_) | Op::Resign(_) | Op::Revoke(_), _) => self.held = None,
-            (Op::Raise(id), _) => self.alarm = Some(*id),
+            (Op::RaiseAlarm(id), _) => self.alarm = Some(*id),
             (Op::Disarm(_), Outcome::Done(_)) => self.alarm = None,
             _ => {}
         }
     }
 
-    fn one_of(&self, rng: &mut SplitMix, fits: fn(&&Member) -> bool) -> Option<u64> {
+    fn one_of(&self, rng: &mut SplitMix, fits: fn(&&ListedMember) -> bool) -> Option<u64> {
         let fitting: Vec<_> = self.members.iter().filter(fits).collect();
         fitting.get(rng.below(fitting.len() as u64) as usize).map(|member| member.id)
     }

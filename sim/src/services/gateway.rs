@@ -47,7 +47,7 @@ impl GatewayClient {
             "no leader" | "leader changed" | "server stopped" | "too many requests" => Outcome::Failed,
             "mvcc: database space exceeded" => Outcome::NoSpace,
             _ if response["code"] == UNAVAILABLE => Outcome::Unknown,
-            why => Outcome::Refused(why.to_owned()),
+            why => Outcome::Rejected(why.to_owned()),
         })
     }
 

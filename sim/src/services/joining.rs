@@ -13,7 +13,7 @@ use quorate_sim::{SplitMix, Trace};
 
 use super::client;
 use super::gateway::GatewayClient;
-use super::op::{List, Op, Outcome};
+use super::op::{MemberListing, Op, Outcome};
 
 /// The index of the joining node. The nodes before it bootstrap the cluster.
 const NEW: usize = 3;
@@ -37,7 +37,7 @@ pub fn join(seed: u64) {
     run(seed, move || async move {
         let (mut fixture, id) = JoinFixture::start(seed).await;
         fixture.restart(fixture.leader().await).await;
-        let has_joined = |list: &List| {
+        let has_joined = |list: &MemberListing| {
             let member =
                 list.member(id).filter(|it| it.is_learner == is_learner(seed) && list.members.len() == NEW + 1);
             member.unwrap_or_else(|| panic!("seed {seed}: {id} was reserved: {list:?}")).name == name(NEW)
@@ -110,7 +110,7 @@ impl JoinFixture {
     /// Removes the member, and crashes the leader as soon as the client has the response.
     async fn remove(&mut self, id: u64) {
         let is_gone = |outcome: &Outcome| match outcome {
-            Outcome::Refused(why) => why == "member not found",
+            Outcome::Rejected(why) => why == "member not found",
             other => matches!(other, Outcome::Done(_)),
         };
         self.until(0, Op::Remove(id), is_gone).await;
@@ -144,7 +144,7 @@ impl JoinFixture {
         }
     }
 
-    async fn until_all_list(&self, predicate: impl Fn(&List) -> bool) {
+    async fn until_all_list(&self, predicate: impl Fn(&MemberListing) -> bool) {
         for index in 0..NEW {
             self.until(index, Op::List, |outcome| matches!(outcome, Outcome::Listed(list) if predicate(list))).await;
         }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_check::history::Violation;
 
-use super::op::{List, Op, Operation, Outcome};
+use super::op::{MemberListing, Op, Operation, Outcome};
 
 const NOTHING_LOST: &str = "a list of members and alarms shows the last change of each";
 const NOTHING_TWICE: &str = "no id or URL is that of two members";
@@ -54,7 +54,7 @@ pub(super) fn check(history: &[Operation]) -> Result<(), Violation> {
 }
 
 /// A replacement node has the name and URL of the lost one, and both are briefly members.
-fn has_duplicates(list: &List) -> bool {
+fn has_duplicates(list: &MemberListing) -> bool {
     let (mut ids, mut urls) = (BTreeSet::new(), BTreeMap::new());
     list.members.iter().any(|member| {
         let other = urls.insert(&member.url, &member.name);
@@ -73,13 +73,13 @@ fn changes(history: &[Operation]) -> BTreeMap<ListItem, Vec<ItemChange<'_>>> {
     let mut all: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (index, Operation { op, outcome, invoke_ns, complete_ns, .. }) in history.iter().enumerate() {
         let (item, to) = match (op, outcome) {
-            (_, Outcome::Failed | Outcome::Refused(_)) => continue,
+            (_, Outcome::Failed | Outcome::Rejected(_)) => continue,
             (Op::Add { url, .. }, Outcome::Added(id)) => (ListItem::Member(*id), Some(url.as_str())),
             // Real nodes also move and leave without a client's request.
             (Op::Update { id, .. } | Op::Remove(id), _) if !all.contains_key(&ListItem::Member(*id)) => continue,
             (Op::Update { id, url }, _) => (ListItem::Member(*id), Some(url.as_str())),
             (Op::Remove(id), _) => (ListItem::Member(*id), None),
-            (Op::Raise(id), _) => (ListItem::Alarm(*id), Some(RAISED)),
+            (Op::RaiseAlarm(id), _) => (ListItem::Alarm(*id), Some(RAISED)),
             (Op::Disarm(id), _) => (ListItem::Alarm(*id), None),
             _ => continue,
         };

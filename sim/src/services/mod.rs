@@ -47,12 +47,12 @@ impl ServicesSubject {
 /// The report of a run.
 pub type Report = RunReportOf<ServicesSubject>;
 
-/// Runs a plan: [`quorate_sim::run::run`], compiled only once for all callers.
+/// Runs a plan: [`quorate_sim::run::run_plan`], compiled only once for all callers.
 pub fn run(plan: &RunPlan, trace_keep: usize) -> Report {
     quorate_sim::run::run_plan(&ServicesSubject::of(plan), plan, trace_keep)
 }
 
-/// Runs a plan and also returns its trace: [`quorate_sim::run::record`].
+/// Runs a plan and also returns its trace: [`quorate_sim::run::record_plan`].
 pub fn record(plan: &RunPlan) -> (Report, Vec<Recorded>) {
     quorate_sim::run::record_plan(&ServicesSubject::of(plan), plan)
 }

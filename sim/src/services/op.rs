@@ -11,17 +11,17 @@ pub(super) const ELECTION: &str = "election";
 
 #[derive(Clone, Debug)]
 pub enum Op {
-    Acquire(Claim),
+    Acquire(AcquireCall),
     Unlock(String),
-    Resign(Held),
-    Proclaim(Held),
+    Resign(HolderKey),
+    Proclaim(HolderKey),
     Revoke(u64),
-    Observe { name: &'static str, lasts_ms: u64 },
+    Observe { name: &'static str, duration_ms: u64 },
     Put { key: String, bytes: usize },
     Compact(u64),
     Hash(u64),
     Quota(u64),
-    Raise(u64),
+    RaiseAlarm(u64),
     Disarm(u64),
     Add { url: String, is_learner: bool },
     Update { id: u64, url: String },
@@ -32,19 +32,19 @@ pub enum Op {
 
 /// A call of `Lock` or `Campaign`. Its lease is granted first, if it does not exist.
 #[derive(Clone, Copy, Debug)]
-pub struct Claim {
+pub struct AcquireCall {
     pub(super) name: &'static str,
     pub(super) lease: u64,
     pub(super) ttl_s: u64,
     /// How long the client waits.
-    pub(super) waits_ms: u64,
+    pub(super) timeout_ms: u64,
     /// How much later the node notices that the client has gone.
-    pub(super) lingers_ms: u64,
+    pub(super) linger_ms: u64,
 }
 
 /// A key that was reported as the first of its queue at a revision.
 #[derive(Clone, Debug)]
-pub struct Held {
+pub struct HolderKey {
     pub(super) key: String,
     pub(super) lease: u64,
     /// The create revision, which `Lock` does not return.
@@ -57,20 +57,20 @@ pub enum Outcome {
     /// Success, with the store's revision; 0 if the response has none.
     Done(u64),
     /// A put created this revision, and the same node then returned an older one.
-    Unseen(u64),
-    Holds(Held),
-    GaveUp,
-    Observed(Vec<Held>),
+    StaleRead(u64),
+    Acquired(HolderKey),
+    TimedOut,
+    Observed(Vec<HolderKey>),
     Hashed {
         revision: u64,
         compacted: u64,
         hash: u64,
     },
     Added(u64),
-    Listed(List),
+    Listed(MemberListing),
     /// Rejected because of the quota, an alarm or a full disk.
     NoSpace,
-    Refused(String),
+    Rejected(String),
     /// Not applied. An acquire call may have left its key behind.
     Failed,
     #[default]
@@ -79,18 +79,18 @@ pub enum Outcome {
 
 /// A linearizable listing of the members and alarms.
 #[derive(Clone, Debug)]
-pub struct List {
+pub struct MemberListing {
     /// The node that responded.
     pub(super) node: u64,
     /// That node's public id.
     pub(super) own_id: u64,
-    pub(super) members: Vec<Member>,
+    pub(super) members: Vec<ListedMember>,
     /// The ids for which `NOSPACE` is raised.
     pub(super) alarms: Vec<u64>,
 }
 
 #[derive(Clone, Debug)]
-pub struct Member {
+pub struct ListedMember {
     pub(super) id: u64,
     /// Empty until the member's node has joined.
     pub(super) name: String,
@@ -108,14 +108,16 @@ impl Outcome {
     /// A revision that the store has reached; 0 if the outcome has none.
     pub(super) fn revision(&self) -> u64 {
         match self {
-            Self::Done(revision) | Self::Holds(Held { revision, .. }) | Self::Hashed { revision, .. } => *revision,
+            Self::Done(revision) | Self::Acquired(HolderKey { revision, .. }) | Self::Hashed { revision, .. } => {
+                *revision
+            }
             _ => 0,
         }
     }
 }
 
-impl List {
-    pub(super) fn member(&self, id: u64) -> Option<&Member> {
+impl MemberListing {
+    pub(super) fn member(&self, id: u64) -> Option<&ListedMember> {
         self.members.iter().find(|member| member.id == id)
     }
 }

@@ -6,7 +6,7 @@ use quorate_kv::KvCommand;
 use quorate_kv::api::KeyValue;
 
 use super::mvcc::RevisionHistory;
-use super::op::{ELECTION, Held, LOCK, Op, Operation, Outcome};
+use super::op::{ELECTION, HolderKey, LOCK, Op, Operation, Outcome};
 
 const HOLDER_IS_FIRST: &str = "whoever is said to hold has the oldest key of the queue";
 const HOLDER_STAYS: &str = "the oldest key of a queue goes only by its client or its lease";
@@ -15,8 +15,8 @@ const OBSERVES_ALL: &str = "an observer sees every holder once and in order";
 pub(super) fn check(mvcc: &RevisionHistory, history: &[Operation]) -> Result<(), Violation> {
     for (index, operation) in history.iter().enumerate() {
         match (&operation.op, &operation.outcome) {
-            (Op::Acquire(claim), Outcome::Holds(held)) => {
-                check_first(mvcc, claim.name, held, index)?;
+            (Op::Acquire(request), Outcome::Acquired(held)) => {
+                check_first(mvcc, request.name, held, index)?;
                 check_recent(history, held, index)?;
             }
             (Op::Observe { name, .. }, Outcome::Observed(all)) => {
@@ -29,13 +29,13 @@ pub(super) fn check(mvcc: &RevisionHistory, history: &[Operation]) -> Result<(),
     [LOCK, ELECTION].into_iter().try_for_each(|name| check_holders(mvcc, name, history))
 }
 
-fn is_key_of(held: &Held, kv: &KeyValue) -> bool {
+fn is_key_of(held: &HolderKey, kv: &KeyValue) -> bool {
     kv.key == held.key
         && kv.lease.unsigned_abs() == held.lease
         && held.created.is_none_or(|created| created == kv.create_revision.unsigned_abs())
 }
 
-fn check_first(mvcc: &RevisionHistory, name: &str, held: &Held, index: usize) -> Result<(), Violation> {
+fn check_first(mvcc: &RevisionHistory, name: &str, held: &HolderKey, index: usize) -> Result<(), Violation> {
     match mvcc.revisions.get(&held.revision).and_then(|revision| revision.first(name)) {
         Some(first) if is_key_of(held, first) => Ok(()),
         first => Err(Violation::new(HOLDER_IS_FIRST, format!("{held:?}, and the oldest key was {first:?}"), [index])),
@@ -43,7 +43,7 @@ fn check_first(mvcc: &RevisionHistory, name: &str, held: &Held, index: usize) ->
 }
 
 /// Having held the lock only before the call is not enough.
-fn check_recent(history: &[Operation], held: &Held, index: usize) -> Result<(), Violation> {
+fn check_recent(history: &[Operation], held: &HolderKey, index: usize) -> Result<(), Violation> {
     let knew_more = |other: &Operation| {
         other.complete_ns.is_some_and(|at| at < history[index].invoke_ns) && other.outcome.revision() > held.revision
     };

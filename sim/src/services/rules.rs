@@ -13,7 +13,7 @@ use super::{members, queues};
 pub const COVERAGE_MIN: [(&str, u64); 8] = [
     (HELD, 2_000),
     (WAITED, 300),
-    (GAVE_UP, 2_000),
+    (TIMED_OUT, 2_000),
     (OBSERVED, 100),
     (COMPARED, 500),
     (NO_SPACE, 500),
@@ -23,7 +23,7 @@ pub const COVERAGE_MIN: [(&str, u64); 8] = [
 
 const HELD: &str = "locks and elections won";
 const WAITED: &str = "elections won after waiting";
-const GAVE_UP: &str = "clients that gave up waiting";
+const TIMED_OUT: &str = "clients that gave up waiting";
 const OBSERVED: &str = "observers that saw a change";
 const COMPARED: &str = "hashes compared";
 const NO_SPACE: &str = "requests refused for want of space";
@@ -43,7 +43,7 @@ pub(super) fn check_run(history: &[Operation], log: &Applied, versions: &Version
 fn check(history: &[Operation], log: &Applied, versions: &VersionsByIndex) -> Result<u64, Violation> {
     queues::check(&RevisionHistory::of(log, versions)?, history)?;
     members::check(history)?;
-    if let Some(index) = history.iter().position(|operation| matches!(operation.outcome, Outcome::Unseen(_))) {
+    if let Some(index) = history.iter().position(|operation| matches!(operation.outcome, Outcome::StaleRead(_))) {
         return Err(Violation::new(READS_OWN_WRITES, "a serializable read came from before it".to_owned(), [index]));
     }
     compare_hashes(history)
@@ -67,17 +67,17 @@ fn coverage(history: &[Operation]) -> BTreeMap<&'static str, u64> {
     let mut count = |what| *reached.entry(what).or_default() += 1;
     for operation in history {
         match (&operation.op, &operation.outcome) {
-            (_, Outcome::Holds(held)) => {
+            (_, Outcome::Acquired(held)) => {
                 count(HELD);
                 if held.created.is_some_and(|created| created < held.revision) {
                     count(WAITED);
                 }
             }
-            (_, Outcome::GaveUp) => count(GAVE_UP),
+            (_, Outcome::TimedOut) => count(TIMED_OUT),
             (_, Outcome::Observed(all)) if all.len() > 1 => count(OBSERVED),
             (_, Outcome::NoSpace) => count(NO_SPACE),
             (_, Outcome::Added(_)) | (Op::Update { .. } | Op::Remove(_), Outcome::Done(_)) => count(CHANGED),
-            (Op::Raise(_), Outcome::Done(_)) => count(ALARMS),
+            (Op::RaiseAlarm(_), Outcome::Done(_)) => count(ALARMS),
             _ => {}
         }
     }

@@ -6,10 +6,7 @@ use sim::kv::run;
 fn plan(nodes: u32, members: &[u32], fault: PermanentFault) -> RunPlan {
     let others = (1..=nodes).filter(|node| !members.contains(node));
     let mut plan = RunPlan::new(5, nodes, 3_000);
-    (plan.spares, plan.core) = (
-        RunPlan::draw(5).spares,
-        Core { members: members.to_vec(), outsiders: others.map(|node| (node, fault)).collect() },
-    );
+    plan.core = Core { members: members.to_vec(), outsiders: others.map(|node| (node, fault)).collect() };
     plan
 }
 

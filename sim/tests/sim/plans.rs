@@ -5,7 +5,7 @@ use std::process::{Command, Output, Stdio};
 use quorate_sim::plan::RunPlan;
 use quorate_sim::run::Stats;
 use sim::replay::describe;
-use sim::run::{Report, record, run};
+use sim::run::{record, run};
 
 fn sim(args: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_sim")).args(args).output().expect("the binary was built with this test")

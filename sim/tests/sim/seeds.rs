@@ -11,8 +11,7 @@ use std::process::{Command, Output};
 use quorate_check::history::{Op, Operation, Outcome, Violation};
 use quorate_sim::coverage::missing;
 use quorate_sim::plan::RunPlan;
-use quorate_sim::run::Stats;
-use sim::kv::{COVERAGE_MIN, Report, run};
+use sim::kv::{COVERAGE_MIN, run};
 use sim::replay::describe;
 use sim::sweep::sweep;
 

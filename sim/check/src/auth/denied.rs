@@ -5,7 +5,7 @@ use super::model::AuthModel;
 use super::model::Certainty::Certainly;
 use super::moment::Moment;
 use super::request::Request;
-use crate::etcd::request::Span;
+use crate::etcd::request::KeyRange;
 use crate::history::Violation;
 
 /// Every denial has a cause.
@@ -30,7 +30,7 @@ fn is_wrongly_denied(permissions: &AuthModel<'_>, exchange: &Exchange, all: &[Ex
             for (access, lease) in request.needs_of_leases() {
                 let earlier = |other: &&Exchange| other.answer.may_have_effect() && !at.is_before(Moment::of(other));
                 let attached = all.iter().filter(earlier).flat_map(|other| other.request.attaches());
-                needs.extend(attached.filter(|(_, to)| *to == lease).map(|(key, _)| (access, Span::key(key))));
+                needs.extend(attached.filter(|(_, to)| *to == lease).map(|(key, _)| (access, KeyRange::key(key))));
             }
             permissions.authorizes(Certainly, at, credential, &needs)
         }

@@ -8,7 +8,7 @@ use super::model::AuthModel;
 use super::model::Certainty::Possibly;
 use super::moment::Moment;
 use super::request::{Access, Request, Step};
-use crate::etcd::request::Span;
+use crate::etcd::request::KeyRange;
 use crate::history::Violation;
 
 /// A rejected write has no effect.
@@ -39,7 +39,7 @@ pub fn check(permissions: &AuthModel<'_>, exchanges: &[Exchange]) -> Result<(), 
             return Err(Violation::new(CHANGES_NOTHING, why, [watch.operation]));
         };
         let authorized = |write: &&Exchange| {
-            let needs = [write.request.needs(), vec![(Access::Write, Span::key(key))]].concat();
+            let needs = [write.request.needs(), vec![(Access::Write, KeyRange::key(key))]].concat();
             permissions.authorizes(Possibly, Moment::of(write).at_write(*revision), &write.credential, &needs)
         };
         if !writers.iter().any(authorized) {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::exchange::{AuthResult, Credential, Exchange};
 use super::moment::Moment;
 use super::request::{Access, Change, Need, ROOT, Request};
-use crate::etcd::request::Span;
+use crate::etcd::request::KeyRange;
 
 /// How certain a statement about a moment must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub struct AuthModel<'a> {
     changes: Vec<TimedChange<'a>>,
     tokens: BTreeMap<&'a str, IssuedToken>,
     /// Every key range on which a role ever had a permission.
-    permissions: Vec<(&'static str, &'a Span)>,
+    permissions: Vec<(&'static str, &'a KeyRange)>,
 }
 
 impl<'a> AuthModel<'a> {
@@ -139,8 +139,8 @@ impl<'a> AuthModel<'a> {
 
     /// The candidates for the first key of a range that no permission covers: the start of the range, and the key after
     /// each permission.
-    fn boundary_keys(&self, span: &Span) -> Vec<String> {
-        let after = |span: &Span| if span.end.is_empty() { format!("{}\0", span.first) } else { span.end.clone() };
+    fn boundary_keys(&self, span: &KeyRange) -> Vec<String> {
+        let after = |span: &KeyRange| if span.end.is_empty() { format!("{}\0", span.first) } else { span.end.clone() };
         let ends = self.permissions.iter().map(|(_, permitted)| after(permitted));
         ends.chain([span.first.clone()]).filter(|key| span.contains(key)).collect()
     }

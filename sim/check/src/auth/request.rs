@@ -1,6 +1,6 @@
 //! Client requests and the permissions that they need, according to etcd's documentation.
 
-use crate::etcd::request::Span;
+use crate::etcd::request::KeyRange;
 
 /// The user with all permissions. It is never modified after its creation.
 pub const ROOT: &str = "root";
@@ -36,14 +36,14 @@ pub enum Change {
     /// Grants (`true`) or revokes a user's role.
     Assign(&'static str, &'static str, bool),
     /// Sets or revokes (`None`) a role's permission on a key range.
-    Permit(&'static str, Span, Option<Access>),
+    Permit(&'static str, KeyRange, Option<Access>),
 }
 
 /// A key operation, on its own or in a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Reads keys.
-    Get(Span),
+    Get(KeyRange),
     /// Sets a key.
     Put {
         /// The key.
@@ -58,7 +58,7 @@ pub enum Step {
     /// Deletes keys.
     Delete {
         /// The key range.
-        span: Span,
+        span: KeyRange,
         /// Whether the response includes the previous values (`prev_kv`).
         wants_before: bool,
     },
@@ -83,7 +83,7 @@ pub enum Request {
     /// Reads keys.
     Read {
         /// The key range.
-        span: Span,
+        span: KeyRange,
         /// The revision to read; 0 for the latest. The current permissions apply in either case.
         revision: u64,
         /// Whether a stale read is acceptable.
@@ -102,14 +102,14 @@ pub enum Request {
     /// Watches keys.
     Watch {
         /// The key range.
-        span: Span,
+        span: KeyRange,
         /// The start revision; 0 for the next revision.
         from: u64,
     },
 }
 
 /// A permission that a request needs: [`Access::Read`] or [`Access::Write`] on every key of a range.
-pub type Need = (Access, Span);
+pub type Need = (Access, KeyRange);
 
 impl Step {
     /// The steps of both branches, with nested transactions flattened.
@@ -121,15 +121,15 @@ impl Step {
     }
 
     fn needs(&self) -> Vec<Need> {
-        let write = |span: Span, wants_before: bool| {
+        let write = |span: KeyRange, wants_before: bool| {
             wants_before.then(|| (Access::Read, span.clone())).into_iter().chain([(Access::Write, span)]).collect()
         };
         match self {
             Self::Get(span) => vec![(Access::Read, span.clone())],
-            Self::Put { key, wants_before, .. } => write(Span::key(*key), *wants_before),
+            Self::Put { key, wants_before, .. } => write(KeyRange::key(*key), *wants_before),
             Self::Delete { span, wants_before } => write(span.clone(), *wants_before),
             Self::If { exists, then, otherwise } => {
-                [vec![(Access::Read, Span::key(*exists))], then.needs(), otherwise.needs()].concat()
+                [vec![(Access::Read, KeyRange::key(*exists))], then.needs(), otherwise.needs()].concat()
             }
         }
     }

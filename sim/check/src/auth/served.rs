@@ -6,7 +6,7 @@ use super::model::AuthModel;
 use super::model::Certainty::Possibly;
 use super::moment::Moment;
 use super::request::{Access, Request};
-use crate::etcd::request::Span;
+use crate::etcd::request::KeyRange;
 use crate::history::Violation;
 
 /// Every served request was authorized.
@@ -22,7 +22,7 @@ pub fn check(permissions: &AuthModel<'_>, exchanges: &[Exchange]) -> Result<(), 
 fn is_allowed(permissions: &AuthModel<'_>, exchange: &Exchange) -> bool {
     let (at, credential, mut needs) = (Moment::of(exchange), &exchange.credential, exchange.request.needs());
     if let AuthResult::Attached(keys) = &exchange.answer {
-        needs.extend(keys.iter().map(|key| (Access::Read, Span::key(key))));
+        needs.extend(keys.iter().map(|key| (Access::Read, KeyRange::key(key))));
     }
     match exchange.request {
         Request::LogIn => permissions.is_valid(Possibly, at, credential),

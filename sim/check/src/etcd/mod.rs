@@ -24,8 +24,13 @@ pub mod watches;
 use std::fmt;
 
 use crate::log_order::Entry;
-use request::{Found, Range, Write, WriteResponse};
+use request::{Range, RangeResult, Write, WriteResponse};
 use watches::Watch;
+
+#[doc(hidden)]
+#[deprecated]
+#[allow(deprecated)]
+pub use crate::compat::etcd::*;
 
 /// A command in the log, with the state machine's response.
 pub type Logged = Entry<Write, WriteResponse>;
@@ -73,7 +78,7 @@ pub struct Page {
     /// The request.
     pub range: Range,
     /// The keys, or an error.
-    pub found: Result<Found, String>,
+    pub found: Result<RangeResult, String>,
 }
 
 impl Op {

@@ -1,6 +1,6 @@
 //! A read returns the keys at its revision, however old that revision is.
 
-use super::request::{Found, Range};
+use super::request::{Range, RangeResult};
 use super::store::{COMPACTED, FUTURE, Store, find};
 use super::{Op, Operation, Outcome};
 use crate::history::Violation;
@@ -24,7 +24,7 @@ pub fn check(store: &Store, history: &[Operation]) -> Result<(), Violation> {
     Ok(())
 }
 
-fn check_page(store: &Store, range: &Range, found: &Found) -> Result<(), String> {
+fn check_page(store: &Store, range: &Range, found: &RangeResult) -> Result<(), String> {
     let at = if range.revision == 0 { found.revision } else { range.revision };
     let Some(keys) = store.keys_at(at).filter(|_| found.revision >= at && found.revision <= store.revision()) else {
         return Err(format!("{range} was answered at revision {}, and there is no such state", found.revision));

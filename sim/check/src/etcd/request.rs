@@ -2,6 +2,11 @@
 
 use std::fmt;
 
+#[doc(hidden)]
+#[deprecated]
+#[allow(deprecated)]
+pub use crate::compat::etcd_request::*;
+
 /// A key with its value, at some revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KeyValue {
@@ -21,14 +26,14 @@ pub struct KeyValue {
 
 /// The keys in `[first, end)`. An empty `end` means only `first`; a single 0 byte means all keys from `first` on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Span {
+pub struct KeyRange {
     /// The first key.
     pub first: String,
     /// The exclusive end.
     pub end: String,
 }
 
-impl Span {
+impl KeyRange {
     /// A single key.
     pub fn key(key: impl Into<String>) -> Self {
         Self { first: key.into(), end: String::new() }
@@ -76,7 +81,7 @@ pub enum Condition {
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Range {
     /// The key range.
-    pub span: Span,
+    pub span: KeyRange,
     /// The revision to read; 0 for the latest.
     pub revision: u64,
     /// The maximum number of keys; 0 for no limit.
@@ -108,7 +113,7 @@ pub struct Put {
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Delete {
     /// The key range.
-    pub span: Span,
+    pub span: KeyRange,
     /// Whether the response includes the previous values (`prev_kv`).
     pub wants_before: bool,
 }
@@ -161,7 +166,7 @@ pub enum Write {
 
 /// The result of a range request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Found {
+pub struct RangeResult {
     /// The store revision at the read.
     pub revision: u64,
     /// The keys.
@@ -176,7 +181,7 @@ pub struct Found {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StepResult {
     /// The result of a read.
-    Range(Found),
+    Range(RangeResult),
     /// The result of a put.
     Put {
         /// The store's revision afterwards.
@@ -215,7 +220,7 @@ pub struct WriteResponse {
     pub outcome: Result<WriteOutput, String>,
 }
 
-impl fmt::Display for Span {
+impl fmt::Display for KeyRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.end.as_str() {
             "" => f.write_str(&self.first),
@@ -280,7 +285,7 @@ impl fmt::Display for KeyValue {
     }
 }
 
-impl fmt::Display for Found {
+impl fmt::Display for RangeResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let items: Vec<_> = self.items.iter().map(KeyValue::to_string).collect();
         let more = if self.more { " and more" } else { "" };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::request::{
-    Condition, Found, KeyValue, Put, Range, Step, StepResult, Txn, Write, WriteOutput, WriteResponse,
+    Condition, KeyValue, Put, Range, RangeResult, Step, StepResult, Txn, Write, WriteOutput, WriteResponse,
 };
 use super::retention::RetentionModel;
 
@@ -232,12 +232,12 @@ fn holds(item: Option<&Arc<KeyValue>>, condition: &Condition) -> bool {
 }
 
 /// The result of reading `range` from `keys` while the store is at `revision`.
-pub fn find(keys: &Keys, range: &Range, revision: u64) -> Found {
+pub fn find(keys: &Keys, range: &Range, revision: u64) -> RangeResult {
     let mut items: Vec<KeyValue> =
         keys.values().filter(|item| range.span.contains(&item.key)).map(|item| KeyValue::clone(item)).collect();
     let count = items.len() as u64;
     if range.count_only {
-        return Found { revision, items: Vec::new(), more: false, count };
+        return RangeResult { revision, items: Vec::new(), more: false, count };
     }
     if range.newest_first {
         items.sort_by_key(|item| Reverse(item.created));
@@ -249,7 +249,7 @@ pub fn find(keys: &Keys, range: &Range, revision: u64) -> Found {
     if range.keys_only {
         items.iter_mut().for_each(|item| item.value.clear());
     }
-    Found { revision, items, more, count }
+    RangeResult { revision, items, more, count }
 }
 
 /// A revision under construction.

@@ -4,10 +4,15 @@
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use super::request::{KeyValue, Span, Write};
+use super::request::{KeyRange, KeyValue, Write};
 use super::store::{Change, Store};
 use super::{Op, Operation};
 use crate::history::Violation;
+
+#[doc(hidden)]
+#[deprecated]
+#[allow(deprecated)]
+pub use crate::compat::etcd_watches::*;
 
 /// A watch delivers exactly the changes that occurred.
 pub const DELIVERS_CHANGES: &str = "a watch tells every change from its start on, once and in order";
@@ -24,7 +29,7 @@ pub const COMPACTED_IS_GONE: &str = "a watch from a revision that its node has c
 #[derive(Clone, Debug)]
 pub struct Watch {
     /// The key range.
-    pub span: Span,
+    pub span: KeyRange,
     /// The start revision; 0 for the next revision.
     pub from: u64,
     /// Whether events include the previous value (`prev_kv`).

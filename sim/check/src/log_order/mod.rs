@@ -29,6 +29,11 @@ pub use crate::revision_order::{DURABILITY, EXACTLY_ONCE, NO_PHANTOM, NOT_APPLIE
 pub use real_time::READ_YOUR_WRITES;
 pub use replay::{FOLLOWS, READS_FOLLOW, replay};
 
+#[doc(hidden)]
+#[deprecated]
+#[allow(deprecated)]
+pub use crate::compat::log_order::*;
+
 /// Log positions ascend. A violation means that the caller passed an invalid log.
 pub const LOG_ASCENDS: &str = "indexes and terms ascend in the log";
 

@@ -3,7 +3,7 @@
 use quorate_check::auth::exchange::{AuthResult, Credential, Exchange, WatchNotice};
 use quorate_check::auth::request::{Access, Change, ROOT, Request, Step};
 use quorate_check::auth::{check, denied, effects, served, tokens, watches};
-use quorate_check::etcd::request::Span;
+use quorate_check::etcd::request::KeyRange;
 
 const ADMIN: Credential = Credential::Password(ROOT, "one");
 const ANN: Credential = Credential::Password("ann", "one");
@@ -72,7 +72,7 @@ impl AuthHistory {
 }
 
 fn permit(access: Option<Access>) -> Change {
-    Change::Permit("r", Span::key("a"), access)
+    Change::Permit("r", KeyRange::key("a"), access)
 }
 
 fn put(key: &'static str, value: &str) -> Step {
@@ -80,11 +80,11 @@ fn put(key: &'static str, value: &str) -> Step {
 }
 
 fn read(is_stale: bool) -> Request {
-    Request::Read { span: Span::key("a"), revision: 0, is_stale }
+    Request::Read { span: KeyRange::key("a"), revision: 0, is_stale }
 }
 
 fn watch(first: &str, end: &str) -> Request {
-    Request::Watch { span: Span { first: first.to_owned(), end: end.to_owned() }, from: 0 }
+    Request::Watch { span: KeyRange { first: first.to_owned(), end: end.to_owned() }, from: 0 }
 }
 
 fn event(revision: u64, value: Option<&str>) -> WatchNotice {
@@ -115,15 +115,16 @@ fn txn_needs_permissions_for_its_condition_and_every_branch() {
     let txn = |exists, otherwise| Step::If { exists, then: Box::new(put("a", "x")), otherwise: Box::new(otherwise) };
     let violation = |step| AuthHistory::new().serve(ANN, Request::Write(step)).violation();
     assert_eq!(violation(txn("a", put("a", "y"))), None);
-    for step in [txn("b", put("a", "y")), txn("a", put("b", "y")), txn("a", txn("a", Step::Get(Span::key("b"))))] {
+    for step in [txn("b", put("a", "y")), txn("a", put("b", "y")), txn("a", txn("a", Step::Get(KeyRange::key("b"))))] {
         assert_eq!(violation(step), Some(served::NEEDS_PERMISSION));
     }
 }
 
 #[test]
 fn a_range_needs_permissions_without_a_gap() {
-    let from =
-        |first: &str| Change::Permit("r", Span { first: first.to_owned(), end: "\0".to_owned() }, Some(Access::Read));
+    let from = |first: &str| {
+        Change::Permit("r", KeyRange { first: first.to_owned(), end: "\0".to_owned() }, Some(Access::Read))
+    };
     assert_eq!(AuthHistory::new().serve(ANN, watch("a", "\0")).violation(), Some(served::NEEDS_PERMISSION));
     assert_eq!(
         AuthHistory::new().change(from("b")).serve(ANN, watch("a", "\0")).violation(),
@@ -193,7 +194,7 @@ fn token_is_invalidated_only_by_password_change_deletion_or_revocation() {
 
 #[test]
 fn key_change_needs_an_authorized_write() {
-    let delete = Step::Delete { span: Span::key("a"), wants_before: false };
+    let delete = Step::Delete { span: KeyRange::key("a"), wants_before: false };
     for (step, value) in [(put("a", "x"), Some("x")), (delete, None)] {
         let violation = |history: AuthHistory, response| {
             let made = history.revision + 1;

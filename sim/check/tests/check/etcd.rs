@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_check::etcd::leases::{NEVER_EARLY, NOT_LATE};
-use quorate_check::etcd::request::{Condition, Put, Range, Span, Step, Txn, Write, WriteOutput, WriteResponse};
+use quorate_check::etcd::request::{Condition, KeyRange, Put, Range, Step, Txn, Write, WriteOutput, WriteResponse};
 use quorate_check::etcd::store::{Store, find};
 use quorate_check::etcd::watches::{
     COMPACTED_IS_GONE, DELIVERS_CHANGES, Event, GAPS_ARE_REPORTED, Message, MessageKind, PROGRESS_IS_TRUE, Until,
@@ -82,7 +82,7 @@ impl Run {
             .into_iter()
             .chain(says)
             .for_each(|(revision, says)| told.push(Message { at_ns, revision, says }));
-        let (span, until) = (Span::all(), Until::UpToDate);
+        let (span, until) = (KeyRange::all(), Until::UpToDate);
         self.record(Op::Watch(Watch { span, from: 3, wants_before: true, until, told }), Outcome::Watched(1))
     }
 
@@ -114,9 +114,9 @@ impl Run {
 fn valid_history_passes() {
     let mut run = Run::new();
     let told = [(3, run.changes(0..2)), (5, run.changes(2..4)), (5, MessageKind::Progress)];
-    run.watch(told).read(Range { span: Span::all(), revision: 3, ..Range::default() }, 3);
+    run.watch(told).read(Range { span: KeyRange::all(), revision: 3, ..Range::default() }, 3);
     run.write(Write::Compact(5));
-    run.watch([(0, MessageKind::Compacted(5))]).read(Range { span: Span::prefix("a"), ..Range::default() }, 5);
+    run.watch([(0, MessageKind::Compacted(5))]).read(Range { span: KeyRange::prefix("a"), ..Range::default() }, 5);
     assert_eq!(run.check(), Ok(()));
 }
 
@@ -142,7 +142,7 @@ fn every_response_has_a_command_and_every_command_a_client() {
 
 #[test]
 fn a_read_shows_its_revision_and_no_older_one() {
-    let of = |revision| Range { span: Span::key("a"), revision, ..Range::default() };
+    let of = |revision| Range { span: KeyRange::key("a"), revision, ..Range::default() };
     assert_eq!(Run::new().read(of(2), 2).check(), Ok(()));
     assert_eq!(Run::new().read(of(2), 5).check(), Err(READS_FOLLOW), "the newest value");
     let mut run = Run::new();
