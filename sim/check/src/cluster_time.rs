@@ -49,8 +49,8 @@ pub fn check(writes: &[Write], fast_per_mille: u64, slack: Duration) -> Result<(
         let offset = nanos(write.time) - by_fast_clock(write.invoke_ns);
         let (least, first) = *latest.get_or_insert((offset, write));
         if nanos(write.time) - by_fast_clock(write.complete_ns) > least + nanos(slack) {
-            let passed = Duration::from_nanos(write.complete_ns.saturating_sub(first.invoke_ns));
-            let grown = write.time.saturating_sub(first.time);
+            let elapsed = Duration::from_nanos(write.complete_ns.saturating_sub(first.invoke_ns));
+            let advance = write.time.saturating_sub(first.time);
             let explanation = format!("the cluster's time grew by {grown:?}, but only {passed:?} had passed");
             return Err(Violation::new(NEVER_FAST, explanation, [first.operation, write.operation]));
         }

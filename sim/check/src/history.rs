@@ -437,7 +437,7 @@ impl<Q, A: Default> Recorder<Q, A> {
 /// # Errors
 /// A violation of [`WELL_FORMED`].
 pub fn well_formed(history: &[Operation]) -> Result<(), Violation> {
-    let broken = |explanation: &str, operations: &[usize]| {
+    let malformed = |explanation: &str, operations: &[usize]| {
         Err(Violation::new(WELL_FORMED, explanation.to_owned(), operations.iter().copied()))
     };
     let mut writers = BTreeMap::new();
@@ -446,7 +446,7 @@ pub fn well_formed(history: &[Operation]) -> Result<(), Violation> {
     order.sort_by_key(|&index| (history[index].invoke_ns, history[index].complete_ns, index));
     for index in order {
         let operation = &history[index];
-        let responses = matches!(
+        let is_matching = matches!(
             (&operation.op, &operation.outcome),
             (_, Outcome::NotApplied | Outcome::Unknown)
                 | (Op::Put { .. }, Outcome::Put { .. })
@@ -455,25 +455,25 @@ pub fn well_formed(history: &[Operation]) -> Result<(), Violation> {
                 | (Op::Get { .. }, Outcome::Get { .. })
                 | (Op::List { .. }, Outcome::List { .. })
         );
-        if !responses {
-            return broken("the outcome does not answer the request", &[index]);
+        if !is_matching {
+            return malformed("the outcome does not answer the request", &[index]);
         }
         match operation.complete_ns {
-            None if operation.outcome != Outcome::Unknown => return broken("an outcome without a time", &[index]),
+            None if operation.outcome != Outcome::Unknown => return malformed("an outcome without a time", &[index]),
             Some(complete_ns) if complete_ns < operation.invoke_ns => {
-                return broken("completed before it was invoked", &[index]);
+                return malformed("completed before it was invoked", &[index]);
             }
             _ => {}
         }
         if let Some(last) = last_of_client.insert(operation.client, index)
             && history[last].complete_ns.is_some_and(|complete_ns| complete_ns > operation.invoke_ns)
         {
-            return broken("one client has two operations in flight", &[last, index]);
+            return malformed("one client has two operations in flight", &[last, index]);
         }
         if let Op::Put { value, .. } = &operation.op
             && let Some(other) = writers.insert(value, index)
         {
-            return broken("two puts of one value", &[other, index]);
+            return malformed("two puts of one value", &[other, index]);
         }
     }
     Ok(())

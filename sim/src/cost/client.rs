@@ -60,8 +60,8 @@ async fn load(etcd: &Router, batches: &[impl Message]) -> CallStep {
     Ok(revision)
 }
 
-async fn propose(node: &Node<SimPlatform>, action: KvCommand) -> CallStep {
-    match node.write(action.encode()).await.map(|written| quorate_kv::KvResponse::decode(&written.response)) {
+async fn propose(node: &Node<SimPlatform>, command: KvCommand) -> CallStep {
+    match node.write(command.encode()).await.map(|written| quorate_kv::KvResponse::decode(&written.response)) {
         Ok(Ok(done)) => done.outcome.map(|_| done.revision).map_err(|error| rejected(error.to_string())),
         // The members have not agreed on the machine version yet.
         Ok(Err(_)) => Err(result_of(Outcome::Failed)),

@@ -154,7 +154,7 @@ fn run_all(
                     let line = if crashes {
                         crash(name, effort, None).map(JobReport::Crash)
                     } else {
-                        corrupt(name, effort, None).map(JobReport::Damage)
+                        corrupt(name, effort, None).map(JobReport::Corruption)
                     };
                     let mut totals = totals.lock().unwrap_or_else(PoisonError::into_inner);
                     match line {
@@ -210,14 +210,14 @@ pub fn main(args: &CrashStatesArgs) -> ExitCode {
 
 enum JobReport {
     Crash(CrashReport),
-    Damage(CorruptionReport),
+    Corruption(CorruptionReport),
 }
 
 impl JobReport {
     fn violation(&self) -> Option<&String> {
         match self {
             Self::Crash(report) => report.violation.as_ref(),
-            Self::Damage(report) => report.violation.as_ref(),
+            Self::Corruption(report) => report.violation.as_ref(),
         }
     }
 }
@@ -226,7 +226,7 @@ impl fmt::Display for JobReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Crash(report) => report.fmt(f),
-            Self::Damage(report) => report.fmt(f),
+            Self::Corruption(report) => report.fmt(f),
         }
     }
 }
@@ -260,7 +260,7 @@ impl CrashTotals {
                 self.recovered += report.recovered;
                 self.second_level += report.second_level;
             }
-            JobReport::Damage(report) => {
+            JobReport::Corruption(report) => {
                 self.corrupted += report.corrupted;
                 self.rejected += report.rejected;
             }

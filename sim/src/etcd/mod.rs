@@ -125,7 +125,7 @@ impl Subject for EtcdSubject {
     }
 
     fn command_in_words(command: &Bytes) -> String {
-        let write = kv::KvCommand::decode(command).ok().and_then(|action| translate::write(&action));
+        let write = kv::KvCommand::decode(command).ok().and_then(|command| translate::write(&command));
         write.map_or_else(|| format!("a command of {} B", command.len()), |write| write.to_string())
     }
 

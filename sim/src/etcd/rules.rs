@@ -65,7 +65,7 @@ fn check(history: &[Operation], log: &Applied) -> Result<(Store, Vec<(usize, u64
 /// If no client can have sent the command.
 fn decode(committed: &Committed) -> Result<Logged, Violation> {
     let at = LogPosition { index: committed.at.index, term: committed.at.term, time: committed.time };
-    let command = kv::KvCommand::decode(&committed.command).ok().and_then(|action| translate::write(&action));
+    let command = kv::KvCommand::decode(&committed.command).ok().and_then(|command| translate::write(&command));
     let response =
         kv::KvResponse::decode(&committed.response).ok().and_then(|response| translate::write_response(&response));
     match command.zip(response) {

@@ -96,8 +96,8 @@ pub(super) fn txn_request(txn: &Txn) -> api::TxnRequest {
 }
 
 /// A command of the log as the model's write; `None` if no simulated client sends such a command.
-pub(super) fn write(action: &KvCommand) -> Option<Write> {
-    let write = match action {
+pub(super) fn write(command: &KvCommand) -> Option<Write> {
+    let write = match command {
         KvCommand::Init { cluster } => Write::Begin(*cluster),
         KvCommand::Txn(request) => Write::Txn(txn(request)?),
         // To the model, a put is a transaction with one step.

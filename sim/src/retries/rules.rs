@@ -8,11 +8,11 @@ use quorate_sim::subject::CheckResult;
 use super::op::{KeyedWrite, Op, Operation, Outcome, WriteKind, WriteReply};
 
 /// The minimum of each coverage counter per thousand seeds.
-pub const COVERAGE_MIN: [(&str, u64); 4] = [(WAS_APPLIED, 100), (WAS_LOST, 100), (MISSED_AGAIN, 100), (REJECTED, 100)];
+pub const COVERAGE_MIN: [(&str, u64); 4] = [(WAS_APPLIED, 100), (WAS_LOST, 100), (REPLAYED_MISS, 100), (REJECTED, 100)];
 
 const WAS_APPLIED: &str = "unknown writes whose repeat got their answer";
 const WAS_LOST: &str = "unknown writes whose repeat was applied";
-const MISSED_AGAIN: &str = "missed conditions that were replayed";
+const REPLAYED_MISS: &str = "missed conditions that were replayed";
 const REJECTED: &str = "other requests refused for their key";
 
 const IDEMPOTENT: &str = "a write with an Idempotency-Key takes effect once";
@@ -49,7 +49,7 @@ fn check(history: &[Operation], reached: &mut BTreeMap<&'static str, u64>) -> Re
                     count(if *is_replayed { WAS_APPLIED } else { WAS_LOST });
                 }
                 if *is_replayed && response.status == 412 {
-                    count(MISSED_AGAIN);
+                    count(REPLAYED_MISS);
                 }
                 attempts.record(index, response, *is_replayed)?;
             }

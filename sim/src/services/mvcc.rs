@@ -58,7 +58,7 @@ impl RevisionHistory {
 
     fn apply(&mut self, context: &Context, command: &Committed) -> Result<(), Violation> {
         let (usage, alarms) = (kv::usage(&self.state), MemberRegistry::read(&self.state).alarms);
-        let (action, response) = (KvCommand::decode(&command.command), KvResponse::decode(&command.response));
+        let (decoded, response) = (KvCommand::decode(&command.command), KvResponse::decode(&command.response));
         let what =
             || format!("{action:?} at {} was answered {response:?}, with {usage:?} and {alarms:?}", command.at.index);
         if Kv.apply(context, &command.command, &mut self.state) != command.response {
@@ -68,7 +68,7 @@ impl RevisionHistory {
         let is_full = !alarms.is_empty() || (quota > 0 && usage.used_bytes >= Some(quota));
         let is_rejected = response.as_ref().is_ok_and(|response| response.outcome == Err(KvError::NoSpace));
         // During a compaction, each command frees some space first.
-        if !usage.is_compacting && is_rejected != (is_full && action.as_ref().is_ok_and(grows)) {
+        if !usage.is_compacting && is_rejected != (is_full && decoded.as_ref().is_ok_and(grows)) {
             return Err(Violation::new(ENFORCES_QUOTA, what(), []));
         }
         Ok(())
@@ -102,8 +102,8 @@ impl RevisionHistory {
     }
 }
 
-fn grows(action: &KvCommand) -> bool {
-    match action {
+fn grows(decoded: &KvCommand) -> bool {
+    match decoded {
         KvCommand::Txn(txn) => txn.success.iter().any(|op| matches!(op.request, Some(Request::Put(_)))),
         other => matches!(other, KvCommand::Put(_) | KvCommand::LeaseGrant { .. }),
     }

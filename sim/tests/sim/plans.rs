@@ -22,8 +22,8 @@ fn scratch(name: &str) -> PathBuf {
 ///
 /// `// Misses: TEXT` is for readers only: the bug needs this situation, but the plan does not reach it.
 fn unreached(path: &str, text: &str) -> Vec<String> {
-    let demands = |label| text.lines().filter_map(|line| line.strip_prefix(label)).collect::<Vec<_>>();
-    let (mut counters, mut lines) = (demands("// Reaches: "), demands("// Logs: "));
+    let goals = |label| text.lines().filter_map(|line| line.strip_prefix(label)).collect::<Vec<_>>();
+    let (mut counters, mut lines) = (goals("// Reaches: "), goals("// Logs: "));
     if counters.is_empty() && lines.is_empty() {
         return vec![format!("{path} has no comment `// Reaches: NAME` or `// Logs: TEXT`")];
     }
@@ -72,7 +72,7 @@ fn the_corpus_is_clean() {
 #[test]
 fn plan_that_misses_its_coverage_goal_is_reported() {
     let plan = "(seed: 1, nodes: 3, heal_ms: 900)";
-    let demands = "// Reaches: leaders\n// Reaches: leaders >= 9\n// Reaches: nodes wiped\n// Logs: no such line\n";
+    let goals = "// Reaches: leaders\n// Reaches: leaders >= 9\n// Reaches: nodes wiped\n// Logs: no such line\n";
     let missing = ["leaders >= 9", "nodes wiped", "no such line"].map(|what| format!("x does not reach: {what}"));
     assert_eq!(unreached("x", &format!("{demands}{plan}")), missing);
     assert!(unreached("x", plan)[0].contains("has no comment"));

@@ -78,16 +78,16 @@ impl<'a> AuthModel<'a> {
     }
 
     /// Whether authentication is disabled.
-    pub(super) fn is_auth_off(&self, holds: Certainty, at: Moment) -> bool {
-        self.fact(holds, at, true, |change| if let Change::Switch(is_on) = change { Some(!is_on) } else { None })
+    pub(super) fn is_auth_off(&self, certainty: Certainty, at: Moment) -> bool {
+        self.fact(certainty, at, true, |change| if let Change::Switch(is_on) = change { Some(!is_on) } else { None })
     }
 
-    pub(super) fn is_valid(&self, holds: Certainty, at: Moment, credential: &Credential) -> bool {
+    pub(super) fn is_valid(&self, certainty: Certainty, at: Moment, credential: &Credential) -> bool {
         match credential {
             Credential::Nobody => false,
-            Credential::Password(user, password) => self.has_password(holds, at, user, password),
+            Credential::Password(user, password) => self.has_password(certainty, at, user, password),
             Credential::Token(token) => {
-                self.tokens.get(token.as_str()).is_some_and(|issued| self.is_token_live(holds, at, issued))
+                self.tokens.get(token.as_str()).is_some_and(|issued| self.is_token_live(certainty, at, issued))
             }
         }
     }
@@ -95,7 +95,7 @@ impl<'a> AuthModel<'a> {
     /// Whether a node may reject a credential as invalid. A credential is not examined while authentication is
     /// disabled. A password that was set twice may have been checked against its first, obsolete hash.
     pub(super) fn may_be_invalid(&self, at: Moment, credential: &Credential) -> bool {
-        let sets_it = |timed: &&TimedChange<'_>| match *timed.change {
+        let sets_password = |timed: &&TimedChange<'_>| match *timed.change {
             Change::AddUser(user, password) | Change::SetPassword(user, password) => {
                 *credential == Credential::Password(user, password) && !at.is_before(timed.at)
             }
@@ -105,28 +105,28 @@ impl<'a> AuthModel<'a> {
             Credential::Nobody => !self.is_auth_off(Certainty::Certainly, at),
             _ if !self.is_valid(Certainty::Certainly, at, credential) => true,
             _ if self.is_auth_off(Certainty::Possibly, at) => !self.is_auth_off(Certainty::Certainly, at),
-            _ => self.changes.iter().filter(sets_it).count() > 1,
+            _ => self.changes.iter().filter(sets_password).count() > 1,
         }
     }
 
     /// Whether the credential's user has these permissions.
-    pub(super) fn allows(&self, holds: Certainty, at: Moment, credential: &Credential, needs: &[Need]) -> bool {
+    pub(super) fn allows(&self, certainty: Certainty, at: Moment, credential: &Credential, needs: &[Need]) -> bool {
         let covers = |user, (access, span): &Need| {
-            self.boundary_keys(span).iter().all(|key| self.allows_key(holds, at, user, *access, key))
+            self.boundary_keys(span).iter().all(|key| self.allows_key(certainty, at, user, *access, key))
         };
-        self.is_root(holds, at, credential)
+        self.is_root(certainty, at, credential)
             || self.user(credential).is_some_and(|user| needs.iter().all(|need| covers(user, need)))
     }
 
     /// Whether the credential's user is root and has the root role.
-    pub(super) fn is_root(&self, holds: Certainty, at: Moment, credential: &Credential) -> bool {
-        self.user(credential) == Some(ROOT) && self.has_role(holds, at, ROOT, ROOT)
+    pub(super) fn is_root(&self, certainty: Certainty, at: Moment, credential: &Credential) -> bool {
+        self.user(credential) == Some(ROOT) && self.has_role(certainty, at, ROOT, ROOT)
     }
 
     /// Whether a request that needs these permissions is authorized.
-    pub(super) fn authorizes(&self, holds: Certainty, at: Moment, credential: &Credential, needs: &[Need]) -> bool {
-        self.is_auth_off(holds, at)
-            || (self.is_valid(holds, at, credential) && self.allows(holds, at, credential, needs))
+    pub(super) fn authorizes(&self, certainty: Certainty, at: Moment, credential: &Credential, needs: &[Need]) -> bool {
+        self.is_auth_off(certainty, at)
+            || (self.is_valid(certainty, at, credential) && self.allows(certainty, at, credential, needs))
     }
 
     fn user(&self, credential: &Credential) -> Option<&'static str> {
@@ -145,7 +145,7 @@ impl<'a> AuthModel<'a> {
         ends.chain([span.first.clone()]).filter(|key| span.contains(key)).collect()
     }
 
-    fn allows_key(&self, holds: Certainty, at: Moment, user: &str, access: Access, key: &str) -> bool {
+    fn allows_key(&self, certainty: Certainty, at: Moment, user: &str, access: Access, key: &str) -> bool {
         self.permissions.iter().any(|&(role, span)| {
             let sets = |change: &Change| match change {
                 Change::Permit(to, keys, given) if (*to, keys) == (role, span) => {
@@ -154,12 +154,12 @@ impl<'a> AuthModel<'a> {
                 Change::DeleteRole(name) if *name == role => Some(false),
                 _ => None,
             };
-            span.contains(key) && self.has_role(holds, at, user, role) && self.fact(holds, at, false, sets)
+            span.contains(key) && self.has_role(certainty, at, user, role) && self.fact(certainty, at, false, sets)
         })
     }
 
-    fn has_role(&self, holds: Certainty, at: Moment, user: &str, role: &str) -> bool {
-        self.fact(holds, at, false, |change| match *change {
+    fn has_role(&self, certainty: Certainty, at: Moment, user: &str, role: &str) -> bool {
+        self.fact(certainty, at, false, |change| match *change {
             Change::Assign(to, name, has) if (to, name) == (user, role) => Some(has),
             Change::DeleteUser(name) if name == user => Some(false),
             Change::DeleteRole(name) if name == role => Some(false),
@@ -167,8 +167,8 @@ impl<'a> AuthModel<'a> {
         })
     }
 
-    fn has_password(&self, holds: Certainty, at: Moment, user: &str, password: &str) -> bool {
-        self.fact(holds, at, false, |change| match *change {
+    fn has_password(&self, certainty: Certainty, at: Moment, user: &str, password: &str) -> bool {
+        self.fact(certainty, at, false, |change| match *change {
             Change::AddUser(name, new) | Change::SetPassword(name, new) if name == user => Some(new == password),
             Change::DeleteUser(name) if name == user => Some(false),
             _ => None,
@@ -176,16 +176,16 @@ impl<'a> AuthModel<'a> {
     }
 
     /// A token may also become invalid when authentication is disabled.
-    fn is_token_live(&self, holds: Certainty, at: Moment, issued: &IssuedToken) -> bool {
+    fn is_token_live(&self, certainty: Certainty, at: Moment, issued: &IssuedToken) -> bool {
         let ends = |timed: &TimedChange<'_>| match *timed.change {
             Change::SetPassword(name, _) | Change::DeleteUser(name) | Change::EndTokens(name) => name == issued.user,
-            Change::Switch(false) => holds == Certainty::Certainly,
+            Change::Switch(false) => certainty == Certainty::Certainly,
             _ => false,
         };
         let mut ends = self.changes.iter().filter(|timed| ends(timed));
-        match holds {
+        match certainty {
             Certainty::Possibly => {
-                self.has_password(holds, at, issued.user, issued.password)
+                self.has_password(certainty, at, issued.user, issued.password)
                     && !ends.any(|end| end.is_certain && issued.at.is_before(end.at) && end.at.is_before(at))
             }
             Certainty::Certainly => issued.valid_at.iter().any(|valid| {
@@ -196,14 +196,14 @@ impl<'a> AuthModel<'a> {
 
     /// Whether a fact holds, given its initial value and the value that each change sets. A change counts unless it is
     /// certainly later or certainly overwritten.
-    fn fact(&self, holds: Certainty, at: Moment, at_first: bool, sets: impl Fn(&Change) -> Option<bool>) -> bool {
+    fn fact(&self, certainty: Certainty, at: Moment, initial: bool, sets: impl Fn(&Change) -> Option<bool>) -> bool {
         let set: Vec<_> = self.changes.iter().filter_map(|timed| Some((timed, sets(timed.change)?))).collect();
         let done: Vec<_> = set.iter().filter(|(timed, _)| timed.is_certain && timed.at.is_before(at)).collect();
-        let all = set.iter().map(|(timed, value)| (timed.at, *value)).chain([(Moment::START, at_first)]);
+        let all = set.iter().map(|(timed, value)| (timed.at, *value)).chain([(Moment::START, initial)]);
         let mut values = all
             .filter(|(when, _)| !at.is_before(*when) && !done.iter().rev().any(|(later, _)| when.is_before(later.at)))
             .map(|(_, value)| value);
-        match holds {
+        match certainty {
             Certainty::Possibly => values.any(|value| value),
             Certainty::Certainly => values.all(|value| value),
         }

@@ -21,8 +21,8 @@ pub fn check(permissions: &AuthModel<'_>, exchanges: &[Exchange]) -> Result<(), 
     for watch in exchanges.iter().filter(|exchange| !exchange.messages.is_empty()) {
         let (start, needs, mut progress) = (Moment::of(watch), watch.request.needs(), Vec::new());
         for (at_ns, notice) in &watch.messages {
-            let since = |holds, revision| {
-                permissions.authorizes(holds, start.until(revision, *at_ns), &watch.credential, &needs)
+            let since = |certainty, revision| {
+                permissions.authorizes(certainty, start.until(revision, *at_ns), &watch.credential, &needs)
             };
             match notice {
                 WatchNotice::Event { key, revision, .. } if !since(Possibly, *revision) => {

@@ -47,29 +47,30 @@ pub fn check(history: &[Operation], steps_max: u64) -> Verdict {
     for (key, calls) in calls_by_key(history) {
         match Search::new(&calls).run(steps_max) {
             SearchResult::Linearized => {}
-            SearchResult::NoOrder(stuck) => return Verdict::Violation(no_order(key, &calls, &stuck)),
+            SearchResult::NoOrder(dead_end) => return Verdict::Violation(no_order(key, &calls, &dead_end)),
             SearchResult::BudgetSpent => inconclusive.push(key.to_owned()),
         }
     }
     if inconclusive.is_empty() { Verdict::Linearizable } else { Verdict::Inconclusive { keys: inconclusive } }
 }
 
-fn no_order(key: &str, calls: &[RegisterCall], stuck: &DeadEnd) -> Violation {
+fn no_order(key: &str, calls: &[RegisterCall], dead_end: &DeadEnd) -> Violation {
     let operation = |call: usize| calls[call].operation;
-    let before = match stuck.last_write {
+    let before = match dead_end.last_write {
         Some(call) => format!("the last write among them #{}", operation(call)),
         None => "no write among them".to_owned(),
     };
     let reader =
-        stuck.reader.map_or(String::new(), |call| format!(", as #{} is still to read that write", operation(call)));
+        dead_end.reader.map_or(String::new(), |call| format!(", as #{} is still to read that write", operation(call)));
     let explanation = format!(
         "no order explains {key}: at best {} of {} operations come first, {before}, and then #{} can neither come next \
          nor wait{reader}",
-        stuck.ordered,
+        dead_end.ordered,
         calls.len(),
-        operation(stuck.blocked),
+        operation(dead_end.blocked),
     );
-    let involved = stuck.pending.iter().copied().chain(stuck.last_write).chain([stuck.blocked]).chain(stuck.reader);
+    let involved =
+        dead_end.pending.iter().copied().chain(dead_end.last_write).chain([dead_end.blocked]).chain(dead_end.reader);
     Violation::new(LINEARIZABLE, explanation, involved.map(operation))
 }
 

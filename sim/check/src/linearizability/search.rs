@@ -233,11 +233,11 @@ impl<'a> Search<'a> {
 
     /// A completed call that may come next and does not change the state.
     fn next_read_only(&self, state: RegisterValue) -> Option<usize> {
-        let unchanging = |call: &usize| {
+        let is_read_only = |call: &usize| {
             let RegisterCall { complete_ns, action, .. } = self.calls[*call];
             complete_ns.is_some() && !matches!(action, RegisterOp::Put { .. }) && action.apply(state) == Some(state)
         };
-        self.pending().find(unchanging)
+        self.pending().find(is_read_only)
     }
 
     /// The state after `call`, if the call may come next and is worth trying.
@@ -274,10 +274,10 @@ impl<'a> Search<'a> {
         let reads = |call: &usize| {
             self.calls[*call].action.read_value() == Some(state) && self.ordered[call / 64] & (1 << (call % 64)) == 0
         };
-        let writes = |choice: &&SearchFrame| !matches!(self.calls[choice.call].action, RegisterOp::Read(_));
+        let writes = |frame: &&SearchFrame| !matches!(self.calls[frame.call].action, RegisterOp::Read(_));
         DeadEnd {
             ordered: stack.len(),
-            last_write: stack.iter().rfind(writes).map(|choice| choice.call),
+            last_write: stack.iter().rfind(writes).map(|frame| frame.call),
             blocked: self.events[end - 1].0,
             reader: (0..self.calls.len()).find(reads).filter(|_| state.0 >= RegisterValue::FIRST_OBSERVED),
             pending: self.pending().collect(),

@@ -54,12 +54,12 @@ impl LeaderCompleteness {
                 continue;
             }
             while log.next_if(|(at, _)| *at < index).is_some() {}
-            let there = log.peek().copied().filter(|(at, _)| *at == index).map(|(_, term)| term);
-            if there == Some(committed.term) {
+            let found = log.peek().copied().filter(|(at, _)| *at == index).map(|(_, term)| term);
+            if found == Some(committed.term) {
                 continue;
             }
-            let has = there.map_or_else(|| "nothing".to_owned(), |term| format!("an entry of term {term}"));
-            let KnownCommit { term: of, known_in, at: knew } = committed;
+            let has = found.map_or_else(|| "nothing".to_owned(), |term| format!("an entry of term {term}"));
+            let KnownCommit { term: of, known_in, at: reporter } = committed;
             let explanation = format!(
                 "the leader of term {term}, {at}, has {has} at index {index}, where {knew} knew an entry of term {of} to \
                  be committed in term {known_in}"

@@ -37,7 +37,7 @@ pub(super) fn replay(timeline: &mut WriteOrder<'_>) -> Result<(), Violation> {
         .filter_map(|(index, operation)| Some((operation.outcome.revision()?, index)))
         .collect();
     responses.sort_unstable();
-    let mut store = ReplayedStore { timeline, cells: BTreeMap::new() };
+    let mut store = ReplayedStore { timeline, keys: BTreeMap::new() };
     let mut writes = slots.into_iter().peekable();
     for (revision, index) in responses {
         while let Some((revision, slot)) = writes.next_if(|(written, _)| *written <= revision) {
@@ -50,23 +50,23 @@ pub(super) fn replay(timeline: &mut WriteOrder<'_>) -> Result<(), Violation> {
 
 struct ReplayedStore<'t, 'a> {
     timeline: &'t mut WriteOrder<'a>,
-    cells: BTreeMap<&'a str, KeyState<'a>>,
+    keys: BTreeMap<&'a str, KeyState<'a>>,
 }
 
 impl<'a> ReplayedStore<'_, 'a> {
     /// Applies one write and checks its response, if there is one.
     fn write(&mut self, revision: u64, slot: &WriteSlot<'a>) -> Result<(), Violation> {
-        let old = self.cells.get(slot.key).copied();
+        let old = self.keys.get(slot.key).copied();
         if slot.condition.is_some_and(|condition| !self.can_hold(condition, slot.key, revision - 1)) {
             let explanation = format!("revision {revision} is a write to {} whose condition did not hold", slot.key);
-            let operations = slot.operation.into_iter().chain(old.and_then(|cell| cell.operation));
+            let operations = slot.operation.into_iter().chain(old.and_then(|state| state.operation));
             return Err(Violation::new(CONDITION, explanation, operations));
         }
-        let alive = old.filter(|cell| cell.value.is_some());
-        let since = old.map_or(self.timeline.base_revision(), |cell| cell.mod_revision);
+        let alive = old.filter(|state| state.value.is_some());
+        let since = old.map_or(self.timeline.base_revision(), |state| state.mod_revision);
         let hidden_put = self.timeline.can_hide_put(slot.key, since, revision - 1);
         let hidden = hidden_put || self.timeline.can_hide_delete(slot.key, since, revision - 1);
-        let mut cell = KeyState {
+        let mut state = KeyState {
             value: slot.value,
             mod_revision: revision,
             create_revision: None,
@@ -76,24 +76,24 @@ impl<'a> ReplayedStore<'_, 'a> {
         if slot.value.is_none() {
             if alive.is_none() && !hidden_put {
                 let explanation = format!("revision {revision} deletes {}, which was not there", slot.key);
-                let operations = slot.operation.into_iter().chain(old.and_then(|cell| cell.operation));
+                let operations = slot.operation.into_iter().chain(old.and_then(|state| state.operation));
                 return Err(Violation::new(REPLAY, explanation, operations));
             }
         } else {
             if !hidden {
-                cell.create_revision = alive.map_or(Some(revision), |cell| cell.create_revision);
-                cell.version = alive.map_or(Some(1), |cell| cell.version.and_then(|version| version.checked_add(1)));
+                state.create_revision = alive.map_or(Some(revision), |state| state.create_revision);
+                state.version = alive.map_or(Some(1), |state| state.version.and_then(|version| version.checked_add(1)));
             }
             let outcome = slot.operation.map(|index| &self.timeline.history[index].outcome);
             if let Some(Outcome::Put { create_revision, version, .. }) = outcome {
-                let created = agree("create revision", &mut cell.create_revision, *create_revision);
-                created.and_then(|()| agree("version", &mut cell.version, *version)).map_err(|explanation| {
-                    let operations = slot.operation.into_iter().chain(old.and_then(|cell| cell.operation));
+                let created = agree("create revision", &mut state.create_revision, *create_revision);
+                created.and_then(|()| agree("version", &mut state.version, *version)).map_err(|explanation| {
+                    let operations = slot.operation.into_iter().chain(old.and_then(|state| state.operation));
                     Violation::new(REPLAY, format!("put of {} at {revision}: {explanation}", slot.key), operations)
                 })?;
             }
         }
-        self.cells.insert(slot.key, cell);
+        self.keys.insert(slot.key, state);
         Ok(())
     }
 
@@ -156,9 +156,9 @@ impl<'a> ReplayedStore<'_, 'a> {
 
     /// The revision of the last put to `key`, if the key is known to exist, and the revision of its last known state.
     fn last_put(&self, key: &str) -> (Option<u64>, u64) {
-        let cell = self.cells.get(key);
-        let present = cell.filter(|cell| cell.value.is_some()).map(|cell| cell.mod_revision);
-        (present, cell.map_or(self.timeline.base_revision(), |cell| cell.mod_revision))
+        let state = self.keys.get(key);
+        let present = state.filter(|state| state.value.is_some()).map(|state| state.mod_revision);
+        (present, state.map_or(self.timeline.base_revision(), |state| state.mod_revision))
     }
 
     fn list(&mut self, revision: u64, prefix: &'a str, items: &'a [Item], index: usize) -> Result<(), Violation> {
@@ -172,18 +172,18 @@ impl<'a> ReplayedStore<'_, 'a> {
             listed.insert(&item.key, item);
             self.present(revision, &item.key, item, index)?;
         }
-        let matching = self.cells.range(prefix..).take_while(|(key, _)| key.starts_with(prefix));
-        let unlisted = matching.filter(|(key, cell)| cell.value.is_some() && !listed.contains_key(*key));
+        let matching = self.keys.range(prefix..).take_while(|(key, _)| key.starts_with(prefix));
+        let unlisted = matching.filter(|(key, state)| state.value.is_some() && !listed.contains_key(*key));
         let unlisted: Vec<&'a str> = unlisted.map(|(key, _)| *key).collect();
         unlisted.into_iter().try_for_each(|key| self.missing(revision, key, index))
     }
 
     /// Checks that `key` held `item`.
     fn present(&mut self, revision: u64, key: &str, item: &Item, index: usize) -> Result<(), Violation> {
-        let cell = self.cells.get_mut(key);
-        let Some(cell) = cell.filter(|cell| item.key == key && cell.value == Some(item.value.as_str())) else {
-            let cell = self.cells.get(key);
-            let actual = match cell {
+        let state = self.keys.get_mut(key);
+        let Some(state) = state.filter(|state| item.key == key && state.value == Some(item.value.as_str())) else {
+            let state = self.keys.get(key);
+            let actual = match state {
                 Some(KeyState { value: Some(value), mod_revision, .. }) => format!("{key}={value}@{mod_revision}"),
                 Some(KeyState { value: None, mod_revision, .. }) => format!("nothing there, as of {mod_revision}"),
                 None => "nothing there".to_owned(),
@@ -192,8 +192,8 @@ impl<'a> ReplayedStore<'_, 'a> {
             return Err(Violation::new(READ_STATE, explanation, self.involved(key, index)));
         };
         // The key existed at `mod_revision` and has not changed since, so no hidden write explains a difference.
-        let created = agree("create revision", &mut cell.create_revision, item.create_revision);
-        let agreed = created.and_then(|()| agree("version", &mut cell.version, item.version));
+        let created = agree("create revision", &mut state.create_revision, item.create_revision);
+        let agreed = created.and_then(|()| agree("version", &mut state.version, item.version));
         agreed.map_err(|explanation| {
             let explanation = format!("#{index} saw {item} at revision {revision}: {explanation}");
             Violation::new(READ_STATE, explanation, self.involved(key, index))
@@ -202,23 +202,23 @@ impl<'a> ReplayedStore<'_, 'a> {
 
     /// Checks that `key` was missing.
     fn missing(&mut self, revision: u64, key: &'a str, index: usize) -> Result<(), Violation> {
-        let cell = self.cells.entry(key).or_insert(KeyState::missing(revision));
-        let Some(value) = cell.value else {
-            cell.mod_revision = revision;
+        let state = self.keys.entry(key).or_insert(KeyState::missing(revision));
+        let Some(value) = state.value else {
+            state.mod_revision = revision;
             return Ok(());
         };
-        if !self.timeline.can_hide_delete(key, cell.mod_revision, revision) {
-            let actual = format!("{key}={value}@{}", cell.mod_revision);
+        if !self.timeline.can_hide_delete(key, state.mod_revision, revision) {
+            let actual = format!("{key}={value}@{}", state.mod_revision);
             let explanation = format!("#{index} found no {key} at revision {revision}, which had {actual}");
             return Err(Violation::new(READ_STATE, explanation, self.involved(key, index)));
         }
         self.timeline.use_hidden_delete(key);
-        *cell = KeyState::missing(revision);
+        *state = KeyState::missing(revision);
         Ok(())
     }
 
     fn involved(&self, key: &str, index: usize) -> impl Iterator<Item = usize> + use<> {
-        self.cells.get(key).and_then(|cell| cell.operation).into_iter().chain([index])
+        self.keys.get(key).and_then(|state| state.operation).into_iter().chain([index])
     }
 }
 

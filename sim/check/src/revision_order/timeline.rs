@@ -217,10 +217,10 @@ impl<'a> WriteOrder<'a> {
             if slot.operation.is_some() {
                 continue;
             }
-            let like_it = |index: usize| self.history[index].op.condition() == slot.condition;
+            let is_equivalent = |index: usize| self.history[index].op.condition() == slot.condition;
             let unplaced = self.unplaced_deletes.get_mut(slot.key);
-            let unplaced =
-                unplaced.and_then(|unplaced| unplaced.remove(unplaced.iter().position(|(_, index)| like_it(*index))?));
+            let unplaced = unplaced
+                .and_then(|unplaced| unplaced.remove(unplaced.iter().position(|(_, index)| is_equivalent(*index))?));
             let Some((_, index)) = unplaced else {
                 let explanation = format!("revision {revision} deletes {}, but no client asked for it", slot.key);
                 let not_applied = self.history.iter().position(|operation| {
@@ -284,14 +284,14 @@ impl<'a> WriteOrder<'a> {
             let hidden = self.hidden_between(self.evidence.base_revision, revision);
             let candidates = invoked.partition_point(|invoke_ns| *invoke_ns <= by_ns) as u64;
             if hidden > candidates {
-                let knows = self.history.iter().position(|operation| {
+                let observer = self.history.iter().position(|operation| {
                     operation.effect_before_ns() == Some(by_ns)
                         && operation.outcome.revision().is_some_and(|known| known >= revision)
                 });
                 let explanation = format!(
                     "{hidden} revisions up to {revision} have no known write, but only {candidates} writes have an unknown outcome"
                 );
-                return Err(Violation::new(NO_PHANTOM, explanation, knows));
+                return Err(Violation::new(NO_PHANTOM, explanation, observer));
             }
         }
         Ok(())

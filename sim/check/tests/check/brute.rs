@@ -24,12 +24,12 @@ pub fn explains(history: &[Operation], strictness: Strictness<'_>) -> bool {
     let stale_reads = history.iter().filter(|read| read.op.is_stale_read() && read.outcome.revision().is_some());
     let stale_reads = if matches!(strictness, Strictness::Values) { Vec::new() } else { stale_reads.collect() };
     let store = Store { by_value: matches!(strictness, Strictness::Values), ..Store::default() };
-    let mut attempt = Attempt { demand: strictness, stale_reads, order: Vec::new(), states: vec![store] };
+    let mut attempt = Attempt { strictness: strictness, stale_reads, order: Vec::new(), states: vec![store] };
     attempt.extend(&history.iter().filter(candidates).collect::<Vec<_>>())
 }
 
 struct Attempt<'a> {
-    demand: Strictness<'a>,
+    strictness: Strictness<'a>,
     stale_reads: Vec<&'a Operation>,
     /// The operations ordered so far. `states` has the initial state, then the state after each.
     order: Vec<&'a Operation>,
@@ -64,7 +64,7 @@ impl<'a> Attempt<'a> {
     }
 
     fn agrees(&self, expected: &Outcome, actual: &Outcome) -> bool {
-        if !matches!(self.demand, Strictness::Values) {
+        if !matches!(self.strictness, Strictness::Values) {
             return expected == actual;
         }
         let values = |outcome: &Outcome| -> Vec<(String, String)> {
@@ -80,7 +80,7 @@ impl<'a> Attempt<'a> {
     }
 
     fn is_complete(&self) -> bool {
-        if let Strictness::Log(log) = self.demand
+        if let Strictness::Log(log) = self.strictness
             && self.states[self.states.len() - 1].log != log
         {
             return false;
