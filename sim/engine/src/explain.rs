@@ -3,12 +3,17 @@
 
 use std::fmt::Write as _;
 
-use crate::plan::Plan;
-use crate::rewind::{Moment, decided, rewind};
-use crate::run::{record, run};
-use crate::shrink::{Failure, failure, shrink};
+use crate::plan::RunPlan;
+use crate::rewind::{Moment, decided, rewind_plan};
+use crate::run::{record_plan, run_plan};
+use crate::shrink::{Failure, failure_of, shrink_plan};
 use crate::subject::Subject;
 use crate::timeline;
+
+#[doc(hidden)]
+#[deprecated]
+#[allow(deprecated)]
+pub use crate::compat::explain::*;
 
 /// The budget of an explanation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,9 +31,10 @@ pub const MOMENTS: usize = 9;
 
 /// A failing plan, explained.
 #[derive(Clone, Debug)]
-pub struct Explained {
+#[non_exhaustive]
+pub struct Explanation {
     /// The smallest plan that was found for the same violation.
-    pub plan: Plan,
+    pub plan: RunPlan,
     /// What happened, for a terminal. The first line is the property.
     pub text: String,
     /// The [timeline] of the shrunk plan's run.
@@ -37,28 +43,28 @@ pub struct Explained {
 
 /// Explains what a plan violates; `None` if it violates nothing. `name` and `commands` are for the page. `found` is
 /// called with the number of runs so far and each smaller plan, as soon as it is found.
-pub fn explain<S: Subject>(
+pub fn explain_plan<S: Subject>(
     subject: &S,
-    (plan, name): (&Plan, &str),
+    (plan, name): (&RunPlan, &str),
     effort: Effort,
     commands: &[(&str, String)],
-    found: impl FnMut(u64, &Plan),
-) -> Option<Explained> {
-    let check = |plan: &Plan| failure(&run(subject, plan, 0));
-    let shrunk = shrink(plan, effort.runs, effort.jobs, check, found)?;
-    let (mut report, recorded) = record(subject, &shrunk.plan);
+    found: impl FnMut(u64, &RunPlan),
+) -> Option<Explanation> {
+    let check = |plan: &RunPlan| failure_of(&run_plan(subject, plan, 0));
+    let shrunk = shrink_plan(plan, effort.runs, effort.jobs, check, found)?;
+    let (mut report, recorded) = record_plan(subject, &shrunk.plan);
     report.file = Some(format!("{name}, shrunk"));
-    let by_ms = failure(&report).and_then(|Failure { by_ms, .. }| by_ms).unwrap_or(shrunk.plan.heal_ms);
+    let by_ms = failure_of(&report).and_then(|Failure { by_ms, .. }| by_ms).unwrap_or(shrunk.plan.heal_ms);
     let moments = match effort.futures {
         0 => vec![],
-        futures => rewind(&shrunk.plan, (&shrunk.class, by_ms), (MOMENTS, futures), effort.jobs, check),
+        futures => rewind_plan(&shrunk.plan, (&shrunk.class, by_ms), (MOMENTS, futures), effort.jobs, check),
     };
     // Before the first fault only the timing differs: no event explains that.
     let first_ms = shrunk.plan.faults.iter().map(|fault| fault.at_ms).min().unwrap_or(0);
     let between =
         decided(&moments).filter(|(_, to)| *to >= first_ms).map(|(from, to)| (from * 1_000_000, to * 1_000_000));
-    let (text, page) = timeline::text_and_page::<S>(&report, recorded, between, commands);
-    Some(Explained { plan: shrunk.plan, text: text + &futures(&moments), page })
+    let (text, page) = timeline::text_and_html::<S>(&report, recorded, between, commands);
+    Some(Explanation { plan: shrunk.plan, text: text + &futures(&moments), page })
 }
 
 /// The results of a rewind, as a table.

@@ -8,12 +8,12 @@ use quorate_check::history::{Operation, Violation};
 use quorate_core::config::CLOCK_DRIFT_PER_MILLE;
 
 use crate::client::OpHistory;
-use crate::plan::{FaultKind, Maintenance, Plan};
+use crate::plan::{FaultSpec, Maintenance, RunPlan};
 use crate::property::{ALL_WRITES_COMPLETE, SERVES_WITH_A_QUORUM};
 use crate::subject::{Applied, OpStatus, Subject};
 
 /// Checks availability in the client history.
-pub(crate) fn check<S: Subject>(plan: &Plan, history: &OpHistory<S>) -> Result<(), Violation> {
+pub(crate) fn check<S: Subject>(plan: &RunPlan, history: &OpHistory<S>) -> Result<(), Violation> {
     let first = |wanted: OpStatus, from_ns| {
         // Client 0 only checks whether the cluster has healed.
         let clients = history.iter().enumerate().filter(|(_, operation)| operation.client != 0);
@@ -38,7 +38,7 @@ pub(crate) fn check<S: Subject>(plan: &Plan, history: &OpHistory<S>) -> Result<(
 
 /// Checks the cluster time of acknowledged writes, each given by its operation and its log index.
 pub(crate) fn check_time<S: Subject>(
-    plan: &Plan,
+    plan: &RunPlan,
     history: &OpHistory<S>,
     written: &[(usize, u64)],
     log: &Applied,
@@ -57,7 +57,7 @@ pub(crate) fn check_time<S: Subject>(
     // Of clocks that step together, only the leader's counts.
     let mut ahead: BTreeMap<u64, u64> = BTreeMap::new();
     for fault in &plan.faults {
-        if let FaultKind::ClockStep(_, ms) = fault.kind {
+        if let FaultSpec::ClockStep(_, ms) = fault.kind {
             let most = ahead.entry(fault.at_ms).or_default();
             *most = ms.min(lasts_ms).max(*most);
         }

@@ -86,21 +86,21 @@
 //! # A run is data
 //!
 //! ```text
-//!  seed ──plan::Plan::draw──► Plan ─────────run::run─────────► Report ──► run::Report::describe: the violation
-//!  file ──plan::Plan::parse─► nodes, settings,                 verdict, hash,
-//!                             workload, faults                 history, statistics
-//!                                 ▲                               │
-//!                                 └───────── shrink::shrink ──────┘              the smallest plan that fails alike
+//!  seed ──RunPlan::draw──► RunPlan ───run::run_plan───► RunReport ──► RunReport::describe: the violation
+//!  file ──RunPlan::parse─► nodes, settings,             verdict, hash,
+//!                          workload, faults             history, statistics
+//!                              ▲                           │
+//!                              └─── shrink::shrink_plan ───┘          the smallest plan with the same violation
 //!
-//!  in run():  cluster boots production nodes ── clients call the subject's API ── nemesis injects faults
+//!  in a run:  cluster boots production nodes ── clients call the subject's API ── nemesis injects faults
 //!                  └──────── monitor: observations of logs, votes, applies, metrics ────────┘
 //!             heal a core → it must serve alone → heal everything → every node must serve and catch up
 //!                  → compare logs and states → check the history
 //! ```
 //!
-//! A plan prints as text that can be edited and parsed ([`plan::Plan::to_text`], [`plan::Plan::parse`]). It holds
+//! A plan prints as text that can be edited and parsed ([`plan::RunPlan::to_text`], [`plan::RunPlan::parse`]). It holds
 //! everything that is drawn before the run; randomness during the run comes from the same seed. Property tests draw
-//! plans with [`strategy::plans`]. [`timeline`] renders a run as an HTML page.
+//! plans with [`strategy::any_plan`]. [`timeline`] renders a run as an HTML page.
 //!
 //! The oracles are in [`quorate_check`], one per property, each with its source. They check Raft's safety properties on
 //! the monitor's observations ([`quorate_check::raft`]), and the client history, either in log order

@@ -38,7 +38,7 @@ use crate::cluster::{SimCluster, SimMember};
 use crate::fault_model::has_cluster;
 use crate::monitor::RunMonitor;
 use crate::nemesis::Nemesis;
-use crate::plan::{Core, PermanentFault, Plan};
+use crate::plan::{Core, PermanentFault, RunPlan};
 use crate::platform::{SimRuntime, global_now};
 use crate::process::ProcessHandle;
 use crate::property::{ALIVE, CORE_LIVENESS, DEADLINES_COME, LIVENESS, READINESS, STEADY, STOPS_WHEN_DISK_FAILS};
@@ -58,7 +58,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The plan's core with the members that can serve, or why there is no core.
-fn viable_core(cluster: &SimCluster, plan: &Plan) -> Result<Core, &'static str> {
+fn viable_core(cluster: &SimCluster, plan: &RunPlan) -> Result<Core, &'static str> {
     let fault_model = &cluster.fault_model;
     if cluster.has_removals() {
         return Err("cores while the membership was being changed");
@@ -99,7 +99,7 @@ fn viable_core(cluster: &SimCluster, plan: &Plan) -> Result<Core, &'static str> 
 }
 
 /// The time within which a core must serve; the module's documentation derives it.
-fn bound(plan: &Plan, members: usize) -> Duration {
+fn bound(plan: &RunPlan, members: usize) -> Duration {
     let setup = &plan.setup;
     let value_kib = plan.workload.padding_bytes as u64 / 1024 + 1;
     let log_kib = value_kib * plan.workload.operations();
@@ -125,7 +125,7 @@ pub async fn check_core<S: Subject>(
     nemesis: &mut Nemesis<'_>,
     cluster: &mut SimCluster,
     client: &mut SimClient<S>,
-    plan: &Plan,
+    plan: &RunPlan,
     monitor: &RunMonitor,
 ) -> Result<(), Violation> {
     if plan.core.is_empty() {
@@ -190,7 +190,7 @@ pub async fn check_core<S: Subject>(
 pub async fn check_all<S: Subject>(
     cluster: &mut SimCluster,
     client: &mut SimClient<S>,
-    plan: &Plan,
+    plan: &RunPlan,
 ) -> Result<(), Violation> {
     let within = LIVENESS_WITHIN + Duration::from_millis(plan.slowest_disk_ms() + plan.slowest_link_ms());
     await_removals(cluster, within).await?;
@@ -239,7 +239,7 @@ pub async fn check_all<S: Subject>(
 ///
 /// # Errors
 /// The nodes do not converge in time.
-pub async fn await_quiescence(cluster: &mut SimCluster, plan: &Plan) -> Result<(), Violation> {
+pub async fn await_quiescence(cluster: &mut SimCluster, plan: &RunPlan) -> Result<(), Violation> {
     // A leader that was killed at the end stays down.
     let live: Vec<u32> = cluster.healthy().filter(|it| it.live().is_some()).map(|it| it.machine.node()).collect();
     let check = LivenessCheck::new(CORE_LIVENESS, &live, bound(plan, live.len()));
@@ -257,7 +257,7 @@ pub async fn await_quiescence(cluster: &mut SimCluster, plan: &Plan) -> Result<(
 }
 
 /// Checks that the state machine's deadline fires without any client request.
-async fn check_deadlines(cluster: &mut SimCluster, plan: &Plan, nodes: &[u32]) -> Result<(), Violation> {
+async fn check_deadlines(cluster: &mut SimCluster, plan: &RunPlan, nodes: &[u32]) -> Result<(), Violation> {
     let tick_interval = Duration::from_millis(plan.setup.waits_for_ms);
     let check = LivenessCheck::new(DEADLINES_COME, nodes, 2 * tick_interval + bound(plan, nodes.len()));
     let know_time = |(_, live): &ProcessHandle| {
@@ -280,7 +280,7 @@ async fn check_deadlines(cluster: &mut SimCluster, plan: &Plan, nodes: &[u32]) -
 }
 
 /// Checks that an idle, fault-free cluster keeps its leader.
-async fn check_stable_leader(cluster: &mut SimCluster, plan: &Plan, nodes: &[u32]) -> Result<(), Violation> {
+async fn check_stable_leader(cluster: &mut SimCluster, plan: &RunPlan, nodes: &[u32]) -> Result<(), Violation> {
     let check = LivenessCheck::new(STEADY, nodes, LIVENESS_WITHIN);
     loop {
         let before = check.terms(cluster);
@@ -300,7 +300,7 @@ async fn check_stable_leader(cluster: &mut SimCluster, plan: &Plan, nodes: &[u32
 async fn check_failover<S: Subject>(
     cluster: &mut SimCluster,
     client: &mut SimClient<S>,
-    plan: &Plan,
+    plan: &RunPlan,
     healthy: &[u32],
 ) -> Result<(), Violation> {
     let Some(leader) = cluster.leader() else { return Ok(()) };

@@ -9,8 +9,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::plan::{Fault, FaultKind, Plan};
+use crate::plan::{FaultSpec, RunPlan, TimedFault};
 use crate::shrink::Failure;
+
+#[doc(hidden)]
+#[deprecated]
+#[allow(deprecated)]
+pub use crate::compat::rewind::*;
 
 /// The resolution of the search.
 const CLOSE_MS: u64 = 20;
@@ -30,26 +35,26 @@ pub struct Moment {
 }
 
 /// The plan whose run is the same up to `at_ms`, and is reseeded there.
-pub fn other_future(plan: &Plan, at_ms: u64, number: u64) -> Plan {
+pub fn fork_plan(plan: &RunPlan, at_ms: u64, number: u64) -> RunPlan {
     let mut plan = plan.clone();
     let at = plan.faults.partition_point(|fault| fault.at_ms < at_ms);
-    plan.faults.insert(at, Fault { at_ms, for_ms: 0, kind: FaultKind::OtherFuture(number) });
+    plan.faults.insert(at, TimedFault { at_ms, for_ms: 0, kind: FaultSpec::OtherFuture(number) });
     plan
 }
 
 /// Runs `futures` futures from each of at most `moments` moments before `by_ms`, the time at which the violation of
 /// `plan` was complete. Most of the moments are where the share of failures rises. `check` runs a plan.
-pub fn rewind<C: PartialEq + Sync>(
-    plan: &Plan,
+pub fn rewind_plan<C: PartialEq + Sync>(
+    plan: &RunPlan,
     (class, by_ms): (&C, u64),
     (moments, futures): (usize, u64),
     jobs: usize,
-    check: impl Fn(&Plan) -> Option<Failure<C>> + Sync,
+    check: impl Fn(&RunPlan) -> Option<Failure<C>> + Sync,
 ) -> Vec<Moment> {
     let last = by_ms.min(plan.heal_ms);
     let count = |at_ms| {
-        let plans: Vec<Plan> = (1..=futures).map(|number| other_future(plan, at_ms, number)).collect();
-        let fails = |plan: &Plan| check(plan).is_some_and(|failure| failure.class == *class);
+        let plans: Vec<RunPlan> = (1..=futures).map(|number| fork_plan(plan, at_ms, number)).collect();
+        let fails = |plan: &RunPlan| check(plan).is_some_and(|failure| failure.class == *class);
         plans.chunks(jobs.max(1)).map(|plans| in_parallel(plans, &fails)).sum::<u64>()
     };
     let mut known: BTreeMap<u64, u64> = [0, last].into_iter().map(|at_ms| (at_ms, count(at_ms))).collect();
@@ -66,7 +71,7 @@ pub fn rewind<C: PartialEq + Sync>(
 }
 
 /// How many of the plans fail. Each runs on its own thread.
-fn in_parallel(plans: &[Plan], fails: &(impl Fn(&Plan) -> bool + Sync)) -> u64 {
+fn in_parallel(plans: &[RunPlan], fails: &(impl Fn(&RunPlan) -> bool + Sync)) -> u64 {
     std::thread::scope(|scope| {
         let handles: Vec<_> = plans.iter().map(|plan| scope.spawn(|| fails(plan))).collect();
         handles.into_iter().map(|fails| u64::from(fails.join().unwrap_or(false))).sum()
@@ -87,9 +92,9 @@ mod tests {
     use super::*;
 
     /// A bug that a quarter of the futures hit, until it happens at 2,345 ms.
-    fn check(plan: &Plan) -> Option<Failure<()>> {
+    fn check(plan: &RunPlan) -> Option<Failure<()>> {
         let other = plan.faults.iter().find_map(|fault| match fault.kind {
-            FaultKind::OtherFuture(number) => Some((fault.at_ms, number)),
+            FaultSpec::OtherFuture(number) => Some((fault.at_ms, number)),
             _ => None,
         });
         let fails = other.is_none_or(|(at_ms, number)| at_ms > 2_345 || number % 4 == 0);
@@ -98,8 +103,8 @@ mod tests {
 
     #[test]
     fn rewind_finds_when_the_violation_became_certain() {
-        let plan = Plan { faults: vec![], heal_ms: 9_000, ..Plan::draw(1) };
-        let moments = rewind(&plan, (&(), 4_000), (10, 12), 2, check);
+        let plan = RunPlan { faults: vec![], heal_ms: 9_000, ..RunPlan::draw(1) };
+        let moments = rewind_plan(&plan, (&(), 4_000), (10, 12), 2, check);
         assert_eq!(moments.len(), 10);
         assert_eq!(moments.first(), Some(&Moment { at_ms: 0, failed: 3, futures: 12 }));
         assert_eq!(moments.last(), Some(&Moment { at_ms: 4_000, failed: 12, futures: 12 }));
@@ -110,8 +115,8 @@ mod tests {
 
     #[test]
     fn forked_plan_is_valid_and_round_trips() {
-        let plan = other_future(&Plan::draw(5), 1_700, 3);
+        let plan = fork_plan(&RunPlan::draw(5), 1_700, 3);
         assert!(plan.check().is_ok());
-        assert_eq!(Plan::parse(&plan.to_text()).expect("it is a plan"), plan);
+        assert_eq!(RunPlan::parse(&plan.to_text()).expect("it is a plan"), plan);
     }
 }

@@ -17,7 +17,7 @@ use crate::fault_model::FaultModel;
 use crate::identities::Identities;
 use crate::monitor::{MonitorStats, RunMonitor, VersionedMachine};
 use crate::nemesis::Nemesis;
-use crate::plan::Plan;
+use crate::plan::RunPlan;
 use crate::platform::{DiskCounters, NetCounters, SimRuntime, global_now, meter, run as in_simulation};
 use crate::process::ProcessHandle;
 use crate::property::NO_PANIC;
@@ -25,6 +25,11 @@ use crate::scenario::{self, Step};
 use crate::subject::{Formatters, OpStatus, Subject};
 use crate::trace::{Recorded, Trace};
 use crate::{guarantees, liveness, log};
+
+#[doc(hidden)]
+#[deprecated]
+#[allow(deprecated)]
+pub use crate::compat::run::*;
 
 /// Longer lines of a description are shortened.
 const LINE_CHARS_MAX: usize = 1_000;
@@ -57,13 +62,14 @@ pub struct Stats {
     pub net: BTreeMap<&'static str, u64>,
 }
 
-/// A run and its verdict. See [`ReportOf`].
+/// A run and its verdict. See [`RunReportOf`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Report<O> {
+#[non_exhaustive]
+pub struct RunReport<O> {
     /// The seed.
     pub seed: u64,
     /// The plan that was run.
-    pub plan: Plan,
+    pub plan: RunPlan,
     /// The path of the plan's file, if the caller has set it.
     pub file: Option<String>,
     /// The trace hash: see [`crate::Trace`].
@@ -83,15 +89,15 @@ pub struct Report<O> {
 }
 
 /// A run of a subject, and its verdict.
-pub type ReportOf<S> = Report<Operation<<S as Subject>::Op, <S as Subject>::Outcome>>;
+pub type RunReportOf<S> = RunReport<Operation<<S as Subject>::Op, <S as Subject>::Outcome>>;
 
 /// Runs a plan against a subject. The last `trace_keep` events of the trace are kept as text.
-pub fn run<S: Subject>(subject: &S, plan: &Plan, trace_keep: usize) -> ReportOf<S> {
+pub fn run_plan<S: Subject>(subject: &S, plan: &RunPlan, trace_keep: usize) -> RunReportOf<S> {
     run_into(subject, plan, Vec::new(), &Trace::new(trace_keep))
 }
 
-/// Like [`run`], but also returns all events, and reports the history even if no property was violated.
-pub fn record<S: Subject>(subject: &S, plan: &Plan) -> (ReportOf<S>, Vec<Recorded>) {
+/// Like [`run_plan`], but also returns all events, and reports the history even if no property was violated.
+pub fn record_plan<S: Subject>(subject: &S, plan: &RunPlan) -> (RunReportOf<S>, Vec<Recorded>) {
     let trace = Trace::recording();
     let report = run_into(subject, plan, Vec::new(), &trace);
     (report, trace.take_recorded())
@@ -99,11 +105,17 @@ pub fn record<S: Subject>(subject: &S, plan: &Plan) -> (ReportOf<S>, Vec<Recorde
 
 /// Runs the steps of a scenario on a cluster of this many nodes.
 #[doc(hidden)]
-pub fn play<S: Subject>(subject: &S, seed: u64, nodes: u32, steps: &[Step]) -> ReportOf<S> {
+pub fn run_scenario<S: Subject>(subject: &S, seed: u64, nodes: u32, steps: &[Step]) -> RunReportOf<S> {
     run_into(subject, &scenario::plan(seed, nodes), steps.to_vec(), &Trace::default())
 }
 
-impl<O> Report<O> {
+impl<O> RunReport<O> {
+    /// Sets the path of the plan's file, which then names the run.
+    #[must_use]
+    pub fn with_file(self, file: Option<String>) -> Self {
+        Self { file, ..self }
+    }
+
     /// The run's name: a seed, or a file and the seed of its plan.
     pub fn name(&self) -> String {
         let seed = self.seed;
@@ -111,12 +123,12 @@ impl<O> Report<O> {
     }
 }
 
-impl<O: Display> Report<O> {
+impl<O: Display> RunReport<O> {
     /// The same report, with the history as text.
-    pub fn into_text(self) -> Report<String> {
+    pub fn into_text(self) -> RunReport<String> {
         let Self { seed, plan, file, hash, events, violation, violated_ns, history, stats, tail } = self;
         let history = history.iter().map(O::to_string).collect();
-        Report { seed, plan, file, hash, events, violation, violated_ns, history, stats, tail }
+        RunReport { seed, plan, file, hash, events, violation, violated_ns, history, stats, tail }
     }
 
     /// Describes a failure: the violation, the conflicting operations, and the command to run it `again`. Long values
@@ -132,7 +144,7 @@ impl<O: Display> Report<O> {
     }
 }
 
-fn run_into<S: Subject>(subject: &S, plan: &Plan, steps: Vec<Step>, trace: &Trace) -> ReportOf<S> {
+fn run_into<S: Subject>(subject: &S, plan: &RunPlan, steps: Vec<Step>, trace: &Trace) -> RunReportOf<S> {
     let identities = Identities::default();
     let monitor = RunMonitor::new(identities.clone(), trace.clone(), Formatters::of::<S>());
     let (subject, seed, run, observers) = (subject.clone(), plan.seed, plan.clone(), (monitor.clone(), trace.clone()));
@@ -151,17 +163,17 @@ fn run_into<S: Subject>(subject: &S, plan: &Plan, steps: Vec<Step>, trace: &Trac
         let stats = Stats::default();
         let (hash, events, tail) = (trace.hash(), trace.events(), trace.tail());
         let (plan, file, history) = (plan.clone(), None, Vec::new());
-        Report { seed, plan, file, hash, events, violation, violated_ns, history, stats, tail }
+        RunReport { seed, plan, file, hash, events, violation, violated_ns, history, stats, tail }
     })
 }
 
 async fn execute<S: Subject>(
     subject: S,
-    plan: Plan,
+    plan: RunPlan,
     steps: &[Step],
     identities: Identities,
     (monitor, trace): (RunMonitor, Trace),
-) -> ReportOf<S> {
+) -> RunReportOf<S> {
     let fault_model = FaultModel::new(plan.nodes, plan.setup.memory, identities);
     let machines = subject.clone();
     let observers = (monitor.clone(), fault_model);
@@ -274,7 +286,7 @@ async fn execute<S: Subject>(
     let (hash, events, tail) = (trace.hash(), trace.events(), trace.tail());
     let (violation, violated_ns) = monitor.violation().unzip();
     let history: OpHistory<S> = if violation.is_some() || trace.is_recording() { history } else { Vec::new() };
-    Report { seed: plan.seed, plan, file: None, hash, events, violation, violated_ns, history, stats, tail }
+    RunReport { seed: plan.seed, plan, file: None, hash, events, violation, violated_ns, history, stats, tail }
 }
 
 /// Requires that load alone causes no election.
@@ -288,7 +300,7 @@ async fn keep_first_leader(monitor: RunMonitor, heartbeat: Duration) {
     monitor.require_stable_leader();
 }
 
-async fn run_client<S: Subject>(mut client: SimClient<S>, plan: Plan, processes: Vec<ProcessHandle>, until_ns: u64) {
+async fn run_client<S: Subject>(mut client: SimClient<S>, plan: RunPlan, processes: Vec<ProcessHandle>, until_ns: u64) {
     for begins_ms in &plan.workload.bursts_ms {
         let rest = (begins_ms * 1_000_000).saturating_sub(global_now());
         SimRuntime::sleep(Duration::from_nanos(rest)).await;

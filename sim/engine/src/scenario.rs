@@ -14,7 +14,7 @@ use crate::client::SimClient;
 use crate::cluster::{SimCluster, SimMember};
 use crate::fault_model::ExitCause;
 use crate::nemesis::fill;
-use crate::plan::{Core, Place, Plan, Rot, Setup, Workload};
+use crate::plan::{NodeSetup, Place, Rot, RunPlan, Workload};
 use crate::platform::{FileClass, OperationKind, SimRuntime, Trap, TrapKind, global_now};
 use crate::subject::{OpStatus, Subject};
 
@@ -105,10 +105,10 @@ pub enum NodeState {
 }
 
 /// A plan without faults or clients. Logs are short: 100 writes make two snapshots.
-pub(crate) fn plan(seed: u64, nodes: u32) -> Plan {
-    let setup = Setup { snapshot_every_entries: 40, keep_entries: KEEP_ENTRIES, ..Setup::default() };
+pub(crate) fn plan(seed: u64, nodes: u32) -> RunPlan {
+    let setup = NodeSetup { snapshot_every_entries: 40, keep_entries: KEEP_ENTRIES, ..NodeSetup::default() };
     let workload = Workload { clients: 0, ..Workload::default() };
-    Plan { seed, nodes, spares: 0, heal_ms: 0, canary: false, setup, workload, faults: vec![], core: Core::default() }
+    RunPlan { setup, workload, ..RunPlan::new(seed, nodes, 0) }
 }
 
 /// Runs the steps in order. Without steps nothing is awaited, so a seeded run is unchanged.

@@ -17,9 +17,14 @@ use std::collections::VecDeque;
 use quorate_check::history::{Operation, Violation};
 
 use crate::SplitMix;
-use crate::plan::{Core, Plan, Setup, Workload};
+use crate::plan::{Core, NodeSetup, RunPlan, Workload};
 use crate::property::{LIVENESS, NO_PANIC, NO_SPONTANEOUS_STOP};
-use crate::run::Report;
+use crate::run::RunReport;
+
+#[doc(hidden)]
+#[deprecated]
+#[allow(deprecated)]
+pub use crate::compat::shrink::*;
 
 /// How many other seeds are tried for each plan when nothing more can be removed.
 const OTHER_SEEDS: u64 = 3;
@@ -86,7 +91,7 @@ fn smaller(number: u64, least: u64) -> Vec<u64> {
 
 impl ShrinkPass {
     /// All passes that have something to remove.
-    fn round(plan: &Plan) -> VecDeque<Self> {
+    fn round(plan: &RunPlan) -> VecDeque<Self> {
         let parts = [2, 4, 8].into_iter().filter(|_| plan.faults.len() > FEW_FAULTS);
         let parts = parts.map(|one_in| Self::Part { one_in });
         let faults = halves(plan.faults.len()).map(|chunk| Self::Faults { chunk });
@@ -97,18 +102,18 @@ impl ShrinkPass {
     }
 
     /// Simpler plans, the simplest first. Each is strictly simpler than `plan`.
-    fn candidates(self, plan: &Plan) -> Vec<Plan> {
+    fn candidates(self, plan: &RunPlan) -> Vec<RunPlan> {
         let mut plans = match self {
             Self::Part { .. } if plan.faults.len() <= FEW_FAULTS => vec![],
             Self::Part { one_in } => (1..=RANDOM_PARTS).map(|number| without_part(plan, one_in, number)).collect(),
             Self::Faults { chunk } => {
-                without(&plan.faults, chunk).map(|faults| Plan { faults, ..plan.clone() }).collect()
+                without(&plan.faults, chunk).map(|faults| RunPlan { faults, ..plan.clone() }).collect()
             }
             Self::Bursts { chunk } => {
                 let fewer = without(&plan.workload.bursts_ms, chunk);
                 fewer.map(|bursts_ms| with_workload(plan, |w| w.bursts_ms = bursts_ms.clone())).collect()
             }
-            Self::Core => vec![Plan { core: Core::default(), ..plan.clone() }],
+            Self::Core => vec![RunPlan { core: Core::default(), ..plan.clone() }],
             Self::Clients => {
                 let fewer = smaller(plan.workload.clients.into(), 1).into_iter();
                 fewer.map(|clients| with_workload(plan, |w| w.clients = clients as u32)).collect()
@@ -119,27 +124,27 @@ impl ShrinkPass {
             }
             Self::Nodes => {
                 let fewer = [1, 3].into_iter().filter(|nodes| *nodes < plan.nodes);
-                let no_spares = Plan { spares: 0, ..plan.clone() };
+                let no_spares = RunPlan { spares: 0, ..plan.clone() };
                 fewer.map(|nodes| with_nodes(plan, nodes)).chain([no_spares]).collect()
             }
             Self::Sooner => sooner(plan),
             Self::Healing => {
                 let ends = plan.faults.iter().map(|fault| fault.at_ms + fault.for_ms).max().unwrap_or(0);
                 let sooner = smaller(plan.heal_ms, ends + 1).into_iter().filter(|ms| plan.heal_ms - ms > 100);
-                sooner.map(|heal_ms| Plan { heal_ms, ..plan.clone() }).collect()
+                sooner.map(|heal_ms| RunPlan { heal_ms, ..plan.clone() }).collect()
             }
             Self::Durations => durations(plan),
             Self::Setup => setups(plan),
             Self::Workload => workloads(plan),
         };
-        plans.retain(|simpler: &Plan| simpler != plan && simpler.check().is_ok());
+        plans.retain(|simpler: &RunPlan| simpler != plan && simpler.check().is_ok());
         plans
     }
 }
 
 /// A plan under another seed, without one in `one_in` of its faults and bursts.
-fn without_part(plan: &Plan, one_in: u64, number: u64) -> Plan {
-    let mut plan = Plan { seed: plan.seed.wrapping_add(number), ..plan.clone() };
+fn without_part(plan: &RunPlan, one_in: u64, number: u64) -> RunPlan {
+    let mut plan = RunPlan { seed: plan.seed.wrapping_add(number), ..plan.clone() };
     let mut rng = SplitMix::labelled(plan.seed, "shrink");
     plan.faults.retain(|_| rng.below(one_in) > 0);
     plan.workload.bursts_ms.retain(|_| rng.below(one_in) > 0);
@@ -147,8 +152,8 @@ fn without_part(plan: &Plan, one_in: u64, number: u64) -> Plan {
 }
 
 /// The plan truncated at `by_ms`. Until then, its run is the same.
-fn ended_at(plan: &Plan, by_ms: u64) -> Plan {
-    let mut plan = Plan { heal_ms: plan.heal_ms.min(by_ms + 1), ..plan.clone() };
+fn ended_at(plan: &RunPlan, by_ms: u64) -> RunPlan {
+    let mut plan = RunPlan { heal_ms: plan.heal_ms.min(by_ms + 1), ..plan.clone() };
     plan.faults.retain(|fault| fault.at_ms <= by_ms);
     plan.faults.iter_mut().for_each(|fault| fault.for_ms = fault.for_ms.min(plan.heal_ms - fault.at_ms));
     plan.workload.bursts_ms.retain(|at_ms| *at_ms <= by_ms);
@@ -156,20 +161,20 @@ fn ended_at(plan: &Plan, by_ms: u64) -> Plan {
 }
 
 /// Each plan with other seeds.
-fn reseeded(plans: Vec<Plan>) -> Vec<Plan> {
-    let under = |plan: &Plan, n| Plan { seed: plan.seed.wrapping_add(n), ..plan.clone() };
+fn reseeded(plans: Vec<RunPlan>) -> Vec<RunPlan> {
+    let under = |plan: &RunPlan, n| RunPlan { seed: plan.seed.wrapping_add(n), ..plan.clone() };
     plans.iter().flat_map(|plan| (1..=OTHER_SEEDS).map(move |n| under(plan, n))).collect()
 }
 
-fn with_workload(plan: &Plan, change: impl FnOnce(&mut Workload)) -> Plan {
+fn with_workload(plan: &RunPlan, change: impl FnOnce(&mut Workload)) -> RunPlan {
     let mut plan = plan.clone();
     change(&mut plan.workload);
     plan
 }
 
-fn with_nodes(plan: &Plan, nodes: u32) -> Plan {
+fn with_nodes(plan: &RunPlan, nodes: u32) -> RunPlan {
     // A spare that a fault names would become another machine.
-    let mut plan = Plan { nodes, spares: 0, ..plan.clone() };
+    let mut plan = RunPlan { nodes, spares: 0, ..plan.clone() };
     plan.setup.clocks.truncate(nodes as usize);
     plan.setup.disks_kib_per_s.truncate(nodes as usize);
     plan.setup.copy_on_write.retain(|node| *node <= nodes);
@@ -179,7 +184,7 @@ fn with_nodes(plan: &Plan, nodes: u32) -> Plan {
 }
 
 /// Faults that exist before the first process starts stay where they are.
-fn sooner(plan: &Plan) -> Vec<Plan> {
+fn sooner(plan: &RunPlan) -> Vec<RunPlan> {
     let faults = plan.faults.iter().map(|fault| fault.at_ms).filter(|at_ms| *at_ms > 0);
     let first = faults.chain(plan.workload.bursts_ms.iter().copied()).fold(plan.heal_ms, u64::min);
     let moved = smaller(first, SETTLED_MS).into_iter().take(2).map(|begins| {
@@ -192,7 +197,7 @@ fn sooner(plan: &Plan) -> Vec<Plan> {
     moved.collect()
 }
 
-fn durations(plan: &Plan) -> Vec<Plan> {
+fn durations(plan: &RunPlan) -> Vec<RunPlan> {
     let mut plans = Vec::new();
     for (number, fault) in plan.faults.iter().enumerate() {
         for for_ms in [SHORT_MS, fault.for_ms / 2].into_iter().filter(|ms| (SHORT_MS..fault.for_ms).contains(ms)) {
@@ -205,9 +210,9 @@ fn durations(plan: &Plan) -> Vec<Plan> {
 }
 
 /// Setups with all settings at their defaults, or one of them.
-fn setups(plan: &Plan) -> Vec<Plan> {
-    let usual = Setup::default();
-    let changes: [fn(&mut Setup, &Setup); 23] = [
+fn setups(plan: &RunPlan) -> Vec<RunPlan> {
+    let usual = NodeSetup::default();
+    let changes: [fn(&mut NodeSetup, &NodeSetup); 23] = [
         |setup, usual| *setup = usual.clone(),
         |setup, usual| setup.snapshot_every_entries = usual.snapshot_every_entries,
         |setup, usual| setup.keep_entries = usual.keep_entries,
@@ -241,7 +246,7 @@ fn setups(plan: &Plan) -> Vec<Plan> {
 }
 
 /// Workloads with as little as possible of everything except clients and operations.
-fn workloads(plan: &Plan) -> Vec<Plan> {
+fn workloads(plan: &RunPlan) -> Vec<RunPlan> {
     let changes: [fn(&mut Workload); 14] = [
         |work| work.keys = 1,
         |work| work.pause_ms_max = 0,
@@ -263,11 +268,11 @@ fn workloads(plan: &Plan) -> Vec<Plan> {
 
 /// The state of shrinking a plan. It proposes simpler plans one at a time; the caller accepts those that still fail.
 #[derive(Clone, Debug)]
-pub struct Shrinking {
+pub struct Shrinker {
     /// The smallest violating plan so far.
-    best: Plan,
+    best: RunPlan,
     passes: VecDeque<ShrinkPass>,
-    candidates: Vec<Plan>,
+    candidates: Vec<RunPlan>,
     /// The index of the next candidate.
     next: usize,
     /// Whether this round has found a smaller plan.
@@ -276,9 +281,9 @@ pub struct Shrinking {
     reseeded: bool,
 }
 
-impl Shrinking {
+impl Shrinker {
     /// Starts with a plan that violates a property.
-    pub fn new(plan: Plan) -> Self {
+    pub fn new(plan: RunPlan) -> Self {
         let passes = ShrinkPass::round(&plan);
         let mut new = Self { best: plan, passes, candidates: vec![], next: 0, changed: false, reseeded: false };
         new.list();
@@ -287,12 +292,12 @@ impl Shrinking {
     }
 
     /// The smallest violating plan so far.
-    pub fn best(&self) -> &Plan {
+    pub fn best(&self) -> &RunPlan {
         &self.best
     }
 
     /// The next plans to check, in order; empty when shrinking is finished.
-    pub fn upcoming(&self) -> &[Plan] {
+    pub fn upcoming(&self) -> &[RunPlan] {
         &self.candidates[self.next..]
     }
 
@@ -353,9 +358,10 @@ impl Shrinking {
 
 /// The result of shrinking a plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Shrunk<C> {
+#[non_exhaustive]
+pub struct ShrunkPlan<C> {
     /// The smallest plan that was found.
-    pub plan: Plan,
+    pub plan: RunPlan,
     /// The violation's class, which is that of the original plan.
     pub class: C,
     /// How many plans were run.
@@ -372,11 +378,18 @@ pub struct Failure<C> {
 }
 
 /// The failure of a run, if it has one.
-pub fn failure<Q, A>(report: &Report<Operation<Q, A>>) -> Option<Failure<String>> {
-    let violation = report.violation.as_ref()?;
-    let operations = violation.operations.iter().filter_map(|index| report.history.get(*index));
+pub fn failure_of<Q, A>(report: &RunReport<Operation<Q, A>>) -> Option<Failure<String>> {
+    Some(classify(report.violation.as_ref()?, &report.history, report.violated_ns))
+}
+
+pub(crate) fn classify<Q, A>(
+    violation: &Violation,
+    history: &[Operation<Q, A>],
+    violated_ns: Option<u64>,
+) -> Failure<String> {
+    let operations = violation.operations.iter().filter_map(|index| history.get(*index));
     let seen = operations.map(|operation| operation.complete_ns.unwrap_or(operation.invoke_ns)).max();
-    Some(Failure { class: class(violation), by_ms: seen.or(report.violated_ns).map(|ns| ns / 1_000_000 + 1) })
+    Failure { class: class(violation), by_ms: seen.or(violated_ns).map(|ns| ns / 1_000_000 + 1) }
 }
 
 /// The class of a violation: its property. For panics, unexpected exits and liveness timeouts, also the words of the
@@ -392,19 +405,19 @@ fn class(violation: &Violation) -> String {
 
 /// Shrinks a plan for which `check` finds a violation; `None` if it finds none. At most `runs` plans are checked, on
 /// `jobs` threads; the result does not depend on `jobs`. `progress` is called with every smaller plan found.
-pub fn shrink<C: PartialEq + Send + Sync>(
-    plan: &Plan,
+pub fn shrink_plan<C: PartialEq + Send + Sync>(
+    plan: &RunPlan,
     runs: u64,
     jobs: usize,
-    check: impl Fn(&Plan) -> Option<Failure<C>> + Sync,
-    mut progress: impl FnMut(u64, &Plan),
-) -> Option<Shrunk<C>> {
+    check: impl Fn(&RunPlan) -> Option<Failure<C>> + Sync,
+    mut progress: impl FnMut(u64, &RunPlan),
+) -> Option<ShrunkPlan<C>> {
     let Failure { class, by_ms } = check(plan)?;
-    let (mut spent, mut shrinking) = (1, Shrinking::new(plan.clone()));
-    by_ms.into_iter().for_each(|by_ms| shrinking.cut(by_ms));
-    while spent < runs && !shrinking.upcoming().is_empty() {
+    let (mut spent, mut shrinker) = (1, Shrinker::new(plan.clone()));
+    by_ms.into_iter().for_each(|by_ms| shrinker.cut(by_ms));
+    while spent < runs && !shrinker.upcoming().is_empty() {
         let left = usize::try_from(runs - spent).unwrap_or(usize::MAX);
-        let batch = &shrinking.upcoming()[..jobs.max(1).min(left).min(shrinking.upcoming().len())];
+        let batch = &shrinker.upcoming()[..jobs.max(1).min(left).min(shrinker.upcoming().len())];
         let failures: Vec<_> = std::thread::scope(|scope| {
             let checked: Vec<_> =
                 batch.iter().map(|plan| scope.spawn(|| check(plan).filter(|failure| failure.class == class))).collect();
@@ -412,16 +425,16 @@ pub fn shrink<C: PartialEq + Send + Sync>(
             checked.into_iter().map(|failure| failure.join().ok().flatten()).collect()
         });
         let good = failures.iter().take_while(|failure| failure.is_none()).count();
-        shrinking.reject(good);
+        shrinker.reject(good);
         spent += good as u64;
         if let Some(failure) = failures.into_iter().flatten().next() {
             spent += 1;
-            shrinking.accept();
-            failure.by_ms.into_iter().for_each(|by_ms| shrinking.cut(by_ms));
-            progress(spent, shrinking.best());
+            shrinker.accept();
+            failure.by_ms.into_iter().for_each(|by_ms| shrinker.cut(by_ms));
+            progress(spent, shrinker.best());
         }
     }
-    Some(Shrunk { plan: shrinking.best, class, runs: spent })
+    Some(ShrunkPlan { plan: shrinker.best, class, runs: spent })
 }
 
 #[cfg(test)]
@@ -429,29 +442,30 @@ mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
 
     use super::*;
-    use crate::plan::{FaultKind, Victim};
+    use crate::plan::{FaultSpec, Victim};
 
     const PROPERTY: &str = "a planted property";
 
     /// Fails if the plan has two particular faults and at least two clients.
-    fn check(plan: &Plan) -> Option<Failure<&'static str>> {
-        let has = |wanted: &FaultKind| plan.faults.iter().any(|fault| fault.kind == *wanted);
-        let bad = has(&FaultKind::PowerLossAll) && has(&FaultKind::IsolateLeader) && plan.workload.clients >= 2;
+    fn check(plan: &RunPlan) -> Option<Failure<&'static str>> {
+        let has = |wanted: &FaultSpec| plan.faults.iter().any(|fault| fault.kind == *wanted);
+        let bad = has(&FaultSpec::PowerLossAll) && has(&FaultSpec::IsolateLeader) && plan.workload.clients >= 2;
         bad.then_some(Failure { class: PROPERTY, by_ms: None })
     }
 
-    fn bad_plan() -> Plan {
-        let mut plans = (0..10_000).map(Plan::draw);
+    fn bad_plan() -> RunPlan {
+        let mut plans = (0..10_000).map(RunPlan::draw);
         plans.find(|plan| plan.nodes == 5 && plan.faults.len() > 20 && check(plan).is_some()).expect("there is one")
     }
 
     #[test]
     fn shrinking_keeps_only_what_the_failure_needs() {
         let plan = bad_plan();
-        let Shrunk { plan: least, class, runs } = shrink(&plan, 10_000, 1, check, |_, _| ()).expect("the plan fails");
+        let ShrunkPlan { plan: least, class, runs } =
+            shrink_plan(&plan, 10_000, 1, check, |_, _| ()).expect("the plan fails");
         assert!(class == PROPERTY && check(&least).is_some());
         assert_eq!((least.faults.len(), least.workload.clients, least.workload.burst_ops, least.nodes), (2, 2, 1, 1));
-        assert_eq!((least.setup, least.workload.bursts_ms.len()), (Setup::default(), 0));
+        assert_eq!((least.setup, least.workload.bursts_ms.len()), (NodeSetup::default(), 0));
         assert!(least.faults.iter().all(|fault| fault.for_ms <= SHORT_MS), "{:?}", least.faults);
         assert!(runs < 500, "{runs} runs for {} faults", plan.faults.len());
     }
@@ -460,14 +474,14 @@ mod tests {
     fn result_is_independent_of_threads_and_runs_are_bounded() {
         let plan = bad_plan();
         let checked = AtomicU64::new(0);
-        let counting = |plan: &Plan| {
+        let counting = |plan: &RunPlan| {
             checked.fetch_add(1, Ordering::Relaxed);
             check(plan)
         };
-        let serial = shrink(&plan, 40, 1, counting, |_, _| ()).expect("the plan fails");
+        let serial = shrink_plan(&plan, 40, 1, counting, |_, _| ()).expect("the plan fails");
         assert_eq!((serial.runs, checked.into_inner()), (40, 40));
         let mut steps = Vec::new();
-        let parallel = shrink(&plan, 40, 3, check, |runs, plan| steps.push((runs, plan.clone())));
+        let parallel = shrink_plan(&plan, 40, 3, check, |runs, plan| steps.push((runs, plan.clone())));
         assert_eq!(parallel, Some(serial.clone()));
         assert!(steps.is_sorted_by_key(|(runs, _)| *runs));
         assert_eq!(steps.last().map(|(_, plan)| plan), Some(&serial.plan));
@@ -489,12 +503,12 @@ mod tests {
     #[test]
     fn another_property_does_not_count_and_a_clean_plan_does_not_shrink() {
         let plan = bad_plan();
-        let other_property = |plan: &Plan| match plan.nodes {
+        let other_property = |plan: &RunPlan| match plan.nodes {
             5 => check(plan),
             _ => check(plan).map(|failure| Failure { class: "another property", ..failure }),
         };
-        assert_eq!(shrink(&plan, 10_000, 1, other_property, |_, _| ()).map(|shrunk| shrunk.plan.nodes), Some(5));
-        assert_eq!(shrink(&plan, 10_000, 1, |_| None::<Failure<&str>>, |_, _| ()), None);
+        assert_eq!(shrink_plan(&plan, 10_000, 1, other_property, |_, _| ()).map(|shrunk| shrunk.plan.nodes), Some(5));
+        assert_eq!(shrink_plan(&plan, 10_000, 1, |_| None::<Failure<&str>>, |_, _| ()), None);
     }
 
     /// A bug that depends on timing: once anything is removed, only some seeds show it.
@@ -502,11 +516,11 @@ mod tests {
     fn other_seeds_are_tried_when_shrinking_stalls() {
         let plan = bad_plan();
         let (seed, faults) = (plan.seed, plan.faults.len());
-        let flaky = |plan: &Plan| {
+        let flaky = |plan: &RunPlan| {
             let lucky = plan.faults.len() == faults || (plan.seed != seed && plan.faults.len() >= 3);
             check(plan).filter(|_| lucky)
         };
-        let shrunk = shrink(&plan, 10_000, 1, flaky, |_, _| ()).expect("the plan fails");
+        let shrunk = shrink_plan(&plan, 10_000, 1, flaky, |_, _| ()).expect("the plan fails");
         assert_eq!(shrunk.plan.faults.len(), 3);
         assert_ne!(shrunk.plan.seed, seed);
     }
@@ -515,28 +529,28 @@ mod tests {
     fn nodes_named_by_a_fault_are_kept() {
         let mut plan = bad_plan();
         plan.faults.iter_mut().for_each(|fault| {
-            if fault.kind == FaultKind::IsolateLeader {
-                fault.kind = FaultKind::Kill(Victim::Node(5));
+            if fault.kind == FaultSpec::IsolateLeader {
+                fault.kind = FaultSpec::Kill(Victim::Node(5));
             }
         });
-        let kills = |plan: &Plan| {
-            let kills = plan.faults.iter().any(|fault| fault.kind == FaultKind::Kill(Victim::Node(5)));
+        let kills = |plan: &RunPlan| {
+            let kills = plan.faults.iter().any(|fault| fault.kind == FaultSpec::Kill(Victim::Node(5)));
             kills.then_some(Failure { class: PROPERTY, by_ms: None })
         };
-        let shrunk = shrink(&plan, 10_000, 1, kills, |_, _| ()).expect("the plan fails");
+        let shrunk = shrink_plan(&plan, 10_000, 1, kills, |_, _| ()).expect("the plan fails");
         assert_eq!((shrunk.plan.nodes, shrunk.plan.faults.len()), (5, 1));
     }
 
     #[test]
     fn plan_is_first_truncated_at_the_violation() {
         let plan = bad_plan();
-        let last = plan.faults.iter().rposition(|fault| fault.kind == FaultKind::PowerLossAll).expect("the plan fails");
+        let last = plan.faults.iter().rposition(|fault| fault.kind == FaultSpec::PowerLossAll).expect("the plan fails");
         let by_ms = plan.faults[last].at_ms;
-        let timed = |plan: &Plan| check(plan).map(|failure| Failure { by_ms: Some(by_ms), ..failure });
+        let timed = |plan: &RunPlan| check(plan).map(|failure| Failure { by_ms: Some(by_ms), ..failure });
         let mut steps = Vec::new();
         let cut = ended_at(&plan, by_ms);
         assert!(cut.faults.len() < plan.faults.len() && cut.faults.iter().all(|fault| fault.at_ms <= by_ms));
-        shrink(&plan, 3, 1, timed, |_, plan| steps.push(plan.clone()));
+        shrink_plan(&plan, 3, 1, timed, |_, plan| steps.push(plan.clone()));
         assert_eq!(steps.first(), check(&cut).map(|_| cut).as_ref());
     }
 
@@ -544,11 +558,11 @@ mod tests {
     #[test]
     fn intermittent_bug_shrinks_by_random_subsets() {
         let plan = bad_plan();
-        let rare = |tried: &Plan| {
+        let rare = |tried: &RunPlan| {
             let lucky = *tried == plan || SplitMix::labelled(tried.seed, &tried.to_text()).chance(125);
             check(tried).filter(|_| lucky)
         };
-        let shrunk = shrink(&plan, 500, 1, rare, |_, _| ()).expect("the plan fails");
+        let shrunk = shrink_plan(&plan, 500, 1, rare, |_, _| ()).expect("the plan fails");
         assert!(shrunk.plan.faults.len() <= 5, "{} of {} faults are left", shrunk.plan.faults.len(), plan.faults.len());
     }
 }

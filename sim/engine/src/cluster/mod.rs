@@ -26,7 +26,7 @@ use quorate_core::{FEATURE_LEVEL, StateMachine};
 use crate::fault_model::{DATA_DIR, ExitCause, FaultModel, has_cluster, has_fatal_failure};
 use crate::monitor::{ObservedMachine, RunMonitor, WorkMax};
 use crate::operator::MemberRemoval;
-use crate::plan::{Maintenance, Plan};
+use crate::plan::{Maintenance, RunPlan};
 use crate::platform::{DiskProfile, Drive, LinkProfile, Machine, SimRuntime, SimWake, World, WorldConfig};
 use crate::process::{LiveNode, ProcessHandle};
 use crate::property::{DELETES_OLD_STORES, REPLICAS_AGREE, STOPS_IN_TIME, STORE_COUNTS_ITS_ROWS};
@@ -144,7 +144,7 @@ pub struct SimCluster {
 impl SimCluster {
     /// Creates the machines, all switched off.
     pub fn new(
-        plan: &Plan,
+        plan: &RunPlan,
         machines: MachineFactory,
         (monitor, fault_model): (RunMonitor, FaultModel),
         trace: Trace,
@@ -561,7 +561,7 @@ impl SimCluster {
     }
 }
 
-fn config(plan: &Plan, number: u32) -> NodeConfig {
+fn config(plan: &RunPlan, number: u32) -> NodeConfig {
     let addr = |n: u32| format!("n{n}:2380");
     let members: BTreeMap<_, _> = (1..=plan.nodes).map(|n| (format!("n{n}"), vec![addr(n)])).collect();
     let name = format!("n{number}");

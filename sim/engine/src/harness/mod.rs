@@ -52,9 +52,9 @@ pub use typed::{Typed, TypedTrial};
 
 use crate::SplitMix;
 use crate::cost::Costs;
-use crate::explain::{Effort, Explained, explain};
-use crate::plan::Plan;
-use crate::run::{ReportOf, run};
+use crate::explain::{Effort, Explanation, explain_plan};
+use crate::plan::RunPlan;
+use crate::run::{RunReportOf, run_plan};
 
 #[doc(hidden)]
 #[deprecated]
@@ -134,7 +134,7 @@ pub fn check<T: Trial>(trial: T, seeds: Range<u64>) {
     }
     let mut acknowledged = 0;
     for seed in seeds.clone() {
-        let report = run(&subject, &Plan::draw(seed), 0);
+        let report = run_plan(&subject, &RunPlan::draw(seed), 0);
         if report.violation.is_some() {
             panic!(
                 "{}{}",
@@ -148,20 +148,20 @@ pub fn check<T: Trial>(trial: T, seeds: Range<u64>) {
 }
 
 /// The first seed of a range that violates a property, with its report: to show that a planted bug is found.
-pub fn find<T: Trial>(trial: T, seeds: Range<u64>) -> Option<ReportOf<TrialSubject<T>>> {
+pub fn find_violation<T: Trial>(trial: T, seeds: Range<u64>) -> Option<RunReportOf<TrialSubject<T>>> {
     let subject = TrialSubject::new(trial);
-    seeds.map(|seed| run(&subject, &Plan::draw(seed), 0)).find(|report| report.violation.is_some())
+    seeds.map(|seed| run_plan(&subject, &RunPlan::draw(seed), 0)).find(|report| report.violation.is_some())
 }
 
 /// The plan that the environment names, and the `NAME=value` that names it.
-fn plan_from_env() -> Option<(Plan, String)> {
+fn plan_from_env() -> Option<(RunPlan, String)> {
     let (name, target) = ["SIM_PLAN", "SIM_SEED"].into_iter().find_map(|name| Some((name, env::var(name).ok()?)))?;
-    let plan = Plan::load(&target).unwrap_or_else(|error| panic!("{name}: {error}"));
+    let plan = RunPlan::load(&target).unwrap_or_else(|error| panic!("{name}: {error}"));
     Some((plan, format!("{name}={target}")))
 }
 
-fn replay<T: Trial>(subject: &TrialSubject<T>, plan: &Plan, with: &str) {
-    let report = run(subject, plan, TAIL);
+fn replay<T: Trial>(subject: &TrialSubject<T>, plan: &RunPlan, with: &str) {
+    let report = run_plan(subject, plan, TAIL);
     println!("{plan}{}\n{:#?}", report.tail.join("\n"), report.stats);
     assert!(report.violation.is_none(), "{}", report.describe(&command(with)));
 }
@@ -186,12 +186,12 @@ pub fn profile_flag(binary: &Path) -> Option<String> {
 }
 
 /// Shrinks and explains a failing plan. Saves the plan and its timeline in files named after the test.
-fn shrink_and_explain<T: Trial>(subject: &TrialSubject<T>, plan: &Plan) -> String {
+fn shrink_and_explain<T: Trial>(subject: &TrialSubject<T>, plan: &RunPlan) -> String {
     let file = plan_file().map_err(|error| error.to_string());
     let again = file.as_ref().map(|file| command(&format!("SIM_PLAN={}", file.display())));
     let commands: Vec<_> = again.iter().map(|again| ("run it again", again.clone())).collect();
-    let Some(Explained { plan, text, page }) =
-        explain(subject, (plan, &format!("seed {}", plan.seed)), EFFORT, &commands, |_, _| ())
+    let Some(Explanation { plan, text, page }) =
+        explain_plan(subject, (plan, &format!("seed {}", plan.seed)), EFFORT, &commands, |_, _| ())
     else {
         return "\nrun again, the same plan violates nothing: the failure depends on something that the simulator \
                 does not control"

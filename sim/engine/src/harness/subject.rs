@@ -27,7 +27,7 @@ const DRAWS: usize = 10_000;
 pub struct TrialSubject<T>(Arc<T>);
 
 impl<T> TrialSubject<T> {
-    /// Wraps a trial for [`crate::run::run`].
+    /// Wraps a trial for [`crate::run::run_plan`].
     pub fn new(trial: T) -> Self {
         Self(Arc::new(trial))
     }

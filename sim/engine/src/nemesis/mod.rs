@@ -11,7 +11,7 @@ use openraft_rt::AsyncRuntime;
 
 use crate::cluster::{DueRejection, NodeSnapshot, SimCluster};
 use crate::fault_model::ExitCause;
-use crate::plan::{DiskFault, Fault, FaultKind, Maintenance, MemberFault, Plan, Victim};
+use crate::plan::{DiskFault, FaultSpec, Maintenance, MemberFault, RunPlan, TimedFault, Victim};
 use crate::platform::{LinkProfile, LookUps, SimRuntime, StalledConnections, global_now};
 use crate::trace::Event;
 
@@ -65,7 +65,7 @@ enum FaultEnd {
 
 /// Injects the faults of a plan.
 pub struct Nemesis<'a> {
-    plan: &'a Plan,
+    plan: &'a RunPlan,
     /// Keyed by the due time in nanoseconds, and a sequence number that breaks ties.
     schedule: BTreeMap<(u64, u64), FaultEnd>,
     last_number: u64,
@@ -79,7 +79,7 @@ pub struct Nemesis<'a> {
 
 impl<'a> Nemesis<'a> {
     /// Prepares the faults that exist before the first process starts.
-    pub fn new(plan: &'a Plan, cluster: &mut SimCluster) -> Self {
+    pub fn new(plan: &'a RunPlan, cluster: &mut SimCluster) -> Self {
         let mut nemesis = Self {
             plan,
             schedule: BTreeMap::new(),
@@ -200,7 +200,7 @@ impl<'a> Nemesis<'a> {
         }
     }
 
-    fn inject(&mut self, cluster: &mut SimCluster, fault: &Fault) {
+    fn inject(&mut self, cluster: &mut SimCluster, fault: &TimedFault) {
         *self.counts.entry(fault.kind.class()).or_default() += 1;
         let text = fault.kind.to_string();
         let affected: Vec<String> = affected(cluster, &fault.kind).into_iter().map(|node| format!("n{node}")).collect();
@@ -208,15 +208,15 @@ impl<'a> Nemesis<'a> {
         let payload = payload.as_bytes();
         cluster.world.trace().event(Event { at, node: 0, kind: "fault", subject: &text, numbers, payload });
         let ending = match &fault.kind {
-            FaultKind::Disk(kind) => self.inject_disk(cluster, kind, fault.for_ms),
-            FaultKind::Member(kind) => inject_member(cluster, *kind, fault.for_ms),
-            FaultKind::Mistake(mistake) => self.inject_mistake(cluster, *mistake),
-            FaultKind::Clog(node) => Some(self.clog(cluster, *node)),
-            FaultKind::SlowCommand => {
+            FaultSpec::Disk(kind) => self.inject_disk(cluster, kind, fault.for_ms),
+            FaultSpec::Member(kind) => inject_member(cluster, *kind, fault.for_ms),
+            FaultSpec::Mistake(mistake) => self.inject_mistake(cluster, *mistake),
+            FaultSpec::Clog(node) => Some(self.clog(cluster, *node)),
+            FaultSpec::SlowCommand => {
                 self.delay_apply(cluster, fault.for_ms);
                 None
             }
-            FaultKind::LateBytes(from, to) => {
+            FaultSpec::LateBytes(from, to) => {
                 let detained = cluster.world.network().detain(*from, *to);
                 self.schedule_in(fault.for_ms / 2, FaultEnd::Strand(detained, fault.for_ms.div_ceil(2)));
                 None
@@ -302,99 +302,99 @@ fn victim(cluster: &SimCluster, victim: Victim) -> usize {
 }
 
 /// The nodes that a fault affects at this moment.
-fn affected(cluster: &SimCluster, kind: &FaultKind) -> Vec<u32> {
+fn affected(cluster: &SimCluster, kind: &FaultSpec) -> Vec<u32> {
     match kind {
-        FaultKind::Latency(_)
-        | FaultKind::SlowLookUps(_)
-        | FaultKind::FailingLookUps
-        | FaultKind::PowerLossAll
-        | FaultKind::KillAll
-        | FaultKind::SlowCommand
-        | FaultKind::Member(MemberFault::MoveAll) => (1..=cluster.members.len() as u32).collect(),
+        FaultSpec::Latency(_)
+        | FaultSpec::SlowLookUps(_)
+        | FaultSpec::FailingLookUps
+        | FaultSpec::PowerLossAll
+        | FaultSpec::KillAll
+        | FaultSpec::SlowCommand
+        | FaultSpec::Member(MemberFault::MoveAll) => (1..=cluster.members.len() as u32).collect(),
         kind => kind.victims().into_iter().map(|target| victim(cluster, target) as u32 + 1).collect(),
     }
 }
 
-fn inject(cluster: &mut SimCluster, fault: &Fault) -> Option<FaultEnd> {
+fn inject(cluster: &mut SimCluster, fault: &TimedFault) -> Option<FaultEnd> {
     let nodes = cluster.members.len() as u32;
     let index = |target: &Victim| victim(cluster, *target);
     let leader = index(&Victim::Leader) as u32 + 1;
     let others = (1..=nodes).filter(|n| *n != leader);
     match &fault.kind {
-        FaultKind::Partition(side) => {
+        FaultSpec::Partition(side) => {
             let across = (1..=nodes).filter(|n| !side.contains(n)).flat_map(|b| side.iter().map(move |a| (*a, b)));
             Some(block(cluster, across.flat_map(both).collect()))
         }
-        FaultKind::IsolateLeader => Some(block(cluster, others.map(|n| (leader, n)).flat_map(both).collect())),
-        FaultKind::OneWay(from, to) => Some(block(cluster, vec![(*from, *to)])),
-        FaultKind::LeaderHalfDeaf(mute) => {
+        FaultSpec::IsolateLeader => Some(block(cluster, others.map(|n| (leader, n)).flat_map(both).collect())),
+        FaultSpec::OneWay(from, to) => Some(block(cluster, vec![(*from, *to)])),
+        FaultSpec::LeaderHalfDeaf(mute) => {
             Some(block(cluster, others.map(|n| if *mute { (leader, n) } else { (n, leader) }).collect()))
         }
-        FaultKind::Link(a, b) => Some(block(cluster, both((*a, *b)).collect())),
-        FaultKind::Stall(a, b) => {
+        FaultSpec::Link(a, b) => Some(block(cluster, both((*a, *b)).collect())),
+        FaultSpec::Stall(a, b) => {
             let links: Vec<_> = both((*a, *b)).collect();
             links.iter().for_each(|(from, to)| cluster.world.network().clog(*from, *to));
             Some(FaultEnd::Unclog(links))
         }
-        FaultKind::SlowLink(node, kib_per_s) => {
+        FaultSpec::SlowLink(node, kib_per_s) => {
             limit_speed(cluster, *node, Some(kib_per_s << 10));
             Some(FaultEnd::LinkSpeed(*node))
         }
-        FaultKind::Latency(ms) => {
+        FaultSpec::Latency(ms) => {
             let slow = LinkProfile { latency_ns: ms * 1_000_000, ..LinkProfile::default() };
             cluster.world.network().set_profile(&slow);
             Some(FaultEnd::Latency)
         }
-        FaultKind::SlowLookUps(ms) => {
+        FaultSpec::SlowLookUps(ms) => {
             cluster.world.network().set_look_ups(LookUps::Slow(ms * MS));
             Some(FaultEnd::LookUps)
         }
-        FaultKind::FailingLookUps => {
+        FaultSpec::FailingLookUps => {
             cluster.world.network().set_look_ups(LookUps::Failing);
             Some(FaultEnd::LookUps)
         }
-        FaultKind::Reset(a, b) => {
+        FaultSpec::Reset(a, b) => {
             cluster.world.network().reset(*a, *b);
             None
         }
-        FaultKind::HalfOpen(a, b) => {
+        FaultSpec::HalfOpen(a, b) => {
             cluster.world.network().forget_connections(*a, *b);
             None
         }
-        FaultKind::ConnectHang(a, b) => {
+        FaultSpec::ConnectHang(a, b) => {
             both((*a, *b)).for_each(|(from, to)| cluster.world.network().refuse(from, to));
             Some(FaultEnd::Connect(*a, *b))
         }
-        FaultKind::ClockStep(victim, ms) => {
+        FaultSpec::ClockStep(victim, ms) => {
             cluster.members[index(victim)].machine.step_clock(Duration::from_millis(*ms));
             None
         }
-        FaultKind::ClockDrift(victim, ppm) => {
+        FaultSpec::ClockDrift(victim, ppm) => {
             cluster.members[index(victim)].machine.set_clock_drift(*ppm);
             Some(FaultEnd::ClockRate(index(victim)))
         }
-        FaultKind::Kill(victim) => Some(crash(cluster, vec![index(victim)], false)),
-        FaultKind::PowerLoss(victim) => Some(crash(cluster, vec![index(victim)], true)),
-        FaultKind::PowerLossMajority(nodes) => {
+        FaultSpec::Kill(victim) => Some(crash(cluster, vec![index(victim)], false)),
+        FaultSpec::PowerLoss(victim) => Some(crash(cluster, vec![index(victim)], true)),
+        FaultSpec::PowerLossMajority(nodes) => {
             Some(crash(cluster, nodes.iter().map(|node| *node as usize - 1).collect(), true))
         }
-        FaultKind::PowerLossAll => Some(crash(cluster, (0..nodes as usize).collect(), true)),
-        FaultKind::KillAll => Some(crash(cluster, (0..nodes as usize).collect(), false)),
-        FaultKind::Pause(victim) => {
+        FaultSpec::PowerLossAll => Some(crash(cluster, (0..nodes as usize).collect(), true)),
+        FaultSpec::KillAll => Some(crash(cluster, (0..nodes as usize).collect(), false)),
+        FaultSpec::Pause(victim) => {
             cluster.members[index(victim)].machine.pause();
             Some(FaultEnd::Resume(index(victim)))
         }
-        FaultKind::DiskStall(victim) => {
+        FaultSpec::DiskStall(victim) => {
             cluster.members[index(victim)].machine.drive().stall(Duration::from_millis(fault.for_ms));
             None
         }
-        FaultKind::OtherFuture(number) => {
+        FaultSpec::OtherFuture(number) => {
             cluster.world.fork_random(cluster.members.iter().map(|member| &member.machine), *number);
             None
         }
         // These are handled elsewhere.
-        FaultKind::Disk(_) | FaultKind::Clog(_) | FaultKind::LateBytes(..) | FaultKind::SlowCommand => None,
-        FaultKind::Member(_) | FaultKind::Mistake(_) => None,
+        FaultSpec::Disk(_) | FaultSpec::Clog(_) | FaultSpec::LateBytes(..) | FaultSpec::SlowCommand => None,
+        FaultSpec::Member(_) | FaultSpec::Mistake(_) => None,
     }
 }
 

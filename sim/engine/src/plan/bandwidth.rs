@@ -1,7 +1,7 @@
 //! A follower that cannot keep up: clients write more than its links carry. The log is short, so the other nodes soon
 //! purge the entries that it lacks.
 
-use super::{Fault, FaultKind, Setup, Workload};
+use super::{FaultSpec, NodeSetup, TimedFault, Workload};
 use crate::SplitMix;
 
 pub(super) const CLASS: &str = "slow link";
@@ -18,9 +18,9 @@ pub(super) fn draw(
     rng: &mut SplitMix,
     nodes: u32,
     heal_ms: u64,
-    setup: &mut Setup,
+    setup: &mut NodeSetup,
     workload: &mut Workload,
-) -> Option<Fault> {
+) -> Option<TimedFault> {
     if !rng.chance(PER_MILLE) {
         return None;
     }
@@ -36,5 +36,5 @@ pub(super) fn draw(
     let operations = rng.between(200, 400);
     let each = operations / (u64::from(workload.clients) * workload.bursts_ms.len() as u64);
     workload.burst_ops = workload.burst_ops.max(each as u32);
-    Some(Fault { at_ms, for_ms, kind: FaultKind::SlowLink(node, rng.skewed(KIB_PER_S.0, KIB_PER_S.1)) })
+    Some(TimedFault { at_ms, for_ms, kind: FaultSpec::SlowLink(node, rng.skewed(KIB_PER_S.0, KIB_PER_S.1)) })
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::ops::RangeInclusive;
 
-use super::{DiskFault, Fault, FaultKind, Mistake, Plan, PlanError, Setup, Workload};
+use super::{DiskFault, FaultSpec, Mistake, NodeSetup, PlanError, RunPlan, TimedFault, Workload};
 use crate::platform::{DRIFT_PPM_MAX, OperationKind};
 
 /// A run with more operations would take too long.
@@ -29,7 +29,7 @@ fn drift(field: &str, ppm: i64) -> Result<(), PlanError> {
     Err(field_error(field, format_args!("{ppm} is not in -{DRIFT_PPM_MAX} to {DRIFT_PPM_MAX}")))
 }
 
-impl Plan {
+impl RunPlan {
     /// Checks that the plan can be run: the nodes that it names exist, and they can pass the liveness checks.
     ///
     /// # Errors
@@ -54,7 +54,7 @@ impl Plan {
     }
 }
 
-impl Setup {
+impl NodeSetup {
     /// Within these limits, fault-free nodes serve in time.
     fn check(&self, nodes: u32) -> Result<(), PlanError> {
         within("setup.snapshot_every_entries", self.snapshot_every_entries, 1..=1_000_000)?;
@@ -134,8 +134,8 @@ impl Workload {
     }
 }
 
-impl Fault {
-    fn check(&self, field: &str, plan: &Plan) -> Result<(), PlanError> {
+impl TimedFault {
+    fn check(&self, field: &str, plan: &RunPlan) -> Result<(), PlanError> {
         within(&format!("{field}.at_ms"), self.at_ms, 0..=plan.heal_ms)?;
         within(&format!("{field}.for_ms (the fault must end by heal_ms)"), self.for_ms, 0..=plan.heal_ms - self.at_ms)?;
         let field = &format!("{field}.kind");
@@ -150,27 +150,27 @@ impl Fault {
             return Err(field_error(field, format_args!("names a node twice ({})", self.kind)));
         }
         match &self.kind {
-            FaultKind::Disk(_) | FaultKind::DiskStall(_) if plan.setup.memory => {
+            FaultSpec::Disk(_) | FaultSpec::DiskStall(_) if plan.setup.memory => {
                 Err(field_error(field, format_args!("an in-memory cluster has no disks ({})", self.kind)))
             }
-            FaultKind::Mistake(mistake) if plan.setup.memory && mistake.needs_disks() => {
+            FaultSpec::Mistake(mistake) if plan.setup.memory && mistake.needs_disks() => {
                 Err(field_error(field, format_args!("an in-memory cluster has no disks ({})", self.kind)))
             }
-            FaultKind::Mistake(Mistake::Clone { .. }) if self.at_ms > 0 => Err(field_error(
+            FaultSpec::Mistake(Mistake::Clone { .. }) if self.at_ms > 0 => Err(field_error(
                 field,
                 format_args!("an uninitialized node can only be cloned with at_ms: 0 ({})", self.kind),
             )),
-            FaultKind::Mistake(Mistake::Staging { machines, .. }) => {
+            FaultSpec::Mistake(Mistake::Staging { machines, .. }) => {
                 within(&format!("{field}.machines"), *machines, 1..=3)
             }
-            FaultKind::Latency(ms) => within(field, *ms, 0..=10_000),
-            FaultKind::SlowLookUps(ms) => within(field, *ms, 0..=60_000),
+            FaultSpec::Latency(ms) => within(field, *ms, 0..=10_000),
+            FaultSpec::SlowLookUps(ms) => within(field, *ms, 0..=60_000),
             // On a slower link a command of 64 KiB would time out the connection.
-            FaultKind::SlowLink(_, kib) => within(field, *kib, 80..=1 << 20),
-            FaultKind::ClockStep(_, ms) => within(field, *ms, 0..=10_000_000),
-            FaultKind::ClockDrift(_, ppm) => drift(field, *ppm),
-            FaultKind::Disk(fault) => fault.check(field),
-            FaultKind::OtherFuture(number) => within(field, *number, 0..=1_000),
+            FaultSpec::SlowLink(_, kib) => within(field, *kib, 80..=1 << 20),
+            FaultSpec::ClockStep(_, ms) => within(field, *ms, 0..=10_000_000),
+            FaultSpec::ClockDrift(_, ppm) => drift(field, *ppm),
+            FaultSpec::Disk(fault) => fault.check(field),
+            FaultSpec::OtherFuture(number) => within(field, *number, 0..=1_000),
             _ => Ok(()),
         }
     }
@@ -202,17 +202,17 @@ mod tests {
     use crate::plan::{Clock, Place, Rot, Victim};
     use crate::platform::{CRASH_POINTS, FileClass};
 
-    type PlanEdit = fn(&mut Plan);
+    type PlanEdit = fn(&mut RunPlan);
 
-    fn plain() -> Plan {
-        let drawn = Plan::draw(1);
-        let setup = Setup { memory: false, ..drawn.setup.clone() };
-        Plan { nodes: 3, faults: vec![], heal_ms: 9_000, setup, ..drawn }
+    fn plain() -> RunPlan {
+        let drawn = RunPlan::draw(1);
+        let setup = NodeSetup { memory: false, ..drawn.setup.clone() };
+        RunPlan { nodes: 3, faults: vec![], heal_ms: 9_000, setup, ..drawn }
     }
 
     #[test]
     fn every_drawn_plan_can_be_run() {
-        for plan in (0..1_000).map(Plan::draw) {
+        for plan in (0..1_000).map(RunPlan::draw) {
             plan.check().expect("drawn plans are valid");
         }
         plain().check().expect("the plain plan is valid");
@@ -255,22 +255,22 @@ mod tests {
     #[test]
     fn error_names_the_invalid_fault() {
         let (point, victim) = (&CRASH_POINTS[0], Victim::Node(4));
-        let disk = FaultKind::Disk;
+        let disk = FaultSpec::Disk;
         for (kind, expected) in [
-            (FaultKind::Partition(vec![1, 9]), "no node 9"),
-            (FaultKind::Partition(vec![2, 2]), "twice"),
-            (FaultKind::OneWay(0, 1), "no node 0"),
-            (FaultKind::Stall(2, 2), "twice"),
-            (FaultKind::Kill(victim), "no node 4"),
-            (FaultKind::PowerLossMajority(vec![1, 2, 3, 4]), "no node 4"),
-            (FaultKind::Latency(u64::MAX), "not in"),
-            (FaultKind::SlowLookUps(u64::MAX), "not in"),
-            (FaultKind::LateBytes(1, 1), "twice"),
-            (FaultKind::Clog(4), "no node 4"),
-            (FaultKind::SlowLink(4, 100), "no node 4"),
-            (FaultKind::SlowLink(1, 0), "not in"),
-            (FaultKind::ClockStep(Victim::Leader, u64::MAX), "not in"),
-            (FaultKind::ClockDrift(Victim::Node(1), -DRIFT_PPM_MAX - 1), "not in"),
+            (FaultSpec::Partition(vec![1, 9]), "no node 9"),
+            (FaultSpec::Partition(vec![2, 2]), "twice"),
+            (FaultSpec::OneWay(0, 1), "no node 0"),
+            (FaultSpec::Stall(2, 2), "twice"),
+            (FaultSpec::Kill(victim), "no node 4"),
+            (FaultSpec::PowerLossMajority(vec![1, 2, 3, 4]), "no node 4"),
+            (FaultSpec::Latency(u64::MAX), "not in"),
+            (FaultSpec::SlowLookUps(u64::MAX), "not in"),
+            (FaultSpec::LateBytes(1, 1), "twice"),
+            (FaultSpec::Clog(4), "no node 4"),
+            (FaultSpec::SlowLink(4, 100), "no node 4"),
+            (FaultSpec::SlowLink(1, 0), "not in"),
+            (FaultSpec::ClockStep(Victim::Leader, u64::MAX), "not in"),
+            (FaultSpec::ClockDrift(Victim::Node(1), -DRIFT_PPM_MAX - 1), "not in"),
             (disk(DiskFault::Wipe { victim }), "no node 4"),
             (disk(DiskFault::CrashPoint { victim, point, nth: 1, power: false }), "no node 4"),
             (disk(DiskFault::CrashPoint { victim: Victim::Leader, point, nth: 0, power: false }), "kind.nth"),
@@ -282,12 +282,12 @@ mod tests {
                 "no node 4",
             ),
         ] {
-            let plan = Plan { faults: vec![Fault { at_ms: 1, for_ms: 1, kind }], ..plain() };
+            let plan = RunPlan { faults: vec![TimedFault { at_ms: 1, for_ms: 1, kind }], ..plain() };
             let error = plan.check().expect_err(expected).to_string();
             assert!(error.starts_with("faults[0].kind") && error.contains(expected), "{expected}: {error}");
         }
-        let mut plan = Plan {
-            faults: vec![Fault { at_ms: 1, for_ms: 1, kind: disk(DiskFault::Wipe { victim: Victim::Leader }) }],
+        let mut plan = RunPlan {
+            faults: vec![TimedFault { at_ms: 1, for_ms: 1, kind: disk(DiskFault::Wipe { victim: Victim::Leader }) }],
             ..plain()
         };
         plan.setup.memory = true;
@@ -296,7 +296,7 @@ mod tests {
         for (at_ms, for_ms, expected) in
             [(9_001, 0, "at_ms"), (u64::MAX, 0, "at_ms"), (9_000, 1, "for_ms"), (1, u64::MAX, "for_ms")]
         {
-            let plan = Plan { faults: vec![Fault { at_ms, for_ms, kind: FaultKind::KillAll }], ..plain() };
+            let plan = RunPlan { faults: vec![TimedFault { at_ms, for_ms, kind: FaultSpec::KillAll }], ..plain() };
             let error = plan.check().expect_err(expected).to_string();
             assert!(error.starts_with(&format!("faults[0].{expected}")), "{expected}: {error}");
         }

@@ -7,7 +7,7 @@ use quorate_core::config::CLOCK_DRIFT_PER_MILLE;
 use serde::{Deserialize, Serialize};
 
 use super::choice::in_a_burst;
-use super::{Fault, FaultKind, Victim};
+use super::{FaultSpec, TimedFault, Victim};
 use crate::SplitMix;
 
 /// A node's clock when its first process starts, and again after a clock fault has ended.
@@ -47,16 +47,16 @@ fn drift(rng: &mut SplitMix, worst: i64) -> i64 {
 const SUSPENDED_PER_MILLE: u32 = 60;
 
 /// All machines are suspended at once, and resume much later.
-pub(super) fn draw_suspension(rng: &mut SplitMix, nodes: u32, heal_ms: u64, _: &[u64]) -> Vec<Fault> {
+pub(super) fn draw_suspension(rng: &mut SplitMix, nodes: u32, heal_ms: u64, _: &[u64]) -> Vec<TimedFault> {
     if !rng.chance(SUSPENDED_PER_MILLE) {
         return Vec::new();
     }
     let (at_ms, slept_ms) = (rng.between(1_000, heal_ms), rng.skewed(1_000, 3_600_000));
-    let suspension = |node| Fault { at_ms, for_ms: 0, kind: FaultKind::ClockStep(Victim::Node(node), slept_ms) };
+    let suspension = |node| TimedFault { at_ms, for_ms: 0, kind: FaultSpec::ClockStep(Victim::Node(node), slept_ms) };
     (1..=nodes).map(suspension).collect()
 }
 
-pub(super) fn draw(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u64]) -> Vec<Fault> {
+pub(super) fn draw(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u64]) -> Vec<TimedFault> {
     if rng.chance(NONE_PER_MILLE) {
         return Vec::new();
     }
@@ -69,12 +69,12 @@ pub(super) fn draw(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u6
         let begins = if rng.chance(500) { in_a_burst(rng, bursts_ms) } else { at_ms };
         faults.push(match rng.chance(steps_per_mille) {
             true => {
-                let kind = FaultKind::ClockStep(victim, rng.skewed(1, step_ms_max));
-                Fault { at_ms: begins, for_ms: 0, kind }
+                let kind = FaultSpec::ClockStep(victim, rng.skewed(1, step_ms_max));
+                TimedFault { at_ms: begins, for_ms: 0, kind }
             }
             false => {
                 let for_ms = rng.between(100, 6_000).min(heal_ms - begins);
-                Fault { at_ms: begins, for_ms, kind: FaultKind::ClockDrift(victim, drift(rng, DRIFT_PPM)) }
+                TimedFault { at_ms: begins, for_ms, kind: FaultSpec::ClockDrift(victim, drift(rng, DRIFT_PPM)) }
             }
         });
         at_ms += rng.between(1, 2 * every_ms);

@@ -2,7 +2,7 @@
 //! swizzled clogs, which start and end in different orders.
 
 use super::choice::{in_a_burst, some_nodes, two_nodes, weighted};
-use super::{Fault, FaultKind};
+use super::{FaultSpec, TimedFault};
 use crate::SplitMix;
 
 /// The fault classes, in drawing order.
@@ -11,7 +11,7 @@ pub(super) const CLASSES: [&str; 4] = ["forgotten connections", "hanging connect
 /// The share of runs without these faults.
 const NONE_PER_MILLE: u32 = 400;
 
-pub(super) fn draw(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u64]) -> Vec<Fault> {
+pub(super) fn draw(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u64]) -> Vec<TimedFault> {
     if rng.chance(NONE_PER_MILLE) {
         return Vec::new();
     }
@@ -25,11 +25,11 @@ pub(super) fn draw(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u6
         let begins = if rng.chance(600) { in_a_burst(rng, bursts_ms) } else { at_ms };
         let for_ms = rng.skewed(20, for_ms_max).min(heal_ms - begins);
         let (from, to) = two_nodes(rng, nodes);
-        let one = |for_ms, kind| vec![Fault { at_ms: begins, for_ms, kind }];
+        let one = |for_ms, kind| vec![TimedFault { at_ms: begins, for_ms, kind }];
         faults.extend(match weighted(rng, &weights) {
-            0 => one(0, FaultKind::HalfOpen(from, to)),
-            1 => one(for_ms, FaultKind::ConnectHang(from, to)),
-            2 => one(for_ms, FaultKind::LateBytes(from, to)),
+            0 => one(0, FaultSpec::HalfOpen(from, to)),
+            1 => one(for_ms, FaultSpec::ConnectHang(from, to)),
+            2 => one(for_ms, FaultSpec::LateBytes(from, to)),
             _ => swizzle(rng, nodes, begins, heal_ms),
         });
         at_ms += rng.between(1, 2 * every_ms);
@@ -38,7 +38,7 @@ pub(super) fn draw(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u6
 }
 
 /// Clogs some nodes one after the other, and later unclogs them in another order.
-fn swizzle(rng: &mut SplitMix, nodes: u32, begins: u64, heal_ms: u64) -> Vec<Fault> {
+fn swizzle(rng: &mut SplitMix, nodes: u32, begins: u64, heal_ms: u64) -> Vec<TimedFault> {
     let count = rng.between(2, u64::from(nodes)) as u32;
     let shuffled = |rng: &mut SplitMix| {
         let mut left = some_nodes(rng, nodes, nodes);
@@ -52,7 +52,7 @@ fn swizzle(rng: &mut SplitMix, nodes: u32, begins: u64, heal_ms: u64) -> Vec<Fau
         let at_ms = (begins + clog_every * turn as u64).min(heal_ms);
         let place = freed.iter().position(|freed| freed == node).unwrap_or(0);
         let ends = (all_clogged + free_every * place as u64).min(heal_ms);
-        Fault { at_ms, for_ms: ends - at_ms, kind: FaultKind::Clog(*node) }
+        TimedFault { at_ms, for_ms: ends - at_ms, kind: FaultSpec::Clog(*node) }
     };
     clogged.iter().take(count as usize).enumerate().map(clog).collect()
 }

@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::choice::{in_a_burst, weighted};
-use super::{Fault, FaultKind, Victim};
+use super::{FaultSpec, TimedFault, Victim};
 use crate::SplitMix;
 use crate::platform::{CRASH_POINTS, CrashPoint, FileClass, OperationKind};
 
@@ -155,7 +155,7 @@ const NONE_PER_MILLE: u32 = 250;
 /// The share of crash points that are armed at time 0, since only a new node passes some of them.
 const AT_START_PER_MILLE: u32 = 250;
 
-pub(super) fn draw(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u64]) -> Vec<Fault> {
+pub(super) fn draw(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u64]) -> Vec<TimedFault> {
     if rng.chance(NONE_PER_MILLE) {
         return Vec::new();
     }
@@ -185,7 +185,7 @@ pub(super) fn draw(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u6
         };
         let for_ms = for_ms.min(heal_ms - begins);
         faults.extend(away);
-        faults.push(Fault { at_ms: begins, for_ms, kind: FaultKind::Disk(kind) });
+        faults.push(TimedFault { at_ms: begins, for_ms, kind: FaultSpec::Disk(kind) });
         at_ms += rng.between(1, 2 * every_ms);
     }
     faults
@@ -208,7 +208,7 @@ fn force_snapshot(
     nodes: u32,
     heal_ms: u64,
     bursts_ms: &[u64],
-) -> Option<Fault> {
+) -> Option<TimedFault> {
     if !is_install_crash(kind) {
         return None;
     }
@@ -219,7 +219,7 @@ fn force_snapshot(
     }
     let begins = bursts_ms[rng.below(bursts_ms.len() as u64) as usize].saturating_sub(rng.below(200));
     let for_ms = rng.between(1_500, 6_000).min((heal_ms - begins).saturating_sub(500));
-    Some(Fault { at_ms: begins, for_ms, kind: FaultKind::Kill(victim) })
+    Some(TimedFault { at_ms: begins, for_ms, kind: FaultSpec::Kill(victim) })
 }
 
 fn draw_kind(rng: &mut SplitMix, weights: &[u64], nodes: u32) -> DiskFault {

@@ -3,7 +3,7 @@
 //! No run moves gigabytes. What matters is the time that a disk needs for the whole state, relative to the timeouts. So
 //! in some runs one disk's speed is scaled down by the same factor as the state.
 
-use super::{Fault, FaultKind, Setup, Victim, Workload};
+use super::{FaultSpec, NodeSetup, TimedFault, Victim, Workload};
 use crate::SplitMix;
 
 /// The share of runs whose disks have different speeds, from a network volume to a good SSD.
@@ -18,9 +18,9 @@ pub(super) fn draw(
     rng: &mut SplitMix,
     nodes: u32,
     heal_ms: u64,
-    setup: &mut Setup,
+    setup: &mut NodeSetup,
     workload: &mut Workload,
-) -> Vec<Fault> {
+) -> Vec<TimedFault> {
     if rng.chance(MIXED_PER_MILLE) {
         let (slow, fast) = MIXED_KIB_PER_S;
         setup.disks_kib_per_s = (0..nodes).map(|_| rng.skewed(slow, fast)).collect();
@@ -46,5 +46,5 @@ pub(super) fn draw(
     (workload.read_per_mille, workload.delete_per_mille) = (100, 50);
     // A conditional write whose condition fails writes nothing.
     workload.conditional_per_mille = 0;
-    vec![Fault { at_ms: away, for_ms: back - away, kind: FaultKind::Kill(Victim::Node(node)) }]
+    vec![TimedFault { at_ms: away, for_ms: back - away, kind: FaultSpec::Kill(Victim::Node(node)) }]
 }

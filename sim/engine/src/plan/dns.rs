@@ -1,7 +1,7 @@
 //! DNS faults: lookups that fail, lookups that take seconds because the first name server is dead, and names that
 //! resolve to a dead address before the right one.
 
-use super::{Fault, FaultKind};
+use super::{FaultSpec, TimedFault};
 use crate::SplitMix;
 
 /// The fault classes, in drawing order.
@@ -12,13 +12,13 @@ const EACH_PER_MILLE: u32 = 250;
 /// How long an operating system waits for a dead name server.
 pub(super) const DEAD_SERVER_MS: u64 = 5_000;
 
-pub(super) fn draw(rng: &mut SplitMix, _: u32, heal_ms: u64, _: &[u64]) -> Vec<Fault> {
+pub(super) fn draw(rng: &mut SplitMix, _: u32, heal_ms: u64, _: &[u64]) -> Vec<TimedFault> {
     let mut faults = Vec::new();
-    let kinds = [FaultKind::SlowLookUps(rng.skewed(50, DEAD_SERVER_MS)), FaultKind::FailingLookUps];
+    let kinds = [FaultSpec::SlowLookUps(rng.skewed(50, DEAD_SERVER_MS)), FaultSpec::FailingLookUps];
     for kind in kinds {
         let (begins, for_ms) = (rng.below(heal_ms), rng.skewed(100, heal_ms));
         if rng.chance(EACH_PER_MILLE) {
-            faults.push(Fault { at_ms: begins.max(1), for_ms: for_ms.min(heal_ms - begins.max(1)), kind });
+            faults.push(TimedFault { at_ms: begins.max(1), for_ms: for_ms.min(heal_ms - begins.max(1)), kind });
         }
     }
     faults

@@ -2,12 +2,12 @@
 
 use super::choice::{in_a_burst, some_nodes, two_nodes, weighted};
 use super::{
-    Core, Fault, FaultKind, MemberFault, Plan, Setup, Victim, Workload, bandwidth, clock, connection, disk, disk_speed,
-    dns, first_node, incident, maintenance, member, mistake, slow_command,
+    Core, FaultSpec, MemberFault, NodeSetup, RunPlan, TimedFault, Victim, Workload, bandwidth, clock, connection, disk,
+    disk_speed, dns, first_node, incident, maintenance, member, mistake, slow_command,
 };
 use crate::SplitMix;
 
-impl Plan {
+impl RunPlan {
     /// Draws the plan of a seed.
     pub fn draw(seed: u64) -> Self {
         let mut shape = SplitMix::labelled(seed, "shape");
@@ -19,7 +19,7 @@ impl Plan {
         workload.draw_conditions(&mut SplitMix::labelled(seed, "conditions"));
         workload.draw_inputs(&mut SplitMix::labelled(seed, "inputs"));
         workload.history_s = draw_history(&mut SplitMix::labelled(seed, "history"));
-        let mut setup = Setup::draw(&mut SplitMix::labelled(seed, "setup"));
+        let mut setup = NodeSetup::draw(&mut SplitMix::labelled(seed, "setup"));
         setup.short_reads_per_mille = disk::draw_short_reads(&mut SplitMix::labelled(seed, "short reads"));
         setup.clocks = clock::draw_setup(&mut SplitMix::labelled(seed, "clocks"), nodes);
         setup.copy_on_write = draw_nodes(&mut SplitMix::labelled(seed, "copy on write"), nodes, 500);
@@ -55,7 +55,7 @@ impl Plan {
         faults.extend(members.faults);
         if setup.memory {
             // An in-memory cluster has no disks.
-            faults.retain(|fault| !matches!(fault.kind, FaultKind::Disk(_) | FaultKind::DiskStall(_)));
+            faults.retain(|fault| !matches!(fault.kind, FaultSpec::Disk(_) | FaultSpec::DiskStall(_)));
         }
         let mut bandwidth = SplitMix::labelled(seed, "bandwidth");
         faults.extend(bandwidth::draw(&mut bandwidth, nodes, heal_ms, &mut setup, &mut workload));
@@ -91,10 +91,12 @@ impl Plan {
         self.setup.reserves_nothing.retain(|node| *node == 1);
         self.setup.dead_addresses.retain(|node| *node == 1);
         let faults = std::mem::take(&mut self.faults);
-        let removes =
-            |fault: &Fault| matches!(fault.kind, FaultKind::Member(MemberFault::Remove(_) | MemberFault::Replace(_)));
-        let is_possible =
-            |fault: &Fault| !removes(fault) && Self { faults: vec![fault.clone()], ..self.clone() }.check().is_ok();
+        let removes = |fault: &TimedFault| {
+            matches!(fault.kind, FaultSpec::Member(MemberFault::Remove(_) | MemberFault::Replace(_)))
+        };
+        let is_possible = |fault: &TimedFault| {
+            !removes(fault) && Self { faults: vec![fault.clone()], ..self.clone() }.check().is_ok()
+        };
         self.faults = faults.into_iter().filter(is_possible).collect();
         self
     }
@@ -107,7 +109,7 @@ const SINGLE_NODE_PER_MILLE: u32 = 50;
 const CLASSES: u64 = 18;
 
 /// Draws one group of faults, given its stream, the number of nodes, the healing time, and the bursts.
-type DrawFaults = fn(&mut SplitMix, u32, u64, &[u64]) -> Vec<Fault>;
+type DrawFaults = fn(&mut SplitMix, u32, u64, &[u64]) -> Vec<TimedFault>;
 
 /// The share of runs with a fault-free period, in which the cluster recovers before the next fault.
 const QUIET_PER_MILLE: u32 = 400;
@@ -124,13 +126,13 @@ const FAR_STATE_BYTES_MAX: usize = 200_000;
 const ABSENCES_PER_MILLE: u32 = 80;
 
 /// An initial member is down while the others bootstrap the cluster, or for most of that time.
-fn draw_absence(rng: &mut SplitMix, nodes: u32, heal_ms: u64, _: &[u64]) -> Vec<Fault> {
+fn draw_absence(rng: &mut SplitMix, nodes: u32, heal_ms: u64, _: &[u64]) -> Vec<TimedFault> {
     if !rng.chance(ABSENCES_PER_MILLE) {
         return Vec::new();
     }
     let node = 1 + rng.below(u64::from(nodes)) as u32;
     let (at_ms, for_ms) = (rng.skewed(0, 100), rng.between(1_000, heal_ms / 2));
-    vec![Fault { at_ms, for_ms, kind: FaultKind::Kill(Victim::Node(node)) }]
+    vec![TimedFault { at_ms, for_ms, kind: FaultSpec::Kill(Victim::Node(node)) }]
 }
 
 /// In half of the clusters the state machine has periodic deadlines.
@@ -153,7 +155,7 @@ fn draw_nodes(rng: &mut SplitMix, nodes: u32, none_per_mille: u32) -> Vec<u32> {
 }
 
 /// Removes the faults from one period, and ends earlier faults before it.
-pub(super) fn add_quiet_period(rng: &mut SplitMix, faults: &mut Vec<Fault>, heal_ms: u64) {
+pub(super) fn add_quiet_period(rng: &mut SplitMix, faults: &mut Vec<TimedFault>, heal_ms: u64) {
     if !rng.chance(QUIET_PER_MILLE) {
         return;
     }
@@ -165,7 +167,7 @@ pub(super) fn add_quiet_period(rng: &mut SplitMix, faults: &mut Vec<Fault>, heal
     }
 }
 
-impl Setup {
+impl NodeSetup {
     fn draw(rng: &mut SplitMix) -> Self {
         let often = rng.chance(600);
         Self {
@@ -180,7 +182,7 @@ impl Setup {
             us_per_kib: if rng.chance(400) { 0 } else { rng.between(5, 300) },
             sync_stall_per_mille: if rng.chance(300) { rng.between(1, 30) as u32 } else { 0 },
             store_cache_bytes: if rng.chance(600) { rng.below(32 << 10) as usize } else { 1 << 20 },
-            ..Setup::default()
+            ..NodeSetup::default()
         }
     }
 
@@ -245,7 +247,7 @@ impl Workload {
 }
 
 /// Half of the faults start in a burst, so that they interrupt requests.
-fn draw_faults(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u64]) -> Vec<Fault> {
+fn draw_faults(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u64]) -> Vec<TimedFault> {
     let mut weights: Vec<u64> = (0..CLASSES).map(|_| if rng.chance(450) { rng.between(1, 10) } else { 0 }).collect();
     if weights.iter().all(|w| *w == 0) {
         weights[10] = 1;
@@ -257,33 +259,33 @@ fn draw_faults(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u64]) 
         let kind = draw_kind(rng, &weights, nodes);
         let begins = if rng.chance(500) { in_a_burst(rng, bursts_ms) } else { at_ms };
         let for_ms = rng.skewed(5, for_ms_max).min(heal_ms - begins);
-        faults.push(Fault { at_ms: begins, for_ms, kind });
+        faults.push(TimedFault { at_ms: begins, for_ms, kind });
         at_ms += rng.between(1, 2 * every_ms);
     }
     faults
 }
 
-fn draw_kind(rng: &mut SplitMix, weights: &[u64], nodes: u32) -> FaultKind {
+fn draw_kind(rng: &mut SplitMix, weights: &[u64], nodes: u32) -> FaultSpec {
     let class = weighted(rng, weights);
     let (node, other) = two_nodes(rng, nodes);
     match class {
-        0 => FaultKind::Partition(some_nodes(rng, nodes, (nodes - 1) / 2)),
-        1 => FaultKind::Partition(some_nodes(rng, nodes, nodes / 2 + 1)),
-        2 => FaultKind::IsolateLeader,
-        3 => FaultKind::OneWay(node, other),
-        4 => FaultKind::LeaderHalfDeaf(rng.chance(500)),
-        5 => FaultKind::Link(node, other),
-        6 => FaultKind::Stall(node, other),
-        7 => FaultKind::Latency(rng.skewed(5, 400)),
-        8 => FaultKind::Reset(node, other),
-        9 => FaultKind::Kill(Victim::Node(node)),
-        10 => FaultKind::Kill(Victim::Leader),
-        11 => FaultKind::PowerLoss(Victim::Node(node)),
-        12 => FaultKind::PowerLoss(Victim::Leader),
-        13 => FaultKind::PowerLossAll,
-        14 => FaultKind::KillAll,
-        15 => FaultKind::PowerLossMajority(some_nodes(rng, nodes, nodes / 2 + 1)),
-        16 => FaultKind::Pause(if rng.chance(500) { Victim::Leader } else { Victim::Node(node) }),
-        _ => FaultKind::DiskStall(if rng.chance(500) { Victim::Leader } else { Victim::Node(node) }),
+        0 => FaultSpec::Partition(some_nodes(rng, nodes, (nodes - 1) / 2)),
+        1 => FaultSpec::Partition(some_nodes(rng, nodes, nodes / 2 + 1)),
+        2 => FaultSpec::IsolateLeader,
+        3 => FaultSpec::OneWay(node, other),
+        4 => FaultSpec::LeaderHalfDeaf(rng.chance(500)),
+        5 => FaultSpec::Link(node, other),
+        6 => FaultSpec::Stall(node, other),
+        7 => FaultSpec::Latency(rng.skewed(5, 400)),
+        8 => FaultSpec::Reset(node, other),
+        9 => FaultSpec::Kill(Victim::Node(node)),
+        10 => FaultSpec::Kill(Victim::Leader),
+        11 => FaultSpec::PowerLoss(Victim::Node(node)),
+        12 => FaultSpec::PowerLoss(Victim::Leader),
+        13 => FaultSpec::PowerLossAll,
+        14 => FaultSpec::KillAll,
+        15 => FaultSpec::PowerLossMajority(some_nodes(rng, nodes, nodes / 2 + 1)),
+        16 => FaultSpec::Pause(if rng.chance(500) { Victim::Leader } else { Victim::Node(node) }),
+        _ => FaultSpec::DiskStall(if rng.chance(500) { Victim::Leader } else { Victim::Node(node) }),
     }
 }

@@ -1,7 +1,7 @@
 //! Clusters that start with one node, which has no initial cluster list; the others join it. Then the first node loses
 //! its disk and restarts with the same settings: it must not bootstrap a second cluster. Drawn from its own stream.
 
-use super::{Core, DiskFault, Fault, FaultKind, Plan, Victim, dns};
+use super::{Core, DiskFault, FaultSpec, RunPlan, TimedFault, Victim, dns};
 use crate::SplitMix;
 
 /// The share of runs of this kind, among those with disks and without operator mistakes.
@@ -20,14 +20,14 @@ const OUTAGE_AFTER_MS_MAX: u64 = 5_000;
 /// Turns some plans into ones of this kind.
 ///
 /// From shortly before the wipe, only DNS fails: a first node cannot tell other causes of silence from a first start.
-pub(super) fn draw(rng: &mut SplitMix, mut plan: Plan) -> Plan {
-    let is_mistake = |fault: &Fault| matches!(fault.kind, FaultKind::Mistake(_));
+pub(super) fn draw(rng: &mut SplitMix, mut plan: RunPlan) -> RunPlan {
+    let is_mistake = |fault: &TimedFault| matches!(fault.kind, FaultSpec::Mistake(_));
     if !rng.chance(PER_MILLE) || plan.setup.memory || plan.nodes < 3 || plan.faults.iter().any(is_mistake) {
         return plan;
     }
     let at_ms = rng.between(JOINED_MS, JOINED_MS + 3_000);
     let for_ms = rng.skewed(5, 3_000);
-    let is_wipe = |fault: &Fault| matches!(fault.kind, FaultKind::Disk(DiskFault::Wipe { .. }));
+    let is_wipe = |fault: &TimedFault| matches!(fault.kind, FaultSpec::Disk(DiskFault::Wipe { .. }));
     plan.faults.retain(|fault| fault.at_ms < at_ms - FAULT_FREE_MS && !is_wipe(fault));
     for fault in &mut plan.faults {
         fault.for_ms = fault.for_ms.min(at_ms - FAULT_FREE_MS - fault.at_ms);
@@ -38,8 +38,8 @@ pub(super) fn draw(rng: &mut SplitMix, mut plan: Plan) -> Plan {
         add_outage(rng, &mut plan.faults, at_ms - FAULT_FREE_MS, outage_ends_ms);
         ends_ms = ends_ms.max(outage_ends_ms);
     }
-    let kind = FaultKind::Disk(DiskFault::Wipe { victim: Victim::Node(1) });
-    plan.faults.push(Fault { at_ms, for_ms, kind });
+    let kind = FaultSpec::Disk(DiskFault::Wipe { victim: Victim::Node(1) });
+    plan.faults.push(TimedFault { at_ms, for_ms, kind });
     plan.heal_ms = ends_ms + CERTAIN_MS;
     // Clients send requests to the node while it is alone, in case it serves.
     plan.workload.bursts_ms.extend([at_ms + for_ms + 500, at_ms + for_ms + rng.between(1_000, CERTAIN_MS - 1_000)]);
@@ -51,22 +51,22 @@ pub(super) fn draw(rng: &mut SplitMix, mut plan: Plan) -> Plan {
 }
 
 /// Adds a DNS outage that lasts until `ends_ms`, and a restart of all nodes between its start and `fault_free_ms`.
-fn add_outage(rng: &mut SplitMix, faults: &mut Vec<Fault>, fault_free_ms: u64, ends_ms: u64) {
+fn add_outage(rng: &mut SplitMix, faults: &mut Vec<TimedFault>, fault_free_ms: u64, ends_ms: u64) {
     // The end of another outage would end this one. A restarted member forgets a removed one: a documented limit.
-    faults.retain(|fault| !is_outage(fault) && !matches!(fault.kind, FaultKind::Member(_)));
+    faults.retain(|fault| !is_outage(fault) && !matches!(fault.kind, FaultSpec::Member(_)));
     let at_ms = fault_free_ms - rng.between(200, 500);
     let kind = if rng.chance(300) {
-        FaultKind::FailingLookUps
+        FaultSpec::FailingLookUps
     } else {
-        FaultKind::SlowLookUps(rng.between(50, dns::DEAD_SERVER_MS))
+        FaultSpec::SlowLookUps(rng.between(50, dns::DEAD_SERVER_MS))
     };
-    faults.push(Fault { at_ms, for_ms: ends_ms - at_ms, kind });
-    faults.push(Fault { at_ms: at_ms + 50, for_ms: rng.between(5, 100), kind: FaultKind::KillAll });
+    faults.push(TimedFault { at_ms, for_ms: ends_ms - at_ms, kind });
+    faults.push(TimedFault { at_ms: at_ms + 50, for_ms: rng.between(5, 100), kind: FaultSpec::KillAll });
     faults.sort_by_key(|fault| fault.at_ms);
 }
 
-fn is_outage(fault: &Fault) -> bool {
-    matches!(fault.kind, FaultKind::SlowLookUps(_) | FaultKind::FailingLookUps)
+fn is_outage(fault: &TimedFault) -> bool {
+    matches!(fault.kind, FaultSpec::SlowLookUps(_) | FaultSpec::FailingLookUps)
 }
 
 #[cfg(test)]
@@ -76,13 +76,13 @@ mod tests {
     #[test]
     fn some_dns_outages_and_lookups_outlast_the_wipe() {
         let (mut outages, mut look_ups) = (0, 0);
-        for plan in (0..5_000).map(Plan::draw).filter(|plan| plan.setup.others_join) {
+        for plan in (0..5_000).map(RunPlan::draw).filter(|plan| plan.setup.others_join) {
             let loss_ms = plan.faults.last().expect("the first node is wiped").at_ms;
             for fault in plan.faults.iter().filter(|fault| is_outage(fault)) {
                 let ends_ms = fault.at_ms + fault.for_ms;
                 if ends_ms > loss_ms {
                     outages += 1;
-                } else if matches!(fault.kind, FaultKind::SlowLookUps(ms) if ends_ms + ms > loss_ms) {
+                } else if matches!(fault.kind, FaultSpec::SlowLookUps(ms) if ends_ms + ms > loss_ms) {
                     look_ups += 1;
                 }
             }
@@ -92,11 +92,11 @@ mod tests {
 
     #[test]
     fn only_dns_faults_overlap_the_wipe_of_the_first_node() {
-        let plans: Vec<Plan> = (0..1_000).map(Plan::draw).filter(|plan| plan.setup.others_join).collect();
+        let plans: Vec<RunPlan> = (0..1_000).map(RunPlan::draw).filter(|plan| plan.setup.others_join).collect();
         assert!((20..100).contains(&plans.len()), "{} of 1000", plans.len());
         for plan in plans {
             let last = plan.faults.last().expect("the first node is wiped");
-            assert_eq!(last.kind, FaultKind::Disk(DiskFault::Wipe { victim: Victim::Node(1) }));
+            assert_eq!(last.kind, FaultSpec::Disk(DiskFault::Wipe { victim: Victim::Node(1) }));
             let mut others = plan.faults[..plan.faults.len() - 1].iter().filter(|fault| !is_outage(fault));
             assert!(others.all(|fault| fault.at_ms + fault.for_ms + FAULT_FREE_MS <= last.at_ms), "{plan:?}");
         }

@@ -1,7 +1,7 @@
 //! Maintenance runs, whose only faults are planned: graceful restarts (rolling or all at once), leadership transfers,
 //! one missing node, or a slow command. Such runs also check availability: see the `guarantees` module.
 
-use super::{Core, Fault, FaultKind, MemberFault, Mistake, Plan, Setup, Victim, Workload};
+use super::{Core, FaultSpec, MemberFault, Mistake, NodeSetup, RunPlan, TimedFault, Victim, Workload};
 use crate::SplitMix;
 
 /// The share of maintenance runs.
@@ -31,13 +31,13 @@ pub enum Maintenance {
 }
 
 /// Turns some plans into maintenance runs.
-pub(super) fn draw(rng: &mut SplitMix, mut plan: Plan) -> Plan {
+pub(super) fn draw(rng: &mut SplitMix, mut plan: RunPlan) -> RunPlan {
     if !rng.chance(PER_MILLE) {
         return plan;
     }
     let first = rng.below(plan.nodes.into()) as u32;
     let nodes = (0..plan.nodes).map(|next| 1 + (first + next) % plan.nodes);
-    let member = |at_ms, for_ms, kind| Fault { at_ms, for_ms, kind: FaultKind::Member(kind) };
+    let member = |at_ms, for_ms, kind| TimedFault { at_ms, for_ms, kind: FaultSpec::Member(kind) };
     let restart = |at_ms, node| member(at_ms, STOPS_WITHIN_MS, MemberFault::Restart(Victim::Node(node)));
     let (mut at_ms, mut faults, mut bursts_ms) = (rng.between(1_500, 2_500), Vec::new(), Vec::new());
     match rng.below(4) {
@@ -57,10 +57,10 @@ pub(super) fn draw(rng: &mut SplitMix, mut plan: Plan) -> Plan {
             let is_bootstrapped = from_ms == at_ms;
             at_ms = from_ms + SERVES_MS + 6_000;
             let for_ms = at_ms - from_ms;
-            faults.push(Fault { at_ms: from_ms, for_ms, kind: FaultKind::Kill(Victim::Node(1 + first)) });
+            faults.push(TimedFault { at_ms: from_ms, for_ms, kind: FaultSpec::Kill(Victim::Node(1 + first)) });
             if is_bootstrapped && plan.nodes == 3 {
-                let kind = FaultKind::Mistake(Mistake::Remove { node: 1 + (first + 1) % plan.nodes });
-                faults.push(Fault { at_ms: from_ms + rng.between(50, 1_500), for_ms: 0, kind });
+                let kind = FaultSpec::Mistake(Mistake::Remove { node: 1 + (first + 1) % plan.nodes });
+                faults.push(TimedFault { at_ms: from_ms + rng.between(50, 1_500), for_ms: 0, kind });
             }
         }
         _ => {
@@ -79,33 +79,33 @@ pub(super) fn draw(rng: &mut SplitMix, mut plan: Plan) -> Plan {
         }
     }
     plan.workload = Workload { bursts_ms, burst_ops: 30, crash_per_mille: 0, pause_ms_max: 10, ..plan.workload };
-    Plan { spares: 0, heal_ms: at_ms, setup: fault_free(&plan.setup), faults, core: Core::default(), ..plan }
+    RunPlan { spares: 0, heal_ms: at_ms, setup: fault_free(&plan.setup), faults, core: Core::default(), ..plan }
 }
 
 /// The same node settings, with fault-free disks, clocks and links.
-fn fault_free(setup: &Setup) -> Setup {
-    let Setup { snapshot_every_entries, keep_entries, segment_kib, heartbeat_ms, .. } = *setup;
-    Setup { snapshot_every_entries, keep_entries, segment_kib, heartbeat_ms, ..Setup::default() }
+fn fault_free(setup: &NodeSetup) -> NodeSetup {
+    let NodeSetup { snapshot_every_entries, keep_entries, segment_kib, heartbeat_ms, .. } = *setup;
+    NodeSetup { snapshot_every_entries, keep_entries, segment_kib, heartbeat_ms, ..NodeSetup::default() }
 }
 
-impl Plan {
+impl RunPlan {
     /// The kind of maintenance; `None` if the plan has other faults.
     pub fn maintenance(&self) -> Option<Maintenance> {
-        let is_orderly = |fault: &&Fault| match fault.kind {
-            FaultKind::Member(MemberFault::Restart(_)) => fault.for_ms >= STOPS_WITHIN_MS,
-            FaultKind::Member(MemberFault::Transfer(_)) => true,
+        let is_orderly = |fault: &&TimedFault| match fault.kind {
+            FaultSpec::Member(MemberFault::Restart(_)) => fault.for_ms >= STOPS_WITHIN_MS,
+            FaultSpec::Member(MemberFault::Transfer(_)) => true,
             _ => false,
         };
-        let is_missing = |fault: &&Fault| {
-            matches!(fault.kind, FaultKind::Kill(Victim::Node(_))) && fault.at_ms + fault.for_ms == self.heal_ms
+        let is_missing = |fault: &&TimedFault| {
+            matches!(fault.kind, FaultSpec::Kill(Victim::Node(_))) && fault.at_ms + fault.for_ms == self.heal_ms
         };
         let is_fault_free = self.setup == fault_free(&self.setup) && self.core.is_empty();
         let changes_nothing =
-            |kind: &FaultKind| matches!(kind, FaultKind::OtherFuture(_) | FaultKind::Mistake(Mistake::Remove { .. }));
+            |kind: &FaultSpec| matches!(kind, FaultSpec::OtherFuture(_) | FaultSpec::Mistake(Mistake::Remove { .. }));
         let faults = self.faults.iter().filter(|fault| !changes_nothing(&fault.kind));
         let (orderly, missing) = (faults.clone().filter(is_orderly).count(), faults.clone().filter(is_missing).count());
         let mut kinds = faults.clone().map(|fault| &fault.kind).peekable();
-        let is_slow = kinds.peek().is_some() && kinds.all(|kind| *kind == FaultKind::SlowCommand);
+        let is_slow = kinds.peek().is_some() && kinds.all(|kind| *kind == FaultSpec::SlowCommand);
         let restarts = faults.clone().filter(|fault| fault.for_ms > 0).map(|fault| fault.at_ms);
         let mut gaps = restarts.clone().zip(restarts.skip(1)).map(|(one, next)| next - one);
         match (orderly, missing) {
@@ -129,7 +129,7 @@ mod tests {
 
     #[test]
     fn every_maintenance_kind_is_drawn_and_valid() {
-        let plans: Vec<Plan> = (0..2_000).map(Plan::draw).filter(|plan| plan.maintenance().is_some()).collect();
+        let plans: Vec<RunPlan> = (0..2_000).map(RunPlan::draw).filter(|plan| plan.maintenance().is_some()).collect();
         for kind in [Maintenance::OneByOne, Maintenance::AllAtOnce, Maintenance::OneMissing { from_ms: SERVES_MS }] {
             let count = plans.iter().filter(|plan| plan.maintenance() == Some(kind)).count();
             assert!(count >= 5, "{kind:?}: {count}");

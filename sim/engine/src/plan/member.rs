@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::choice::{in_a_burst, weighted};
-use super::{DiskFault, Fault, FaultKind, Setup, Victim};
+use super::{DiskFault, FaultSpec, NodeSetup, TimedFault, Victim};
 use crate::SplitMix;
 
 /// An operator action.
@@ -76,7 +76,7 @@ impl fmt::Display for MemberFault {
 /// The operator actions of a run.
 #[derive(Debug, Default)]
 pub(super) struct DrawnMembers {
-    pub(super) faults: Vec<Fault>,
+    pub(super) faults: Vec<TimedFault>,
     /// Machines that are not initial members.
     pub(super) spares: u32,
 }
@@ -87,7 +87,13 @@ pub(super) fn draw_memory(rng: &mut SplitMix) -> bool {
 }
 
 /// Draws the operator actions.
-pub(super) fn draw(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u64], setup: &mut Setup) -> DrawnMembers {
+pub(super) fn draw(
+    rng: &mut SplitMix,
+    nodes: u32,
+    heal_ms: u64,
+    bursts_ms: &[u64],
+    setup: &mut NodeSetup,
+) -> DrawnMembers {
     setup.repairs = rng.chance(REPAIRS_PER_MILLE);
     if !rng.chance(PER_MILLE) {
         return DrawnMembers::default();
@@ -107,11 +113,11 @@ pub(super) fn draw(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u6
             && !setup.memory
             && rng.chance(700)
         {
-            let kind = FaultKind::Disk(DiskFault::Wipe { victim: Victim::Node(node) });
+            let kind = FaultSpec::Disk(DiskFault::Wipe { victim: Victim::Node(node) });
             let sooner = begins.saturating_sub(rng.skewed(1, 2_000)).max(1);
-            faults.push(Fault { at_ms: sooner, for_ms: for_ms.min(begins - sooner), kind });
+            faults.push(TimedFault { at_ms: sooner, for_ms: for_ms.min(begins - sooner), kind });
         }
-        faults.push(Fault { at_ms: begins, for_ms, kind: FaultKind::Member(kind) });
+        faults.push(TimedFault { at_ms: begins, for_ms, kind: FaultSpec::Member(kind) });
         at_ms += rng.between(1, 2 * every_ms);
     }
     DrawnMembers { faults, spares }
@@ -147,7 +153,7 @@ mod tests {
         for spares in (0..3).cycle().take(3_000) {
             let kind = draw_kind(&mut rng, &[1; CLASSES.len()], 3, 3 + spares);
             *classes.entry(kind.class()).or_insert(0) += 1;
-            joined += u32::from(FaultKind::Member(kind).nodes().iter().any(|node| *node > 3));
+            joined += u32::from(FaultSpec::Member(kind).nodes().iter().any(|node| *node > 3));
         }
         assert_eq!(classes.len(), CLASSES.len(), "{classes:?}");
         assert!(classes.values().all(|count| *count > 300) && joined > 300, "{classes:?} {joined}");

@@ -10,7 +10,7 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use super::choice::{two_nodes, weighted};
-use super::{Fault, FaultKind, MemberFault, Victim};
+use super::{FaultSpec, MemberFault, TimedFault, Victim};
 use crate::SplitMix;
 
 /// A node whose disk is older than its peers remember is rejected and stops within this time of its start.
@@ -142,7 +142,7 @@ impl fmt::Display for Mistake {
 /// The mistake of a run.
 #[derive(Debug, Default)]
 pub(super) struct DrawnMistakes {
-    pub(super) faults: Vec<Fault>,
+    pub(super) faults: Vec<TimedFault>,
     /// The period without other faults.
     pub(super) quiet: Range<u64>,
     /// Additional client bursts.
@@ -150,12 +150,12 @@ pub(super) struct DrawnMistakes {
 }
 
 impl DrawnMistakes {
-    fn add(&mut self, time: Range<u64>, kind: FaultKind) {
-        self.faults.push(Fault { at_ms: time.start, for_ms: time.end - time.start, kind });
+    fn add(&mut self, time: Range<u64>, kind: FaultSpec) {
+        self.faults.push(TimedFault { at_ms: time.start, for_ms: time.end - time.start, kind });
     }
 
     /// Removes the faults from the quiet period, and ends earlier faults before it.
-    pub(super) fn clear_quiet_period(&self, faults: &mut Vec<Fault>) {
+    pub(super) fn clear_quiet_period(&self, faults: &mut Vec<TimedFault>) {
         faults.retain(|fault| !self.quiet.contains(&fault.at_ms));
         for fault in faults.iter_mut().filter(|fault| fault.at_ms < self.quiet.start) {
             fault.for_ms = fault.for_ms.min(self.quiet.start - fault.at_ms);
@@ -182,13 +182,13 @@ fn draw_one(rng: &mut SplitMix, nodes: u32, heal_ms: u64, memory: bool) -> Drawn
         0 => restore(rng, &mut drawn, (node, other), last),
         1 => {
             let at = rng.between(SETTLED_MS + FAULT_FREE_MS, last);
-            drawn.add(at..at + FOUND_WITHIN_MS, FaultKind::Mistake(Mistake::Copy { node, running: rng.chance(500) }));
+            drawn.add(at..at + FOUND_WITHIN_MS, FaultSpec::Mistake(Mistake::Copy { node, running: rng.chance(500) }));
             drawn.quiet = at - FAULT_FREE_MS..at + FOUND_WITHIN_MS + 1;
             drawn.bursts_ms = vec![at + rng.between(50, 1_500), at + rng.between(50, 2_500)];
         }
         2 => {
             let late = rng.between(50, 700);
-            drawn.add(0..late, FaultKind::Mistake(Mistake::Clone { from: node, to: other }));
+            drawn.add(0..late, FaultSpec::Mistake(Mistake::Clone { from: node, to: other }));
             drawn.quiet = 0..late + FOUND_WITHIN_MS + 1;
         }
         3 => force_flag(rng, &mut drawn, nodes, heal_ms),
@@ -203,7 +203,7 @@ fn draw_one(rng: &mut SplitMix, nodes: u32, heal_ms: u64, memory: bool) -> Drawn
             foreign(rng, &mut drawn, heal_ms, Mistake::Join { settled, same_token });
         }
     }
-    let needs_disks = |fault: &Fault| matches!(fault.kind, FaultKind::Mistake(mistake) if mistake.needs_disks());
+    let needs_disks = |fault: &TimedFault| matches!(fault.kind, FaultSpec::Mistake(mistake) if mistake.needs_disks());
     if memory && drawn.faults.iter().any(needs_disks) {
         return DrawnMistakes::default();
     }
@@ -216,11 +216,11 @@ fn restore(rng: &mut SplitMix, drawn: &mut DrawnMistakes, (node, other): (u32, u
     let taken = rng.between(SETTLED_MS + FAULT_FREE_MS, last - 500);
     let back = rng.between(taken + 500, last.min(taken + 5_000));
     let transfer_ms = taken - rng.between(100, FAULT_FREE_MS);
-    drawn.add(transfer_ms..transfer_ms, FaultKind::Member(MemberFault::Transfer(other)));
-    drawn.add(taken..back, FaultKind::Mistake(Mistake::Restore { node, power: rng.chance(500) }));
+    drawn.add(transfer_ms..transfer_ms, FaultSpec::Member(MemberFault::Transfer(other)));
+    drawn.add(taken..back, FaultSpec::Mistake(Mistake::Restore { node, power: rng.chance(500) }));
     if rng.chance(350) {
         let transfer_ms = taken + rng.between(20, 200);
-        drawn.add(transfer_ms..transfer_ms, FaultKind::Member(MemberFault::Transfer(node)));
+        drawn.add(transfer_ms..transfer_ms, FaultSpec::Member(MemberFault::Transfer(node)));
     }
     // Otherwise the nodes that remember the newer state may have crashed meanwhile.
     let quiet_from = if rng.chance(700) { taken } else { back };
@@ -231,19 +231,19 @@ fn restore(rng: &mut SplitMix, drawn: &mut DrawnMistakes, (node, other): (u32, u
 /// Restarts the nodes one by one or all at once, never for so long that a majority seems lost.
 fn force_flag(rng: &mut SplitMix, drawn: &mut DrawnMistakes, nodes: u32, heal_ms: u64) {
     let begins = rng.between(SETTLED_MS + FAULT_FREE_MS, heal_ms - 2_000);
-    drawn.add(begins..begins, FaultKind::Mistake(Mistake::ForceFlag));
+    drawn.add(begins..begins, FaultSpec::Mistake(Mistake::ForceFlag));
     drawn.quiet = begins - FAULT_FREE_MS..heal_ms + 1;
     let mut at = begins + rng.between(1, 300);
     match rng.below(4) {
-        0 => drawn.add(at..(at + rng.skewed(5, 1_500)).min(heal_ms), FaultKind::KillAll),
-        1 => drawn.add(at..(at + rng.skewed(5, 1_500)).min(heal_ms), FaultKind::PowerLossAll),
+        0 => drawn.add(at..(at + rng.skewed(5, 1_500)).min(heal_ms), FaultSpec::KillAll),
+        1 => drawn.add(at..(at + rng.skewed(5, 1_500)).min(heal_ms), FaultSpec::PowerLossAll),
         how => {
             let (pause, for_ms_max) = (rng.skewed(10, 1_500), rng.skewed(10, 1_500));
             for victim in (1..=nodes).map(Victim::Node) {
                 let down = at.min(heal_ms)..(at + rng.between(5, for_ms_max)).min(heal_ms);
                 let kind = match how {
-                    2 => FaultKind::Member(MemberFault::Restart(victim)),
-                    _ => FaultKind::PowerLoss(victim),
+                    2 => FaultSpec::Member(MemberFault::Restart(victim)),
+                    _ => FaultSpec::PowerLoss(victim),
                 };
                 drawn.add(down, kind);
                 at += rng.between(1, 2 * pause);
@@ -256,7 +256,7 @@ fn force_flag(rng: &mut SplitMix, drawn: &mut DrawnMistakes, nodes: u32, heal_ms
 fn foreign(rng: &mut SplitMix, drawn: &mut DrawnMistakes, heal_ms: u64, mistake: Mistake) {
     let at = if rng.chance(300) { rng.below(300) } else { rng.between(300, heal_ms - 2_000) };
     let end = rng.between(at + 1_500, heal_ms);
-    drawn.add(at..end, FaultKind::Mistake(mistake));
+    drawn.add(at..end, FaultSpec::Mistake(mistake));
 }
 
 #[cfg(test)]
@@ -273,7 +273,7 @@ mod tests {
             let (nodes, heal_ms) = (if rng.chance(500) { 3 } else { 5 }, rng.between(5_000, 15_000));
             let drawn = draw_one(&mut rng, nodes, heal_ms, seed % 10 == 0);
             let mistakes = drawn.faults.iter().filter_map(|fault| match fault.kind {
-                FaultKind::Mistake(mistake) => Some((fault, mistake)),
+                FaultSpec::Mistake(mistake) => Some((fault, mistake)),
                 _ => None,
             });
             for (fault, mistake) in mistakes {
@@ -287,7 +287,7 @@ mod tests {
                 assert!(found <= heal_ms, "{mistake:?} {found} {heal_ms}");
                 assert!(!mistake.needs_disks() || drawn.quiet.contains(&found), "{mistake:?} {:?}", drawn.quiet);
             }
-            let fits = |fault: &Fault| fault.at_ms + fault.for_ms <= heal_ms;
+            let fits = |fault: &TimedFault| fault.at_ms + fault.for_ms <= heal_ms;
             assert!(drawn.faults.iter().all(fits), "{drawn:?} {heal_ms}");
             assert!(drawn.bursts_ms.iter().all(|at| *at < heal_ms), "{drawn:?} {heal_ms}");
         }
@@ -298,7 +298,7 @@ mod tests {
     #[test]
     fn quiet_period_excludes_other_faults() {
         let drawn = DrawnMistakes { quiet: 500..900, ..DrawnMistakes::default() };
-        let kill = |at_ms, for_ms| Fault { at_ms, for_ms, kind: FaultKind::KillAll };
+        let kill = |at_ms, for_ms| TimedFault { at_ms, for_ms, kind: FaultSpec::KillAll };
         let mut faults = vec![kill(100, 50), kill(400, 300), kill(500, 1), kill(899, 5), kill(900, 5)];
         drawn.clear_quiet_period(&mut faults);
         assert_eq!(faults, [kill(100, 50), kill(400, 100), kill(900, 5)]);

@@ -3,6 +3,11 @@
 //! Every concern draws from its own random stream, so a change to one leaves the others unchanged. Weights are drawn
 //! too (swarm testing, Groce et al., ISSTA 2012): a fault class may be absent from a run altogether. This lets the
 //! others reach states that a mixture of everything never would.
+//!
+//! [`RunPlan`], [`NodeSetup`] and [`FaultSpec`] are non-exhaustive: every new fault is a variant of [`FaultSpec`], and
+//! every new setting a field of one of the other two, with a default that changes nothing. The remaining types are
+//! exhaustive and do not grow. That includes [`Workload`], which is part of [`Subject`](crate::subject::Subject)'s
+//! signatures: a subject gets any newer client setting from the plan when it is created.
 
 mod bandwidth;
 mod check;
@@ -34,10 +39,16 @@ pub use member::MemberFault;
 pub use mistake::{FOUND_WITHIN_MS, Mistake};
 pub use text::PlanError;
 
-/// A whole run. [`Plan::to_text`] and [`Plan::parse`] define its file format.
+#[doc(hidden)]
+#[deprecated]
+#[allow(deprecated)]
+pub use crate::compat::plan::*;
+
+/// A whole run. [`RunPlan::to_text`] and [`RunPlan::parse`] define its file format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Plan {
+#[serde(rename = "Plan", deny_unknown_fields)]
+#[non_exhaustive]
+pub struct RunPlan {
     /// The seed of the plan, and of all randomness during the run.
     pub seed: u64,
     /// How many nodes bootstrap the cluster.
@@ -52,34 +63,35 @@ pub struct Plan {
     pub canary: bool,
     /// The node settings.
     #[serde(default)]
-    pub setup: Setup,
+    pub setup: NodeSetup,
     /// The client workload.
     #[serde(default)]
     pub workload: Workload,
     /// The faults, ordered by start time.
     #[serde(default)]
-    pub faults: Vec<Fault>,
+    pub faults: Vec<TimedFault>,
     /// The nodes that must serve alone before everything heals.
     #[serde(default, skip_serializing_if = "Core::is_empty")]
     pub core: Core,
 }
 
-fn is_false(flag: &bool) -> bool {
+pub(crate) fn is_false(flag: &bool) -> bool {
     !flag
 }
 
-fn is_none(count: &u32) -> bool {
+pub(crate) fn is_none(count: &u32) -> bool {
     *count == 0
 }
 
-fn is_zero(number: &u64) -> bool {
+pub(crate) fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
 /// The node settings that the simulator varies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct Setup {
+#[serde(rename = "Setup", deny_unknown_fields, default)]
+#[non_exhaustive]
+pub struct NodeSetup {
     /// A snapshot is taken after this many entries.
     pub snapshot_every_entries: u64,
     /// The number of entries that the log keeps below the snapshot.
@@ -190,15 +202,23 @@ pub struct Workload {
 
 /// A fault and its timing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Fault {
+#[serde(rename = "Fault", deny_unknown_fields)]
+#[non_exhaustive]
+pub struct TimedFault {
     /// The start time, in milliseconds.
     pub at_ms: u64,
     /// The duration, in milliseconds.
     #[serde(default)]
     pub for_ms: u64,
     /// The kind of fault.
-    pub kind: FaultKind,
+    pub kind: FaultSpec,
+}
+
+impl TimedFault {
+    /// A fault that starts at `at_ms` and lasts `for_ms`.
+    pub fn new(at_ms: u64, for_ms: u64, kind: FaultSpec) -> Self {
+        Self { at_ms, for_ms, kind }
+    }
 }
 
 /// The node that a fault affects.
@@ -212,7 +232,9 @@ pub enum Victim {
 
 /// A kind of fault.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum FaultKind {
+#[serde(rename = "FaultKind")]
+#[non_exhaustive]
+pub enum FaultSpec {
     /// These nodes and the others cannot reach each other.
     Partition(Vec<u32>),
     /// The leader is isolated in both directions.
@@ -276,7 +298,7 @@ pub enum FaultKind {
     OtherFuture(u64),
 }
 
-impl FaultKind {
+impl FaultSpec {
     /// The fault's class, for statistics and weights.
     pub fn class(&self) -> &'static str {
         match self {
@@ -399,7 +421,19 @@ pub fn fault_classes() -> Vec<&'static str> {
     classes
 }
 
-impl Plan {
+impl RunPlan {
+    /// A plan without faults, with the default settings and workload.
+    pub fn new(seed: u64, nodes: u32, heal_ms: u64) -> Self {
+        let (setup, workload, faults, core) = Default::default();
+        Self { seed, nodes, spares: 0, heal_ms, canary: false, setup, workload, faults, core }
+    }
+
+    /// The same plan with the [`canary`](Self::canary) bug.
+    #[must_use]
+    pub fn with_canary(self) -> Self {
+        Self { canary: true, ..self }
+    }
+
     /// The number of machines, including spares.
     pub fn machines(&self) -> u32 {
         self.nodes + self.spares
@@ -407,7 +441,7 @@ impl Plan {
 
     /// Whether any clock is skewed at any time.
     pub fn has_clocks(&self) -> bool {
-        let is_clocks = |fault: &Fault| matches!(fault.kind, FaultKind::ClockStep(..) | FaultKind::ClockDrift(..));
+        let is_clocks = |fault: &TimedFault| matches!(fault.kind, FaultSpec::ClockStep(..) | FaultSpec::ClockDrift(..));
         !self.setup.clocks.is_empty() || self.faults.iter().any(is_clocks)
     }
 
@@ -437,7 +471,7 @@ impl Plan {
 
     /// How long the bytes in flight may take when the slowest link heals, in milliseconds.
     pub fn slowest_link_ms(&self) -> u64 {
-        let rate = |fault: &Fault| if let FaultKind::SlowLink(_, kib) = fault.kind { Some(kib) } else { None };
+        let rate = |fault: &TimedFault| if let FaultSpec::SlowLink(_, kib) = fault.kind { Some(kib) } else { None };
         self.faults.iter().filter_map(rate).min().map_or(0, |kib_per_s| IN_FLIGHT_KIB_MAX * 1_000 / kib_per_s)
     }
 
@@ -453,7 +487,7 @@ impl Plan {
 }
 
 /// The defaults for fields that a file omits, and the target of shrinking: nothing is frequent or slow.
-impl Default for Setup {
+impl Default for NodeSetup {
     fn default() -> Self {
         Self {
             snapshot_every_entries: 1_000,
@@ -529,7 +563,7 @@ impl fmt::Display for Victim {
     }
 }
 
-impl fmt::Display for FaultKind {
+impl fmt::Display for FaultSpec {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Partition(side) => write!(f, "partition {} from the others", listed(side)),
@@ -576,23 +610,23 @@ mod tests {
 
     #[test]
     fn plan_is_a_function_of_its_seed() {
-        assert_eq!(Plan::draw(7), Plan::draw(7));
-        let distinct: BTreeSet<String> = (0..100).map(|seed| Plan::draw(seed).to_string()).collect();
+        assert_eq!(RunPlan::draw(7), RunPlan::draw(7));
+        let distinct: BTreeSet<String> = (0..100).map(|seed| RunPlan::draw(seed).to_string()).collect();
         assert_eq!(distinct.len(), 100);
     }
 
     #[test]
     fn some_seed_draws_each_class_and_some_seed_lacks_it() {
-        let plans: Vec<Plan> = (0..300).map(Plan::draw).collect();
+        let plans: Vec<RunPlan> = (0..300).map(RunPlan::draw).collect();
         let classes: BTreeSet<&str> = plans.iter().flat_map(|p| &p.faults).map(|f| f.kind.class()).collect();
         let known = fault_classes().into_iter().chain(mistakes()).collect();
         assert_eq!(classes, known, "exactly the enabled classes are drawn");
         for class in classes {
-            let lacks = |plan: &&Plan| plan.faults.iter().all(|f| f.kind.class() != class);
+            let lacks = |plan: &&RunPlan| plan.faults.iter().all(|f| f.kind.class() != class);
             assert!(plans.iter().filter(lacks).count() > 20, "{class} is nearly everywhere");
         }
         for (what, has) in [
-            ("clocks that are not exact", (|plan| !plan.setup.clocks.is_empty()) as fn(&Plan) -> bool),
+            ("clocks that are not exact", (|plan| !plan.setup.clocks.is_empty()) as fn(&RunPlan) -> bool),
             ("clients that crash", |plan| plan.workload.crash_per_mille > 0),
             ("clients that retry", |plan| plan.workload.retry_per_mille > 0),
             ("conditional writes", |plan| plan.workload.conditional_per_mille > 0),
@@ -608,11 +642,11 @@ mod tests {
 
     #[test]
     fn quiet_period_has_no_fault() {
-        let kill = |at_ms, for_ms| Fault { at_ms, for_ms, kind: FaultKind::KillAll };
+        let kill = |at_ms, for_ms| TimedFault { at_ms, for_ms, kind: FaultSpec::KillAll };
         let mut retained = 0;
         for seed in 0..200 {
-            let faults: Vec<Fault> = (0..100).map(|n| kill(n * 100, 250)).collect();
-            let mut plan = Plan { heal_ms: 10_250, faults: faults.clone(), ..Plan::draw(seed) };
+            let faults: Vec<TimedFault> = (0..100).map(|n| kill(n * 100, 250)).collect();
+            let mut plan = RunPlan { heal_ms: 10_250, faults: faults.clone(), ..RunPlan::draw(seed) };
             assert_eq!(plan.quiet_ms(), 100);
             add_quiet_period(&mut SplitMix::new(seed), &mut plan.faults, plan.heal_ms);
             retained += u32::from(plan.faults == faults);
@@ -624,7 +658,7 @@ mod tests {
 
     #[test]
     fn faults_name_nodes_that_exist_and_end_before_the_healing() {
-        for plan in (0..300).map(Plan::draw) {
+        for plan in (0..300).map(RunPlan::draw) {
             for fault in &plan.faults {
                 assert!(fault.at_ms + fault.for_ms <= plan.heal_ms);
                 let named = fault.kind.nodes();

@@ -2,7 +2,7 @@
 //! must never depose the leader.
 
 use super::choice::in_a_burst;
-use super::{Core, Fault, FaultKind, Plan, Setup, Workload};
+use super::{Core, FaultSpec, NodeSetup, RunPlan, TimedFault, Workload};
 use crate::SplitMix;
 
 pub(super) const CLASS: &str = "slow command";
@@ -12,18 +12,18 @@ const PER_MILLE: u32 = 150;
 /// The share of runs with only a slow command and a crowd of clients. Each costs as much as ten other runs.
 const CROWDS_PER_MILLE: u32 = 10;
 
-pub(super) fn draw(rng: &mut SplitMix, _: u32, heal_ms: u64, bursts_ms: &[u64]) -> Vec<Fault> {
+pub(super) fn draw(rng: &mut SplitMix, _: u32, heal_ms: u64, bursts_ms: &[u64]) -> Vec<TimedFault> {
     if !rng.chance(PER_MILLE) {
         return Vec::new();
     }
     let at_ms = in_a_burst(rng, bursts_ms);
     let for_ms = rng.skewed(50, 4_000).min(heal_ms - at_ms);
-    vec![Fault { at_ms, for_ms, kind: FaultKind::SlowCommand }]
+    vec![TimedFault { at_ms, for_ms, kind: FaultSpec::SlowCommand }]
 }
 
 /// Turns some plans into ones with a crowd. Its clients do not wait for responses, so that more than a thousand writes
 /// are committed one by one while the command is applied.
-pub(super) fn draw_crowd(rng: &mut SplitMix, plan: Plan) -> Plan {
+pub(super) fn draw_crowd(rng: &mut SplitMix, plan: RunPlan) -> RunPlan {
     if !rng.chance(CROWDS_PER_MILLE) {
         return plan;
     }
@@ -37,6 +37,6 @@ pub(super) fn draw_crowd(rng: &mut SplitMix, plan: Plan) -> Plan {
         ..Workload::default()
     };
     let (spares, heal_ms) = (0, at_ms + for_ms);
-    let faults = vec![Fault { at_ms, for_ms, kind: FaultKind::SlowCommand }];
-    Plan { spares, heal_ms, setup: Setup::default(), workload, faults, core: Core::default(), ..plan }
+    let faults = vec![TimedFault { at_ms, for_ms, kind: FaultSpec::SlowCommand }];
+    RunPlan { spares, heal_ms, setup: NodeSetup::default(), workload, faults, core: Core::default(), ..plan }
 }

@@ -9,7 +9,7 @@ use std::{fs, io};
 use ron::extensions::Extensions;
 use ron::ser::PrettyConfig;
 
-use super::Plan;
+use super::RunPlan;
 
 /// Why a plan could not be read, run or written.
 #[derive(Debug, thiserror::Error)]
@@ -63,7 +63,7 @@ fn options() -> ron::Options {
     ron::Options::default().with_default_extension(Extensions::IMPLICIT_SOME)
 }
 
-impl Plan {
+impl RunPlan {
     /// The plan as the text of a file.
     pub fn to_text(&self) -> String {
         let layout = PrettyConfig::new().depth_limit(2).new_line("\n");
@@ -76,7 +76,7 @@ impl Plan {
         comment.lines().map(|line| format!("// {line}\n")).collect::<String>() + &self.to_text()
     }
 
-    /// Parses the output of [`Plan::to_text`], edited or not. The faults may be in any order.
+    /// Parses the output of [`RunPlan::to_text`], edited or not. The faults may be in any order.
     ///
     /// # Errors
     /// The position of a syntax error, or the invalid field.
@@ -114,7 +114,7 @@ impl Plan {
     }
 }
 
-impl fmt::Display for Plan {
+impl fmt::Display for RunPlan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.to_text())
     }
@@ -123,14 +123,14 @@ impl fmt::Display for Plan {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::{Core, DiskFault, Fault, FaultKind, Setup, Victim, Workload};
+    use crate::plan::{Core, DiskFault, FaultSpec, NodeSetup, TimedFault, Victim, Workload};
     use crate::platform::CRASH_POINTS;
 
     #[test]
     fn plans_round_trip_through_text() {
-        for plan in (0..300).map(Plan::draw) {
+        for plan in (0..300).map(RunPlan::draw) {
             let text = plan.to_text();
-            assert_eq!(Plan::parse(&text).expect("the text parses"), plan, "{text}");
+            assert_eq!(RunPlan::parse(&text).expect("the text parses"), plan, "{text}");
             let lines = text.lines().filter(|line| line.trim_start().starts_with("(at_ms: ")).count();
             assert_eq!(lines, plan.faults.len(), "one line per fault:\n{text}");
         }
@@ -143,30 +143,30 @@ mod tests {
             (at_ms: 20, for_ms: 5, kind: Kill(Node(2))), // out of order
         ])";
         let point = CRASH_POINTS.iter().find(|point| point.name == "after log sync").expect("there is one");
-        let crash = FaultKind::Disk(DiskFault::CrashPoint { victim: Victim::Leader, point, nth: 2, power: true });
-        let plan = Plan {
+        let crash = FaultSpec::Disk(DiskFault::CrashPoint { victim: Victim::Leader, point, nth: 2, power: true });
+        let plan = RunPlan {
             seed: 3,
             nodes: 3,
             spares: 0,
             heal_ms: 5_000,
             canary: false,
             core: Core::default(),
-            setup: Setup::default(),
+            setup: NodeSetup::default(),
             workload: Workload { keys: 2, ..Workload::default() },
             faults: vec![
-                Fault { at_ms: 20, for_ms: 5, kind: FaultKind::Kill(Victim::Node(2)) },
-                Fault { at_ms: 900, for_ms: 0, kind: crash },
+                TimedFault { at_ms: 20, for_ms: 5, kind: FaultSpec::Kill(Victim::Node(2)) },
+                TimedFault { at_ms: 900, for_ms: 0, kind: crash },
             ],
         };
-        assert_eq!(Plan::parse(text).expect("the text parses"), plan);
+        assert_eq!(RunPlan::parse(text).expect("the text parses"), plan);
     }
 
     /// The error for a plan's text in which the first `from` is replaced.
     fn parse_error(from: &str, to: &str) -> String {
-        let plan = Plan { faults: vec![], ..Plan::draw(4) };
+        let plan = RunPlan { faults: vec![], ..RunPlan::draw(4) };
         let text = plan.to_text().replace("faults: []", "faults: [(at_ms: 5, for_ms: 10, kind: Kill(Node(1)))]");
         assert!(text.contains(from), "{from} is not in\n{text}");
-        Plan::parse(&text.replacen(from, to, 1)).expect_err(to).to_string()
+        RunPlan::parse(&text.replacen(from, to, 1)).expect_err(to).to_string()
     }
 
     #[test]
@@ -191,14 +191,21 @@ mod tests {
             let error = parse_error(from, to);
             assert!(expected.iter().all(|part| error.contains(part)), "{to}: {error}");
         }
-        assert!(Plan::parse("").is_err());
-        assert!(Plan::parse(&"(".repeat(100_000)).is_err());
+        assert!(RunPlan::parse("").is_err());
+        assert!(RunPlan::parse(&"(".repeat(100_000)).is_err());
+    }
+
+    #[test]
+    fn struct_names_in_a_file_are_the_released_ones() {
+        let named = "Plan(seed: 1, nodes: 3, heal_ms: 9, setup: Setup(), faults: [Fault(at_ms: 1, kind: KillAll)])";
+        let faults = vec![TimedFault::new(1, 0, FaultSpec::KillAll)];
+        assert_eq!(RunPlan::parse(named).expect("the text parses"), RunPlan { faults, ..RunPlan::new(1, 3, 9) });
     }
 
     #[test]
     fn a_target_is_a_seed_or_a_file() {
-        assert_eq!(Plan::load("12").expect("a seed"), Plan::draw(12));
-        let error = Plan::load("there/is/none.plan").expect_err("there is none").to_string();
+        assert_eq!(RunPlan::load("12").expect("a seed"), RunPlan::draw(12));
+        let error = RunPlan::load("there/is/none.plan").expect_err("there is none").to_string();
         assert!(error.contains("there/is/none.plan is neither a seed") && error.contains("plan file"), "{error}");
     }
 }

@@ -9,12 +9,12 @@ use super::messages::TracedMessage;
 use super::recorded_run::RecordedRun;
 use super::wire;
 use crate::abbreviate::{collapse_runs, shorten};
-use crate::run::{Report, ReportOf};
+use crate::run::{RunReport, RunReportOf};
 use crate::subject::Subject;
 use crate::trace::Recorded;
 
 /// Everything the page shows.
-pub(super) fn data<S: Subject>(run: &RecordedRun, report: &ReportOf<S>, commands: &[(&str, String)]) -> Value {
+pub(super) fn data<S: Subject>(run: &RecordedRun, report: &RunReportOf<S>, commands: &[(&str, String)]) -> Value {
     let RecordedRun { events, end, lanes, closed, messages, operations, diagnosis, .. } = run;
     let faults: Vec<Value> = events.iter().filter(|event| event.kind == "fault").map(fault).collect();
     let healed = events.iter().find(|event| event.kind == "fault heal").map(|event| event.at);
@@ -40,7 +40,7 @@ pub(super) fn data<S: Subject>(run: &RecordedRun, report: &ReportOf<S>, commands
     })
 }
 
-fn title<O>(report: &Report<O>) -> String {
+fn title<O>(report: &RunReport<O>) -> String {
     let what = report.name();
     match &report.violation {
         Some(violation) => format!("{what} violates: {}", violation.property),
@@ -48,7 +48,7 @@ fn title<O>(report: &Report<O>) -> String {
     }
 }
 
-fn statistics<O>(report: &Report<O>, events: usize) -> Value {
+fn statistics<O>(report: &RunReport<O>, events: usize) -> Value {
     let stats = &report.stats;
     json!([
         ["seed", report.seed.to_string()],

@@ -1,8 +1,7 @@
 //! Renders a recorded run as one self-contained HTML page.
 //!
 //! ```text
-//!  run::record(subject, plan) ──► Report, [Recorded] ──data──► JSON ──page──► page.html with page.css, the scripts and
-//!                                                                                     the JSON in it
+//!  run::record_plan() ──► RunReport, [Recorded] ──data──► JSON ──html──► page.html with CSS, scripts and JSON
 //!                       │           lanes     what each node was and did
 //!                       │           marks     descriptions of single events
 //!                       │           messages  frames, assembled from bytes; wire: their content
@@ -25,20 +24,25 @@ mod wire;
 
 use recorded_run::RecordedRun;
 
-use crate::run::ReportOf;
+use crate::run::RunReportOf;
 use crate::subject::Subject;
 use crate::trace::Recorded;
 
-/// The page of a run that [`run::record`](crate::run::record) recorded. `commands` are suggestions for the reader: each
-/// a description and a command line.
-pub fn page<S: Subject>(report: &ReportOf<S>, recorded: Vec<Recorded>, commands: &[(&str, String)]) -> String {
+#[doc(hidden)]
+#[deprecated]
+#[allow(deprecated)]
+pub use crate::compat::timeline::*;
+
+/// The page of a run that [`run::record_plan`](crate::run::record_plan) recorded. `commands` are suggestions for the
+/// reader: each a description and a command line.
+pub fn html<S: Subject>(report: &RunReportOf<S>, recorded: Vec<Recorded>, commands: &[(&str, String)]) -> String {
     draw::<S>(&RecordedRun::new::<S>(report, recorded), report, commands)
 }
 
-/// The verdict on a recorded run with the events that explain it, for a terminal, and its [page]. `decided` is the time
-/// range in which the violation became inevitable, in nanoseconds, if [`rewind`](crate::rewind) found one.
-pub fn text_and_page<S: Subject>(
-    report: &ReportOf<S>,
+/// The verdict on a recorded run with the events that explain it, for a terminal, and its [`html`] page. `decided` is
+/// the time range in which the violation became inevitable, in nanoseconds, if [`rewind`](crate::rewind) found one.
+pub fn text_and_html<S: Subject>(
+    report: &RunReportOf<S>,
     recorded: Vec<Recorded>,
     decided: Option<(u64, u64)>,
     commands: &[(&str, String)],
@@ -47,7 +51,7 @@ pub fn text_and_page<S: Subject>(
     (text::text(&run, decided), draw::<S>(&run, report, commands))
 }
 
-fn draw<S: Subject>(run: &RecordedRun, report: &ReportOf<S>, commands: &[(&str, String)]) -> String {
+fn draw<S: Subject>(run: &RecordedRun, report: &RunReportOf<S>, commands: &[(&str, String)]) -> String {
     let data = data::data::<S>(run, report, commands);
     assemble(&data["title"].as_str().map_or_else(String::new, escape), &data.to_string())
 }

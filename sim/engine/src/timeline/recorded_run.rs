@@ -6,7 +6,7 @@ use super::marks::{EventMark, mark, progress_marks};
 use super::messages::{TracedMessage, assemble};
 use super::wire::FrameContext;
 use crate::monitor::REPLICAS_DIFFER;
-use crate::run::ReportOf;
+use crate::run::RunReportOf;
 use crate::subject::Subject;
 use crate::trace::Recorded;
 
@@ -27,7 +27,7 @@ pub(super) struct RecordedRun {
 }
 
 impl RecordedRun {
-    pub(super) fn new<S: Subject>(report: &ReportOf<S>, mut events: Vec<Recorded>) -> Self {
+    pub(super) fn new<S: Subject>(report: &RunReportOf<S>, mut events: Vec<Recorded>) -> Self {
         events.sort_by_key(|event| event.at);
         let end = match report.stats.simulated_ns {
             // The run was cut short by a panic.

@@ -10,11 +10,11 @@ use quorate_check::log_order::FOLLOWS;
 use quorate_check::raft::STATE_MACHINE_EQUALITY;
 use quorate_core::{Context, StateMachine, StateMut, StateRef};
 use quorate_sim::SplitMix;
-use quorate_sim::harness::{Trial, TrialOp, TrialSubject, check, find};
-use quorate_sim::plan::Plan;
+use quorate_sim::harness::{Trial, TrialOp, TrialSubject, check, find_violation};
+use quorate_sim::plan::RunPlan;
 use quorate_sim::property::NO_PANIC;
-use quorate_sim::run::{record, run};
-use quorate_sim::timeline::text_and_page;
+use quorate_sim::run::{record_plan, run_plan};
+use quorate_sim::timeline::text_and_html;
 
 const ACCOUNTS: u64 = 5;
 const TOTAL: u64 = 100 * ACCOUNTS;
@@ -156,7 +156,8 @@ fn a_bank_keeps_its_total() {
 
 /// The property that the bug violates within this many seeds, and the seed.
 fn found(bug: Bug, seeds: u64) -> (&'static str, u64) {
-    let report = find(BankClients(bug), 0..seeds).unwrap_or_else(|| panic!("{bug:?} is not found in {seeds} seeds"));
+    let report =
+        find_violation(BankClients(bug), 0..seeds).unwrap_or_else(|| panic!("{bug:?} is not found in {seeds} seeds"));
     let violation = report.violation.expect("it was found");
     println!("{bug:?}: seed {}, {violation}", report.seed);
     (violation.property, report.seed)
@@ -177,7 +178,7 @@ fn a_bank_that_is_not_deterministic_is_found_and_replays() {
     for bug in [Bug::Clock, Bug::HashOrder] {
         let (property, seed) = found(bug, 20);
         assert_eq!(property, STATE_MACHINE_EQUALITY, "{bug:?}");
-        let once = || run(&TrialSubject::new(BankClients(bug)), &Plan::draw(seed), 0);
+        let once = || run_plan(&TrialSubject::new(BankClients(bug)), &RunPlan::draw(seed), 0);
         let (one, other) = (once(), once());
         assert_eq!((one.hash, &one.violation), (other.hash, &other.violation), "{bug:?}");
     }
@@ -185,10 +186,10 @@ fn a_bank_that_is_not_deterministic_is_found_and_replays() {
 
 #[test]
 fn the_accounts_in_which_replicas_differ_are_named() {
-    let (subject, plan) = (TrialSubject::new(BankClients(Bug::HashOrder)), Plan::draw(found(Bug::HashOrder, 20).1));
-    let (report, recorded) = record(&subject, &plan);
-    assert_eq!(report.hash, run(&subject, &plan, 0).hash, "a recording is the same run");
-    let (text, page) = text_and_page::<TrialSubject<BankClients>>(&report, recorded, None, &[]);
+    let (subject, plan) = (TrialSubject::new(BankClients(Bug::HashOrder)), RunPlan::draw(found(Bug::HashOrder, 20).1));
+    let (report, recorded) = record_plan(&subject, &plan);
+    assert_eq!(report.hash, run_plan(&subject, &plan, 0).hash, "a recording is the same run");
+    let (text, page) = text_and_html::<TrialSubject<BankClients>>(&report, recorded, None, &[]);
     let named = text.lines().find_map(|line| line.strip_prefix("  - Key “")).unwrap_or_else(|| panic!("{text}"));
     assert!(named.contains(" wrote “") && page.contains("Key “"), "{text}");
     println!("{text}");
@@ -199,7 +200,7 @@ fn the_accounts_in_which_replicas_differ_are_named() {
 fn a_bank_that_panics_is_found_and_replays() {
     let (property, seed) = found(Bug::Panic, 20);
     assert_eq!(property, NO_PANIC);
-    let once = || run(&TrialSubject::new(BankClients(Bug::Panic)), &Plan::draw(seed), 0);
+    let once = || run_plan(&TrialSubject::new(BankClients(Bug::Panic)), &RunPlan::draw(seed), 0);
     let (one, other) = (once(), once());
     assert!(one.events > 100, "{} events", one.events);
     assert_eq!((one.hash, one.events, &one.violation), (other.hash, other.events, &other.violation));

@@ -6,10 +6,10 @@ use quorate_core::Context;
 use quorate_core::typed::{State, StateMachine, Table};
 use quorate_sim::SplitMix;
 use quorate_sim::cost::Costs;
-use quorate_sim::harness::{TrialSubject, Typed, TypedTrial, check, find};
-use quorate_sim::plan::Plan;
+use quorate_sim::harness::{TrialSubject, Typed, TypedTrial, check, find_violation};
+use quorate_sim::plan::RunPlan;
 use quorate_sim::property::COMMAND_IS_BOUNDED;
-use quorate_sim::run::run;
+use quorate_sim::run::run_plan;
 use serde::{Deserialize, Serialize};
 
 /// The rows that one command adds, and the most that it may visit.
@@ -17,14 +17,14 @@ const BATCH: u64 = 10;
 const ROWS_MAX: u64 = 50;
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-enum Command {
+pub(crate) enum Command {
     Append,
     Count,
 }
 
 const ITEMS: Table<u64, ()> = Table::new("items");
 
-struct List {
+pub(crate) struct List {
     counts_by_scan: bool,
 }
 
@@ -43,7 +43,7 @@ impl StateMachine for List {
     }
 }
 
-struct Lists {
+pub(crate) struct Lists {
     counts_by_scan: bool,
     costs: Costs,
 }
@@ -71,7 +71,7 @@ impl TypedTrial for Lists {
     }
 }
 
-fn limited(counts_by_scan: bool) -> Typed<Lists> {
+pub(crate) fn limited(counts_by_scan: bool) -> Typed<Lists> {
     Typed(Lists { counts_by_scan, costs: Costs::default().with_command_rows_max(ROWS_MAX) })
 }
 
@@ -82,7 +82,7 @@ fn bounded_commands_pass() {
 
 #[test]
 fn a_command_that_scans_the_state_is_reported_with_its_rows() {
-    let violation = find(limited(true), 0..5).and_then(|report| report.violation).expect("it is found");
+    let violation = find_violation(limited(true), 0..5).and_then(|report| report.violation).expect("it is found");
     assert_eq!(violation.property, COMMAND_IS_BOUNDED);
     for part in ["this command visited ", "the limit is 50 rows", "Count"] {
         assert!(violation.explanation.contains(part), "{part:?} is missing in: {}", violation.explanation);
@@ -92,7 +92,7 @@ fn a_command_that_scans_the_state_is_reported_with_its_rows() {
 #[test]
 fn a_limit_changes_no_schedule_and_a_price_does() {
     let hash = |costs| {
-        let report = run(&TrialSubject::new(Typed(Lists { counts_by_scan: false, costs })), &quiet_plan(), 0);
+        let report = run_plan(&TrialSubject::new(Typed(Lists { counts_by_scan: false, costs })), &quiet_plan(), 0);
         assert_eq!(report.violation, None);
         report.hash
     };
@@ -102,6 +102,6 @@ fn a_limit_changes_no_schedule_and_a_price_does() {
 }
 
 /// Too short for a commit of the store, so no row is read from the disk.
-fn quiet_plan() -> Plan {
-    Plan::parse("(seed: 1, nodes: 3, heal_ms: 2000)").expect("it is a plan")
+fn quiet_plan() -> RunPlan {
+    RunPlan::parse("(seed: 1, nodes: 3, heal_ms: 2000)").expect("it is a plan")
 }

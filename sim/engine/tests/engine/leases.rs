@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_core::Context;
 use quorate_core::typed::{State, StateMachine, Table};
 use quorate_sim::SplitMix;
-use quorate_sim::harness::{Typed, TypedTrial, check, find};
+use quorate_sim::harness::{Typed, TypedTrial, check, find_violation};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -114,6 +114,6 @@ fn leases_expire_and_never_early() {
 
 #[test]
 fn early_lease_expiry_is_found() {
-    let report = find(Typed(LeaseClients(Bug::EndsAtItsFirstDeadline)), 0..20).expect("it is found");
+    let report = find_violation(Typed(LeaseClients(Bug::EndsAtItsFirstDeadline)), 0..20).expect("it is found");
     println!("seed {}: {}", report.seed, report.violation.expect("it was found"));
 }

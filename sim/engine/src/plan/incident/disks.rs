@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::IncidentBuilder;
 use crate::plan::choice::two_nodes;
-use crate::plan::{DiskFault, FaultKind, Place, Rot, Victim};
+use crate::plan::{DiskFault, FaultSpec, Place, Rot, Victim};
 use crate::platform::FileClass;
 
 impl IncidentBuilder<'_> {
@@ -31,7 +31,7 @@ impl IncidentBuilder<'_> {
         for _ in 0..self.rng.between(1, 6) {
             let rot = [Rot::Bit, Rot::Bits, Rot::NoiseSector][self.rng.below(3) as usize];
             let (place, pick, at) = (Place::RunningLog, self.rng.next(), self.within(&time));
-            let kind = FaultKind::Disk(DiskFault::Rot { victim, place, rot, pick, power: false });
+            let kind = FaultSpec::Disk(DiskFault::Rot { victim, place, rot, pick, power: false });
             self.add(at..at, kind);
         }
     }
@@ -40,7 +40,7 @@ impl IncidentBuilder<'_> {
     pub(super) fn full_and_behind(&mut self, time: Range<u64>) {
         self.purges_soon();
         let (victim, room_kib) = (Victim::Node(self.node()), self.rng.skewed(0, 100));
-        let kind = FaultKind::Disk(DiskFault::Full { victim, room_kib, restart: self.rng.chance(150) });
+        let kind = FaultSpec::Disk(DiskFault::Full { victim, room_kib, restart: self.rng.chance(150) });
         self.add(time, kind);
     }
 
@@ -52,20 +52,20 @@ impl IncidentBuilder<'_> {
             self.purges_soon();
         }
         let kind = match self.rng.chance(600) {
-            true => FaultKind::Disk(DiskFault::Slow { victim, factor: self.rng.between(5, 40) }),
-            false => FaultKind::DiskStall(victim),
+            true => FaultSpec::Disk(DiskFault::Slow { victim, factor: self.rng.between(5, 40) }),
+            false => FaultSpec::DiskStall(victim),
         };
         self.add(time.clone(), kind);
         self.take_offline(away, time.start.saturating_sub(100)..time.end);
         let at = self.within(&time);
         let down = at..at + self.rng.skewed(50, 1_000);
-        self.add(down, FaultKind::PowerLoss(victim));
+        self.add(down, FaultSpec::PowerLoss(victim));
     }
 
     /// Slows the syncs of one file class on a node, from the start of `time` until some time after its end.
     fn slow_syncs(&mut self, time: &Range<u64>, victim: Victim, class: FileClass, ms: u64) {
         let slow = time.start..time.end + self.rng.between(500, 3_000);
-        self.add(slow, FaultKind::Disk(DiskFault::SlowSyncs { victim, class, ms }));
+        self.add(slow, FaultSpec::Disk(DiskFault::SlowSyncs { victim, class, ms }));
     }
 
     /// A node with a slow log was offline and needs a snapshot. Its store has the snapshot long before its log has the
@@ -101,7 +101,7 @@ impl IncidentBuilder<'_> {
             let rot = [Rot::NoiseSector, Rot::LostWrite, Rot::LostWrite][self.rng.below(3) as usize];
             let (place, pick) = (Place::Store, self.rng.next());
             let down = at..at + self.rng.skewed(5, 500);
-            self.add(down, FaultKind::Disk(DiskFault::Rot { victim, place, rot, pick, power: true }));
+            self.add(down, FaultSpec::Disk(DiskFault::Rot { victim, place, rot, pick, power: true }));
         }
     }
 
@@ -113,9 +113,9 @@ impl IncidentBuilder<'_> {
         let back = away + self.rng.between(300, 2_000);
         // Messages to the node are lost rather than delayed, so the leader probes the node's log again.
         for other in (1..=self.nodes).filter(|other| *other != node) {
-            self.add(away..away, FaultKind::Reset(node, other));
+            self.add(away..away, FaultSpec::Reset(node, other));
         }
-        let kind = if self.rng.chance(500) { FaultKind::Clog(node) } else { FaultKind::Partition(vec![node]) };
+        let kind = if self.rng.chance(500) { FaultSpec::Clog(node) } else { FaultSpec::Partition(vec![node]) };
         self.add(away..back, kind);
         away..back
     }
@@ -128,7 +128,7 @@ impl IncidentBuilder<'_> {
         let ms = self.rng.skewed(50, 2_500);
         self.slow_syncs(&time, Victim::Leader, FileClass::Segment, ms);
         let end = time.start + self.rng.between(900, 2_500);
-        self.add(time.start..end, FaultKind::IsolateLeader);
+        self.add(time.start..end, FaultSpec::IsolateLeader);
         let (early, later) = (time.start + self.rng.between(1, 100), end - self.rng.between(0, 400));
         self.busy_at([early, later]);
         self.crash_clients_often();
@@ -150,7 +150,7 @@ impl IncidentBuilder<'_> {
         for _ in 0..self.rng.between(1, 3) {
             let at = self.within(&time);
             let down = at..at + self.rng.skewed(5, 500);
-            self.add(down, FaultKind::PowerLoss(victim));
+            self.add(down, FaultSpec::PowerLoss(victim));
         }
     }
 
@@ -164,7 +164,7 @@ impl IncidentBuilder<'_> {
         for _ in 0..self.rng.between(3, 6) {
             let at = self.within(&time);
             let down = at..at + self.rng.skewed(5, 300);
-            self.add(down, FaultKind::PowerLoss(victim));
+            self.add(down, FaultSpec::PowerLoss(victim));
         }
     }
 }

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::IncidentBuilder;
 use crate::plan::choice::some_nodes;
-use crate::plan::{DiskFault, FaultKind, MemberFault, Place, Rot, Victim};
+use crate::plan::{DiskFault, FaultSpec, MemberFault, Place, Rot, Victim};
 use crate::platform::FileClass;
 
 impl IncidentBuilder<'_> {
@@ -19,8 +19,8 @@ impl IncidentBuilder<'_> {
         // Before a waiting client times out, and usually before the leader drops its old connections.
         let end = time.start
             + if self.rng.chance(700) { self.rng.between(1_450, 1_950) } else { self.rng.between(1_200, 2_400) };
-        self.add(time.start..end, FaultKind::LeaderHalfDeaf(false));
-        self.add(cut_off..end, FaultKind::IsolateLeader);
+        self.add(time.start..end, FaultSpec::LeaderHalfDeaf(false));
+        self.add(cut_off..end, FaultSpec::IsolateLeader);
         // Before the fault, while the leader can still send, and just before it returns under a new leader.
         let before = time.start - self.rng.below(20);
         let reachable = time.start + self.rng.below(cut_off - time.start);
@@ -41,17 +41,17 @@ impl IncidentBuilder<'_> {
         self.setup.heartbeat_ms = 50;
         let [leader, follower, other] = self.three_nodes();
         let begins = time.start + 400;
-        self.add(time.start..time.start, FaultKind::Member(MemberFault::Transfer(leader)));
+        self.add(time.start..time.start, FaultSpec::Member(MemberFault::Transfer(leader)));
         let (victim, class, ms) = (Victim::Node(follower), FileClass::Segment, self.rng.between(30, 150));
-        self.add(begins - 100..begins + 2_000, FaultKind::Disk(DiskFault::SlowSyncs { victim, class, ms }));
-        self.add(begins..begins, FaultKind::Member(MemberFault::Transfer(other)));
+        self.add(begins - 100..begins + 2_000, FaultSpec::Disk(DiskFault::SlowSyncs { victim, class, ms }));
+        self.add(begins..begins, FaultSpec::Member(MemberFault::Transfer(other)));
         // Not before the transfer, which needs contact with all nodes.
         let stalls = begins + self.rng.between(2, 40);
         // Too short for the connection to time out.
         let for_ms = self.rng.between(400, 1_200);
-        self.add(stalls..stalls + for_ms, FaultKind::Stall(leader, follower));
+        self.add(stalls..stalls + for_ms, FaultSpec::Stall(leader, follower));
         let back = begins + self.rng.between(100, 300);
-        self.add(back..back, FaultKind::Member(MemberFault::Transfer(leader)));
+        self.add(back..back, FaultSpec::Member(MemberFault::Transfer(leader)));
         self.busy_at([begins - 20, begins + 150, begins + 350]);
     }
 
@@ -63,38 +63,38 @@ impl IncidentBuilder<'_> {
         let at = time.start + self.rng.below(100);
         for node in &side {
             let (step_ms, at) = (self.rng.between(500, 5_000), at + self.rng.skewed(0, 50));
-            self.add(at..at, FaultKind::ClockStep(Victim::Node(*node), step_ms));
+            self.add(at..at, FaultSpec::ClockStep(Victim::Node(*node), step_ms));
         }
-        self.add(time, FaultKind::Partition(side));
+        self.add(time, FaultSpec::Partition(side));
     }
 
     /// The leader is cut off, and the possible winner of the next election is lost, perhaps permanently. The others may
     /// lose power, too.
     pub(super) fn lost_election(&mut self, time: Range<u64>) {
         let (begins, beat) = (time.start, self.setup.heartbeat_ms);
-        self.add(begins..time.end.max(begins + 40 * beat), FaultKind::IsolateLeader);
+        self.add(begins..time.end.max(begins + 40 * beat), FaultSpec::IsolateLeader);
         let over = begins + self.rng.between(10 * beat, 25 * beat);
         let (is_far, is_slow) = (self.rng.chance(500), self.rng.chance(500));
         if is_far {
             let latency_ms = self.rng.between(20, 2 * beat);
-            self.add(begins + 2 * beat..over + 5 * beat, FaultKind::Latency(latency_ms));
+            self.add(begins + 2 * beat..over + 5 * beat, FaultSpec::Latency(latency_ms));
         }
         let mut victims = some_nodes(self.rng, self.nodes, self.nodes - 1);
         let winner = Victim::Node(victims.remove(self.rng.below(victims.len() as u64) as usize));
         let (rot, pick) = (Rot::NoiseSector, self.rng.next());
         let lost = DiskFault::Rot { victim: winner, place: Place::Log, rot, pick, power: true };
-        let lost = if self.rng.chance(700) { FaultKind::Disk(lost) } else { FaultKind::PowerLoss(winner) };
+        let lost = if self.rng.chance(700) { FaultSpec::Disk(lost) } else { FaultSpec::PowerLoss(winner) };
         self.add(over..over + 2_000, lost);
         let all_crash = self.rng.chance(500);
         for victim in victims.into_iter().map(Victim::Node) {
             if is_slow {
                 let factor = self.rng.between(3, 20);
-                self.add(begins + 5 * beat..over + beat, FaultKind::Disk(DiskFault::Slow { victim, factor }));
+                self.add(begins + 5 * beat..over + beat, FaultSpec::Disk(DiskFault::Slow { victim, factor }));
             }
             if all_crash {
                 let at = over + self.rng.skewed(0, 100);
                 let down = at..at + self.rng.skewed(50, 2_000);
-                self.add(down, FaultKind::PowerLoss(victim));
+                self.add(down, FaultSpec::PowerLoss(victim));
             }
         }
     }

@@ -11,7 +11,7 @@ mod members;
 use std::ops::Range;
 
 use super::choice::{two_nodes, weighted};
-use super::{DiskFault, Fault, FaultKind, Setup, Victim, Workload};
+use super::{DiskFault, FaultSpec, NodeSetup, TimedFault, Victim, Workload};
 use crate::SplitMix;
 use crate::platform::{CRASH_POINTS, CrashPoint};
 
@@ -25,7 +25,7 @@ const MOVED_PER_MILLE: u32 = 650;
 /// The incident of a run.
 #[derive(Debug, Default)]
 pub(super) struct Incident {
-    pub(super) faults: Vec<Fault>,
+    pub(super) faults: Vec<TimedFault>,
     /// Whether any of the faults needs disks.
     pub(super) needs_disks: bool,
     /// Whether the run has no other faults.
@@ -60,7 +60,7 @@ pub(super) fn draw(
     rng: &mut SplitMix,
     nodes: u32,
     heal_ms: u64,
-    setup: &mut Setup,
+    setup: &mut NodeSetup,
     workload: &mut Workload,
 ) -> Incident {
     if !rng.chance(PER_MILLE) {
@@ -83,22 +83,22 @@ pub(super) fn draw(
         fault.at_ms = fault.at_ms.min(heal_ms);
         fault.for_ms = fault.for_ms.min(heal_ms - fault.at_ms);
     }
-    let needs_disks = faults.iter().any(|fault| matches!(fault.kind, FaultKind::Disk(_)));
+    let needs_disks = faults.iter().any(|fault| matches!(fault.kind, FaultSpec::Disk(_)));
     Incident { faults, needs_disks, is_exclusive: rng.chance(exclusive_per_mille) }
 }
 
 struct IncidentBuilder<'a> {
     rng: &'a mut SplitMix,
     nodes: u32,
-    setup: &'a mut Setup,
+    setup: &'a mut NodeSetup,
     workload: &'a mut Workload,
-    faults: Vec<Fault>,
+    faults: Vec<TimedFault>,
     exclusive_per_mille: u32,
 }
 
 impl IncidentBuilder<'_> {
-    fn add(&mut self, time: Range<u64>, kind: FaultKind) {
-        self.faults.push(Fault { at_ms: time.start, for_ms: time.end.saturating_sub(time.start), kind });
+    fn add(&mut self, time: Range<u64>, kind: FaultSpec) {
+        self.faults.push(TimedFault { at_ms: time.start, for_ms: time.end.saturating_sub(time.start), kind });
     }
 
     fn node(&mut self) -> u32 {
@@ -142,13 +142,13 @@ impl IncidentBuilder<'_> {
     fn take_offline(&mut self, node: u32, time: Range<u64>) -> bool {
         let victim = Victim::Node(node);
         let kind = match self.rng.below(5) {
-            0 => FaultKind::Kill(victim),
-            1 => FaultKind::PowerLoss(victim),
-            2 => FaultKind::Clog(node),
-            3 => FaultKind::Pause(victim),
-            _ => FaultKind::Partition(vec![node]),
+            0 => FaultSpec::Kill(victim),
+            1 => FaultSpec::PowerLoss(victim),
+            2 => FaultSpec::Clog(node),
+            3 => FaultSpec::Pause(victim),
+            _ => FaultSpec::Partition(vec![node]),
         };
-        let starts_again = matches!(kind, FaultKind::Kill(_) | FaultKind::PowerLoss(_));
+        let starts_again = matches!(kind, FaultSpec::Kill(_) | FaultSpec::PowerLoss(_));
         self.add(time, kind);
         starts_again
     }
@@ -173,7 +173,7 @@ impl IncidentBuilder<'_> {
         let point = points[self.rng.below(points.len() as u64) as usize];
         let (power, down_ms) = (self.rng.chance(600), self.rng.skewed(5, 1_000));
         let nth = if starts && point.is_of_every_start() { 2 } else { 1 };
-        let kind = FaultKind::Disk(DiskFault::CrashPoint { victim, point, nth, power });
+        let kind = FaultSpec::Disk(DiskFault::CrashPoint { victim, point, nth, power });
         self.add(from..from + down_ms, kind);
     }
 }
@@ -181,13 +181,13 @@ impl IncidentBuilder<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::Plan;
+    use crate::plan::RunPlan;
 
     #[test]
     fn incidents_fit_their_run_and_move_client_bursts() {
         let (mut incidents, mut exclusive, mut moved) = (0, 0, 0);
         for seed in 0..400 {
-            let mut plan = Plan { faults: Vec::new(), ..Plan::draw(seed) };
+            let mut plan = RunPlan { faults: Vec::new(), ..RunPlan::draw(seed) };
             // Single-node runs have no incidents.
             plan.nodes = plan.nodes.max(3);
             // The latency between regions is drawn after the incident.
@@ -200,7 +200,7 @@ mod tests {
             moved += u32::from(plan.workload.bursts_ms != [600; 4]);
             plan.faults = incident.faults;
             if plan.setup.memory {
-                plan.faults.retain(|fault| !matches!(fault.kind, FaultKind::Disk(_)));
+                plan.faults.retain(|fault| !matches!(fault.kind, FaultSpec::Disk(_)));
             }
             plan.faults.sort_by_key(|fault| fault.at_ms);
             plan.check().expect("the plan is valid");
