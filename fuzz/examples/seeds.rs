@@ -1,4 +1,4 @@
-//! Writes the corpus that fuzzing starts from: valid encodings, and inputs that lead to long histories of a log.
+//! Writes the seed corpus: valid encodings, and inputs that lead to long histories of a log.
 //!
 //! Run `cargo run --example seeds` in this folder. It overwrites its own files, and leaves all others.
 
@@ -77,8 +77,8 @@ fn messages() {
     let remove = MemberAction::Remove { who: "a".to_owned(), force: true };
     let done = MemberDone { cluster: ClusterId(5), node: NodeId(3), at: LogId::new(1, 1) };
     let members = [
-        Request::Member(MemberRequest { deadline_ms: 500, command: join }).encode(),
-        Request::Member(MemberRequest { deadline_ms: 500, command: remove }).encode(),
+        Request::Member(MemberRequest { deadline_ms: 500, action: join }).encode(),
+        Request::Member(MemberRequest { deadline_ms: 500, action: remove }).encode(),
         Response::Member(Ok(done)).encode(),
         Response::Member(Err(MembershipError::new(MemberErrorKind::Taken, "taken"))).encode(),
     ];
@@ -298,7 +298,7 @@ fn etcd_requests() {
     let (keys, delete) = (Vec::from_iter((b'a'..=b'p').flat_map(leased)), step(2, b"\x0a\x01a\x12\x01k"));
     let script = [step(12, &[]), grant, keys, delete, leased(b'g'), step(7, &[7]), range, step(9, &[1]).repeat(12)];
     write("etcd_request", "tombstones", script.concat());
-    // The decoder of protobuf takes 100 levels, and an action adds one.
+    // The protobuf decoder allows 100 levels, and a command adds one.
     let wrap =
         |inner| TxnRequest { success: vec![quorate_kv::api::Request::Txn(inner).into()], ..TxnRequest::default() };
     let innermost = json::parse(br#"{"success":[{"request_put":{"key":"YQ==","prev_kv":true}}]}"#).ok();

@@ -17,7 +17,7 @@ use super::input::Input;
 /// How every handshake payload begins.
 const HANDSHAKE_MAGIC: &[u8] = b"quorate\0";
 
-/// Takes the frames out of a stream that arrives in pieces of `piece` bytes.
+/// Decodes the frames of a stream that arrives in pieces of `piece` bytes.
 fn frames(stream: &[u8], piece: usize, bytes_max: usize) -> (Vec<Frame>, Option<FrameError>) {
     let (mut buf, mut frames) = (BytesMut::new(), Vec::new());
     for piece in stream.chunks(piece) {
@@ -33,7 +33,7 @@ fn frames(stream: &[u8], piece: usize, bytes_max: usize) -> (Vec<Frame>, Option<
     (frames, None)
 }
 
-/// Encodes what was decoded and decodes it again: it must be the same.
+/// Asserts that a decoded value survives encoding and decoding.
 fn round_trips<T: PartialEq + Debug>(
     value: Result<T, DecodeError>,
     encode: impl FnOnce(&T) -> Vec<Bytes>,
@@ -61,8 +61,8 @@ fn handshake(payload: &Bytes) {
     }
 }
 
-/// Runs the frame decoder and the handshake. A stream has the same frames however it is cut, what was encoded is decoded
-/// again, and nothing panics.
+/// Fuzzes the frame decoder and the handshake: nothing panics, frames round-trip, and a stream yields the same frames
+/// however it is split.
 pub fn frame(data: &[u8]) {
     let mut input = Input(data);
     let (piece, kind, what, id) = (usize::from(input.u8()) + 1, input.u8(), input.u8(), input.u64());
@@ -101,7 +101,7 @@ pub fn frame(data: &[u8]) {
     handshake(&[HANDSHAKE_MAGIC, input.0].concat().into());
 }
 
-/// Runs every decoder of messages and small records: nothing panics, and what decodes survives encoding.
+/// Fuzzes the decoders of messages and small records: nothing panics, and decoded values round-trip.
 ///
 /// The first byte of the input is the `what` of the frame, the rest is its payload.
 pub fn message(data: &[u8]) {

@@ -11,7 +11,7 @@ use quorate_core::log::{Flush, LogCorruption, Recovered, recover};
 
 const SECTOR_BYTES: usize = 512;
 
-/// Segment files by number: what a read sees, and what a power loss leaves.
+/// Segment files by number: what a read sees, and what survives a power loss.
 #[derive(Clone, Debug, Default)]
 pub struct LogDisk {
     pub files: BTreeMap<u64, Vec<u8>>,
@@ -90,8 +90,8 @@ impl LogDisk {
         self.files = self.durable.clone();
     }
 
-    /// Recovers the log. Checks that every place in the result is within its file, so that a reader never allocates more than the
-    /// file has bytes.
+    /// Recovers the log. Checks that every location in the result is within its file, so that a reader never allocates
+    /// more than the file's size.
     pub fn recover(&self, log: Option<LogIdentity>, applied: Option<LogId>) -> Result<Recovered, LogCorruption> {
         let facts: BTreeMap<u64, SegmentFacts> =
             self.files.iter().map(|(&n, bytes)| (n, scan_segment(n, &bytes.clone().into(), log))).collect();

@@ -14,18 +14,19 @@ use quorate_kv::{
 
 use super::input::Input;
 
-/// With this budget a command deletes two keys by itself, and leaves a range tombstone for the rest.
+/// With this budget a command deletes two keys directly, and leaves a range tombstone for the rest.
 const SMALL_BUDGET: Work = Work { rows: 64, ..Settings::WORK_MAX };
 
 type Keys = BTreeMap<Bytes, KeyValue>;
 
-/// Runs a script of requests, each a kind, a length and that many bytes. Nothing panics, a refusal changes no key, a request makes
-/// one revision at most, its events lead from the old keys to the new ones, and the old ones can still be read.
+/// Runs a script of requests, each a kind, a length and that many bytes. Nothing panics, a rejected request changes no
+/// key, a request creates at most one revision, its events lead from the old keys to the new ones, and the old keys
+/// stay readable.
 pub fn etcd_request(data: &[u8]) {
     let (mut input, mut store) = (Input(data), Store::new());
     while !input.is_empty() {
         let (kind, len) = (input.u8(), usize::from(input.u16()));
-        // The server refuses what does not decode.
+        // The server rejects requests that do not decode.
         let _ = store.step(kind, input.bytes(len));
     }
 }
@@ -37,14 +38,14 @@ pub struct Store {
 }
 
 impl Store {
-    /// An empty one with a history.
+    /// An empty store with a history.
     pub fn new() -> Self {
         let (mut state, context) = (BTreeMap::new(), Context::new(LogId::default()).as_version(Kv.version()));
         Kv.apply(&context, &KvCommand::Init { cluster: 1 }.encode(), &mut state);
         Self { state, context }
     }
 
-    /// Applies a transaction if it passes the checks. One that only reads has the same answer without the log.
+    /// Applies a transaction if it is valid. A read-only transaction has the same response without the log.
     pub fn txn(&mut self, txn: TxnRequest) {
         if txn.check().is_err() {
             return;
@@ -86,19 +87,21 @@ impl Store {
     fn execute(&mut self, command: &KvCommand) -> KvResponse {
         let (revision, keys) = (kv::revision(&self.state), self.keys(0));
         let response = Kv.apply(&self.context, &command.encode(), &mut self.state);
-        let response = KvResponse::decode(&response).expect("the machine understands what has passed the checks");
+        let response = KvResponse::decode(&response).expect("a response");
         assert_eq!(response.revision, kv::revision(&self.state));
         assert!((revision..=revision + u64::from(response.outcome.is_ok())).contains(&response.revision));
         self.check_since(revision, keys);
         response
     }
 
-    /// Any bytes as a named write, on a copy of the state. If they have got a receipt, their repeat changes nothing.
+    /// Applies arbitrary bytes as an idempotent write, on a copy of the state. If they got a record, their retry
+    /// changes nothing.
     fn apply_twice(&self, request: IdempotentCommand) {
         let (mut state, command) = (self.state.clone(), request.into_command());
-        let first = IdempotentResponse::from_response(&Kv.apply(&self.context, &command, &mut state)).expect("a reply");
+        let first =
+            IdempotentResponse::from_response(&Kv.apply(&self.context, &command, &mut state)).expect("a response");
         let before = state.clone();
-        match IdempotentResponse::from_response(&Kv.apply(&self.context, &command, &mut state)).expect("a reply") {
+        match IdempotentResponse::from_response(&Kv.apply(&self.context, &command, &mut state)).expect("a response") {
             IdempotentResponse::Repeated(cached) => {
                 assert!(state == before && (cached.is_cut || first == IdempotentResponse::First(cached.answer)))
             }
@@ -115,7 +118,7 @@ impl Store {
         self.check_since(revision, keys);
     }
 
-    /// `keys` are what there was at `revision`.
+    /// `keys` are the keys at `revision`.
     fn check_since(&self, revision: u64, mut keys: Keys) {
         assert_eq!(self.keys(revision), keys);
         for event in self.events_after(revision) {

@@ -1,6 +1,6 @@
 //! Reads decisions from the fuzzer's bytes. After their end it reads zeros, so that every input is valid.
 
-/// What is left of an input.
+/// The unread part of an input.
 pub struct Input<'a>(pub &'a [u8]);
 
 impl<'a> Input<'a> {

@@ -8,8 +8,8 @@ use quorate_kv::json::{self, Json, Objects, Value};
 
 use super::etcd::Store;
 
-/// Reads the input as each request, and as a stream of transactions, which are applied. Nothing panics, what is read survives
-/// writing, and a stream has the same objects however it is cut.
+/// Parses the input as each kind of request, and as a stream of transactions, which are applied. Nothing panics, parsed
+/// messages round-trip, and a stream yields the same objects however it is split.
 pub fn etcd_json(data: &[u8]) {
     read::<RangeRequest>(data);
     read::<PutRequest>(data);

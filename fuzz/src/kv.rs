@@ -11,8 +11,8 @@ use super::input::Input;
 
 type Map = BTreeMap<Bytes, Bytes>;
 
-/// Runs the decoders of commands, responses and documents, and the machine itself with arbitrary commands. Nothing
-/// panics, what decodes survives encoding, a document is kept to the byte, and revisions count the writes.
+/// Fuzzes the decoders of commands, responses and documents, and the state machine with arbitrary commands. Nothing
+/// panics, decoded values round-trip, documents are stored verbatim, and revisions count the writes.
 pub fn kv_command(data: &[u8]) {
     let whole = Bytes::copy_from_slice(data);
     if let Ok(command) = KvCommand::decode(&whole) {
@@ -115,7 +115,7 @@ fn check_outcome(command: &KvCommand, outcome: &KvOutcome, before: &Map, after: 
     }
 }
 
-/// Signed commands and edits: nothing panics, and what is barred changes nothing.
+/// Signed commands and auth commands: nothing panics, and an unauthorized command changes nothing.
 fn auth_commands(data: &[u8]) {
     let (mut input, mut state) = (Input(data), Map::default());
     while !input.is_empty() {

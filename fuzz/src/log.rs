@@ -1,4 +1,4 @@
-//! Recovery of the log: from arbitrary bytes, from crashes, and from a valid log that was damaged.
+//! WAL recovery: from arbitrary bytes, from crashes, and from a valid log that was corrupted.
 
 use std::collections::BTreeMap;
 
@@ -17,12 +17,12 @@ const LOG: LogIdentity = LogIdentity { uuid: 0xfeed, node_id: NodeId(7) };
 const SMALL: LogOptions = LogOptions { segment_bytes: 6 * BLOCK_BYTES, batch_bytes_max: 3000 };
 const ACTIONS_MAX: usize = 24;
 
-/// The first byte of the input chooses: arbitrary segment files; a history with crashes; the same, then damage; the
+/// The first byte of the input selects: arbitrary segment files; a history with crashes; the same, then corruption; the
 /// same, then changes with corrected checksums.
 ///
-/// Recovery never panics. It finds what was durable before a crash, and nothing that was never written. From a damaged log
-/// it returns a state that the log once had, or refuses. It never loses sealed records because of a single flipped bit.
-/// After the first flush of a recovered log, recovery finds the same state.
+/// Recovery never panics. It finds what was durable before a crash, and nothing that was never written. From a corrupt
+/// log it returns a state that the log once had, or an error. A single flipped bit never loses sealed records. After
+/// the first flush of a recovered log, recovery finds the same state.
 pub fn log_recovery(data: &[u8]) {
     let mut input = Input(data);
     match input.u8() % 4 {
@@ -57,14 +57,14 @@ fn check_recovery(disk: &mut LogDisk, log: Option<LogIdentity>, applied: Option<
     let identity = log.or(recovered.log).unwrap_or(LOG);
     let (_, first) = LogWriter::open(identity, SMALL, recovered.resume.clone());
     disk.flush(&first);
-    let again = disk.recover(Some(identity), applied).expect("what was recovered is whole");
+    let again = disk.recover(Some(identity), applied).expect("a recovered log is valid");
     assert_eq!(facts(&again), facts(&recovered));
     assert_eq!(again.resume.base.boot_epoch, recovered.resume.base.boot_epoch + 1);
     assert!(!again.reset && again.cut.is_none());
     Some(recovered)
 }
 
-/// What a recovery found in the log, without the places of the entries.
+/// What a recovery found in the log, without the locations of the entries.
 fn facts(recovered: &Recovered) -> (State, Vec<bool>) {
     let base = &recovered.resume.base;
     let state = State {
@@ -232,12 +232,13 @@ impl History {
         if let Some(flush) = writer.next_batch() {
             self.disk.kill_in(&flush, steps, || coins.flip());
         }
-        // The writes of a killed process stay in the page cache, where the next process finds them. A power loss removes them.
+        // The writes of a killed process stay in the page cache, where the next process finds them. A power loss
+        // removes them.
         if power & 1 == 1 {
             self.disk.lose_power(|| coins.flip());
         }
         if power & 2 == 2 {
-            let recovered = self.disk.recover(Some(LOG), self.applied).expect("no damage was done");
+            let recovered = self.disk.recover(Some(LOG), self.applied).expect("nothing was corrupted");
             let (_, first) = LogWriter::open(LOG, SMALL, recovered.resume);
             self.disk.kill_in(&first, usize::from(power >> 4), || coins.flip());
             if power & 4 == 4 {
@@ -249,11 +250,11 @@ impl History {
 
     /// Restarts after a crash. Everything durable must be there, and the result must be a state that the log had.
     fn reopen(&mut self, log: Option<LogIdentity>) -> LogWriter {
-        let recovered = self.disk.recover(log, self.applied).expect("no damage was done");
+        let recovered = self.disk.recover(log, self.applied).expect("nothing was corrupted");
         assert!(!recovered.reset);
         let found = facts(&recovered).0;
         let count = self.matching(self.durable, &found);
-        let count = count.unwrap_or_else(|| panic!("{found:?} is no state since ticket {}", self.durable));
+        let count = count.unwrap_or_else(|| panic!("{found:?} is not a state since ticket {}", self.durable));
         self.check_content(&recovered);
         self.pushed.truncate(count);
         (self.durable, self.sealed, self.tickets_before) = (count, count, count);
@@ -274,12 +275,14 @@ impl History {
         })
     }
 
-    /// Checks that every entry that was found is one that was written, to the byte.
+    /// Checks that every recovered entry equals one that was written.
     fn check_content(&self, recovered: &Recovered) {
         for (id, location, membership) in &recovered.entries {
-            let bytes =
-                self.disk.read(location.segment, location.offset, location.len.into()).expect("its place is in a file");
-            let record = decode_one(&bytes.to_vec().into()).expect("its record is whole");
+            let bytes = self
+                .disk
+                .read(location.segment, location.offset, location.len.into())
+                .expect("the location is in a file");
+            let record = decode_one(&bytes.to_vec().into()).expect("the record is valid");
             assert!(self.pushed.contains(&record), "{id} was never written");
             assert!(matches!(&record, Record::Entry(entry) if entry.log_id == *id
                 && matches!(entry.payload, Payload::Membership(_)) == *membership));
@@ -354,7 +357,7 @@ fn corrupted(input: &mut Input<'_>) {
         let earlier = (0..=history.pushed.len()).map(|n| state_after(&history.pushed[..n]).reset(history.applied));
         assert!(earlier.into_iter().any(|state| state == found), "{found:?} was never a state of the log");
     } else {
-        assert!(history.matching(from, &found).is_some(), "{found:?} was no state of the log since ticket {from}");
+        assert!(history.matching(from, &found).is_some(), "{found:?} was not a state of the log since ticket {from}");
     }
     history.check_content(&recovered);
     check_recovery(&mut history.disk, Some(LOG), history.applied);

@@ -66,8 +66,8 @@ fn backup(parts: &[&[u8]]) -> Result<u64, SnapshotError> {
     verifier.finish()
 }
 
-/// Runs every decoder, with the checksums in the input and with corrected ones. Then it changes a whole snapshot, which must be
-/// refused, or yield exactly the pairs that were written.
+/// Fuzzes every decoder, with the input's checksums and with corrected ones. Then corrupts a whole snapshot, which must
+/// be rejected or yield exactly the written pairs.
 pub fn snapshot(data: &[u8]) {
     decoders(&Bytes::copy_from_slice(data));
     let _ = backup(&[data]);
@@ -122,7 +122,7 @@ fn corrupted(data: &[u8]) {
     let manifest = Manifest::default().encode();
     let encoded = std::iter::once(&manifest).chain(&chunks).map(|part| &**part);
     let parts: Vec<&[u8]> = encoded.chain([&*trailer]).collect();
-    // The verifier refuses a chunk that is cut to nothing, but in the bytes of a backup such a chunk leaves no trace.
+    // The verifier rejects a chunk that is truncated to nothing, but in a backup such a chunk leaves no trace.
     if let Ok(pairs) = backup(&parts) {
         assert_eq!(pairs, written.iter().filter(|(key, _)| is_machine_key(key)).count() as u64);
     }

@@ -8,7 +8,7 @@ use quorate_core::store_index::{FileUsage, StoredRow};
 
 use super::input::Input;
 
-/// What decodes is what was encoded. Two written headers, changed as the input says, give one of the two or an error.
+/// Decoded values round-trip. Two written headers, corrupted as the input says, yield one of the two or an error.
 /// Blocks and checksums do not overlap.
 pub fn store_file(data: &[u8]) {
     if let Ok(generation) = decode_current(data) {
@@ -70,9 +70,9 @@ fn block_layout(block: u64, blocks: u64) {
         let run = (range.len() / BLOCK_BYTES) as u64;
         let last = first + run - 1;
         assert_eq!(group_of(first), group_of(last), "a run lies within a group");
-        assert_eq!(block_at(last) - block_at(first), (run - 1) * BLOCK_BYTES as u64, "and in one stretch");
-        assert!(block_at(first) > group_at(group_of(first)), "after the sums of its group");
-        assert!(block_at(last) < group_at(group_of(first) + 1), "before those of the next");
+        assert_eq!(block_at(last) - block_at(first), (run - 1) * BLOCK_BYTES as u64, "a run is contiguous");
+        assert!(block_at(first) > group_at(group_of(first)), "a run follows the checksums of its group");
+        assert!(block_at(last) < group_at(group_of(first) + 1), "a run precedes the next group");
         next += run;
     }
     assert_eq!(next, block + blocks);

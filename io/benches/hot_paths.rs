@@ -1,6 +1,6 @@
-//! What every write and read goes through, each part by itself: `cargo bench --profile dist -p quorate`. Compare with
-//! another commit on the same machine, not with figures from elsewhere.
-#![allow(missing_docs, reason = "a program")]
+//! Microbenchmarks of the write and read paths: `cargo bench --profile dist -p quorate`. Compare with another commit on
+//! the same machine, not with figures from elsewhere.
+#![allow(missing_docs, reason = "a benchmark binary")]
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "measures real time")]
 
 use std::collections::BTreeMap;
@@ -31,7 +31,7 @@ type Store = StateMachineStore<TokioPlatform>;
 const LOG: LogIdentity = LogIdentity { uuid: 1, node_id: NodeId(1) };
 const VALUE_BYTES: usize = 256;
 const KEYS: u64 = 10_000;
-/// Entries of one message, of one flush, of one call of the state machine.
+/// The entries per message, per flush and per call of the state machine.
 const BATCH_LEN: u64 = 16;
 
 fn main() {
@@ -98,7 +98,7 @@ fn log_append(bencher: Bencher<'_, '_>) {
     });
 }
 
-/// Files as a log of some segments leaves them.
+/// The files of a log with several segments.
 fn segments() -> BTreeMap<u64, Bytes> {
     let mut files = BTreeMap::<u64, Vec<u8>>::new();
     let (mut writer, mut flush) = LogWriter::open(LOG, LogOptions::default(), Resume::default());
@@ -135,7 +135,7 @@ fn recovery_scan(bencher: Bencher<'_, '_>) {
     let bytes: usize = files.values().map(Bytes::len).sum();
     bencher.counter(BytesCount::new(bytes)).bench_local(|| {
         let facts = files.iter().map(|(segment, bytes)| (*segment, scan_segment(*segment, bytes, Some(LOG))));
-        recover(&facts.collect(), Some(LOG), None).expect("it is whole").entries.len()
+        recover(&facts.collect(), Some(LOG), None).expect("the log is valid").entries.len()
     });
 }
 

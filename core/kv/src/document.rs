@@ -1,15 +1,13 @@
-//! JSON documents that are checked and then kept as they are.
+//! JSON documents, which are validated and then stored verbatim.
 
 use bytes::Bytes;
 use serde_json::value::RawValue;
 
-/// The deepest nesting of arrays and objects in a document. Many parsers stop at 100 levels (Ruby's, protobuf's), 128
-/// (`serde_json`) or a little more, and a page of a listing puts three levels around a document. If a document nested deeper,
-/// a client could not parse the whole page.
+/// The maximum nesting depth of a document. Many parsers stop at about 100 (Ruby, protobuf) or 128 (`serde_json`)
+/// levels, and a listing adds three. A deeper document would make the whole page unparsable.
 pub const DEPTH_MAX: usize = 96;
 
-/// Exactly one JSON value (RFC 8259) in UTF-8, in the bytes in which it was sent, without whitespace around it. It nests no
-/// deeper than [`DEPTH_MAX`].
+/// One verbatim JSON value (RFC 8259) in UTF-8, without surrounding whitespace, at most [`DEPTH_MAX`] levels deep.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Document(Bytes);
 
@@ -17,7 +15,7 @@ pub struct Document(Bytes);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason} at line {line} column {column}")]
 pub struct NotJson {
-    /// What is wrong there.
+    /// The syntax error.
     pub reason: String,
     /// The line, from 1; 0 if the position is unknown.
     pub line: usize,
@@ -26,7 +24,7 @@ pub struct NotJson {
 }
 
 impl Document {
-    /// Checks `bytes`; the document is a slice of them. The check does not recurse.
+    /// Validates `bytes` without recursion. The document is a slice of them.
     ///
     /// # Errors
     /// See [`NotJson`].
@@ -49,30 +47,30 @@ impl Document {
         }
     }
 
-    /// These bytes as JSON, if they are exactly a document, and one that common parsers take: they refuse half of a surrogate pair, and a number that is too
-    /// large for a float of 64 bits.
+    /// The bytes as JSON, if they are exactly a document that common parsers accept: those reject a lone surrogate, and
+    /// a number too large for a 64-bit float.
     pub fn portable(bytes: &[u8]) -> Option<&RawValue> {
         let raw = serde_json::from_slice::<&RawValue>(bytes).ok()?;
         (raw.get().len() == bytes.len() && too_deep(bytes).is_none() && is_portable(raw.get())).then_some(raw)
     }
 
-    /// A document that [`Document::parse`] checked before it was encoded.
+    /// A document that [`Document::parse`] validated before it was encoded.
     pub(super) fn trusted(bytes: Bytes) -> Self {
         Self(bytes)
     }
 
-    /// Its bytes, shared.
+    /// The document's bytes, without copying them.
     pub fn bytes(&self) -> Bytes {
         self.0.clone()
     }
 
-    /// Its bytes.
+    /// The document's bytes.
     pub fn into_bytes(self) -> Bytes {
         self.0
     }
 }
 
-/// What is wrong with a text that begins with one. Editors and shells on Windows write it, and nobody sees it.
+/// The error for a text with a byte order mark, which Windows editors and shells add invisibly.
 fn byte_order_mark(bytes: &[u8]) -> Option<String> {
     let encoding = match bytes {
         [0xef, 0xbb, 0xbf, ..] => "UTF-8",
@@ -80,7 +78,7 @@ fn byte_order_mark(bytes: &[u8]) -> Option<String> {
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => "UTF-16",
         _ => return None,
     };
-    Some(format!("JSON is UTF-8 without a byte order mark (BOM), and this text has that of {encoding}"))
+    Some(format!("JSON is UTF-8 without a byte order mark (BOM), but this text has the BOM of {encoding}"))
 }
 
 /// See [`Document::portable`]. `json` is valid.
@@ -97,7 +95,7 @@ fn is_portable(mut json: &str) -> bool {
     true
 }
 
-/// What follows a number; `None` if it is too large.
+/// The text after a number; `None` if the number is too large.
 fn after_number(json: &str) -> Option<&str> {
     let len = json.bytes().position(|byte| !matches!(byte, b'0'..=b'9' | b'.' | b'e' | b'E' | b'+' | b'-'));
     let (number, rest) = json.split_at(len.unwrap_or(json.len()));
@@ -105,7 +103,7 @@ fn after_number(json: &str) -> Option<&str> {
     (is_small || number.parse().is_ok_and(f64::is_finite)).then_some(rest)
 }
 
-/// What follows a string whose first quote is passed; `None` if it has half of a surrogate pair.
+/// The text after a string whose opening quote is consumed; `None` if the string has a lone surrogate.
 fn after_string(mut json: &str) -> Option<&str> {
     let unit = |escape: &str| u16::from_str_radix(escape.strip_prefix("\\u")?.get(..4)?, 16).ok();
     loop {
@@ -119,10 +117,10 @@ fn after_string(mut json: &str) -> Option<&str> {
     }
 }
 
-/// The first place where JSON nests deeper than [`DEPTH_MAX`], if there is one.
+/// The first position at which the JSON nests deeper than [`DEPTH_MAX`].
 fn too_deep(json: &[u8]) -> Option<NotJson> {
     let opens = |byte: &&u8| matches!(byte, b'[' | b'{');
-    // This is true for nearly every document, and the count is fast: it takes many bytes at a time.
+    // The fast path for nearly every document: counting is vectorized.
     if json.iter().filter(opens).count() <= DEPTH_MAX {
         return None;
     }
@@ -195,7 +193,7 @@ mod tests {
         ] {
             assert!(parse(text).is_err(), "{text:?}");
         }
-        let error = parse("{\n  \"a\": x}").expect_err("x is no value");
+        let error = parse("{\n  \"a\": x}").expect_err("x is not a value");
         assert_eq!((error.line, error.column), (2, 8));
         assert_eq!(error.to_string(), "expected value at line 2 column 8");
     }
@@ -203,13 +201,13 @@ mod tests {
     #[test]
     fn the_error_names_a_byte_order_mark() {
         for (text, encoding) in [(&b"\xef\xbb\xbf1"[..], "UTF-8"), (b"\xff\xfe1\0", "UTF-16")] {
-            let reason = parse(text).expect_err("it has one").reason;
+            let reason = parse(text).expect_err("a BOM is rejected").reason;
             assert!(reason.contains("byte order mark") && reason.ends_with(encoding), "{reason}");
         }
     }
 
     proptest::proptest! {
-        /// `serde_json` is such a parser, when it makes values.
+        /// `serde_json` is a strict parser when it builds a `Value`.
         #[test]
         fn portable_accepts_exactly_what_a_strict_parser_accepts(
             string in r#"(\\ud83d|\\uDE00|\\u0041|\\\\|\\"|ud800|1e400|é){0,4}"#,
@@ -228,7 +226,7 @@ mod tests {
         let nested = |open: &str, inner: &str, close: &str, depth| open.repeat(depth) + inner + &close.repeat(depth);
         for (open, inner, close) in [("[", "", "]"), ("{\"a\":", "1", "}"), ("[0, ", "\"]]\\\"[[\"", "]")] {
             let deepest = nested(open, inner, close, DEPTH_MAX);
-            assert_eq!(parse(&deepest).expect("as deep as may be"), deepest);
+            assert_eq!(parse(&deepest).expect("the maximum depth"), deepest);
             // A parser with the usual limit can read a page that contains it.
             let page = format!("{{\"items\":[{{\"value\":{deepest}}}]}}");
             serde_json::from_str::<serde_json::Value>(&page).expect("the limit leaves room for a page");
@@ -237,7 +235,7 @@ mod tests {
                 assert_eq!((error.line, error.column), (1, 1 + DEPTH_MAX * open.len()), "{error}");
             }
         }
-        // Brackets side by side, or in strings, are no levels.
+        // Sibling brackets, and brackets in strings, do not nest.
         assert!(parse(format!("[{}0]", "[], {}, ".repeat(1000))).is_ok());
         assert!(parse(format!("\"{}\"", "[{\\\"".repeat(1000))).is_ok());
         let error = parse(format!("[\n {}", nested("[", "", "]", DEPTH_MAX) + "]")).expect_err("one too deep");

@@ -1,20 +1,19 @@
-//! Why a request changes nothing.
+//! The errors of reads and writes.
 
-/// The request cannot be carried out, and nothing was changed. The texts are those of etcd, without the `etcdserver: ` before them, since
-/// its clients compare them.
+/// Why a request changed nothing. Clients compare the texts, which are etcd's without the `etcdserver: ` prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error, prost::Enumeration)]
 #[non_exhaustive]
 pub enum KvError {
-    /// There is no key in it.
+    /// The key is empty.
     #[error("key is not provided")]
     EmptyKey = 0,
-    /// It keeps a value or a lease of a key that is not there.
+    /// `ignore_value` or `ignore_lease` is set, and the key does not exist.
     #[error("key not found")]
     KeyNotFound = 1,
-    /// It has a value, and is to keep the old one.
+    /// Both a value and `ignore_value` are set.
     #[error("value is provided")]
     ValueProvided = 2,
-    /// It has a lease, and is to keep the old one.
+    /// Both a lease and `ignore_lease` are set.
     #[error("lease is provided")]
     LeaseProvided = 3,
     /// A transaction has too many operations.
@@ -23,34 +22,34 @@ pub enum KvError {
     /// A transaction would change one key twice.
     #[error("duplicate key given in txn request")]
     DuplicateKey = 5,
-    /// There is no such order.
+    /// The sort order or target is unknown.
     #[error("invalid sort option")]
     InvalidSort = 6,
-    /// The history of that revision was dropped.
+    /// The revision was compacted.
     #[error("mvcc: required revision has been compacted")]
     Compacted = 7,
-    /// There is no such revision yet.
+    /// The revision does not exist yet.
     #[error("mvcc: required revision is a future revision")]
     FutureRevision = 8,
-    /// There is no such lease.
+    /// The lease does not exist.
     #[error("requested lease not found")]
     LeaseNotFound = 9,
-    /// There is a lease with this id.
+    /// A lease with this id already exists.
     #[error("lease already exists")]
     LeaseExists = 10,
-    /// No lease lives that long.
+    /// The TTL exceeds [`TTL_S_MAX`](crate::TTL_S_MAX).
     #[error("too large lease TTL")]
     TtlTooLarge = 11,
     /// A key is longer than [`KEY_BYTES_MAX`](crate::KEY_BYTES_MAX).
     #[error("key is too long")]
     KeyTooLong = 12,
-    /// A transaction that writes would also read too much: every replica has to do that, one after the other.
+    /// A read exceeds its memory limit, or a writing transaction would make every replica read too much.
     #[error("request is too large")]
     TooLarge = 13,
-    /// The store has reached its quota, or an alarm says so.
+    /// The store has reached its quota, or a `NOSPACE` alarm is raised.
     #[error("mvcc: database space exceeded")]
     NoSpace = 14,
-    /// An alarm says that the store is corrupt.
+    /// A `CORRUPT` alarm is raised.
     #[error("corrupt cluster")]
     Corrupt = 15,
     /// The [`MemberRegistry`](crate::MemberRegistry) was changed since it was read.

@@ -1,4 +1,4 @@
-//! The state of a store that goes on from the keys and leases of another one, such as etcd.
+//! Builds the state of a store from the keys and leases of another store, such as etcd.
 
 use std::collections::BTreeMap;
 
@@ -12,20 +12,23 @@ use crate::mvcc::state;
 use crate::rows::{RECORD, RevisionCounter, reattach, row};
 use crate::{KEY_BYTES_MAX, SKIPPED_BY_NEW_CLUSTER};
 
-/// So many bytes of a key an error shows.
+/// How many bytes of a key an error shows.
 const QUOTED_BYTES: usize = 80;
 
-/// Makes the rows of a state from what another store had at one revision. The state is all rows of [`Import::store`], and of [`Import::key`] and
-/// [`Import::lease`] for each key and each lease. No two calls make the same row, so the state need not fit into memory.
+/// Builds the rows of a state from another store's contents at one revision. The state consists of the rows of
+/// [`Import::store`], of [`Import::key`] for each key, and of [`Import::lease`] for each lease. No two calls return the
+/// same row, so the state need not fit into memory.
 ///
-/// The state is like that in a backup of the other cluster: the cluster that gets it goes on [far above](SKIPPED_BY_NEW_CLUSTER) its revision.
+/// The state acts as a backup of the other cluster: the cluster that restores it [bumps the
+/// revision](SKIPPED_BY_NEW_CLUSTER).
 ///
 /// ```
 /// use quorate_kv::{Import, api::KeyValue};
 ///
 /// let import = Import::new(0xe7cd, 90)?;
 /// let mut state = import.store();
-/// let kv = KeyValue { key: "a".into(), value: "1".into(), create_revision: 5, mod_revision: 80, version: 3, lease: 0 };
+/// let (key, value) = ("a".into(), "1".into());
+/// let kv = KeyValue { key, value, create_revision: 5, mod_revision: 80, version: 3, lease: 0 };
 /// state.extend(import.key(&kv)?);
 /// assert_eq!(quorate_kv::stored(&state, &kv.key, None)?.map(|stored| stored.kv), Some(kv));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -36,26 +39,26 @@ pub struct Import {
     revision: i64,
 }
 
-/// What the other store has, and this one cannot hold.
+/// Data of the other store that this store cannot represent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NotImported {
     /// The revision is not positive, or leaves no room for later ones.
-    #[error("no store can go on from revision {0}")]
+    #[error("revision {0} is out of range for an import")]
     Revision(i64),
     /// This key is empty, or longer than [`KEY_BYTES_MAX`].
     #[error("the key {} has {} bytes, and Quorate holds keys of 1 to {KEY_BYTES_MAX} bytes", quoted(.0), .0.len())]
     KeyLength(Bytes),
-    /// This key was changed before it was created, or after the store's revision, or never.
-    #[error("the revisions or the version of the key {} are impossible", quoted(.0))]
+    /// The key's version is not positive, or its revisions are out of order or after the store's revision.
+    #[error("the revisions or the version of the key {} are invalid", quoted(.0))]
     KeyRevisions(Bytes),
-    /// The lease has the id 0, or lives longer than [`TTL_S_MAX`](crate::TTL_S_MAX).
-    #[error("the id or the time to live of the lease {0:016x} is impossible")]
+    /// The lease has the id 0, or a TTL above [`TTL_S_MAX`](crate::TTL_S_MAX).
+    #[error("the id or the TTL of the lease {0:016x} is invalid")]
     Lease(i64),
 }
 
 impl Import {
-    /// For what the cluster with this id had at this revision.
+    /// Starts an import of this cluster's contents at this revision.
     ///
     /// # Errors
     /// [`NotImported::Revision`].
@@ -64,7 +67,7 @@ impl Import {
         (revision > 0 && has_room).then_some(Self { cluster, revision }).ok_or(NotImported::Revision(revision))
     }
 
-    /// The rows of the store itself. Its history begins at the revision.
+    /// The store's metadata rows. Its history starts at the imported revision.
     pub fn store(&self) -> BTreeMap<Bytes, Bytes> {
         let mut rows = BTreeMap::new();
         RevisionCounter { revision: self.revision.unsigned_abs(), ..RevisionCounter::default() }.write(&mut rows);
@@ -72,7 +75,7 @@ impl Import {
         rows
     }
 
-    /// The rows of a key. If it has a lease, the state needs the rows of that, too.
+    /// The rows of a key. If the key has a lease, the state also needs the rows of that lease.
     ///
     /// # Errors
     /// [`NotImported::KeyLength`], [`NotImported::KeyRevisions`].
@@ -86,7 +89,7 @@ impl Import {
         let version = kv.version.unsigned_abs();
         let record = Record {
             create_revision: kv.create_revision.unsigned_abs(),
-            // The place within the revision only leads to a row of the history, and there is none.
+            // The sub-revision only locates a history row, and there is none.
             at: Revision { main: kv.mod_revision.unsigned_abs(), sub: 0 },
             version,
             lease: kv.lease,
@@ -100,7 +103,7 @@ impl Import {
         Ok(rows)
     }
 
-    /// The rows of a lease. It has its whole time to live when the cluster begins: its owner may have renewed it until just before.
+    /// The rows of a lease. It starts with its full TTL: its owner may have renewed it just before the import.
     ///
     /// # Errors
     /// [`NotImported::Lease`].

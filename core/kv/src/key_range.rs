@@ -1,4 +1,4 @@
-//! Which keys a request is about.
+//! Key ranges, and the rows that they cover.
 
 use std::ops::{Bound, Range};
 
@@ -7,7 +7,7 @@ use quorate_core::{StateRef, Value};
 
 use crate::KEY_BYTES_MAX;
 
-/// A range of keys, as etcd writes it: a first key, and an end that is not part of it.
+/// A range of keys as in etcd: a first key and an exclusive end.
 ///
 /// | `range_end` | the range |
 /// |---|---|
@@ -20,12 +20,12 @@ pub enum KeyRange {
     Key(Bytes),
     /// This key and all after it.
     From(Bytes),
-    /// From the first to the second, without the second.
+    /// From the first key up to, but not including, the second.
     Between(Bytes, Bytes),
 }
 
 impl KeyRange {
-    /// The range of these two fields.
+    /// The range of a request's `key` and `range_end`.
     pub fn new(key: &Bytes, range_end: &Bytes) -> Self {
         match &range_end[..] {
             [] => Self::Key(key.clone()),
@@ -34,7 +34,7 @@ impl KeyRange {
         }
     }
 
-    /// Whether a key is in it.
+    /// Whether the range contains a key.
     pub fn contains(&self, key: &[u8]) -> bool {
         match self {
             Self::Key(one) => one[..] == *key,
@@ -43,33 +43,32 @@ impl KeyRange {
         }
     }
 
-    /// Whether a key can be in both.
+    /// Whether the two ranges have a key in common.
     pub fn overlaps(&self, other: &Self) -> bool {
         let first = self.first().max(other.first());
         self.contains(first) && other.contains(first)
     }
 
-    /// The least key that can be in it.
+    /// The inclusive lower bound.
     pub(crate) fn first(&self) -> &Bytes {
         match self {
             Self::Key(first) | Self::From(first) | Self::Between(first, _) => first,
         }
     }
 
-    /// The only key that can be in it, if there is only one.
     pub(crate) fn one(&self) -> Option<&Bytes> {
         if let Self::Key(key) = self { Some(key) } else { None }
     }
 
     /// Calls `each` for the rows of a kind that have these keys, until it returns `false`.
     pub(crate) fn scan(&self, state: &(impl StateRef + ?Sized), kind: u8, each: &mut dyn FnMut(&Bytes, Value) -> bool) {
-        // An ordered map may panic on a range that ends before it begins.
+        // An ordered map may panic if the end precedes the start.
         if let Some(rows) = Some(self.rows(kind)).filter(|rows| !rows.is_empty()) {
             state.range_values(Bound::Included(&rows.start), Bound::Excluded(&rows.end), each);
         }
     }
 
-    /// The rows of a kind that have these keys. It may end before it begins.
+    /// The rows of a kind that have these keys. The end may precede the start.
     pub(crate) fn rows(&self, kind: u8) -> Range<Vec<u8>> {
         // Further bytes change no comparison with a stored key.
         let row = |key: &[u8]| [&[kind], &key[..key.len().min(KEY_BYTES_MAX + 1)]].concat();

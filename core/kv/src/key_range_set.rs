@@ -1,4 +1,4 @@
-//! A set of keys, as ranges.
+//! A set of keys, stored as disjoint ranges.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -7,11 +7,10 @@ use bytes::Bytes;
 
 use crate::KeyRange;
 
-/// Ranges by their first keys, with a gap between any two.
+/// Ranges indexed by their first keys, with a gap between any two.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyRangeSet(BTreeMap<Bytes, RangeEnd>);
 
-/// Where a range ends.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum RangeEnd {
     Before(Bytes),
@@ -22,7 +21,7 @@ impl KeyRangeSet {
     /// Adds a range, and returns those parts of it that were not in the set.
     pub(crate) fn insert(&mut self, range: &KeyRange) -> Vec<KeyRange> {
         let (mut first, mut end, mut added) = (range.first().clone(), RangeEnd::of(range), Vec::new());
-        // The keys of `key_range` before this are in the set, or in `added`.
+        // The keys of `range` before this point are in the set or in `added`.
         let mut known = RangeEnd::Before(first.clone());
         if let Some((earlier, earlier_end)) = self.last_from(&first).filter(|(_, earlier_end)| **earlier_end >= known) {
             (first, known) = (earlier.clone(), earlier_end.clone());
@@ -44,7 +43,7 @@ impl KeyRangeSet {
         self.last_from(range.first()).is_some_and(|(_, end)| RangeEnd::of(range) <= *end)
     }
 
-    /// The end of the range that has this key.
+    /// The end of the range that contains this key.
     pub(crate) fn end_of(&self, key: &Bytes) -> Option<&RangeEnd> {
         self.last_from(key).map(|(_, end)| end).filter(|end| RangeEnd::Before(key.clone()) < **end)
     }
@@ -64,7 +63,7 @@ impl FromIterator<KeyRange> for KeyRangeSet {
 }
 
 impl RangeEnd {
-    /// A range without keys counts as its first key.
+    /// An empty range counts as its first key.
     fn of(range: &KeyRange) -> Self {
         match range {
             KeyRange::From(_) => Self::Open,
@@ -87,7 +86,9 @@ impl RangeEnd {
 
 #[cfg(test)]
 mod tests {
+    use proptest::collection::vec;
     use proptest::prelude::*;
+    use proptest::test_runner::{Config, RngSeed};
 
     use super::*;
 
@@ -101,10 +102,10 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(0), failure_persistence: None, ..ProptestConfig::default() })]
+        #![proptest_config(Config { rng_seed: RngSeed::Fixed(0), failure_persistence: None, ..Config::default() })]
 
         #[test]
-        fn a_set_covers_its_ranges_and_reports_each_new_key_once(ranges in proptest::collection::vec(key_range(), 0..8)) {
+        fn a_set_covers_its_ranges_and_reports_each_new_key_once(ranges in vec(key_range(), 0..8)) {
             let mut set = KeyRangeSet::default();
             let added: Vec<_> = ranges.iter().flat_map(|range| set.insert(range)).collect();
             for key in (0..18).flat_map(|byte| [vec![byte], vec![byte, 0], vec![byte, 1]]).map(Bytes::from) {

@@ -40,7 +40,7 @@
 //!
 //! # Rows
 //!
-//! The first byte of a row's key says what it is, and the module that owns it documents its format. Integers are
+//! The first byte of a row's key gives its kind, and the module that owns the kind documents its format. Integers are
 //! little-endian, unless they order rows. A changed format needs a new first byte, or a flag in the record.
 //!
 //! The store keeps a history from the first command that [needs one](KvCommand::starts_history). The history goes back
@@ -106,20 +106,20 @@ pub use self::txn::{read_short_txn, read_short_txn_within, read_txn, read_txn_wi
 #[allow(deprecated)]
 pub use self::compat::*;
 
-/// The longest key, in bytes. This is part of the format, and the same on every replica: [`Kv`] refuses longer keys, and the
-/// empty one. Even if every byte is percent-encoded, such a key fits into the 64 KiB that HTTP servers allow for a request line.
+/// The maximum key length in bytes, on every replica: [`Kv`] rejects longer keys and the empty key. Even fully
+/// percent-encoded, such a key fits into the 64 KiB that HTTP servers allow for a request line.
 pub const KEY_BYTES_MAX: usize = 4096;
 
-/// What a front end accepts. Replicas may have different limits: [`Kv`]'s `apply` does not use them.
+/// Request limits of an API. They may differ between replicas: [`Kv`] does not use them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// The longest document, in bytes, whitespace around it included.
+    /// The maximum document size in bytes, including surrounding whitespace.
     pub value_bytes_max: usize,
-    /// Items in a page when the request names no limit.
+    /// The page size when the request has no limit.
     pub page_items_default: usize,
-    /// The most items that a request may ask for.
+    /// The maximum page size.
     pub page_items_max: usize,
-    /// A page ends with the item that makes its keys and documents longer than this many bytes.
+    /// A page ends with the item that takes its keys and documents above this many bytes.
     pub page_bytes_max: usize,
 }
 
@@ -131,8 +131,7 @@ impl Default for Limits {
 
 /// The machine version that added the history, transactions and leases.
 const HISTORY: u32 = 1;
-/// The machine version that added [`Settings`], the [`MemberRegistry`] and idempotency keys. It treats revisions below
-/// 2 as etcd does.
+/// The machine version that added [`Settings`], the [`MemberRegistry`], idempotency keys, and etcd's revisions below 2.
 const QUOTAS: u32 = 2;
 /// The machine version that bounded the work of `apply`: transactions have a [budget](Settings::work_max), large
 /// deletes are [swept](PendingDelete) in steps, compaction resumes within a revision, revoked leases leave no rows,

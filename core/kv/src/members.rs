@@ -1,10 +1,10 @@
-//! What etcd's API knows of the members and consensus does not: their public ids, and alarms.
+//! The member registry: the member ids and alarms of etcd's API, which Raft does not know.
 //!
 //! ```text
-//! 'm' "roll"   a [`MemberRegistry`], as protobuf
+//! 'm' "roll"   a MemberRegistry, as protobuf
 //! ```
 //!
-//! The machine does not see the membership, so it only keeps the roll. A node decides about a change, and proposes the next edition.
+//! The state machine cannot see the Raft membership: a node decides on a change and proposes the next edition.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -15,45 +15,45 @@ use crate::{KvError, KvResult};
 
 const REGISTRY: &[u8] = b"mroll";
 
-/// The seats and alarms of a cluster.
+/// The member slots and alarms of a cluster.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct MemberRegistry {
-    /// Counts the changes.
+    /// The number of changes so far.
     #[prost(uint64, tag = "1")]
     pub edition: u64,
-    /// Only members that were added or updated through etcd's API have one.
+    /// The slots. Only members that were added or updated through etcd's API have one.
     #[prost(message, repeated, tag = "2")]
     pub seats: Vec<MemberSlot>,
-    /// Those that were raised by hand.
+    /// The manually raised alarms.
     #[prost(message, repeated, tag = "3")]
     pub alarms: Vec<Alarm>,
 }
 
-/// A public id, and who has it or will get it.
+/// A public member id, and the node that has or will get it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct MemberSlot {
     /// The public id.
     #[prost(fixed64, tag = "1")]
     pub id: u64,
-    /// As the client wrote them.
+    /// The peer URLs, as the client sent them.
     #[prost(string, repeated, tag = "2")]
     pub peer_urls: Vec<String>,
-    /// Whether it is for a learner.
+    /// Whether the slot is for a learner.
     #[prost(bool, tag = "3")]
     pub is_learner: bool,
-    /// The node that has it, or is being added for it; 0: none.
+    /// The node that has the slot or is being added for it; 0 for none.
     #[prost(fixed64, tag = "4")]
     pub node: u64,
-    /// Whether that node became a member: then no other one gets it.
+    /// Whether that node became a member. No other node can take the slot then.
     #[prost(bool, tag = "5")]
     pub is_taken: bool,
-    /// Until then, the nodes that were seen as members with other ids: it is for none of them.
+    /// Until the slot is taken: the nodes that were seen as members with other ids, and cannot take it.
     #[prost(fixed64, repeated, tag = "6")]
     pub not_for: Vec<u64>,
-    /// From then on, where the node was when the URLs were set. If it moves, they are outdated.
+    /// Once the slot is taken: the node's addresses when the URLs were set. If the node moves, the URLs are stale.
     #[prost(string, repeated, tag = "7")]
     pub seen_at: Vec<String>,
-    /// Whether a client removed it while its node was being added. If that node becomes a member, the leader removes it.
+    /// Whether the slot was removed while its node was being added. The leader removes that node if it joins.
     #[prost(bool, tag = "8")]
     pub is_cancelled: bool,
 }
@@ -61,7 +61,7 @@ pub struct MemberSlot {
 /// An alarm: etcd's `AlarmMember`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
 pub struct Alarm {
-    /// The public id of the member that it is about.
+    /// The public id of the affected member.
     #[prost(uint64, tag = "1")]
     pub member: u64,
     /// [`NO_SPACE`](Self::NO_SPACE) or [`CORRUPT`](Self::CORRUPT).
@@ -70,24 +70,24 @@ pub struct Alarm {
 }
 
 impl Alarm {
-    /// Nothing can be put, and no lease granted.
+    /// Puts and lease grants are rejected.
     pub const NO_SPACE: i32 = 1;
-    /// Nothing can be read or written.
+    /// Reads and writes are rejected.
     pub const CORRUPT: i32 = 2;
 
-    /// What etcd calls its kind.
+    /// etcd's name for the alarm's kind.
     pub fn name(self) -> &'static str {
         if self.kind == Self::CORRUPT { "CORRUPT" } else { "NOSPACE" }
     }
 }
 
 impl MemberRegistry {
-    /// The roll of a store.
+    /// Reads the registry.
     pub fn read(state: &(impl StateRef + ?Sized)) -> Self {
         state.get(REGISTRY).and_then(|bytes| Self::decode(bytes).ok()).unwrap_or_default()
     }
 
-    /// Stores it, if it is the next edition.
+    /// Stores the registry, if it is the next edition.
     pub(crate) fn write(&self, state: &mut dyn StateMut, quota: &mut Quota) -> KvResult<()> {
         if self.edition.checked_sub(1) != Some(Self::read(state).edition) {
             return Err(KvError::Outdated);
@@ -98,7 +98,7 @@ impl MemberRegistry {
         Ok(())
     }
 
-    /// The store has become that of another cluster, which has other members.
+    /// Clears the registry when the store moves to another cluster, which has other members.
     pub(crate) fn forget(state: &mut dyn StateMut, quota: &mut Quota) {
         if state.get(REGISTRY).is_some() {
             state.delete(REGISTRY);

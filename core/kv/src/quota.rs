@@ -1,14 +1,14 @@
-//! What the store refuses: long transactions, growth beyond a quota, and what an alarm forbids.
+//! The space quota, the transaction limits, and the alarms that reject writes.
 //!
-//! Every command needs it, so it is the end of the row that every command reads, that of the history's beginning. A store that never had
-//! settings or an alarm lacks it.
+//! The [`Quota`] ends the `HistoryState` row, which every command reads, if the store ever had settings or an alarm.
 //!
 //! ```text
-//! quota u64 | freed u64 | excused u64 | operations u32, 0 without settings | flags u8 | the work budget, unless it is the default: rows u64 | bytes u64
+//! quota u64 | freed u64 | exempt u64 | operations u32, 0 without settings | flags u8 |
+//! the work budget, unless it is the default: rows u64 | bytes u64
 //! ```
 //!
-//! Each value [weighs](weight) from its put until the history forgets it. So two sums that only grow say what is in use, and both are in rows that
-//! are written anyway: the counter has what was added, the guard what was freed.
+//! A value [counts](weight) from its put until compaction removes it. Usage is the difference of two growing sums, both
+//! in rows that are written anyway: `added` in the revision counter, and `freed` here.
 
 use bytes::{Buf, BufMut, Bytes};
 use quorate_core::Work;
@@ -16,17 +16,15 @@ use quorate_core::Work;
 use crate::rows::RevisionCounter;
 use crate::{KvError, KvResult};
 
-/// The limits of a store. They are replicated.
+/// The replicated limits of a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Settings {
-    /// While keys, values and history have so many bytes, nothing can be put and no lease granted; 0: without a limit.
+    /// Puts and lease grants are rejected while keys, values and history take this many bytes; 0 for no limit.
     pub quota_bytes: u64,
-    /// The most conditions, and the most operations, that a transaction may have. Each level of inner transactions may have as many fewer as the
-    /// level above it has.
+    /// The limit on a transaction's comparisons, and on its operations. A nested one gets what its parent leaves.
     pub txn_ops_max: u32,
-    /// The work budget of a transaction that may write, from machine version [`BOUNDED`](crate::BOUNDED) on. [`txn_work`](crate::txn_work) says what
-    /// counts.
+    /// The [work](crate::txn_work) budget of a writing transaction, from version [`BOUNDED`](crate::BOUNDED) on.
     pub work_max: Work,
 }
 
@@ -34,7 +32,7 @@ impl Settings {
     /// The default of [`work_max`](Self::work_max).
     pub const WORK_MAX: Work = Work { rows: 100_000, bytes: 128 << 20 };
 
-    /// A transaction may always have one operation.
+    /// Settings with the default work budget. `txn_ops_max` is raised to 1.
     pub fn new(quota_bytes: u64, txn_ops_max: u32) -> Self {
         Self { quota_bytes, txn_ops_max: txn_ops_max.max(1), work_max: Self::WORK_MAX }
     }
@@ -53,16 +51,17 @@ impl Default for Settings {
     }
 }
 
-/// See the module.
+/// The limits, usage counters and alarms of a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Quota {
     pub(crate) settings: Option<Settings>,
     pub(crate) freed: u64,
-    /// What the compacted revision itself replaced. It stays for watches, but does not count: else deleting and compacting would free nothing.
+    /// The weight of the values that the compacted revision replaced. They stay for watches but do not count: otherwise
+    /// a delete and a compaction would free nothing.
     pub(crate) exempt: u64,
     pub(crate) no_space: bool,
     pub(crate) corrupt: bool,
-    /// Whether what the store had before its first settings is still missing in the sum of what was added.
+    /// Whether `added` still lacks the data that predates the first settings.
     pub(crate) is_counting: bool,
 }
 
@@ -100,7 +99,7 @@ impl Quota {
         self.settings.unwrap_or_default().work_max
     }
 
-    /// A row of the history was removed. Those that were excused go first.
+    /// Accounts for a removed history row. Exempt rows are removed first.
     pub(crate) fn free(&mut self, weight: u64) {
         if self.settings.is_some() {
             (self.freed, self.exempt) = (self.freed + weight, self.exempt.saturating_sub(weight));
@@ -116,7 +115,7 @@ impl Quota {
         quota > 0 && self.used_bytes(current).is_some_and(|used| used >= quota)
     }
 
-    /// Whether a write may be done. One that `grows` the store needs space.
+    /// Checks the alarms, and the quota if the write `grows` the store.
     pub(crate) fn check_write(self, current: RevisionCounter, grows: bool) -> KvResult<()> {
         match () {
             () if self.corrupt => Err(KvError::Corrupt),
@@ -126,7 +125,7 @@ impl Quota {
     }
 }
 
-/// What a value counts against the quota: with its key, and about what its rows need besides.
+/// What a value counts against the quota: its length, its key's, and an estimate of the row overhead.
 pub(crate) fn weight(key: &[u8], value: &quorate_core::Value) -> u64 {
     (key.len() + value.len()) as u64 + 64
 }

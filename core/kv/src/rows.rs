@@ -1,4 +1,4 @@
-//! The rows that all parts of the store use: the records of keys, and the counter of changes.
+//! Row keys that all modules share, and the revision counter.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use quorate_core::{StateMut, StateRef};
 pub(crate) const RECORD: u8 = b'k';
 /// The first byte of a row that attaches a key to a lease.
 pub(crate) const ATTACHED: u8 = b'a';
-/// That byte and the lease's id come before the key.
+/// The kind and the lease id precede the key.
 const ATTACHED_PREFIX_BYTES: usize = 9;
 pub(crate) const REVISION: &[u8] = b"mrevision";
 
@@ -22,7 +22,7 @@ pub(crate) fn attached_row(lease: i64, key: &[u8]) -> Vec<u8> {
     [&[ATTACHED][..], &lease.to_be_bytes(), key].concat()
 }
 
-/// A key was attached to one lease, and now is to another; 0 is none.
+/// Moves a key from one lease to another; 0 is no lease.
 pub(crate) fn reattach(state: &mut dyn StateMut, key: &[u8], from: i64, to: i64) {
     if from == to {
         return;
@@ -48,7 +48,7 @@ pub(crate) fn key_of(row: &Bytes) -> Option<Bytes> {
     }
 }
 
-/// The least byte string that is greater than everything that begins with `prefix`, a state key.
+/// The exclusive end of the rows that start with `prefix`.
 pub(crate) fn after_prefix(prefix: &[u8]) -> Vec<u8> {
     let len = prefix.iter().rposition(|byte| *byte != 0xff).expect("the first byte of a key's row is not 0xff");
     let mut end = prefix[..=len].to_vec();
@@ -56,7 +56,7 @@ pub(crate) fn after_prefix(prefix: &[u8]) -> Vec<u8> {
     end
 }
 
-/// Whether this row of the state is that of a key which is there, and not one of the history, of a lease, or of the store itself.
+/// Whether a row is the record of a key, rather than history, a lease or metadata.
 pub fn is_row_of_key(row: &[u8]) -> bool {
     row.first() == Some(&RECORD)
 }
@@ -66,29 +66,28 @@ pub(crate) fn nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// How often the store was changed, and how much of that its history has noted.
+/// The current revision, and the running totals that every write updates.
 ///
 /// ```text
-/// 'm' "revision"   revision u64 | written u64, if it is not 0 or more follows | added u64, if it is counted | 1 u8, while it is sweeping
+/// 'm' "revision"   revision u64 | written u64, unless it is 0 and last | added u64, if counted | 1 u8, while sweeping
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RevisionCounter {
     pub(crate) revision: u64,
-    /// The bytes of all rows that the history ever got.
+    /// The total bytes ever written to the history.
     pub(crate) written: u64,
-    /// The weight of all values that were ever put, if the store counts that: see `guard.rs`.
+    /// The total weight of all values ever put, if the store counts it; see [`quota`](crate::quota).
     pub(crate) added: Option<u64>,
     /// Whether there are range tombstones.
     pub(crate) is_sweeping: bool,
 }
 
 impl RevisionCounter {
-    /// `None` if what is stored makes no sense.
+    /// `None` if the row is corrupt.
     pub(crate) fn read(state: &(impl StateRef + ?Sized)) -> Option<Self> {
         state.get(REVISION).map_or_else(|| Some(Self::default()), Self::decode)
     }
 
-    /// `None` if these bytes are no counter.
     pub(crate) fn decode(mut stored: Bytes) -> Option<Self> {
         let revision = stored.try_get_u64_le().ok()?;
         let written = if stored.is_empty() { 0 } else { stored.try_get_u64_le().ok()? };

@@ -35,7 +35,7 @@ fn execute(state: &mut Map, version: u32, command: &KvCommand) -> KvResponse {
     apply(state, version, &command.encode_for(version))
 }
 
-/// Keys made of few different bytes, so that they collide, are prefixes of each other, and touch both ends of the byte range.
+/// Keys from a small alphabet, so that they collide, are prefixes of each other, and touch both ends of the byte range.
 fn keys() -> impl Strategy<Value = Vec<u8>> {
     prop::collection::vec(prop::sample::select(vec![0u8, b'/', b'a', 0xfe, 0xff]), 1..4)
 }
@@ -47,7 +47,7 @@ enum Op {
     Garbage(Vec<u8>),
 }
 
-/// Revisions of a short history, so that some are the last to have changed a key.
+/// Small revisions, so that some equal a key's `mod_revision`.
 fn conditions() -> impl Strategy<Value = Option<Condition>> {
     let revisions = || prop::collection::vec(0u64..20, 0..4);
     prop::option::of(prop_oneof![

@@ -1,4 +1,4 @@
-//! The formats of commands, responses and the state, to the byte: see `core/tests/golden`.
+//! Golden tests of the released formats of commands, responses and the state; see `core/tests/golden`.
 
 #![allow(deprecated, reason = "the released bytes are checked through the released types")]
 #![expect(clippy::disallowed_methods, reason = "a test may read its files; what it tests may not")]
@@ -18,14 +18,14 @@ use quorate_kv::{
     Response, Roll, Scan, Seat, Settings,
 };
 
-/// All pairs, each with the lengths of its key and its value.
+/// All rows, each with the lengths of its key and its value.
 fn dump(state: &BTreeMap<Bytes, Bytes>) -> Vec<u8> {
     let len = |bytes: &Bytes| (bytes.len() as u32).to_le_bytes();
     state.iter().flat_map(|(key, value)| [&len(key)[..], key, &len(value), value].concat()).collect()
 }
 
-/// Commands stay in the log, and their effects in the state, while programs are upgraded. So replicas of two versions must do the
-/// same with them.
+/// Commands stay in the log, and their effects in the state, across upgrades, so binaries of different versions must
+/// apply them alike.
 #[test]
 fn key_value_machine() {
     let document = Document::parse(&Bytes::from_static(br#"{"max": 9007199254740993}"#)).expect("JSON");
@@ -41,14 +41,14 @@ fn key_value_machine() {
         assert_eq!(Command::decode(&stored).as_ref(), Ok(&command));
         let response = Kv.apply(&Context::new(LogId::new(1, index as u64)), &stored, &mut state);
         let stored = golden(&format!("kv-response-{name}-v1"), &response);
-        let outcome = Response::decode(&stored).expect("whole").outcome;
+        let outcome = Response::decode(&stored).expect("a valid response").outcome;
         assert!(!matches!(outcome, Outcome::Invalid { .. }), "{outcome:?}");
     }
     golden("kv-state-v1", &dump(&state));
     assert_eq!(quorate_kv::get(&state, b"limits").map(|kv| kv.mod_revision), Some(1));
 }
 
-/// The same for the actions, with a history: every kind of row is in the state at the end.
+/// Machine version 1. The final state has every kind of row.
 #[test]
 fn key_value_machine_with_a_history() {
     let put = |key: &'static str, lease| {
@@ -72,13 +72,13 @@ fn key_value_machine_with_a_history() {
         let stored = golden(&format!("kv-action-{name}-v1"), &action.encode());
         assert_eq!(Action::decode(&stored), Ok(action));
         let response = Kv.apply(&Context::new(LogId::new(1, index as u64)).as_version(1), &stored, &mut state);
-        Answer::decode(&golden(&format!("kv-answer-{name}-v1"), &response)).expect("whole");
+        Answer::decode(&golden(&format!("kv-answer-{name}-v1"), &response)).expect("a valid response");
     }
     golden("kv-state-with-history-v1", &dump(&state));
     assert_eq!(quorate_kv::revision(&state), 3);
 }
 
-/// And what version 2 adds.
+/// The additions of version 2.
 #[test]
 fn key_value_machine_with_settings_and_a_member_registry() {
     let (peer_urls, seen_at) = (vec!["http://a:1".to_owned()], vec!["a:1".to_owned()]);
@@ -108,7 +108,7 @@ fn key_value_machine_with_settings_and_a_member_registry() {
     golden("kv-state-with-a-roll-v2", &dump(&state));
 }
 
-/// The note of a backup is one row: no history begins, and the revision stays.
+/// A backup record is one row: it starts no history, and the revision stays.
 #[test]
 fn key_value_machine_with_a_backup() {
     let backup = |time_s, revision| LastBackup { time_s, revision, node: "n1".to_owned() };
@@ -117,7 +117,7 @@ fn key_value_machine_with_a_backup() {
     let context = |version| Context::new(LogId::new(1, 1)).as_version(version);
     Kv.apply(&context(1), &stored, &mut state);
     assert!(state.is_empty());
-    let response = Answer::decode(&Kv.apply(&context(2), &stored, &mut state)).expect("whole");
+    let response = Answer::decode(&Kv.apply(&context(2), &stored, &mut state)).expect("a valid response");
     assert_eq!((response.revision, response.outcome.is_ok(), state.len()), (0, true, 1));
     golden("kv-state-with-a-backup-v2", &dump(&state));
     for (next, noted) in [(backup(1_900_000_000, 6), backup(1_800_000_000, 7)), (backup(5, 7), backup(5, 7))] {
@@ -126,7 +126,7 @@ fn key_value_machine_with_a_backup() {
     }
 }
 
-/// Named writes, with every kind of reply that a small state can give.
+/// Idempotent writes, with every kind of response that a small state can give.
 #[test]
 fn key_value_machine_with_idempotency_records() {
     let put = Put { key: "a".into(), value: "\0".into(), condition: Some(Condition::Absent), lease: 7, ttl_s: 60 };
@@ -144,12 +144,12 @@ fn key_value_machine_with_idempotency_records() {
     let context = Context::new(LogId::new(1, 1)).as_version(2).at(std::time::Duration::from_secs(1));
     for (name, request) in copies {
         let reply = Kv.apply(&context, &request.into_command(), &mut state);
-        Reply::from_response(&golden(&format!("kv-reply-{name}-v2"), &reply)).expect("whole");
+        Reply::from_response(&golden(&format!("kv-reply-{name}-v2"), &reply)).expect("a valid response");
     }
     golden("kv-state-with-receipts-v2", &dump(&state));
 }
 
-/// What version 3 adds: every edit, every kind of caller, and both kinds of refusal.
+/// The additions of version 3: every auth command, every kind of caller, and both kinds of error.
 #[test]
 fn key_value_machine_with_users() {
     let password = |name: &str| Password { name: name.to_owned(), hash: "h".to_owned(), secret: "s".into() };

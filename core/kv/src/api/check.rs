@@ -1,4 +1,4 @@
-//! What can be said of a request without looking at the store.
+//! Validation of requests that does not depend on the state.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use super::{DeleteRangeRequest, PutRequest, RangeRequest, Request, RequestOp, So
 use crate::{KEY_BYTES_MAX, KeyRange, KvError, KvResult, Settings};
 
 impl RangeRequest {
-    /// Whether the request makes sense.
+    /// Validates the request.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The reason why the request is invalid.
     pub fn check(&self) -> KvResult<()> {
         check_key(&self.key)?;
         match (SortOrder::try_from(self.sort_order), SortTarget::try_from(self.sort_target)) {
@@ -20,17 +20,17 @@ impl RangeRequest {
         }
     }
 
-    /// The keys that it is about.
+    /// The requested keys.
     pub fn key_range(&self) -> KeyRange {
         KeyRange::new(&self.key, &self.range_end)
     }
 }
 
 impl PutRequest {
-    /// Whether the request makes sense.
+    /// Validates the request.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The reason why the request is invalid.
     pub fn check(&self) -> KvResult<()> {
         check_key(&self.key)?;
         match () {
@@ -42,28 +42,28 @@ impl PutRequest {
 }
 
 impl DeleteRangeRequest {
-    /// Whether the request makes sense.
+    /// Validates the request.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The reason why the request is invalid.
     pub fn check(&self) -> KvResult<()> {
         check_key(&self.key)
     }
 
-    /// The keys that it is about.
+    /// The requested keys.
     pub fn key_range(&self) -> KeyRange {
         KeyRange::new(&self.key, &self.range_end)
     }
 }
 
-/// So deep transactions may be inside of a transaction. The decoder of protobuf takes 100 levels. Each transaction needs two, and the answer a few more.
+/// The protobuf decoder allows 100 levels; each nested transaction needs two, and the response a few more.
 const NESTED_MAX: usize = 48;
 
 impl TxnRequest {
-    /// Whether the transaction makes sense: it changes no key twice, whichever way it takes.
+    /// Validates the transaction. No combination of branches may change a key twice.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The reason why the request is invalid.
     pub fn check(&self) -> KvResult<()> {
         self.check_within(Settings::default().txn_ops_max)
     }
@@ -71,20 +71,20 @@ impl TxnRequest {
     /// As [`check`](Self::check), for a store with this [limit](Settings::txn_ops_max).
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The reason why the request is invalid.
     pub fn check_within(&self, ops_max: u32) -> KvResult<()> {
         self.check_ops(ops_max as usize, NESTED_MAX)?;
         check_changes(&self.success)?;
         check_changes(&self.failure)
     }
 
-    /// Whether it changes nothing, whichever way it takes.
+    /// Whether both branches contain only range requests.
     pub fn only_reads(&self) -> bool {
         let reads = |op: &RequestOp| matches!(op.request, Some(Request::Range(_)));
         self.success.iter().chain(&self.failure).all(reads)
     }
 
-    /// Whether it has a put, on any way.
+    /// Whether any branch contains a put.
     pub(crate) fn may_put(&self) -> bool {
         self.success.iter().chain(&self.failure).any(|op| match &op.request {
             Some(Request::Txn(txn)) => txn.may_put(),
@@ -101,14 +101,14 @@ impl TxnRequest {
             Some(Request::Put(put)) => put.check(),
             Some(Request::DeleteRange(delete)) => delete.check(),
             Some(Request::Txn(txn)) => txn.check_ops(left, nested_max.checked_sub(1).ok_or(KvError::TooManyOps)?),
-            // This is etcd's answer, too.
+            // etcd returns this error, too.
             None => Err(KvError::KeyNotFound),
         })
     }
 }
 
-/// Whether no two of these operations, which are all done, can change the same key. Two deletions may: the second one finds nothing. So may the two
-/// ways of one inner transaction, since only one of them is taken.
+/// Checks that no two operations of a branch can change the same key. Two deletes may overlap: the second finds
+/// nothing. So may the two branches of a nested transaction, since only one is taken.
 fn check_changes(ops: &[RequestOp]) -> KvResult<()> {
     if let [] | [RequestOp { request: Some(Request::Put(_)) }] = ops {
         return Ok(());
@@ -131,7 +131,7 @@ fn check_changes(ops: &[RequestOp]) -> KvResult<()> {
         }
     }
     let puts: Vec<(&Bytes, usize)> = puts.into_iter().collect();
-    // For each put the next one of another operation. So a deletion is compared with two puts, however many there are.
+    // For each put, the next put of another operation, so that a delete is compared with only two puts.
     let mut others = vec![puts.len(); puts.len()];
     for at in (1..puts.len()).rev() {
         others[at - 1] = if puts[at].1 == puts[at - 1].1 { others[at] } else { at };
@@ -149,7 +149,7 @@ enum Effect<'a> {
     Delete(KeyRange),
 }
 
-/// What an operation may change, on all ways that it can take.
+/// What an operation may change, in all of its branches.
 fn changes(op: &RequestOp) -> Vec<Effect<'_>> {
     match &op.request {
         Some(Request::Put(put)) => vec![Effect::Put(&put.key)],
@@ -221,9 +221,11 @@ mod tests {
     }
 
     proptest! {
-        /// Each operation puts some keys on one way, and deletes some ranges on the other one, which it may.
+        /// Each operation puts keys in one branch and deletes ranges in the other, which is allowed.
         #[test]
-        fn overlapping_operations_are_detected(ops in vec((btree_set(0..9usize, 0..4), vec((0..9usize, 0..9usize), 0..3)), 1..6)) {
+        fn overlapping_operations_are_detected(
+            ops in vec((btree_set(0..9usize, 0..4), vec((0..9usize, 0..9usize), 0..3)), 1..6),
+        ) {
             const KEYS: [&str; 9] = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
             let one = |(puts, deletes): &(BTreeSet<usize>, Vec<(usize, usize)>)| {
                 let deletes = deletes.iter().map(|(first, end)| delete(KEYS[*first], KEYS[*end]));

@@ -1,7 +1,7 @@
-//! The requests and answers of the store. They are the messages of etcd's API, with its names and field numbers, so that a request is
-//! proposed, and an answer sent, without a conversion. A number that was ever released is never used for anything else.
+//! The requests and responses of the store. They are etcd's protobuf messages, with its names and field numbers, so
+//! they need no conversion. A released field number is never reused.
 //!
-//! What a request may say is checked by [`TxnRequest::check`] and its likes, before it is proposed and again when it is applied.
+//! [`TxnRequest::check`] and its siblings validate a request before it is proposed, and again when it is applied.
 
 mod check;
 mod normalize;
@@ -11,19 +11,19 @@ use bytes::Bytes;
 
 pub(crate) use self::check::check_key;
 
-/// Who answers, and at which revision. The machine fills in the revision only.
+/// The responding member and the revision. The state machine sets only the revision.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct ResponseHeader {
-    /// The cluster.
+    /// The cluster id.
     #[prost(uint64, tag = "1")]
     pub cluster_id: u64,
-    /// The member that answers.
+    /// The id of the responding member.
     #[prost(uint64, tag = "2")]
     pub member_id: u64,
     /// The store's revision after the request.
     #[prost(int64, tag = "3")]
     pub revision: i64,
-    /// The term of the leader.
+    /// The Raft term.
     #[prost(uint64, tag = "4")]
     pub raft_term: u64,
 }
@@ -34,108 +34,108 @@ pub struct KeyValue {
     /// The key.
     #[prost(bytes = "bytes", tag = "1")]
     pub key: Bytes,
-    /// The revision at which it was created.
+    /// The revision that created the key.
     #[prost(int64, tag = "2")]
     pub create_revision: i64,
     /// The revision that wrote this value.
     #[prost(int64, tag = "3")]
     pub mod_revision: i64,
-    /// Writes since it was created, this one included.
+    /// The number of puts since the key was created, this one included.
     #[prost(int64, tag = "4")]
     pub version: i64,
     /// The value.
     #[prost(bytes = "bytes", tag = "5")]
     pub value: Bytes,
-    /// The lease that it is attached to; 0 if there is none.
+    /// The attached lease; 0 for none.
     #[prost(int64, tag = "6")]
     pub lease: i64,
 }
 
-/// In which order keys are listed.
+/// The sort order of a range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum SortOrder {
-    /// In the order of the keys, unless there is another target.
+    /// Ascending, by the sort target.
     None = 0,
-    /// The least first.
+    /// Ascending.
     Ascend = 1,
-    /// The greatest first.
+    /// Descending.
     Descend = 2,
 }
 
-/// By what keys are ordered.
+/// The field by which a range is sorted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum SortTarget {
     /// The key.
     Key = 0,
-    /// Its version.
+    /// The version.
     Version = 1,
-    /// The revision that created it.
+    /// The `create_revision`.
     Create = 2,
-    /// The revision that last changed it.
+    /// The `mod_revision`.
     Mod = 3,
-    /// Its value.
+    /// The value.
     Value = 4,
 }
 
-/// Asks for keys.
+/// Reads a key or a range of keys.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RangeRequest {
-    /// The first key; see [`Span`](crate::Span).
+    /// The first key; see [`KeyRange`](crate::KeyRange).
     #[prost(bytes = "bytes", tag = "1")]
     pub key: Bytes,
-    /// Where the range ends.
+    /// The exclusive end of the range.
     #[prost(bytes = "bytes", tag = "2")]
     pub range_end: Bytes,
-    /// The most keys to return; 0: all.
+    /// The maximum number of keys to return; 0 for no limit.
     #[prost(int64, tag = "3")]
     pub limit: i64,
-    /// At which revision; 0: now.
+    /// The revision to read at; 0 for the current one.
     #[prost(int64, tag = "4")]
     pub revision: i64,
-    /// The order.
+    /// The sort order.
     #[prost(enumeration = "SortOrder", tag = "5")]
     pub sort_order: i32,
-    /// By what.
+    /// The field to sort by.
     #[prost(enumeration = "SortTarget", tag = "6")]
     pub sort_target: i32,
-    /// Whether an old state will do. That is for the node to decide, not for the machine.
+    /// Whether a stale read is acceptable. The node handles this; the state machine ignores it.
     #[prost(bool, tag = "7")]
     pub serializable: bool,
-    /// Without the values.
+    /// Whether to omit the values.
     #[prost(bool, tag = "8")]
     pub keys_only: bool,
-    /// Only how many there are.
+    /// Whether to return only the count.
     #[prost(bool, tag = "9")]
     pub count_only: bool,
-    /// Only keys that were changed at this revision or later; 0: all.
+    /// The inclusive lower bound of `mod_revision`; 0 for none.
     #[prost(int64, tag = "10")]
     pub min_mod_revision: i64,
-    /// Only keys that were not changed later; 0: all.
+    /// The inclusive upper bound of `mod_revision`; 0 for none.
     #[prost(int64, tag = "11")]
     pub max_mod_revision: i64,
-    /// Only keys that were created at this revision or later; 0: all.
+    /// The inclusive lower bound of `create_revision`; 0 for none.
     #[prost(int64, tag = "12")]
     pub min_create_revision: i64,
-    /// Only keys that were not created later; 0: all.
+    /// The inclusive upper bound of `create_revision`; 0 for none.
     #[prost(int64, tag = "13")]
     pub max_create_revision: i64,
 }
 
-/// The keys that were asked for.
+/// The response to a [`RangeRequest`].
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RangeResponse {
-    /// Who answers.
+    /// The response header.
     #[prost(message, optional, tag = "1")]
     pub header: Option<ResponseHeader>,
     /// The keys.
     #[prost(message, repeated, tag = "2")]
     pub kvs: Vec<KeyValue>,
-    /// Whether the limit has cut some off.
+    /// Whether more keys match than the limit allows.
     #[prost(bool, tag = "3")]
     pub more: bool,
-    /// How many keys the range has, whatever the limit and the other filters are.
+    /// The number of keys in the range, regardless of the limit and the filters.
     #[prost(int64, tag = "4")]
     pub count: i64,
 }
@@ -146,13 +146,13 @@ pub struct PutRequest {
     /// The key.
     #[prost(bytes = "bytes", tag = "1")]
     pub key: Bytes,
-    /// Its new value.
+    /// The new value.
     #[prost(bytes = "bytes", tag = "2")]
     pub value: Bytes,
-    /// The lease to attach it to; 0: none.
+    /// The lease to attach the key to; 0 for none.
     #[prost(int64, tag = "3")]
     pub lease: i64,
-    /// Whether to return what was there before.
+    /// Whether to return the previous key-value pair.
     #[prost(bool, tag = "4")]
     pub prev_kv: bool,
     /// Keeps the value, and changes only the lease.
@@ -163,91 +163,91 @@ pub struct PutRequest {
     pub ignore_lease: bool,
 }
 
-/// A key was set.
+/// The response to a put.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct PutResponse {
-    /// Who answers.
+    /// The response header.
     #[prost(message, optional, tag = "1")]
     pub header: Option<ResponseHeader>,
-    /// What was there before, if that was asked for.
+    /// The previous key-value pair, if requested.
     #[prost(message, optional, tag = "2")]
     pub prev_kv: Option<KeyValue>,
 }
 
-/// Removes keys.
+/// Deletes a key or a range of keys.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct DeleteRangeRequest {
     /// The first key.
     #[prost(bytes = "bytes", tag = "1")]
     pub key: Bytes,
-    /// Where the range ends.
+    /// The exclusive end of the range.
     #[prost(bytes = "bytes", tag = "2")]
     pub range_end: Bytes,
-    /// Whether to return what was removed.
+    /// Whether to return the deleted key-value pairs.
     #[prost(bool, tag = "3")]
     pub prev_kv: bool,
 }
 
-/// Keys were removed.
+/// The response to a delete.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct DeleteRangeResponse {
-    /// Who answers.
+    /// The response header.
     #[prost(message, optional, tag = "1")]
     pub header: Option<ResponseHeader>,
-    /// How many.
+    /// The number of deleted keys.
     #[prost(int64, tag = "2")]
     pub deleted: i64,
-    /// What was removed, if that was asked for.
+    /// The deleted key-value pairs, if requested.
     #[prost(message, repeated, tag = "3")]
     pub prev_kvs: Vec<KeyValue>,
 }
 
-/// How two values are compared.
+/// The operator of a comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum CompareResult {
-    /// Both are the same.
+    /// The stored field equals the operand.
     Equal = 0,
-    /// The stored one is greater.
+    /// The stored field is greater.
     Greater = 1,
-    /// The stored one is less.
+    /// The stored field is less.
     Less = 2,
-    /// They differ.
+    /// The stored field differs from the operand.
     NotEqual = 3,
 }
 
-/// What is compared.
+/// The field that a comparison tests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum CompareTarget {
-    /// The key's version; 0 if it is not there.
+    /// The version; 0 for a missing key.
     Version = 0,
-    /// The revision that created it; 0 if it is not there.
+    /// The `create_revision`; 0 for a missing key.
     Create = 1,
-    /// The revision that last changed it; 0 if it is not there.
+    /// The `mod_revision`; 0 for a missing key.
     Mod = 2,
-    /// Its value. Never true if the key is not there.
+    /// The value. The comparison is always false for a missing key.
     Value = 3,
-    /// Its lease; 0 if there is none.
+    /// The lease id; 0 for none.
     Lease = 4,
 }
 
-/// A condition of a transaction.
+/// A comparison of a transaction.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Compare {
-    /// How.
+    /// The operator.
     #[prost(enumeration = "CompareResult", tag = "1")]
     pub result: i32,
-    /// What.
+    /// The field to compare.
     #[prost(enumeration = "CompareTarget", tag = "2")]
     pub target: i32,
     /// The key.
     #[prost(bytes = "bytes", tag = "3")]
     pub key: Bytes,
-    /// With what. If it is missing, or is not of the target's kind, that is 0 or the empty value.
+    /// The operand. If it is missing or does not match the target, it counts as 0 or as the empty value.
     #[prost(oneof = "Operand", tags = "4, 5, 6, 7, 8")]
     pub operand: Option<Operand>,
-    /// If it is set, the condition must hold for every key of the range.
+    /// If set, the comparison must hold for every key of the range.
     #[prost(bytes = "bytes", tag = "64")]
     pub range_end: Bytes,
 }
@@ -275,101 +275,101 @@ pub enum Operand {
 /// One operation of a transaction.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RequestOp {
-    /// Which.
+    /// The message of the operation.
     #[prost(oneof = "Request", tags = "1, 2, 3, 4")]
     pub request: Option<Request>,
 }
 
-/// See [`RequestOp`].
+/// The kinds of [`RequestOp`].
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
 pub enum Request {
-    /// Reads.
+    /// Reads a key or a range of keys.
     #[prost(message, tag = "1")]
     Range(RangeRequest),
     /// Sets a key.
     #[prost(message, tag = "2")]
     Put(PutRequest),
-    /// Removes keys.
+    /// Deletes a key or a range of keys.
     #[prost(message, tag = "3")]
     DeleteRange(DeleteRangeRequest),
-    /// A transaction in the transaction.
+    /// A nested transaction.
     #[prost(message, tag = "4")]
     Txn(TxnRequest),
 }
 
-/// The answer to one operation of a transaction.
+/// The response to one operation of a transaction.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ResponseOp {
-    /// Which.
+    /// The message of the operation.
     #[prost(oneof = "Response", tags = "1, 2, 3, 4")]
     pub response: Option<Response>,
 }
 
-/// See [`ResponseOp`].
+/// The kinds of [`ResponseOp`].
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
 pub enum Response {
-    /// What was read.
+    /// The response to a read.
     #[prost(message, tag = "1")]
     Range(RangeResponse),
-    /// A key was set.
+    /// The response to a put.
     #[prost(message, tag = "2")]
     Put(PutResponse),
-    /// Keys were removed.
+    /// The response to a delete.
     #[prost(message, tag = "3")]
     DeleteRange(DeleteRangeResponse),
-    /// What the inner transaction did.
+    /// The response to a nested transaction.
     #[prost(message, tag = "4")]
     Txn(TxnResponse),
 }
 
-/// Several operations that take effect together, in one revision.
+/// Operations that are applied atomically, in one revision.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct TxnRequest {
-    /// If all of these hold,
+    /// The comparisons.
     #[prost(message, repeated, tag = "1")]
     pub compare: Vec<Compare>,
-    /// this is done,
+    /// The operations to apply if all comparisons hold.
     #[prost(message, repeated, tag = "2")]
     pub success: Vec<RequestOp>,
-    /// and otherwise this.
+    /// The operations to apply otherwise.
     #[prost(message, repeated, tag = "3")]
     pub failure: Vec<RequestOp>,
 }
 
-/// What a transaction did.
+/// The response to a [`TxnRequest`].
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct TxnResponse {
-    /// Who answers.
+    /// The response header.
     #[prost(message, optional, tag = "1")]
     pub header: Option<ResponseHeader>,
-    /// Whether all conditions held.
+    /// Whether all comparisons held.
     #[prost(bool, tag = "2")]
     pub succeeded: bool,
-    /// The answers to the operations that were done, in their order.
+    /// The responses to the applied operations, in order.
     #[prost(message, repeated, tag = "3")]
     pub responses: Vec<ResponseOp>,
 }
 
-/// What happened to a key.
+/// The kind of an [`Event`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum EventType {
-    /// It was set.
+    /// The key was put.
     Put = 0,
-    /// It was removed.
+    /// The key was deleted.
     Delete = 1,
 }
 
-/// One change of one key.
+/// A watch event: one change of one key.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Event {
-    /// What happened.
+    /// An [`EventType`].
     #[prost(enumeration = "EventType", tag = "1")]
     pub r#type: i32,
-    /// The key as it is now. Of a removed one there are only the key and the revision that removed it.
+    /// The new key-value pair. For a delete it has only the key and the `mod_revision`.
     #[prost(message, optional, tag = "2")]
     pub kv: Option<KeyValue>,
-    /// The key as it was before.
+    /// The previous key-value pair.
     #[prost(message, optional, tag = "3")]
     pub prev_kv: Option<KeyValue>,
 }
@@ -387,7 +387,7 @@ impl From<Response> for ResponseOp {
 }
 
 impl ResponseHeader {
-    /// One that has only the revision.
+    /// A header with only the revision.
     pub(crate) fn at(revision: u64) -> Option<Self> {
         Some(Self { revision: revision.cast_signed(), ..Self::default() })
     }

@@ -1,5 +1,5 @@
-//! What etcd makes of numbers that mean nothing, and of bounds that are longer than any key here. A request is put into a form that says the same before it is proposed, so every version of the
-//! machine answers it as etcd does.
+//! Normalization of unknown enum values, negative bounds and overlong range bounds. A request is rewritten to an
+//! equivalent one before it is proposed, so that every machine version responds as etcd does.
 
 use bytes::Bytes;
 
@@ -7,7 +7,7 @@ use super::{Compare, CompareResult, CompareTarget, Operand, RangeRequest, Reques
 use crate::KEY_BYTES_MAX;
 
 impl RangeRequest {
-    /// No key is below a negative upper bound, or longer than [`KEY_BYTES_MAX`].
+    /// Makes a negative upper bound match no key, and shortens a first key longer than [`KEY_BYTES_MAX`].
     pub fn normalize(&mut self) {
         shorten(&mut self.key, &mut self.range_end);
         if self.max_mod_revision < 0 || self.max_create_revision < 0 {
@@ -17,7 +17,7 @@ impl RangeRequest {
 }
 
 impl TxnRequest {
-    /// As [`RangeRequest::normalize`]. Also, an unknown target is equal to everything, and an unknown result holds if there is something to compare.
+    /// Normalizes all ranges. An unknown target equals everything; an unknown operator holds if the field exists.
     pub fn normalize(&mut self) {
         self.compare.iter_mut().for_each(normalize);
         for op in self.success.iter_mut().chain(&mut self.failure) {
@@ -45,7 +45,7 @@ fn normalize(compare: &mut Compare) {
     compare.operand = Some(Operand::Version(version_above));
 }
 
-/// Lets a range begin at the first key that there can be in it. A listing goes on at its last key with one more byte.
+/// Starts a range at its first possible key. Paginating clients continue at their last key plus one byte.
 fn shorten(key: &mut Bytes, range_end: &mut Bytes) {
     if key.len() <= KEY_BYTES_MAX {
         return;

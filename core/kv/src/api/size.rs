@@ -1,17 +1,17 @@
-//! How large a transaction will be once it is decoded. An operation of a few bytes takes hundreds then.
+//! Estimates the decoded size of a transaction: an operation of a few encoded bytes takes hundreds in memory.
 
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
 use super::TxnRequest;
 
-/// The decoder refuses deeper messages.
+/// The decoder rejects deeper messages.
 const DEPTH_MAX: u32 = 50;
 /// The fields of a transaction that have operations, and the field of an operation that has a transaction.
 const OPERATIONS: [u32; 2] = [2, 3];
 const INNER_TXN: u32 = 4;
 
 impl TxnRequest {
-    /// How many conditions and operations an encoded transaction has, at all levels. It allocates nothing, and stops at what is malformed.
+    /// Counts the comparisons and operations at all levels, without allocating. Stops at malformed input.
     pub fn count_parts(encoded: &[u8]) -> usize {
         parts(encoded, DEPTH_MAX)
     }

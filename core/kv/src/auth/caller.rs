@@ -1,4 +1,4 @@
-//! Who asks, and how a command says that.
+//! The identity of a caller, and its encoding in a command.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -8,35 +8,35 @@ use crate::Malformed;
 /// The first bytes of a signed command: field 20, which no other command has.
 const TAG: [u8; 2] = [0xa2, 0x01];
 
-/// Who asks.
+/// The originator of a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Caller {
-    /// Somebody who has not logged in.
+    /// An unauthenticated client.
     #[default]
     Anonymous,
-    /// A member of the cluster, for its own work. It may do everything.
+    /// A cluster member doing its own work. It has all permissions.
     Node,
-    /// A user.
+    /// An authenticated user.
     User {
-        /// The name.
+        /// The user name.
         name: String,
-        /// How the node knows that.
+        /// The credential that the node verified.
         proof: Proof,
     },
 }
 
-/// How a user has shown who he is. A proof ends with the change that replaces what it rests on, and with no other.
+/// How a user authenticated. Only a change of the underlying credential invalidates a proof.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Oneof)]
 #[non_exhaustive]
 pub enum Proof {
-    /// By a certificate with his name.
+    /// A client certificate with the user's name.
     #[prost(message, tag = "2")]
     Certificate(()),
-    /// By the password of this [revision](super::User::password_revision).
+    /// The password of this [revision](super::User::password_revision).
     #[prost(uint64, tag = "3")]
     Password(u64),
-    /// By a token of the secret of this [revision](super::User::secret_revision).
+    /// A token signed with the secret of this [revision](super::User::secret_revision).
     #[prost(uint64, tag = "4")]
     Token(u64),
 }
@@ -59,12 +59,12 @@ struct SignedMessage {
 }
 
 impl Caller {
-    /// The name, if this is a user.
+    /// The user name, if the caller is a user.
     pub fn name(&self) -> Option<&str> {
         if let Self::User { name, .. } = self { Some(name) } else { None }
     }
 
-    /// The bytes to propose for a command of this caller. Only machines of [`VERSION`](super::VERSION) and later know them.
+    /// Wraps a command with this caller's identity. Requires machine version [`VERSION`](super::VERSION).
     pub fn sign(&self, command: Bytes) -> Bytes {
         let (name, proof) = match self {
             Self::Anonymous => return command,
@@ -74,7 +74,7 @@ impl Caller {
         SignedMessage { signed: Some(SignedCommand { name, proof, command }) }.encode_to_vec().into()
     }
 
-    /// The reverse. A part that this version does not know makes it malformed.
+    /// The inverse of [`sign`](Self::sign). An unknown field makes the command malformed.
     ///
     /// # Errors
     /// See [`Malformed`].

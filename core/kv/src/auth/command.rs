@@ -1,4 +1,4 @@
-//! Changes of the users and roles.
+//! Auth administration: the commands that change users, roles and permissions.
 
 use std::fmt;
 
@@ -10,17 +10,17 @@ use super::permissions::{PermissionError, Permissions};
 use super::users::{Access, AuthStatus, Permission, ROOT, Role, User};
 use crate::{KeyRange, Malformed};
 
-/// The longest name of a user or a role.
+/// The maximum length of a user or role name.
 pub const NAME_BYTES_MAX: usize = 255;
 
-/// The first bytes of its encoding: field 21, which no other command has.
+/// The first bytes of an auth command: field 21, which no other command has.
 const TAG: [u8; 2] = [0xaa, 0x01];
 
-/// A change of the users and roles. A tag that was ever released must never be used for anything else.
+/// A change of the users and roles. A released tag is never reused.
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
 #[non_exhaustive]
 pub enum AuthCommand {
-    /// Says whether callers must log in. That needs the user root, with the role root. From then on neither can be taken away.
+    /// Enables or disables authentication. Enabling requires the user root with the role root, and protects both.
     #[prost(bool, tag = "1")]
     Require(bool),
     /// Adds a user without roles.
@@ -29,46 +29,46 @@ pub enum AuthCommand {
     /// Deletes a user.
     #[prost(string, tag = "3")]
     DeleteUser(String),
-    /// Gives a user another password, and ends his tokens.
+    /// Changes a user's password, and revokes the user's tokens.
     #[prost(message, tag = "4")]
     SetPassword(Password),
-    /// Ends the tokens of a user. The hash is not used.
+    /// Revokes a user's tokens. The hash is ignored.
     #[prost(message, tag = "5")]
     EndTokens(Password),
-    /// Gives a user a role.
+    /// Grants a role to a user.
     #[prost(message, tag = "6")]
     GrantRole(UserRole),
-    /// Takes it from him.
+    /// Revokes a role from a user.
     #[prost(message, tag = "7")]
     RevokeRole(UserRole),
     /// Adds a role without permissions.
     #[prost(string, tag = "8")]
     AddRole(String),
-    /// Deletes a role, and takes it from all users.
+    /// Deletes a role, and revokes it from all users.
     #[prost(string, tag = "9")]
     DeleteRole(String),
-    /// Gives a role a permission, in the place of one for the same range.
+    /// Grants a permission to a role, replacing any permission for the same range.
     #[prost(message, tag = "10")]
     GrantPermission(RolePermission),
-    /// Takes the permission for exactly this range from a role, whatever its access is.
+    /// Revokes a role's permission for exactly this range, regardless of its access.
     #[prost(message, tag = "11")]
     RevokePermission(RolePermission),
-    /// If there has been no edit yet: as [`ResetRoot`](Self::ResetRoot).
+    /// As [`ResetRoot`](Self::ResetRoot), but only if the auth state has never changed.
     #[prost(message, tag = "12")]
     BeginWithRoot(Password),
-    /// Makes the user root with this password and the role root, whether he is there or not, and requires a login. The name is not used.
+    /// Creates or resets the user root with the role root, and enables authentication. The name is ignored.
     #[prost(message, tag = "13")]
     ResetRoot(Password),
-    /// Changes nothing. As every command, it makes the time of the cluster durable.
+    /// A no-op. Like every command, it makes the cluster time durable.
     #[prost(message, tag = "14")]
     Nothing(()),
 }
 
-/// The secrets of a user. `Debug` shows only his name.
+/// A user's credentials. `Debug` shows only the name.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 #[prost(skip_debug)]
 pub struct Password {
-    /// The user.
+    /// The user name.
     #[prost(string, tag = "1")]
     pub name: String,
     /// See [`User::password_hash`].
@@ -101,15 +101,15 @@ pub struct RolePermission {
     pub permission: Option<Permission>,
 }
 
-/// Why an edit changes nothing. The texts are etcd's, where it has one.
+/// Why an [`AuthCommand`] was rejected. The texts are etcd's, where it has one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, prost::Enumeration)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the texts say it")]
+#[allow(missing_docs, reason = "the error texts document the variants")]
 pub enum AuthAdminError {
-    /// While a login is required, root stays.
+    /// Root cannot be removed while authentication is enabled.
     #[error("invalid auth management")]
     RootIsNeeded = 1,
-    /// A range without keys, or an unknown access.
+    /// An empty range, or an unknown access.
     #[error("invalid auth management")]
     BadPermission = 2,
     #[error("permission not given")]
@@ -138,19 +138,19 @@ pub enum AuthAdminError {
     PermissionNotGranted = 14,
 }
 
-/// The machine's answer to an [`AuthCommand`].
+/// The response to an [`AuthCommand`].
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct AuthResponse {
-    /// The revision of the store, which no edit changes.
+    /// The store's revision, which auth commands do not change.
     #[prost(uint64, tag = "1")]
     pub revision: u64,
-    /// The state afterwards.
+    /// The auth status after the command.
     #[prost(message, required, tag = "2")]
     pub login: AuthStatus,
-    /// A [`AuthAdminError`].
+    /// An [`AuthAdminError`].
     #[prost(enumeration = "AuthAdminError", optional, tag = "3")]
     pub rejection: Option<i32>,
-    /// Whether anything is different now.
+    /// Whether the command changed anything.
     #[prost(bool, tag = "4")]
     pub has_changed: bool,
 }
@@ -183,7 +183,7 @@ impl AuthCommand {
         CommandMessage { any: Some(AnyCommand { command: Some(self) }) }.encode_to_vec().into()
     }
 
-    /// The reverse. A part that this version does not know makes it malformed.
+    /// The inverse of [`into_command`](Self::into_command). An unknown field makes the command malformed.
     ///
     /// # Errors
     /// See [`Malformed`].
@@ -212,7 +212,7 @@ impl AuthCommand {
         AuthResponse { revision: crate::revision(state), login, rejection: outcome.err().map(Into::into), has_changed }
     }
 
-    /// Returns whether it has changed something. `next` is written then.
+    /// Returns whether the command changed anything; only then is `next` stored.
     fn execute(self, state: &mut dyn StateMut, next: &mut AuthStatus) -> Result<bool, AuthAdminError> {
         let protect_root =
             |is_root: bool| if next.is_required && is_root { Err(AuthAdminError::RootIsNeeded) } else { Ok(()) };
@@ -328,30 +328,30 @@ impl AuthResponse {
         ResponseMessage { response: Some(self) }.encode_to_vec().into()
     }
 
-    /// The machine's response to an edit that was not barred.
+    /// Decodes the response to an auth command that passed the permission check.
     ///
     /// # Errors
     /// See [`Malformed`].
     pub fn from_response(bytes: &Bytes) -> Result<Self, Malformed> {
         let message = ResponseMessage::decode(bytes.clone()).ok();
-        message.and_then(|message| message.response).ok_or(Malformed("not an answer to an edit"))
+        message.and_then(|message| message.response).ok_or(Malformed("not a response to an auth command"))
     }
 
-    /// Itself, unless the edit was rejected.
+    /// Converts a rejection into an error.
     ///
     /// # Errors
-    /// Why it was.
+    /// The reason for the rejection.
     pub fn accepted(self) -> Result<Self, AuthAdminError> {
         if self.rejection.is_some() { Err(self.rejection()) } else { Ok(self) }
     }
 }
 
-/// Returns whether the role is new to him.
+/// Returns whether the user did not have the role yet.
 fn grant(user: &mut User, role: String) -> bool {
     user.roles.binary_search(&role).map_err(|at| user.roles.insert(at, role)).is_err()
 }
 
-/// Where the permission for this range is, or belongs.
+/// The index of the permission for this range, or the index at which to insert it.
 fn position(role: &Role, wanted: &Permission) -> Result<usize, usize> {
     role.permissions.binary_search_by(|one| (&one.key, &one.range_end).cmp(&(&wanted.key, &wanted.range_end)))
 }

@@ -1,14 +1,16 @@
-//! Users, roles and permissions, as etcd has them. They are a part of the state, so every replica judges a request alike.
+//! Authentication state and role-based access control (RBAC), as in etcd. Users, roles and permissions are replicated,
+//! so every replica authorizes a request alike.
 //!
 //! ```text
 //! write ─► Caller::sign ─► log ─► apply: Permissions::of(state, caller) ─► the write, or PermissionError
 //! read  ─► a view ───────────────► Permissions::of(view, caller) ────────► the read, or PermissionError
 //! ```
 //!
-//! Both are judged by the state that they use: so nothing is served after the change that took its right. The machine trusts the [`Caller`] in a
-//! command. The node that proposes it has checked the password, the token or the certificate. A command that is not signed is anonymous.
+//! A request is authorized against the state that it uses, so nothing is served after its permission is revoked. The
+//! state machine trusts the [`Caller`] in a command: the proposing node has verified the password, token or
+//! certificate. An unsigned command is anonymous.
 //!
-//! [`AuthCommand`]s change the users. They have a [revision of their own](AuthStatus::revision), and let no history begin.
+//! [`AuthCommand`]s change users and roles. They have [their own revision](AuthStatus::revision), and start no history.
 
 mod caller;
 mod command;
@@ -29,10 +31,10 @@ pub use self::users::{Access, AuthStatus, Permission, ROOT, Role, User};
 use crate::command::legacy;
 use crate::revision;
 
-/// The first version of the machine that knows all this.
+/// The machine version that added authentication.
 pub const VERSION: u32 = 3;
 
-/// Has `carry_out` apply a command, if its caller may do that. It is told the user, unless the caller may do everything.
+/// Authorizes a command and calls `execute`, with the user name unless the caller has all permissions.
 pub(crate) fn apply(
     version: u32,
     command: &Bytes,

@@ -1,4 +1,4 @@
-//! What a caller may do in one state, and what each request needs.
+//! Authorization: a caller's permissions in one state, and the permissions that each request requires.
 
 use std::collections::BTreeSet;
 
@@ -12,20 +12,20 @@ use crate::api::{Request, TxnRequest};
 use crate::key_range_set::{KeyRangeSet, RangeEnd};
 use crate::{BOUNDED, IdempotentCommand, KeyRange, KvCommand, PutCommand, each_attached};
 
-/// The first bytes of the answer to a command that is barred: field 20, which no other answer has.
+/// The first bytes of the response to an unauthorized command: field 20, which no other response has.
 const TAG: [u8; 2] = [0xa0, 0x01];
 
-/// Why a caller is refused. Nothing was changed. The texts are etcd's.
+/// Why a request is unauthorized. Nothing was changed. The texts are etcd's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, prost::Enumeration)]
 #[non_exhaustive]
 pub enum PermissionError {
-    /// He lacks a permission, or the role root.
+    /// The user lacks a permission, or the role root.
     #[error("permission denied")]
     NotPermitted = 1,
-    /// He has not logged in.
+    /// The caller is not authenticated.
     #[error("user name is empty")]
     Anonymous = 2,
-    /// His [`Proof`] has ended.
+    /// The caller's [`Proof`] is no longer valid.
     #[error("invalid auth token")]
     Revoked = 3,
 }
@@ -41,17 +41,17 @@ impl PermissionError {
         ErrorMessage { error: Some(self.into()) }.encode_to_vec().into()
     }
 
-    /// The refusal in the machine's answer to any command, if that is one.
+    /// The permission error in the response to any command, if there is one.
     pub fn from_response(bytes: &Bytes) -> Option<Self> {
         bytes.starts_with(&TAG).then(|| ErrorMessage::decode(bytes.clone()).unwrap_or_default().error())
     }
 }
 
-/// What a caller may do.
+/// A caller's permissions. Each check fails with [`PermissionError::NotPermitted`].
 #[derive(Clone, Debug)]
 pub struct Permissions {
     is_auth_enabled: bool,
-    /// `None`: everything.
+    /// `None` for all permissions.
     grants: Option<Box<Grants>>,
 }
 
@@ -65,8 +65,10 @@ struct Grants {
 }
 
 impl Permissions {
+    /// Looks up a caller's permissions.
+    ///
     /// # Errors
-    /// The store asks for a login, and the caller is none of its users.
+    /// Authentication is enabled, and the caller is not a valid user.
     pub fn of(state: &(impl StateRef + ?Sized), caller: &Caller) -> Result<Self, PermissionError> {
         let is_auth_enabled = AuthStatus::read(state).is_required;
         let (name, proof) = match caller {
@@ -92,40 +94,37 @@ impl Permissions {
         Ok(Self { is_auth_enabled, grants: Some(Box::new(grants)) })
     }
 
-    /// Whether the store has asked who calls.
+    /// Whether authentication is enabled.
     pub fn is_auth_enabled(&self) -> bool {
         self.is_auth_enabled
     }
 
-    /// For what needs the role root.
-    ///
-    /// # Errors
-    /// He lacks that right. So it is with all checks here.
+    /// Requires the role root.
     pub fn root(&self) -> Result<(), PermissionError> {
         self.unless_root(|_| false)
     }
 
-    /// For what a user may do with himself.
+    /// Authorizes an operation on a user's own account.
     pub fn user(&self, name: &str) -> Result<(), PermissionError> {
         self.unless_root(|grants| grants.name == name)
     }
 
-    /// For a look at a role.
+    /// Authorizes reading a role.
     pub fn role(&self, role: &str) -> Result<(), PermissionError> {
         self.unless_root(|grants| grants.user.has(role))
     }
 
-    /// For a new password. A user can set his own only with the old one: else a token would become a password.
+    /// Authorizes a password change. Users need their old password: otherwise a token could become a password.
     pub fn password_of(&self, name: &str) -> Result<(), PermissionError> {
         self.unless_root(|grants| grants.name == name && matches!(grants.proof, Proof::Password(_)))
     }
 
-    /// For a read of these keys.
+    /// Authorizes a read of these keys.
     pub fn read(&self, range: &KeyRange) -> Result<(), PermissionError> {
         self.unless_root(|grants| grants.readable.covers(range))
     }
 
-    /// For a transaction. It needs the rights of all its ways, so that a refusal tells nothing about the keys.
+    /// Authorizes a transaction. All branches are checked, so that a rejection reveals nothing about the keys.
     pub fn txn(&self, state: &(impl StateRef + ?Sized), txn: &TxnRequest) -> Result<(), PermissionError> {
         self.unless_root(|grants| {
             let mut leases = BTreeSet::new();
@@ -133,22 +132,22 @@ impl Permissions {
         })
     }
 
-    /// For listing a lease, or its keys.
+    /// Authorizes listing a lease or its keys.
     pub fn read_lease(&self, state: &(impl StateRef + ?Sized), id: i64) -> Result<(), PermissionError> {
         self.unless_root(|grants| has_keys_of(&grants.readable, state, id))
     }
 
-    /// For renewing or revoking a lease.
+    /// Authorizes renewing or revoking a lease.
     pub fn write_lease(&self, state: &(impl StateRef + ?Sized), id: i64) -> Result<(), PermissionError> {
         self.unless_root(|grants| grants.allow_lease(state, id))
     }
 
-    /// The user's name, unless the caller may do everything.
+    /// The user name, unless the caller has all permissions.
     pub(super) fn limited_user(&self) -> Option<&str> {
         self.grants.as_ref().map(|grants| &*grants.name)
     }
 
-    /// For an encoded [`KvCommand`] or [`IdempotentCommand`], in a version of the machine.
+    /// Authorizes an encoded [`KvCommand`] or [`IdempotentCommand`] under a machine version.
     pub(super) fn command(&self, version: u32, state: &dyn StateMut, command: &Bytes) -> Result<(), PermissionError> {
         let Some(grants) = &self.grants else { return Ok(()) };
         let idempotent =
@@ -177,7 +176,7 @@ impl Permissions {
 }
 
 impl Grants {
-    /// Also collects the leases that it would attach keys to.
+    /// Also collects the leases that the transaction would attach keys to.
     fn allow_txn(&self, txn: &TxnRequest, leases: &mut BTreeSet<i64>) -> bool {
         let compares = txn.compare.iter().all(|one| self.readable.covers(&KeyRange::new(&one.key, &one.range_end)));
         let mut requests = txn.success.iter().chain(&txn.failure).filter_map(|op| op.request.as_ref());
@@ -197,13 +196,13 @@ impl Grants {
         self.writable.covers(range) && (!also_reads || self.readable.covers(range))
     }
 
-    /// Who ends a lease deletes its keys, who renews it keeps them, and who adds a key to it could keep its owner from doing either.
+    /// Revoking a lease deletes its keys, renewing it keeps them, and attaching a key could lock its owner out of both.
     fn allow_lease(&self, state: &(impl StateRef + ?Sized), id: i64) -> bool {
         id == 0 || has_keys_of(&self.writable, state, id)
     }
 }
 
-/// Whether all keys of a lease are in a set. It visits one key for each range of the set at most, however many the lease has.
+/// Whether all keys of a lease are in a set. Visits at most one key per range of the set.
 fn has_keys_of(set: &KeyRangeSet, state: &(impl StateRef + ?Sized), lease: i64) -> bool {
     let mut from = Bytes::new();
     loop {

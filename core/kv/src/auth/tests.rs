@@ -8,7 +8,7 @@ use super::*;
 use crate::api::{Compare, DeleteRangeRequest, PutRequest, RangeRequest, Request, TxnRequest};
 use crate::{Condition, IdempotentCommand, KeyRange, Kv, KvCommand};
 
-/// A store that requires a login, with the user `ann` and her role `app`.
+/// A store with authentication enabled, and the user `ann` with the role `app`.
 struct Fixture(BTreeMap<Bytes, Bytes>);
 
 fn password(name: &str) -> Password {
@@ -46,7 +46,7 @@ impl Fixture {
             AuthCommand::GrantPermission(RolePermission { role: "app".to_owned(), permission })
         });
         for command in first.into_iter().chain(grants) {
-            fixture.administer(command).expect("it is in order");
+            fixture.administer(command).expect("a valid command");
         }
         fixture
     }
@@ -59,8 +59,8 @@ impl Fixture {
     }
 
     fn administer(&mut self, command: AuthCommand) -> Result<AuthResponse, AuthAdminError> {
-        let response = self.apply(&Caller::Node, command.into_command()).expect("a node may");
-        AuthResponse::from_response(&response).expect("an answer").accepted()
+        let response = self.apply(&Caller::Node, command.into_command()).expect("a node has all permissions");
+        AuthResponse::from_response(&response).expect("a response").accepted()
     }
 
     fn allows(&mut self, command: Bytes) -> bool {
@@ -73,7 +73,7 @@ fn each_write_requires_its_permissions() {
     let one = |access, key: &'static str| (access, Bytes::from(key), Bytes::new());
     let mut fixture = Fixture::new([one(Access::Read, "r"), one(Access::Write, "w"), one(Access::ReadWrite, "rw")]);
     for command in [KvCommand::LeaseGrant { id: 7, ttl_s: 60 }, KvCommand::Txn(txn(vec![put("other", 7)], vec![]))] {
-        fixture.apply(&Caller::Node, command.encode()).expect("a node may");
+        fixture.apply(&Caller::Node, command.encode()).expect("a node has all permissions");
     }
     let get = |key: &'static str| Request::Range(RangeRequest { key: key.into(), ..RangeRequest::default() });
     let take = |key: &'static str| {
@@ -110,14 +110,14 @@ fn each_write_requires_its_permissions() {
         assert_eq!(fixture.apply(&Caller::Anonymous, delete("w", None)), Err(PermissionError::Anonymous));
         let idempotent =
             IdempotentCommand { key: number.to_string().into(), write, ..IdempotentCommand::default() }.into_command();
-        assert_eq!(fixture.allows(idempotent), is_allowed, "case {number}, with a name");
+        assert_eq!(fixture.allows(idempotent), is_allowed, "case {number}, with an idempotency key");
     }
 }
 
 #[test]
 fn credentials_are_invalidated_only_by_related_changes() {
     let mut fixture = Fixture::new([]);
-    let at = User::read(&fixture.0, "ann").expect("she is there").secret_revision;
+    let at = User::read(&fixture.0, "ann").expect("the user exists").secret_revision;
     let hold = |fixture: &Fixture| {
         [Proof::Token(at), Proof::Password(at), Proof::Certificate(())]
             .map(|proof| Permissions::of(&fixture.0, &ann(proof)).is_ok())
@@ -130,15 +130,15 @@ fn credentials_are_invalidated_only_by_related_changes() {
         (AuthCommand::DeleteUser("ann".to_owned()), [false; 3]),
         (AuthCommand::AddUser(password("ann")), [false, false, true]),
     ] {
-        fixture.administer(command.clone()).expect("it is in order");
-        assert_eq!(hold(&fixture), holds, "after {edit:?}");
+        fixture.administer(command.clone()).expect("a valid command");
+        assert_eq!(hold(&fixture), holds, "after {command:?}");
     }
 }
 
 #[test]
 fn changing_the_own_password_requires_the_old_password() {
     let mut fixture = Fixture::new([]);
-    let at = User::read(&fixture.0, "ann").expect("she is there").secret_revision;
+    let at = User::read(&fixture.0, "ann").expect("the user exists").secret_revision;
     let mut sets =
         |proof, name| fixture.apply(&ann(proof), AuthCommand::SetPassword(password(name)).into_command()).is_ok();
     assert!(!sets(Proof::Token(at), "ann") && !sets(Proof::Certificate(()), "ann") && !sets(Proof::Password(at), ROOT));
@@ -168,7 +168,7 @@ fn root_cannot_be_removed_while_authentication_is_enabled() {
         fixture
             .administer(AuthCommand::Require(false))
             .and_then(|_| fixture.administer(command))
-            .expect("without a login it may go");
+            .expect("authentication is disabled");
         assert_eq!(fixture.administer(AuthCommand::Require(true)), Err(then));
     }
 }
@@ -195,21 +195,28 @@ proptest! {
     #![proptest_config(Config { rng_seed: RngSeed::Fixed(38), failure_persistence: None, ..Config::default() })]
 
     #[test]
-    fn a_range_is_covered_if_each_of_its_keys_is(granted in prop::collection::vec(range(), 0..6), requested in prop::collection::vec(range(), 20)) {
+    fn a_range_is_covered_if_each_of_its_keys_is(
+        granted in prop::collection::vec(range(), 0..6),
+        requested in prop::collection::vec(range(), 20),
+    ) {
         let fixture = Fixture::new(granted.iter().map(|(key, end)| (Access::Read, key.clone(), end.clone())));
-        let permissions = Permissions::of(&fixture.0, &ann(Proof::Certificate(()))).expect("she is a user");
-        // Longer than any bound, and with a greater byte: so there is one in every gap.
+        let permissions = Permissions::of(&fixture.0, &ann(Proof::Certificate(()))).expect("the user exists");
+        // These keys are longer than any bound and include a greater byte, so every gap contains one.
         let digits = |number: u8| [number / 16, number / 4 % 4, number % 4];
         let keys: Vec<_> = (0..64).flat_map(|number| (1..=3).map(move |len| digits(number)[..len].to_vec())).collect();
         for (key, end) in requested {
             let range = KeyRange::new(&key, &end);
             let is_granted = |key: &Vec<u8>| granted.iter().any(|(first, end)| KeyRange::new(first, end).contains(key));
-            prop_assert_eq!(permissions.read(&range).is_ok(), keys.iter().filter(|key| range.contains(key)).all(is_granted), "{:?}", range);
+            let is_covered = keys.iter().filter(|key| range.contains(key)).all(is_granted);
+            prop_assert_eq!(permissions.read(&range).is_ok(), is_covered, "{:?}", range);
         }
     }
 
     #[test]
-    fn arbitrary_bytes_never_panic_or_bypass_authorization(tag in prop::sample::select(vec![0xa2, 0xaa]), rest in prop::collection::vec(0..48_u8, 0..12)) {
+    fn arbitrary_bytes_never_panic_or_bypass_authorization(
+        tag in prop::sample::select(vec![0xa2, 0xaa]),
+        rest in prop::collection::vec(0..48_u8, 0..12),
+    ) {
         let bytes = Bytes::from([&[tag, 1, rest.len() as u8][..], &rest].concat());
         let mut fixture = Fixture::new([]);
         let before = fixture.0.clone();

@@ -1,9 +1,9 @@
-//! The rows of users and roles.
+//! The stored users and roles, and whether authentication is enabled.
 //!
 //! ```text
-//! 'm' "login"   a [`AuthStatus`], as protobuf; missing until the first edit
-//! 'u' <name>    a [`User`]
-//! 'r' <name>    a [`Role`]
+//! 'm' "login"   an AuthStatus, as protobuf; missing until the first auth command
+//! 'u' <name>    a User
+//! 'r' <name>    a Role
 //! ```
 
 use std::fmt;
@@ -16,41 +16,41 @@ use quorate_core::{StateMut, StateRef};
 use crate::KeyRange;
 use crate::rows::row;
 
-/// The role that may do everything, whether it was added or not; also the user who must have it.
+/// The role that has all permissions, even if it was never added; also the user who must have it.
 pub const ROOT: &str = "root";
 
 const AUTH_STATUS: &[u8] = b"mlogin";
 const USER: u8 = b'u';
 const ROLE: u8 = b'r';
 
-/// Whether the store asks who calls.
+/// Whether authentication is enabled, and the auth revision.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct AuthStatus {
-    /// If not, everybody may do everything.
+    /// Whether authentication is enabled. If not, every caller has all permissions.
     #[prost(bool, tag = "1")]
     pub is_required: bool,
-    /// How many edits have changed something.
+    /// The number of auth commands that changed something.
     #[prost(uint64, tag = "2")]
     pub revision: u64,
 }
 
-/// A user. `Debug` does not show his secrets.
+/// A user. `Debug` hides the credentials.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 #[prost(skip_debug)]
 pub struct User {
-    /// The names of his roles, in their order.
+    /// The user's role names, sorted.
     #[prost(string, repeated, tag = "1")]
     pub roles: Vec<String>,
-    /// A PHC string. Empty if he can only come with a certificate.
+    /// A PHC string. Empty if the user can only authenticate with a certificate.
     #[prost(string, tag = "2")]
     pub password_hash: String,
-    /// The edit that set it.
+    /// The auth revision that set the password.
     #[prost(uint64, tag = "3")]
     pub password_revision: u64,
-    /// The key that signs his tokens.
+    /// The key that signs the user's tokens.
     #[prost(bytes = "bytes", tag = "4")]
     pub secret: Bytes,
-    /// The edit that set it.
+    /// The auth revision that set the secret.
     #[prost(uint64, tag = "5")]
     pub secret_revision: u64,
 }
@@ -58,12 +58,12 @@ pub struct User {
 /// A role.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Role {
-    /// One for each range, in the order of the ranges.
+    /// One permission per range, sorted by range.
     #[prost(message, repeated, tag = "1")]
     pub permissions: Vec<Permission>,
 }
 
-/// What may be done with a range of keys: etcd's message.
+/// A permission on a key range: etcd's `Permission` message.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Permission {
     /// An [`Access`].
@@ -80,16 +80,16 @@ pub struct Permission {
 /// What a permission allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 pub enum Access {
-    /// To read, compare and watch.
+    /// Read, compare and watch.
     Read = 0,
-    /// To put and delete.
+    /// Put and delete.
     Write = 1,
-    /// Both.
+    /// Read and write.
     ReadWrite = 2,
 }
 
 impl AuthStatus {
-    /// What the state has. A row that makes no sense lets nobody in.
+    /// Reads the status. A corrupt row fails closed: authentication counts as enabled.
     pub fn read(state: &(impl StateRef + ?Sized)) -> Self {
         let closed = Self { is_required: true, revision: 0 };
         state.get(AUTH_STATUS).map_or_else(Self::default, |stored| Self::decode(stored).unwrap_or(closed))
@@ -106,12 +106,12 @@ impl User {
         Self::decode(state.get(&row(USER, name.as_bytes()))?).ok()
     }
 
-    /// All users, in the order of their names.
+    /// All users, sorted by name.
     pub fn all(state: &(impl StateRef + ?Sized)) -> Vec<(String, Self)> {
         all(state, USER)
     }
 
-    /// Whether he has this role.
+    /// Whether the user has this role.
     pub fn has(&self, role: &str) -> bool {
         self.roles.iter().any(|own| own == role)
     }
@@ -137,7 +137,7 @@ impl Role {
         Self::decode(state.get(&row(ROLE, name.as_bytes()))?).ok()
     }
 
-    /// All roles, in the order of their names.
+    /// All roles, sorted by name.
     pub fn all(state: &(impl StateRef + ?Sized)) -> Vec<(String, Self)> {
         all(state, ROLE)
     }
@@ -152,7 +152,7 @@ impl Role {
 }
 
 impl Permission {
-    /// Its keys.
+    /// The keys that the permission covers.
     pub fn key_range(&self) -> KeyRange {
         KeyRange::new(&self.key, &self.range_end)
     }

@@ -11,7 +11,7 @@ use quorate_core::Work;
 use super::{Condition, KvCommand, KvOutcome, KvResponse, Malformed, PutCommand, legacy};
 use crate::{KvError, Retention, Settings, UNIFIED};
 
-/// The texts of [`Malformed`] become responses, which every version must give alike.
+/// The texts of [`Malformed`] become responses, so they must be the same in every binary.
 const UNKNOWN_PARTS: Malformed = Malformed("an action with parts that this version does not know");
 
 impl KvCommand {
@@ -20,7 +20,7 @@ impl KvCommand {
         (version < UNIFIED).then(|| legacy::encode(self)).flatten().unwrap_or_else(|| self.encode())
     }
 
-    /// The command in the newest encoding. Only that of a put or a delete depends on the machine version.
+    /// The command in the newest encoding. Only puts and deletes have older encodings.
     pub fn encode(&self) -> Bytes {
         let kind = match self.clone() {
             Self::Put(PutCommand { request, condition, ttl_s, is_document, with_version }) => {
@@ -141,8 +141,7 @@ impl KvResponse {
         Ok(Self { revision: message.revision, outcome })
     }
 
-    /// Decodes the response to `command`. Unlike [`decode`](Self::decode), it gives the same outcome whichever machine
-    /// version the command was encoded for.
+    /// Decodes the response to `command`, with the same outcome for every encoding of a valid command.
     ///
     /// # Errors
     /// See [`Malformed`].

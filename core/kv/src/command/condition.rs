@@ -1,23 +1,22 @@
-//! Conditions of a write.
+//! Preconditions of a single-key write (compare-and-swap).
 
 use std::fmt;
 
-/// What must be true of a key for a write to it to take effect. It is checked when the write is applied, so no other write
-/// can come in between. Locks and counters are built on this.
+/// A precondition on a key. It is checked atomically with the write, so locks and counters can be built on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Condition {
-    /// The key is there.
+    /// The key exists.
     Present,
-    /// The key is not there.
+    /// The key does not exist.
     Absent,
-    /// The key is there, and one of these revisions was the last to change it. With no revision, it never holds.
+    /// The key exists, and its `mod_revision` is one of these. An empty list never holds.
     ChangedAt(Vec<u64>),
-    /// The key is not there, or none of these revisions was the last to change it.
+    /// The key does not exist, or its `mod_revision` is none of these.
     NotChangedAt(Vec<u64>),
 }
 
 impl Condition {
-    /// Whether it holds for a key that was last changed at `mod_revision`, or that is not there (`None`).
+    /// Whether the condition holds for a key with this `mod_revision`; `None` is a missing key.
     pub fn holds(&self, mod_revision: Option<u64>) -> bool {
         let among = |revisions: &[u64]| mod_revision.is_some_and(|revision| revisions.contains(&revision));
         match self {

@@ -4,8 +4,8 @@
 //! | since version | command | response |
 //! |---|---|---|
 //! | 0 | [`CommandV0`]: a JSON document without a lease, or a delete | [`ResponseV0`], whose errors are texts |
-//! | 1 | a transaction with one put: etcd's `Put` | that of a transaction |
-//! | 2 | [`PutV2`]: any value, with a precondition or a new lease | today's |
+//! | 1 | a transaction with one put: etcd's `Put` | a transaction's response |
+//! | 2 | [`PutV2`]: any value, with a precondition or a new lease | as in the newest encoding |
 //!
 //! Every version also responds to a malformed command with a [`ResponseV0`].
 
@@ -27,7 +27,7 @@ pub(super) fn put_version(put: &PutCommand) -> u32 {
     }
 }
 
-/// `None` if the command has only today's encoding.
+/// `None` if the command has no older encoding.
 pub(super) fn encode(command: &KvCommand) -> Option<Bytes> {
     let v0 = |kind, condition| Some(CommandV0 { kind: Some(kind), condition }.encode_to_vec().into());
     let put = match command {
@@ -51,7 +51,7 @@ pub(super) fn encode(command: &KvCommand) -> Option<Bytes> {
     Some(proto::Command { kind: Some(kind) }.encode_to_vec().into())
 }
 
-/// Whether a replica of this version takes the bytes for a [`CommandV0`], whose field numbers are below 4.
+/// Whether a replica of this version decodes the bytes as a [`CommandV0`], whose field numbers are below 4.
 pub(crate) fn is_v0(version: u32, bytes: &Bytes) -> bool {
     version < HISTORY || bytes.first().is_none_or(|tag| tag >> 3 < 4)
 }

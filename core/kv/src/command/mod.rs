@@ -1,8 +1,7 @@
 //! The write path's two types: every API proposes a [`KvCommand`] and receives a [`KvResponse`].
 //!
-//! This module only defines and encodes them; [`machine`](crate::machine) applies them. [`codec`] is the encoding in
-//! the Raft log. [`legacy`] has the encodings of machine versions before [`UNIFIED`](crate::UNIFIED), for old logs and
-//! for clusters in mid-upgrade.
+//! [`machine`](crate::machine) applies commands. [`codec`] is their encoding in the Raft log. [`legacy`] has the
+//! encodings of machine versions before [`UNIFIED`](crate::UNIFIED), for old logs and for clusters in mid-upgrade.
 
 mod codec;
 mod condition;
@@ -36,19 +35,19 @@ pub enum KvCommand {
     },
     /// Creates a lease.
     LeaseGrant {
-        /// Its id: not 0, and not in use.
+        /// The lease id: not 0, and not in use.
         id: i64,
-        /// Its TTL in seconds; raised to [`TTL_S_MIN`](crate::TTL_S_MIN).
+        /// The TTL in seconds; raised to [`TTL_S_MIN`](crate::TTL_S_MIN).
         ttl_s: i64,
     },
     /// Renews leases.
     LeaseRenew {
-        /// Their ids.
+        /// The lease ids.
         ids: Vec<i64>,
     },
     /// Revokes a lease and deletes its keys.
     LeaseRevoke {
-        /// Its id.
+        /// The lease id.
         id: i64,
     },
     /// Binds the store to a cluster. If it belonged to another cluster, the revision
@@ -121,7 +120,7 @@ pub enum KvOutcome {
     },
     /// The key does not exist now.
     Delete {
-        /// Whether it existed before.
+        /// Whether the key existed before.
         deleted: bool,
     },
     /// The precondition of a put or a delete failed, and nothing has changed.
@@ -133,7 +132,7 @@ pub enum KvOutcome {
     Txn(TxnResponse),
     /// A transaction was applied, but its response would have taken too much memory.
     ResponseTooLarge {
-        /// Whether its comparisons held.
+        /// Whether the comparisons held.
         succeeded: bool,
     },
     /// The TTL in seconds of each lease that was granted or renewed; 0 for a lease that does not exist.
@@ -180,7 +179,7 @@ impl PutCommand {
         self.is_document && self.with_version && self.request.lease == 0 && self.ttl_s == 0 && !self.uses_previous()
     }
 
-    /// Whether it returns or keeps a part of the previous record.
+    /// Whether the put returns or keeps a part of the previous record.
     fn uses_previous(&self) -> bool {
         self.request.prev_kv || self.request.ignore_value || self.request.ignore_lease
     }

@@ -1,7 +1,7 @@
-//! Writes that a client may send again: the first copy is applied, and the others get its answer.
+//! Idempotency keys: the first attempt of a write is applied, and retries get its cached response.
 //!
-//! The client names its write by a key. The store keeps a receipt under that key, in the same `apply` as the write: so no crash and no other node
-//! can see one without the other. `receipts.rs` has the rows, and says how long they stay.
+//! The store writes an idempotency record under the client's key atomically with the write, so no crash and no replica
+//! can expose one without the other. [`records`] has the rows and their limits.
 
 mod records;
 #[cfg(test)]
@@ -18,21 +18,21 @@ use self::records::{Bounds, Records};
 use crate::api::TxnResponse;
 use crate::{KvError, KvOutcome, KvResponse, Malformed};
 
-/// The first byte of its encoding: field 15, which no command or action has.
+/// The first byte of an idempotent command: field 15, which no other command has.
 const TAG: u8 = 15 << 3 | 2;
 /// The first bytes of [`IdempotentResponse::First`]: field 16.
 const FIRST_TAG: [u8; 2] = [0x82, 0x01];
 
-/// A write with the name that its client gave it.
+/// A write with an idempotency key.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct IdempotentCommand {
-    /// The name. It is stored twice, so it should be short: a hash, for example.
+    /// The idempotency key. It is stored twice, so it should be short, such as a hash.
     #[prost(bytes = "bytes", tag = "1")]
     pub key: Bytes,
-    /// The same for all copies of a request, and another one for another request.
+    /// Equal for all attempts of a request, and different for another request.
     #[prost(bytes = "bytes", tag = "2")]
     pub fingerprint: Bytes,
-    /// What the proposer chose at random and the answer does not tell, such as the id of a new lease. A repeat gets that of the first copy.
+    /// A random choice that the response omits, such as a new lease's id. A retry gets that of the first attempt.
     #[prost(int64, tag = "3")]
     pub choice: i64,
     /// An encoded [`KvCommand`](crate::KvCommand).
@@ -40,33 +40,33 @@ pub struct IdempotentCommand {
     pub write: Bytes,
 }
 
-/// The machine's answer to a [`IdempotentCommand`].
+/// The response to an [`IdempotentCommand`].
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
 pub enum IdempotentResponse {
-    /// The write was carried out now, and this is its answer.
+    /// The write was applied now, with this response.
     #[prost(bytes = "bytes", tag = "16")]
     First(Bytes),
-    /// It was carried out before. Nothing was changed now.
+    /// The write was applied earlier. Nothing was changed now.
     #[prost(message, tag = "17")]
     Repeated(CachedResponse),
-    /// The key is that of another request. Nothing was changed.
+    /// The key belongs to another request. Nothing was changed.
     #[prost(message, tag = "18")]
     Reused(()),
-    /// There is no room for a receipt, in all or in the share of its user, and none is old enough to go. Nothing was changed.
+    /// The records, or the user's share of them, are full, and none is old enough to evict. Nothing was changed.
     #[prost(message, tag = "19")]
     Full(()),
 }
 
-/// What the store remembers of the first copy.
+/// The cached result of the first attempt.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct CachedResponse {
-    /// Its [choice](IdempotentCommand::choice).
+    /// The [choice](IdempotentCommand::choice) of the first attempt.
     #[prost(int64, tag = "1")]
     pub choice: i64,
-    /// Its answer.
+    /// The encoded response.
     #[prost(bytes = "bytes", tag = "2")]
     pub answer: Bytes,
-    /// Whether the answer was too large. Then it has only the revision, and whether a transaction has succeeded.
+    /// Whether the response was too large and was truncated to the revision and a transaction's `succeeded`.
     #[prost(bool, tag = "3")]
     pub is_cut: bool,
 }
@@ -84,10 +84,10 @@ struct ResponseMessage {
 }
 
 impl IdempotentCommand {
-    /// The first version of the machine that knows it.
+    /// The machine version that added idempotency keys.
     pub const VERSION: u32 = crate::QUOTAS;
 
-    /// Whether these bytes are one, if they are anything.
+    /// Whether the bytes start like an idempotent command.
     pub(crate) fn matches(bytes: &Bytes) -> bool {
         bytes.first() == Some(&TAG)
     }
@@ -97,7 +97,7 @@ impl IdempotentCommand {
         CommandMessage { command: Some(self) }.encode_to_vec().into()
     }
 
-    /// The reverse. As with a command, a part that this version does not know makes it malformed.
+    /// The inverse of [`into_command`](Self::into_command). An unknown field makes the command malformed.
     ///
     /// # Errors
     /// See [`Malformed`].
@@ -106,12 +106,12 @@ impl IdempotentCommand {
         message.and_then(|message| message.command).ok_or(Malformed("not a named write that this version knows"))
     }
 
-    /// Whether the store may have a receipt under this [key](Self::key).
+    /// Whether the store may have a record under this [key](Self::key).
     pub fn has_record(state: &(impl StateRef + ?Sized), key: &[u8]) -> bool {
         records::read_record(state, key).is_some()
     }
 
-    /// Has `carry_out` apply the write, unless it has a receipt. A new receipt counts against the share of `user`.
+    /// Calls `execute` with the write, unless its key has a record. A new record counts against the share of `user`.
     pub(crate) fn apply(
         self,
         bounds: &Bounds,
@@ -136,14 +136,14 @@ impl IdempotentCommand {
         IdempotentResponse::First(response)
     }
 
-    /// `None` for a refusal that an operator can end, by a limit, an alarm or an upgrade: the same request must be possible afterwards.
+    /// `None` for an error that an operator can resolve (a limit, an alarm, an upgrade): a retry must then be applied.
     fn to_cache(&self, response: &Bytes, bytes_max: usize) -> Option<CachedResponse> {
         let whole = CachedResponse { choice: self.choice, answer: response.clone(), is_cut: false };
         let KvResponse { revision, outcome } = KvResponse::decode(response).ok()?;
         let cut = |succeeded| KvOutcome::Txn(TxnResponse { succeeded, ..Default::default() });
         let short = match outcome {
             Err(KvError::NoSpace | KvError::Corrupt | KvError::TooMuchWork | KvError::InvalidCommand) => return None,
-            // Earlier programs make the whole answer, and must keep the same.
+            // Older binaries build the whole response, and must cache the same bytes.
             Ok(KvOutcome::ResponseTooLarge { succeeded }) => cut(succeeded),
             _ if response.len() <= bytes_max => return Some(whole),
             Ok(KvOutcome::Txn(txn)) => cut(txn.succeeded),
@@ -165,17 +165,17 @@ impl KvResponse {
 }
 
 impl IdempotentResponse {
-    /// The reply as bytes.
+    /// Encodes the response.
     pub fn into_response(self) -> Bytes {
         ResponseMessage { response: Some(self) }.encode_to_vec().into()
     }
 
-    /// The reverse.
+    /// The inverse of [`into_response`](Self::into_response).
     ///
     /// # Errors
     /// See [`Malformed`].
     pub fn from_response(bytes: &Bytes) -> Result<Self, Malformed> {
         let response = ResponseMessage::decode(bytes.clone()).ok().and_then(|message| message.response);
-        response.ok_or(Malformed("not a reply to a named write"))
+        response.ok_or(Malformed("not a response to an idempotent command"))
     }
 }

@@ -1,14 +1,14 @@
-//! The receipts of named writes. They are bounded in age, number and bytes.
+//! The idempotency records, which are bounded in age, count and bytes.
 //!
 //! ```text
-//! 'i' key          number u64 | time u64 | length of the fingerprint u32 | fingerprint | what is kept, in protobuf
-//! 'j' number       time u64 | weight u64 | key; the number is big-endian, so the oldest is the first. If the highest bit of the weight
-//!                  is set, a user follows the weight: length of the name u32 | name
-//! 'o' name         the share of a user: how many receipts u64 | their weight u64
-//! 'm' "receipts"   the first number u64 | the next number u64 | the weight of all u64
+//! 'i' key          number u64 | time u64 | length of the fingerprint u32 | fingerprint | CachedResponse, as protobuf
+//! 'j' number       time u64 | weight u64 | key; the number is big-endian, so the oldest comes first. If the
+//!                  highest bit of the weight is set, a user follows it: length of the name u32 | name
+//! 'o' name         a user's share: record count u64 | their weight u64
+//! 'm' "receipts"   the first number u64 | the next number u64 | the total weight u64
 //! ```
 //!
-//! Only a named write removes old ones. So other writes cost nothing more, and an idle cluster writes nothing.
+//! Only idempotent writes evict records, so other writes and an idle cluster pay nothing for them.
 
 use std::time::Duration;
 
@@ -25,12 +25,12 @@ const USER_USAGE: u8 = b'o';
 const TOTALS: &[u8] = b"mreceipts";
 const HAS_USER: u64 = 1 << 63;
 
-/// So many receipts one write removes at most. They weigh more than the largest that it can add.
+/// The most records that one write evicts. Together they weigh more than the largest record that it can add.
 const REMOVED_MAX: usize = 1_000;
-/// An answer of this size is always kept whole. That of a single key or lease is shorter.
+/// A response up to this size is never truncated. Responses about a single key or lease are shorter.
 const SHORT_RESPONSE_BYTES: usize = 256;
 
-/// They are part of what `apply` does: a change needs a new version of the machine.
+/// These bounds affect `apply`: a change needs a new machine version.
 pub(crate) const BOUNDS: Bounds = Bounds {
     age_min: Duration::from_secs(60),
     age_max: Duration::from_secs(24 * 3_600),
@@ -39,9 +39,9 @@ pub(crate) const BOUNDS: Bounds = Bounds {
     response_bytes_max: 64 << 10,
 };
 
-/// Above half of the count or of the bytes, receipts go that have `age_min`. Above three quarters of the bytes, only short answers are kept. At
-/// either limit, named writes are refused: to drop a young receipt would apply its write twice. A user without the role root gets two thirds of
-/// what the others leave.
+/// Above half of `count_max` or `bytes_max`, records older than `age_min` are evicted. Above three quarters of
+/// `bytes_max`, only short responses are cached. At either limit, idempotent writes are rejected: evicting a young
+/// record could apply its write twice. A user without the role root may use 2/3 × (limit − usage of all others).
 pub(crate) struct Bounds {
     pub(super) age_min: Duration,
     pub(super) age_max: Duration,
@@ -50,7 +50,6 @@ pub(crate) struct Bounds {
     pub(super) response_bytes_max: usize,
 }
 
-/// What is under a key.
 pub(super) struct IdempotencyRecord {
     number: u64,
     time: Duration,
@@ -58,7 +57,7 @@ pub(super) struct IdempotencyRecord {
     pub(super) cached: CachedResponse,
 }
 
-/// The receipt of a key, unless it is too old.
+/// The record of a key, unless it has expired.
 pub(super) fn find(bounds: &Bounds, state: &dyn StateMut, now: Duration, key: &[u8]) -> Option<IdempotencyRecord> {
     read_record(state, key).filter(|record| now.saturating_sub(record.time) < bounds.age_max)
 }
@@ -71,7 +70,7 @@ pub(super) fn read_record(state: &(impl StateRef + ?Sized), key: &[u8]) -> Optio
     Some(IdempotencyRecord { number, time, fingerprint, cached: CachedResponse::decode(bytes).ok()? })
 }
 
-/// How many there are.
+/// The totals of all records.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Records {
     first: u64,
@@ -80,7 +79,7 @@ pub(super) struct Records {
 }
 
 impl Records {
-    /// Removes those that have to go.
+    /// Evicts the records that are due.
     pub(super) fn swept(bounds: &Bounds, state: &mut dyn StateMut, now: Duration) -> Self {
         let before = Self::read(state).unwrap_or_default();
         let mut records = before;
@@ -90,7 +89,7 @@ impl Records {
             if now.saturating_sub(time) < if is_crowded { bounds.age_min } else { bounds.age_max } {
                 break;
             }
-            // The key may have been used again since its receipt became too old.
+            // The key may have been reused since this record expired.
             if read_record(state, &key).is_some_and(|record| record.number == records.first) {
                 state.delete(&row(RECORD, &key));
             }
@@ -107,7 +106,7 @@ impl Records {
         records
     }
 
-    /// The longest answer that one more can have; `None` if there is no room for one.
+    /// The maximum response size of a new record; `None` if there is no capacity for one.
     pub(super) fn capacity(&self, bounds: &Bounds, state: &dyn StateMut, user: Option<&str>) -> Option<usize> {
         let is_tight = self.bytes >= bounds.bytes_max / 4 * 3;
         let own = user.map(|user| UserUsage::read(state, user.as_bytes())).unwrap_or_default();
@@ -175,7 +174,7 @@ impl Records {
     }
 }
 
-/// A receipt's place in the order of age.
+/// A record's entry in the index by age.
 struct AgeEntry {
     time: Duration,
     weight: u64,
@@ -183,7 +182,7 @@ struct AgeEntry {
     key: Bytes,
 }
 
-/// The receipts of one user.
+/// The totals of one user's records.
 #[derive(Default)]
 struct UserUsage {
     count: u64,

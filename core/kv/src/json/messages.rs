@@ -1,4 +1,4 @@
-//! The fields of the store's messages.
+//! The JSON field names of the store's messages.
 
 use crate::Alarm;
 use crate::api::{
@@ -14,7 +14,8 @@ crate::json_message! {
         key, range_end, limit, revision,
         sort_order ["NONE", "ASCEND", "DESCEND"],
         sort_target ["KEY", "VERSION", "CREATE", "MOD", "VALUE"],
-        serializable, keys_only, count_only, min_mod_revision, max_mod_revision, min_create_revision, max_create_revision,
+        serializable, keys_only, count_only,
+        min_mod_revision, max_mod_revision, min_create_revision, max_create_revision,
     }
     RangeResponse { header, kvs, more, count }
     PutRequest { key, value, lease, prev_kv, ignore_value, ignore_lease }
@@ -26,8 +27,8 @@ crate::json_message! {
         target ["VERSION", "CREATE", "MOD", "VALUE", "LEASE"],
         key,
         operand {
-            Operand::Version: "version", Operand::CreateRevision: "create_revision", Operand::ModRevision: "mod_revision",
-            Operand::Value: "value", Operand::Lease: "lease"
+            Operand::Version: "version", Operand::CreateRevision: "create_revision",
+            Operand::ModRevision: "mod_revision", Operand::Value: "value", Operand::Lease: "lease"
         },
         range_end,
     }
@@ -39,8 +40,8 @@ crate::json_message! {
     }
     ResponseOp {
         response {
-            Response::Range: "response_range", Response::Put: "response_put", Response::DeleteRange: "response_delete_range",
-            Response::Txn: "response_txn"
+            Response::Range: "response_range", Response::Put: "response_put",
+            Response::DeleteRange: "response_delete_range", Response::Txn: "response_txn"
         }
     }
     TxnRequest { compare, success, failure }

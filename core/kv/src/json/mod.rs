@@ -1,5 +1,5 @@
-//! The messages of etcd's API as JSON, as its gateway has them: 64-bit integers as strings, bytes in base64, enums by name, and no field that
-//! has its default. It also reads numbers, both alphabets of base64, and names in lowerCamelCase, and ignores unknown fields.
+//! The JSON of etcd's gRPC gateway: 64-bit integers as strings, bytes in base64, enums by name, defaults omitted. The
+//! parser also accepts numbers, both base64 alphabets and lowerCamelCase names, and ignores unknown fields.
 
 mod messages;
 mod objects;
@@ -19,49 +19,57 @@ pub type Names = &'static [&'static str];
 
 /// A message, or the value of a field. [`json_message!`](crate::json_message) implements it for a message.
 pub trait Json: Sized {
+    /// Converts a parsed JSON value.
+    ///
     /// # Errors
-    /// Which field is wrong, and what it must be.
+    /// The invalid field, and its expected type.
     fn read(value: &Value, names: Names) -> Result<Self, String>;
 
-    /// Appends it.
+    /// Appends the value as JSON.
     fn write(&self, names: Names, out: &mut String);
 }
 
-/// The message in a text. No text is a message without fields.
+/// Parses a message. An empty text is a message without fields.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The syntax error or the invalid field.
 pub fn parse<T: Json + Default>(text: &[u8]) -> Result<T, String> {
     if text.trim_ascii().is_empty() {
         return Ok(T::default());
     }
-    T::read(&serde_json::from_slice(text).map_err(|error| format!("the request is no JSON: {error}"))?, &[])
+    T::read(&serde_json::from_slice(text).map_err(|error| format!("the request is not valid JSON: {error}"))?, &[])
 }
 
-/// A message as text.
+/// Serializes a message.
 pub fn text(message: &impl Json) -> String {
     let mut text = String::new();
     message.write(&[], &mut text);
     text
 }
 
-/// Implements [`Json`] for a struct. It names every field, in the order in which they are written: `field`, then its name in quotes if that is
-/// another one, then the names of an enum in brackets, or the variants of a `oneof` in braces.
+/// Implements [`Json`] for a struct. List every field in output order: `field`, then its JSON name in quotes if that
+/// differs, then an enum's names in brackets or a `oneof`'s variants in braces.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! json_message {
-    ($($message:ident { $($field:ident $($name:literal)? $([$($value:literal),*])? $({$($oneof:tt)*})?),* $(,)? })*) => {$(
+    ($($message:ident {
+        $($field:ident $($name:literal)? $([$($value:literal),*])? $({$($oneof:tt)*})?),* $(,)?
+    })*) => {$(
         impl $crate::json::Json for $message {
             fn read(value: &$crate::json::Value, _: $crate::json::Names) -> Result<Self, String> {
                 let _object = value.as_object().ok_or("must be an object")?;
                 Ok(Self {$(
-                    $field: $crate::json_message!(@read _object [$($name,)? stringify!($field)] [$($($value),*)?] $($($oneof)*)?)
+                    $field: $crate::json_message!(
+                        @read _object [$($name,)? stringify!($field)] [$($($value),*)?] $($($oneof)*)?
+                    )
                 ),*})
             }
 
             fn write(&self, _: $crate::json::Names, out: &mut String) {
                 out.push('{');
-                $($crate::json_message!(@write out (&self.$field) [$($name,)? stringify!($field)] [$($($value),*)?] $($($oneof)*)?);)*
+                $($crate::json_message!(
+                    @write out (&self.$field) [$($name,)? stringify!($field)] [$($($value),*)?] $($($oneof)*)?
+                );)*
                 out.push('}');
             }
         }
@@ -99,7 +107,7 @@ pub fn is_set<T: Default + PartialEq>(value: &T) -> bool {
     *value != T::default()
 }
 
-/// Appends a field to an object that is open.
+/// Appends a field to an open object.
 pub fn write_field(name: &str, value: &impl Json, names: Names, out: &mut String) {
     let comma = if out.ends_with('{') { "" } else { "," };
     out.extend([comma, "\"", name, "\":"]);
@@ -117,7 +125,7 @@ fn lower_camel(name: &str) -> String {
 }
 
 fn integer<T: TryFrom<i128>>(value: &Value) -> Option<T> {
-    // Some languages write 60 as 60.0. A greater float may have been rounded.
+    // Some languages write 60 as 60.0. A larger float may have been rounded.
     let whole = |float: f64| (float.fract() == 0.0 && float.abs() < 9e15).then_some(float as i128);
     let wide = match value {
         Value::String(digits) => digits.parse().ok()?,
@@ -135,7 +143,7 @@ macro_rules! integers {
             }
 
             fn write(&self, _: Names, out: &mut String) {
-                write!(out, $format, self).expect("a string takes everything");
+                write!(out, $format, self).expect("writing to a string cannot fail");
             }
         }
     )*};
@@ -181,7 +189,7 @@ impl Json for String {
 impl Json for Bytes {
     fn read(value: &Value, _: Names) -> Result<Self, String> {
         let wrong = "must be a string in base64, such as \"Zm9v\" for foo";
-        // The program `base64` breaks long lines.
+        // The `base64` command wraps long lines.
         let text = value.as_str().ok_or(wrong)?.replace(['\n', '\r'], "");
         let text = text.trim_end_matches('=');
         Ok(STANDARD_NO_PAD.decode(text).or_else(|_| URL_SAFE_NO_PAD.decode(text)).map_err(|_| wrong)?.into())
@@ -232,8 +240,12 @@ mod tests {
     #[test]
     fn lenient_json_is_parsed_and_canonical_json_is_written() {
         let loose = br#"{"compare": [{"target": 1, "key": "-_8", "createRevision": 0}], "other": 1, "failure": null,
-            "success": [{"requestRange": {"key": "Zm\n9v", "limit": 2.0, "sort_order": "DESCEND", "keys_only": false}}]}"#;
-        let strict = r#"{"compare":[{"target":"CREATE","key":"+/8=","create_revision":"0"}],"success":[{"request_range":{"key":"Zm9v","limit":"2","sort_order":"DESCEND"}}]}"#;
+            "success": [{"requestRange": {"key": "Zm\n9v", "limit": 2.0, "sort_order": "DESCEND",
+            "keys_only": false}}]}"#;
+        let strict = concat!(
+            r#"{"compare":[{"target":"CREATE","key":"+/8=","create_revision":"0"}],"#,
+            r#""success":[{"request_range":{"key":"Zm9v","limit":"2","sort_order":"DESCEND"}}]}"#,
+        );
         let txn: TxnRequest = parse(loose).expect("a transaction");
         assert_eq!(text(&txn), strict);
         assert_eq!(parse(strict.as_bytes()), Ok(txn));
@@ -248,7 +260,7 @@ mod tests {
             (r#"{"limit": 1.5}"#, "limit: must be an integer"),
             (r#"{"sort_order": "UP"}"#, "sort_order: must be one of NONE, ASCEND, DESCEND"),
             ("[]", "must be an object"),
-            ("{", "the request is no JSON"),
+            ("{", "the request is not valid JSON"),
         ] {
             let error = parse::<RangeRequest>(wrong.as_bytes()).expect_err(wrong);
             assert!(error.starts_with(expected), "{error}");

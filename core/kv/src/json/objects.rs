@@ -1,23 +1,23 @@
-//! A stream of requests: JSON objects, one after the other.
+//! Splits a streamed request body into its JSON objects.
 
 use bytes::{Bytes, BytesMut};
 
-/// Finds where each object ends, and looks at every byte once. Whether it is valid is for the parser to say.
+/// Finds the end of each object, scanning every byte once. Validation is left to the parser.
 #[derive(Debug, Default)]
 pub struct Objects {
     bytes: BytesMut,
-    /// So many of them were looked at.
+    /// How many of the bytes were scanned.
     seen: usize,
     nesting: Nesting,
 }
 
 impl Objects {
-    /// More bytes have come.
+    /// Appends received bytes.
     pub fn push(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// The next object, if all of it has come.
+    /// The next object, if it is complete.
     pub fn pop(&mut self) -> Option<Bytes> {
         while let Some(byte) = self.bytes.get(self.seen).copied() {
             self.seen += 1;
@@ -28,13 +28,13 @@ impl Objects {
         None
     }
 
-    /// What has come, and was not taken.
+    /// The received bytes that were not popped.
     pub fn rest(&self) -> &[u8] {
         &self.bytes
     }
 }
 
-/// A place in such a stream.
+/// The scanner's state at a position in the stream.
 #[derive(Debug, Default)]
 pub struct Nesting {
     depth: usize,
@@ -43,7 +43,7 @@ pub struct Nesting {
 }
 
 impl Nesting {
-    /// Passes a byte, and returns whether it is the last of an outermost object.
+    /// Consumes a byte, and returns whether it closes a top-level object.
     #[inline]
     pub fn ends_with(&mut self, byte: u8) -> bool {
         match byte {

@@ -1,4 +1,4 @@
-//! The life of a lease: it is granted, renewed, and revoked, or expires.
+//! The lifecycle of a lease: grant, renewal, revocation and expiry.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -12,18 +12,18 @@ use crate::mvcc::write::WriteTxn;
 use crate::rows::{RevisionCounter, after_prefix, attached_row, nanos};
 use crate::{BOUNDED, KvError, KvResult};
 
-/// The row with the time of the last deadline that was looked at, in ns.
+/// The row with the last processed deadline, in ns.
 const LAST_DEADLINE: &[u8] = b"mlooked";
-/// The row with a time before which there is no deadline, in ns. A state remembers for a while what was removed from it, so to find the first
-/// deadline would mean to pass over those of all leases that were revoked.
+/// The row with a lower bound of all deadlines, in ns. A state keeps deleted rows for a while, so a scan for the first
+/// deadline would pass over those of all revoked leases.
 const NEXT: &[u8] = b"mnext";
-/// The time in that row if there is no deadline at all.
+/// The value of that row if there is no deadline.
 const NEVER: Duration = Duration::from_nanos(u64::MAX);
 
-/// So many leases, and so many of their keys, are looked at in one call at most: other commands wait meanwhile.
+/// The most leases and keys that one call processes: other commands wait meanwhile.
 const DUE_MAX: usize = 1_000;
 
-/// Makes a lease. Returns its time to live.
+/// Creates a lease. Returns its TTL.
 pub(crate) fn grant(state: &mut dyn StateMut, context: &Context, id: i64, ttl_s: i64) -> KvResult<i64> {
     if ttl_s > TTL_S_MAX {
         return Err(KvError::TtlTooLarge);
@@ -43,7 +43,7 @@ pub(crate) fn grant(state: &mut dyn StateMut, context: &Context, id: i64, ttl_s:
     Ok(ttl_s)
 }
 
-/// Renews a lease. Returns its time to live; `None` if there is no such lease.
+/// Renews a lease. Returns its TTL; `None` if it does not exist.
 pub(crate) fn renew(state: &mut dyn StateMut, now: Duration, id: i64) -> Option<i64> {
     let Lease { ttl_s, .. } = lease(state, id)?;
     let deadline = deadline_of(state, id);
@@ -51,10 +51,10 @@ pub(crate) fn renew(state: &mut dyn StateMut, now: Duration, id: i64) -> Option<
     Some(ttl_s)
 }
 
-/// Ends a lease, and deletes its keys in one revision. `step` is the [size of a step](crate::mvcc::sweep::step_size).
+/// Revokes a lease, and deletes its keys in one revision. `step` is the [step size](crate::mvcc::sweep::step_size).
 pub(crate) fn revoke(state: &mut dyn StateMut, id: i64, step: Work) -> KvResult<()> {
     lease(state, id).ok_or(KvError::LeaseNotFound)?;
-    // The deadline row of a lease from an earlier version stays until its time.
+    // The deadline row of a lease from an earlier machine version stays until it is due.
     if let Some(deadline) = deadline_of(state, id) {
         state.delete(&deadline_row(deadline, id));
     }
@@ -62,7 +62,7 @@ pub(crate) fn revoke(state: &mut dyn StateMut, id: i64, step: Work) -> KvResult<
     Ok(())
 }
 
-/// Returns the number of its keys, or of the rows that it has visited if those are more.
+/// Deletes a lease and its keys. Returns the number of keys or of visited rows, whichever is greater.
 fn end(state: &mut dyn StateMut, id: i64, step: Work) -> usize {
     let (current, first) = (RevisionCounter::read(state).unwrap_or_default(), attached_row(id, &[]));
     let mut writer = WriteTxn::within(state, current, step);
@@ -72,7 +72,7 @@ fn end(state: &mut dyn StateMut, id: i64, step: Work) -> usize {
     keys.max(visited) as usize
 }
 
-/// When a lease has to be looked at.
+/// The next time at which a lease may expire.
 pub(crate) fn next_deadline(state: &(impl StateRef + ?Sized)) -> Option<Duration> {
     match time_in(state, NEXT) {
         Some(next) => (next != NEVER).then_some(next),
@@ -102,7 +102,7 @@ fn put_time(state: &mut dyn StateMut, row: &'static [u8], time: Duration) {
     state.put(Bytes::from_static(row), Bytes::copy_from_slice(&nanos(time).to_le_bytes()));
 }
 
-/// Ends leases that nobody has renewed in time, in the order in which they expire.
+/// Revokes the expired leases, in the order of their expiry.
 pub(crate) fn expire(state: &mut dyn StateMut, context: &Context, step: Work) {
     let (now, next) = (context.time, time_in(state, NEXT));
     if next.is_some_and(|next| next > now) {
@@ -119,16 +119,16 @@ pub(crate) fn expire(state: &mut dyn StateMut, context: &Context, step: Work) {
         (done, last) = (done + 1, Some(time));
         match lease(state, id) {
             None => {}
-            // It is the row of an earlier lease with the same id.
+            // The row belongs to an earlier lease with the same id.
             Some(_) if deadline_of(state, id).is_some_and(|deadline| deadline != time) => {}
-            // It was renewed since.
+            // The lease was renewed since.
             Some(lease) if lease.expires > time => {
                 let next = (lease.expires, id);
                 state.put(deadline_row(lease.expires, id), Bytes::new());
                 if context.version >= BOUNDED {
                     write(state, id, lease, Some(lease.expires));
                 }
-                // That time may have come, too. What lies behind those that were found has to wait for those in between.
+                // The new deadline may be due, too. Beyond the loaded ones, it must wait for those in between.
                 if lease.expires <= now && (is_all || due.last().is_some_and(|last| next < *last)) {
                     due.insert(next);
                 }

@@ -1,16 +1,16 @@
-//! Leases: keys that are deleted together when nobody renews them any more.
+//! Leases: groups of keys that are deleted together when their TTL expires without a renewal (keep-alive).
 //!
 //! ```text
-//! 'l' id            time to live in s, u64 | when it expires, in ns of the cluster's time, u64 | from machine version 4 on, the time of
+//! 'l' id            TTL in s, u64 | expiry in ns of cluster time, u64 | from machine version 4 on, the time of
 //!                   its 't' row, u64
 //! 'a' id | key      the key is attached to the lease
-//! 't' time | id     look at this lease then; both are big-endian
-//! 'm' "looked"      the last of these times that has passed, u64
+//! 't' time | id     a deadline at which to check the lease; both are big-endian
+//! 'm' "looked"      the last processed deadline, u64
 //! 'm' "next"        from machine version 4 on: no 't' row has an earlier time than this, u64
 //! ```
 //!
-//! A renewal changes only the first row. When the time in the third one comes, the lease is looked at, and a later row is written if it was
-//! renewed meanwhile. So a lease costs one row for each of its lifetimes, however often it is renewed.
+//! A renewal changes only the 'l' row. When the 't' row is due and the lease was renewed meanwhile, a later 't' row
+//! replaces it. So a lease costs one deadline row per TTL, however often it is renewed.
 
 pub(crate) mod expiry;
 
@@ -26,17 +26,17 @@ use crate::rows::nanos;
 pub(crate) const LEASE: u8 = b'l';
 pub(crate) const DEADLINE: u8 = b't';
 
-/// The longest time to live, in seconds, as etcd has it.
+/// The maximum TTL in seconds, as in etcd.
 pub const TTL_S_MAX: i64 = 9_000_000_000;
-/// The shortest one: what asks for less gets this.
+/// The minimum TTL in seconds. A shorter TTL is raised to it.
 pub const TTL_S_MIN: i64 = 1;
 
 /// A lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lease {
-    /// Its time to live after each renewal, in seconds.
+    /// The TTL after each renewal, in seconds.
     pub ttl_s: i64,
-    /// When it expires, in the cluster's time.
+    /// The expiry, in cluster time.
     pub expires: Duration,
 }
 
@@ -57,7 +57,7 @@ pub fn lease(state: &(impl StateRef + ?Sized), id: i64) -> Option<Lease> {
     Some(Lease { ttl_s, expires: Duration::from_nanos(expires) })
 }
 
-/// The time of a lease's deadline row, if the lease says it.
+/// The time of a lease's deadline row, if the lease stores it.
 pub(crate) fn deadline_of(state: &(impl StateRef + ?Sized), id: i64) -> Option<Duration> {
     state.get(&id_row(LEASE, id))?.get(16..)?.try_get_u64_le().ok().map(Duration::from_nanos)
 }
@@ -72,14 +72,14 @@ pub fn leases(state: &(impl StateRef + ?Sized)) -> Vec<i64> {
     ids
 }
 
-/// Calls `each` for the ids of the leases after one, until it returns `false`. Ids are compared without a sign.
+/// Calls `each` for the lease ids greater than `after`, until it returns `false`. Ids are compared as unsigned.
 pub fn each_lease(state: &(impl StateRef + ?Sized), after: i64, each: &mut dyn FnMut(i64) -> bool) {
     state.range(Bound::Excluded(&id_row(LEASE, after)), Bound::Excluded(&[LEASE + 1]), &mut |row, _| {
         row.get(1..).and_then(|id| id.try_into().ok()).is_none_or(|id| each(i64::from_be_bytes(id)))
     });
 }
 
-/// The keys that are attached to a lease, in their order.
+/// The keys attached to a lease, in order.
 pub fn attached(state: &(impl StateRef + ?Sized), id: i64) -> Vec<Bytes> {
     let mut keys = Vec::new();
     each_attached(state, id, &[], &mut |key| {

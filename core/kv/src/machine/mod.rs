@@ -4,8 +4,7 @@
 //! log entry ─► auth: permissions ─► idempotency: cached response? ─► decode ─► apply.rs ─► mvcc, txn, lease, …
 //! ```
 //!
-//! Each write and each deadline also makes one bounded step of compaction, of sweeping, and (a deadline only) of lease
-//! expiry.
+//! Each write and each deadline also makes a bounded step of compaction and sweeping. Only deadlines expire leases.
 
 mod apply;
 
@@ -47,7 +46,7 @@ impl StateMachine for Kv {
 
     fn next_deadline(&self, context: &Context, state: &dyn StateRef) -> Option<Duration> {
         let history = HistoryState::read(state).filter(|_| context.version >= HISTORY)?;
-        // Old rows go as soon as the cluster calls, whatever the time is.
+        // Compaction and sweeping are due immediately.
         let is_sweeping = || RevisionCounter::read(state).is_some_and(|current| current.is_sweeping);
         let history = if history.is_compacting() || is_sweeping() { context.time } else { history.due.expires };
         Some(expiry::next_deadline(state).map_or(history, |lease| lease.min(history)))
@@ -79,7 +78,7 @@ fn write_idempotent(context: &Context, user: Option<&str>, command: &Bytes, stat
 
 fn write(context: &Context, bytes: &Bytes, state: &mut dyn StateMut) -> Bytes {
     let Some(current) = RevisionCounter::read(state) else {
-        // To continue from a guess would assign revisions twice.
+        // Guessing the revision could assign one twice.
         return legacy::invalid(0, "the stored revision is damaged");
     };
     let current = if current.is_sweeping { sweep::before_write(state, context.version, current) } else { current };

@@ -1,12 +1,13 @@
-//! Removes the rows of the history that a compaction has dropped, in steps of bounded work.
+//! MVCC compaction: removes the history rows before the compacted revision, in steps of bounded work.
 //!
 //! ```text
-//! 'm' "removing"   the next row to visit: revision u64 | place u32 | the writes since the last deadline, u32 | the weight of the
-//!                  compacted revision's rows before it, u64, if there are any
+//! 'm' "removing"   the next row to visit: revision u64 | sub u32 | the writes since the last deadline, u32 |
+//!                  the weight of the compacted revision's rows before it, u64, if there are any
 //! ```
 //!
-//! The row exists between the first and the last step. The rows of the compacted revision itself stay for watches. They are visited last,
-//! to sum what they would count against the quota. No step is made during a [sweep](super::sweep), which still adds rows to earlier revisions.
+//! This cursor exists between the first and the last step. The rows of the compacted revision itself stay for watches;
+//! they are visited last, to sum the weight that is exempt from the quota. Compaction pauses during a
+//! [sweep](super::sweep), which still adds rows to earlier revisions.
 
 use std::ops::Bound;
 
@@ -23,17 +24,17 @@ use crate::rows::{RevisionCounter, row};
 const CURSOR: &[u8] = b"mremoving";
 /// The step before each write.
 const WRITE_STEP: Work = Work { rows: 4, bytes: 256 << 10 };
-/// The step at a deadline. It is less if the work budget is small, and while clients write: their own steps keep pace, and they would wait for it.
+/// The step at a deadline. It shrinks with a small work budget, and while writes, which it would delay, keep pace.
 const TICK_STEP: Work = Work { rows: 1_000, bytes: 16 << 20 };
 
-/// When a step is made.
+/// What triggers a step.
 #[derive(Clone, Copy)]
 pub(crate) enum Trigger {
     Write,
     Tick,
 }
 
-/// Makes one step. Only what [is behind](HistoryState::is_compacting) needs one.
+/// Makes one step, while the history [is compacting](HistoryState::is_compacting).
 pub(crate) fn step(state: &mut dyn StateMut, version: u32, history: &mut HistoryState, trigger: Trigger) {
     let limit = match trigger {
         Trigger::Write => WRITE_STEP,
@@ -43,8 +44,8 @@ pub(crate) fn step(state: &mut dyn StateMut, version: u32, history: &mut History
     if version < BOUNDED { restart(state, history, limit.rows) } else { resume(state, history, trigger, limit) }
 }
 
-/// After a write that has added several rows to the history, sweeps or removes twice as many: old rows go faster than new ones come, and a write
-/// pays only for its own size. `before` is the counter before that write.
+/// After a write that added several history rows, sweeps or removes twice as many: old rows go faster than new ones
+/// arrive, and a write pays only for its own size. `before` is the counter before the write.
 pub(crate) fn keep_pace(state: &mut dyn StateMut, before: RevisionCounter) {
     let after = RevisionCounter::read(state).unwrap_or_default();
     let [first, last] = [0, u32::MAX].map(|sub| change_row(Revision { main: before.revision + 1, sub }));
@@ -55,7 +56,7 @@ pub(crate) fn keep_pace(state: &mut dyn StateMut, before: RevisionCounter) {
     });
     let Some(mut history) = HistoryState::read(state).filter(|_| 2 * added > WRITE_STEP.rows) else { return };
     let bytes = (2 * after.written.saturating_sub(before.written)).max(WRITE_STEP.bytes);
-    // A large delete is long enough by itself.
+    // The cap keeps a large delete from taking even longer.
     let work_max = history.quota.work_max();
     let limit = Work { rows: (2 * added).min(work_max.rows / 4), bytes: bytes.min(work_max.bytes) };
     if before.is_sweeping {
@@ -66,7 +67,7 @@ pub(crate) fn keep_pace(state: &mut dyn StateMut, before: RevisionCounter) {
     }
 }
 
-/// Goes on where the last step has ended.
+/// Continues from the cursor.
 fn resume(state: &mut dyn StateMut, history: &mut HistoryState, trigger: Trigger, mut limit: Work) {
     let stored = CompactionCursor::read(state);
     let mut cursor = match stored {
@@ -101,7 +102,7 @@ fn resume(state: &mut dyn StateMut, history: &mut HistoryState, trigger: Trigger
     }
 }
 
-/// What versions before [`BOUNDED`] do: each step starts at the first row of a revision, and the last one sums all of the compacted revision.
+/// Before [`BOUNDED`], a step starts at a revision's first row, and the last step sums the whole compacted revision.
 fn restart(state: &mut dyn StateMut, history: &mut HistoryState, rows: u64) {
     let [first, end] = [history.removed, history.compacted].map(|revision| Revision { main: revision, sub: 0 });
     let (changes, is_all) = changes(state, first, end, Work { rows, ..Work::UNLIMITED });
@@ -110,7 +111,7 @@ fn restart(state: &mut dyn StateMut, history: &mut HistoryState, rows: u64) {
     exempt_compacted(state, history);
 }
 
-/// Once all older rows are removed, those of the compacted revision count against no quota.
+/// Exempts the rows of the compacted revision from the quota, once all older rows are removed.
 pub(crate) fn exempt_compacted(state: &(impl StateRef + ?Sized), history: &mut HistoryState) {
     if history.is_compacting() || history.quota.settings.is_none() {
         return;
@@ -123,7 +124,7 @@ pub(crate) fn exempt_compacted(state: &(impl StateRef + ?Sized), history: &mut H
     });
 }
 
-/// The first changes from `from` to before `end`, until they reach the limit, and whether they stayed below it.
+/// The changes in `from..end` up to the limit, and whether they stayed below it.
 fn changes(state: &dyn StateMut, from: Revision, end: Revision, limit: Work) -> (Vec<OldChange>, bool) {
     let (mut changes, mut used, mut is_below) = (Vec::new(), Work::default(), true);
     if from < end {
@@ -131,7 +132,7 @@ fn changes(state: &dyn StateMut, from: Revision, end: Revision, limit: Work) -> 
             used += Work::row(value.len());
             let change = HistoryEntry::decode(value);
             let weight = change.as_ref().map_or(0, HistoryEntry::weight);
-            // A copy, so that the value is not kept.
+            // Copy the key, so that the value is not retained.
             let deleted = change.filter(|change| change.deletes).map(|change| change.key.to_vec());
             changes.extend(revision_of(row).map(|at| OldChange { at, weight, deleted }));
             is_below = used.rows < limit.rows && used.bytes < limit.bytes;
@@ -141,11 +142,11 @@ fn changes(state: &dyn StateMut, from: Revision, end: Revision, limit: Work) -> 
     (changes, is_below)
 }
 
-/// What is needed of a change to remove it.
+/// The parts of a change that are needed to remove it.
 struct OldChange {
     at: Revision,
     weight: u64,
-    /// Its key, if it deleted that.
+    /// The key, if the change is a delete.
     deleted: Option<Vec<u8>>,
 }
 
@@ -161,7 +162,7 @@ impl OldChange {
     }
 }
 
-/// See the module.
+/// The progress of a compaction.
 #[derive(Clone, Copy)]
 struct CompactionCursor {
     next: Revision,

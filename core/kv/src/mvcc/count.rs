@@ -1,7 +1,7 @@
-//! Counting the keys of a range, now or at an earlier revision. Kubernetes reports the count of each page to its clients, so it is exact.
+//! Counts the keys of a range at any revision. The count is exact: Kubernetes reports it with each page.
 //!
-//! The state counts the current keys without visiting them. For an earlier revision that count is corrected by the creations and deletions
-//! since, unless it is shorter to visit the range.
+//! The state counts the current keys without visiting them. For an earlier revision, the later creations and deletions
+//! are undone, unless scanning the range is cheaper.
 
 use std::ops::Bound;
 
@@ -16,7 +16,7 @@ use crate::api::{RangeRequest, RangeResponse, SortOrder, SortTarget};
 use crate::rows::{RECORD, revision};
 use crate::{KEY_BYTES_MAX, KeyRange};
 
-/// The count of a request for more than a single key. `at` is its revision, if that is an earlier one.
+/// The count of a request for more than one key. `at` is its revision, if that is not the current one.
 pub(crate) fn count_for(
     state: &(impl StateRef + ?Sized),
     request: &RangeRequest,
@@ -40,7 +40,7 @@ fn count(state: &(impl StateRef + ?Sized), range: &KeyRange, at: Option<u64>) ->
     }
 }
 
-/// Undoes the changes after a revision; `None` if they are more than the keys that the range has `now`.
+/// Undoes the changes after a revision; `None` if they outnumber the keys that the range has `now`.
 fn corrected(state: &(impl StateRef + ?Sized), range: &KeyRange, at: u64, now: u64) -> Option<u64> {
     // Every revision has a change.
     now.checked_sub(revision(state).saturating_sub(at))?;
@@ -67,7 +67,7 @@ fn visited(state: &(impl StateRef + ?Sized), range: &KeyRange, at: u64) -> u64 {
 }
 
 impl RangeRequest {
-    /// By what the keys are sorted, if not in the order in which they are found.
+    /// The sort target and order, unless the result is in key order.
     pub(crate) fn sort(&self) -> Option<(SortTarget, SortOrder)> {
         match (self.sort_target(), self.sort_order()) {
             (SortTarget::Key, SortOrder::None | SortOrder::Ascend) => None,
@@ -76,7 +76,7 @@ impl RangeRequest {
         }
     }
 
-    /// Whether its response has the first keys of the range, with none left out.
+    /// Whether the request neither sorts nor filters, so that its response is a prefix of the range.
     pub fn is_in_key_order(&self) -> bool {
         let filters =
             [self.min_mod_revision, self.max_mod_revision, self.min_create_revision, self.max_create_revision];
@@ -84,7 +84,7 @@ impl RangeRequest {
     }
 }
 
-/// How many keys a list has after one of its pages. It is true of every later state that can be read at the list's revision.
+/// The number of keys after a page of a list. It stays valid while the list's revision is readable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RemainingCount {
     revision: i64,
@@ -102,7 +102,7 @@ impl RemainingCount {
         Self::new(request, response.header?.revision, &last.key, count)
     }
 
-    /// After a page that was read at the revision `current` and ends with the key `last`. An end that is longer than any key is not kept.
+    /// The count after a page read at `current` that ends with `last`; `None` if `range_end` is longer than any key.
     pub(crate) fn new(request: &RangeRequest, current: i64, last: &[u8], count: u64) -> Option<Self> {
         (request.range_end.len() <= KEY_BYTES_MAX).then(|| Self {
             revision: if request.revision > 0 { request.revision } else { current },

@@ -1,4 +1,4 @@
-//! Walks over the keys of a range in their order, also over those that are deleted now, and holds only a few at a time.
+//! Iterates over a key range in order, including deleted keys, with bounded memory.
 
 use std::collections::VecDeque;
 
@@ -11,16 +11,16 @@ use super::visible::Visible;
 use crate::KeyRange;
 use crate::rows::{RECORD, after_prefix, row};
 
-/// See the module.
+/// Merges the records and the tombstones of a range.
 pub(crate) struct KeyCursor {
     records: RowReader,
-    /// A key that is there now has no tombstone.
+    /// A live key has no tombstone.
     deleted: RowReader,
 }
 
 impl KeyCursor {
-    /// Over the keys from `from` to before `end`, or to the last one. For a reader `at` an earlier revision these include deleted keys. `expected`
-    /// says how many will be taken, as far as that is known.
+    /// A cursor over `from..end`, or to the last key. For a reader `at` an earlier revision it includes deleted keys.
+    /// `expected` estimates how many keys will be read.
     pub(crate) fn new(from: &[u8], end: Option<&[u8]>, at: Option<u64>, expected: usize) -> Self {
         let rows = |kind, is_read| RowReader {
             kind,
@@ -34,13 +34,13 @@ impl KeyCursor {
         Self { records: rows(RECORD, false), deleted: rows(TOMBSTONE, at.is_none()) }
     }
 
-    /// Over the keys of a range that is not a single key, for a reader at an earlier revision.
+    /// A cursor over a range of more than one key, for a reader at an earlier revision.
     pub(crate) fn of(range: &KeyRange, at: u64, expected: usize) -> Self {
         let end = if let KeyRange::Between(_, end) = range { Some(&end[..]) } else { None };
         Self::new(range.first(), end, Some(at), expected)
     }
 
-    /// The next key, and what its last change has left.
+    /// The next key, with its record or tombstone.
     pub(crate) fn next(&mut self, state: &(impl StateRef + ?Sized)) -> Option<(Bytes, Previous)> {
         let is_deleted = match (self.records.peek(state), self.deleted.peek(state)) {
             (Some(record), Some(deleted)) => deleted < record,
@@ -54,23 +54,23 @@ impl KeyCursor {
         Some((row.slice(1..), now.unwrap_or(Previous::Nothing)))
     }
 
-    /// Passes all keys with this prefix, and those before them.
+    /// Skips past all keys with this prefix.
     pub(crate) fn skip(&mut self, prefix: &[u8]) {
         self.records.skip(prefix);
         self.deleted.skip(prefix);
     }
 }
 
-/// The rows of one kind that are not passed yet. They are read some at a time, since a state has no iterators.
+/// The remaining rows of one kind. They are read in batches, since a state has no iterators.
 struct RowReader {
     kind: u8,
     at: Option<u64>,
     ahead: VecDeque<(Bytes, Value)>,
-    /// The least row that is not read yet.
+    /// The first unread row.
     from: Vec<u8>,
     end: Vec<u8>,
     is_read: bool,
-    /// How many to read next: few after a large group, since the next one may be large, too.
+    /// The next batch size: small after skipping a large group, since the next group may be large, too.
     batch: usize,
 }
 
@@ -78,7 +78,6 @@ impl RowReader {
     const BATCH_MAX: usize = 1_024;
     const BATCH_BYTES_MAX: usize = 256 << 10;
 
-    /// The next key.
     fn peek(&mut self, state: &(impl StateRef + ?Sized)) -> Option<&[u8]> {
         if self.ahead.is_empty() && !self.is_read {
             let mut bytes = 0;

@@ -1,4 +1,4 @@
-//! The changes of the store as events, for watches.
+//! Watch events, read from the MVCC history.
 
 use std::ops::Bound;
 
@@ -14,21 +14,20 @@ use crate::api::{Event, EventType, KeyValue};
 use crate::rows::{RECORD, revision};
 use crate::{KeyRange, KvError, KvResult};
 
-/// The events of some revisions, in their order.
+/// The events of consecutive revisions, in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Events {
-    /// Every one has its revision in `kv.mod_revision`.
+    /// Each event has its revision in `kv.mod_revision`.
     pub events: Vec<Event>,
-    /// The last revision whose events are all here: go on after it.
+    /// The last revision whose events are complete. Continue after it.
     pub upto: u64,
 }
 
-/// The events from a revision on. They end with a whole revision, soon after they have more than `bytes_max` bytes. Every event has what the
-/// key was before, unless its history is gone. They also end before a [pending delete](crate::PendingDelete): ask again after the next change of
-/// the state.
+/// The events from a revision on, each with its `prev_kv` unless that was compacted. They end at a revision boundary
+/// after exceeding `bytes_max`, or before a [pending delete](crate::PendingDelete): retry when the state changes.
 ///
 /// # Errors
-/// [`KvError::Compacted`]: the history does not go back to that revision.
+/// [`KvError::Compacted`] if `from` was compacted.
 pub fn events(state: &(impl StateRef + ?Sized), from: u64, bytes_max: usize) -> KvResult<Events> {
     let complete = pending_deletes(state, from).first().map_or(revision(state), |pending| pending.revision - 1);
     let (mut found, mut bytes, mut last) = (Events { events: Vec::new(), upto: complete }, 0, 0);
@@ -44,8 +43,8 @@ pub fn events(state: &(impl StateRef + ?Sized), from: u64, bytes_max: usize) -> 
     Ok(found)
 }
 
-/// As [`events`], for somebody who looks at these keys only: if all their events fit into `bytes_max`, those of other keys are not read.
-/// Otherwise there are also events of other keys.
+/// As [`events`], for a watcher of one range. If the range's events fit into `bytes_max`, no others are read; otherwise
+/// the result also has events of other keys.
 ///
 /// # Errors
 /// As [`events`].
@@ -64,8 +63,8 @@ pub fn compacted(state: &(impl StateRef + ?Sized)) -> u64 {
     state::compacted(state, revision(state))
 }
 
-/// The first revision from which no event is missing. A compaction keeps the events of its revision, but the revision at which a store began to
-/// keep its history has none. Only a store that was empty then has lost nothing: to find that out may take a pass over all keys.
+/// The first revision from which no event is missing. A compaction keeps the events of its revision, but the history's
+/// first revision has none. Only a store that was empty then has lost nothing; checking that may scan all keys.
 pub fn first_event_revision(state: &(impl StateRef + ?Sized)) -> u64 {
     let compacted_at = compacted(state);
     let is_pending =
@@ -81,11 +80,11 @@ pub fn first_event_revision(state: &(impl StateRef + ?Sized)) -> u64 {
     if was_empty { compacted_at } else { compacted_at + 1 }
 }
 
-/// Calls `each` for the changes from a place on, with the key and the kind of each, until it returns `false`. Those of a
-/// [pending delete](crate::PendingDelete) may be missing.
+/// Calls `each` with the key and kind of every change from `from` on, until it returns `false`. Changes of a [pending
+/// delete](crate::PendingDelete) may be missing.
 ///
 /// # Errors
-/// [`KvError::Compacted`]: the history does not go back to that place.
+/// [`KvError::Compacted`] if `from` was compacted.
 pub fn each_change(
     state: &(impl StateRef + ?Sized),
     from: Revision,
@@ -101,8 +100,8 @@ pub fn each_change(
     Ok(())
 }
 
-/// The changes of some keys from a revision on, in their order. It goes back from what each key is now, so the changes of other keys cost
-/// nothing. The store must be readable at that revision. Those of a [pending delete](crate::PendingDelete) may be missing.
+/// The changes of a range from a readable revision on, in order. It walks back from each key's current record, so other
+/// keys cost nothing. Changes of a [pending delete](crate::PendingDelete) may be missing.
 pub fn changes_of(state: &(impl StateRef + ?Sized), range: &KeyRange, from: u64) -> Vec<Revision> {
     let mut changes = Vec::new();
     each_key(state, range, &mut |mut known| {
@@ -111,7 +110,7 @@ pub fn changes_of(state: &(impl StateRef + ?Sized), range: &KeyRange, from: u64)
                 Previous::Record(Record { at, .. }) | Previous::Deleted(Tombstone { at, .. }) if at.main >= from => at,
                 _ => return true,
             };
-            // The revision at which a store began to keep a history has no rows.
+            // The revision at which the history started has no rows.
             let Some(change) = state.get_value(&change_row(at)).and_then(HistoryEntry::decode) else { return true };
             changes.push(at);
             known = change.before;
@@ -126,16 +125,16 @@ pub fn changes_of(state: &(impl StateRef + ?Sized), range: &KeyRange, from: u64)
 pub struct UnreadEvent {
     key: Bytes,
     revision: u64,
-    /// `None` if it deleted the key.
+    /// `None` for a delete.
     record: Option<Record>,
     previous: Option<Record>,
 }
 
 impl UnreadEvent {
-    /// The event of a change; `None` if the history does not have it. `later` may name the next change of the same key, which makes it cheaper.
+    /// The event of a change, if the history has it. The key's next change as `later` makes the lookup cheaper.
     pub fn at(state: &(impl StateRef + ?Sized), at: Revision, later: Option<Revision>, prev_kv: bool) -> Option<Self> {
         let HistoryEntry { key, deletes, before } = HistoryEntry::decode(state.get_value(&change_row(at))?)?;
-        // A copy, so that the previous value is kept only for those who want it.
+        // Copy the key, so that the previous value is retained only if it was requested.
         let key = Bytes::copy_from_slice(&key);
         let previous = match before {
             Previous::Record(record) if prev_kv => Some(record),
@@ -152,9 +151,9 @@ impl UnreadEvent {
         previous + self.key.len() + self.record.as_ref().map_or(0, |record| record.value.len())
     }
 
-    /// Reads the values of several events, which is faster than one after the other.
+    /// Reads the values of several events in a batch, which is faster than one by one.
     pub fn read_all(events: Vec<Self>) -> impl Iterator<Item = Event> {
-        // New values are mostly in memory, and would hide that old ones are not.
+        // Prefetch separately: new values are mostly in memory, and would hide that the old ones are not.
         Value::prefetch(events.iter().filter_map(|event| event.previous.as_ref()).map(|record| &record.value));
         Value::prefetch(events.iter().filter_map(|event| event.record.as_ref()).map(|record| &record.value));
         events.into_iter().map(Self::read)
@@ -175,7 +174,7 @@ fn event_at(state: &(impl StateRef + ?Sized), at: Revision) -> Option<Event> {
     UnreadEvent::at(state, at, None, true).map(UnreadEvent::read)
 }
 
-/// Calls `each` with what the last change has left of every key that has a record or a tombstone, until it returns `false`.
+/// Calls `each` with every record and tombstone in a range, until it returns `false`.
 pub(crate) fn each_key(state: &(impl StateRef + ?Sized), range: &KeyRange, each: &mut dyn FnMut(Previous) -> bool) {
     let mut is_wanted = true;
     range.scan(state, RECORD, &mut |_, now| {

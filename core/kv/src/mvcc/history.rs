@@ -1,14 +1,15 @@
-//! The history of the store: what each change replaced, in the order of the changes.
+//! The MVCC history, an undo log: what each change replaced, in revision order.
 //!
 //! ```text
-//! ff revision | place    the key, and what the change replaced. Both numbers are big-endian, so that the rows are in their order
-//! 'd' key                of a deleted key: the tombstone
+//! ff revision | sub      the key, and what the change replaced. Both numbers are big-endian, to order the rows
+//! 'd' key                the tombstone of a deleted key
 //! ```
 //!
-//! The current record of a key has the place of the change that wrote it. The row of that change has the record before it, and so on. So an old
-//! value is found by going back from the current one; the [trail](super::record::SkipLinks) of a key that is changed often shortens the way.
-//! This order costs no random write: new rows are the last ones, but for those of a [sweep](super::sweep), and compaction removes the first ones. No row of the store comes after
-//! them, because a B-tree fills its pages only if it grows at its very end; elsewhere they would stay half empty.
+//! A key's current record has the revision of the change that wrote it, and the row of that change has the previous
+//! record. An old value is found by following this chain; [skip links](super::record::SkipLinks) shorten it for keys
+//! that change often. This order needs no random writes: new rows are appended, except those of a
+//! [sweep](super::sweep), and compaction removes the first rows. History rows sort last in the store, because a B-tree
+//! fills its pages only when it grows at its end; elsewhere they would stay half empty.
 
 use std::ops::Bound::Included;
 
@@ -26,9 +27,9 @@ pub(crate) const TOMBSTONE: u8 = b'd';
 /// What a change replaced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Previous {
-    /// The key was not there, as far as the history goes back.
+    /// The key did not exist, as far as the history goes back.
     Nothing,
-    /// The key was there.
+    /// The key existed.
     Record(Record),
     /// The key had been deleted.
     Deleted(Tombstone),
@@ -38,18 +39,18 @@ pub(crate) enum Previous {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct HistoryEntry {
     pub(crate) key: Bytes,
-    /// Whether it deleted the key.
+    /// Whether the change is a delete.
     pub(crate) deletes: bool,
     pub(crate) before: Previous,
 }
 
 impl HistoryEntry {
-    /// That of the value that it replaced.
+    /// The quota weight of the replaced value.
     pub(crate) fn weight(&self) -> u64 {
         if let Previous::Record(record) = &self.before { weight(&self.key, &record.value) } else { 0 }
     }
 
-    /// Adds it to the history, and writes the counter. The order of all writes is part of the replicas' digest.
+    /// Appends the entry and writes the counter. The order of all writes is part of the replicas' digest.
     pub(crate) fn write(&self, state: &mut dyn StateMut, counter: &mut RevisionCounter, at: Revision) {
         let (row, change) = (change_row(at), self.encode());
         counter.written += (row.len() + change.len()) as u64;
@@ -58,7 +59,7 @@ impl HistoryEntry {
         state.put_value(row.to_vec().into(), change);
     }
 
-    /// The first one that the history has of a revision.
+    /// The first stored entry of a revision.
     pub(crate) fn first_of(state: &(impl StateRef + ?Sized), revision: u64) -> Option<Self> {
         let ([first, last], mut found) = ([0, u32::MAX].map(|sub| change_row(Revision { main: revision, sub })), None);
         state.range_values(Included(&first), Included(&last), &mut |_, row| {
@@ -130,39 +131,39 @@ pub(crate) fn write_delete(
     HistoryEntry { key: key.clone(), deletes: true, before: Previous::Record(old) }.write(state, counter, at);
 }
 
-/// The record of a key, now.
+/// The current record of a key.
 pub(crate) fn current(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<Record> {
     stored_record(state, key).filter(|record| Visible::now(state).is_visible(key, record))
 }
 
-/// The record that a key had at a revision at which the store can be read.
+/// The record of a key at a readable revision.
 pub(crate) fn record_at(state: &(impl StateRef + ?Sized), key: &[u8], revision: u64) -> Option<Record> {
     let record = record_as_of(state, revision, latest(state, key));
     record.filter(|record| Visible::at(state, Some(revision)).is_visible(key, record))
 }
 
-/// The record of a key, also if a range tombstone covers it.
+/// The stored record of a key, even if a range tombstone covers it.
 pub(crate) fn stored_record(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<Record> {
     Record::decode(state.get_value(&row(RECORD, key))?)
 }
 
-/// The tombstone of a key that was deleted.
+/// The tombstone of a deleted key.
 pub(crate) fn tombstone(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<Tombstone> {
     Tombstone::decode(state.get_value(&row(TOMBSTONE, key))?)
 }
 
-/// What the last change of a key in the history has left.
+/// A key's latest record or tombstone.
 pub(crate) fn latest(state: &(impl StateRef + ?Sized), key: &[u8]) -> Previous {
     let deleted = || tombstone(state, key).map_or(Previous::Nothing, Previous::Deleted);
     stored_record(state, key).map_or_else(deleted, Previous::Record)
 }
 
-/// What a change replaced. Every change after a revision that can be read has its row.
+/// What a change replaced. Every change after a readable revision has a row.
 pub(crate) fn replaced_at(state: &(impl StateRef + ?Sized), at: Revision) -> Previous {
     state.get_value(&change_row(at)).and_then(HistoryEntry::decode).map_or(Previous::Nothing, |change| change.before)
 }
 
-/// What the last change of a key up to a revision has left, from what it has now. The store must be readable at that revision.
+/// A key's record or tombstone at a readable revision, found from its latest one.
 pub(crate) fn last_change(state: &(impl StateRef + ?Sized), revision: u64, now: Previous) -> Previous {
     let mut known = now;
     loop {
@@ -175,7 +176,7 @@ pub(crate) fn last_change(state: &(impl StateRef + ?Sized), revision: u64, now: 
     }
 }
 
-/// The record that a key had at a revision at which the store can be read, from what it has now.
+/// A key's record at a readable revision, found from its latest record or tombstone.
 pub(crate) fn record_as_of(state: &(impl StateRef + ?Sized), revision: u64, now: Previous) -> Option<Record> {
     if let Previous::Record(record) = last_change(state, revision, now) { Some(record) } else { None }
 }

@@ -1,4 +1,4 @@
-//! Which revision has made a key what it is.
+//! Looks up the revision that last changed a key.
 
 use quorate_core::StateRef;
 
@@ -9,13 +9,13 @@ use super::visible::Visible;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LastChange {
-    /// The revision that made it.
+    /// The revision of the change.
     pub revision: u64,
-    /// Whether it deleted the key.
+    /// Whether the change is a delete.
     pub deletes: bool,
 }
 
-/// `None` if the key is not there, and the history does not have its deletion.
+/// A key's latest change; `None` if the key does not exist and the history lacks its deletion.
 pub fn last_change(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<LastChange> {
     let (revision, deletes) = match latest(state, key) {
         Previous::Record(record) => {
@@ -27,7 +27,8 @@ pub fn last_change(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<LastC
     Some(LastChange { revision, deletes })
 }
 
-/// The lease whose end may be what made a revision: that of the key which it deleted first. `None` if the history does not have the revision.
+/// The lease of the first key that a revision deleted, whose expiry or revocation may have caused the revision. `None`
+/// if the history lacks the revision.
 pub fn lease_deleted_at(state: &(impl StateRef + ?Sized), revision: u64) -> Option<i64> {
     match HistoryEntry::first_of(state, revision)? {
         HistoryEntry { deletes: true, before: Previous::Record(record), .. } if record.lease != 0 => Some(record.lease),

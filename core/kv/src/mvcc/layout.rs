@@ -1,4 +1,4 @@
-//! Which bytes of the rows a node keeps in its index: all but the values that clients have written.
+//! Which bytes of each row a node keeps in its index: everything but the clients' values.
 
 use bytes::Bytes;
 use quorate_core::Layout;
@@ -7,7 +7,7 @@ use super::history::{CHANGE, HistoryEntry, Previous};
 use super::record::Record;
 use crate::rows::{ATTACHED, RECORD};
 
-/// Rows without a client's value, such as those of users and roles, are read whole and often. They stay in the index up to this length.
+/// Rows without a client's value, such as users and roles, are read often. They stay in the index up to this length.
 const OTHER_BYTES_MAX: usize = 8 << 10;
 
 pub(crate) fn layout() -> Layout {

@@ -1,4 +1,4 @@
-//! Pages of keys, now or at an earlier revision. Unlike a [range](super::range), a page counts nothing: it reads little more than it has.
+//! Paginated listing by prefix, at any revision. A page has no count, so it reads little more than it returns.
 
 use bytes::Bytes;
 use quorate_core::{StateRef, Value};
@@ -10,44 +10,44 @@ use crate::KvResult;
 use crate::api::KeyValue;
 use crate::rows::{RECORD, after_prefix, row};
 
-/// Which keys a page has.
+/// A request for a page of keys.
 #[derive(Clone, Debug, Default)]
 pub struct Listing {
     /// Only keys that begin with these bytes.
     pub prefix: Bytes,
-    /// Only keys and groups greater than this, which need not be there.
+    /// Only keys and groups greater than this key, which need not exist.
     pub after: Option<Bytes>,
-    /// If it is not empty, keys that have it after the prefix are one group, up to and with it: as the files of a folder are.
+    /// If not empty, groups keys up to its first occurrence after the prefix, like files in a directory.
     pub delimiter: Bytes,
-    /// At which revision; `None`: now.
+    /// The revision to read at; `None` for the current one.
     pub revision: Option<u64>,
-    /// Whether the values are left empty.
+    /// Whether to omit the values.
     pub keys_only: bool,
-    /// The most keys and groups to return.
+    /// The maximum number of keys and groups.
     pub items_max: usize,
-    /// Stop with the one that makes them longer than this many bytes.
+    /// The page ends with the item that takes it above this many bytes.
     pub bytes_max: usize,
 }
 
-/// A page.
+/// The result of a [`Listing`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListPage {
-    /// The keys that are in no group, in their order.
+    /// The ungrouped keys, in order.
     pub kvs: Vec<KeyValue>,
-    /// The groups, in their order.
+    /// The groups, in order.
     pub groups: Vec<Bytes>,
     /// The [`after`](Listing::after) of the next page; `None` if this is the last one.
     pub next: Option<Bytes>,
 }
 
-/// What a key counts beside its bytes and those of its value.
+/// The size of an item besides its key and value.
 const NUMBERS_BYTES: usize = 25;
 
 impl Listing {
     /// Reads the page.
     ///
     /// # Errors
-    /// The store cannot be read at that revision.
+    /// The revision is compacted or in the future.
     pub fn page(&self, state: &(impl StateRef + ?Sized)) -> KvResult<ListPage> {
         let at_revision = check_read_revision(state, self.revision)?;
         let mut keys = self.cursor(at_revision);

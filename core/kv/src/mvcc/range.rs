@@ -1,4 +1,4 @@
-//! Reading ranges of keys, now or at an earlier revision.
+//! Range reads (etcd's `Range`) at any revision.
 
 use std::cmp::Ordering;
 
@@ -15,18 +15,18 @@ use crate::api::{KeyValue, RangeRequest, RangeResponse, ResponseHeader, SortOrde
 use crate::rows::{self, RECORD};
 use crate::{KeyRange, KvError, KvResult};
 
-/// What a key in a response takes in memory beside its bytes and those of its value.
+/// The memory of a response item besides its key and value.
 const KV_BYTES: usize = 160;
-/// So many keys are read before it is known whether the memory for a response is granted.
+/// How many keys are read before the first memory reservation.
 const KEYS_AT_FIRST: usize = 64;
 
-/// Is asked before a read holds more memory, with the bytes that it would hold in all. If it returns `false`, the read ends.
+/// Called before a read takes more memory, with the total bytes that it would hold. Returning `false` aborts the read.
 pub type Reserve<'a> = &'a mut dyn FnMut(usize) -> bool;
 
-/// Answers a request to read. The state may have changes of a revision that is not complete: `revision` is that one then.
+/// Executes a range request. Within a transaction, it sees the changes so far and reports their revision.
 ///
 /// # Errors
-/// The request makes no sense, or the store cannot be read at that revision.
+/// The request is invalid, or its revision is compacted or in the future.
 pub fn range(state: &(impl StateRef + ?Sized), request: &RangeRequest) -> KvResult<RangeResponse> {
     range_within(state, request, &mut |_| true)
 }
@@ -43,8 +43,8 @@ pub fn range_within(
     range_page(state, request, None, reserve)
 }
 
-/// As [`range_within`], for a page of a list. With what an earlier page has left, its count costs nothing, however much was written since the
-/// revision of the list.
+/// As [`range_within`], for a page of a list. With the [`RemainingCount`] of an earlier page, counting is free, however
+/// much was written since the list's revision.
 ///
 /// # Errors
 /// As [`range_within`].
@@ -57,7 +57,7 @@ pub fn range_page(
     find(state, request, earlier, usize::MAX, reserve).map(|(response, _)| response)
 }
 
-/// Also returns whether the keys have reached `bytes_max` before the limit, and more follow. The response then has neither `more` nor its count.
+/// Also returns whether `bytes_max` cut the response short. It then has neither `more` nor its count.
 pub(crate) fn find(
     state: &(impl StateRef + ?Sized),
     request: &RangeRequest,
@@ -69,7 +69,7 @@ pub(crate) fn find(
     let mut found = RangeResult::new(request, bytes_max, reserve);
     let range = request.key_range();
     match (range.one(), at) {
-        // A single key is looked up, which is cheaper than a range.
+        // A point lookup is cheaper than a scan.
         (Some(key), None) => history::current(state, key).into_iter().for_each(|now| found.add(key.clone(), now)),
         (Some(key), Some(at)) => record_at(state, key, at).into_iter().for_each(|then| found.add(key.clone(), then)),
         (None, _) if request.count_only => found.stop = Some(StopReason::Uncounted),
@@ -85,7 +85,7 @@ pub(crate) fn find(
     Ok((found.response(current)?, is_full))
 }
 
-/// Checks a request. Returns the store's revision, and that of the request if it is an earlier one.
+/// Validates a request. Returns the store's revision, and the request's if it is earlier.
 pub(crate) fn revisions_of(state: &(impl StateRef + ?Sized), request: &RangeRequest) -> KvResult<(u64, Option<u64>)> {
     request.check()?;
     let current = rows::revision(state);
@@ -93,12 +93,12 @@ pub(crate) fn revisions_of(state: &(impl StateRef + ?Sized), request: &RangeRequ
     Ok((current, u64::try_from(request.revision).ok().filter(|revision| *revision > 0 && *revision < current)))
 }
 
-/// The memory that the keys of a response take.
+/// The memory that an item of a response takes.
 pub(crate) fn memory_of(kv: &KeyValue) -> usize {
     KV_BYTES + kv.key.len() + kv.value.len()
 }
 
-/// Whether the store can be read at a revision; 0 and less is now.
+/// Checks that a revision is readable; 0 or less is the current revision.
 pub(crate) fn check_revision(state: &(impl StateRef + ?Sized), current: u64, revision: i64) -> KvResult<()> {
     let Some(revision) = u64::try_from(revision).ok().filter(|revision| *revision > 0) else { return Ok(()) };
     if revision > current {
@@ -107,7 +107,7 @@ pub(crate) fn check_revision(state: &(impl StateRef + ?Sized), current: u64, rev
     if revision < compacted(state, current) { Err(KvError::Compacted) } else { Ok(()) }
 }
 
-/// The same for a revision that is `None` for now. Returns it if it is an earlier one.
+/// Checks that a revision is readable, and returns it unless it is the current one (`None`).
 pub(crate) fn check_read_revision(state: &(impl StateRef + ?Sized), revision: Option<u64>) -> KvResult<Option<u64>> {
     let Some(revision) = revision else { return Ok(None) };
     let current = rows::revision(state);
@@ -118,7 +118,7 @@ pub(crate) fn check_read_revision(state: &(impl StateRef + ?Sized), revision: Op
     }
 }
 
-/// About how many bytes have to be held to answer a request, as far as they are not more than so many. A single key counts as none.
+/// Estimates the size of a response, stopping above `bytes_max`. A single key counts as 0.
 pub(crate) fn bytes_for(state: &(impl StateRef + ?Sized), request: &RangeRequest, bytes_max: usize) -> usize {
     let range = request.key_range();
     let keys_max = if request.sort().is_none() { limit_of(request) } else { usize::MAX };
@@ -133,7 +133,7 @@ pub(crate) fn bytes_for(state: &(impl StateRef + ?Sized), request: &RangeRequest
     bytes
 }
 
-/// Calls `each` for the keys of a range that is not a single key, now or at an earlier revision, until it returns `false`. At most about `limit` keys will be taken.
+/// Calls `each` for the keys of a multi-key range, until it returns `false`. `limit` estimates how many are read.
 pub(crate) fn each_at(
     state: &(impl StateRef + ?Sized),
     range: &KeyRange,
@@ -154,18 +154,18 @@ pub(crate) fn limit_of(request: &RangeRequest) -> usize {
     usize::try_from(request.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX)
 }
 
-/// Why the rest of a range is not visited.
+/// Why a scan stopped before the end of its range.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum StopReason {
-    /// Only the number of its keys is still needed.
+    /// Only its key count is still needed.
     Uncounted,
-    /// It belongs to the next chunk.
+    /// The rest belongs to the next chunk.
     Full,
     /// `reserve` denied the memory.
     NoMemory,
 }
 
-/// What was found for a request so far. Values are read at the end, and only those of the response.
+/// The partial result of a request. Values are read at the end, and only for the returned keys.
 struct RangeResult<'a> {
     request: &'a RangeRequest,
     limit: usize,
@@ -224,7 +224,7 @@ impl<'a> RangeResult<'a> {
     /// Sorts the keys, and drops those beyond the limit.
     fn keep_first(&mut self) {
         let Some((target, order)) = self.sort else { return };
-        // Stable: equal ones stay in the order of their keys.
+        // The sort is stable: ties stay in key order.
         self.records.sort_by(|a, b| {
             let ordering = compare(target, a, b);
             if order == SortOrder::Descend { ordering.reverse() } else { ordering }
@@ -236,7 +236,7 @@ impl<'a> RangeResult<'a> {
     }
 
     fn response(mut self, revision: u64) -> KvResult<RangeResponse> {
-        // Once more: a caller that has given up on this attempt saves the reading of the values.
+        // Reserve again: if the caller has abandoned this attempt, the values are not read.
         if self.stop == Some(StopReason::NoMemory) || !(self.reserve)(self.bytes) {
             return Err(KvError::TooLarge);
         }

@@ -1,4 +1,4 @@
-//! A range in chunks, all at one revision: etcd's `RangeStream`. Each chunk may be read from a later state, so no state is held between them.
+//! A range in chunks at one revision: etcd's `RangeStream`. No state is held between chunks.
 
 use prost::{Message as _, length_delimiter_len};
 use quorate_core::StateRef;
@@ -8,7 +8,7 @@ use super::range::{each_at, find, limit_of, revisions_of};
 use crate::api::{RangeRequest, RangeResponse, ResponseHeader};
 use crate::{KvResult, Reserve};
 
-/// What is left of a range that is read in chunks.
+/// The remainder of a range that is read in chunks.
 #[derive(Clone, Debug)]
 pub struct RangeStream {
     rest: RangeRequest,
@@ -26,17 +26,17 @@ pub struct MeasuredRange {
     pub head: RangeResponse,
     /// What the keys add to its protobuf encoding.
     pub kvs_bytes: u64,
-    /// Reads exactly those keys.
+    /// A stream of exactly those keys.
     pub keys: RangeStream,
-    /// What is left for the next page.
+    /// The count that remains for the next page.
     pub remaining: Option<RemainingCount>,
 }
 
 impl RangeStream {
-    /// Measures the response to a request for more than one key that is [in key order](RangeRequest::is_in_key_order). It reads no values.
+    /// Measures the response to a multi-key request [in key order](RangeRequest::is_in_key_order), reading no values.
     ///
     /// # Errors
-    /// As [`range`](super::range).
+    /// As [`range`](crate::range()).
     pub fn measure(
         state: &(impl StateRef + ?Sized),
         request: &RangeRequest,
@@ -70,8 +70,9 @@ impl RangeStream {
         request.is_in_key_order().then_some(Self { rest: request, sent: 0, first_revision: None })
     }
 
-    /// Reads the next chunk, which ends with the key that takes it to `bytes_max`, and returns it with what is left. Only the last chunk has a header,
-    /// `more` and `count`: merged, the chunks are the response of [`range`](super::range).
+    /// Reads the next chunk, which ends with the key that takes it to `bytes_max`, and returns it with the remainder.
+    /// Only the last chunk has a header, `more` and `count`: merged, the chunks are the response of
+    /// [`range`](crate::range()).
     ///
     /// # Errors
     /// As [`range_within`](crate::range_within). A compaction may overtake the revision between two chunks.

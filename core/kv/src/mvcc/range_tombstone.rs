@@ -1,18 +1,18 @@
-//! Range tombstones: the part of a large delete that is in effect, and whose rows are not removed yet. From machine version 4 on.
+//! Range tombstones: large deletes that are in effect, but whose rows are not swept yet. From machine version 4 on.
 //!
 //! ```text
-//! 'y' revision | place   a range tombstone: its unswept keys, u64 | rows. Both numbers are big-endian
-//! 'x' end of its rows    a fragment: the tombstone's revision u64 | its place u32 | the place of the first row, u32 | the first row
+//! 'y' revision | sub     a range tombstone: its unswept keys, u64 | rows. Both numbers are big-endian
+//! 'x' end of its rows    a fragment: its tombstone's revision u64 and sub u32 | the first sub u32 | the first row
 //!
-//! rows                   the length of the first row, u32 | the first row | the end, which is not part of them
+//! rows                   the length of the first row, u32 | the first row | the exclusive end
 //! ```
 //!
-//! A tombstone covers rows of records, or those that attach keys to a lease that has ended. It does so by its fragments. No two fragments
-//! overlap, and every row within one is deleted: a put splits the fragment around its key. Each fragment has reserved a place in its revision
-//! for each of its rows, so the events of a delete are in key order, whenever they are written.
+//! A tombstone consists of fragments, which cover records or the attachment rows of a revoked lease. Fragments never
+//! overlap, and every row within one is deleted: a put splits the fragment around its key. A fragment reserves a
+//! sub-revision for each of its rows, so the events of a delete are in key order whenever they are written.
 //!
-//! A key is in two fragments if its range was deleted and its lease has ended. The earlier one has deleted it, and the place that the later one
-//! has reserved stays unused.
+//! A key is in two fragments if its range was deleted and its lease revoked. The earlier fragment deletes the key, and
+//! the sub-revision that the later one reserved stays unused.
 
 use std::ops::Bound::{Excluded, Included};
 use std::ops::Range;
@@ -31,13 +31,13 @@ pub(crate) const RANGE_TOMBSTONE: u8 = b'y';
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PendingDelete {
-    /// Its revision.
+    /// The revision of the delete.
     pub revision: u64,
     /// The keys of the missing events are within this range.
     pub range: KeyRange,
 }
 
-/// The pending deletes from a revision on, in the order of their revisions.
+/// The pending deletes from a revision on, in revision order.
 pub fn pending_deletes(state: &(impl StateRef + ?Sized), from: u64) -> Vec<PendingDelete> {
     let mut pending = Vec::new();
     if RevisionCounter::read(state).is_some_and(|counter| counter.is_sweeping) {
@@ -51,13 +51,13 @@ pub fn pending_deletes(state: &(impl StateRef + ?Sized), from: u64) -> Vec<Pendi
     pending
 }
 
-/// See the module.
+/// The unswept part of one large delete.
 pub(crate) struct RangeTombstone {
-    /// The first place that it has reserved.
+    /// The first reserved sub-revision.
     pub(crate) at: Revision,
-    /// How many keys it has deleted that still have their records.
+    /// The number of deleted keys that still have records.
     pub(crate) keys: u64,
-    /// Its fragments are within these rows. Those of later tombstones may be, too.
+    /// These rows contain its fragments, and possibly those of later tombstones.
     pub(crate) rows: Range<Bytes>,
 }
 
@@ -102,12 +102,12 @@ impl RangeTombstone {
     }
 }
 
-/// See the module.
+/// A contiguous range of rows that a tombstone has deleted.
 #[derive(Clone)]
 pub(crate) struct Fragment {
-    /// The place of its tombstone.
+    /// The revision and first sub-revision of the fragment's tombstone.
     pub(crate) tombstone: Revision,
-    /// The place of its first row within that revision.
+    /// The sub-revision of the first row.
     pub(crate) sub: u32,
     pub(crate) rows: Range<Bytes>,
 }
@@ -134,7 +134,7 @@ impl Fragment {
         Some(Self { tombstone, sub: value.try_get_u32_le().ok()?, rows: value..row.slice(1..) })
     }
 
-    /// Replaces the fragment with the same end. One without rows only removes that.
+    /// Replaces the fragment that has the same end. An empty fragment only removes it.
     pub(crate) fn write(&self, state: &mut dyn StateMut) {
         let row = row(FRAGMENT, &self.rows.end);
         if self.rows.is_empty() {
@@ -148,7 +148,7 @@ impl Fragment {
         state.put(row.into(), value.into());
     }
 
-    /// Leaves one of its rows out from now on. Returns the place that is reserved for that row, if it `exists`.
+    /// Excludes a row from the fragment. Returns the sub-revision reserved for that row, if it `exists`.
     pub(crate) fn split(self, state: &mut dyn StateMut, row: &[u8], exists: bool) -> Revision {
         let Self { tombstone, sub, rows } = self;
         let before = if rows.start[..] < *row { state.count(Included(&rows.start), Excluded(row)) as u32 } else { 0 };

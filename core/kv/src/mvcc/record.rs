@@ -1,13 +1,13 @@
-//! What is stored of a key, and of a key that was deleted.
+//! The stored formats of a key's record and of a deleted key's tombstone.
 //!
 //! ```text
-//! record     create_revision u64 | mod_revision u64 | version, 7 bytes | flags u8 | parts that the flags name | value
-//! tombstone  revision u64 | place u32 | trail
-//! trail      changes u64 | levels u8 | for each level: revision u64 | place u32
+//! record     create_revision u64 | mod_revision u64 | version, 7 bytes | flags u8 | flagged parts | value
+//! tombstone  revision u64 | sub u32 | links
+//! links      changes u64 | levels u8 | for each level: revision u64 | sub u32
 //! ```
 //!
-//! All integers are little-endian. A JSON document that is alone in its revision, without a lease and with a short history, has no flags. So
-//! its record has the same bytes as in programs that knew none.
+//! All integers are little-endian. A JSON document that is alone in its revision, without a lease and with a short
+//! history, has no flags, so its record is the same as under machine version 0.
 
 use bytes::{BufMut, Bytes};
 use quorate_core::Value;
@@ -18,28 +18,28 @@ use crate::api::KeyValue;
 const LEASE: u8 = 1;
 /// The value is any bytes; without this flag it is a JSON document.
 const BYTES: u8 = 2;
-/// The place within the revision follows: u32. Without it, that is 0.
+/// The sub-revision follows: u32. Without this flag it is 0.
 const SUB: u8 = 4;
-/// The trail follows.
+/// The skip links follow.
 const LINKS: u8 = 8;
 
-/// Where the flags are in the third word of a record.
+/// The position of the flags in the third word of a record.
 const FLAGS_SHIFT: u32 = 56;
 const VERSION_MAX: u64 = (1 << FLAGS_SHIFT) - 1;
 /// An encoded [`Revision`].
 const REVISION_BYTES: usize = size_of::<u64>() + size_of::<u32>();
 
-/// A change: the revision that made it, and its place among the changes of that revision.
+/// The position of a change in the history, as in etcd's MVCC: a main revision and a sub-revision.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Revision {
-    /// The revision.
+    /// The store's revision.
     pub main: u64,
-    /// How many changes of that revision come before it.
+    /// The index of the change within that revision.
     pub sub: u32,
 }
 
 impl Revision {
-    /// The least place after this one.
+    /// The next possible position.
     #[must_use]
     pub fn next(self) -> Self {
         match self.sub.checked_add(1) {
@@ -49,7 +49,8 @@ impl Revision {
     }
 }
 
-/// The latest earlier changes of a key whose numbers are multiples of 16, 256 and 4,096. With them an old value is found in few steps.
+/// Links to the latest earlier changes of a key whose numbers are multiples of 16, 256 and 4,096. As in a skip list,
+/// they find an old value in few steps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SkipLinks {
     /// How many changes the key has had, deletions included.
@@ -58,15 +59,15 @@ pub(crate) struct SkipLinks {
 }
 
 impl SkipLinks {
-    /// That of a key's first change.
+    /// The links of a key's first change.
     pub(crate) const FIRST: Self = Self::short(1);
 
-    /// One that leads nowhere.
+    /// A change count without links.
     pub(crate) const fn short(changes: u64) -> Self {
         Self { changes, back: [None; 3] }
     }
 
-    /// The trail of the next change, after one at this place.
+    /// The links of the change that follows the one at `at`.
     pub(crate) fn next(mut self, at: Revision) -> Self {
         for (level, back) in self.back.iter_mut().enumerate() {
             if self.changes.is_multiple_of(16 << (4 * level)) {
@@ -77,7 +78,7 @@ impl SkipLinks {
         self
     }
 
-    /// Of the changes that it leads to, the oldest that is later than this revision.
+    /// The oldest linked change that is later than this revision.
     pub(crate) fn back_to(&self, revision: u64) -> Option<Revision> {
         self.back.iter().rev().flatten().find(|link| link.main > revision).copied()
     }
@@ -114,16 +115,16 @@ fn decode_revision(from: &mut Value) -> Option<Revision> {
     Some(Revision { main: u64::from_le_bytes(from.take()?), sub: u32::from_le_bytes(from.take()?) })
 }
 
-/// A key that is there.
+/// The stored value and metadata of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Record {
     pub(crate) create_revision: u64,
-    /// The change that wrote it.
+    /// The change that wrote the record.
     pub(crate) at: Revision,
     pub(crate) version: u64,
-    /// 0: none.
+    /// 0 for no lease.
     pub(crate) lease: i64,
-    /// Whether the value was checked to be a JSON document.
+    /// Whether the value was validated as a JSON document.
     pub(crate) is_json: bool,
     pub(crate) links: SkipLinks,
     pub(crate) value: Value,
@@ -136,12 +137,11 @@ impl Record {
         self.value.prefixed(&header)
     }
 
-    /// A trail that leads nowhere, and counts what the version counts, says nothing.
+    /// The links are omitted if they are empty and their count equals the version.
     fn has_links(&self) -> bool {
         self.links != SkipLinks::short(self.version)
     }
 
-    /// The length of all that comes before the value.
     pub(crate) fn header_len(&self) -> usize {
         let lease = if self.lease != 0 { size_of::<i64>() } else { 0 };
         let sub = if self.at.sub != 0 { size_of::<u32>() } else { 0 };
@@ -170,7 +170,7 @@ impl Record {
         }
     }
 
-    /// `None` if these bytes are no record that this program knows.
+    /// `None` if the bytes are not a record that this binary knows.
     pub(crate) fn decode(mut bytes: Value) -> Option<Self> {
         let mut word = || bytes.take().map(u64::from_le_bytes);
         let (create_revision, revision, third) = (word()?, word()?, word()?);
@@ -188,7 +188,7 @@ impl Record {
         Some(Self { create_revision, at, version, lease, is_json, links, value: bytes })
     }
 
-    /// Reads its value. If the disk fails, the node discards whatever is made of the result.
+    /// Reads the value. After a disk error, the node discards whatever was computed from the result.
     pub(crate) fn read_value(&self) -> Bytes {
         self.value.read().unwrap_or_default()
     }
@@ -197,7 +197,7 @@ impl Record {
         Self { value: Value::default(), ..self }
     }
 
-    /// What clients see of it. This reads the value.
+    /// Converts the record for a response. This reads the value.
     pub(crate) fn into_kv(self, key: Bytes) -> KeyValue {
         KeyValue {
             key,
@@ -210,10 +210,9 @@ impl Record {
     }
 }
 
-/// A key that was deleted, as long as its history is kept.
+/// A deleted key, until compaction removes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Tombstone {
-    /// The deletion.
     pub(crate) at: Revision,
     pub(crate) links: SkipLinks,
 }
@@ -235,7 +234,7 @@ impl Tombstone {
         self.links.encode(bytes);
     }
 
-    /// `None` if these bytes are no tombstone.
+    /// `None` if the bytes are not a tombstone.
     pub(crate) fn decode(mut bytes: Value) -> Option<Self> {
         Some(Self { at: decode_revision(&mut bytes)?, links: SkipLinks::decode(&mut bytes)? })
     }
@@ -262,13 +261,14 @@ mod tests {
         #[test]
         fn records_and_tombstones_round_trip(
             (create_revision, at, version) in (any::<u64>(), position(), 0..=VERSION_MAX),
-            (lease, is_json, trail) in (any::<i64>(), any::<bool>(), links()),
+            (lease, is_json, links) in (any::<i64>(), any::<bool>(), links()),
             value in prop::collection::vec(any::<u8>(), 0..40),
         ) {
-            let record = Record { create_revision, at, version, lease, is_json, links: trail, value: Bytes::from(value).into() };
+            let value = Bytes::from(value).into();
+            let record = Record { create_revision, at, version, lease, is_json, links, value };
             prop_assert_eq!(record.encode().len(), record.header_len() + record.value.len());
             prop_assert_eq!(Record::decode(record.encode()), Some(record));
-            let tombstone = Tombstone { at, links: trail };
+            let tombstone = Tombstone { at, links };
             prop_assert_eq!(tombstone.encode().len(), tombstone.encoded_len());
             prop_assert_eq!(Tombstone::decode(tombstone.encode().into()), Some(tombstone));
         }

@@ -1,14 +1,14 @@
-//! How much of the history is kept: that of a time, but not more than so many bytes.
+//! Automatic compaction: bounds the history by age and by size.
 //!
 //! ```text
-//! 'm' "retention"   seconds u64 | bytes u64; 0 is without a limit. Missing: the default
-//! 'm' "volume"      the size of a node's volume when the history began, u64. The default follows from it
-//! 'm' "outgrown"    the last revision to which the limit of bytes has compacted the history, u64
-//! 's' time          a mark: the store's counter at this time of the cluster, in ns, big-endian
+//! 'm' "retention"   seconds u64 | bytes u64; 0 is no limit. If missing, the default applies
+//! 'm' "volume"      the size of a node's volume when the history started, u64; it sizes the default
+//! 'm' "outgrown"    the last revision to which the size limit compacted the history, u64
+//! 's' time          a mark: the revision counter at this cluster time, in ns, big-endian
 //! ```
 //!
-//! Marks are made by writes. When a mark is older than the time that is kept, or more than the bytes that are kept were written since, the history is
-//! compacted to it. There are at most some [`PARTS`] of them for each limit, so the history goes in parts of that size.
+//! Writes create marks. When a mark exceeds the age limit, or more than the size limit was written since, the history
+//! is compacted to it. Each limit spans about [`PARTS`] marks, which sets the granularity of compaction.
 
 use std::ops::Bound;
 use std::time::Duration;
@@ -24,35 +24,35 @@ use crate::rows::{RevisionCounter, nanos};
 const RETENTION: &[u8] = b"mretention";
 const VOLUME: &[u8] = b"mvolume";
 const OUTGROWN: &[u8] = b"moutgrown";
-/// By default the history takes one part in so many of a volume, but no less than [`BYTES_MIN`]; and of a quota, if that part is above 1 GiB.
+/// The default size limit is max(volume / 8, [`BYTES_MIN`]), but at most max(quota / 4, 1 GiB).
 const PART_OF_VOLUME: u64 = 8;
 const PART_OF_QUOTA: u64 = 4;
 const BYTES_MIN: u64 = 64 << 20;
 const MARK: u8 = b's';
-/// Into so many parts each limit is divided.
+/// The number of marks per limit.
 const PARTS: u32 = 32;
 
-/// How much of the history is kept. What is more is compacted by the store itself.
+/// How much history the store keeps. It compacts the rest automatically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
-    /// What the store was up to this long ago can be read; 0: without a limit.
+    /// How many seconds back the store stays readable; 0 for no limit.
     pub seconds: u64,
-    /// The history has not more than about so many bytes, however young it is; 0: without a limit.
+    /// The approximate maximum size of the history, regardless of age; 0 for no limit.
     pub bytes: u64,
 }
 
 impl Default for Retention {
-    /// An hour, and 1 GiB. A store that knows [its volume](crate::Action::NoteVolume) derives the bytes from that.
+    /// One hour and 1 GiB, unless the store knows [its volume size](crate::KvCommand::SetVolumeSize).
     fn default() -> Self {
         Self { seconds: 3_600, bytes: 1 << 30 }
     }
 }
 
 impl Retention {
-    /// Keeps everything until somebody compacts it.
+    /// Keeps everything until an explicit compaction.
     pub const UNLIMITED: Self = Self { seconds: 0, bytes: 0 };
 
-    /// What the store keeps.
+    /// The store's retention.
     pub fn read(state: &(impl StateRef + ?Sized)) -> Self {
         let limits = |mut bytes: Bytes| {
             Some(Self { seconds: bytes.try_get_u64_le().ok()?, bytes: bytes.try_get_u64_le().ok()? })
@@ -60,7 +60,7 @@ impl Retention {
         state.get(RETENTION).and_then(limits).or_else(|| Self::derived(state)).unwrap_or_default()
     }
 
-    /// Whether somebody has set it. Otherwise the store has its default.
+    /// Whether the retention was set explicitly.
     pub fn is_set(state: &(impl StateRef + ?Sized)) -> bool {
         state.get(RETENTION).is_some()
     }
@@ -88,7 +88,7 @@ impl Retention {
     }
 }
 
-/// Notes the size of the volume, unless the store has a revision in its history: then it keeps the limits that it has had.
+/// Records the volume size, unless the history already has a revision: such a store keeps its limits.
 pub(crate) fn set_volume_size(state: &mut dyn StateMut, current: RevisionCounter, history: HistoryState, bytes: u64) {
     if current.written == 0 && state.get(VOLUME).is_none() {
         state.put(Bytes::from_static(VOLUME), Bytes::copy_from_slice(&bytes.to_le_bytes()));
@@ -101,7 +101,7 @@ pub(crate) fn follows_quota(state: &dyn StateMut) -> bool {
     state.get(VOLUME).is_some()
 }
 
-/// The last revision to which the history was compacted because it had more bytes than its limit, from machine version 4 on.
+/// The last revision to which the size limit compacted the history, from machine version 4 on.
 pub fn compacted_for_size(state: &(impl StateRef + ?Sized)) -> Option<u64> {
     state.get(OUTGROWN)?.try_get_u64_le().ok()
 }
@@ -109,7 +109,7 @@ pub fn compacted_for_size(state: &(impl StateRef + ?Sized)) -> Option<u64> {
 /// The latest time that can be stored: 584 years.
 const NEVER: Duration = Duration::from_nanos(u64::MAX);
 
-/// Keeps the history within its limits, and removes some rows that nothing needs any more. Returns its beginning, if there is a history.
+/// Enforces the retention and makes a compaction step. Returns the history's state, if there is a history.
 pub(crate) fn limit_history(
     state: &mut dyn StateMut,
     context: &Context,
@@ -117,7 +117,7 @@ pub(crate) fn limit_history(
     step: Trigger,
 ) -> Option<HistoryState> {
     let mut history = HistoryState::read(state)?;
-    // A mark would not count the rest of the sweep, and the history would soon be compacted past a delete that no watcher has got.
+    // A mark would miss the rest of the sweep, and compaction would soon pass a delete that no watcher has received.
     if current.is_sweeping {
         return Some(history);
     }
@@ -134,7 +134,7 @@ pub(crate) fn limit_history(
     Some(history)
 }
 
-/// Makes a mark if it is time, and compacts to those that are over a limit.
+/// Creates a mark if one is due, and compacts to the marks that exceed a limit.
 fn mark(state: &mut dyn StateMut, context: &Context, current: RevisionCounter, history: &mut HistoryState) {
     let (now, limits) = (context.time, Retention::read(state));
     if now >= history.due.mark || current.written >= history.due.written {
@@ -164,7 +164,7 @@ fn mark_row(time: Duration) -> [u8; 9] {
     row
 }
 
-/// A time for a new mark, after those of all others. The cluster's time can stand still while writes are applied.
+/// A time later than all existing marks. Cluster time can stand still while writes are applied.
 fn unused_time(state: &dyn StateMut, now: Duration) -> Duration {
     let mut time = now;
     state.range_back(Bound::Included(&mark_row(now)), Bound::Excluded(&[MARK + 1]), &mut |row, _| {

@@ -1,10 +1,10 @@
-//! Where the history of the store begins, and whose it is.
+//! The state of the history: its compacted revision, and the cluster that owns it.
 //!
 //! ```text
 //! 'm' "cluster"     the cluster's id, u64
-//! 'm' "early"       the revision of a compaction at 0 or 1, which drops nothing, u8
-//! 'm' "compacted"   the revision at which the history begins, u64 | the first revision that may still have older rows, u64 |
-//!                   when there is something to do about its length, 3 x u64 | the guard, if there is one
+//! 'm' "early"       the revision of a compaction at 0 or 1, which removes nothing, u8
+//! 'm' "compacted"   the compacted revision, u64 | the first revision that may still have rows, u64 |
+//!                   RetentionDue, 3 x u64 | the Quota, if there is one
 //! ```
 
 use std::time::Duration;
@@ -21,27 +21,27 @@ const HISTORY_STATE: &[u8] = b"mcompacted";
 const EARLY: &[u8] = b"mearly";
 const CLUSTER: &[u8] = b"mcluster";
 
-/// So many revisions are left out when a store becomes that of another cluster. No cluster makes as many between a backup and its loss.
+/// The revision bump when a store moves to another cluster: more than any cluster writes between a backup and its loss.
 pub const SKIPPED_BY_NEW_CLUSTER: u64 = 1_000_000_000;
 
-/// Where the history begins.
+/// The metadata row that every command reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct HistoryState {
     /// The oldest revision at which the store can be read.
     pub(crate) compacted: u64,
-    /// Rows of earlier revisions than this one are removed; those up to `compacted` still have to be.
+    /// Rows before this revision are removed; those from here to `compacted` are pending.
     pub(crate) removed: u64,
     pub(crate) due: RetentionDue,
     pub(crate) quota: Quota,
 }
 
 impl HistoryState {
-    /// Of a history that has no rows yet.
+    /// The state of an empty history.
     pub(crate) fn at(revision: u64) -> Self {
         Self { compacted: revision, removed: revision, due: RetentionDue::NOW, quota: Quota::default() }
     }
 
-    /// `None` if no history is kept yet. If what is stored makes no sense, the history begins now: it cannot be told what is whole.
+    /// `None` without a history. If the row is corrupt, the history starts now, since no older part can be trusted.
     pub(crate) fn read(state: &(impl StateRef + ?Sized)) -> Option<Self> {
         let stored = Self::decode(state.get(HISTORY_STATE)?);
         Some(stored.unwrap_or_else(|| Self { removed: 0, ..Self::at(revision(state)) }))
@@ -60,14 +60,15 @@ impl HistoryState {
         state.put(Bytes::from_static(HISTORY_STATE), bytes.into());
     }
 
-    /// Whether there are rows that nothing needs any more.
+    /// Whether compacted rows remain to be removed.
     pub(crate) fn is_compacting(&self) -> bool {
         self.removed < self.compacted
     }
 
-    /// The store is that of this cluster from now on. If it was that of another one, nobody can go on from what he remembers of that.
+    /// Binds the store to this cluster. If it belonged to another one, the revision is bumped, so that no client can
+    /// resume from a revision of that cluster.
     ///
-    /// A store that names no cluster was another one's if it `is_restored`: that one may have begun its history after the backup.
+    /// Without a cluster id, a store that `is_restored` is foreign: its history may have started after the backup.
     pub(crate) fn claim(mut self, state: &mut dyn StateMut, id: u64, is_restored: bool) {
         let before = cluster(state);
         if before.map_or(is_restored, |before| before != id) {
@@ -83,10 +84,10 @@ impl HistoryState {
         }
     }
 
-    /// Lets the history begin at a revision, if it does not begin later.
+    /// Advances the compacted revision.
     ///
     /// # Errors
-    /// It begins there or later already, or there is no such revision yet.
+    /// The revision is already compacted, or in the future.
     pub(crate) fn compact(&mut self, current: u64, revision: i64) -> KvResult<()> {
         match u64::try_from(revision).unwrap_or(0) {
             revision if revision <= self.compacted => Err(KvError::Compacted),
@@ -99,7 +100,7 @@ impl HistoryState {
     }
 }
 
-/// The revision at which the store was compacted last, as etcd counts: -1 if it has all of its history and nobody has asked.
+/// The last compaction revision as etcd reports it: -1 if the history is complete and was never compacted.
 pub fn last_compaction(state: &(impl StateRef + ?Sized)) -> i64 {
     match compacted(state, revision(state)) {
         0 | 1 => state.get(EARLY).and_then(|early| early.first().copied()).map_or(-1, i64::from),
@@ -107,7 +108,7 @@ pub fn last_compaction(state: &(impl StateRef + ?Sized)) -> i64 {
     }
 }
 
-/// Notes a compaction at revision 0 or 1, if there was no such or later one. Returns whether it did.
+/// Records a compaction at revision 0 or 1, unless it is already covered. Returns whether it was recorded.
 pub(crate) fn compact_early(state: &mut dyn StateMut, revision: i64) -> bool {
     let is_early = revision <= 1 && revision > last_compaction(state);
     if is_early {
@@ -121,12 +122,12 @@ pub fn cluster(state: &(impl StateRef + ?Sized)) -> Option<u64> {
     state.get(CLUSTER)?.try_get_u64_le().ok()
 }
 
-/// Whether the store keeps a history: from its first [`Action`](crate::Action) on.
+/// Whether the store keeps a history; see [`KvCommand::starts_history`](crate::KvCommand::starts_history).
 pub fn keeps_history(state: &(impl StateRef + ?Sized)) -> bool {
     state.get(HISTORY_STATE).is_some()
 }
 
-/// Lets the history begin now, if there is none. An empty store gets revision 1, since 0 means "now" to clients of etcd's API.
+/// Starts the history, if there is none. An empty store gets revision 1, since 0 means "current" in etcd's API.
 pub(crate) fn start_history(state: &mut dyn StateMut) -> HistoryState {
     HistoryState::read(state).unwrap_or_else(|| {
         let current = RevisionCounter::read(state).unwrap_or_default();
@@ -143,19 +144,19 @@ pub(crate) fn compacted(state: &(impl StateRef + ?Sized), current_revision: u64)
     HistoryState::read(state).map_or(current_revision, |history| history.compacted)
 }
 
-/// When there is something to do about the length of the history.
+/// When the retention must be checked next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RetentionDue {
-    /// The next write from this time on makes a mark,
+    /// The first write from this time on creates a mark.
     pub(crate) mark: Duration,
-    /// and so does the next one after the history got so many bytes.
+    /// So does the first write after the history has received this many bytes.
     pub(crate) written: u64,
-    /// At this time the oldest mark is as old as the history may be.
+    /// When the oldest mark reaches the age limit.
     pub(crate) expires: Duration,
 }
 
 impl RetentionDue {
-    /// At once, whatever the limits are.
+    /// Due immediately, regardless of the limits.
     pub(crate) const NOW: Self = Self { mark: Duration::ZERO, written: 0, expires: Duration::ZERO };
 
     fn decode(bytes: &mut Bytes) -> Option<Self> {

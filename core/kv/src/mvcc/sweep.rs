@@ -1,4 +1,4 @@
-//! Sweeps [range tombstones](super::range_tombstone): removes the records that they cover, and writes the history of each, in steps of bounded work.
+//! Sweeps [range tombstones](super::range_tombstone) in bounded steps: moves the covered records to the history.
 
 use std::ops::Bound::{Excluded, Included};
 
@@ -16,14 +16,14 @@ use crate::rows::{RECORD, RevisionCounter, attached_row, key_of, lease_of, row};
 const STEP_KEYS_MAX: u64 = 1_000;
 const WRITE_STEP: Work = Work { rows: 4, bytes: 256 << 10 };
 
-/// How many keys, and how many bytes of theirs, a command deletes by itself and a step sweeps. It is less if the work budget is small.
+/// How many keys and bytes a command deletes directly, and a step sweeps. It shrinks with a small work budget.
 pub(crate) fn step_size(version: u32, quota: Quota) -> Work {
     let Work { rows, bytes } = quota.work_max();
     let bounded = Work { rows: (rows / 32).clamp(2, STEP_KEYS_MAX), bytes: (bytes / 8).max(1) };
     if version < BOUNDED { Work::UNLIMITED } else { bounded }
 }
 
-/// What is left of a step.
+/// The remaining work of a step.
 pub(crate) struct Allowance(pub(crate) Work);
 
 impl Allowance {
@@ -44,7 +44,7 @@ pub(crate) fn before_write(state: &mut dyn StateMut, version: u32, current: Revi
     RevisionCounter::read(state).unwrap_or(current)
 }
 
-/// Makes one step. Tombstones are swept in their order, so the oldest one has deleted every row that it still covers.
+/// Makes one step. Tombstones are swept oldest first, so every row that the oldest still covers was deleted by it.
 pub(crate) fn step(state: &mut dyn StateMut, size: Work) {
     let (mut counter, mut allowance) = (RevisionCounter::read(state).unwrap_or_default(), Allowance(size));
     let mut oldest = RangeTombstone::oldest(state);
@@ -95,7 +95,7 @@ fn sweep_fragment(
     fragment.write(state);
 }
 
-/// Prepares the put of a key with a lease: sweeps that key now if it is deleted, and splits the fragments that would cover its new rows.
+/// Prepares a put: sweeps the key now if a tombstone covers it, and splits the fragments that would cover its new rows.
 pub(crate) fn release(state: &mut dyn StateMut, counter: &mut RevisionCounter, key: &Bytes, lease: i64) {
     let rows = |lease| [row(RECORD, key)].into_iter().chain((lease != 0).then(|| attached_row(lease, key)));
     if let Some(old) = stored_record(state, key) {

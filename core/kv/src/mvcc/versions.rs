@@ -1,4 +1,4 @@
-//! One key as it is stored: now, at an earlier revision, and all of its changes.
+//! Reads of a single key: its value at any revision, and its past versions.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -13,10 +13,10 @@ use super::visible::Visible;
 use crate::api::KeyValue;
 use crate::{Document, KvResult, rows};
 
-/// A key with its value, to the byte.
+/// A key with its value, verbatim.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredValue {
-    /// The key.
+    /// The key-value pair.
     pub kv: KeyValue,
     /// Whether the value was written as a [`Document`]. Other values may be JSON, too.
     pub is_document: bool,
@@ -31,10 +31,10 @@ impl StoredValue {
     }
 }
 
-/// A key at a revision; `None` is now.
+/// Reads a key at a revision; `None` is the current revision.
 ///
 /// # Errors
-/// The store cannot be read at that revision.
+/// The revision is compacted or in the future.
 pub fn stored(state: &(impl StateRef + ?Sized), key: &Bytes, revision: Option<u64>) -> KvResult<Option<StoredValue>> {
     let record = match check_read_revision(state, revision)? {
         None => history::current(state, key),
@@ -51,17 +51,17 @@ pub fn value_len(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<usize> 
 /// Changes of one key, the newest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Versions {
-    /// A deletion has only the key and its `mod_revision`: its `version` is 0. The last one may be older than the history: it is what the
-    /// key was at its beginning.
+    /// A delete has only the key and its `mod_revision`; its `version` is 0. The last entry may predate the history: it
+    /// is the key's value at the compacted revision.
     pub changes: Vec<KeyValue>,
-    /// Whether there are earlier ones.
+    /// Whether there are earlier changes.
     pub more: bool,
 }
 
-/// The changes of a key up to a revision (`None` is now): up to `items_max`, and until they have more than `bytes_max` bytes.
+/// A key's changes up to a revision (`None` is the current one): at most `items_max`, and about `bytes_max`.
 ///
 /// # Errors
-/// The store cannot be read at that revision.
+/// The revision is compacted or in the future.
 pub fn versions(
     state: &(impl StateRef + ?Sized),
     key: &Bytes,

@@ -1,4 +1,4 @@
-//! Reads records and attachments without those that a [range tombstone](super::range_tombstone) has deleted.
+//! Reads records and lease attachments, hiding those that a [range tombstone](super::range_tombstone) has deleted.
 
 use std::ops::Bound::{Excluded, Included};
 use std::ops::Range;
@@ -16,7 +16,7 @@ pub(crate) struct Visible<'a, S: ?Sized, F: ?Sized = S> {
     state: &'a S,
     /// The same state, from which the fragments are read.
     fragments: &'a F,
-    /// Range tombstones up to this revision count; `None` if there are none.
+    /// Range tombstones up to this revision apply; `None` if there are none.
     up_to: Option<u64>,
 }
 
@@ -37,7 +37,7 @@ impl<'a, S: StateRef + ?Sized> Visible<'a, S> {
         Self { state, fragments: state, up_to: counter.is_sweeping.then_some(u64::MAX) }
     }
 
-    /// Charges a meter for the rows that it visits, but not for the fragments: a sweep of other keys must not change what a transaction counts.
+    /// Meters the visited rows but not the fragments: a sweep of other keys must not change a transaction's cost.
     pub(crate) fn metered(self, meter: &'a MeteredState<'a, S>) -> Visible<'a, MeteredState<'a, S>, S> {
         Visible { state: meter, fragments: self.fragments, up_to: self.up_to }
     }
@@ -55,7 +55,7 @@ impl<S: StateRef + ?Sized, F: StateRef + ?Sized> Visible<'_, S, F> {
         self.deleted_at(key, record).is_none()
     }
 
-    /// Calls `each` for the keys of a range in their order, until it returns `false`. A single key is looked up, which is cheaper.
+    /// Calls `each` for the keys of a range in order, until it returns `false`. A single key is a point lookup.
     pub(crate) fn each_key(&self, range: &KeyRange, each: &mut dyn FnMut(Bytes, Record) -> bool) {
         let Some(key) = range.one() else {
             let rows = range.rows(RECORD);
@@ -95,7 +95,7 @@ impl<S: StateRef + ?Sized, F: StateRef + ?Sized> Visible<'_, S, F> {
         }
     }
 
-    /// Calls `each` for the rows that no fragment covers, until it returns `false`. Their keys may still be deleted by a fragment of the other kind.
+    /// Calls `each` for the uncovered rows, until it returns `false`. A fragment of the other kind may still hide them.
     pub(crate) fn each_row(&self, rows: Range<&[u8]>, each: &mut dyn FnMut(&Bytes, Value) -> bool) {
         let mut is_wanted = true;
         self.each_gap(rows, &mut |gap| {
@@ -133,7 +133,7 @@ impl<S: StateRef + ?Sized, F: StateRef + ?Sized> Visible<'_, S, F> {
         count
     }
 
-    /// How many of these records, as far as no fragment covers them, have a row that attaches them to a lease.
+    /// How many of these records are attached to a lease and not covered by a fragment.
     fn count_attached(&self, lease: i64, records: Range<Vec<u8>>) -> u64 {
         let mut count = 0;
         self.each_gap(&records.start[..]..&records.end, &mut |gap| {
@@ -171,7 +171,7 @@ impl<S: StateRef + ?Sized, F: StateRef + ?Sized> Visible<'_, S, F> {
     }
 }
 
-/// The row of the record whose key an attachment has.
+/// The record row of an attachment's key.
 fn record_row(attached: &[u8]) -> Vec<u8> {
     row(RECORD, &key_of(&Bytes::copy_from_slice(attached)).unwrap_or_default())
 }

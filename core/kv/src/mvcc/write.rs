@@ -1,4 +1,4 @@
-//! Changing the store: every way to write goes through here, so that the history, the leases and the revision always fit.
+//! MVCC writes: every change of a key, with its effects on the history, the leases and the revision.
 
 use std::ops::Bound::{Excluded, Included};
 use std::ops::Range;
@@ -18,10 +18,10 @@ use crate::rows::{RECORD, RevisionCounter, key_of, lease_of, reattach, row};
 /// The changes of one revision.
 pub(crate) struct WriteTxn<'a> {
     state: &'a mut dyn StateMut,
-    /// The revision that they make, and the place of the next one.
+    /// The revision and sub-revision of the next change.
     next: Revision,
     counter: RevisionCounter,
-    /// What its deletes of ranges may still remove by themselves. They leave the rest to range tombstones.
+    /// What range deletes may still remove directly. They leave the rest to range tombstones.
     allowance: Allowance,
 }
 
@@ -31,7 +31,7 @@ impl<'a> WriteTxn<'a> {
         Self::within(state, current, Work::UNLIMITED)
     }
 
-    /// The same for a revision that may delete more than a [step](sweep::step_size).
+    /// As [`new`](Self::new), for a revision that may delete more than a [step](sweep::step_size).
     pub(crate) fn within(state: &'a mut dyn StateMut, current: RevisionCounter, step: Work) -> Self {
         let next = Revision { main: current.revision + 1, sub: 0 };
         Self { state, next, counter: current, allowance: Allowance(step) }
@@ -47,12 +47,12 @@ impl<'a> WriteTxn<'a> {
         self.counter.revision
     }
 
-    /// How many more rows its deletes of ranges may visit.
+    /// How many more rows range deletes may visit.
     pub(crate) fn rows_left(&self) -> u64 {
         self.allowance.0.rows
     }
 
-    /// Applies a put that was checked. Returns the key's new record and its previous one.
+    /// Applies a validated put. Returns the key's new record and its previous one.
     pub(crate) fn put(&mut self, request: &PutRequest, is_json: bool) -> (Record, Option<Record>) {
         let key = &request.key;
         let kept = (request.ignore_value || request.ignore_lease).then(|| history::current(self.state, key)).flatten();
@@ -91,7 +91,7 @@ impl<'a> WriteTxn<'a> {
         (record, old)
     }
 
-    /// Removes a key, and returns the length of its value.
+    /// Deletes a key, and returns the length of its value.
     pub(crate) fn delete(&mut self, key: &Bytes) -> Option<usize> {
         let visible = Visible::with(self.state, self.counter);
         let old = history::stored_record(self.state, key).filter(|old| visible.is_visible(key, old))?;
@@ -101,7 +101,7 @@ impl<'a> WriteTxn<'a> {
         Some(len)
     }
 
-    /// Deletes the keys of some rows of records, or of a lease's attachments. Returns how many there were.
+    /// Deletes the keys in a range of records or of a lease's attachments. Returns their number.
     pub(crate) fn delete_rows(&mut self, rows: Range<&[u8]>) -> u64 {
         let (mut first_rows, mut deleted) = (Vec::new(), 0);
         Visible::with(self.state, self.counter).each_row(rows.clone(), &mut |row, _| {
@@ -122,7 +122,7 @@ impl<'a> WriteTxn<'a> {
 
     fn add_range_tombstone(&mut self, mut rows: Range<Bytes>) -> u64 {
         if lease_of(&rows.start).is_some() {
-            // So both ends name keys, and watchers of later keys need not wait.
+            // End at the last key, so that watchers of later keys need not wait.
             self.state.range_back(Included(&rows.start.clone()), Excluded(&rows.end.clone()), &mut |last, _| {
                 rows.end = [&last[..], &[0]].concat().into();
                 false

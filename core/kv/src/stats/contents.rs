@@ -1,4 +1,4 @@
-//! What a store holds, from its rows one at a time, as a backup has them.
+//! Counts a store's contents from a stream of its rows, such as a backup.
 
 use bytes::Bytes;
 
@@ -7,22 +7,22 @@ use crate::mvcc::history::CHANGE;
 use crate::mvcc::range_tombstone::{RANGE_TOMBSTONE, RangeTombstone};
 use crate::rows::{RECORD, REVISION, RevisionCounter};
 
-/// The sums of the rows that were [added](Self::add).
+/// The totals of the [added](Self::add) rows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Contents {
     /// The revision of the store.
     pub revision: u64,
-    /// The keys that exist.
+    /// The number of live keys.
     pub keys: u64,
-    /// The leases.
+    /// The number of leases.
     pub leases: u64,
-    /// The changes that the history keeps.
+    /// The number of changes in the history.
     pub changes: u64,
 }
 
 impl Contents {
-    /// Counts one pair of the state. Pairs must come in their order.
+    /// Counts one row. Rows must be added in order.
     pub fn add(&mut self, row: &[u8], value: &Bytes) {
         match row.first() {
             Some(&RECORD) => self.keys += 1,

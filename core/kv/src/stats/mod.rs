@@ -1,4 +1,4 @@
-//! What can be said of the store as a whole: how full it is, and its hash.
+//! Statistics of the whole store: its quota usage, and its hash (etcd's `HashKV`).
 
 pub(crate) mod contents;
 pub(crate) mod prefix_usage;
@@ -19,24 +19,24 @@ use crate::quota::{Settings, weight};
 use crate::rows::{self, RECORD, RevisionCounter};
 use crate::{BOUNDED, KeyRange, KvError, KvResult};
 
-/// So much of a store `apply` counts by itself.
+/// The most that `apply` scans to count a store's initial usage.
 const COUNTED_AT_ONCE: Work = Work { rows: 10_000, bytes: 16 << 20 };
 
-/// The limits of a store, and how it stands with them.
+/// A store's limits and usage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Usage {
-    /// `None` if it never got any.
+    /// `None` if the store never had settings.
     pub settings: Option<Settings>,
-    /// The bytes of keys, values and history. Only a store with settings counts them, and a large one takes a while [to begin](uncounted_bytes).
+    /// The bytes of keys, values and history. `None` without settings, or until the [initial scan](uncounted_bytes).
     pub used_bytes: Option<u64>,
-    /// Whether they have reached the quota.
+    /// Whether the usage has reached the quota.
     pub is_over_quota: bool,
-    /// Whether rows that a compaction has dropped are still being removed.
+    /// Whether compacted rows are still being removed.
     pub is_compacting: bool,
 }
 
-/// See [`Usage`].
+/// Reads the store's limits and usage.
 pub fn usage(state: &(impl StateRef + ?Sized)) -> Usage {
     let (history, current) = (HistoryState::read(state), RevisionCounter::read(state).unwrap_or_default());
     let quota = history.map(|history| history.quota).unwrap_or_default();
@@ -48,19 +48,19 @@ pub fn usage(state: &(impl StateRef + ?Sized)) -> Usage {
     }
 }
 
-/// Whether the store may be read.
+/// Checks that no alarm forbids reads.
 ///
 /// # Errors
-/// An alarm says that it is corrupt.
+/// A `CORRUPT` alarm is raised.
 pub fn check_readable(state: &(impl StateRef + ?Sized)) -> KvResult<()> {
     if HistoryState::read(state).is_some_and(|history| history.quota.corrupt) { Err(KvError::Corrupt) } else { Ok(()) }
 }
 
-/// A hash of all values that can be read at revisions up to this one; 0 is now. Replicas whose history begins at the same revision have the
-/// same, whatever they have applied since.
+/// A hash of all values that are readable up to this revision; 0 is the current one. Replicas with the same compacted
+/// revision have the same hash, whatever they have applied since.
 ///
 /// # Errors
-/// The store cannot be read at that revision.
+/// The revision is compacted or in the future.
 pub fn hash(state: &(impl StateRef + ?Sized), revision: i64) -> KvResult<u32> {
     let current = rows::revision(state);
     check_revision(state, current, revision)?;
@@ -70,22 +70,22 @@ pub fn hash(state: &(impl StateRef + ?Sized), revision: i64) -> KvResult<u32> {
         if record.at.main <= up_to {
             let hash = crc32c::crc32c(&record.into_kv(key).encode_to_vec());
             let ended = ended.filter(|ended| *ended <= up_to).unwrap_or(0);
-            // A sum, since a later change moves a value to another row.
+            // The sum is order-independent: a later change moves a value to another row.
             sum = sum.wrapping_add(crc32c::crc32c_append(hash, &ended.to_le_bytes()));
         }
     });
     Ok(sum)
 }
 
-/// The bytes that a large store had before its first settings, if they are still [to be counted](crate::Action::Counted). It takes a pass over all
-/// of the store, and has the same result in every later state.
+/// The bytes that a large store had before its first settings, if they are still [to be
+/// added](crate::KvCommand::AddUsage). It scans the whole store, and has the same result in every later state.
 pub fn uncounted_bytes(state: &(impl StateRef + ?Sized)) -> Option<u64> {
     let quota = HistoryState::read(state)?.quota;
     let added = RevisionCounter::read(state)?.added.filter(|_| quota.is_counting)?;
     Some((weight_of_all(state) + quota.freed).saturating_sub(added))
 }
 
-/// Gives the store new settings. With its first ones it begins to count its bytes. What it has by then is counted here if that is little.
+/// Stores new settings. The first settings start the usage count; the existing data is counted here if it is small.
 pub(crate) fn set_limits(state: &mut dyn StateMut, version: u32, mut history: HistoryState, settings: Settings) {
     if history.quota.settings.replace(settings).is_none() {
         let metered = MeteredState::new(&*state, if version < BOUNDED { Work::UNLIMITED } else { COUNTED_AT_ONCE });
@@ -94,7 +94,7 @@ pub(crate) fn set_limits(state: &mut dyn StateMut, version: u32, mut history: Hi
         let added = Some(if history.quota.is_counting { 0 } else { added });
         RevisionCounter { added, ..RevisionCounter::read(state).unwrap_or_default() }.write(state);
         if history.quota.is_counting {
-            // The steps of a compaction sum the compacted revision.
+            // Let the compaction steps sum the compacted revision.
             history.removed = history.removed.min(history.compacted.saturating_sub(1));
         }
         exempt_compacted(state, &mut history);
@@ -102,7 +102,7 @@ pub(crate) fn set_limits(state: &mut dyn StateMut, version: u32, mut history: Hi
     history.write(state);
 }
 
-/// Adds the [uncounted bytes](uncounted_bytes), unless another node was faster.
+/// Adds the [uncounted bytes](uncounted_bytes), unless another node already has.
 pub(crate) fn add_uncounted(state: &mut dyn StateMut, current: RevisionCounter, mut history: HistoryState, bytes: u64) {
     if std::mem::take(&mut history.quota.is_counting) {
         RevisionCounter { added: current.added.map(|added| added.saturating_add(bytes)), ..current }.write(state);
@@ -116,7 +116,7 @@ fn weight_of_all(state: &(impl StateRef + ?Sized)) -> u64 {
     sum
 }
 
-/// Calls `each` for the current values, and for those that were replaced or deleted from a revision on, with the revision that did it.
+/// Calls `each` for the current values, and for those that ended from a revision on, with the ending revision.
 fn each_value(state: &(impl StateRef + ?Sized), from: u64, each: &mut dyn FnMut(Bytes, Record, Option<u64>)) {
     let visible = Visible::now(state);
     KeyRange::From(Bytes::new()).scan(state, RECORD, &mut |row, record| {

@@ -1,5 +1,5 @@
-//! Which prefixes have how much of the store, and which grow. It takes one pass over the keys below a prefix and one over the history, and
-//! bounded memory however many prefixes there are.
+//! Size and growth by key prefix. It takes one scan of the keys under a prefix and one of the history, with bounded
+//! memory for any number of prefixes.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -14,32 +14,32 @@ use crate::mvcc::visible::Visible;
 use crate::quota::weight;
 use crate::rows::{RECORD, after_prefix, row};
 
-/// What some keys have. Bytes are counted as for the quota.
+/// The usage of a prefix. Bytes are counted as for the quota.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PrefixUsage {
-    /// How many there are.
+    /// The number of keys.
     pub keys: u64,
-    /// Of these keys and their values.
+    /// The size of the keys and their values.
     pub bytes: u64,
-    /// Of the values that were replaced or deleted, and that the history still has.
+    /// The size of the replaced or deleted values that are still in the history.
     pub history_bytes: u64,
-    /// How many more `bytes` there are than at the earlier revision. Without a history only the keys that were created since count.
+    /// The growth of `bytes` since the earlier revision. Without a history, only keys created since then count.
     pub growth_bytes: i64,
 }
 
-/// The result of [`prefixes`].
+/// The result of [`prefix_usage()`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UsageByPrefix {
-    /// Those that grow most come first, then the largest.
+    /// The prefixes, sorted by growth and then by size, both descending.
     pub prefixes: Vec<(Vec<u8>, PrefixUsage)>,
-    /// The sum of those for which there is no room in the list.
+    /// The sum of the prefixes that do not fit into the list.
     pub others: Option<PrefixUsage>,
 }
 
-/// The shares of up to `prefixes_max` prefixes that go on from `prefix` up to the next `/`. Keys without another `/` count for `prefix` itself.
-/// Growth is that since the revision `since`, which must not be compacted if there is a history.
+/// The usage of up to `prefixes_max` prefixes that extend `prefix` to the next `/`. Keys without another `/` count for
+/// `prefix` itself. Growth is measured from the revision `since`, which must not be compacted if there is a history.
 pub fn prefix_usage(state: &(impl StateRef + ?Sized), prefix: &[u8], since: u64, prefixes_max: usize) -> UsageByPrefix {
     let mut tally = Tally { prefix, prefixes_max, prefixes: BTreeMap::new(), others: None };
     let (first, is_exact) = (row(RECORD, prefix), keeps_history(state));
@@ -67,7 +67,7 @@ pub fn prefix_usage(state: &(impl StateRef + ?Sized), prefix: &[u8], since: u64,
     UsageByPrefix { prefixes: tally.take_first(), others: tally.others }
 }
 
-/// A prefix is in `prefixes` with all that it has, or not at all.
+/// A prefix is in `prefixes` with its complete usage, or not at all.
 struct Tally<'a> {
     prefix: &'a [u8],
     prefixes_max: usize,
@@ -76,14 +76,14 @@ struct Tally<'a> {
 }
 
 impl Tally<'_> {
-    /// Keys come in their order. So when a new prefix begins, the earlier ones have all their keys, and the least of them can make room.
+    /// Keys arrive in order: when a new prefix starts, the earlier ones are complete and the smallest can be evicted.
     fn add_in_order(&mut self, key: &[u8], usage: PrefixUsage) {
         let prefix = self.prefix_of(key);
         if let Some(known) = self.prefixes.get_mut(prefix) {
             return known.add(usage);
         }
         if self.is_full() {
-            // Its keys are between those of the others.
+            // The keys of `prefix` itself are interleaved with the others, so it is never complete.
             let own = self.prefixes.remove_entry(self.prefix);
             self.prefixes = self.take_first().into_iter().chain(own).collect();
         }
@@ -110,7 +110,7 @@ impl Tally<'_> {
         self.prefixes.len() > self.prefixes_max.saturating_mul(2)
     }
 
-    /// Takes out those that belong in the result, and adds the rest to the others.
+    /// Removes and returns the top prefixes, and adds the rest to `others`.
     fn take_first(&mut self) -> Vec<(Vec<u8>, PrefixUsage)> {
         let mut all = Vec::from_iter(std::mem::take(&mut self.prefixes));
         all.sort_by_key(|(_, usage)| Reverse((usage.growth_bytes, usage.bytes + usage.history_bytes)));

@@ -1,6 +1,6 @@
-//! The work budget of transactions. Every replica applies one command at a time, so all clients wait for each transaction that may write.
+//! The work budget of transactions. Replicas apply one command at a time, so a writing transaction delays all clients.
 //!
-//! What is counted here is part of the machine's version: a change would let replicas refuse different transactions.
+//! The cost model is part of the machine version: a change would make replicas reject different transactions.
 
 use std::collections::BTreeSet;
 
@@ -17,23 +17,23 @@ use crate::mvcc::visible::Visible;
 use crate::rows::RevisionCounter;
 use crate::{KeyRange, KvError, KvResult};
 
-/// A transaction with no more conditions and operations than this, each on a single key, has no budget.
+/// A transaction with at most this many comparisons and operations, each on a single key, is exempt from the budget.
 const SMALL_PARTS: u64 = 8;
-/// What it counts to write the rows of a put.
+/// The cost of writing the rows of a put.
 const PUT: Work = Work::rows(5);
-/// A transaction that only reads keeps no other waiting, and has so many times the budget.
+/// The budget multiplier of a read-only transaction, which delays no other.
 pub(crate) const READ_ONLY_TIMES: u64 = 100;
 
-/// The work that a transaction would take in this state. It counts
+/// The work that a transaction would take in this state:
 ///
-/// - a row for each condition and operation on either branch, and one more for each transaction that it is inside of;
-/// - the rows and bytes that its conditions read, up to the first key for which one is false;
-/// - the rows and bytes of all keys in the ranges that it reads, whatever `limit` and `count_only` say; at a revision, also those of deleted keys
-///   and of the history;
+/// - a row for each comparison and operation in either branch, and one more for each enclosing transaction;
+/// - the rows and bytes that its comparisons read, up to the first key for which one is false;
+/// - the rows and bytes of all keys in the ranges that it reads, regardless of `limit` and `count_only`; at an earlier
+///   revision, also those of deleted keys and of the history;
 /// - for each put, the key's record and five more rows, and the record's bytes again if the value is kept;
-/// - 32 rows for each condition or read of more than one key.
+/// - 32 rows for each comparison or read of more than one key.
 ///
-/// The keys that it deletes do not count. A [small](TxnRequest::is_small) transaction counts as nothing.
+/// Deleted keys do not count. A [small](TxnRequest::is_small) transaction costs nothing.
 ///
 /// # Errors
 /// [`KvError::TooMuchWork`], or the transaction is not valid.
@@ -45,7 +45,8 @@ pub fn txn_work(state: &(impl StateRef + ?Sized), txn: &TxnRequest) -> KvResult<
 }
 
 impl TxnRequest {
-    /// Whether its work is bounded by its form: it has at most eight conditions and operations, and reads only the current values of single keys.
+    /// Whether the transaction's shape bounds its work: it has at most eight comparisons and operations, and reads only
+    /// the current values of single keys.
     pub fn is_small(&self) -> bool {
         let reads_one = |request: &Option<Request>| match request {
             Some(Request::Range(range)) => range.range_end.is_empty() && range.revision <= 0,
@@ -57,7 +58,7 @@ impl TxnRequest {
             && self.success.iter().chain(&self.failure).all(|op| reads_one(&op.request))
     }
 
-    /// The work that it takes to check it, whatever the state is.
+    /// The work of validating the transaction, regardless of the state.
     pub fn size(&self) -> Work {
         Work::rows(self.parts(1))
     }
@@ -71,12 +72,12 @@ impl TxnRequest {
     }
 }
 
-/// Refuses a transaction that would exceed the budget merely by being checked.
+/// Rejects a transaction whose validation alone would exceed the budget.
 pub(crate) fn check_size(txn: &TxnRequest, work_max: Work) -> KvResult<()> {
     if txn.is_small() || !txn.size().exceeds(work_max) { Ok(()) } else { Err(KvError::TooMuchWork) }
 }
 
-/// The way that a transaction takes, and its work.
+/// The plan of a transaction, and its work.
 pub(crate) fn plan_within<'a>(
     state: &(impl StateRef + ?Sized),
     current: RevisionCounter,
@@ -93,7 +94,7 @@ pub(crate) fn plan_within<'a>(
     if metered.is_exhausted() { Err(KvError::TooMuchWork) } else { Ok((plan, metered.used())) }
 }
 
-/// Reads what the operations of a way will read. `put` collects the keys that they put.
+/// Charges for what the plan's operations will read. `put` collects the keys that they put.
 fn charge<'a, S: StateRef + ?Sized>(
     state: &S,
     metered: &MeteredState<'_, S>,
@@ -123,7 +124,7 @@ fn charge_range<S: StateRef + ?Sized>(
     let (keys, current) = (range.key_range(), RevisionCounter::read(state).unwrap_or_default());
     if !matches!(keys, KeyRange::Key(_)) {
         metered.charge(SCAN);
-        // It also visits what the transaction has put before it.
+        // The read also visits the transaction's earlier puts.
         let mut own = put.range::<&Bytes, _>(keys.first()..).take_while(|key| keys.contains(key));
         own.all(|key| metered.charge(Work::row(key.len())));
     }

@@ -1,6 +1,6 @@
-//! Carrying out a transaction. First all conditions are compared with the state as it was, which fixes the way through inner transactions. Then
-//! the operations on that way are checked against the same state, and any error leaves everything as it was. Only then they are done, in
-//! their order, and each sees those before it.
+//! Transactions (etcd's `Txn`), in three phases. First, all comparisons are evaluated against the initial state, which
+//! selects the branches. Then the selected operations are validated against the same state; an error changes nothing.
+//! Finally they are applied in order, and each sees the effects of those before it.
 
 pub(crate) mod budget;
 pub(crate) mod plan;
@@ -24,13 +24,13 @@ use crate::quota::Quota;
 use crate::rows::{RECORD, RevisionCounter, revision};
 use crate::{BOUNDED, KeyRange, KvError, KvOutcome, KvResult, QUOTAS, Reserve, lease};
 
-/// Every replica makes the answer of a transaction that writes, while nothing else is applied. So the ranges that it reads may have this many bytes.
+/// The most bytes that a writing transaction's ranges may read: building the response blocks every replica.
 const READ_BYTES_MAX: usize = 16 << 20;
-/// What is known beforehand leaves out single keys, old and previous values, and what the transaction itself puts. If all of that has more bytes, the
-/// answer is given up. The changes are made all the same, so this limit is no part of the machine's version.
+/// The estimate for that limit omits single keys, old and previous values, and the transaction's own puts. A response
+/// that exceeds this limit is dropped. The changes are still applied, so it is not part of the machine version.
 const RESPONSE_BYTES_MAX: usize = 2 * READ_BYTES_MAX;
 
-/// The bytes that are left for the keys of an answer; `None` once they were too many.
+/// The bytes that remain for the keys of a response; `None` once it is exceeded.
 struct ResponseBudget(Option<usize>);
 
 impl ResponseBudget {
@@ -40,10 +40,10 @@ impl ResponseBudget {
     }
 }
 
-/// Carries out a transaction.
+/// Applies a transaction.
 ///
 /// # Errors
-/// It makes no sense, or does not fit to the state. Nothing was changed.
+/// The transaction is invalid, or does not match the state. Nothing was changed.
 pub(crate) fn apply(
     state: &mut dyn StateMut,
     version: u32,
@@ -69,10 +69,10 @@ pub(crate) fn apply(
     })
 }
 
-/// Answers a transaction that changes nothing.
+/// Executes a read-only transaction.
 ///
 /// # Errors
-/// It makes no sense, does not fit to the state, or would change something.
+/// The transaction is invalid, does not match the state, or would write.
 pub fn read_txn(state: &(impl StateRef + ?Sized), txn: &TxnRequest) -> KvResult<TxnResponse> {
     read(state, txn, None, &mut |_| true)
 }
@@ -89,7 +89,7 @@ pub fn read_txn_within(
     read(state, txn, None, reserve)
 }
 
-/// As [`read_txn`], with the limit that a transaction has which writes: 16 MiB of keys and values.
+/// As [`read_txn`], with the limit of a writing transaction: 16 MiB of keys and values.
 ///
 /// # Errors
 /// As [`read_txn`], and [`KvError::TooLarge`].
@@ -127,8 +127,8 @@ fn read(
     if metered.is_exhausted() { Err(KvError::TooMuchWork) } else { response }
 }
 
-/// One range may be as large as in a request of its own. Those before the last may hold `held_max` bytes: a short request could otherwise
-/// ask for the same keys a hundred times.
+/// One range may be as large as in a request of its own. Those before the last may hold `held_max` bytes: otherwise a
+/// short request could read the same keys a hundred times.
 fn read_ranges(
     state: &MeteredState<'_, impl StateRef + ?Sized>,
     plan: &TxnPlan<'_>,
@@ -149,7 +149,7 @@ fn read_ranges(
             *left = left.checked_sub(bytes).ok_or(KvError::TooLarge)?;
         }
         let found = range_within(state, request, &mut |bytes| reserve(held + bytes))?;
-        // A node that is not converted yet visits the keys that it counts.
+        // A node whose store is not converted yet visits the keys that it counts.
         state.charge(Work::rows(found.count.unsigned_abs().saturating_sub(found.kvs.len() as u64)));
         held += found.kvs.iter().map(memory_of).sum::<usize>();
         responses.push(Response::Range(found).into());
@@ -157,7 +157,7 @@ fn read_ranges(
     Ok(TxnResponse { header: ResponseHeader::at(revision(state)), succeeded: plan.succeeded, responses })
 }
 
-/// Whether all operations of a way can be carried out. Counts the bytes that they read.
+/// Checks that all operations of a plan can be applied, and adds the bytes that they read to `read`.
 fn check(state: &dyn StateMut, version: u32, current: u64, plan: &TxnPlan<'_>, read: &mut usize) -> KvResult<()> {
     plan.steps.iter().try_for_each(|step| match step {
         TxnStep::Nested(inner) => check(state, version, current, inner, read),
@@ -174,7 +174,7 @@ fn check(state: &dyn StateMut, version: u32, current: u64, plan: &TxnPlan<'_>, r
     })
 }
 
-/// Whether a put can be applied. `grants_lease` says that the same command creates its lease.
+/// Checks that a put can be applied. `grants_lease` means that the same command creates its lease.
 pub(crate) fn check_put(state: &dyn StateMut, put: &PutRequest, grants_lease: bool) -> KvResult<()> {
     if put.lease != 0 && !grants_lease && lease::lease(state, put.lease).is_none() {
         return Err(KvError::LeaseNotFound);
@@ -186,7 +186,7 @@ pub(crate) fn check_put(state: &dyn StateMut, put: &PutRequest, grants_lease: bo
     Ok(())
 }
 
-/// Outside of a transaction a negative revision means now.
+/// Only in a transaction is a negative revision checked against the last compaction. Elsewhere it is the current one.
 fn check_negative(state: &(impl StateRef + ?Sized), revision: i64) -> KvResult<()> {
     if revision < 0 && revision < last_compaction(state) { Err(KvError::Compacted) } else { Ok(()) }
 }
@@ -253,7 +253,7 @@ fn execute_op(
             let header = ResponseHeader::at(writer.revision());
             Response::DeleteRange(DeleteRangeResponse { header, deleted: deleted.cast_signed(), prev_kvs })
         }
-        // Its way was found before.
+        // The plan has already resolved nested transactions.
         Request::Txn(_) => return Ok(ResponseOp::default()),
     };
     Ok(response.into())

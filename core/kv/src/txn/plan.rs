@@ -1,4 +1,4 @@
-//! The way that a transaction takes through its branches and inner transactions. All conditions are compared with the state as it was.
+//! The plan of a transaction: the branches that it takes at every level. All comparisons see the initial state.
 
 use quorate_core::{MeteredState, StateRef, Work};
 
@@ -8,10 +8,9 @@ use crate::mvcc::record::Record;
 use crate::mvcc::visible::Visible;
 use crate::rows::RevisionCounter;
 
-/// What it counts to begin a scan.
+/// The cost of starting a scan.
 pub(crate) const SCAN: Work = Work::rows(32);
 
-/// A transaction whose way is known.
 pub(crate) struct TxnPlan<'a> {
     pub(crate) succeeded: bool,
     pub(crate) steps: Vec<TxnStep<'a>>,
@@ -22,7 +21,7 @@ pub(crate) enum TxnStep<'a> {
     Nested(TxnPlan<'a>),
 }
 
-/// Compares the conditions. The result is of no use if they exhaust the meter.
+/// Evaluates the comparisons. The result is meaningless if they exhaust the meter.
 pub(crate) fn plan<'a, S: StateRef + ?Sized>(
     state: &S,
     meter: &MeteredState<'_, S>,
@@ -38,7 +37,7 @@ pub(crate) fn plan<'a, S: StateRef + ?Sized>(
     TxnPlan { succeeded, steps: ops.iter().filter_map(step).collect() }
 }
 
-/// Whether a condition holds for all keys of its range, or for the key that is not there.
+/// Whether a comparison holds for all keys of its range, or for a missing key if the range is empty.
 fn holds<S: StateRef + ?Sized>(
     state: &S,
     meter: &MeteredState<'_, S>,

@@ -24,8 +24,8 @@ fn comparing(compare: Vec<Compare>) -> TxnRequest {
     TxnRequest { compare, ..TxnRequest::default() }
 }
 
-/// `k00` to `k09` at the revisions 2 to 11, and `h00` and `h01` at 12 and 13, which were changed and deleted since. The row of a key has 38 bytes,
-/// that of a tombstone 25, and that of a change 55.
+/// `k00` to `k09` at the revisions 2 to 11, and `h00` and `h01` at 12 and 13, which were then changed and deleted. A
+/// record has 38 bytes, a tombstone 25, and a history row 55.
 fn small_store() -> Store {
     let mut store = Store::new(BOUNDED);
     (0..10).for_each(|number| store.write([put(&format!("k{number:02}"), 10)]));
@@ -166,7 +166,7 @@ fn a_read_only_transaction_has_a_hundred_times_the_budget() {
     let mut store = Store::new(BOUNDED);
     store.write(puts(0..100, 0));
     store.limit_work(Work { rows: 1, ..Work::UNLIMITED });
-    // Beside the keys: 32 rows for the scan, and the revision.
+    // Besides the keys: 32 rows for the scan, and the revision.
     let read = |keys| read_txn(&store.state, &comparing(vec![older("k", &key(keys), 99)])).map(|done| done.succeeded);
     assert_eq!((read(67), read(68)), (Ok(true), Err(KvError::TooMuchWork)));
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use quorate_kv::api::RangeRequest;
 use quorate_kv::{BOUNDED, KvCommand, Retention, Settings, compacted, events, hash, range, uncounted_bytes, usage};
 
@@ -13,7 +14,7 @@ enum Step {
     /// The first key, the number of keys, and the length of their values.
     Put(usize, usize, usize),
     Delete(usize, usize),
-    /// So many revisions before the current one.
+    /// Compacts to this many revisions before the current one.
     Compact(i64),
     WriteNothing,
     Tick,
@@ -39,7 +40,7 @@ fn run_step(store: &mut Store, step: &Step) {
     }
 }
 
-/// All that a client can read.
+/// Everything that a client can read.
 fn readable(store: &Store) -> impl PartialEq + std::fmt::Debug + use<> {
     let (state, oldest) = (&store.state.rows, compacted(&store.state.rows));
     let at = |revision| range(state, &RangeRequest { revision, ..get("k", "l") });
@@ -48,11 +49,14 @@ fn readable(store: &Store) -> impl PartialEq + std::fmt::Debug + use<> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: prop::test_runner::RngSeed::Fixed(47), cases: 96, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(47), cases: 96, ..ProptestConfig::default() })]
 
     /// The bytes of rows may differ: a key that is put again refers to its tombstone if that is still there.
     #[test]
-    fn compaction_matches_version_3_for_any_upgrade_point(steps in prop::collection::vec(step(), 1..50), upgrade in 0..30_usize) {
+    fn compaction_matches_version_3_for_any_upgrade_point(
+        steps in prop::collection::vec(step(), 1..50),
+        upgrade in 0..30_usize,
+    ) {
         let (mut old, mut new) = (Store::new(BOUNDED - 1), Store::new(BOUNDED - 1));
         for (at, step) in steps.iter().enumerate() {
             new.version += u32::from(at == upgrade);

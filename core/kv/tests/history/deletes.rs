@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use quorate_core::Work;
-use quorate_kv::api::{DeleteRangeRequest, PutRequest, RangeRequest, Request, Response};
+use quorate_kv::api::{DeleteRangeRequest, Event, PutRequest, RangeRequest, Request, Response};
 use quorate_kv::{
     BOUNDED, Contents, KvCommand, KvError, KvOutcome, Listing, attached, compacted, events, first_event_revision, hash,
     last_change, pending_deletes, range, stored, usage, versions,
@@ -14,7 +15,7 @@ use crate::store::{Store, bytes, delete, get, key, put, puts, txn};
 
 const KEYS: usize = 14;
 const LEASES: i64 = 2;
-/// With it a command deletes two keys by itself, and so does a step.
+/// With this budget a command deletes two keys directly, and a step sweeps two.
 const TINY: Work = Work { rows: 64, bytes: 1 << 20 };
 
 #[derive(Clone, Debug)]
@@ -42,7 +43,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
         4 => (0..KEYS, 1..=2_usize, 0..=LEASES).prop_map(|(first, keys, lease)| Step::Put { first, keys, lease }),
         4 => (0..KEYS, 3..=8_usize, 0..=LEASES).prop_map(|(first, keys, lease)| Step::Put { first, keys, lease }),
-        3 => (0..KEYS, 0..=KEYS, any::<bool>()).prop_map(|(first, keys, prev_kv)| Step::Delete { first, keys, prev_kv }),
+        3 => (0..KEYS, 0..=KEYS, any::<bool>())
+            .prop_map(|(first, keys, prev_kv)| Step::Delete { first, keys, prev_kv }),
         3 => (1..=LEASES).prop_map(Step::Revoke),
         1 => (0..4_i64).prop_map(|back| Step::Compact { back }),
         1 => Just(Step::Sweep),
@@ -77,7 +79,7 @@ fn commands(step: &Step, revision: i64) -> Vec<KvCommand> {
     }
 }
 
-/// All that clients can read but events, at every revision.
+/// Everything that clients can read except events, at every revision.
 fn readings(store: &Store) -> Vec<String> {
     let (state, mut all) = (&store.state.rows, Vec::new());
     let keys = || (0..KEYS).map(|number| bytes(&key(number)));
@@ -118,7 +120,7 @@ fn filled(version: u32) -> Store {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 160, rng_seed: proptest::test_runner::RngSeed::Fixed(0), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 160, rng_seed: RngSeed::Fixed(0), ..ProptestConfig::default() })]
 
     #[test]
     fn a_swept_delete_is_indistinguishable_from_an_immediate_one(steps in steps()) {
@@ -136,8 +138,9 @@ proptest! {
                 Ok(())
             })?;
             let from = compacted(&swept.state.rows);
-            let [some, all] = [&swept, &immediate].map(|store| events(&store.state.rows, from, usize::MAX).expect("events"));
-            let is_complete = |event: &&quorate_kv::api::Event| event.kv.iter().all(|kv| kv.mod_revision.unsigned_abs() <= some.upto);
+            let read = |store: &Store| events(&store.state.rows, from, usize::MAX).expect("events");
+            let (some, all) = (read(&swept), read(&immediate));
+            let is_complete = |event: &&Event| event.kv.iter().all(|kv| kv.mod_revision.unsigned_abs() <= some.upto);
             prop_assert!(some.events.iter().eq(all.events.iter().filter(is_complete)), "up to {}", some.upto);
         }
         let ends = [&mut swept, &mut immediate].map(|store| {
@@ -150,7 +153,7 @@ proptest! {
     }
 }
 
-/// A store with a budget that makes steps of 100 keys, and so many keys.
+/// A store with this many keys, and a budget that makes steps of 100 keys.
 fn large(keys: usize, lease: i64) -> Store {
     let mut store = Store::new(BOUNDED);
     store.execute(KvCommand::LeaseGrant { id: 7, ttl_s: 10 }).expect("a lease");
@@ -256,6 +259,6 @@ fn a_sweep_of_other_keys_does_not_count_against_a_transaction() {
     let reading = txn([Request::Range(get("a", "b")), put("c", 1)]);
     let before = quorate_kv::txn_work(&store.state, &reading);
     store.write([delete("k0500", "l")]);
-    store.execute(KvCommand::LeaseRevoke { id: 7 }).expect("it ends");
+    store.execute(KvCommand::LeaseRevoke { id: 7 }).expect("a revocation");
     assert_eq!((quorate_kv::txn_work(&store.state, &reading), pending_deletes(&store.state, 0).len()), (before, 2));
 }

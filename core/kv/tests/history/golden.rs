@@ -1,4 +1,4 @@
-//! The messages and rows that version 4 adds, to the byte. `budget.rs` has its counts.
+//! Golden bytes of the messages and rows that version 4 adds. `budget.rs` has its work counts.
 
 use quorate_core::Work;
 use quorate_kv::{BOUNDED, IdempotentCommand, KvCommand, KvError, KvResponse, Settings};
@@ -28,7 +28,7 @@ fn encoding_of_the_work_budget_and_its_error() {
     assert_eq!(store.state.rows, before, "version 3 does not know the field");
     store.version = BOUNDED;
     store.execute(set_limits).expect("settings");
-    // After the beginning of the history: quota, freed, excused; operations; alarms; the budget.
+    // After the history's own fields: quota, freed, exempt; operations; alarms; the budget.
     let quota = [words(&[0, 0, 0]), vec![16, 0, 0, 0, 0], words(&[100, 120])].concat();
     assert_eq!(row(&store, b"mcompacted").expect("a history")[40..], quota);
 }

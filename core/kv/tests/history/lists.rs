@@ -15,7 +15,7 @@ use quorate_kv::{BOUNDED, Kv, KvCommand, RangeStream, RemainingCount, range, ran
 
 use crate::store::{Store, bytes, delete, get, key, put, puts, txn};
 
-/// As a node has it: values are split by the layout, and a count visits no rows.
+/// A state like a node's: values are split by the layout, and a count visits no rows.
 #[derive(Default)]
 struct Split {
     rows: BTreeMap<Bytes, Value>,
@@ -160,7 +160,7 @@ fn only_responses_read_values() {
 }
 
 proptest! {
-    /// Pages may come from several nodes, so the remembered one need not be the last.
+    /// Pages may come from several nodes, so the remembered count need not be that of the previous page.
     #[test]
     fn pages_and_chunks_agree_with_the_whole_range(
         writes in vec((0..30_usize, 0..4_usize), 1..60),
@@ -199,7 +199,8 @@ proptest! {
         prop_assert_eq!(merged, range(state, &list).expect("the first page"));
 
         for request in [list.clone(), RangeRequest { revision: 0, keys_only: limit % 2 == 0, ..list }] {
-            let (measured, whole) = (RangeStream::measure(state, &request, None).expect("a length"), range(state, &request).expect("a page"));
+            let measured = RangeStream::measure(state, &request, None).expect("a length");
+            let whole = range(state, &request).expect("a page");
             prop_assert_eq!(measured.head.encoded_len() + measured.kvs_bytes as usize, whole.encoded_len());
             prop_assert_eq!(measured.remaining, RemainingCount::after(&request, &whole));
             let (keys, _) = measured.keys.next(state, usize::MAX, &mut |_| true).expect("its keys");

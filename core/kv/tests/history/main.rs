@@ -1,4 +1,4 @@
-//! Compares every operation of the store with a simple model, through the switch to the version that keeps a history, and through compactions.
+//! Tests every operation of the store against a simple model, across upgrades of the machine version and compactions.
 
 mod budget;
 mod compaction;
@@ -39,7 +39,7 @@ type State = BTreeMap<Bytes, Bytes>;
 enum Step {
     Execute(KvCommand),
     Read(RangeRequest),
-    /// So many milliseconds pass, and the machine is called if it wants to be.
+    /// Advances the time by this many milliseconds, and handles the deadlines that are due.
     Pass(u64),
 }
 
@@ -55,7 +55,7 @@ fn values() -> impl Strategy<Value = Bytes> {
     (0u8..3).prop_map(|value| Bytes::from(vec![value]))
 }
 
-/// Small numbers, so that they are often those of revisions, versions and leases that there are.
+/// Small numbers, so that they often match existing revisions, versions and leases.
 fn ranges() -> impl Strategy<Value = RangeRequest> {
     let bounds = || prop_oneof![3 => Just(0i64), 1 => 1i64..30];
     let (flags, sorts) = ((any::<bool>(), prop::bool::weighted(0.1)), (0i32..3, 0i32..5));
@@ -175,7 +175,7 @@ fn key_ranges() -> [KeyRange; 4] {
     [("a", ""), ("b\0", ""), ("a", "b"), ("b", "\0")].map(|(key, end)| KeyRange::new(&key.into(), &end.into()))
 }
 
-/// The store, and what it should be.
+/// The store and its model.
 #[derive(Default)]
 struct Fixture {
     state: State,
@@ -216,7 +216,7 @@ impl Fixture {
                 }
                 let context = self.context(version);
                 let next = Kv.next_deadline(&context, &self.state);
-                prop_assert!(next.is_none_or(|deadline| deadline > self.time), "it is called in vain");
+                prop_assert!(next.is_none_or(|deadline| deadline > self.time), "a deadline is still due");
                 self.model.expire(self.time);
             }
         }
@@ -248,7 +248,7 @@ impl Fixture {
                 (from, got) = (some.upto + 1, [got, some.events].concat());
             }
             let mut expected: Vec<_> = expected.range(compacted..).flat_map(|(_, events)| events).cloned().collect();
-            // What was there before the first revision may be gone.
+            // The `prev_kv` of the compacted revision may be gone.
             for (event, expected) in got.iter().zip(&mut expected) {
                 let at = expected.kv.as_ref().map_or(0, |kv| kv.mod_revision);
                 if at == compacted && event.prev_kv.is_none() {
@@ -331,26 +331,28 @@ fn run_with_upgrade(steps: &[Step], upgrade: usize, version: u32) -> Result<(), 
     fixture.compare()
 }
 
-/// Old values of a key that changes often are found by its trail, through deletions and compactions.
+/// Old values of a key that changes often are found by its skip links, across deletes and compactions.
 #[test]
 fn a_long_history_of_one_key_is_readable_at_every_revision() {
     let mut fixture = Fixture::default();
-    fixture.step(&Step::Execute(KvCommand::Init { cluster: 7 }), 1).expect("as the model");
+    fixture.step(&Step::Execute(KvCommand::Init { cluster: 7 }), 1).expect("the store matches the model");
     let key = Bytes::from_static(b"a");
     for n in 0..5_000 {
         let command = match n % 7 {
             6 => KvCommand::Delete { key: key.clone(), condition: None },
             _ => put_document(key.clone(), &(n % 10).to_string()),
         };
-        fixture.step(&Step::Execute(command), 1).expect("as the model");
+        fixture.step(&Step::Execute(command), 1).expect("the store matches the model");
         if n == 1_500 {
-            fixture.step(&Step::Execute(KvCommand::Compact { revision: 1_000 }), 1).expect("as the model");
+            fixture
+                .step(&Step::Execute(KvCommand::Compact { revision: 1_000 }), 1)
+                .expect("the store matches the model");
         }
     }
-    fixture.compare().expect("as the model");
+    fixture.compare().expect("the store matches the model");
 }
 
-/// As after a restore, or when a cluster had to be forced: clients may remember revisions that the store has not reached yet.
+/// After a restore or a forced new cluster, clients may remember revisions that the store has not reached yet.
 #[test]
 fn a_new_cluster_id_bumps_the_revision() {
     let mut state = State::new();
@@ -362,11 +364,11 @@ fn a_new_cluster_id_bumps_the_revision() {
     let mut revisions = Vec::new();
     let start = |cluster| KvCommand::Init { cluster }.encode();
     for command in [start(7), put("1"), put("2"), start(7), start(8), start(8), put("3")] {
-        revisions.push(KvResponse::decode(&apply(command)).expect("an answer").revision);
+        revisions.push(KvResponse::decode(&apply(command)).expect("a response").revision);
     }
     let far = SKIPPED_BY_NEW_CLUSTER;
     assert_eq!(revisions, [1, 2, 3, 3, far + 3, far + 3, far + 4]);
-    assert_eq!(events(&state, 3, 0), Err(KvError::Compacted), "nobody goes on from there");
+    assert_eq!(events(&state, 3, 0), Err(KvError::Compacted), "a watch cannot resume from the old cluster");
     let at =
         |revision: u64| RangeRequest { key: "a".into(), revision: revision.cast_signed(), ..RangeRequest::default() };
     let read = range(&state, &at(far + 3)).expect("the first revision of the new cluster");
@@ -374,7 +376,7 @@ fn a_new_cluster_id_bumps_the_revision() {
     assert_eq!(events(&state, far + 4, 0).expect("it is new").events.len(), 1);
 }
 
-/// Else a lock would give out the tokens again that the lost cluster gave out after the backup.
+/// Otherwise a lock would reissue the fencing tokens that the lost cluster issued after the backup.
 #[test]
 fn a_restore_bumps_the_revision_even_without_a_history() {
     for (version, restores, revision) in [(2, 1, 1 + SKIPPED_BY_NEW_CLUSTER), (2, 0, 1), (1, 1, 1)] {
@@ -382,19 +384,20 @@ fn a_restore_bumps_the_revision_even_without_a_history() {
             (Context::new(LogId::new(1, 1)).as_version(version).after_restores(restores), State::new());
         for _ in 0..2 {
             let response = Kv.apply(&context, &KvCommand::Init { cluster: 7 }.encode(), &mut state);
-            assert_eq!(KvResponse::decode(&response).expect("an answer").revision, revision);
+            assert_eq!(KvResponse::decode(&response).expect("a response").revision, revision);
         }
     }
 }
 
-/// Clients with a limit for an answer must get past the creation of many large values, and the server must not hold them all.
+/// Clients with a response size limit must get past the creation of many large values, and the server must not hold
+/// them all.
 #[test]
 fn events_and_reads_of_large_values_are_bounded_in_size() {
     let (mut state, megabyte) = (State::new(), Bytes::from(vec![0; 1 << 20]));
     let mut execute = |success: Vec<RequestOp>| {
         let command = KvCommand::Txn(TxnRequest { success, ..TxnRequest::default() }).encode();
         let response = Kv.apply(&Context::new(LogId::new(1, 1)).as_version(1), &command, &mut state);
-        KvResponse::decode(&response).expect("an answer").outcome
+        KvResponse::decode(&response).expect("a response").outcome
     };
     let put = |key: String| {
         Request::Put(PutRequest { key: key.into(), value: megabyte.clone(), ..PutRequest::default() }).into()
@@ -416,7 +419,7 @@ fn events_and_reads_of_large_values_are_bounded_in_size() {
     assert!(batch.events.len() < 4, "{} events", batch.events.len());
 }
 
-/// Without a limit, a short request ends every replica, and again at each start.
+/// Without a limit, a short request would crash every replica, and again at each restart.
 #[test]
 fn an_oversized_response_is_dropped_and_the_writes_are_applied() {
     let megabyte = Bytes::from(vec![0; 1 << 20]);
@@ -449,9 +452,10 @@ fn an_oversized_response_is_dropped_and_the_writes_are_applied() {
             ..IdempotentCommand::default()
         };
         let mut state = before.clone();
-        let mut send =
-            || IdempotentResponse::from_response(&apply(&mut state, request.clone().into_command())).expect("a reply");
-        let IdempotentResponse::First(response) = send() else { panic!("{what} is not carried out") };
+        let mut send = || {
+            IdempotentResponse::from_response(&apply(&mut state, request.clone().into_command())).expect("a response")
+        };
+        let IdempotentResponse::First(response) = send() else { panic!("{what} is not applied") };
         assert!(response.len() < 100, "{what}: {} bytes", response.len());
         assert_eq!(
             KvResponse::decode(&response),
@@ -463,7 +467,7 @@ fn an_oversized_response_is_dropped_and_the_writes_are_applied() {
     }
 }
 
-/// A thousand watches that are behind must not read the whole history a thousand times.
+/// A thousand lagging watches must not read the whole history a thousand times.
 #[test]
 fn events_of_one_key_are_found_without_scanning_the_history() {
     let mut state = State::new();
@@ -477,7 +481,7 @@ fn events_of_one_key_are_found_without_scanning_the_history() {
     assert_eq!((revisions, batch.upto), (vec![2, 402, 802], 1_001));
 }
 
-/// Its first deadline comes with that of another lease, and so does the next one.
+/// The lease's first deadline is due together with that of another lease, and so is its next one.
 #[test]
 fn a_renewed_lease_expires_although_others_did_meanwhile() {
     let mut fixture = Fixture::default();
@@ -488,6 +492,6 @@ fn a_renewed_lease_expires_although_others_did_meanwhile() {
         Step::Execute(KvCommand::LeaseGrant { id: 2, ttl_s: 2 }),
         Step::Pass(2_000),
     ];
-    steps.iter().try_for_each(|step| fixture.step(step, 1)).expect("as the model");
-    fixture.compare().expect("as the model");
+    steps.iter().try_for_each(|step| fixture.step(step, 1)).expect("the store matches the model");
+    fixture.compare().expect("the store matches the model");
 }

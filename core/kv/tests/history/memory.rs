@@ -1,4 +1,4 @@
-//! A read asks for the memory that it holds, and holds no more than its response needs.
+//! A read reserves the memory that it holds, and holds no more than its response needs.
 
 use quorate_kv::api::{KeyValue, RangeRequest, RangeResponse, Request, SortOrder, SortTarget};
 use quorate_kv::{BOUNDED, KvError, range, range_within, read_txn_within};
@@ -8,7 +8,7 @@ use crate::store::{Store, delete, get, key, put, puts, txn};
 /// The memory of a key of five bytes, without its value.
 const KV_BYTES: usize = 165;
 
-/// The response, and the most memory that was asked for.
+/// The response, and the peak reservation.
 fn measured(store: &Store, request: &RangeRequest) -> (RangeResponse, usize) {
     let mut peak = 0;
     let response = range_within(&store.state, request, &mut |bytes| {

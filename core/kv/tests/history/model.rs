@@ -1,4 +1,4 @@
-//! The store as simple as it can be: it keeps a copy of all keys for every revision.
+//! The simplest model of the store: a copy of all keys for every revision.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ pub struct Model {
     /// The keys after each revision.
     pub keys: BTreeMap<i64, Keys>,
     pub events: BTreeMap<i64, Vec<Event>>,
-    /// The time to live of each lease, and when it expires.
+    /// The TTL and the expiry of each lease.
     pub leases: BTreeMap<i64, (i64, Duration)>,
 }
 
@@ -39,7 +39,7 @@ impl Model {
         self.keys.get(&self.revision).cloned().unwrap_or_default()
     }
 
-    /// Ends a revision, if anything was changed.
+    /// Commits a revision, if anything changed.
     fn commit(&mut self, keys: Keys, events: Vec<Event>) {
         if events.is_empty() {
             return;
@@ -176,7 +176,7 @@ impl Model {
         self.leases.remove(&id);
     }
 
-    /// Ends what has expired, in the order in which it did.
+    /// Revokes the expired leases, in the order of their expiry.
     pub fn expire(&mut self, time: Duration) {
         let mut due: Vec<_> = self.leases.iter().map(|(id, (_, expires))| (*expires, *id)).collect();
         due.retain(|(expires, _)| *expires <= time);
@@ -209,7 +209,7 @@ impl Model {
             SortTarget::Mod => (kv.mod_revision, Bytes::new()),
             SortTarget::Value => (0, kv.value.clone()),
         };
-        // Equal ones stay in the order of their keys.
+        // Ties stay in key order.
         match request.sort_order() {
             SortOrder::Descend => kvs.sort_by_key(|kv| Reverse(by(kv))),
             SortOrder::None | SortOrder::Ascend => kvs.sort_by_key(by),
@@ -286,7 +286,7 @@ impl Model {
     }
 }
 
-/// The operations that a transaction does.
+/// The operations that a transaction applies.
 fn select_ops(before: &Keys, txn: &TxnRequest, path: &mut Vec<(bool, Vec<RequestOp>)>) {
     let succeeded = txn.compare.iter().all(|compare| holds(before, compare));
     let ops = if succeeded { &txn.success } else { &txn.failure };

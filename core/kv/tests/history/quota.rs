@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use quorate_core::{Context, LogId, StateMachine};
 use quorate_kv::api::{DeleteRangeRequest, PutRequest, Request, TxnRequest};
 use quorate_kv::{
@@ -26,12 +27,12 @@ fn context(version: u32) -> Context {
 impl Store {
     fn execute(&mut self, command: KvCommand) -> Result<(), KvError> {
         KvResponse::decode(&Kv.apply(&context(self.1), &command.encode(), &mut self.0))
-            .expect("an answer")
+            .expect("a response")
             .outcome
             .map(drop)
     }
 
-    /// Puts so many bytes, or deletes.
+    /// Puts a value of this length, or deletes the key.
     fn change(&mut self, key: u8, len: Option<usize>) -> Result<(), KvError> {
         let key = Bytes::from(vec![key]);
         let request = match len {
@@ -59,9 +60,9 @@ fn a_full_store_accepts_puts_again_after_a_delete_and_a_compaction() {
     }
     assert_eq!(store.change(3, Some(1)), Err(KvError::NoSpace));
     assert_eq!(store.execute(KvCommand::LeaseGrant { id: 1, ttl_s: 5 }), Err(KvError::NoSpace));
-    store.change(1, None).expect("deletions go on");
+    store.change(1, None).expect("deletes are allowed");
     assert_eq!(store.change(3, Some(1)), Err(KvError::NoSpace), "the history has the value");
-    store.compact().expect("compactions go on");
+    store.compact().expect("compactions are allowed");
     store.remove_old_rows();
     assert_eq!(store.change(3, Some(1)), Ok(()));
 }
@@ -72,7 +73,7 @@ fn an_alarm_lasts_until_the_next_registry_version_or_a_restore() {
         KvCommand::SetMembers(MemberRegistry { edition, alarms: vec![Alarm { member: 1, kind }], seats: vec![] })
     };
     let mut store = Store::default();
-    store.execute(KvCommand::Init { cluster: 1 }).expect("it begins");
+    store.execute(KvCommand::Init { cluster: 1 }).expect("an init");
     store.execute(registry(1, Alarm::NO_SPACE)).expect("the first edition");
     assert_eq!((store.change(1, Some(1)), store.change(1, None)), (Err(KvError::NoSpace), Ok(())));
     assert_eq!(store.execute(registry(1, Alarm::CORRUPT)), Err(KvError::Outdated));
@@ -88,12 +89,12 @@ fn version_1_ignores_the_features_of_version_2() {
     Kv.apply(&context(1), &KvCommand::SetLimits(Settings::default()).encode(), &mut store.0);
     assert!(store.0.is_empty());
     let response = Kv.apply(&context(1), &KvCommand::Compact { revision: 1 }.encode(), &mut store.0);
-    assert_eq!(KvResponse::decode(&response).expect("an answer").outcome, Err(KvError::Compacted));
+    assert_eq!(KvResponse::decode(&response).expect("a response").outcome, Err(KvError::Compacted));
     assert_eq!((store.compact(), store.compact()), (Ok(()), Err(KvError::Compacted)));
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: prop::test_runner::RngSeed::Fixed(1), cases: 128, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), cases: 128, ..ProptestConfig::default() })]
 
     #[test]
     fn usage_and_hashes_do_not_depend_on_when_they_are_computed(
@@ -103,7 +104,7 @@ proptest! {
     ) {
         let set_limits = KvCommand::SetLimits(Settings::default());
         let (mut store, mut lens) = (Store(BTreeMap::new(), version), BTreeMap::new());
-        store.execute(KvCommand::Init { cluster: 1 }).expect("it begins");
+        store.execute(KvCommand::Init { cluster: 1 }).expect("an init");
         let mut hashes = BTreeMap::new();
         for (at, (key, len, compacts)) in steps.into_iter().enumerate() {
             store.change(key, len).expect("there is no quota");

@@ -1,4 +1,4 @@
-//! The store keeps its history within its limits by itself.
+//! Automatic compaction keeps the history within its limits.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -53,7 +53,7 @@ impl Store {
                 _ => return,
             }
         }
-        panic!("it wants to be called again and again");
+        panic!("the deadline never moves");
     }
 
     fn history_bytes(&self) -> usize {
@@ -85,9 +85,10 @@ proptest! {
             let (oldest, time) = (compacted(&store.state), Duration::from_secs(limits.seconds));
             let written = store.history_bytes() as u64;
             if limits.bytes == 0 {
-                prop_assert!(limits.seconds > 0 && oldest <= store.revision_before(time) || oldest == 1, "{oldest} is too young");
+                let is_old = limits.seconds > 0 && oldest <= store.revision_before(time);
+                prop_assert!(is_old || oldest == 1, "{oldest} is too young");
             }
-            // The marks are a part of each limit apart, and are looked at after another one.
+            // Marks are 1/32 of a limit apart, and are checked up to one step later.
             if limits.seconds > 0 {
                 let longest = time + time / 32 + Duration::from_secs(9);
                 prop_assert!(oldest >= store.revision_before(longest), "{oldest} is too old");
@@ -118,7 +119,7 @@ fn retention_defaults_to_one_hour_and_is_configurable() {
     assert_eq!(compacted(&store.state), revision(&store.state));
 }
 
-mod of_version_4 {
+mod version_4 {
     use quorate_kv::{BOUNDED, KvCommand, Retention, Settings, compacted, compacted_for_size};
 
     use crate::store::{Store, put};

@@ -84,7 +84,7 @@ pub struct Store {
 const OPS_MAX: u32 = 10_000;
 
 impl Store {
-    /// At revision 1. It counts its bytes, and keeps its whole history.
+    /// A store at revision 1 that counts its usage and keeps its whole history.
     pub fn new(version: u32) -> Self {
         let mut store = Self::without_settings(version);
         store.execute(KvCommand::SetLimits(Settings::new(0, OPS_MAX))).expect("settings");
@@ -143,7 +143,7 @@ impl Store {
         is_due
     }
 
-    /// Lets time pass, and does all that is due.
+    /// Advances the time, and handles all deadlines that are due.
     pub fn pass(&mut self, seconds: u64) {
         self.now += Duration::from_secs(seconds);
         assert!((0..10_000).any(|_| !self.tick()), "the deadline never moves");

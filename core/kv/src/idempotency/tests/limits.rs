@@ -1,8 +1,8 @@
-//! Each limit of the receipts, just below and just above, and the share of a user.
+//! Each limit of the idempotency records, just below and just above it, and the share of a user.
 
 use super::*;
 
-/// The real ages and the real limit of a response, with less room.
+/// The real ages and response limit, with a smaller capacity.
 const SCALED: Bounds = Bounds { count_max: 30, bytes_max: 1 << 20, ..BOUNDS };
 const NANOSECOND: Duration = Duration::from_nanos(1);
 
@@ -13,14 +13,14 @@ struct Table {
     keys: u32,
 }
 
-/// The response of an action, with exactly this length.
+/// A response of exactly this length.
 fn response(len: usize) -> Bytes {
     let encode = |ttls| KvResponse { revision: 1, outcome: Ok(KvOutcome::Ttls(vec![1; ttls])) }.encode();
     (len - 10..len).map(encode).find(|bytes| bytes.len() == len).expect("one has this length")
 }
 
 impl Table {
-    /// With one receipt, that of key 1, of this weight.
+    /// A table with one record of this weight, under key 1.
     fn weighing(bytes: u64) -> Self {
         let (mut least, mut table) = (Self::default(), Self::default());
         least.add(None, 0, 20);
@@ -63,7 +63,7 @@ impl Table {
         )
     }
 
-    /// Whether the first receipt outlasts a write at this time.
+    /// Whether the first record survives a write at this time.
     fn remembers_at(mut self, now: Duration) -> bool {
         self.now = now;
         self.add(None, 0, 20);
@@ -73,9 +73,9 @@ impl Table {
 
 #[test]
 fn limits_match_the_manual() {
-    let Bounds { age_min, age_max, count_max, bytes_max, response_bytes_max: answer_bytes_max } = BOUNDS;
+    let Bounds { age_min, age_max, count_max, bytes_max, response_bytes_max } = BOUNDS;
     assert_eq!((age_min.as_secs(), age_max.as_secs()), (60, 24 * 3_600));
-    assert_eq!((count_max, bytes_max, answer_bytes_max), (500_000, 64 << 20, 64 << 10));
+    assert_eq!((count_max, bytes_max, response_bytes_max), (500_000, 64 << 20, 64 << 10));
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn a_full_table_rejects_new_keys() {
 
 #[test]
 fn a_user_gets_two_thirds_of_the_free_capacity_until_records_expire() {
-    // The count is the limit; or the bytes, of which each receipt has a bit more than a fifteenth.
+    // Limited by the count, then by the bytes, of which each record takes a little more than a fifteenth.
     for (fingerprint_len, shares) in [(0, [20, 7, 3]), (SCALED.bytes_max as usize / 15, [10, 4, 1])] {
         let mut table = Table::default();
         for _ in 0..2 {
@@ -123,6 +123,6 @@ fn a_user_gets_two_thirds_of_the_free_capacity_until_records_expire() {
             table.now += SCALED.age_max;
         }
         assert!(table.add(None, 0, 20));
-        assert!(table.state.keys().all(|row| row[0] != b'o'), "a share outlives its receipts");
+        assert!(table.state.keys().all(|row| row[0] != b'o'), "a share outlives its records");
     }
 }

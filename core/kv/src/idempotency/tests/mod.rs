@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
+use proptest::sample::select;
 use quorate_core::{Context, LogId, StateMachine};
 
 use super::*;
@@ -39,14 +40,14 @@ fn echo(len: usize) -> Bytes {
 fn send(state: &mut State, key: &'static str, choice: i64, write: Bytes) -> IdempotentResponse {
     let request = IdempotentCommand { key: key.into(), fingerprint: write.clone(), choice, write };
     IdempotentResponse::from_response(&Kv.apply(&context(Duration::ZERO), &request.into_command(), state))
-        .expect("a reply")
+        .expect("a response")
 }
 
 #[test]
 fn a_retry_gets_the_cached_response_even_of_a_failed_condition() {
     let mut state = State::new();
     let IdempotentResponse::First(failed) = send(&mut state, "x", 7, put(Some(Condition::Present))) else {
-        panic!("the first")
+        panic!("not applied")
     };
     assert!(matches!(send(&mut state, "y", 0, put(None)), IdempotentResponse::First(_)));
     let before = state.clone();
@@ -80,19 +81,21 @@ fn older_machine_versions_and_nested_requests_change_nothing() {
 }
 
 proptest! {
-    /// The model remembers every first copy permanently.
+    /// The model remembers every first attempt forever.
     #[test]
     fn idempotency_records_match_the_model_within_their_limits(
-        steps in vec((0..14u8, prop::sample::select(&[1, 2, 300, 600][..]), prop_oneof![6 => 0..2u64, 1 => 0..30u64]), 1..120),
+        steps in vec((0..14u8, select(&[1, 2, 300, 600][..]), prop_oneof![6 => 0..2u64, 1 => 0..30u64]), 1..120),
     ) {
         let (mut state, mut now) = (State::new(), Duration::ZERO);
         let mut model = BTreeMap::<u8, (Duration, usize, Bytes)>::new();
         let mut times = Vec::new();
         for (key, len, pause_s) in steps {
             now += Duration::from_secs(pause_s);
-            let request = IdempotentCommand { key: vec![key].into(), fingerprint: len.to_string().into(), choice: 0, write: echo(len) };
+            let fingerprint = len.to_string().into();
+            let request = IdempotentCommand { key: vec![key].into(), fingerprint, choice: 0, write: echo(len) };
             let before = crate::revision(&state);
-            let reply = request.apply(&SMALL, now, None, &mut state, |write, state| Kv.apply(&context(now), write, state));
+            let execute = |write: &Bytes, state: &mut dyn StateMut| Kv.apply(&context(now), write, state);
+            let reply = request.apply(&SMALL, now, None, &mut state, execute);
             prop_assert_eq!(crate::revision(&state) > before, matches!(reply, IdempotentResponse::First(_)));
             let first = model.get(&key).cloned().filter(|(time, ..)| now - *time < SMALL.age_max);
             let is_young = first.as_ref().is_some_and(|(time, ..)| now - *time < SMALL.age_min);
@@ -102,13 +105,15 @@ proptest! {
                     times.push(now);
                 }
                 (IdempotentResponse::Full(()), _) if !is_young => {
-                    prop_assert!(times.iter().filter(|time| now - **time < SMALL.age_min).count() >= 8, "there is room");
+                    prop_assert!(times.iter().filter(|time| now - **time < SMALL.age_min).count() >= 8, "not full");
                 }
                 (IdempotentResponse::Reused(()), Some((_, first_len, _))) => prop_assert_ne!(len, first_len),
                 (IdempotentResponse::Repeated(cached), Some((_, first_len, response))) => {
                     prop_assert_eq!(len, first_len);
-                    prop_assert!(if cached.is_cut { len >= 300 } else { cached.answer == response && len < 600 }, "{cached:?}");
-                    let [cached, first] = [&cached.answer, &response].map(|bytes| KvResponse::decode(bytes).expect("an answer"));
+                    let is_expected = if cached.is_cut { len >= 300 } else { cached.answer == response && len < 600 };
+                    prop_assert!(is_expected, "{cached:?}");
+                    let decode = |bytes: &Bytes| KvResponse::decode(bytes).expect("a response");
+                    let (cached, first) = (decode(&cached.answer), decode(&response));
                     prop_assert_eq!(cached.revision, first.revision);
                     prop_assert!(matches!(cached.outcome, Ok(KvOutcome::Txn(txn)) if txn.succeeded));
                 }
@@ -116,7 +121,8 @@ proptest! {
             }
             let rows = || state.iter().filter(|(row, _)| matches!(row[0], b'i' | b'j'));
             prop_assert!(rows().count() as u64 <= 2 * SMALL.count_max);
-            prop_assert!(rows().map(|(row, value)| (row.len() + value.len()) as u64).sum::<u64>() <= SMALL.bytes_max + 100);
+            let bytes: usize = rows().map(|(row, value)| row.len() + value.len()).sum();
+            prop_assert!(bytes as u64 <= SMALL.bytes_max + 100);
         }
     }
 }
