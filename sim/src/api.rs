@@ -56,8 +56,8 @@ impl Api {
         let unknown = || PlanError::Field {
             field: "workload.api".to_owned(),
             what: format!(
-                "{:?} is no interface of the server: write \"etcd\", \"services\", \"retries\", \"rights\" or \"cost\", or leave it out; \
-                 `version=N` and `small-steps` may follow the name",
+                "{:?} is not a known workload: write \"etcd\", \"services\", \"retries\", \"rights\" or \
+                 \"cost\", or leave it out; `version=N` and `small-steps` may follow the name",
                 plan.workload.api
             ),
         };

@@ -69,7 +69,7 @@ fn memory_growth(writes: u32) -> usize {
         for number in 0..writes {
             let document = Document::parse(&Bytes::from(number.to_string())).expect("JSON");
             let command = KvCommand::Put(PutCommand::document(Bytes::from_static(b"k"), document, None)).encode();
-            nodes[0].write(command).await.expect("nothing is wrong");
+            nodes[0].write(command).await.expect("the cluster is healthy");
             SimRuntime::sleep(QUIET / writes).await;
         }
         if writes == 0 {

@@ -43,7 +43,8 @@ pub fn check(writes: &[Write], fast_per_mille: u64, slack: Duration) -> Result<(
     let mut before: Option<&Write> = None;
     for write in writes {
         if let Some(earlier) = before.replace(write).filter(|earlier| earlier.time > write.time) {
-            let explanation = format!("it was {:?} at one write, and {:?} at a later one", earlier.time, write.time);
+            let explanation =
+                format!("cluster time was {:?} at one write, and {:?} at a later one", earlier.time, write.time);
             return Err(Violation::new(NEVER_BACK, explanation, [earlier.operation, write.operation]));
         }
         let offset = nanos(write.time) - by_fast_clock(write.invoke_ns);
@@ -51,7 +52,7 @@ pub fn check(writes: &[Write], fast_per_mille: u64, slack: Duration) -> Result<(
         if nanos(write.time) - by_fast_clock(write.complete_ns) > least + nanos(slack) {
             let elapsed = Duration::from_nanos(write.complete_ns.saturating_sub(first.invoke_ns));
             let advance = write.time.saturating_sub(first.time);
-            let explanation = format!("the cluster's time grew by {grown:?}, but only {passed:?} had passed");
+            let explanation = format!("cluster time advanced by {advance:?}, but only {elapsed:?} had elapsed");
             return Err(Violation::new(NEVER_FAST, explanation, [first.operation, write.operation]));
         }
         if offset < least {

@@ -134,7 +134,10 @@ impl Op {
 
     /// Whether the operation is a read that may return a stale state.
     pub fn is_stale_read(&self) -> bool {
-        matches!(self, Self::Get { consistency, .. } | Self::List { consistency, .. } if *consistency == Consistency::Stale)
+        matches!(
+            self,
+            Self::Get { consistency: Consistency::Stale, .. } | Self::List { consistency: Consistency::Stale, .. }
+        )
     }
 }
 
@@ -411,7 +414,7 @@ impl<Q, A: Default> Recorder<Q, A> {
     pub fn complete(&mut self, index: usize, now_ns: u64, outcome: A) {
         let complete_ns = self.tick(now_ns);
         let operation = &mut self.operations[index];
-        assert!(operation.complete_ns.is_none(), "operation #{index} has completed before");
+        assert!(operation.complete_ns.is_none(), "operation #{index} has already completed");
         operation.complete_ns = Some(complete_ns);
         operation.outcome = outcome;
     }
@@ -456,7 +459,7 @@ pub fn well_formed(history: &[Operation]) -> Result<(), Violation> {
                 | (Op::List { .. }, Outcome::List { .. })
         );
         if !is_matching {
-            return malformed("the outcome does not answer the request", &[index]);
+            return malformed("the outcome does not match the request", &[index]);
         }
         match operation.complete_ns {
             None if operation.outcome != Outcome::Unknown => return malformed("an outcome without a time", &[index]),

@@ -21,7 +21,7 @@ const UNCONFIRMED: &str = "does not accept the login";
 
 /// Sends any request except a watch.
 pub(super) async fn send(app: &Router, call: &AuthCall) -> AuthResult {
-    let (method, request) = request(call).expect("the REST API has what etcd's lacks");
+    let (method, request) = request(call).expect("requests that etcd's API lacks are sent by REST");
     let credential = if call.request == Request::LogIn { &Credential::Nobody } else { &call.credential };
     let responses = open(app, method, credential, Body::from(request)).await;
     let response = match call.request {
@@ -41,7 +41,7 @@ pub(super) async fn open(app: &Router, method: &str, credential: &Credential, re
 }
 
 pub(super) fn revision(header: Option<ResponseHeader>) -> u64 {
-    header.expect("every answer has a header").revision.unsigned_abs()
+    header.expect("every response has a header").revision.unsigned_abs()
 }
 
 /// Classifies an error.

@@ -35,7 +35,7 @@ pub(super) async fn send(app: &Router, wanted: &Request, request: http::Request<
     if !head.status.is_success() && read_at.is_none() {
         return from_problem(head.status, &body);
     }
-    let text = |value: &Value| value.as_str().unwrap_or_else(|| panic!("{wanted:?} was answered {body}")).to_owned();
+    let text = |value: &Value| value.as_str().unwrap_or_else(|| panic!("{wanted:?} returned {body}")).to_owned();
     match wanted {
         Request::LogIn => AuthResult::Token(text(&body["token"])),
         Request::Inspect(_) => AuthResult::Attached(body["keys"].as_array().into_iter().flatten().map(text).collect()),

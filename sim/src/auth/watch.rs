@@ -52,8 +52,8 @@ async fn watch_rest(app: &Router, request: http::Request<Body>, entry: &Exchange
     }
     while let Some(Ok(piece)) = body.frame().await {
         for line in serde_json::Deserializer::from_slice(&piece.into_data().unwrap_or_default()).into_iter::<Value>() {
-            let line = line.expect("a piece has whole lines");
-            let number = |value: &Value| value.as_u64().unwrap_or_else(|| panic!("a watch has said {line}"));
+            let line = line.expect("a chunk has whole lines");
+            let number = |value: &Value| value.as_u64().unwrap_or_else(|| panic!("unexpected watch message: {line}"));
             match line["type"].as_str() {
                 Some("watching") => drop(entry.respond(AuthResult::Served(Some(number(&line["current"]))))),
                 Some("progress") => entry.receive(WatchNotice::Progress(number(&line["revision"]))),

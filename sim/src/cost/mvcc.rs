@@ -170,7 +170,7 @@ impl EventHistory {
             true => Ok(()),
             false => Err((
                 STAYS_NEAR_LIMIT,
-                format!("it has {bytes} B; its limit is {limit} B, and the largest entry added {largest} B"),
+                format!("the history has {bytes} B; its limit is {limit} B, and the largest entry added {largest} B"),
             )),
         }
     }

@@ -69,7 +69,7 @@ pub(super) fn describe(command: &Bytes) -> String {
                 "a transaction with {conditions} conditions and {operations} operations, of which the last is {last:?}"
             )
         }
-        Ok(decoded) => format!("{action:?}"),
+        Ok(decoded) => format!("{decoded:?}"),
         Err(_) => format!("a command of {} B", command.len()),
     }
 }

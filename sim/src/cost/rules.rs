@@ -112,8 +112,8 @@ fn check(
         {
             Ok(())
         }
-        (_, Outcome::OverBudget) => wrong("it was refused for its work"),
-        (_, Outcome::OverMemory) => wrong("it was refused for its memory"),
+        (_, Outcome::OverBudget) => wrong("it was rejected for its work"),
+        (_, Outcome::OverMemory) => wrong("it was rejected for its memory"),
         (_, Outcome::Rejected(why)) if !EXPECTED.iter().any(|error| error.to_string() == *why) => wrong(why),
         (OpKind::Watch(herd), Outcome::Watched { received, progress }) => {
             herd.watchers.iter().zip(received.iter()).try_for_each(|(watcher, received)| {

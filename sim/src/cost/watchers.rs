@@ -31,7 +31,7 @@ pub(super) fn check(
     }
     let next = |count: usize| expected.get(count).map(|event| revision(event));
     if let Some(count) = received.boundaries.iter().find(|count| **count > 0 && next(**count - 1) == next(**count)) {
-        return Err((WHOLE_REVISIONS, format!("a response that is no fragment ends before {:?}", expected[*count])));
+        return Err((WHOLE_REVISIONS, format!("a response that is not a fragment ends before {:?}", expected[*count])));
     }
     if received.fragments > 0 && !watcher.fragment {
         return Err((WHOLE_REVISIONS, "it got a fragment".to_owned()));
@@ -41,7 +41,7 @@ pub(super) fn check(
             Err((
                 GAPS_ARE_REPORTED,
                 format!(
-                    "it was told that the history begins at {compacted}; at the end it begins at {}",
+                    "it was canceled as compacted at {compacted}; the final compaction revision is {}",
                     mvcc.compacted()
                 ),
             ))

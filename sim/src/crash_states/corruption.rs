@@ -34,7 +34,7 @@ impl fmt::Display for CorruptionReport {
         let verdict = self.violation.as_deref().unwrap_or("no violation");
         let Self { name, corrupted, rejected, .. } = self;
         let intact = corrupted - rejected;
-        write!(f, "{name}: {corrupted} damaged media, {rejected} refused, {intact} recovered whole: {verdict}")
+        write!(f, "{name}: {corrupted} corrupt images, {rejected} rejected, {intact} recovered intact: {verdict}")
     }
 }
 
@@ -162,7 +162,7 @@ impl Corrupter {
         }
         match result {
             Err(error) if !error.text.contains("log-") && !error.text.contains("/data/") => {
-                Err(format!("{what}: the refusal names no file: {}", error.text))
+                Err(format!("{what}: the error names no file: {}", error.text))
             }
             Err(_) => {
                 self.report.rejected += 1;

@@ -47,7 +47,8 @@ impl fmt::Display for CrashReport {
         write!(
             f,
             "{name}: {operations} operations, {points} points ({sampled} sampled), at most {combinations_max} \
-             combinations; {states} states, {recovered} different ones recovered, {second_level} during recovery: {verdict}"
+             combinations; {states} states, {recovered} distinct ones recovered, {second_level} during \
+             recovery: {verdict}"
         )
     }
 }
@@ -164,7 +165,7 @@ impl Explorer {
             SimRuntime::sleep(Duration::from_millis(50)).await;
         }
         let opened = NodeStorage::open(Self::platform(disk), self.with_store, fresh_identity(self.starts)).await;
-        let storage = opened.map_err(|error| format!("the node refuses to start: {}", error.text))?;
+        let storage = opened.map_err(|error| format!("the node fails to start: {}", error.text))?;
         let recovered = storage.recovered().await?;
         Ok((storage, recovered))
     }
@@ -181,12 +182,12 @@ impl Explorer {
             && let Ok(inspection) = quorate::inside::inspect_on(&disk, super::node::data_dir(), false)
             && let Some(corruption) = inspection.damage
         {
-            return Err(format!("`quorate inspect` calls it damaged: {corruption}"));
+            return Err(format!("`quorate inspect` reports corruption: {corruption}"));
         }
         let (storage, recovered) = self.start(&disk).await?;
         let points = disk.take_points();
         let expected =
-            write_more(&storage, &recovered).await.map_err(|e| format!("it recovers and cannot go on: {e}"))?;
+            write_more(&storage, &recovered).await.map_err(|e| format!("the node recovers but cannot write: {e}"))?;
         let again = disk.kill();
         drop(storage);
         let (storage, after) = self.start(&again).await.map_err(|e| format!("at the next start, {e}"))?;
@@ -195,7 +196,7 @@ impl Explorer {
         let same = (&after.identity, &after.log, &after.store, &after.bootstrap)
             == (&expected.identity, &expected.log, &expected.store, &expected.bootstrap);
         if !same || after.boot_epoch <= recovered.boot_epoch {
-            return Err(format!("it recovers, goes on to {expected:?}, and is then {after:?}"));
+            return Err(format!("the node recovers and writes {expected:?}, but restarts with {after:?}"));
         }
         if deeper {
             self.crash_in_recovery(&points, &recovered).await?;
@@ -231,7 +232,7 @@ impl Explorer {
                     || again.boot_epoch < recovered.boot_epoch
                     || (again.identity != recovered.identity && !new_identity)
                 {
-                    return Err(during() + &format!("it recovers {recovered:?} at first and {again:?} then"));
+                    return Err(during() + &format!("the node first recovers {recovered:?}, then {again:?}"));
                 }
             }
         }

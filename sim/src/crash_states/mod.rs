@@ -272,9 +272,9 @@ impl fmt::Display for CrashTotals {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "power lost at {} points ({} exhaustively): {} legal states, {} different ones recovered and gone on with, \
-             {} different ones after a power loss during recovery; {} damaged media, {} of them refused, the others \
-             recovered whole",
+            "power lost at {} points ({} exhaustively): {} legal states, {} distinct ones recovered and written to, \
+             {} distinct ones after a power loss during recovery; {} corrupt images, {} of them rejected, the others \
+             recovered intact",
             self.points, self.exhaustive, self.states, self.recovered, self.second_level, self.corrupted, self.rejected
         )
     }

@@ -34,11 +34,13 @@ impl fmt::Display for ScriptMark {
         match self {
             Self::Pushed(records) => write!(f, "({} records are pushed)", records.len()),
             Self::Acknowledged(through) => write!(f, "(acknowledged up to record {through})"),
-            Self::StoreStarted { state, installed: false } => write!(f, "(a snapshot at {:?} is begun)", state.applied),
+            Self::StoreStarted { state, installed: false } => {
+                write!(f, "(a snapshot at {:?} is started)", state.applied)
+            }
             Self::StoreStarted { state, .. } => write!(f, "(a snapshot at {:?} is being installed)", state.applied),
             Self::StoreDone => f.write_str("(it is durable)"),
-            Self::BootstrapStarted(_) => f.write_str("(a bootstrap record is to be kept)"),
-            Self::BootstrapDone => f.write_str("(the bootstrap record is kept)"),
+            Self::BootstrapStarted(_) => f.write_str("(a bootstrap record is being written)"),
+            Self::BootstrapDone => f.write_str("(the bootstrap record is durable)"),
             Self::Started(recovered) => write!(f, "(the start with epoch {} returns)", recovered.boot_epoch),
         }
     }
@@ -190,10 +192,10 @@ impl DurabilityModel {
     pub(crate) fn check(&self, found: &RecoveredState) -> Result<(), String> {
         if let Some((identity, epoch)) = self.exposed {
             if found.identity != identity {
-                return Err(format!("the identity {identity:?} was shown, and now it is {:?}", found.identity));
+                return Err(format!("the identity {identity:?} was exposed, and now it is {:?}", found.identity));
             }
             if found.boot_epoch <= epoch {
-                return Err(format!("the boot epoch {epoch} was shown, and now it is {}", found.boot_epoch));
+                return Err(format!("the boot epoch {epoch} was exposed, and now it is {}", found.boot_epoch));
             }
         }
         if !self.bootstraps.contains(&found.bootstrap) {
@@ -206,7 +208,7 @@ impl DurabilityModel {
         let least = allowed.first().map(|(log, store)| (show_log(log), store.as_ref().map(show_store)));
         let found = (show_log(&found.log), found.store.as_ref().map(show_store));
         Err(format!(
-            "it came up with {found:?}, which is none of the {} allowed states; the first of them is {least:?}",
+            "the node recovered {found:?}, which is none of the {} allowed states; the first of them is {least:?}",
             allowed.len()
         ))
     }

@@ -252,7 +252,7 @@ impl NodeStorage {
         let (sender, flushed) = C::oneshot();
         let mut log = self.log.clone();
         log.append(entries.map_err(io::Error::other)?, IOFlushed::signal(sender)).await?;
-        flushed.await.map_err(|_| io::Error::other("the log dropped the flush without an answer"))?
+        flushed.await.map_err(|_| io::Error::other("the log dropped the flush without a result"))?
     }
 
     pub(crate) async fn vote(&self, vote: Vote) -> io::Result<()> {

@@ -46,7 +46,7 @@ async fn set_retention(node: &Node<SimPlatform>, seconds: u64) -> subject::OpRes
     let (outcome, disk_full) = match node.write(KvCommand::SetRetention(retain(seconds)).encode()).await {
         Ok(response) => {
             let decoded = kv::KvResponse::decode(&response.response).ok().and_then(|decoded| write_response(&decoded));
-            (Outcome::Written(decoded.expect("an answer to this action")), false)
+            (Outcome::Written(decoded.expect("a response to this command")), false)
         }
         Err(WriteError::NotApplied(reason)) => (Outcome::NotApplied, matches!(reason, Reason::DiskFull(_))),
         Err(WriteError::Unknown(_)) => (Outcome::Unknown, false),
@@ -79,7 +79,7 @@ async fn write(services: &Router, wanted: &Write) -> Result<WriteResponse, GrpcS
             }
             _ => {
                 let response: TxnResponse = call(services, "KV/Txn", &txn_request(txn)).await?;
-                done(response.header, txn_result(&response).expect("an answer to this transaction"))
+                done(response.header, txn_result(&response).expect("a response to this transaction"))
             }
         },
         Write::Compact(revision) => {

@@ -18,7 +18,7 @@ pub(super) async fn renew(services: &Router, ids: &[i64]) -> Result<WriteRespons
         let response: Option<LeaseTtl> = responses.next().await?;
         let lost = || GrpcStatus { code: GrpcCode::Unavailable, text: "the stream ended".to_owned() };
         let renewed = response.ok_or_else(lost)?;
-        assert_eq!(renewed.id, *id, "renewals are answered in their order");
+        assert_eq!(renewed.id, *id, "renewal responses arrive in order");
         at = revision(renewed.header.as_ref());
         ttls.push(renewed.ttl);
     }

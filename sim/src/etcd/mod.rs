@@ -131,7 +131,7 @@ impl Subject for EtcdSubject {
 
     fn response_in_words(response: &Bytes) -> String {
         let reply = kv::KvResponse::decode(response).ok().and_then(|reply| translate::write_response(&reply));
-        reply.map_or_else(|| format!("an answer of {} B", response.len()), |reply| reply.to_string())
+        reply.map_or_else(|| format!("a response of {} B", response.len()), |reply| reply.to_string())
     }
 
     fn revision(outcome: &Outcome) -> Option<u64> {

@@ -128,7 +128,7 @@ async fn back_up(app: &Router, op: &Op) -> Option<Outcome> {
     if head.status != StatusCode::OK {
         return parse_outcome(op, &head, &body);
     }
-    let state = restored(&body).unwrap_or_else(|error| panic!("{op} was answered with a backup of which {error}"));
+    let state = restored(&body).unwrap_or_else(|error| panic!("{op} returned an invalid backup: {error}"));
     let listing =
         Listing { prefix: prefix.clone().into(), items_max: usize::MAX, bytes_max: usize::MAX, ..Listing::default() };
     let items = listing.page(&state).expect("the current revision can be read").kvs.into_iter().map(|item| Item {
@@ -157,7 +157,7 @@ fn restored(backup: &[u8]) -> Result<BTreeMap<Bytes, Bytes>, SnapshotError> {
 
 fn parse_or_panic(op: &Op, head: &response::Parts, body: &Bytes) -> Outcome {
     parse_outcome(op, head, body)
-        .unwrap_or_else(|| panic!("{op} was answered {} with an unexpected body: {body:?}", head.status))
+        .unwrap_or_else(|| panic!("{op} returned {} with an unexpected body: {body:?}", head.status))
 }
 
 /// The path of a key. A slash needs no encoding.

@@ -176,7 +176,7 @@ impl Subject for KvSubject {
 
     fn response_in_words(response: &Bytes) -> String {
         let Ok(KvResponse { revision, outcome }) = KvResponse::decode(response) else {
-            return format!("an answer of {} B", response.len());
+            return format!("a response of {} B", response.len());
         };
         match outcome {
             Ok(KvOutcome::Put { create_revision, version, .. }) => {

@@ -23,7 +23,7 @@ pub(super) async fn execute(app: Router, op: Op) -> OpResponse<Outcome> {
         Ok(body) => {
             let body = body.to_bytes();
             let outcome = serde_json::from_slice(&body).ok().and_then(|json| parse_outcome(op, &head, json));
-            outcome.unwrap_or_else(|| panic!("{op} was answered {} with an unexpected body: {body:?}", head.status))
+            outcome.unwrap_or_else(|| panic!("{op} returned {} with an unexpected body: {body:?}", head.status))
         }
         // Only a listing is streamed.
         Err(_) => Outcome::Failed,

@@ -66,13 +66,13 @@ impl<'a> Attempts<'a> {
     fn record(&mut self, index: usize, response: &'a WriteReply, is_replayed: bool) -> Result<(), Violation> {
         let (first, known) = *self.responded.get_or_insert((index, response));
         if !is_replayed && first != index {
-            return Err(Violation::new(IDEMPOTENT, "a repeat was carried out again".to_owned(), [first, index]));
+            return Err(Violation::new(IDEMPOTENT, "a retry was applied again".to_owned(), [first, index]));
         }
         if known != response {
             return Err(Violation::new(SAME_RESPONSE, format!("{known:?} became {response:?}"), [first, index]));
         }
         if is_replayed && first == index && !self.is_any_unknown {
-            return Err(Violation::new(SAME_RESPONSE, "no copy before it can have been applied".to_owned(), [index]));
+            return Err(Violation::new(SAME_RESPONSE, "no earlier attempt can have been applied".to_owned(), [index]));
         }
         Ok(())
     }
@@ -95,10 +95,10 @@ fn check_listing(
         let wrong = match items.get(&name) {
             Some(item) if item.version != 1 => format!("has version {}", item.version),
             Some(item) if reported.is_some_and(|reported| reported != item.mod_revision) => {
-                format!("is of revision {}", item.mod_revision)
+                format!("has revision {}", item.mod_revision)
             }
             Some(_) if reported.is_none() && !attempts.is_any_unknown => {
-                "is there, although every copy has failed".to_owned()
+                "exists, although every attempt failed".to_owned()
             }
             None if was_acked && write.kind == WriteKind::Put => "is missing".to_owned(),
             _ => continue,

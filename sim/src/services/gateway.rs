@@ -41,7 +41,7 @@ impl GatewayClient {
 
     /// The response to a unary request, or the outcome that its error implies.
     pub(super) async fn call(&self, path: &str, request: Value) -> Result<Value, Outcome> {
-        let response = next(&mut self.open(path, request).await).await.expect("every call is answered");
+        let response = next(&mut self.open(path, request).await).await.expect("every call gets a response");
         let Some(error) = response["error"].as_str() else { return Ok(response) };
         Err(match error.trim_start_matches("etcdserver: ") {
             "no leader" | "leader changed" | "server stopped" | "too many requests" => Outcome::Failed,
@@ -60,7 +60,7 @@ impl GatewayClient {
 
 pub(super) async fn next(responses: &mut Body) -> Option<Value> {
     let chunk = responses.frame().await?.ok()?.into_data().ok()?;
-    Some(serde_json::from_slice(&chunk).expect("each chunk is one answer"))
+    Some(serde_json::from_slice(&chunk).expect("each chunk is one response"))
 }
 
 pub(super) fn encoded(text: &str) -> String {

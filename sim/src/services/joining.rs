@@ -139,7 +139,7 @@ impl JoinFixture {
         loop {
             match self.gateways[..NEW].iter().position(|gateway| gateway.node.leadership().current().is_local) {
                 Some(leader) => return leader,
-                None => self.wait(10, "nobody leads").await,
+                None => self.wait(10, "there is no leader").await,
             }
         }
     }
@@ -154,7 +154,7 @@ impl JoinFixture {
         loop {
             match self.send(index, op.clone()).await {
                 outcome if predicate(&outcome) => return,
-                outcome => self.wait(50, &format!("{} still answers {op} with {outcome}", name(index))).await,
+                outcome => self.wait(50, &format!("{} still responds to {op} with {outcome}", name(index))).await,
             }
         }
     }
@@ -187,7 +187,7 @@ async fn boot(machine: &Machine, index: usize) -> GatewayClient {
     config.transport.stream_bytes_max = 256 << 10;
     let process = machine.boot(|platform| async move {
         let gateway = GatewayClient::new(
-            start(platform, config, Arc::new(Kv)).await.expect("its disk is whole"),
+            start(platform, config, Arc::new(Kv)).await.expect("its disk is intact"),
             Budgets::default(),
         );
         gateway.start_leader_tasks();

@@ -37,7 +37,7 @@ pub(super) fn check(history: &[Operation]) -> Result<(), Violation> {
             return Err(Violation::new(ID_STAYS, format!("this node had the id {id}"), [index]));
         }
         if *nodes.entry(id).or_insert(list.node) != list.node || has_duplicates(list) {
-            return Err(Violation::new(NOTHING_TWICE, "two have the same".to_owned(), [index]));
+            return Err(Violation::new(NOTHING_TWICE, "two members share an id or a URL".to_owned(), [index]));
         }
         for (item, changes) in &changes {
             let listed = match item {

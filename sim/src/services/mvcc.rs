@@ -60,7 +60,7 @@ impl RevisionHistory {
         let (usage, alarms) = (kv::usage(&self.state), MemberRegistry::read(&self.state).alarms);
         let (decoded, response) = (KvCommand::decode(&command.command), KvResponse::decode(&command.response));
         let what =
-            || format!("{action:?} at {} was answered {response:?}, with {usage:?} and {alarms:?}", command.at.index);
+            || format!("{decoded:?} at {} returned {response:?}, with {usage:?} and {alarms:?}", command.at.index);
         if Kv.apply(context, &command.command, &mut self.state) != command.response {
             return Err(Violation::new(FOLLOWS, what(), []));
         }

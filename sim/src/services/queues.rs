@@ -61,7 +61,7 @@ fn check_next(mvcc: &RevisionHistory, name: &str, [last, reported]: [u64; 2], in
     }
     Err(Violation::new(
         OBSERVES_ALL,
-        format!("after revision {last} it told {reported}, and next is {next:?}"),
+        format!("after revision {last} the observer got {reported}; expected {next:?}"),
         [index],
     ))
 }

@@ -44,7 +44,7 @@ fn check(history: &[Operation], log: &Applied, versions: &VersionsByIndex) -> Re
     queues::check(&RevisionHistory::of(log, versions)?, history)?;
     members::check(history)?;
     if let Some(index) = history.iter().position(|operation| matches!(operation.outcome, Outcome::StaleRead(_))) {
-        return Err(Violation::new(READS_OWN_WRITES, "a serializable read came from before it".to_owned(), [index]));
+        return Err(Violation::new(READS_OWN_WRITES, "a later serializable read missed the write".to_owned(), [index]));
     }
     compare_hashes(history)
 }
@@ -55,7 +55,11 @@ fn compare_hashes(history: &[Operation]) -> Result<u64, Violation> {
         let Outcome::Hashed { revision, compacted, hash } = operation.outcome else { continue };
         let Some((other, known)) = hashes.insert((revision, compacted), (index, hash)) else { continue };
         if known != hash {
-            return Err(Violation::new(HASHES_AGREE, format!("revision {revision} has two"), [other, index]));
+            return Err(Violation::new(
+                HASHES_AGREE,
+                format!("revision {revision} has two different hashes"),
+                [other, index],
+            ));
         }
         compared += 1;
     }

@@ -180,7 +180,7 @@ fn verdict<'a>(
         return ExitCode::from(1);
     }
     if !is_whole {
-        println!("clean; `sim merge` checks what all shares reached together");
+        println!("clean; `sim merge` checks the coverage of all shards together");
         return ExitCode::SUCCESS;
     }
     let missing = missing(seeds, stats, &[api.coverage_min(), api.coverage_overrides()].concat());

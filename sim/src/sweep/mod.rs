@@ -79,7 +79,7 @@ pub fn sweep(seeds: Range<u64>, jobs: u64, each: impl FnMut(&Report, u64)) -> Sw
 }
 
 /// Runs a sweep. Calls `each` with every finished run and the number of runs finished so far.
-#[expect(clippy::disallowed_methods, reason = "a sweep is outside of every run: it may look at the clock")]
+#[expect(clippy::disallowed_methods, reason = "a sweep is outside of every run: it may read the clock")]
 pub fn run_sweep(config: &SweepConfig, mut each: impl FnMut(&Report, u64)) -> SweepSummary {
     let started = Instant::now();
     let (first, step) = (config.shard.first(config.seeds.start), config.shard.of);

@@ -13,7 +13,7 @@ pub(super) struct SweepProgress {
     printed: Duration,
 }
 
-#[expect(clippy::disallowed_methods, reason = "a sweep is outside of every run: it may look at the clock")]
+#[expect(clippy::disallowed_methods, reason = "a sweep is outside of every run: it may read the clock")]
 impl SweepProgress {
     /// For this many seeds, or fewer if they take longer than `time_max`.
     pub(super) fn new(total: u64, time_max: Option<Duration>) -> Self {

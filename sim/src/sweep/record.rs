@@ -130,7 +130,7 @@ impl SweepRecord {
         match top.number("format")? {
             FORMAT => {}
             other => {
-                return Err(SweepError(format!("it has format {other}, but this program reads only format {FORMAT}")));
+                return Err(SweepError(format!("it has format {other}, but this version reads only format {FORMAT}")));
             }
         }
         let figures = JsonFields(top.object("figures")?);
@@ -200,7 +200,10 @@ impl<'a> JsonFields<'a> {
 }
 
 fn fields(value: &Value) -> Result<JsonFields<'_>, SweepError> {
-    value.as_object().map(JsonFields).ok_or_else(|| SweepError("one of its lists holds something else".to_owned()))
+    value
+        .as_object()
+        .map(JsonFields)
+        .ok_or_else(|| SweepError("one of its lists has an element that is not an object".to_owned()))
 }
 
 fn seed_range(value: &Value) -> Result<SeedRange, SweepError> {
@@ -241,7 +244,9 @@ pub fn merge(records: Vec<(String, SweepRecord)>) -> Result<MergedSweep, SweepEr
         let of = |r: &SweepRecord| format!("version {} (seed 0 hashes to {:016x})", r.version, r.fingerprint);
         if (&record.version, record.fingerprint) != (&sum.version, sum.fingerprint) {
             let (one, other) = (of(&sum), of(&record));
-            return Err(SweepError(format!("{first} is of {one}, {name} of {other}: merge sweeps of the same code")));
+            return Err(SweepError(format!(
+                "{first} is from {one}, {name} from {other}: merge sweeps of the same code"
+            )));
         }
         for (earlier, ran) in &names {
             disjoint((earlier, ran), (&name, &record.ran))?;

@@ -59,8 +59,8 @@ pub(super) fn stats_text(seeds: u64, stats: &Stats, core_s: f64, jobs: u64) -> S
         counts.iter().map(|(what, n)| format!("{n} {what}")).collect::<Vec<_>>().join(", ")
     };
     format!(
-        "{seeds} seeds in {:.1} s with {jobs} jobs: {:.1} seeds/s, {simulated:.0} simulated s, {:.0} simulated s per core \
-         s\noperations: {} acknowledged, {} unknown, {} not applied; {} restarts\nfaults: \
+        "{seeds} seeds in {:.1} s with {jobs} jobs: {:.1} seeds/s, {simulated:.0} simulated s, \
+         {:.0} simulated s per core s\noperations: {} acknowledged, {} unknown, {} not applied; {} restarts\nfaults: \
          {}\nreached: {}\ndisks: {}\ncut: {}\nnetwork: {}",
         core_s / jobs as f64,
         seeds as f64 * jobs as f64 / core_s,

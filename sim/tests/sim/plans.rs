@@ -60,8 +60,8 @@ fn the_corpus_is_clean() {
     assert!(files.len() >= 2, "{files:?}");
     let mut missing = Vec::new();
     for file in files {
-        let path = file.to_str().expect("its name is text");
-        assert_eq!(file.extension().and_then(|extension| extension.to_str()), Some("plan"), "{path} is no plan");
+        let path = file.to_str().expect("the path is UTF-8");
+        assert_eq!(file.extension().and_then(|extension| extension.to_str()), Some("plan"), "{path} is not a plan");
         let text = std::fs::read_to_string(&file).expect(path);
         assert!(text.starts_with("// "), "{path}: a comment at its head must say which bug it showed");
         missing.extend(unreached(path, &text));
@@ -74,14 +74,14 @@ fn plan_that_misses_its_coverage_goal_is_reported() {
     let plan = "(seed: 1, nodes: 3, heal_ms: 900)";
     let goals = "// Reaches: leaders\n// Reaches: leaders >= 9\n// Reaches: nodes wiped\n// Logs: no such line\n";
     let missing = ["leaders >= 9", "nodes wiped", "no such line"].map(|what| format!("x does not reach: {what}"));
-    assert_eq!(unreached("x", &format!("{demands}{plan}")), missing);
+    assert_eq!(unreached("x", &format!("{goals}{plan}")), missing);
     assert!(unreached("x", plan)[0].contains("has no comment"));
 }
 
 #[test]
 fn saved_plan_has_the_trace_hash_of_its_seed() {
     let file = scratch("seed-3.plan");
-    let path = file.to_str().expect("its name is text");
+    let path = file.to_str().expect("the path is UTF-8");
     assert_eq!(sim(&["plan", "3", "-o", path]).status.code(), Some(0));
     let hash = |target: &str| {
         let output = sim(&["replay", target]);
@@ -97,8 +97,9 @@ fn saved_plan_has_the_trace_hash_of_its_seed() {
 #[test]
 fn invalid_plan_is_rejected_with_its_field_or_path() {
     let file = scratch("bad.plan");
-    let path = file.to_str().expect("its name is text");
-    std::fs::write(&file, "(seed: 1, nodes: 3, heal_ms: 900, workload: (clients: 0))").expect("there is room");
+    let path = file.to_str().expect("the path is UTF-8");
+    std::fs::write(&file, "(seed: 1, nodes: 3, heal_ms: 900, workload: (clients: 0))")
+        .expect("the scratch directory is writable");
     for (args, expected) in [
         (&["replay", path][..], "workload.clients: 0 is not in"),
         (&["plan", path], "bad.plan: workload.clients"),
@@ -116,8 +117,8 @@ fn invalid_plan_is_rejected_with_its_field_or_path() {
 #[test]
 fn a_violation_of_a_plan_file_is_reproduced_by_the_file() {
     let file = scratch("canary.plan");
-    let path = file.to_str().expect("its name is text");
-    RunPlan::draw(2).with_canary().save(&file, "a bug on purpose").expect("there is room");
+    let path = file.to_str().expect("the path is UTF-8");
+    RunPlan::draw(2).with_canary().save(&file, "a bug on purpose").expect("the scratch directory is writable");
     let output = sim(&["replay", path]);
     let text = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(1), "{text}");
@@ -128,8 +129,8 @@ fn a_violation_of_a_plan_file_is_reproduced_by_the_file() {
 #[test]
 fn canary_plan_shrinks_to_no_faults_and_few_operations() {
     let (file, small) = (scratch("canary-to-shrink.plan"), scratch("canary-shrunk.plan"));
-    let [path, small] = [&file, &small].map(|file| file.to_str().expect("its name is text"));
-    RunPlan::draw(9).with_canary().save(&file, "a bug on purpose").expect("there is room");
+    let [path, small] = [&file, &small].map(|file| file.to_str().expect("the path is UTF-8"));
+    RunPlan::draw(9).with_canary().save(&file, "a bug on purpose").expect("the scratch directory is writable");
     let output = sim(&["shrink", path, "-o", small, "--runs", "300", "--jobs", "2"]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     let text = std::fs::read_to_string(small).expect("it was written");
@@ -150,9 +151,9 @@ fn canary_plan_shrinks_to_no_faults_and_few_operations() {
 #[test]
 fn a_failing_plan_is_explained() {
     let (file, folder) = (scratch("to-explain.plan"), scratch("explained"));
-    std::fs::create_dir_all(&folder).expect("there is room");
-    let [path, into] = [&file, &folder].map(|file| file.to_str().expect("its name is text"));
-    RunPlan::draw(9).with_canary().save(&file, "a bug on purpose").expect("there is room");
+    std::fs::create_dir_all(&folder).expect("the scratch directory is writable");
+    let [path, into] = [&file, &folder].map(|file| file.to_str().expect("the path is UTF-8"));
+    RunPlan::draw(9).with_canary().save(&file, "a bug on purpose").expect("the scratch directory is writable");
     let output = sim(&["explain", path, "-o", into, "--runs", "60", "--futures", "3"]);
     let text = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(1), "{output:?}");
@@ -168,10 +169,10 @@ fn a_failing_plan_is_explained() {
         assert!(text.contains(part), "{part:?} is missing in:\n{text}");
     }
     let small = folder.join("to-explain-small.plan");
-    assert!(RunPlan::load(small.to_str().expect("its name is text")).expect("it was written").faults.len() < 5);
+    assert!(RunPlan::load(small.to_str().expect("the path is UTF-8")).expect("it was written").faults.len() < 5);
     let page = std::fs::read_to_string(folder.join("to-explain-small.html")).expect("it was written");
     assert!(page.contains("\"log\",\"INFO\""), "log lines are in the page");
-    assert_eq!(sim(&["explain", "3", "-o", into]).status.code(), Some(0), "nothing is wrong");
+    assert_eq!(sim(&["explain", "3", "-o", into]).status.code(), Some(0), "seed 3 is clean");
 }
 
 /// `sim replay 3 | head -n 1`
@@ -186,7 +187,7 @@ fn closed_stdout_exits_like_sigpipe() {
     drop(child.stdout.take());
     let output = child.wait_with_output().expect("it ends");
     assert_eq!(String::from_utf8_lossy(&output.stderr), "");
-    assert_eq!(output.status.code(), Some(141), "as a program that SIGPIPE ended");
+    assert_eq!(output.status.code(), Some(141), "like a process killed by SIGPIPE");
 }
 
 #[test]

@@ -64,7 +64,7 @@ fn seeds_are_deterministic_across_job_counts_and_processes() {
     let once = sweep(REPEATED, 1, |_, _| ()).hashes;
     assert_eq!(once.len(), 50);
     let distinct: std::collections::BTreeSet<_> = once.values().collect();
-    assert_eq!(distinct.len(), 50, "the hash tells seeds apart");
+    assert_eq!(distinct.len(), 50, "different seeds have different hashes");
     assert_eq!(once, sweep(REPEATED, 2, |_, _| ()).hashes, "again, with two jobs");
     let seeds = format!("{}..{}", REPEATED.start, REPEATED.end);
     let binary = std::env::var_os("SIM_BINARY").unwrap_or(env!("CARGO_BIN_EXE_sim").into());

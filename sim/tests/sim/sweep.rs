@@ -92,7 +92,7 @@ fn merged_shards_equal_the_whole_sweep() {
 #[test]
 fn time_limit_ends_a_sweep_and_records_the_seeds_run() {
     let config = SweepConfig { time_max: Some(Duration::ZERO), ..SweepConfig::all(5..9, 2) };
-    let none = run_sweep(&config, |_, _| panic!("no seed is begun"));
+    let none = run_sweep(&config, |_, _| panic!("no seed is started"));
     assert_eq!((none.seeds, none.end), (0, 5));
     assert_eq!(SweepRecord::new(&config.seeds, config.shard, &none).ran, []);
     let config =

@@ -91,7 +91,7 @@ fn every_operation_fault_and_boot_of_a_run_is_in_its_data() {
         }
         let unread =
             rows(&data, "messages").iter().filter(|row| row[7].as_str().is_some_and(|t| t.contains("cannot be read")));
-        assert_eq!(unread.count(), 0, "every frame can be put into words");
+        assert_eq!(unread.count(), 0, "every frame can be decoded");
     }
 }
 

@@ -15,7 +15,7 @@ pub const HAS_A_REASON: &str = "nothing is refused that had its right all the ti
 /// The first request that was denied without a cause.
 pub fn check(permissions: &AuthModel<'_>, exchanges: &[Exchange]) -> Result<(), Violation> {
     let wrong = exchanges.iter().find(|exchange| is_wrongly_denied(permissions, exchange, exchanges));
-    wrong.map_or(Ok(()), |exchange| Err(exchange.violates(HAS_A_REASON, "every order of the changes allows it")))
+    wrong.map_or(Ok(()), |exchange| Err(exchange.violates(HAS_A_REASON, "every order of the auth changes allows it")))
 }
 
 fn is_wrongly_denied(permissions: &AuthModel<'_>, exchange: &Exchange, all: &[Exchange]) -> bool {

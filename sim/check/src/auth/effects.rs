@@ -35,7 +35,7 @@ pub fn check(permissions: &AuthModel<'_>, exchanges: &[Exchange]) -> Result<(), 
         let writers: Vec<_> = writers.collect();
         let what = format!("{key} became {value:?} at revision {revision}");
         let Some(first) = writers.first() else {
-            let why = format!("{what}, and every request that asked for that has failed or was refused");
+            let why = format!("{what}, but every request for that change failed or was rejected");
             return Err(Violation::new(CHANGES_NOTHING, why, [watch.operation]));
         };
         let authorized = |write: &&Exchange| {

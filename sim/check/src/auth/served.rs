@@ -16,7 +16,7 @@ pub const NEEDS_PERMISSION: &str = "nothing is served without its right";
 /// The first request that was served without permission.
 pub fn check(permissions: &AuthModel<'_>, exchanges: &[Exchange]) -> Result<(), Violation> {
     let wrong = exchanges.iter().find(|exchange| exchange.answer.is_served() && !is_allowed(permissions, exchange));
-    wrong.map_or(Ok(()), |exchange| Err(exchange.violates(NEEDS_PERMISSION, "no order of the changes allows that")))
+    wrong.map_or(Ok(()), |exchange| Err(exchange.violates(NEEDS_PERMISSION, "no order of the auth changes allows it")))
 }
 
 fn is_allowed(permissions: &AuthModel<'_>, exchange: &Exchange) -> bool {

@@ -21,10 +21,10 @@ pub fn check(permissions: &AuthModel<'_>, exchanges: &[Exchange]) -> Result<(), 
             && !permissions.is_auth_off(Possibly, at)
             && !permissions.is_valid(Possibly, at, token)
         {
-            return Err(exchange.violates(ENDS, "the token had ended by then"));
+            return Err(exchange.violates(ENDS, "the token had been invalidated by then"));
         }
         if exchange.answer == AuthResult::Unauthenticated && !permissions.may_be_invalid(at, token) {
-            return Err(exchange.violates(LIVES, "nothing had ended the token"));
+            return Err(exchange.violates(LIVES, "nothing had invalidated the token"));
         }
     }
     Ok(())

@@ -26,22 +26,23 @@ pub fn check(permissions: &AuthModel<'_>, exchanges: &[Exchange]) -> Result<(), 
             };
             match notice {
                 WatchNotice::Event { key, revision, .. } if !since(Possibly, *revision) => {
-                    return Err(
-                        watch.violates(EVENT_IS_AUTHORIZED, &format!("it told of {key} at revision {revision}"))
-                    );
+                    return Err(watch
+                        .violates(EVENT_IS_AUTHORIZED, &format!("the watch delivered {key} at revision {revision}")));
                 }
                 WatchNotice::Event { .. } => {}
                 WatchNotice::Progress(revision) => {
                     progress.push(*revision);
                     if let Some(past) = progress.iter().rev().nth(PROGRESS_MAX).filter(|past| !since(Possibly, **past))
                     {
-                        return Err(watch.violates(ENDS_ON_REVOKE, &format!("it goes on after revision {past}")));
+                        return Err(
+                            watch.violates(ENDS_ON_REVOKE, &format!("the watch continues after revision {past}"))
+                        );
                     }
                 }
                 // The password may have arrived with authentication disabled, or been checked against an old hash.
                 WatchNotice::Denied if matches!(watch.credential, Credential::Password(..)) => {}
                 WatchNotice::Denied if since(Certainly, 0) => {
-                    return Err(watch.violates(ENDS_ON_REVOKE, "it was ended, and had its right all the time"));
+                    return Err(watch.violates(ENDS_ON_REVOKE, "the watch was canceled although it was authorized"));
                 }
                 WatchNotice::Denied => {}
             }

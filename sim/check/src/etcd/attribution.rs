@@ -76,7 +76,7 @@ impl WriteGroup<'_> {
         for (operation, outcome) in &self.completed {
             let mut fits = (0..self.commands.len()).filter(|at| is_response(outcome, &self.commands[*at].1));
             let Some(first) = fits.next() else {
-                let explanation = format!("{write} was answered {outcome}, and the log has no such command");
+                let explanation = format!("{write} returned {outcome}, but the log has no such command");
                 return Err(Violation::new(DURABILITY, explanation, [*operation]));
             };
             let is_certain = fits.next().is_none() && self.completed.len() == 1;
@@ -86,9 +86,9 @@ impl WriteGroup<'_> {
         let Some((index, _)) = self.commands.get(self.unknown as usize) else { return Ok(()) };
         let operations = self.completed.iter().map(|(operation, _)| *operation).chain(self.not_applied.iter().copied());
         let (property, what) = match (self.completed.len() as u64 + self.unknown, self.not_applied.len()) {
-            (0, 0) => (NO_PHANTOM, "no client asked for it"),
-            (_, 0) => (EXACTLY_ONCE, "it took effect more often than clients asked for it"),
-            _ => (NOT_APPLIED_INVISIBLE, "a client that asked for it was told that it was not applied"),
+            (0, 0) => (NO_PHANTOM, "no client requested it"),
+            (_, 0) => (EXACTLY_ONCE, "it took effect more often than clients requested it"),
+            _ => (NOT_APPLIED_INVISIBLE, "it was reported to its client as not applied"),
         };
         Err(Violation::new(property, format!("{write} was applied at index {index}: {what}"), operations))
     }

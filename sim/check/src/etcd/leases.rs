@@ -71,7 +71,7 @@ impl LeaseModel {
             return Ok(());
         }
         let explanation = format!(
-            "lease {id} expired at {expiry:?}; {known} was applied at {:?}, and the lease was still there at {at}, {:?}",
+            "lease {id} expired at {expiry:?}; {known} was applied at {:?}, but the lease still existed at {at}, {:?}",
             known.time, at.time
         );
         Err(Violation::new(NOT_LATE, explanation, []))
@@ -92,7 +92,7 @@ impl LeaseModel {
                 });
                 let mut known = puts.map(|id| self.expiry.get(&id));
                 if known.all(|expiry| expiry.is_some_and(|expiry| *expiry > time)) {
-                    return Err(early_expiry(entry, "all its leases live"));
+                    return Err(early_expiry(entry, "none of its leases has expired"));
                 }
             }
             _ => {}
@@ -117,6 +117,6 @@ impl LeaseModel {
 
 fn early_expiry(entry: &Logged, what: &str) -> Violation {
     let (command, at, response) = (&entry.command, entry.at, &entry.response);
-    let explanation = format!("{command} at {at}, {:?}, was answered {response:?}, and {what}", at.time);
+    let explanation = format!("{command} at {at}, {:?}, returned {response:?}, but {what}", at.time);
     Violation::new(NEVER_EARLY, explanation, [])
 }

@@ -52,7 +52,7 @@ fn check_ascending(mut seen: Vec<SeenPosition>, what: &str) -> Result<(), Violat
         }
         let (at, earlier) = furthest;
         if one.at < at {
-            let explanation = format!("{what} {at} had been seen before, and now it was {}", one.at);
+            let explanation = format!("{what} {at} had already been seen, but a later operation saw {}", one.at);
             return Err(Violation::new(REAL_TIME, explanation, [earlier, one.operation]));
         }
     }

@@ -27,13 +27,13 @@ pub fn check(store: &Store, history: &[Operation]) -> Result<(), Violation> {
 fn check_page(store: &Store, range: &Range, found: &RangeResult) -> Result<(), String> {
     let at = if range.revision == 0 { found.revision } else { range.revision };
     let Some(keys) = store.keys_at(at).filter(|_| found.revision >= at && found.revision <= store.revision()) else {
-        return Err(format!("{range} was answered at revision {}, and there is no such state", found.revision));
+        return Err(format!("{range} was served at revision {}, but there is no such state", found.revision));
     };
     let expected = find(keys, range, found.revision);
     if expected == *found {
         return Ok(());
     }
-    Err(format!("{range} was answered {found:?}; at revision {at} the store had {expected:?}"))
+    Err(format!("{range} returned {found:?}; at revision {at} the store had {expected:?}"))
 }
 
 /// A client requests only revisions that it has seen.
@@ -43,5 +43,5 @@ fn check_error(store: &Store, range: &Range, stale: bool, why: &str) -> Result<(
         FUTURE => stale && range.revision > 0,
         _ => false,
     };
-    if valid { Ok(()) } else { Err(format!("{range} was refused: {why}")) }
+    if valid { Ok(()) } else { Err(format!("{range} was rejected: {why}")) }
 }

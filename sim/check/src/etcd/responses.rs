@@ -18,7 +18,7 @@ pub fn check(log: &[Logged], ticks: &[LogPosition]) -> Result<Store, Violation> 
         let expected = store.apply(&entry.command, entry.at.time);
         if expected != entry.response {
             let (command, at, response) = (&entry.command, entry.at, &entry.response);
-            let explanation = format!("{command} at {at} was answered {response:?}, and the model says {expected:?}");
+            let explanation = format!("{command} at {at} returned {response:?}, but the model returns {expected:?}");
             return Err(Violation::new(FOLLOWS, explanation, []));
         }
     }

@@ -167,9 +167,10 @@ impl WatchChecker<'_> {
     fn check(&mut self, message: &Message) -> Result<(), RuleError> {
         match &message.says {
             MessageKind::Begun => self.start(message.revision),
-            MessageKind::Changes(_) if (1..self.compacted).contains(&self.watch.from) => {
-                Err((COMPACTED_IS_GONE, format!("the history began at {}, and it told {message:?}", self.compacted)))
-            }
+            MessageKind::Changes(_) if (1..self.compacted).contains(&self.watch.from) => Err((
+                COMPACTED_IS_GONE,
+                format!("compacted at {}, but the watch delivered {message:?}", self.compacted),
+            )),
             MessageKind::Changes(events) => {
                 events.iter().try_for_each(|event| self.event(message, event))?;
                 self.check_whole_revision(message, events)
@@ -189,7 +190,7 @@ impl WatchChecker<'_> {
         self.compacted = self.store.compacted_at(revision);
         match self.next.replace(from) {
             None => Ok(()),
-            Some(_) => Err((DELIVERS_CHANGES, "it began twice".to_owned())),
+            Some(_) => Err((DELIVERS_CHANGES, "the watch was created twice".to_owned())),
         }
     }
 
@@ -205,7 +206,7 @@ impl WatchChecker<'_> {
         }
         Err((
             DELIVERS_CHANGES,
-            format!("it told {event:?} at revision {}, and next comes {expected:?}", message.revision),
+            format!("the watch delivered {event:?} at revision {}; expected {expected:?}", message.revision),
         ))
     }
 
@@ -239,13 +240,13 @@ impl WatchChecker<'_> {
     fn progress(&mut self, revision: u64) -> Result<(), RuleError> {
         let next = self.next.unwrap_or(u64::MAX);
         if revision > self.store.revision() || next > revision + 1 {
-            let what = format!("it said that it is at revision {revision}, and goes on with {next}");
+            let what = format!("the watch reported progress to revision {revision}, but its next revision is {next}");
             return Err((PROGRESS_IS_TRUE, what));
         }
         if let Some(missing) = self.pending.last().filter(|next| next.revision <= revision) {
             return Err((
                 PROGRESS_IS_TRUE,
-                format!("it said that it is at revision {revision}, and lacks {missing:?}"),
+                format!("the watch reported progress to revision {revision} without {missing:?}"),
             ));
         }
         self.next = Some(revision + 1);
@@ -259,7 +260,7 @@ impl WatchChecker<'_> {
         }
         Err((
             GAPS_ARE_REPORTED,
-            format!("it goes on with revision {next}, and ended since the history begins at {compacted}"),
+            format!("the watch's next revision is {next}, but it was canceled as compacted at {compacted}"),
         ))
     }
 }

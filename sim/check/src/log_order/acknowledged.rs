@@ -22,7 +22,10 @@ pub(super) fn check<M: Model>(log: &Log<M>, calls: &[Call<M>]) -> Result<(), Vio
             ));
         }
         if entry.response != *response {
-            return lost(format!("answered {response:?}, but the log has {:?} at {term}.{index}", entry.response));
+            return lost(format!(
+                "the response was {response:?}, but the log has {:?} at {term}.{index}",
+                entry.response
+            ));
         }
     }
     Ok(())

@@ -49,7 +49,7 @@ pub fn replay<M: Model>(model: &M, log: &Log<M>, ticks: &[LogPosition], calls: &
         let expected = model.write(&mut state, entry.at, &entry.command);
         if expected != entry.response {
             let explanation = format!(
-                "{:?} at {} was answered {:?}, and the model says {expected:?}",
+                "{:?} at {} returned {:?}, but the model returns {expected:?}",
                 entry.command, entry.at, entry.response
             );
             return Err(Violation::new(FOLLOWS, explanation, writers().get(&entry.serial).copied()));
@@ -78,6 +78,6 @@ fn compare<M: Model>(
         return Ok(());
     }
     let explanation =
-        format!("{query:?} after index {applied:?} was answered {response:?}, the model says {expected:?}");
+        format!("{query:?} after index {applied:?} returned {response:?}, but the model returns {expected:?}");
     Err(Violation::new(READS_FOLLOW, explanation, [call]))
 }

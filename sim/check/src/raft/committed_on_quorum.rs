@@ -83,8 +83,8 @@ impl CommittedOnQuorum {
             }
             let names: Vec<String> = lacking.iter().map(|node| format!("{node:016x}")).collect();
             let explanation = format!(
-                "entry {term}.{index} was reported as committed by {reporter}, but was not on the disks of {}: the others are no \
-                 quorum of any configuration that was in force",
+                "entry {term}.{index} was reported as committed by {reporter}, but was not on the disks of {}: \
+                 the others are not a quorum of any configuration that was in force",
                 names.join(", ")
             );
             return violation(COMMITTED_ON_QUORUM, explanation);

@@ -61,8 +61,8 @@ impl LeaderCompleteness {
             let has = found.map_or_else(|| "nothing".to_owned(), |term| format!("an entry of term {term}"));
             let KnownCommit { term: of, known_in, at: reporter } = committed;
             let explanation = format!(
-                "the leader of term {term}, {at}, has {has} at index {index}, where {knew} knew an entry of term {of} to \
-                 be committed in term {known_in}"
+                "the leader of term {term}, {at}, has {has} at index {index}, where {reporter} knew an entry \
+                 of term {of} to be committed in term {known_in}"
             );
             return violation(LEADER_COMPLETENESS, explanation);
         }

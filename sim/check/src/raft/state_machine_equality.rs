@@ -42,12 +42,12 @@ impl StateMachineEquality {
     pub fn observe_effect(&mut self, at: At, index: u64, effect: Effect) -> Result<(), Violation> {
         let Some((other, before)) = disagreement(&mut self.effects, index, effect, at) else { return Ok(()) };
         let what = match (other.response_hash != effect.response_hash, other.changes_hash != effect.changes_hash) {
-            (true, true) => "answered differently and changed the state differently",
-            (true, false) => "answered differently",
+            (true, true) => "responded differently and changed the state differently",
+            (true, false) => "responded differently",
             _ => "changed the state differently",
         };
         let explanation = format!(
-            "the command at index {index} {what} at {at} than at {before}. Perhaps apply uses something else than the \
+            "the command at index {index} {what} at {at} than at {before}. Perhaps apply depends on more than the \
              command and the state: a field of the state machine, a static, the clock. Or the states differed before"
         );
         violation(STATE_MACHINE_EQUALITY, explanation)

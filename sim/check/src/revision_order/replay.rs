@@ -106,8 +106,7 @@ impl<'a> ReplayedStore<'_, 'a> {
             }
             (Op::Get { key, .. }, Outcome::Get { item: Some(item), .. }) => self.present(revision, key, item, index),
             (Op::Delete { guard: Some(guard), .. }, _) if !guard.condition.holds(None) => {
-                let explanation =
-                    format!("#{index} deleted nothing, and its condition demands that something is there");
+                let explanation = format!("#{index} deleted nothing, but its condition requires the key to exist");
                 Err(Violation::new(CONDITION, explanation, [index]))
             }
             (Op::Get { key, .. } | Op::Delete { key, .. }, _) => self.missing(revision, key, index),
@@ -119,7 +118,7 @@ impl<'a> ReplayedStore<'_, 'a> {
     /// Checks that the last put to `key` was at the `reported` revision, and that the condition did not hold.
     fn missed(&mut self, revision: u64, key: &'a str, reported: Option<u64>, index: usize) -> Result<(), Violation> {
         if self.timeline.history[index].op.condition().is_none_or(|condition| condition.holds(reported)) {
-            let explanation = format!("#{index} missed at revision {revision}, although its condition held");
+            let explanation = format!("#{index} failed at revision {revision}, although its condition held");
             return Err(Violation::new(CONDITION, explanation, self.involved(key, index)));
         }
         if reported.is_none() {

@@ -222,7 +222,7 @@ impl<'a> WriteOrder<'a> {
             let unplaced = unplaced
                 .and_then(|unplaced| unplaced.remove(unplaced.iter().position(|(_, index)| is_equivalent(*index))?));
             let Some((_, index)) = unplaced else {
-                let explanation = format!("revision {revision} deletes {}, but no client asked for it", slot.key);
+                let explanation = format!("revision {revision} deletes {}, but no client requested it", slot.key);
                 let not_applied = self.history.iter().position(|operation| {
                     operation.outcome.is_rejected()
                         && matches!(&operation.op, Op::Delete { key, .. } if key == slot.key)
@@ -289,7 +289,8 @@ impl<'a> WriteOrder<'a> {
                         && operation.outcome.revision().is_some_and(|known| known >= revision)
                 });
                 let explanation = format!(
-                    "{hidden} revisions up to {revision} have no known write, but only {candidates} writes have an unknown outcome"
+                    "{hidden} revisions up to {revision} have no known write, but only {candidates} writes have an \
+                     unknown outcome"
                 );
                 return Err(Violation::new(NO_PHANTOM, explanation, observer));
             }

@@ -22,7 +22,7 @@ fn cluster_time_may_run_slow_or_stop() {
         check_ms(&[(1_000, 1_010, 500), (2_000, 2_010, 1_510), (9_000, 9_010, 1_510), (9_500, 9_510, 2_000)], 0),
         Ok(())
     );
-    assert_eq!(check_ms(&[(1_000, 1_010, 0), (2_000, 2_010, 1_055)], 0), Ok(()), "a clock that is fast by a twentieth");
+    assert_eq!(check_ms(&[(1_000, 1_010, 0), (2_000, 2_010, 1_055)], 0), Ok(()), "a clock that is 5% fast");
 }
 
 #[test]

@@ -69,7 +69,7 @@ impl Run {
     }
 
     fn read(&mut self, range: Range, shown: u64) -> &mut Self {
-        let found = find(self.store.keys_at(shown).expect("it was made"), &range, self.store.revision());
+        let found = find(self.store.keys_at(shown).expect("the revision exists"), &range, self.store.revision());
         let pages = vec![Page { range: range.clone(), found: Ok(found) }];
         self.record(Op::Read { range, stale: false }, Outcome::Read(pages))
     }
@@ -148,7 +148,7 @@ fn a_read_shows_its_revision_and_no_older_one() {
     let mut run = Run::new();
     run.read(of(0), 5);
     let Outcome::Read(pages) = &mut run.history[4].outcome else { panic!("it is a read") };
-    pages[0].found = Ok(find(run.store.keys_at(3).expect("it was made"), &of(0), 3));
+    pages[0].found = Ok(find(run.store.keys_at(3).expect("the revision exists"), &of(0), 3));
     assert_eq!(run.check(), Err(REAL_TIME), "from before the last write");
 }
 
@@ -164,7 +164,7 @@ fn watch_gaps_duplicates_and_false_progress_are_detected() {
     assert_eq!(watch(vec![(0, MessageKind::Compacted(5))]), Err(GAPS_ARE_REPORTED), "nobody has compacted");
     let MessageKind::Changes(mut events) = run.changes(0..2) else { panic!("they are changes") };
     events[0].before = None;
-    assert_eq!(watch(vec![(3, MessageKind::Changes(events))]), Err(DELIVERS_CHANGES), "nothing before it");
+    assert_eq!(watch(vec![(3, MessageKind::Changes(events))]), Err(DELIVERS_CHANGES), "no prev_kv");
 }
 
 #[test]
@@ -196,7 +196,7 @@ fn lease_expires_neither_early_nor_late() {
     run.write(Write::Renew(vec![7]));
     let last = run.log.last_mut().expect("the renewal");
     last.response.outcome = Ok(WriteOutput::Ttls(vec![0]));
-    let written = attribution::check(&run.log[..0], &[]).expect("nothing is wrong with nothing");
+    let written = attribution::check(&run.log[..0], &[]).expect("an empty log is valid");
     let early = leases::check(&run.log, &[], &run.history, &written).map_err(|violation| violation.property);
     assert_eq!(early, Err(NEVER_EARLY));
 }

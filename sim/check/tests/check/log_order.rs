@@ -214,7 +214,7 @@ fn reads_follow_from_the_log() {
         read(2, (70, 80), 1, Some(6), 5),
         stale(read(2, (70, 80), 1, Some(5), 13)),
     ] {
-        let found = check(&Sum, &usual(), &with(5, other)).expect_err("a wrong answer");
+        let found = check(&Sum, &usual(), &with(5, other)).expect_err("a wrong response");
         assert_eq!((found.property, found.operations), (READS_FOLLOW, vec![5]));
     }
 }
@@ -285,7 +285,7 @@ fn model_applies_ticks_between_commands() {
     let log = [entry(1, 1), entry(3, 1), entry(4, 2)];
     let reads = [(1, 1), (2, 0), (3, 1), (4, 2), (5, 0)].map(|(applied, sum)| read(1, (1, 2), 1, Some(applied), sum));
     let ticks = [position(1, 2), position(1, 5)];
-    replay(&Sum, &log, &ticks, &reads).expect("it begins again at 2 and at 5");
-    let found = replay(&Sum, &log, &ticks[1..], &reads).expect_err("it did not begin again at 2");
+    replay(&Sum, &log, &ticks, &reads).expect("the sum is reset at 2 and at 5");
+    let found = replay(&Sum, &log, &ticks[1..], &reads).expect_err("the sum was not reset at 2");
     assert_eq!(found.property, READS_FOLLOW);
 }

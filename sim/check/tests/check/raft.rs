@@ -73,7 +73,7 @@ fn committed_immutable() {
 fn monotonic() {
     let progress = |term, commit, applied| Progress { term, commit, applied };
     let mut oracle = Monotonic::default();
-    oracle.observe(at(1, 10), 1, Progress::default()).expect("a blank node");
+    oracle.observe(at(1, 10), 1, Progress::default()).expect("an empty node");
     oracle.observe(at(1, 20), 1, progress(2, Some(5), Some(4))).expect("progress");
     oracle.observe(at(1, 30), 1, progress(2, Some(5), Some(4))).expect("the same");
     oracle.observe(at(2, 30), 1, progress(1, None, None)).expect("another node");
@@ -98,26 +98,26 @@ fn votes_are_cast_once() {
 #[test]
 fn votes_are_durable_before_they_are_sent() {
     let mut oracle = DurableVote::default();
-    oracle.observe_disk(at(1, 10), None).expect("nothing told");
+    oracle.observe_disk(at(1, 10), None).expect("nothing was sent");
     oracle.observe_sent(at(1, 20), 2);
     oracle.observe_sent(at(1, 30), 1);
     oracle.observe_disk(at(1, 40), Some(2)).expect("durable");
-    oracle.observe_disk(at(1, 40), Some(3)).expect("durable, and not told yet");
+    oracle.observe_disk(at(1, 40), Some(3)).expect("durable, and not sent yet");
     oracle.observe_disk(at(2, 40), None).expect("another node");
     assert_eq!(property(oracle.observe_disk(at(1, 50), Some(1))), DURABLE_VOTE);
     assert_eq!(property(oracle.observe_disk(at(1, 50), None)), DURABLE_VOTE);
-    oracle.observe_start(at(1, 60), Some(2)).expect("it goes on where it was");
+    oracle.observe_start(at(1, 60), Some(2)).expect("it resumes in its term");
     assert_eq!(property(oracle.observe_start(at(1, 70), None)), DURABLE_VOTE);
 }
 
 #[test]
 fn a_follower_keeps_what_it_has_acknowledged() {
     let mut oracle = MatchStays::default();
-    oracle.observe_log(at(2, 10), 2, 0, None).expect("nothing is counted on");
+    oracle.observe_log(at(2, 10), 2, 0, None).expect("nothing has been matched");
     oracle.observe_matched(at(1, 20), 3, 2, 7);
     oracle.observe_matched(at(1, 30), 3, 2, 6);
     oracle.observe_log(at(2, 40), 2, 3, Some(7)).expect("it has it");
-    oracle.observe_log(at(2, 40), 2, 4, Some(5)).expect("another leader took it out");
+    oracle.observe_log(at(2, 40), 2, 4, Some(5)).expect("a newer leader truncated it");
     oracle.observe_log(at(3, 40), 3, 3, None).expect("another node");
     assert_eq!(property(oracle.observe_log(at(2, 50), 2, 3, Some(6))), MATCH_STAYS);
     assert_eq!(property(oracle.observe_log(at(2, 50), 2, 3, None)), MATCH_STAYS);
@@ -143,9 +143,9 @@ fn command_has_the_same_effect_on_every_replica() {
     oracle.observe_effect(at(2, 20), 4, effect(1, 2)).expect("the same elsewhere");
     oracle.observe_effect(at(2, 30), 5, effect(3, 4)).expect("another command");
     for (other, what) in [
-        (effect(9, 2), "answered differently at"),
+        (effect(9, 2), "responded differently at"),
         (effect(1, 9), "changed the state differently at"),
-        (effect(9, 9), "answered differently and changed the state differently at"),
+        (effect(9, 9), "responded differently and changed the state differently at"),
     ] {
         let found = oracle.clone().observe_effect(at(3, 40), 4, other).expect_err("another effect");
         assert_eq!(found.property, STATE_MACHINE_EQUALITY);

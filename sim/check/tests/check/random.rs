@@ -148,8 +148,8 @@ fn agrees_with_brute_force() {
             assert!(!matches!(found, Verdict::Inconclusive { .. }));
         }
     }
-    assert!(valid > 8_000 && invalid > 8_000, "{valid} right, {invalid} wrong");
-    assert!(missed * 50 < valid + invalid, "without a log, {missed} wrong histories pass");
+    assert!(valid > 8_000 && invalid > 8_000, "{valid} valid, {invalid} invalid");
+    assert!(missed * 50 < valid + invalid, "without a log, {missed} invalid histories pass");
 }
 
 fn show(history: &[Operation], log: &[LogWrite], found: &impl std::fmt::Debug) -> String {
@@ -217,9 +217,9 @@ fn checkers_scale_to_100_000_operations() {
     };
     let run = run(1, options);
     let start = Instant::now();
-    let summary = revision_order::check(&run.history, with(&run.log)).expect("a right history");
+    let summary = revision_order::check(&run.history, with(&run.log)).expect("a valid history");
     assert!(summary.acknowledged > 40_000);
-    revision_order::check(&run.history, Evidence::default()).expect("a right history");
+    revision_order::check(&run.history, Evidence::default()).expect("a valid history");
     let took = start.elapsed();
     // A quadratic algorithm would take minutes.
     assert!(took < Duration::from_secs(10), "took {took:?}");
