@@ -22,8 +22,7 @@ pub(super) const CHANGES_NOTHING: &str = "a transaction that is refused for the 
 const STAYS_NEAR_LIMIT: &str = "the history stays near its limit under batched writes";
 const LEAVES_NO_ROWS: &str = "a revoked lease leaves no rows";
 
-/// The readable history is at most this multiple of its limit plus the largest entry: compaction lags by one mark and
-/// write.
+/// The readable history is at most this factor times (limit + largest entry): compaction runs at marks, before writes.
 const HISTORY_FACTOR: u64 = 2;
 /// The extra rows of a range read: the compaction state, and the counters and a range tombstone per batch of keys.
 const RANGE_ROWS: u64 = 32;

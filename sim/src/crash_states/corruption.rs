@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
 use quorate_core::log::format::{BLOCK_BYTES, parse_segment_name, segment_name};
+use quorate_sim::platform::SimRuntime;
 
 use super::content::CrashImage;
 use super::disk::RecordingDisk;
 use super::node::{CrashPlatform, NodeStorage, OpenFailure, RecoveredState, data_dir, fresh_identity};
 use super::script::{CrashHistory, record};
 use super::{CrashEffort, PlantedBug};
-use quorate_sim::platform::SimRuntime;
 
 const BLOCK: usize = BLOCK_BYTES as usize;
 

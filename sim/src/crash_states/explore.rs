@@ -5,6 +5,8 @@ use std::fmt;
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
+use quorate_sim::SplitMix;
+use quorate_sim::platform::SimRuntime;
 
 use super::content::CrashImage;
 use super::disk::{PowerLossPoint, RecordingDisk};
@@ -13,8 +15,6 @@ use super::model::DurabilityModel;
 use super::node::{CrashPlatform, NodeStorage, RecoveredState, fresh_identity};
 use super::script::{CrashHistory, record, write_more};
 use super::{CrashEffort, PlantedBug};
-use quorate_sim::SplitMix;
-use quorate_sim::platform::SimRuntime;
 
 /// The result of one history.
 #[derive(Clone, Debug, Default)]

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::content::{CrashImage, SECTOR_BYTES, SectorRef, SparseFile, bytes_of, hash_of, to_sector};
 use quorate_sim::SplitMix;
+
+use super::content::{CrashImage, SECTOR_BYTES, SectorRef, SparseFile, bytes_of, hash_of, to_sector};
 
 /// A sector that was being written may be torn at every multiple of this many bytes.
 const TEAR_BYTES: usize = 64;

@@ -34,11 +34,11 @@ use std::fmt;
 use std::process::ExitCode;
 use std::sync::{Mutex, PoisonError};
 
+use quorate_sim::platform::run;
+
 pub use corruption::CorruptionReport;
 pub use explore::CrashReport;
 use script::CrashHistory;
-
-use quorate_sim::platform::run;
 
 /// A planted bug. Each must be found; otherwise the enumeration proves nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

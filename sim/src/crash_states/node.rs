@@ -27,10 +27,10 @@ use quorate_core::log::format::{BLOCK_BYTES, LogIdentity};
 use quorate_core::log::writer::LogOptions;
 use quorate_core::snapshot::Manifest;
 use quorate_core::{Context, Entry, LogId, NodeId, StateMachine, StateMut, StateRef, StoredMembership, Vote};
-
-use super::disk::RecordingDisk;
 use quorate_sim::Trace;
 use quorate_sim::platform::{Network, SimNet, SimRuntime};
+
+use super::disk::RecordingDisk;
 
 type C = Types<SimRuntime>;
 

@@ -12,13 +12,13 @@ use openraft_rt::AsyncRuntime;
 use quorate_core::bootstrap::{BootstrapRecord, FILE_NAME, FORMER_FILE_NAME};
 use quorate_core::log::record::Record;
 use quorate_core::{Entry, FEATURE_LEVEL, LogId, Member, Membership, NodeId, Payload, Vote};
+use quorate_sim::platform::SimRuntime;
 
 use super::PlantedBug;
 use super::content::CrashImage;
 use super::disk::{PowerLossPoint, RecordingDisk};
 use super::model::{DurabilityModel, ScriptMark, apply_entry};
 use super::node::{CrashPlatform, NodeStorage, RecoveredState, StoreContent, fresh_identity};
-use quorate_sim::platform::SimRuntime;
 
 /// How a process ends before the next one starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
