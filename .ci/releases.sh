@@ -5,7 +5,7 @@ latest_release=0780322eff3ba02be64be6f3beaa461601d5de5e
 # The oldest release from which a cluster can be upgraded node by node.
 oldest_release=07010118b4b4c166851fdeaeb2f042fc8301e137
 
-# unpack_release <commit>: sets $source to a directory with its files, outside of this tree and its cargo configuration.
+# unpack_release <commit>: sets $source to a checkout of the release, outside this tree and its cargo configuration.
 unpack_release() {
     git cat-file -e "$1" 2>/dev/null || timeout 60 git fetch --quiet origin "$1" ||
         not_run "this clone does not have the release $1, and cannot fetch it"
@@ -17,10 +17,10 @@ unpack_release() {
 build_release() {
     local built="$CARGO_TARGET_DIR/debug" target="$CARGO_TARGET_DIR/releases/build" package flags=()
     unpack_release "$1"
-    # The dependencies that have not changed since the release are not built again.
+    # Reuse the dependencies that have not changed since the release.
     rm -rf "$target" && mkdir -p "$target/debug/deps"
     (
-        # Cargo's lock: clippy may be writing there.
+        # Take cargo's lock: clippy may be writing to the directory.
         flock 9
         cp -a "$built/.fingerprint" "$built/build" "$target/debug"
         find "$built/deps" -regex '.*\.\(rlib\|rmeta\|so\|d\)' ! -name 'libquorate*' ! -name 'libsim-*' -exec cp -at "$target/debug/deps" {} +
@@ -47,14 +47,14 @@ describe_api() {
     local target="$CARGO_TARGET_DIR/semver" published crate packages=()
     published="$(cargo metadata --no-deps --format-version 1 --locked | jq -r '.packages[] | select(.publish != []).name')"
     for crate in $published; do packages+=(--package "$crate"); done
-    # Only the dependencies are shared. Cargo would take our crates from the other commit as fresh.
+    # Only the dependencies are shared. Cargo would treat our crates from the other commit as fresh.
     rm -rf "$target"/debug/.fingerprint/quorate* "$target/doc"
     RUSTC_BOOTSTRAP=1 RUSTDOCFLAGS="--cfg madsim -Z unstable-options --output-format json --document-private-items \
         --document-hidden-items --cap-lints allow" cargo doc --quiet --lib --no-deps --locked --target-dir "$target" "${packages[@]}"
     mv "$target/doc" "$1"
 }
 
-# reexports <rustdoc JSON>: prints the public paths that re-export an item of another crate. cargo-semver-checks does not see them.
+# reexports <rustdoc JSON>: prints the public re-exports of other crates' items, which cargo-semver-checks misses.
 reexports() {
     jq -r '.index as $items
         | def walk($path):

@@ -8,9 +8,9 @@ step_prepare() {
         cc gcc g++ g++
         # Some tests trace the system calls of a real node, or give each node its own address.
         strace strace ip iproute2
-        # The commands of the docs are run as they are written.
+        # The documented commands are run verbatim.
         curl curl jq jq ps procps openssl openssl script bsdutils
-        # Some tests make their own file systems for data directories.
+        # Some tests create their own file systems for data directories.
         mkfs.ext4 e2fsprogs mkfs.xfs xfsprogs mkfs.btrfs btrfs-progs
         # make builds the container image.
         make make
@@ -37,8 +37,8 @@ step_upgrade() {
     upgrade_from "$latest_release"
 }
 
-# finds_planted_bug <arguments of cargo test...>: with the feature `bug`, the simulated test of the example project must fail, name the
-# property, and leave the plan and the page of a small run. Without the feature, that plan must pass.
+# finds_planted_bug <arguments of cargo test...>: with the feature `bug`, the example project's simulated test must
+# fail, name the property, and write the plan and the timeline of a shrunk run. Without it, that plan must pass.
 finds_planted_bug() {
     local output plan
     if output="$(cargo test --locked --test simulated --features bug "$@" 2>&1)"; then
@@ -56,14 +56,14 @@ step_example() {
     finds_planted_bug --workspace
 }
 
-# Runs a real control plane of Kubernetes on three nodes.
+# Runs a real Kubernetes control plane on three nodes.
 step_kubernetes() {
     need_conda kubernetes-server=1.34.3 kubernetes-client=1.34
     need_test_binary
     tests/kubernetes/run "$quorate" "$conda"
 }
 
-# with_tools <script> [arguments...]: runs a script that installs other programs, and tries them on the binary of the tests.
+# with_tools <script> [arguments...]: runs a script that installs third-party tools and tests the binary with them.
 with_tools() {
     need_test_binary
     "$1" "$quorate" "$cache" "${@:2}"
@@ -112,13 +112,13 @@ step_fuzz_build() {
     from_crates cargo-fuzz 0.13.2
     # libFuzzer's instrumentation needs a nightly flag. With this variable the pinned stable compiler accepts it.
     export RUSTC_BOOTSTRAP=1
-    # Its own directory, so that it does not wait for the lock of another build.
+    # A separate directory, to avoid waiting for the lock of another build.
     export CARGO_TARGET_DIR="$CARGO_TARGET_DIR/fuzz"
     cargo fuzz build --fuzz-dir fuzz
 }
 
 fuzz_target() { # <target>
-    # New inputs are written to the first folder. The committed corpus is only read.
+    # New inputs go to the first folder. The committed corpus is read-only.
     local found="$CARGO_TARGET_DIR/found/$1" seconds="${FUZZ_SECONDS:-10}" output status=0
     mkdir -p "$found"
     output="$(timeout $((seconds + 120)) cargo fuzz run --fuzz-dir fuzz "$1" "$found" "fuzz/corpus/$1" -- \
@@ -127,8 +127,8 @@ fuzz_target() { # <target>
     return "$status"
 }
 
-# A short run, which shows that the targets build and find nothing at once. Earlier findings are in the corpus, which
-# `cargo test` replays.
+# A smoke test: the targets build and find nothing quickly. Earlier findings are in the corpus, which `cargo test`
+# replays.
 step_fuzz() {
     step_fuzz_build
     export -f fuzz_target
@@ -146,7 +146,7 @@ step_old_upgrade() {
     upgrade_from "$oldest_release"
 }
 
-# Builds the example project as its user would: outside of this repository, with its own lock file and configuration.
+# Builds the example project as a user would: outside this repository, with its own lock file and configuration.
 step_outside() {
     local project="$scratch/outside"
     cp -r tests/outside "$project"
@@ -199,8 +199,8 @@ step_neighbours() {
     tests/neighbours/run "$quorate" "$cache"
 }
 
-# Tests that are ignored because they take minutes; each says why. They run one at a time, because each can keep two cores or the
-# disk busy, and some have deadlines.
+# Tests that are ignored because they take minutes. They run one at a time, because each can saturate two cores or the
+# disk, and some have deadlines.
 step_long() {
     selected_tests --tests -- --ignored --skip upgrade::from_ --skip containers:: --test-threads 1
 }
@@ -213,7 +213,7 @@ step_containers() {
 # sweep <tenths of SWEEP_SEEDS> [flags...]: `cargo test` ran the first thousand seeds.
 sweep() {
     local total="${SWEEP_SEEDS:-20000}"
-    # 45 minutes, and as much again for each further 20,000 seeds.
+    # 45 minutes per 20,000 seeds.
     local seeds=$(($1 * total / 10)) limit=$((2700 * ((total + 19999) / 20000)))
     cargo build --profile dist --locked --package sim
     timeout --foreground "$limit" "$CARGO_TARGET_DIR/dist/sim" sweep --seeds "1000..$((1000 + seeds))" --jobs "$(nproc)" "${@:2}"

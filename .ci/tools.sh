@@ -2,7 +2,7 @@
 # Installs the tools that the steps need, and builds the binaries that they test.
 
 . tests/tools.sh
-# Where the steps and the test scripts install programs.
+# Where the steps and the test scripts install tools.
 cache="$CARGO_TARGET_DIR/tools"
 
 # need <command> <apt package> [<command> <apt package>...]
@@ -19,8 +19,8 @@ need() {
     "${sudo[@]}" apt-get install -qq -y --no-install-recommends "${missing[@]}" >/dev/null
 }
 
-# from_crates <crate> <version>: installs a program from crates.io once, and adds it to PATH. It is not optimised, which would take
-# longer than its work.
+# from_crates <crate> <version>: installs a tool from crates.io once, and adds it to PATH. The build is unoptimised,
+# because optimising would take longer than the tool's work.
 from_crates() {
     local root="$cache/$1-$2"
     if [ ! -x "$root/bin/$1" ]; then

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Shared by the steps of .ci/run and the test scripts: how a check gets a program, and what it does without one.
+# Shared by the steps of .ci/run and the test scripts: how a check installs a tool, and what it does without the tool.
 
 # skip <why>: reports a check that cannot run on this machine. With CI=true that is a failure, and ends the script.
 skip() {
@@ -13,8 +13,8 @@ not_run() {
     exit 0
 }
 
-# from_conda <package=version...>: installs the packages in $cache, unless they are there, and sets $conda to the folder with their
-# programs. Fails if they cannot be installed.
+# from_conda <package=version...>: installs the packages in $cache unless they are there, and sets $conda to the folder
+# with their binaries. Fails if they cannot be installed.
 from_conda() {
     local prefix="$cache/conda-${1%%=*}"
     conda="$prefix/bin"

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# What the scripts NAME/run have in common. Each begins like this:
+# Shared by the scripts NAME/run, each of which starts like this:
 #
 #     . "$(dirname "$0")/../lib.sh"
 #     begin "$@"
@@ -13,8 +13,8 @@ here="$(dirname "$script")"
 declare -A pids api peer
 scheme=http curl_tls=()
 
-# begin <binary> <cache>: sets $binary and $cache, and goes to a new $directory.
-# When the script ends, all that it has started is killed. The directory is removed, unless KEEP is set.
+# begin <binary> <cache>: sets $binary and $cache, and changes to a new $directory.
+# On exit, all started processes are killed, and the directory is removed unless KEEP is set.
 begin() {
     if [ "$#" -lt 2 ] || [ ! -f "$1" ] || [ ! -x "$1" ]; then
         echo "usage: $0 BINARY CACHE, where BINARY is the program quorate (or etcd), and CACHE is a folder for what is installed" >&2
@@ -37,15 +37,15 @@ finish() {
     exit "$status"
 }
 
-# fail <what was expected>: says so with the ends of all logs, and ends the script.
+# fail <what was expected>: prints the message and the tails of all logs, and exits.
 fail() {
     echo "FAILED: $1"
     tail -n 15 -- "$directory"/*.log
     exit 1
 }
 
-# private_network [more flags of unshare...]: runs the script again from its start, in a network that has only its own loopback.
-# Install first: no registry is in reach there.
+# private_network [more flags of unshare...]: reruns the script in a network namespace that has only loopback.
+# Install first: no registry is reachable from there.
 private_network() {
     [ -z "${IN_PRIVATE_NETWORK:-}" ] || return 0
     local unshare=(unshare --net "$@")
@@ -57,8 +57,8 @@ private_network() {
 
 # ---- Installing
 
-# install_once <folder> <what it is> <command...>: runs the command in the empty folder $cache/<folder>, unless that was done before.
-# If it fails, the script ends as not run.
+# install_once <folder> <description> <command...>: runs the command once, in the empty folder $cache/<folder>.
+# If the command fails, the script is reported as not run.
 install_once() {
     local there="$cache/$1" what="$2"
     shift 2
@@ -73,7 +73,7 @@ install_once() {
     wait $! || not_run "this machine cannot install $what; see $there.log"
 }
 
-# debian_apt <suite> <arguments of apt-get...>: with lists of its own in ./apt, so that the system stays as it is.
+# debian_apt <suite> <arguments of apt-get...>: uses private lists in ./apt, so that the system is unchanged.
 debian_apt() {
     local suite="$1" mirror
     shift
@@ -122,7 +122,7 @@ make_venv() {
 
 # ---- Processes
 
-# start <name> <command...>: in the background, with a log of that name.
+# start <name> <command...>: runs the command in the background, logging to <name>.log.
 start() {
     local name="$1"
     shift
@@ -134,7 +134,7 @@ stop() { # <name> [signal]
     { kill "-${2:-KILL}" "${pids[$1]}" && wait "${pids[$1]}"; } 2>/dev/null || true
 }
 
-# eventually <seconds> <command...>: repeats the command until it succeeds. Its last output is in last-try.log.
+# eventually <seconds> <command...>: retries the command until it succeeds. The last output is in last-try.log.
 eventually() {
     local deadline=$((SECONDS + $1))
     shift
@@ -144,7 +144,7 @@ eventually() {
     done
 }
 
-# Prints a port, never the same twice. The system gives none of these to outgoing connections, so it is still free after a restart.
+# Prints an unused port, never the same twice. It is outside the ephemeral range, so it is still free after a restart.
 free_port() {
     local port
     while port="$(shuf -n 1 -i 12000-31999)"; do
@@ -155,8 +155,8 @@ free_port() {
 
 # ---- TLS
 
-# The next clusters use TLS between nodes, and with clients, which must have a certificate. Sets $scheme, $curl_tls (flags), and
-# $tls: a folder with ca.pem, NAME.pem and NAME-key.pem. openssl makes them, so they owe nothing to the program that is tested.
+# Enables peer TLS and client TLS with certificates for later clusters. Sets $scheme, $curl_tls (flags) and $tls, a
+# folder with ca.pem, NAME.pem and NAME-key.pem. openssl creates them, independently of the binary under test.
 use_tls() {
     scheme=https tls="$directory/tls"
     curl_tls=(--cacert "$tls/ca.pem" --cert "$tls/client.pem" --key "$tls/client-key.pem")
@@ -165,7 +165,7 @@ use_tls() {
     certify client ca extendedKeyUsage=clientAuth
 }
 
-# certify <name> [<its CA> <extensions...>]: makes a certificate, unless it is there. Without a CA it is one.
+# certify <name> [<its CA> <extensions...>]: creates a certificate unless it exists. Without a CA, creates a CA.
 certify() {
     [ ! -e "$tls/$1.pem" ] || return 0
     local flags=() extension
@@ -175,7 +175,7 @@ certify() {
         -keyout "$tls/$1-key.pem" -out "$tls/$1.pem" 2>"$directory/openssl.log" || fail "openssl makes a certificate for $1"
 }
 
-# tls_flags <name>: sets $tls_flags for a node, of Quorate or etcd. There are none without `use_tls`.
+# tls_flags <name>: sets $tls_flags for a Quorate or etcd node. Empty without `use_tls`.
 tls_flags() {
     tls_flags=()
     [ "$scheme" = https ] || return 0
@@ -184,7 +184,7 @@ tls_flags() {
     if is_etcd; then tls_flags+=(--peer-client-cert-auth); fi
 }
 
-# ---- A cluster of $binary, which may also be etcd: that shows which tests fail there too
+# ---- A cluster of $binary, which may also be etcd, to show which tests fail there too
 
 is_etcd() {
     [[ "$("$binary" --version)" = "etcd Version"* ]]
@@ -208,7 +208,7 @@ give_addresses() { # <name>
     : "${api[$1]:=127.0.0.1:$(free_port)}" "${peer[$1]:=127.0.0.1:$(free_port)}"
 }
 
-# start_node <name> [flags...]: starts or restarts a node of the last cluster. It has etcd's timeouts, which suit a busy machine.
+# start_node <name> [flags...]: starts or restarts a node of the last cluster. etcd's timeouts suit a busy machine.
 start_node() {
     local node="$1" timeout_ms="${ELECTION_TIMEOUT_MS:-1000}"
     local flags=(--name "$node" --data-dir "$directory/$node" --initial-cluster "$initial_cluster")
@@ -224,7 +224,7 @@ start_node() {
     start "$node" "$binary" "${flags[@]}" "${tls_flags[@]}" "${@:2}"
 }
 
-# start_with_etcds_flags <name> [flags...]: as the user of etcd starts a node. It is alone, unless flags or variables name others.
+# start_with_etcds_flags <name> [flags...]: starts a node as an etcd user would; single unless told about other members.
 start_with_etcds_flags() {
     local node="$1" dialect=()
     is_etcd || dialect=(--dialect etcd)
@@ -238,7 +238,7 @@ are_ready() { # <names...>
     for node in "$@"; do curl -sSf --max-time 5 "${curl_tls[@]}" "$scheme://${api[$node]}/readyz" || return; done
 }
 
-# Prints the name of the node that leads. Call need_etcd35 first.
+# Prints the leader's name. Call need_etcd35 first.
 leader() {
     local node status
     for node in "${nodes[@]}"; do

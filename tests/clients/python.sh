@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Runs the suite that a client from PyPI has in its source distribution.
+# Runs the test suite in the source distribution of a client from PyPI.
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 
 # need_suite <package> <version> <more requirements...>: installs the package, and sets $suite to its source.
@@ -14,8 +14,8 @@ unpack_sdist() { # <package> <version>
     tar -xf "$1-$2.tar.gz" --strip-components 1 --no-same-owner
 }
 
-# The suites expect what the tool pifpaf starts: three nodes with these names, the first at etcd's port. They check with etcdctl.
-# One finds nodes by name to pause them, so the processes of the machine are hidden from it, as well as the network.
+# The suites expect pifpaf's cluster: three nodes with these names, the first at etcd's port. They check with etcdctl.
+# One suite finds nodes by name to pause them, so the machine's processes are hidden from it, like the network.
 start_cluster_for_suite() {
     need_etcd35
     private_network --pid --fork --kill-child --mount-proc

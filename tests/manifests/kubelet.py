@@ -1,9 +1,9 @@
-"""Stands in for a machine of Kubernetes: runs each pod as a process, probes it, and reports its status.
+"""Stands in for a kubelet: runs each pod as a process, probes it, and reports its status.
 
     kubelet.py API_SERVER BINARY
 
 A pod named NAME-N gets the address 127.0.1.N+1, and a volume claim or a secret is a folder in ./volumes. A pod does not run while there is a
-file ./broken/POD. The file ./events gets a line whenever a pod that runs is stopped on request: its name, and how many others were ready.
+file ./broken/POD. The file ./events gets a line whenever a running pod is stopped on request: its name, and how many others were ready.
 ./POD.env has the variables of a pod.
 """
 
@@ -18,7 +18,7 @@ import urllib.request
 
 server, binary = sys.argv[1:]
 PODS = "/api/v1/namespaces/default/pods"
-# The API server of the test has signed its own certificate, and a kubelet checks none when it probes.
+# The test's API server has a self-signed certificate, and a kubelet's probes verify no certificates.
 opener = urllib.request.build_opener(
     urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=ssl._create_unverified_context())
 )

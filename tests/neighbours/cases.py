@@ -17,9 +17,9 @@ class Case:
     name: str
     run: Callable
     needs: tuple
-    # The outcome without which the case has not measured what its name says.
+    # The outcome that must occur, or the case has not measured what its name says.
     expects: str | None
-    # How much longer than other cases it may take.
+    # How much longer than other cases this one may take.
     extra_s: int
 
 
@@ -49,7 +49,7 @@ def base64(text):
 
 EVERYTHING = ("\0", "\0")
 WORK_BUDGET, RESPONSE_SIZE = "refused: work budget", "refused: response size"
-# A response may take 96 MiB, and a key counts as 160 bytes more than it has.
+# A response may take 96 MiB, and each key counts with an overhead of 160 bytes.
 KEYS_THAT_FIT = (96 << 20) // (160 + len(key(0)) + len(VALUE)) * 99 // 100
 LARGEST_RANGE = Rpc("KV/Range", get(*first(KEYS_THAT_FIT)))
 LARGEST_PUT = Rpc("KV/Put", put("blob", bytes(scaled((1536 << 10) - 1024)), prev_kv=True))

@@ -114,7 +114,7 @@ class Cluster:
         return [death for node in self.nodes if (death := node.death())]
 
     async def call(self, request, node=None):
-        """For preparations: retries until the request succeeds, and returns the response's body."""
+        """For setup: retries until the request succeeds, and returns the response's body."""
         deadline, outcome = time.monotonic() + 30, None
         while time.monotonic() < deadline and not self.deaths():
             try:

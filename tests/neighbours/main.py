@@ -20,7 +20,7 @@ from cluster import CAP_MIB, Cluster, Failure
 from noise import Noise
 
 DURATION_S = float(os.environ.get("DURATION", 2))
-# How long the requests in flight at a case's deadline, and then the work that they leave behind, are waited for.
+# How long to wait for the requests in flight at a case's deadline, and then for the work that they leave behind.
 FINISHES_WITHIN_S, SETTLES_WITHIN_S = 20, 3
 
 

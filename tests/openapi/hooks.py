@@ -1,4 +1,4 @@
-"""Bounds the requests that would last or do harm, adds two checks, and notes which operations have succeeded."""
+"""Bounds blocking or harmful requests, adds two checks, and records which operations have succeeded."""
 
 import itertools
 import json
@@ -11,7 +11,7 @@ from document import validate
 
 LINES = "application/x-ndjson"
 MESSAGES_MAX = 20
-# A watch is left when it has been silent for so many seconds.
+# A watch is closed after this many seconds of silence.
 SILENT_S = 0.05
 TURNS = itertools.cycle([True, False])
 
@@ -28,13 +28,13 @@ def before_call(ctx, case, kwargs):
         for name in "lease", "revision":
             case.query.pop(name, None)
     elif label == "POST /locks/{name}":
-        # A lock that is held would keep the request waiting. A wait that is invalid stays.
+        # A held lock would block the request. An invalid `wait` is kept.
         if not isinstance(body, (dict, list, str, int, float, type(None))) or body in ("", b""):
             case.body, case.media_type = {"wait": 0}, "application/json"
         elif isinstance(body, dict) and is_wait(body.get("wait")):
             body["wait"] = 0.01 if body.get("wait") else 0
     elif label == "POST /cluster/nodes" and isinstance(body, dict) and isinstance(body.get("peer_addrs"), list):
-        # Only walk.py adds a member. An address at which no node waits would be a 503, after a timeout.
+        # Only walk.py adds a member. An address without a waiting node would cause a 503 after a timeout.
         body["peer_addrs"] = [os.environ["OWN_PEER"] if ":" in str(one) and isinstance(one, str) else one for one in body["peer_addrs"]]
 
 
@@ -43,7 +43,7 @@ def is_wait(value):
 
 
 def leave_watch(response, **_):
-    """Takes the first messages for the whole answer."""
+    """Treats the first messages as the whole response."""
     if response.status_code != 200 or response.request.method != "GET":
         return
     end = b"\n" if response.headers["content-type"] == LINES else b"\n\n"
@@ -60,7 +60,7 @@ def leave_watch(response, **_):
 
 
 class Replay:
-    """Stands for the connection: schemathesis reads server-sent events from there."""
+    """Replaces the connection: schemathesis reads server-sent events from there."""
 
     def __init__(self, content, raw):
         self.content, self.raw = content, raw
@@ -81,7 +81,7 @@ def after_call(ctx, case, response):
 
 
 def described(case, response):
-    """The content that the document describes for this answer, if any."""
+    """The content that the document describes for this response, if any."""
     content_type = response.headers.get("content-type", [""])[0]
     responses = case.operation.definition.raw["responses"] if case.method.upper() == case.operation.method.upper() else {}
     found = responses.get(str(response.status_code), {})

@@ -1,4 +1,4 @@
-"""Calls the operations that succeed only in a certain order, and checks their answers. The argument is the address of a node that waits."""
+"""Calls the operations that succeed only in a certain order, and checks them. Takes a waiting node's address."""
 
 import itertools
 import os
@@ -22,7 +22,7 @@ CHECKS = [
 
 
 def call(name, status=200, **parts):
-    """Tries again while the cluster is busy with a change of its members."""
+    """Retries while a membership change is in progress."""
     deadline = time.monotonic() + 60
     while True:
         case = API.find_operation_by_id(name).Case(**parts)
@@ -99,7 +99,7 @@ def users():
     call("deleteUser", 204, path_parameters=walker)
 
 
-# Here all conditions are meant.
+# The walk's conditions are intentional: keep them all.
 hooks.TURNS = itertools.repeat(False)
 keys_and_leases()
 lock()

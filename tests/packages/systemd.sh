@@ -1,7 +1,7 @@
 # shellcheck shell=bash
-# The step systemd of `run`: three hosts, which are containers with Debian and systemd, install the package and run a cluster.
+# The step systemd of `run`: three hosts, containers with Debian and systemd, install the package and run a cluster.
 
-# The release of this machine, since the package needs its C library.
+# Uses this machine's Debian release, since the package needs its C library.
 make_root() {
     local suite
     suite="$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)"
@@ -10,8 +10,8 @@ make_root() {
     rm -rf root
 }
 
-# systemd needs the right to mount, for its own control groups and for the sandbox of the unit. The network has no way out.
-# Credentials need a shared /run, which systemd arranges by itself only outside of containers.
+# systemd needs the privilege to mount, for its cgroups and the unit's sandbox. The network is internal.
+# Credentials need a shared /run, which systemd sets up by itself only outside of containers.
 start_host() { # <name>
     containers+=("$project-$1")
     docker run --detach --name "$project-$1" --hostname "$1" --network "$project" --network-alias "$1" --env container=docker \

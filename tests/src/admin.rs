@@ -1,10 +1,10 @@
-//! Requests of an operator to a running cluster, through the command line, and the members that nodes then report.
+//! Operator commands, run through the CLI against a live cluster, and checks of the resulting membership.
 
 use std::process::Command;
 
 use crate::{DEADLINE, Node, NodesResponse, eventually, output, quorate};
 
-/// Runs `quorate` with these words for the cluster of a node. Returns the exit code, stdout and stderr.
+/// Runs `quorate` with `args` against the node's API. Returns the exit code, stdout and stderr.
 pub fn run_cli(node: &Node, args: &str) -> (i32, String, String) {
     let mut command = quorate();
     command.args(args.split_whitespace()).args(["--api", &format!("127.0.0.1:{}", node.api_port)]);
@@ -13,7 +13,7 @@ pub fn run_cli(node: &Node, args: &str) -> (i32, String, String) {
     (output.status.code().expect("it was not killed"), text(output.stdout), text(output.stderr))
 }
 
-/// Like [`run_cli`], but repeats until it succeeds, since another change may still be under way. Returns what it printed.
+/// Like [`run_cli`], but retries until success, since another change may still be in progress. Returns stdout.
 pub fn cli_ok(node: &Node, args: &str) -> String {
     eventually(args, DEADLINE, || match run_cli(node, args) {
         (0, stdout, stderr) => {
@@ -27,7 +27,7 @@ pub fn cli_ok(node: &Node, args: &str) -> String {
     })
 }
 
-/// Starts a node without `--initial-cluster`, with these flags in addition to those of every node.
+/// Starts a node without `--initial-cluster`, adding `flags` to the common flags.
 pub fn start_node(node: &mut Node, flags: &[&str]) {
     let mut command: Command = quorate();
     command.args(["--name", &node.name, "--api-addr", &format!("127.0.0.1:{}", node.api_port)]);
@@ -38,7 +38,7 @@ pub fn start_node(node: &mut Node, flags: &[&str]) {
     });
 }
 
-/// Waits until a node reports that these are the voters, and that there are no other members.
+/// Waits until the node reports exactly these members, all as voters.
 pub fn wait_voters(node: &Node, names: &[&str]) -> NodesResponse {
     eventually(&format!("{} says that {names:?} vote", node.name), DEADLINE, || {
         let nodes = node.nodes()?;

@@ -6,8 +6,7 @@ use std::sync::OnceLock;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// A command that runs `quorate`, with no `QUORATE_…` variable set. `E2E_QUORATE` names another binary than the
-/// workspace's.
+/// A command that runs `quorate` with no `QUORATE_…` variable set. `E2E_QUORATE` overrides the path of the binary.
 pub fn quorate() -> Command {
     let mut command = Command::new(path());
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("QUORATE_")) {
@@ -30,23 +29,23 @@ fn path() -> &'static Path {
     })
 }
 
-/// All tests share this process, and several open hundreds of connections to their nodes. The usual soft limit is 1,024.
+/// All tests share this process, and several open hundreds of connections. The usual soft limit is 1,024.
 fn raise_open_file_limit() {
     let maximum = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("any process may do this");
 }
 
-/// Builds as `cargo test --workspace` does, so that nothing is built twice. `cargo build --package quorate-server` would build
-/// it again: the dependencies have fewer features without the rest of the workspace.
+/// Builds as `cargo test --workspace` does, so that nothing is built twice. `cargo build --package quorate-server`
+/// would rebuild: the dependencies have fewer features without the rest of the workspace.
 fn build() {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    // This is the server's own test that runs the binary, so cargo builds the binary for it.
+    // The server's `process` test runs the binary, so cargo builds the binary for that test.
     cargo.args(["test", "--quiet", "--no-run", "--workspace", "--test", "process"]);
     if let Some(profile) = profile_dir().file_name().and_then(|name| name.to_str()).filter(|name| *name != "debug") {
         cargo.args(["--profile", profile]);
     }
     cargo.arg("--target-dir").arg(target_dir()).current_dir(env!("CARGO_MANIFEST_DIR"));
-    // Cargo has set these for this test. ring's build script watches them: it would be built again, and all that uses it.
+    // Cargo set these for this test. ring's build script watches them, so ring and its dependents would be rebuilt.
     let is_of_test = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
     for (name, _) in std::env::vars_os().filter(|(name, _)| is_of_test(&name.to_string_lossy())) {
         cargo.env_remove(name);
@@ -56,7 +55,7 @@ fn build() {
     assert!(output.status.success(), "the binary under test cannot be built: {}\n{stderr}", output.status);
 }
 
-/// `…/target/debug`. This test is in its folder `deps`.
+/// `…/target/debug`, the parent of the `deps` directory that holds this test binary.
 fn profile_dir() -> PathBuf {
     let test = std::env::current_exe().expect("this process has a binary");
     let dir = test.ancestors().find(|dir| dir.ends_with("deps")).and_then(Path::parent);

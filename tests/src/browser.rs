@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 
 use crate::skip::skip;
 
-/// Anything that takes longer has failed.
+/// The timeout of a WebDriver request.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A browser with one window. It ends when it is dropped.
+/// A browser with one window. Closed on drop.
 #[derive(Debug)]
 pub struct Browser {
     driver: Child,
@@ -60,11 +60,11 @@ impl Browser {
 
     /// Waits until the script calls `arguments[0]`.
     pub fn run_async(&self, script: &str) {
-        // The arguments of arrow functions are those of the function around them.
+        // Arrow functions share the `arguments` of the enclosing function.
         self.post("execute/async", &json!({ "script": script, "args": [] }));
     }
 
-    /// Clicks an element as a user does: it must be visible. Here and below, more of a CSS selector may follow the `id`.
+    /// Clicks an element, which must be visible. Here and below, `id` may be followed by more of a CSS selector.
     pub fn click(&self, id: &str) {
         let element = self.element(id);
         self.post(&format!("element/{element}/click"), &json!({}));
@@ -83,7 +83,7 @@ impl Browser {
         self.press(key);
     }
 
-    /// Presses these keys one after the other, wherever the focus is. WebDriver's Shift, Control and Alt are held until the end.
+    /// Sends key presses to the focused element. WebDriver's Shift, Control and Alt are held until the end.
     pub fn press(&self, keys: &str) {
         let is_held = |key: &char| ('\u{e008}'..='\u{e00a}').contains(key);
         let stroke = |kind: &str, key: char| json!({ "type": kind, "value": key });
@@ -101,13 +101,13 @@ impl Browser {
         self.post("goog/cdp/execute", &json!({ "cmd": command, "params": parameters }))
     }
 
-    /// The text of an element, as it is in the page.
+    /// The `textContent` of an element.
     pub fn text(&self, id: &str) -> String {
         let text = self.run(&format!("return document.getElementById('{id}').textContent"));
         text.as_str().unwrap_or_else(|| panic!("{id} has text")).to_owned()
     }
 
-    /// The errors in the console since the last call.
+    /// The console errors since the last call.
     pub fn severe_log_lines(&self) -> Vec<String> {
         let lines = self.post("se/log", &json!({ "type": "browser" }));
         let lines = lines.as_array().cloned().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The nodes of one cluster.
+//! A test cluster and its nodes.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -23,7 +23,7 @@ pub struct Member {
     pub voter: bool,
 }
 
-/// The answer of `/cluster/nodes`.
+/// The response of `/cluster/nodes`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the API's names")]
 pub struct NodesResponse {
@@ -61,21 +61,21 @@ impl NodesResponse {
 /// One node: its addresses and files, and its process while it runs.
 #[derive(Debug)]
 pub struct Node {
-    /// Its name.
+    /// The member name.
     pub name: String,
-    /// The port of its API.
+    /// The client API port.
     pub api_port: u16,
-    /// The port for its peers.
+    /// The peer port.
     pub peer_port: u16,
-    /// Its data directory.
+    /// The data directory.
     pub data_dir: PathBuf,
-    /// The file of its log, for all starts.
+    /// The log file, shared by all restarts.
     pub log: PathBuf,
     process: Option<Process>,
 }
 
 impl Node {
-    /// A node that has not been started, with ports and a directory of its own.
+    /// Creates a stopped node with its own ports and data directory.
     pub fn new(name: &str, directory: &TestDir) -> Self {
         Self {
             name: name.to_owned(),
@@ -87,12 +87,12 @@ impl Node {
         }
     }
 
-    /// Whether it was started and neither killed nor waited for.
+    /// Whether the node was started and neither killed nor waited for.
     pub fn is_started(&self) -> bool {
         self.process.is_some()
     }
 
-    /// Its process.
+    /// The node's process.
     pub fn process(&mut self) -> &mut Process {
         self.process.as_mut().unwrap_or_else(|| panic!("{} is not running", self.name))
     }
@@ -115,7 +115,7 @@ impl Node {
         self.process = None;
     }
 
-    /// Sends a signal that ends it, and waits for the end.
+    /// Sends a terminating signal and waits for the process to exit.
     pub fn stop(&mut self, signal: Signal) -> ExitStatus {
         self.process().signal(signal);
         let status = self.process().wait();
@@ -123,14 +123,14 @@ impl Node {
         status
     }
 
-    /// Waits until it has ended by itself, and returns its exit status.
+    /// Waits for the process to exit without a signal, and returns the exit status.
     pub fn wait_exit(&mut self) -> ExitStatus {
         let status = self.process().wait();
         self.process = None;
         status
     }
 
-    /// A client of its key-value API.
+    /// A client of the node's key-value API.
     pub fn client(&self) -> kv::Client {
         kv::Client::new(self.api_port, Duration::from_secs(10))
     }
@@ -138,7 +138,7 @@ impl Node {
     /// The cluster as this node reports it.
     ///
     /// # Errors
-    /// Why there is no answer.
+    /// If the request fails.
     pub fn nodes(&self) -> Result<NodesResponse, String> {
         let response = http::get(self.api_port, "/cluster/nodes")?;
         if response.status != 200 {
@@ -165,7 +165,7 @@ impl Node {
 pub struct Cluster {
     /// The nodes.
     pub nodes: Vec<Node>,
-    /// Flags that every node gets.
+    /// Flags passed to every node.
     pub flags: Vec<String>,
     directory: TestDir,
 }
@@ -178,7 +178,7 @@ impl Cluster {
         Self { nodes, flags: Vec::new(), directory }
     }
 
-    /// A cluster of `size` nodes, all started and with a leader.
+    /// Starts a cluster of `size` nodes and waits for a leader.
     pub fn started(test: &str, size: usize) -> Self {
         let mut cluster = Self::new(test, size);
         (0..size).for_each(|index| cluster.start(index));
@@ -186,7 +186,7 @@ impl Cluster {
         cluster
     }
 
-    /// Where files of the test may be put.
+    /// The test's temporary directory.
     pub fn directory(&self) -> &TestDir {
         &self.directory
     }
@@ -198,7 +198,7 @@ impl Cluster {
         command
     }
 
-    /// The flags of a node, for a command that runs it in another way.
+    /// Adds a node's flags to a wrapper command, such as strace.
     pub fn add_flags(&self, command: &mut Command, index: usize) {
         let members = self.nodes.iter().map(|node| format!("{}=http://127.0.0.1:{}", node.name, node.peer_port));
         let node = &self.nodes[index];
@@ -229,15 +229,15 @@ impl Cluster {
         (0..self.nodes.len()).filter(|index| self.nodes[*index].is_started()).collect()
     }
 
-    /// Waits until all running nodes agree that one of them is the leader and the others follow. Returns the leader.
+    /// Waits until [`Self::leader`] succeeds, and returns the leader's index.
     pub fn wait_leader(&self) -> usize {
         eventually("the running nodes agree on a leader", DEADLINE, || self.leader())
     }
 
-    /// The leader, if all running nodes agree that it is one of them, and that the others follow.
+    /// The leader's index, if all running nodes agree that one of them leads and the others follow.
     ///
     /// # Errors
-    /// The answer of a node that does not agree.
+    /// The response of a node that disagrees.
     pub fn leader(&self) -> Result<usize, String> {
         let running = self.running();
         let mut agreed = None;
@@ -258,14 +258,14 @@ impl Cluster {
         agreed.and_then(|(leader, _)| leader).ok_or_else(|| "no node is running".to_owned())
     }
 
-    /// Writes through a node until it succeeds. The value may be written more than once.
+    /// Writes through a node, retrying until success. The value may be written more than once.
     pub fn put(&self, via: usize, key: &str, value: &str) -> kv::Put {
         let mut client = self.nodes[via].client();
         let what = format!("a write through {}", self.nodes[via].name);
         eventually(&what, DEADLINE, || client.put(key, value).done())
     }
 
-    /// Reads everything through a node, until it succeeds.
+    /// Lists all keys through a node, retrying until success.
     pub fn list(&self, via: usize) -> kv::ReadResult<Vec<kv::KvItem>> {
         let mut client = self.nodes[via].client();
         let what = format!("a list through {}", self.nodes[via].name);

@@ -1,4 +1,4 @@
-//! A directory for one test.
+//! A temporary directory for one test.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,12 +7,12 @@ use std::thread;
 
 use crate::binary::target_dir;
 
-/// A new directory under the target directory. Dropping it removes it, unless the test is failing.
+/// A new directory under the target directory. Removed on drop, unless the test is failing.
 #[derive(Debug)]
 pub struct TestDir(PathBuf);
 
 impl TestDir {
-    /// A new, empty one.
+    /// Creates an empty directory.
     pub fn new(test: &str) -> Self {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let name = format!("{test}-{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
@@ -21,7 +21,7 @@ impl TestDir {
         Self(path)
     }
 
-    /// Its absolute path.
+    /// The absolute path.
     pub fn path(&self) -> &Path {
         &self.0
     }
@@ -32,7 +32,7 @@ impl Drop for TestDir {
         if thread::panicking() {
             eprintln!("left for inspection: {}", self.0.display());
         } else {
-            // Files that cannot be removed do no harm.
+            // Leftover files are harmless.
             let _ = fs::remove_dir_all(&self.0);
         }
     }

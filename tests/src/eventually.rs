@@ -1,18 +1,18 @@
-//! Waiting for something to become true.
+//! Polling for a condition with a deadline.
 
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Time between two checks.
+/// The time between two polls.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Long enough for anything that should happen soon, even on a busy machine.
+/// The default deadline, long enough for a busy machine.
 pub const DEADLINE: Duration = Duration::from_secs(30);
 
-/// Calls `look` until it returns `Ok`, and returns the value.
+/// Calls `poll` until it returns `Ok`, and returns the value.
 ///
 /// # Panics
-/// If that does not happen by the deadline. The message has the last error of `look`.
+/// If the deadline passes. The message includes the last error.
 pub fn eventually<T>(what: &str, deadline: Duration, mut poll: impl FnMut() -> Result<T, String>) -> T {
     let start = Instant::now();
     loop {
@@ -24,7 +24,7 @@ pub fn eventually<T>(what: &str, deadline: Duration, mut poll: impl FnMut() -> R
     }
 }
 
-/// Sleeps, in tests that are about time. To wait for an event, use [`eventually`].
+/// Sleeps, for tests of timing. To wait for an event, use [`eventually`].
 #[allow(clippy::disallowed_methods, reason = "there is no executor in these tests")]
 pub fn pause(duration: Duration) {
     thread::sleep(duration);

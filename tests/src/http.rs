@@ -1,31 +1,31 @@
-//! A blocking HTTP/1.1 client. Its errors say whether a request may have had its effect.
+//! A blocking HTTP/1.1 client whose errors say whether the request may have taken effect.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-/// The most that is read of a body, in bytes.
+/// The maximum size of a response body.
 const BODY_BYTES_MAX: usize = 64 << 20;
 const HEADERS_MAX: usize = 100;
 
-/// The address to which the clients of all tests connect.
+/// The loopback address with `port`.
 pub fn localhost(port: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], port))
 }
 
-/// An answer.
+/// An HTTP response.
 #[derive(Clone, Debug)]
 pub struct Response {
-    /// Its status.
+    /// The status code.
     pub status: u16,
-    /// Names in lower case.
+    /// The headers, with lowercase names.
     pub headers: Vec<(String, String)>,
-    /// Its body.
+    /// The body.
     pub body: Vec<u8>,
 }
 
 impl Response {
-    /// The value of a header, by its name in lower case.
+    /// The value of a header. `name` must be lowercase.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(seen, _)| seen == name).map(|(_, value)| value.as_str())
     }
@@ -40,16 +40,16 @@ impl Response {
         serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {:?}", self.text()))
     }
 
-    /// The name of the problem, if it is one.
+    /// The problem type, if the body is a problem document.
     pub fn problem(&self) -> Option<String> {
         (self.header("content-type")? == "application/problem+json").then_some(())?;
         self.json()["type"].as_str()?.strip_prefix("urn:quorate:problem:").map(str::to_owned)
     }
 
-    /// Reads one answer, to its end.
+    /// Reads one complete response.
     ///
     /// # Errors
-    /// If the connection ends or times out before, or if the answer is not HTTP.
+    /// If the connection closes or times out first, or if the response is not HTTP.
     pub fn read(stream: &mut impl BufRead) -> io::Result<Self> {
         let status_line = line(stream)?;
         let status = status_line.strip_prefix("HTTP/1.1 ").and_then(|rest| rest.get(..3)?.parse().ok());
@@ -67,7 +67,7 @@ impl Response {
             }
         }
         let mut response = Self { status, headers, body: Vec::new() };
-        // Every answer that tests read here has a length: none of them is a stream.
+        // No test reads a streamed response here, so every body has a `Content-Length`.
         let length = response.header("content-length").and_then(|length| length.parse().ok()).unwrap_or(0);
         if length > BODY_BYTES_MAX {
             return Err(invalid_data(format!("a body of {length} bytes")));
@@ -91,12 +91,12 @@ fn invalid_data(why: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why)
 }
 
-/// Why there is no answer.
+/// Why a request got no response.
 #[derive(Debug)]
 pub enum SendError {
-    /// There was no connection: no byte of the request was sent.
+    /// Connecting failed: no byte of the request was sent.
     NotSent(io::Error),
-    /// The connection was lost, or the time was up, after something was sent: the request may have had its effect.
+    /// The connection was lost or timed out after sending began: the request may have taken effect.
     Lost(io::Error),
 }
 
@@ -109,12 +109,12 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client of the server at `port` that waits `timeout` for each answer.
+    /// Creates a client for `port` with a per-request timeout.
     pub fn new(port: u16, timeout: Duration) -> Self {
         Self { address: localhost(port), timeout, connection: None }
     }
 
-    /// Sends a request and waits for the answer.
+    /// Sends a request and waits for the response.
     ///
     /// # Errors
     /// See [`SendError`]. The next request opens a new connection.
@@ -122,7 +122,7 @@ impl Client {
         self.exchange(&request(method, target, body))
     }
 
-    /// `PUT`, with one more header.
+    /// `PUT` with an extra header.
     ///
     /// # Errors
     /// See [`SendError`].
@@ -130,7 +130,7 @@ impl Client {
         self.exchange(&with_header(&request("PUT", target, Some(body)), header))
     }
 
-    /// Sends the bytes of a request, and waits for the answer.
+    /// Sends a raw request and waits for the response.
     ///
     /// # Errors
     /// See [`SendError`].
@@ -156,15 +156,15 @@ impl Client {
     }
 }
 
-/// One `GET` on a connection of its own.
+/// One `GET` on a new connection.
 ///
 /// # Errors
-/// Why there is no answer.
+/// If there is no response.
 pub fn get(port: u16, target: &str) -> Result<Response, String> {
     Client::new(port, Duration::from_secs(10)).get(target).map_err(|failure| format!("{failure:?}"))
 }
 
-/// The bytes of a request.
+/// Encodes a request.
 pub fn request(method: &str, target: &str, body: Option<&[u8]>) -> Vec<u8> {
     let mut bytes = format!("{method} {target} HTTP/1.1\r\nHost: localhost\r\n").into_bytes();
     if let Some(body) = body {
@@ -175,16 +175,16 @@ pub fn request(method: &str, target: &str, body: Option<&[u8]>) -> Vec<u8> {
     bytes
 }
 
-/// The bytes of a request, with one more header.
+/// Adds a header to an encoded request.
 pub fn with_header(request: &[u8], (name, value): (&str, &str)) -> Vec<u8> {
     let first = request.iter().position(|byte| *byte == b'\n').expect("a request has a first line") + 1;
     [&request[..first], format!("{name}: {value}\r\n").as_bytes(), &request[first..]].concat()
 }
 
-/// A connection whose reads and writes give up after `timeout`.
+/// Connects, and sets `timeout` as the read and write timeout.
 ///
 /// # Errors
-/// If there is none.
+/// If connecting fails.
 pub fn connect(address: SocketAddr, timeout: Duration) -> io::Result<TcpStream> {
     let stream = TcpStream::connect_timeout(&address, timeout)?;
     stream.set_nodelay(true)?;
@@ -193,7 +193,7 @@ pub fn connect(address: SocketAddr, timeout: Duration) -> io::Result<TcpStream> 
     Ok(stream)
 }
 
-/// Whether an idle connection is still open. If the server has closed it, this is known before anything is sent.
+/// Whether an idle connection is still open. Detects a close by the server before anything is sent.
 fn is_open(connection: &BufReader<TcpStream>) -> bool {
     let stream = connection.get_ref();
     let quiet = || -> io::Result<bool> {

@@ -1,4 +1,4 @@
-//! A client of gRPC that writes the frames of HTTP/2 itself, so that it can do what no library allows. It does not decode headers.
+//! A gRPC client that writes raw HTTP/2 frames, so that it can misbehave as no library would. Headers are not decoded.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufReader, Read, Write};
@@ -19,31 +19,31 @@ const END_STREAM: u8 = 1;
 const ACK: u8 = 1;
 const END_HEADERS: u8 = 4;
 const FRAME_BYTES_MAX: usize = 16 << 10;
-/// A window that no test uses up.
+/// A flow-control window that no test exhausts.
 pub const LARGE_WINDOW: u32 = 2_000_000_000;
 
 /// What the server has sent on a stream.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StreamState {
-    /// Whether its head has come.
+    /// Whether the response headers have arrived.
     pub has_headers: bool,
-    /// The length of its body so far.
+    /// The body bytes received so far.
     pub bytes: usize,
-    /// Whether it is complete, or was reset. Without a body, that is an error.
+    /// Whether the stream is complete or was reset. An end without a body means an error.
     pub has_ended: bool,
 }
 
 /// What the server has sent on a connection.
 #[derive(Debug, Default)]
 pub struct ConnectionState {
-    /// By the id of the stream.
+    /// The streams, by id.
     pub streams: BTreeMap<u32, StreamState>,
-    /// Whether the connection has ended.
+    /// Whether the connection is closed.
     pub is_closed: bool,
     window: usize,
 }
 
-/// A connection. A thread reads all that comes. Errors of writing are ignored: see [`ConnectionState::is_closed`].
+/// A connection with a reader thread. Write errors are ignored: see [`ConnectionState::is_closed`].
 #[derive(Debug)]
 pub struct Client {
     socket: Arc<Mutex<TcpStream>>,
@@ -52,7 +52,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects to a node of the test. The client takes `window` bytes of each answer, and never more.
+    /// Connects to a node. Each stream gets a flow-control window of `window` bytes, which is never replenished.
     #[allow(clippy::disallowed_methods, reason = "there is no executor in these tests")]
     pub fn connect(port: u16, window: u32) -> Self {
         let mut socket = http::connect(http::localhost(port), DEADLINE).expect("it listens");
@@ -71,7 +71,7 @@ impl Client {
         client
     }
 
-    /// Begins a call of a method such as `KV/Put`, with so many bytes of metadata. Returns the id of its stream.
+    /// Opens a stream for a method such as `KV/Put`, with `metadata_bytes` of metadata. Returns the stream id.
     pub fn open(&mut self, method: &str, metadata_bytes: usize) -> u32 {
         let (id, path, metadata) = (self.next_id, format!("/etcdserverpb.{method}"), "m".repeat(metadata_bytes));
         self.next_id += 2;
@@ -79,7 +79,7 @@ impl Client {
         let headers = pseudo.into_iter().chain([("content-type", "application/grpc"), ("note", &metadata)]);
         let block = Vec::from_iter(headers.flat_map(|(name, value)| [vec![0], literal(name), literal(value)])).concat();
         let last = (block.len() - 1) / FRAME_BYTES_MAX;
-        // No other frame may come between these.
+        // A header block must not be interleaved with other frames.
         let mut socket = lock(&self.socket);
         for (number, part) in block.chunks(FRAME_BYTES_MAX).enumerate() {
             let kind = if number == 0 { HEADERS } else { CONTINUATION };
@@ -88,7 +88,7 @@ impl Client {
         id
     }
 
-    /// Sends a part of a request, unless the stream has ended. It heeds the window of the connection, but not that of the stream.
+    /// Sends request data, unless the stream has ended. Respects the connection's window, but not the stream's.
     pub fn send(&self, id: u32, bytes: &[u8]) {
         for part in bytes.chunks(FRAME_BYTES_MAX) {
             self.wait("the window opens", |state| state.window >= part.len() || state.is_closed);
@@ -107,19 +107,19 @@ impl Client {
         write(&self.socket, DATA, END_STREAM, id, &[]);
     }
 
-    /// Takes a request back.
+    /// Cancels a request by resetting its stream.
     pub fn cancel(&self, id: u32) {
         write(&self.socket, RESET, 0, id, &8_u32.to_be_bytes());
     }
 
-    /// Begins a call with its first message, and returns the id of its stream.
+    /// Opens a stream and sends the first message. Returns the stream id.
     pub fn start_call(&mut self, method: &str, fields: &[u8]) -> u32 {
         let id = self.open(method, 0);
         self.send(id, &message(fields));
         id
     }
 
-    /// Makes a whole call, and returns the length of the answer: 0 for an error.
+    /// Makes a unary call. Returns the length of the response, or 0 for an error.
     pub fn call(&mut self, method: &str, fields: &[u8]) -> usize {
         let id = self.start_call(method, fields);
         self.finish(id);
@@ -127,15 +127,15 @@ impl Client {
         lock(&self.state).streams.remove(&id).unwrap_or_default().bytes
     }
 
-    /// How many answers are like this.
+    /// The number of streams that match the predicate.
     pub fn count(&self, is: impl Fn(&StreamState) -> bool) -> usize {
         lock(&self.state).streams.values().filter(|response| is(response)).count()
     }
 
-    /// Waits until at least so many answers are like this.
+    /// Waits until at least `responses` streams match the predicate.
     pub fn wait_for(&self, responses: usize, is: impl Fn(&StreamState) -> bool) {
         let mut before = 0;
-        // The deadline is for progress: a busy machine needs long for thousands.
+        // The deadline applies to each step of progress: thousands of responses take long on a busy machine.
         while before < responses {
             before = eventually("more answers come", DEADLINE, || match self.count(&is) {
                 count if count > before => Ok(count),
@@ -144,7 +144,7 @@ impl Client {
         }
     }
 
-    /// Waits until something holds.
+    /// Waits until the predicate holds.
     pub fn wait(&self, what: &str, holds: impl Fn(&ConnectionState) -> bool) {
         eventually(what, DEADLINE, || holds(&lock(&self.state)).then_some(()).ok_or_else(|| "not yet".to_owned()));
     }
@@ -152,17 +152,17 @@ impl Client {
 
 impl Drop for Client {
     fn drop(&mut self) {
-        // The server may have closed it.
+        // The server may have closed the socket.
         let _ = lock(&self.socket).shutdown(Shutdown::Both);
     }
 }
 
-/// A field of protobuf with bytes or a message.
+/// Encodes a length-delimited protobuf field.
 pub fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
     [&[number << 3 | 2][..], &varint(bytes.len()), bytes].concat()
 }
 
-/// A message with gRPC's prefix.
+/// Adds gRPC's length prefix to a message.
 pub fn message(fields: &[u8]) -> Vec<u8> {
     [&[0][..], &(fields.len() as u32).to_be_bytes(), fields].concat()
 }
@@ -198,7 +198,7 @@ fn frame(kind: u8, flags: u8, id: u32, payload: &[u8]) -> Vec<u8> {
     [&(payload.len() as u32).to_be_bytes()[1..], &[kind, flags], &id.to_be_bytes(), payload].concat()
 }
 
-/// A string of HPACK that is not compressed.
+/// Encodes an HPACK string literal without Huffman coding.
 fn literal(text: &str) -> Vec<u8> {
     let rest = text.len().checked_sub(127).map(varint).unwrap_or_default();
     [&[text.len().min(127) as u8][..], &rest, text.as_bytes()].concat()

@@ -1,4 +1,4 @@
-//! The key-value API, as one client of one node sees it.
+//! A client of one node's REST key-value API.
 
 use std::time::Duration;
 
@@ -6,14 +6,14 @@ use serde_json::Value;
 
 use crate::http::{self, Response, SendError};
 
-/// How a request ended.
+/// The outcome of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KvOutcome<T> {
-    /// It succeeded.
+    /// The request succeeded.
     Done(T),
-    /// It had no effect and never will. Reads that fail are always this.
+    /// The request had no effect and never will. All failed reads have this outcome.
     NotApplied(String),
-    /// It may have had its effect, or may still have it.
+    /// The request may have taken effect, or may take effect later.
     Unknown(String),
 }
 
@@ -21,7 +21,7 @@ impl<T> KvOutcome<T> {
     /// The result of a request that succeeded.
     ///
     /// # Errors
-    /// Why it failed.
+    /// The reason for the failure.
     pub fn done(self) -> Result<T, String> {
         match self {
             Self::Done(done) => Ok(done),
@@ -30,18 +30,18 @@ impl<T> KvOutcome<T> {
     }
 }
 
-/// A key was written.
+/// The result of a put.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Put {
     /// The store's revision.
     pub revision: u64,
     /// The revision that created the key.
     pub create_revision: u64,
-    /// Writes since then.
+    /// The number of writes since the key was created.
     pub version: u64,
 }
 
-/// A write whose condition did not hold, and changed nothing.
+/// The result of a write whose precondition failed. Nothing was changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FailedCondition {
     /// The store's revision.
@@ -50,12 +50,12 @@ pub struct FailedCondition {
     pub mod_revision: Option<u64>,
 }
 
-/// A key was removed, or did not exist.
+/// The result of a delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Delete {
     /// The store's revision.
     pub revision: u64,
-    /// Whether it existed.
+    /// Whether the key existed.
     pub deleted: bool,
 }
 
@@ -70,21 +70,21 @@ pub struct KvItem {
     pub version: u64,
 }
 
-/// What a read saw.
+/// The result of a read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadResult<T> {
     /// The store's revision.
     pub revision: u64,
-    /// What the read found.
+    /// The data that was read.
     pub found: T,
 }
 
-/// A client of one node. Keys and prefixes are written into URLs as they are: no test needs an escape here.
+/// A client of one node. Keys and prefixes are not URL-escaped, since no test needs that.
 #[derive(Debug)]
 pub struct Client(http::Client);
 
 impl Client {
-    /// A client of the node whose API is at `port`; it waits `timeout` for each answer.
+    /// Creates a client for the API at `port` with a per-request timeout.
     pub fn new(port: u16, timeout: Duration) -> Self {
         Self(http::Client::new(port, timeout))
     }
@@ -95,7 +95,7 @@ impl Client {
         write_outcome(sent, |body| put(&body))
     }
 
-    /// Writes a value if a precondition holds: a header and its value.
+    /// Writes a value if the precondition, a header name and value, holds.
     pub fn put_if(
         &mut self,
         key: &str,
@@ -144,7 +144,7 @@ impl Client {
         KvOutcome::Done(ReadResult { revision: header(&response, "quorate-revision"), found })
     }
 
-    /// Reads everything under a prefix, which is less than 1000 keys. Values are as serde_json writes them.
+    /// Lists a prefix, which must have fewer than 1000 keys. Values are reserialized by serde_json.
     pub fn list(&mut self, prefix: &str, stale: bool) -> KvOutcome<ReadResult<Vec<KvItem>>> {
         let consistency = if stale { "stale" } else { "linearizable" };
         let target = format!("/kv?limit=1000&consistency={consistency}&prefix={prefix}");
@@ -172,7 +172,7 @@ fn put(body: &Value) -> Put {
     Put { revision: number("revision"), create_revision: number("create_revision"), version: number("version") }
 }
 
-/// Every failed write must say whether it was not applied, or whether that is unknown.
+/// Every failed write must report its outcome: not applied, or unknown.
 fn write_outcome<T>(sent: Result<Response, SendError>, done: impl FnOnce(Value) -> T) -> KvOutcome<T> {
     match sent {
         Ok(response) if response.status == 200 => KvOutcome::Done(done(response.json())),
@@ -190,7 +190,7 @@ fn write_outcome<T>(sent: Result<Response, SendError>, done: impl FnOnce(Value) 
     }
 }
 
-/// Returns answers about the store: those with status 200 or 404.
+/// Passes on responses with status 200 or 404, and turns all others into errors.
 fn check_read(sent: Result<Response, SendError>) -> Result<Response, String> {
     match sent {
         Ok(response) if matches!(response.status, 200 | 404) => Ok(response),

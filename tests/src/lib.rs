@@ -5,9 +5,8 @@
 //!    └─ kv::Client ── http::Client    one request, and whether it may have had its effect
 //! ```
 //!
-//! No test sleeps to wait for an event: [`eventually`] polls for it until a deadline. The files of a test are in one
-//! directory under the target directory, which is removed if the test succeeds. If it fails, the last lines of the
-//! processes' logs are printed.
+//! No test sleeps to wait for an event: [`eventually`] polls until a deadline. Each test has one directory under the
+//! target directory, which is removed on success. On failure, the last lines of each process's log are printed.
 
 mod admin;
 mod binary;

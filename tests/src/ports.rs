@@ -8,10 +8,10 @@ use crate::random::Random;
 
 static TAKEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
 
-/// A port of 127.0.0.1 at which no process listens. This process returns each port only once.
+/// An unused port on 127.0.0.1. This process returns each port only once.
 ///
-/// It is not from the range from which the system chooses for port 0: the system uses those ports for outgoing connections, and
-/// the port of a node must be free when it is restarted.
+/// The port is outside the ephemeral range: outgoing connections use that range, and a node's port must still be free
+/// when the node restarts.
 pub fn free_port() -> u16 {
     let mut taken = TAKEN.lock().unwrap_or_else(PoisonError::into_inner);
     let mut random = Random::new(Random::any_seed());

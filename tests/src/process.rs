@@ -1,4 +1,4 @@
-//! Processes that a test starts.
+//! Child processes of a test.
 
 use std::fs::{self, File, OpenOptions};
 use std::path::{Path, PathBuf};
@@ -12,14 +12,14 @@ pub use rustix::process::Signal;
 
 use crate::eventually::{DEADLINE, eventually, pause};
 
-/// Lines of the log that are printed when a test fails.
+/// How many log lines are printed when a test fails.
 const LOG_LINES: usize = 60;
 
 fn append_to(log: &Path) -> File {
     OpenOptions::new().create(true).append(true).open(log).expect("the test's directory is writable")
 }
 
-/// A running process; its stdout and stderr are appended to a file. Dropping it kills it.
+/// A running process whose stdout and stderr are appended to a file. Killed on drop.
 #[derive(Debug)]
 pub struct Process {
     child: Child,
@@ -39,20 +39,20 @@ impl Process {
         Self { child, log: log.to_owned() }
     }
 
-    /// Its exit status, if it has ended.
+    /// The exit status, if the process has exited.
     pub fn exit_status(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().expect("it is our child")
     }
 
-    /// Sends a signal, unless it has ended.
+    /// Sends a signal, unless the process has exited.
     pub fn signal(&mut self, signal: Signal) {
         if self.exit_status().is_none() {
-            // Only this code waits for our child, so its id cannot have been given to another process.
+            // Only this code reaps the child, so its pid cannot have been reused.
             kill_process(self.pid(), signal).expect("it is our child");
         }
     }
 
-    /// Waits for its end.
+    /// Waits for the process to exit.
     pub fn wait(&mut self) -> ExitStatus {
         let log = self.log.clone();
         eventually(&format!("the end of the process that logs to {}", log.display()), DEADLINE, || {
@@ -60,12 +60,12 @@ impl Process {
         })
     }
 
-    /// `kill -9`, and waits until it is gone.
+    /// Sends SIGKILL and waits for the process to exit.
     pub fn kill(&mut self) {
         self.child.kill().and_then(|()| self.child.wait()).expect("it is our child");
     }
 
-    /// Its process id.
+    /// The process id.
     pub fn id(&self) -> u32 {
         self.child.id()
     }
@@ -77,12 +77,12 @@ impl Process {
         value.expect(field).trim().to_owned()
     }
 
-    /// The most memory that it has held, in MiB.
+    /// The peak resident memory, in MiB.
     pub fn peak_mib(&self) -> u64 {
         self.status_field("VmHWM").trim_end_matches(" kB").parse::<u64>().expect("a number") >> 10
     }
 
-    /// Everything in its log.
+    /// The contents of the log file.
     pub fn log(&self) -> String {
         fs::read_to_string(&self.log).expect("the log is there and is UTF-8")
     }
@@ -104,12 +104,12 @@ impl Drop for Process {
     }
 }
 
-/// Runs a `command` that should end soon, and returns its output. If it does not end, kills it and fails the test.
+/// Runs a short-lived command and returns its output. After [`DEADLINE`], kills the command and fails the test.
 pub fn output(mut command: Command) -> Output {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().unwrap_or_else(|error| panic!("{command:?} does not start: {error}"));
     let deadline = std::time::Instant::now() + DEADLINE;
-    // The output of such a command fits into the buffers of the pipes.
+    // The output of such a command fits into the pipe buffers.
     while child.try_wait().expect("it is our child").is_none() {
         if std::time::Instant::now() > deadline {
             child.kill().expect("it is our child");

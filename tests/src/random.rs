@@ -1,13 +1,13 @@
-//! Random choices, which can be repeated with a printed seed.
+//! Random choices, reproducible from a printed seed.
 
 use quorate_check::random::SplitMix;
 
-/// A stream of choices.
+/// A seeded random number generator.
 #[derive(Clone, Debug)]
 pub struct Random(SplitMix);
 
 impl Random {
-    /// The choices of `seed`.
+    /// Creates a generator from `seed`.
     pub fn new(seed: u64) -> Self {
         Self(SplitMix::new(seed))
     }
@@ -18,12 +18,12 @@ impl Random {
         now.map_or(0, |now| now.subsec_nanos().into()) ^ (u64::from(std::process::id()) << 32)
     }
 
-    /// Any number.
+    /// A random `u64`.
     pub fn number(&mut self) -> u64 {
         self.0.next()
     }
 
-    /// A number below `bound`, which is not 0.
+    /// A number below `bound`, which must not be 0.
     pub fn below(&mut self, bound: usize) -> usize {
         let bound = u64::try_from(bound).expect("a usize fits");
         usize::try_from(self.0.below(bound)).expect("it is below a usize")

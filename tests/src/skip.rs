@@ -7,7 +7,7 @@ use std::thread;
 /// Reports that the calling test cannot run here. The caller then returns.
 ///
 /// # Panics
-/// If `CI=true`: there, a test that did not run must not pass.
+/// If `CI=true`: in CI, a test that did not run must not pass.
 #[track_caller]
 pub fn skip(reason: impl Display) {
     assert!(!std::env::var("CI").is_ok_and(|ci| ci == "true"), "with CI=true no test may be skipped: {reason}");

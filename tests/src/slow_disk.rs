@@ -6,10 +6,10 @@ use std::process::Command;
 
 use crate::skip::skip;
 
-/// The rule for the root group, in version 1 of control groups. It also throttles writes of the kernel itself.
+/// The cgroup v1 limit of the root group, which also throttles the kernel's own writes.
 const THROTTLE: &str = "/sys/fs/cgroup/blkio/blkio.throttle.write_bps_device";
 
-/// A mounted file system. Dropping it unmounts it, and frees the loop device.
+/// A mounted file system. On drop, it is unmounted and the loop device is detached.
 #[derive(Debug)]
 pub struct SlowDisk {
     device: String,
@@ -18,7 +18,7 @@ pub struct SlowDisk {
     path: PathBuf,
 }
 
-/// Runs a command. Returns its stdout, or its error.
+/// Runs a command. Returns stdout, or stderr as the error.
 fn run(line: &[&str]) -> Result<String, String> {
     let output = Command::new(line[0]).args(&line[1..]).output().map_err(|error| format!("{}: {error}", line[0]))?;
     match output.status.success() {
@@ -28,8 +28,8 @@ fn run(line: &[&str]) -> Result<String, String> {
 }
 
 impl SlowDisk {
-    /// Creates a disk of `mib` MiB at `path` that writes `mib_per_s` MiB a second. If this user may not do so, calls [`skip`]
-    /// and returns `None`.
+    /// Creates a disk of `mib` MiB at `path` that writes `mib_per_s` MiB per second. Without the necessary privileges,
+    /// calls [`skip`] and returns `None`.
     pub fn mount(path: &Path, mib: u64, mib_per_s: u64) -> Option<Self> {
         match Self::try_mount(path, mib, mib_per_s) {
             Ok(disk) => Some(disk),

@@ -1,5 +1,5 @@
-//! A small disk for one test, in a mount namespace that the test creates. When the namespace ends, for whatever reason, the
-//! kernel removes the mount and its loop device.
+//! A small disk for one test, in a private mount namespace. However the namespace ends, the kernel then removes the
+//! mount and its loop device.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -17,15 +17,15 @@ use crate::skip::skip;
 pub enum FileSystem {
     /// In memory.
     Tmpfs,
-    /// In a file, on a loop device. It cannot reserve space.
+    /// On a loop device. Cannot preallocate space.
     Ext3,
-    /// In a file, on a loop device.
+    /// On a loop device.
     Ext4,
-    /// In a file, on a loop device.
+    /// On a loop device.
     Xfs,
-    /// In a file, on a loop device. It copies on write.
+    /// On a loop device. Copy-on-write.
     Btrfs,
-    /// The same, and it compresses.
+    /// Btrfs with compression.
     BtrfsCompressed,
 }
 
@@ -45,7 +45,7 @@ impl FileSystem {
     }
 }
 
-/// Makes the file system `$3` of `$2` MiB and mounts it at `$1`, with the options `$4` if it is in a file.
+/// Creates a file system of type `$3` and size `$2` MiB, and mounts it at `$1`. `$4` has the options of a loop mount.
 const MOUNT: &str = r#"
 set -e
 if [ "$3" = tmpfs ]; then
@@ -59,17 +59,17 @@ echo mounted
 exec cat
 "#;
 
-/// A mounted file system. Only processes started by [`SmallDisk::command`] see it; dropping it unmounts it.
+/// A mounted file system, visible only to processes started by [`SmallDisk::command`]. Unmounted on drop.
 #[derive(Debug)]
 pub struct SmallDisk {
-    /// The process that keeps the namespace alive. It ends when its stdin is closed.
+    /// The process that keeps the namespace alive until its stdin is closed.
     holder: Child,
     path: PathBuf,
 }
 
 impl SmallDisk {
-    /// Creates a disk of `mib` MiB at `path`. If this user may not mount it, or if the tools of the file system are
-    /// missing, calls [`skip`] and returns `None`.
+    /// Creates a disk of `mib` MiB at `path`. Without the privilege to mount or the file system's tools, calls [`skip`]
+    /// and returns `None`.
     pub fn mount(path: &Path, kind: FileSystem, mib: u64) -> Option<Self> {
         fs::create_dir_all(path).expect("the test's directory is writable");
         let mut command = Command::new("unshare");
@@ -115,29 +115,29 @@ impl SmallDisk {
         command
     }
 
-    /// The path of the disk for this process.
+    /// The path at which this process reaches the disk.
     pub fn path(&self) -> PathBuf {
         let inside = self.path.strip_prefix("/").expect("the test's directory is absolute");
         PathBuf::from(format!("/proc/{}/root", self.holder.id())).join(inside)
     }
 
-    /// Fills the disk to the last byte with a useless file.
+    /// Fills the disk completely with a ballast file.
     pub fn fill(&self) {
         self.occupy(u64::MAX);
     }
 
-    /// Fills the disk with that file until only `mib` MiB are free.
+    /// Fills the disk with the ballast file until only `mib` MiB are free.
     pub fn fill_leaving(&self, mib: u64) {
-        // What the file had is free once it is empty.
+        // Truncate the file first, so that its space counts as free.
         drop(fs::File::create(self.path().join("ballast")).expect("a name fits"));
         let free = statvfs(self.path()).expect("it is mounted");
         self.occupy(((free.f_bavail * free.f_frsize) >> 20).saturating_sub(mib));
     }
 
-    /// Creates that file with at most `mib` MiB.
+    /// Creates the ballast file with at most `mib` MiB.
     pub fn occupy(&self, mib: u64) {
         let mut file = fs::File::create(self.path().join("ballast")).expect("a name fits");
-        // Nothing that a file system could compress.
+        // Incompressible data.
         let mut random = Random::new(1);
         let bytes: Vec<u8> = (0..1 << 17).flat_map(|_| random.number().to_le_bytes()).collect();
         let is_full = (0..mib).any(|_| file.write_all(&bytes).is_err());
@@ -146,7 +146,7 @@ impl SmallDisk {
         let _ = file.sync_all();
     }
 
-    /// Removes that file.
+    /// Removes the ballast file.
     pub fn free(&self) {
         fs::remove_file(self.path().join("ballast")).expect("it was filled");
     }
@@ -155,7 +155,7 @@ impl SmallDisk {
 impl Drop for SmallDisk {
     fn drop(&mut self) {
         drop(self.holder.stdin.take());
-        // It ends at the end of its input. If not, it is killed.
+        // The holder exits at EOF. Kill it in case it does not.
         let _ = self.holder.kill();
         let _ = self.holder.wait();
     }

@@ -1,7 +1,7 @@
-//! The commands of other systems' documents, run as they are written there against real nodes.
+//! Runs the commands from other systems' documentation verbatim against real nodes.
 //!
-//! Three things differ from a terminal. The ports in the document are replaced by free ones. The program is replaced by ours,
-//! with the flags of `Walkthrough` before its own. `curl` is replaced by a few lines that know the flags which the documents use.
+//! Three things differ from a terminal. Free ports replace the documented ones. `quorate` replaces the other binary,
+//! with the flags of `Walkthrough` first. A small parser for the documented flags replaces `curl`.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -14,17 +14,17 @@ use crate::http::{Client, Response, SendError};
 use crate::ports::free_port;
 use crate::process::Process;
 
-/// A document's commands, in a directory of their own.
+/// One document's commands, run in a temporary directory.
 #[derive(Debug)]
 pub struct Walkthrough {
     directory: TestDir,
-    /// Flags that come before those of the document.
+    /// Flags that precede the documented flags.
     flags: Vec<String>,
     ports: BTreeMap<u16, u16>,
 }
 
 impl Walkthrough {
-    /// A document that names these ports.
+    /// Creates a walkthrough for a document that uses `ports`.
     pub fn new(test: &str, flags: &[&str], ports: &[u16]) -> Self {
         Self {
             directory: TestDir::new(test),
@@ -33,7 +33,7 @@ impl Walkthrough {
         }
     }
 
-    /// The directory that everything runs in.
+    /// The working directory of all commands.
     pub fn directory(&self) -> &TestDir {
         &self.directory
     }
@@ -43,7 +43,7 @@ impl Walkthrough {
         self.ports[&port]
     }
 
-    /// The document's text with our ports.
+    /// Replaces the documented ports in `text` with the free ones.
     pub fn map_ports(&self, text: &str) -> String {
         let mut mapped = String::new();
         let mut rest = text;
@@ -60,20 +60,20 @@ impl Walkthrough {
         mapped + rest
     }
 
-    /// Starts a line of the document: variables, a program, flags.
+    /// Starts a documented command line: variables, a binary, flags.
     pub fn start(&self, name: &str, line: &str) -> Process {
         let mut command = quorate();
         self.apply_line(&mut command, line);
         self.run(name, command)
     }
 
-    /// Starts a command in the walkthrough's directory; the log has the name.
+    /// Starts a command in the walkthrough's directory, logging to `NAME.log`.
     pub fn run(&self, name: &str, mut command: Command) -> Process {
         command.current_dir(self.directory.path());
         Process::start(command, &self.directory.path().join(format!("{name}.log")))
     }
 
-    /// Puts the variables and flags of a line into a command.
+    /// Adds the variables and flags of a command line to `command`.
     pub fn apply_line(&self, command: &mut Command, line: &str) {
         let words = words(&self.map_ports(line));
         let is_variable = |word: &&String| word.split_once('=').is_some_and(|(name, _)| !name.starts_with('-'));
@@ -81,23 +81,23 @@ impl Walkthrough {
         for (name, value) in words[..variables].iter().filter_map(|word| word.split_once('=')) {
             command.env(name, value);
         }
-        // The program's name is the word between.
+        // Skip the name of the binary.
         command.args(&self.flags).args(&words[variables + 1..]);
     }
 
-    /// Runs a `curl` of the document as soon as a server listens at its address.
+    /// Runs a documented `curl` command as soon as a server listens at its address.
     pub fn curl(&self, line: &str) -> Response {
         let request = Curl::parse(&self.map_ports(line));
         eventually(line, DEADLINE, || match request.send() {
             Ok(response) => Ok(response),
             Err(SendError::NotSent(error)) => Err(error.to_string()),
-            // A `GET` changes nothing, so it can be repeated.
+            // A `GET` changes nothing, so it can be retried.
             Err(SendError::Lost(error)) if request.method == "GET" => Err(error.to_string()),
             Err(SendError::Lost(error)) => panic!("{line}: {error}"),
         })
     }
 
-    /// Runs a `curl` of the document, as its reader would, until its answer is right.
+    /// Retries a documented `curl` command, as a reader would, until the response has this status and body.
     pub fn curl_until(&self, line: &str, status: u16, body: &str) {
         eventually(line, DEADLINE, || {
             let response = self.curl(line);

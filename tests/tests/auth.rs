@@ -1,4 +1,5 @@
-//! A real cluster that requires a login: from its first request on, at every node, without a quorum, and after the password of root is lost.
+//! Authentication on a real cluster: from the first request, at every node, without a quorum, and after the root
+//! password is lost.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -26,7 +27,7 @@ fn start(cluster: &mut Cluster, index: usize, password: &str, flags: &[&str]) {
     cluster.nodes[index].start(command);
 }
 
-/// Tries again while the node cannot answer.
+/// Retries while the node is unavailable.
 fn send(cluster: &Cluster, index: usize, authorization: &str, request: &str, body: &str) -> Response {
     let (method, target) = request.split_once(' ').expect("a method and a target");
     let bytes =
@@ -87,7 +88,7 @@ fn node_that_missed_auth_enable_leaks_no_peer_data_to_anonymous_clients() {
         assert!(send(&cluster, 0, "", request, &body.to_string()).status < 300, "{request}");
     }
     assert_eq!(send(&cluster, 0, &basic(FIRST), "GET /cluster/clients", "").json()["missing"], json!(["n3"]));
-    // Only n2 has the whole log, and it never gets to lead.
+    // Only n2 has the whole log, and its long timeouts keep it from becoming leader.
     cluster.nodes.iter_mut().take(2).for_each(|node| assert!(node.stop(Signal::TERM).success()));
     let mut follower = cluster.command(1);
     follower.args(["--election-timeout-min-ms=50000", "--election-timeout-max-ms=75000"]);

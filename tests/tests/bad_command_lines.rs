@@ -1,4 +1,4 @@
-//! A wrong configuration is refused at the start, with an exit code and one line that names the mistake and what to do.
+//! An invalid configuration is rejected at startup, with an exit code and one line that names the mistake and the fix.
 
 use std::fs;
 use std::net::TcpListener;
@@ -8,7 +8,7 @@ use std::process::Command;
 use e2e::{TestDir, free_port, output, quorate};
 use serde_json::Value;
 
-/// Runs a command to its end. Returns the exit code, and the lines on stderr except log lines of level INFO and WARN.
+/// Runs a command to completion. Returns the exit code and the lines of stderr, except INFO and WARN log lines.
 fn run(command: Command) -> (i32, Vec<String>) {
     let output = output(command);
     assert_eq!(String::from_utf8_lossy(&output.stdout), "", "nothing goes to stdout");
@@ -20,7 +20,7 @@ fn run(command: Command) -> (i32, Vec<String>) {
     (output.status.code().expect("it was not killed"), lines)
 }
 
-/// The command fails with exactly one line, which begins with `quorate: ` and contains `parts`.
+/// Asserts that the command fails with exactly one line, which starts with `quorate: ` and contains `parts`.
 fn assert_rejected(what: &str, command: Command, code: i32, parts: &[&str]) {
     let (got, lines) = run(command);
     assert_eq!(lines.len(), 1, "{what}: {lines:#?}");
@@ -32,7 +32,7 @@ fn assert_rejected(what: &str, command: Command, code: i32, parts: &[&str]) {
     }
 }
 
-/// A command with free ports and a directory of its own.
+/// A command with free ports and its own directory.
 fn command(directory: &TestDir) -> Command {
     let mut command = quorate();
     command.current_dir(directory.path());

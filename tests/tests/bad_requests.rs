@@ -1,4 +1,4 @@
-//! Wrong requests get a useful error, and the node continues to serve.
+//! Invalid requests get a useful error, and the node continues to serve.
 
 use std::io::{BufReader, Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -8,7 +8,7 @@ use e2e::http::{self, Response};
 use e2e::{Cluster, DEADLINE, eventually};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The longest document, see `Limits`.
+/// The maximum size of a value; see `Limits`.
 const VALUE_BYTES_MAX: usize = 1 << 20;
 
 fn single_node(test: &str) -> (Cluster, u16) {
@@ -21,10 +21,10 @@ fn connect(port: u16) -> TcpStream {
     http::connect(http::localhost(port), TIMEOUT).expect("it listens")
 }
 
-/// Sends bytes on a connection of their own and reads one answer.
+/// Sends raw bytes on a new connection and reads one response.
 fn send_raw(port: u16, bytes: &[u8]) -> std::io::Result<Response> {
     let mut stream = connect(port);
-    // The node may answer and close the connection before everything is sent.
+    // The node may respond and close the connection before everything is sent.
     let _ = stream.write_all(bytes);
     Response::read(&mut BufReader::new(stream))
 }
@@ -48,7 +48,7 @@ fn txn_with_oversized_response_is_reported_as_applied() {
     assert!(problem["outcome"] == "applied" && problem["succeeded"] == true, "{problem}");
     assert_eq!(http::get(port, "/kv/b").expect("an answer").text(), "1");
 
-    // The gateway shows the code and the text of gRPC. The keys are `a` and `c`.
+    // The gateway reports the gRPC code and message. The keys are `a` and `c`.
     let ranges = r#"{"request_range": {"key": "YQ=="}}, "#.repeat(40);
     let txn = format!(r#"{{"success": [{ranges} {{"request_put": {{"key": "Yw==", "value": "Mg=="}}}}]}}"#);
     let status = send_raw(port, &http::request("POST", "/v3/kv/txn", Some(txn.as_bytes()))).expect("an answer").json();
@@ -132,7 +132,7 @@ fn oversized_bodies_are_rejected_without_breaking_framing() {
         }
     }
 
-    // A wrong length, and chunks without an end.
+    // A false `Content-Length`, and an unterminated chunked body.
     let claimed = "PUT /kv/oversized HTTP/1.1\r\nHost: a\r\nContent-Length: 999999999999\r\n\r\n";
     let response = send_raw(port, &[claimed.as_bytes(), &document(2 * VALUE_BYTES_MAX)].concat()).expect("an answer");
     assert_eq!(response.status, 413);
@@ -186,7 +186,7 @@ fn truncated_requests_are_not_applied() {
         if bytes % 2 == 0 {
             stream.shutdown(Shutdown::Write).expect("it is connected");
             let mut response = Vec::new();
-            // The answer must not say that the write was done.
+            // The response must not report success.
             let _ = stream.take(64 << 10).read_to_end(&mut response);
             assert!(!response.starts_with(b"HTTP/1.1 200"), "{}", String::from_utf8_lossy(&response));
         }
@@ -195,7 +195,7 @@ fn truncated_requests_are_not_applied() {
     assert_serves(&cluster);
 }
 
-/// A node that can open no more files for its log has to stop. The same clients may do this to all nodes.
+/// A node that cannot open another WAL file has to stop, and the same clients could flood all nodes.
 #[test]
 fn connection_flood_leaves_file_descriptors_for_the_log() {
     let mut cluster = Cluster::new("bad-crowd", 1);
@@ -204,10 +204,10 @@ fn connection_flood_leaves_file_descriptors_for_the_log() {
     let port = cluster.nodes[0].api_port;
     let mut client = http::Client::new(port, TIMEOUT);
     client.get("/healthz").expect("it has a connection");
-    // The operating system connects them, even if the node has not accepted them.
+    // The kernel completes the handshakes even if the node does not accept the connections.
     let idle: Vec<TcpStream> = (0..800).map_while(|_| http::connect(http::localhost(port), TIMEOUT).ok()).collect();
     assert!(idle.len() > 250, "{} connections", idle.len());
-    // More than two segments of the log.
+    // More than two WAL segments.
     let document = format!("\"{}\"", "x".repeat(VALUE_BYTES_MAX - 2)).into_bytes();
     for key in 0..40 {
         let response = client.send("PUT", &format!("/kv/{key}"), Some(&document)).expect("an answer");

@@ -1,7 +1,7 @@
-//! A member that was stopped for long catches up with a snapshot, while the others continue to write.
+//! A member that was down for a long time catches up from a snapshot, while the others continue to write.
 //!
-//! `cargo test -p e2e --release catch_up -- --ignored --nocapture` does this with 1 GiB of data, and prints how much
-//! memory the nodes used. `E2E_DATA_MIB` sets another size.
+//! `cargo test -p e2e --release catch_up -- --ignored --nocapture` uses 1 GiB of data, and prints the nodes' memory
+//! usage. `E2E_DATA_MIB` sets another size.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
@@ -12,7 +12,7 @@ use e2e::{Cluster, DEADLINE, eventually};
 
 const CLIENTS: u64 = 32;
 
-/// The writes while the member is stopped. They continue when it is back.
+/// The writes while the member is down. They continue after its restart.
 struct Load {
     writes: u64,
     keys: u64,
@@ -28,8 +28,7 @@ impl Load {
         format!("\"{number:>0$}\"", self.value_bytes - 2)
     }
 
-    /// Writes numbers from `next` on, through the first two nodes, until `enough` says so. Every write must be
-    /// acknowledged.
+    /// Writes numbers from `next` through the first two nodes until `is_done`. Every write must be acknowledged.
     fn write(&self, cluster: &Cluster, next: &AtomicU64, is_done: &(dyn Fn(u64) -> bool + Sync)) {
         thread::scope(|scope| {
             for client in 0..CLIENTS {
@@ -51,8 +50,7 @@ impl Load {
     }
 }
 
-/// The last node misses `load`, starts again, and catches up while the others continue. Returns the peak memory of a node,
-/// in MiB.
+/// The last node misses `load`, restarts, and catches up under load. Returns the highest peak memory of a node, in MiB.
 fn miss_and_catch_up(test: &str, flags: &[&str], load: &Load) -> u64 {
     let mut cluster = Cluster::new(test, 3);
     cluster.flags = flags.iter().map(|&flag| flag.to_owned()).collect();

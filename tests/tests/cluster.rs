@@ -1,4 +1,4 @@
-//! Three nodes from one static list: they bootstrap one cluster, agree on a leader, and continue when the leader dies.
+//! Three nodes with a static member list bootstrap one cluster, agree on a leader, and survive the leader's death.
 
 use e2e::{Cluster, DEADLINE, NodesResponse, Random, Signal, eventually, wait_voters};
 
@@ -6,7 +6,7 @@ fn nodes_of(cluster: &Cluster, index: usize) -> NodesResponse {
     cluster.nodes[index].nodes().unwrap_or_else(|error| panic!("{}: {error}", cluster.nodes[index].name))
 }
 
-/// Every running node is in the same cluster. Returns its id.
+/// Asserts that all running nodes are in the same cluster, and returns the cluster id.
 fn same_cluster(cluster: &Cluster) -> String {
     let mut ids: Vec<String> = cluster.running().iter().map(|index| nodes_of(cluster, *index).cluster_id).collect();
     ids.dedup();
@@ -23,7 +23,7 @@ fn any_start_order_bootstraps_one_cluster() {
         let order = random.shuffled(vec![0, 1, 2]);
         let mut cluster = Cluster::new("cluster-order", 3);
         for &index in &order {
-            // Like an operator, who checks one node, and later starts the next.
+            // Like an operator who checks one node before starting the next.
             e2e::pause(std::time::Duration::from_secs(2));
             cluster.start(index);
         }
@@ -39,7 +39,7 @@ fn any_start_order_bootstraps_one_cluster() {
     }
 }
 
-/// The last node to start may bootstrap the cluster with one of the others before the third one knows of it.
+/// The last node to start may bootstrap the cluster with a second node before the third knows about it.
 #[test]
 fn staggered_bootstrap_includes_every_node() {
     let seed = Random::any_seed();
@@ -180,7 +180,7 @@ fn full_restart_preserves_ids_and_data() {
     }
 }
 
-/// Processor time that a process has used so far, in seconds (proc(5): fields 14 and 15, in ticks of 10 ms).
+/// A process's CPU time so far, in seconds (proc(5): fields 14 and 15, in ticks of 10 ms).
 fn cpu_secs(pid: u32) -> f64 {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).expect("it runs");
     let after_name = stat.rsplit_once(')').expect("the name is in parentheses").1;

@@ -1,5 +1,5 @@
-//! Three containers with Compose: they agree on a leader, the leader's container is stopped and started, and a node is
-//! disconnected from the network. Skipped, with a message, if there is no Docker with Compose, or no make.
+//! Three containers under Compose: leader election, a restart of the leader's container, and a network partition.
+//! Skipped, with a message, without Docker, Compose or make.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -8,7 +8,7 @@ use std::time::Duration;
 use e2e::{DEADLINE, eventually, free_port, http, kv};
 use serde_json::Value;
 
-/// Runs a command to its end, without a time limit.
+/// Runs a command to completion, without a timeout.
 fn run(command: &mut Command) -> Result<String, String> {
     let output = command.stdin(Stdio::null()).output().map_err(|error| format!("{command:?}: {error}"))?;
     let text = String::from_utf8_lossy(&output.stdout).trim().to_owned();
@@ -28,13 +28,13 @@ fn docker(args: &[&str]) -> Command {
     command
 }
 
-/// The command for Compose, which is a plugin of Docker or a separate program.
+/// The Compose command: a Docker plugin or a standalone binary.
 fn compose() -> Option<Vec<&'static str>> {
     let forms = [vec!["docker", "compose"], vec!["docker-compose"]];
     forms.into_iter().find(|form| run(Command::new(form[0]).args(&form[1..]).arg("version")).is_ok())
 }
 
-/// The Compose project of this test. Dropping it removes its containers, network, volumes and image.
+/// The Compose project of this test. Its containers, network, volumes and image are removed on drop.
 struct Project {
     compose: Vec<&'static str>,
     name: String,
@@ -65,7 +65,7 @@ impl Project {
         Some(project)
     }
 
-    /// Runs make in the workspace, with a target directory that is not locked by the build that runs this test.
+    /// Runs a command in the workspace root, with a target directory that the build of this test has not locked.
     fn in_root<'a>(&self, command: &'a mut Command) -> &'a mut Command {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         command.current_dir(root).env_remove("CARGO_TARGET_DIR").env("QUORATE_IMAGE", &self.name);
@@ -85,7 +85,7 @@ impl Project {
         self.compose(&["ps", "--quiet", &format!("n{}", index + 1)])
     }
 
-    /// The leader, if all of these nodes agree on it, and it is one of them.
+    /// The leader, if all of these nodes agree that it is one of them.
     fn leader(&self, of: &[usize]) -> Result<usize, String> {
         let mut agreed = None;
         for &index in of {
@@ -135,17 +135,17 @@ impl Drop for Project {
     }
 }
 
-/// A container without a network. Dropping it removes it.
+/// A container without a network. Removed on drop.
 struct IsolatedContainer(String);
 
 impl Drop for IsolatedContainer {
     fn drop(&mut self) {
-        // A panic here would hide that of the test.
+        // A panic here would hide the test's panic.
         let _ = run(&mut docker(&["rm", "--force", "--volumes", &self.0]));
     }
 }
 
-/// Each of them finds a directory that it may write to.
+/// Every dialect finds a writable data directory in the image.
 fn every_dialect_starts(image: &str) {
     for (line, api) in [
         (format!("--entrypoint etcd {image}"), "localhost:2379"),
@@ -185,7 +185,7 @@ fn compose_cluster_survives_failover_and_partition() {
     project.wait_value(first, "a", "1");
     project.wait_value(first, "b", "2");
 
-    // Partition: the leader is disconnected from the network. It can then only be asked from inside its container.
+    // Partition: the leader is disconnected from the network, and is then reachable only from inside its container.
     let cut = project.leader(&all).unwrap_or(second);
     let (network, container) = (format!("{}_default", project.name), project.container(cut));
     run_ok(&mut docker(&["network", "disconnect", &network, &container]));

@@ -1,5 +1,5 @@
-//! Damaged durable data. A node with damaged data reports the file and the position, serves nothing, does not vote, and
-//! changes nothing. `quorate inspect` reports the same.
+//! Data corruption on disk. A node with corrupt data reports the file and the offset, serves nothing, does not vote,
+//! and changes nothing. `quorate inspect` reports the same.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,7 +10,7 @@ use e2e::{Cluster, output, quorate};
 use quorate_core::log::format::{BatchKind, parse_segment_name};
 use quorate_core::log::recovery::{FoundBatch, scan_segment};
 
-/// A single node that was killed when all of its log was sealed, in several segments.
+/// A single node, killed when its WAL had several segments and was fully sealed.
 fn killed_node(test: &str) -> Cluster {
     let mut cluster = Cluster::new(test, 1);
     for round in 0..3 {
@@ -19,14 +19,14 @@ fn killed_node(test: &str) -> Cluster {
         for index in 0..20 {
             cluster.put(0, &format!("k{index}"), &format!("\"{round}.{}\"", "v".repeat(500)));
         }
-        // The last batch is sealed when the log has been idle for 10 ms. The reads give it time.
+        // The last batch is sealed after the WAL has been idle for 10 ms.
         e2e::pause(std::time::Duration::from_millis(300));
         cluster.nodes[0].kill();
     }
     cluster
 }
 
-/// The segments of a node's log with their valid batches.
+/// The node's WAL segments with their valid batches.
 fn segments(dir: &Path) -> Vec<(PathBuf, Vec<FoundBatch>)> {
     let names = files(dir).into_keys();
     let numbered = names.filter_map(|path| Some((parse_segment_name(path.file_name()?.to_str()?)?, path)));
@@ -39,7 +39,7 @@ fn segments(dir: &Path) -> Vec<(PathBuf, Vec<FoundBatch>)> {
     numbered.into_iter().map(scan).collect()
 }
 
-/// Every file below `dir`, with its content. The reserve is left out: it is large, and its content does not matter.
+/// Every file below `dir` with its content, except the reserve, which is large and whose content does not matter.
 fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
     let mut dirs = vec![dir.to_owned()];
@@ -62,7 +62,7 @@ fn flip(path: &Path, offset: u64) {
     fs::write(path, bytes).expect("writable");
 }
 
-/// The node refuses to start with exit code 3 and one line that has all of `parts`, and leaves every file as it is.
+/// Asserts that startup fails with exit code 3 and one line that contains all `parts`, and that no file changes.
 fn assert_rejected(what: &str, cluster: &Cluster, parts: &[&str]) {
     let dir = &cluster.nodes[0].data_dir;
     let intact = files(dir);
@@ -73,7 +73,7 @@ fn assert_rejected(what: &str, cluster: &Cluster, parts: &[&str]) {
         assert!(corrupt.contains(part), "{what}: no {part:?} in {corrupt:?}");
     }
     assert_eq!(files(dir), intact, "{what}: quorate inspect changed a file");
-    // The node has taken the lock. The store is opened before the log is read, and writes to its file that it is open.
+    // The node takes the lock, and opens the store, which marks its file as open, before it reads the WAL.
     let is_data = |path: &PathBuf| path.extension() != Some("db".as_ref()) && !path.ends_with("lock");
     let data_files = || -> BTreeMap<_, _> { files(dir).into_iter().filter(|(path, _)| is_data(path)).collect() };
     let before = data_files();
@@ -100,7 +100,7 @@ fn inspect(dir: &Path, flags: &[&str]) -> (Option<i32>, String) {
     (output.status.code(), String::from_utf8(text).expect("UTF-8"))
 }
 
-/// Damages the data, checks that the node refuses it, and restores the data.
+/// Corrupts the data, checks that the node rejects it, and restores the data.
 fn with_corruption(cluster: &Cluster, what: &str, corrupt: impl FnOnce(), parts: &[&str]) {
     let dir = &cluster.nodes[0].data_dir;
     let intact = files(dir);

@@ -1,4 +1,4 @@
-//! What real nodes say about slow requests, clients and writers.
+//! Diagnostics on real nodes: slow requests, the busiest clients, and the writer of a key.
 
 use std::io::{BufReader, Write};
 use std::process::Command;
@@ -8,9 +8,9 @@ use e2e::http2::{self, field};
 use e2e::{Cluster, DEADLINE, Node, Signal, can_trace, cli_ok, eventually, http, pause, quorate, run_cli};
 use serde_json::{Value, json};
 
-/// Longer than a slow request takes at least.
+/// Longer than the slow-request threshold.
 const STALL: Duration = Duration::from_millis(700);
-/// With these flags nodes keep their leader on a busy machine.
+/// Timeouts that avoid elections on a busy machine.
 const LONG_TIMEOUTS: [&str; 2] = ["--election-timeout-min-ms=1500", "--election-timeout-max-ms=2250"];
 
 fn send(node: &Node, method: &str, target: &str, body: &str) -> Value {
@@ -20,7 +20,7 @@ fn send(node: &Node, method: &str, target: &str, body: &str) -> Value {
     response.json()
 }
 
-/// The answer of a route below `/cluster`, once so many members are missing in it.
+/// Polls a route below `/cluster` until the response lists `missing` missing members.
 fn fanout(node: &Node, route: &str, missing: usize) -> Value {
     eventually(route, DEADLINE, || {
         let response = http::get(node.api_port, &format!("/cluster/{route}"))?.json();
@@ -32,7 +32,7 @@ fn fanout(node: &Node, route: &str, missing: usize) -> Value {
     })
 }
 
-/// Waits until a slow request is listed by this name or its key, whose longest part is this one.
+/// Waits for a slow request whose name or key is `request` and whose longest phase is `part`.
 fn wait_slow(node: &Node, request: &str, part: &str) -> Value {
     eventually(&format!("{request} was slow by {part}"), DEADLINE, || {
         let all = http::get(node.api_port, "/cluster/slow")?.json();
@@ -42,7 +42,7 @@ fn wait_slow(node: &Node, request: &str, part: &str) -> Value {
     })
 }
 
-/// On a busy machine a process goes on for a while after the signal.
+/// Sends SIGSTOP and waits for it to take effect, which takes a while on a busy machine.
 fn freeze(node: &mut Node) {
     node.process().signal(Signal::STOP);
     let path = format!("/proc/{}/status", node.process().id());
@@ -70,7 +70,7 @@ fn any_node_reports_writers_and_the_busiest_clients() {
         let put = busy.put_with("/kv/rest", ("User-Agent", "loud\t\u{9b}"), b"1").expect("it answers");
         assert_eq!(put.status, 200);
     }
-    // Neither changes anything, and both are answered with the revision of the last write.
+    // Both are no-ops, and both responses carry the revision of the last write.
     send(a, "DELETE", "/kv/none", "");
     send(a, "POST", "/v3/kv/deleterange", r#"{"key": "bm9uZQ=="}"#);
     assert!(http2::Client::connect(c.api_port, 1 << 16).call("KV/Put", &field(1, b"grpc")) > 0);
@@ -90,7 +90,7 @@ fn any_node_reports_writers_and_the_busiest_clients() {
     let clients = fanout(c, "clients", 0);
     let all = clients["clients"].as_array().expect("a list");
     assert!(all.iter().rev().map(|client| client["requests_per_second"].as_f64()).is_sorted(), "{clients}");
-    // On a busy machine, waiting for the leader is louder.
+    // On a busy machine, the polling for a leader ranks higher.
     let listed = all.iter().find(|client| client["agent"] == rest["agent"]).expect("it is listed");
     assert!(listed["node"] == b.name && listed["connections"] == 1, "{clients}");
     assert_eq!(listed["requests_per_second"], listed["writes_per_second"]);

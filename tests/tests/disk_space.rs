@@ -1,4 +1,4 @@
-//! A running node returns disk space, and reports it as etcd does.
+//! A running node reclaims disk space, and reports its sizes as etcd does.
 
 use std::fs;
 use std::ops::RangeInclusive;
@@ -27,7 +27,7 @@ fn defragment(node: &Node) {
     call(node, "POST", "/v3/maintenance/defragment", &json!({}));
 }
 
-/// Waits until the store's files, `dbSize` and `dbSizeInUse` have these sizes in MB, or up to a tenth and 2 MB more.
+/// Waits until the store's files, `dbSize` and `dbSizeInUse` have these sizes in MB, or up to 10% plus 2 MB more.
 fn wait_for_sizes(node: &Node, expected: [u64; 3]) {
     wait_for_sizes_in(node, expected.map(|least| least..=least * 11 / 10 + 2));
 }
@@ -42,7 +42,8 @@ fn wait_for_sizes_in(node: &Node, expected: [RangeInclusive<u64>; 3]) {
     });
 }
 
-/// Commits so many values of 1 MB. Then it overwrites all but every tenth, so that no value file is empty, and compacts the history.
+/// Commits `values` values of 1 MB, overwrites all but every tenth, so that no value file is all garbage, and compacts
+/// the history.
 fn with_garbage(test: &str, values: u64) -> Cluster {
     let cluster = Cluster::started(test, 1);
     let (node, value) = (&cluster.nodes[0], format!("\"{}\"", "x".repeat(MB as usize)));
@@ -51,7 +52,7 @@ fn with_garbage(test: &str, values: u64) -> Cluster {
     wait_for_sizes(node, [values; 3]);
     call(node, "PUT", "/cluster/history", &json!({"keep_seconds": 0}));
     (0..values).filter(|key| key % 10 > 0).for_each(|key| _ = cluster.put(0, &format!("k{key:03}"), "0"));
-    // A compaction keeps what its own revision has replaced.
+    // A compaction keeps the value that its own revision replaced.
     cluster.put(0, "last", "0");
     call(node, "POST", "/v3/kv/compaction", &json!({"revision": status(node)["header"]["revision"]}));
     cluster

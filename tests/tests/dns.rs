@@ -1,5 +1,5 @@
-//! Host names as in real networks: one name has the addresses of all nodes, one has an address at which no process answers, and
-//! the first name server, or the only one, is dead. Each node gets its own `/etc/hosts` or `/etc/resolv.conf`, which needs root.
+//! Host names as in real networks: a name resolves to all nodes or to an unresponsive address, and the first or only
+//! name server is dead. Each node gets its own `/etc/hosts` or `/etc/resolv.conf`, which needs root.
 
 use std::fs;
 use std::net::{TcpListener, UdpSocket};
@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 
 use e2e::{Cluster, DEADLINE, Node, Process, Signal, TestDir, eventually, quorate, wait_voters};
 
-/// The same command in a mount namespace in which these files replace those of the system. `None` if that is not allowed.
+/// Wraps the command in a mount namespace in which `files` replace system files. `None` if that is not permitted.
 fn with_files(command: &Command, files: &[(&Path, &str)]) -> Option<Command> {
     isolated(command, "-m", "true", files)
 }
 
-/// The same command in the namespaces that the flag of `unshare` names, after `setup`.
+/// Wraps the command in the namespaces that the `unshare` flag selects, and runs `setup` first.
 fn isolated(command: &Command, flag: &str, setup: &str, files: &[(&Path, &str)]) -> Option<Command> {
     let binds = files.iter().map(|(file, over)| format!("mount --bind '{}' {over} && ", file.display()));
     let script = format!("{setup} && {}exec \"$@\"", binds.collect::<String>());
@@ -29,7 +29,7 @@ fn isolated(command: &Command, flag: &str, setup: &str, files: &[(&Path, &str)])
     Some(wrapped)
 }
 
-/// A node that joins a host name.
+/// The command for a node that joins through a host name.
 fn join_command(node: &Node, name: &str, port: u16) -> Command {
     let mut command = quorate();
     command.args(["--name", &node.name, "--api-addr", &format!("127.0.0.1:{}", node.api_port), "--data-dir"]);
@@ -42,7 +42,7 @@ fn join_command(node: &Node, name: &str, port: u16) -> Command {
 fn node_joins_by_a_name_that_also_resolves_to_itself_and_dead_hosts() {
     let cluster = Cluster::started("names-of-all", 1);
     let port = cluster.nodes[0].peer_port;
-    // It accepts connections, and never answers.
+    // Accepts connections but never responds.
     let _silent = TcpListener::bind(("127.0.0.8", port)).expect("an address of this machine");
     let hosts = cluster.directory().path().join("hosts");
     let addresses = ["127.0.0.9", "127.0.0.8", "127.0.0.1"].map(|address| format!("{address} all.example\n"));
@@ -57,7 +57,7 @@ fn node_joins_by_a_name_that_also_resolves_to_itself_and_dead_hosts() {
     cluster.put(0, "a", "1");
 }
 
-/// A name server that answers every query for an IPv4 address with that of this machine, until the socket is closed.
+/// A name server that resolves every IPv4 query to 127.0.0.1, until the socket is closed.
 fn serve_dns(socket: &UdpSocket) {
     let mut buf = [0; 512];
     while let Ok((len, from)) = socket.recv_from(&mut buf) {
@@ -116,7 +116,7 @@ fn hung_dns_lookup_does_not_block_exit() {
     let resolv = file("resolv.conf", "nameserver 192.0.2.53\n");
     let order = file("nsswitch.conf", "hosts: files dns\n");
     let files = [(resolv.as_path(), "/etc/resolv.conf"), (order.as_path(), "/etc/nsswitch.conf")];
-    // In a network of its own, where packets to the name server vanish.
+    // A private network namespace, in which packets to the name server are dropped.
     let setup = "ip link set lo up && ip route add 192.0.2.53 dev lo";
     let data = directory.path().join("data").display().to_string();
     let backup = directory.path().join("backup").display().to_string();
@@ -135,7 +135,7 @@ fn hung_dns_lookup_does_not_block_exit() {
         let started = Instant::now();
         process.signal(Signal::TERM);
         assert_eq!(process.wait().code(), Some(code), "{args:?}");
-        // The system gives up after 10 s.
+        // The system resolver times out after 10 s.
         assert!(started.elapsed() < Duration::from_secs(4), "{args:?}: {:?}", started.elapsed());
     }
 }

@@ -96,7 +96,7 @@ fn flag_reference_matches_the_help() {
     assert_eq!(listed, actual);
 }
 
-/// The anchors of a page, as mdBook and GitHub make them from its headings.
+/// The anchors of a page, as mdBook and GitHub derive them from its headings.
 fn anchors(page: &str) -> BTreeSet<String> {
     let headings = page.lines().filter(|line| line.starts_with('#'));
     let anchor = |heading: &str| {
@@ -151,10 +151,10 @@ fn referenced_source_files_exist() {
     }
 }
 
-/// A line between the outputs of two commands.
+/// The separator between the outputs of two commands.
 const BOUNDARY: &str = "-- next --";
 
-/// The commands of pages as a script, and the expected output of those in `console` blocks.
+/// Returns the pages' commands as a script, and the expected output of the commands in `console` blocks.
 fn script(pages: &[&str]) -> (String, Vec<(String, String)>) {
     let (mut script, mut expected) = (String::new(), Vec::<(String, String)>::new());
     let mut block = None;
@@ -183,7 +183,7 @@ fn script(pages: &[&str]) -> (String, Vec<(String, String)>) {
     (script + &format!("echo; echo '{BOUNDARY}'\n"), expected)
 }
 
-/// Prepares what the commands of the docs expect on a reader's machine. `cargo` builds nothing here: the program exists already.
+/// Sets up what the documented commands expect on a reader's machine. `cargo` builds nothing: the binary exists.
 const PRELUDE: &str = "
 set -euo pipefail
 ip link set lo up
@@ -195,7 +195,7 @@ cargo() {
 }
 ";
 
-/// Runs the commands of pages one after another, in a directory and a network of their own, where every port is free.
+/// Runs the pages' commands in order, in a private directory and network namespace, where every port is free.
 fn run(test: &str, pages: &[&str]) {
     let directory = TestDir::new(test);
     let binary = quorate();
@@ -204,7 +204,7 @@ fn run(test: &str, pages: &[&str]) {
         fs::create_dir_all(link.parent().expect("it has one")).expect("the test's directory is writable");
         symlink(binary.get_program(), link).expect("the test's directory is writable");
     }
-    // When the first process of the namespace ends, all its other processes end, too.
+    // When the first process of a PID namespace exits, the kernel kills all the others.
     let namespaces = ["--net", "--pid", "--mount-proc", "--fork", "--kill-child"];
     if !Command::new("unshare").args(namespaces).arg("true").status().is_ok_and(|status| status.success()) {
         return e2e::skip("cannot create a network namespace, which needs root and `unshare`");

@@ -1,9 +1,9 @@
 //! No write is acknowledged before it is durable on enough disks. strace shows the system calls of real nodes.
 //!
-//! For each `PUT` that was answered with 200, a node is a witness if it wrote the value to a file of its log, and if an
-//! fdatasync (or fsync) of that file began after that write and succeeded before the node that the client asked began to send
-//! the 200. A single node must be a witness. Of three nodes, two must be. The time stamps of all processes on one machine
-//! are from the same clock.
+//! For each `PUT` that got a 200, a node has a durable copy if it wrote the value to a WAL file, and an fdatasync (or
+//! fsync) of that file started after the write and succeeded before the contacted node started to send the 200. A
+//! single node needs one copy, and three nodes need two. All processes on one machine take their timestamps from the
+//! same clock.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -17,7 +17,7 @@ const WRITES: usize = 40;
 /// Seconds since the epoch.
 type Time = f64;
 
-/// One system call that has returned.
+/// A completed system call.
 #[derive(Clone, Debug, PartialEq)]
 struct Syscall {
     start: Time,
@@ -28,7 +28,7 @@ struct Syscall {
 }
 
 impl Syscall {
-    /// The file or socket of its first argument: strace writes `7</path>` or `9<TCP:[…]>`.
+    /// The file or socket of the first argument: strace writes `7</path>` or `9<TCP:[…]>`.
     fn file(&self) -> &str {
         let inside = self.rest.split_once('<').map_or("", |(_, rest)| rest);
         inside.split_once(['>', ',']).map_or("", |(file, _)| file)
@@ -47,8 +47,8 @@ impl Syscall {
     }
 }
 
-/// Parses what `strace -f -ttt -T -y` has written: `pid time call(…) = result <duration>`, a call that was
-/// interrupted by others is split into `… <unfinished ...>` and `<... call resumed>…`.
+/// Parses the output of `strace -f -ttt -T -y`: `pid time call(…) = result <duration>`. A call that overlaps with
+/// others is split into `… <unfinished ...>` and `<... call resumed>…`.
 fn parse(trace: &str) -> Vec<Syscall> {
     let mut unfinished: BTreeMap<&str, (Time, String, String)> = BTreeMap::new();
     let mut calls = Vec::new();
@@ -60,7 +60,7 @@ fn parse(trace: &str) -> Vec<Syscall> {
         if let Some(resumed) = text.strip_prefix("<... ") {
             let Some((start, name, first)) = unfinished.remove(thread) else { continue };
             let rest = resumed.split_once("resumed>").map_or("", |(_, rest)| rest);
-            // The line is written when the call has returned.
+            // strace writes this line when the call returns.
             calls.push(Syscall { start, end: time, name, rest: first + rest });
         } else if let Some((name, rest)) = text.split_once('(') {
             let (name, rest) = (name.to_owned(), rest.to_owned());
@@ -95,7 +95,8 @@ fn trace_file(cluster: &Cluster, index: usize) -> PathBuf {
     cluster.directory().path().join(format!("{}.strace", cluster.nodes[index].name))
 }
 
-/// Starts a node as a child of this process, with the tracer as a separate process (`-D`), so that signals go to the node.
+/// Starts a node as a child of this process, with the tracer as a separate process (`-D`), so that signals go to the
+/// node.
 fn start_traced(cluster: &mut Cluster, index: usize) {
     let mut command = Command::new("strace");
     command.args(["-D", "-f", "-q", "-ttt", "-T", "-y", "-s", "20000", "-e"]);
@@ -106,7 +107,7 @@ fn start_traced(cluster: &mut Cluster, index: usize) {
     cluster.nodes[index].start(command);
 }
 
-/// Waits until a node has ended and its tracer has written the last call. Returns the calls.
+/// Waits until the node has exited and its tracer has written the last call. Returns the calls.
 fn read_trace(file: &Path) -> Vec<Syscall> {
     let trace = eventually("the tracer writes the end of the trace", DEADLINE, || {
         let trace = String::from_utf8_lossy(&fs::read(file).map_err(|error| error.to_string())?).into_owned();
@@ -116,7 +117,7 @@ fn read_trace(file: &Path) -> Vec<Syscall> {
     parse(&trace)
 }
 
-/// When the asked node began to write its answer to the request that brought `value`.
+/// When the contacted node started to write the response to the request that contained `value`.
 fn responded_at(calls: &[Syscall], value: &str) -> Time {
     let receives =
         |call: &Syscall| (call.name.starts_with("recv") || call.name.starts_with("read")) && call.rest.contains(value);
@@ -129,7 +130,7 @@ fn responded_at(calls: &[Syscall], value: &str) -> Time {
     response.expect("the answer was sent").start
 }
 
-/// When the log of the node first had `value` and had synced it.
+/// When `value` was first written to the node's WAL and synced.
 fn durable_at(calls: &[Syscall], value: &str) -> Option<Time> {
     let writes: Vec<&Syscall> = calls.iter().filter(|call| call.is_file_write() && call.rest.contains(value)).collect();
     let syncs = calls.iter().filter(|call| call.is_sync());
@@ -137,7 +138,7 @@ fn durable_at(calls: &[Syscall], value: &str) -> Option<Time> {
     syncs.filter(covers).map(|sync| sync.end).min_by(Time::total_cmp)
 }
 
-/// Writes through node `asked`, then stops all and counts witnesses.
+/// Writes through the leader or a follower, then stops all nodes and counts the durable copies.
 fn assert_durable_before_ack(test: &str, size: usize, via_leader: bool, copies_min: usize) {
     if !can_trace() {
         return;
@@ -155,7 +156,7 @@ fn assert_durable_before_ack(test: &str, size: usize, via_leader: bool, copies_m
         .filter(|(key, value)| client.put(key, &format!("\"{value}\"")).done().is_ok())
         .collect();
     assert!(written.len() > WRITES / 2, "only {} of {WRITES} writes were acknowledged", written.len());
-    // Stop all at once: the last of three could transfer the leadership to no other node.
+    // Stop all at once: the last of three would have no node to transfer leadership to.
     (0..size).for_each(|index| cluster.nodes[index].process().signal(Signal::TERM));
     (0..size).for_each(|index| assert!(cluster.nodes[index].process().wait().success()));
     let traces: Vec<Vec<Syscall>> = (0..size).map(|index| read_trace(&trace_file(&cluster, index))).collect();

@@ -1,4 +1,4 @@
-//! The program in the place of etcd: under its name, with its flags, and for those who wait for it.
+//! The binary as a drop-in replacement for etcd: its name, its flags and its readiness notifications.
 
 use std::fs;
 use std::net::TcpStream;
@@ -100,7 +100,7 @@ fn new_member_waits_to_be_added_and_exits_with_0_on_removal() {
         command.args(["--initial-cluster-state=existing", "--initial-cluster-token=etcd-cluster"]);
         let b = Process::start(command, &directory.path().join(log));
         wait_log(&b, "serving the API");
-        // A node that asks does so at once.
+        // A node that requests to join does so immediately.
         pause(Duration::from_secs(1));
         let members = http::get(client_a, "/cluster/nodes").expect("it serves").json();
         assert!(members["nodes"][1].is_null() && !b.log().contains(READY), "{members}");

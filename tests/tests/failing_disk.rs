@@ -1,7 +1,7 @@
-//! The disk of a running node fails: strace makes system calls of the real process fail.
+//! Disk failures on a running node, injected into its system calls by strace.
 //!
-//! A write or a sync that failed is never repeated and never acknowledged. The node stops itself with exit code 4, and all
-//! acknowledged writes are there at the next start. A read that returns no bytes is neither a failure nor damage.
+//! A failed write or sync is never retried and never acknowledged. The node exits with code 4, and all acknowledged
+//! writes survive the restart. A read that returns no bytes is neither a failure nor corruption.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -10,13 +10,13 @@ use e2e::kv::KvOutcome;
 use e2e::{Cluster, DEADLINE, Signal, can_trace, eventually, http, quorate};
 use rustix::process::{Pid, kill_process};
 
-/// The number of the first call that fails, in each thread of the process. All later calls fail, too. To create and convert an empty store
-/// takes fewer, so it is the log that fails.
+/// In each thread, this call and all later calls fail. Creating and converting an empty store takes fewer calls, so the
+/// failure hits the WAL.
 const FAILS_FROM: usize = 100;
 /// The node must fail before this many writes.
 const WRITES_MAX: usize = 2_000;
 
-/// Starts a node whose calls of this name fail after a while.
+/// Starts a node whose system call `call` fails after a while.
 fn start_failing(cluster: &mut Cluster, index: usize, call: &str, error: &str) {
     start_injecting(cluster, index, call, &format!("error={error}"));
 }
@@ -29,7 +29,7 @@ fn start_injecting(cluster: &mut Cluster, index: usize, call: &str, fault: &str)
     cluster.nodes[index].start(command);
 }
 
-/// Writes through node 0 until a write is not acknowledged; returns what was acknowledged, and the last answer.
+/// Writes through node 0 until a write fails. Returns the acknowledged writes and the last outcome.
 fn write_until_it_fails(cluster: &Cluster) -> (BTreeMap<String, String>, KvOutcome<e2e::kv::Put>) {
     let mut client = cluster.nodes[0].client();
     let mut acknowledged = BTreeMap::new();
@@ -65,7 +65,7 @@ fn a_failing_call_stops_the_node(test: &str, call: &str, error: &str) {
     cluster.start(0);
     cluster.wait_leader();
     let found: BTreeMap<_, _> = cluster.list(0).found.into_iter().map(|item| (item.key, item.value)).collect();
-    // The write with the unknown outcome may be there.
+    // The write with the unknown outcome may have been applied.
     let number = |value: &String| value.trim_matches('"').parse::<usize>().expect("a number");
     let unknown = acknowledged.values().map(number).max().map_or(0, |last| last + 1);
     for (key, value) in &acknowledged {
@@ -87,7 +87,7 @@ fn a_node_whose_disk_hangs_stops_before_its_supervisor_would_kill_it() {
     let process = cluster.nodes[0].process();
     let tracer = process.status_field("TracerPid").parse().ok().and_then(Pid::from_raw).expect("it is traced");
     process.signal(Signal::TERM);
-    // Kubernetes waits for as long. The process remains a zombie, because strace holds the delayed thread.
+    // Kubernetes' grace period is as long. The process remains a zombie, because strace holds the delayed thread.
     eventually("the process exits", DEADLINE, || match process.status_field("State") {
         state if state.starts_with('Z') => Ok(()),
         state => Err(state),
@@ -107,8 +107,7 @@ fn a_failed_sync_stops_the_node_with_exit_code_4_and_loses_nothing() {
     a_failing_call_stops_the_node("eio-sync", "fdatasync", "EIO");
 }
 
-/// A sync that fails because the disk is full may have lost data, like any other failed sync (ext4 does this with delayed
-/// allocation).
+/// A sync that fails with ENOSPC may have lost data, like any other failed sync (as on ext4 with delayed allocation).
 #[test]
 fn sync_that_fails_with_enospc_is_not_retried() {
     a_failing_call_stops_the_node("enospc-sync", "fdatasync", "ENOSPC");
@@ -145,8 +144,8 @@ fn cluster_survives_the_disk_failure_of_one_node() {
     assert_eq!(cluster.list(2).found.len(), written, "every write was acknowledged in the end");
 }
 
-/// On Linux 5.9 and 5.10 a read with `RWF_NOWAIT` may return 0 before the end of the file (readv(2), BUGS). Other reads, too, may
-/// return fewer bytes than asked for, or none.
+/// On Linux 5.9 and 5.10 a read with `RWF_NOWAIT` may return 0 before the end of the file (readv(2), BUGS). Other reads
+/// may also return fewer bytes than requested, or none.
 #[test]
 fn zero_byte_read_is_not_corruption() {
     const KEYS: usize = 200;
@@ -160,7 +159,7 @@ fn zero_byte_read_is_not_corruption() {
     for number in 0..KEYS {
         cluster.put(0, &format!("k{number}"), &value(number));
     }
-    // A backup writes all data to the store, from which it is read after a restart.
+    // A backup flushes all data to the store, from which it is read after a restart.
     assert_eq!(http::get(cluster.nodes[0].api_port, "/cluster/snapshot").expect("a backup").status, 200);
     assert!(cluster.nodes[0].stop(Signal::TERM).success());
 
@@ -168,7 +167,7 @@ fn zero_byte_read_is_not_corruption() {
     let mut command = Command::new("strace");
     command.args(["-D", "-f", "-qq", "-y", "-o"]).arg(&calls).args(["-e", "trace=preadv2,pread64"]);
     command.args(["-e", "inject=preadv2:retval=0:when=1+2"]);
-    // The first calls of a process load the program itself.
+    // The first calls of a process load the binary.
     command.args(["-e", "inject=pread64:retval=0:when=20+3"]).arg(quorate().get_program());
     cluster.add_flags(&mut command, 0);
     cluster.nodes[0].start(command);

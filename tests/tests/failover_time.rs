@@ -1,19 +1,18 @@
-//! How long writes fail after the leader is killed, with default settings. It is less than an election timeout, because the
-//! followers notice that their connections to the leader are refused.
+//! Failover time: how long writes fail after the leader is killed, with default settings. It is less than an election
+//! timeout, because the followers notice that their connections to the leader are refused.
 
 use std::time::{Duration, Instant};
 
 use e2e::{Cluster, kv};
 
-/// A node that waits for the election timeout starts an election no earlier than this: the longest and the shortest timeout
-/// together.
+/// The earliest election by timeout: the sum of the maximum and the minimum election timeout.
 const LIMIT: Duration = Duration::from_millis(600);
 const MEASUREMENTS: usize = 3;
 
 /// The time from `kill -9` of the leader to the first write that another node acknowledges.
 fn measure(cluster: &mut Cluster) -> Duration {
     let leader = cluster.wait_leader();
-    // The connections are opened before, as clients have them.
+    // Connect in advance, as real clients do.
     let mut clients: Vec<kv::Client> = (0..cluster.nodes.len())
         .filter(|index| *index != leader)
         .map(|index| kv::Client::new(cluster.nodes[index].api_port, Duration::from_secs(5)))

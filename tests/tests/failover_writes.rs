@@ -1,4 +1,4 @@
-//! What becomes of writes while the leader dies or hangs, with default settings. Whoever writes through another node notices only that it takes longer.
+//! Writes while the leader dies or hangs, with default settings. Clients of the other nodes see only higher latency.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -7,10 +7,10 @@ use std::time::Duration;
 use e2e::{Cluster, Signal, kv};
 
 const ROUNDS: usize = 6;
-/// How many clients each of the other nodes has.
+/// The number of clients per follower.
 const CLIENTS: usize = 4;
 
-/// Writes one key again and again. Returns how often.
+/// Writes one key in a loop. Returns the number of writes.
 fn write(port: u16, key: &str, stop: &AtomicBool) -> u64 {
     let mut client = kv::Client::new(port, Duration::from_secs(10));
     let mut writes = 0;

@@ -1,4 +1,4 @@
-//! `--force-new-cluster`, and what to do when it cannot help.
+//! `--force-new-cluster`, and recovery from a backup where the flag cannot help.
 
 use std::fs;
 
@@ -13,7 +13,7 @@ fn survivor_of_quorum_loss_serves_only_when_forced() {
     (0..3).for_each(|index| cluster.nodes[index].kill());
     let [gone, other] = [(survivor + 1) % 3, (survivor + 2) % 3];
 
-    // Without the flag the node serves nothing, and says why. With a wrong directory it does not start.
+    // Without the flag the node serves nothing, and reports why. With a wrong data directory it does not start.
     cluster.start(survivor);
     let port = cluster.nodes[survivor].api_port;
     eventually("it runs", DEADLINE, || http::get(port, "/healthz").map(drop));
@@ -30,7 +30,7 @@ fn survivor_of_quorum_loss_serves_only_when_forced() {
     assert_eq!(output.status.code(), Some(1), "{stderr}");
     assert!(stderr.contains("./data has no data of a cluster"), "{stderr}");
 
-    // With the flag, and with its old list, it serves all data in a new cluster. The flag may stay set.
+    // With the flag and its old member list, the node serves all data in a new cluster. The flag may stay set.
     for _ in 0..2 {
         let mut command = cluster.command(survivor);
         command.arg("--force-new-cluster");
@@ -48,8 +48,8 @@ fn survivor_of_quorum_loss_serves_only_when_forced() {
     assert_eq!(log.matches("an earlier start has done it").count(), 2, "{log}");
     cluster.put(survivor, "b", "2");
 
-    // An old node that starts with its old data is refused, with a reason. After its data is wiped it can join, also with the old
-    // list.
+    // A former member with its old data is rejected, with a reason. After its data is wiped it can join, even with the
+    // old member list.
     cluster.start(gone);
     let log = cluster.nodes[gone].log.clone();
     eventually("it is refused", DEADLINE, || {

@@ -1,5 +1,5 @@
-//! A full disk: writes are refused before anything is done, everything else works, and the node recovers as soon as there is
-//! space. The test runs on several file systems, since each runs out of space in its own way.
+//! A full disk: writes are rejected without any effect, everything else works, and the node recovers as soon as there
+//! is space. The test runs on several file systems, since each runs out of space in its own way.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -8,21 +8,21 @@ use std::time::Duration;
 use e2e::kv::KvOutcome;
 use e2e::{Cluster, DEADLINE, FileSystem, SmallDisk, eventually, http, run_cli};
 
-/// The size of the smallest disk, and the part that the node reserves.
+/// The size of the smallest disk.
 const DISK_MIB: u64 = 128;
 /// mkfs.xfs needs at least 300 MiB.
 const XFS_MIB: u64 = 320;
 const RESERVE_MIB: u64 = 32;
-/// The longest document: nearly a megabyte.
+/// The size of a large value: nearly the maximum.
 const BIG: usize = 1_000_000;
-/// How many such documents a cluster writes while a member's disk is full.
+/// How many large values the cluster writes while a member's disk is full.
 const WRITES: u64 = 48;
 
 fn command(cluster: &Cluster, index: usize, disk: &SmallDisk) -> Command {
     disk.command(&cluster.command(index))
 }
 
-/// Writes until a write is refused because the disk is full. Records the acknowledged writes.
+/// Writes until a write is rejected because the disk is full. Records the acknowledged writes.
 fn fill_by_writing(cluster: &Cluster, via: usize, acknowledged: &mut BTreeMap<String, String>) {
     let mut client = cluster.nodes[via].client();
     let value = format!("\"{}\"", "x".repeat(BIG));
@@ -76,7 +76,7 @@ fn single_node_survives_a_full_compressed_btrfs() {
     check_single_node("full-compressed", FileSystem::BtrfsCompressed, 2 * DISK_MIB, 0);
 }
 
-/// Nothing keeps the last bytes for the node there. So it is full while some are free.
+/// ext3 cannot preallocate the reserve, so the node treats the disk as full while some space is still free.
 #[test]
 fn single_node_survives_a_full_ext3_without_reserve() {
     check_single_node("full-ext3", FileSystem::Ext3, 2 * DISK_MIB, RESERVE_MIB / 2);
@@ -105,7 +105,8 @@ fn check_single_node(test: &str, kind: FileSystem, mib: u64, left: u64) {
     assert_eq!(ready.status, 200, "it serves reads: {}", ready.text());
 
     for round in 0..5 {
-        // Fill the space that the restart has freed. `fill` first empties its file, and a running node would take that space.
+        // Fill the space that the restart has freed. `fill` first empties its file, and a running node would take that
+        // space.
         cluster.nodes[0].kill();
         fill();
         let start = command(&cluster, 0, &disk);
@@ -147,7 +148,7 @@ fn leader_on_a_full_disk_transfers_leadership_and_catches_up_later() {
     let full = cluster.wait_leader();
     let other = (full + 1) % 3;
     disks[full].fill();
-    // Write through another node, which sends the write to the leader.
+    // Write through another node, which forwards the write to the leader.
     let mut acknowledged = BTreeMap::new();
     let value = format!("\"{}\"", "x".repeat(BIG));
     for number in 0..WRITES {
@@ -167,7 +168,7 @@ fn leader_on_a_full_disk_transfers_leadership_and_catches_up_later() {
     });
     let ready = http::get(cluster.nodes[full].api_port, "/readyz").expect("it answers");
     assert!(ready.status == 503 && ready.text().contains("free space there"), "{}", ready.text());
-    // Either would leave nobody who could commit a write.
+    // After either change, no quorum could commit a write.
     let third = cluster.nodes[(full + 2) % 3].name.clone();
     for change in [format!("member remove {third}"), format!("leader transfer {name}")] {
         let (code, _, why) = run_cli(&cluster.nodes[other], &change);

@@ -1,4 +1,4 @@
-//! Runs the fuzz targets on the committed corpus, so that bugs which a fuzzer once found do not come back.
+//! Runs the fuzz targets on the committed corpus, as regression tests.
 
 #[allow(
     clippy::duplicate_mod,
@@ -21,7 +21,7 @@ fn fuzz_targets_pass_on_the_corpus() {
         for file in files {
             let path = file.expect("the folder can be read").path();
             let data = std::fs::read(&path).expect("the file can be read");
-            // libFuzzer shows the input of a panic. Here the name of the file identifies it.
+            // libFuzzer prints the input that caused a panic. Here the file name identifies the input.
             let outcome = std::panic::catch_unwind(|| target(&data));
             assert!(outcome.is_ok(), "{} makes target {name} panic", path.display());
             count += 1;

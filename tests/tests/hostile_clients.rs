@@ -1,5 +1,5 @@
-//! Clients that never stop sending, read nothing, or stay connected permanently, and web pages that make a browser send requests.
-//! The node continues to serve, and uses at most some tens of megabytes for them.
+//! Clients that never stop sending, never read, or stay connected forever, and cross-origin requests from web pages.
+//! The node continues to serve, and spends at most some tens of megabytes on them.
 
 use std::io::{BufReader, ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -27,8 +27,7 @@ fn assert_live(port: u16) {
     assert_eq!((response.status, response.text()), (200, "ok"));
 }
 
-/// Many clients send these bytes to a node with some large values, and then do nothing. Returns how many MiB the node uses for
-/// them.
+/// Many clients send `bytes` to a node that holds large values, and then stall. Returns the node's extra memory in MiB.
 fn memory_cost_mib(test: &str, clients: usize, bytes: &[u8]) -> u64 {
     let mut cluster = Cluster::started(test, 1);
     let port = cluster.nodes[0].api_port;
@@ -40,7 +39,7 @@ fn memory_cost_mib(test: &str, clients: usize, bytes: &[u8]) -> u64 {
     let mut sockets = Vec::new();
     for number in 0..clients {
         let mut client = connect(port);
-        // The node may have refused it, and closed the connection.
+        // The node may have rejected the request and closed the connection.
         let _ = client.write_all(bytes);
         sockets.push(client);
         if number % 10 == 0 {
@@ -48,7 +47,7 @@ fn memory_cost_mib(test: &str, clients: usize, bytes: &[u8]) -> u64 {
         }
     }
     let mut peak = before;
-    // Wait until the node has read what they sent.
+    // Wait until the node has read the requests.
     for _ in 0..30 {
         assert_live(port);
         cluster.put(0, "small", "1");
@@ -104,7 +103,7 @@ fn sender_of_an_oversized_body_receives_413() {
     let port = cluster.nodes[0].api_port;
     for bytes in [2 * MIB, 20 * MIB, 20 * MIB, 50 * MIB] {
         let mut stream = connect(port);
-        // Like ordinary clients, send everything before reading the answer.
+        // Like ordinary clients, send everything before reading the response.
         stream.write_all(&http::request("PUT", "/kv/a", Some(&document(bytes)))).expect("the node listens to the end");
         let response = Response::read(&mut BufReader::new(stream)).expect("an answer");
         assert_eq!((response.status, response.problem().as_deref()), (413, Some("too-large")), "{bytes} bytes");
@@ -118,7 +117,7 @@ fn sender_of_an_oversized_body_receives_413() {
     assert_eq!(cluster.list(0).revision, 0);
 }
 
-/// While a snapshot is read, the store keeps its old state in addition to all new writes.
+/// While a snapshot is read, the store retains its old state in addition to all new writes.
 #[test]
 fn unread_backup_stream_is_disconnected() {
     let cluster = Cluster::started("hostile-backup", 1);
@@ -180,7 +179,7 @@ fn cross_origin_browser_requests_are_rejected() {
     }
 }
 
-/// The status of a `GET` with this host and no sign of a browser.
+/// The status of a `GET` with this `Host` and no browser headers.
 fn status_at(port: u16, host: &str, target: &str) -> u16 {
     let mut stream = connect(port);
     let request = format!("GET {target} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: x\r\n\r\n");

@@ -1,10 +1,10 @@
-//! Clients of gRPC that ask for too much, finish nothing, or read nothing. They get errors, the node's memory has a bound, and others
-//! are served. Clients that are only demanding get all that they want.
+//! gRPC clients that request too much, finish nothing, or read nothing. They get errors, the node's memory stays
+//! bounded, and other clients are served. Demanding but well-behaved clients are served in full.
 
 use e2e::Cluster;
 use e2e::http2::{Client, LARGE_WINDOW, field, message};
 
-/// A node with four large values, and a client that behaves.
+/// A node with four large values, and a well-behaved client.
 struct Fixture {
     cluster: Cluster,
     good: Client,

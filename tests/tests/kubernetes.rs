@@ -1,6 +1,6 @@
-//! Checks the manifests in `deploy/kubernetes`. `kubernetes-validate` (from PyPI) compares them with the schemas of Kubernetes,
-//! strictly, so that unknown fields are errors. Their variables and commands are given to the binary. `tests/manifests/run` gives them
-//! to a real control plane.
+//! Checks the manifests in `deploy/kubernetes`. `kubernetes-validate` (from PyPI) validates them against the Kubernetes
+//! schemas in strict mode, so unknown fields are errors. Their variables and commands are run against the binary.
+//! `tests/manifests/run` applies them to a real control plane.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! The end-to-end tests, in one binary: it is linked once, and tests that wait run beside each other.
+//! The end-to-end tests, in one binary, so that it is linked once and tests that wait run concurrently.
 
 mod absences;
 mod auth;

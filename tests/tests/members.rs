@@ -1,4 +1,4 @@
-//! Changing the members of running clusters through the REST API and the command line, and restarting them one by one.
+//! Membership changes through the REST API and the CLI, and rolling restarts.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
@@ -21,7 +21,7 @@ fn cli_adds_promotes_and_removes_members() {
     nodes[0].wait_ready();
     nodes[0].client().put("a", "1").done().expect("nothing is wrong");
 
-    // One joins by itself, one waits to be added.
+    // One node joins by itself, and one waits to be added.
     let first = peer(&nodes[0]);
     start_node(&mut nodes[1], &["--join", &first]);
     wait_voters(&nodes[0], &["n1", "n2"]);
@@ -38,7 +38,7 @@ fn cli_adds_promotes_and_removes_members() {
     assert_eq!(list.lines().count(), 4, "{list}");
     assert!(list.starts_with("ID") && list.contains(&peer(&nodes[1])), "{list}");
 
-    // The leadership is transferred to the node that was named.
+    // Leadership is transferred to the named node.
     let printed = cli_ok(&nodes[0], "leader transfer n3");
     assert!(printed.starts_with("the leader is now n3 ("), "{printed}");
     eventually("n3 leads", DEADLINE, || match nodes[0].nodes()?.with_status("leader").contains("n3") {
@@ -56,7 +56,7 @@ fn cli_adds_promotes_and_removes_members() {
     cli_ok(&nodes[0], "member promote n4");
     wait_voters(&nodes[0], &["n1", "n2", "n3", "n4"]);
 
-    // The leader is removed, and then another node. Both stop by themselves and say why, also when they are started again.
+    // The leader is removed, then another node. Both exit and log why, also after a restart.
     for gone in [2, 3] {
         let name = nodes[gone].name.clone();
         cli_ok(&nodes[0], &format!("member remove {name}"));
@@ -70,7 +70,7 @@ fn cli_adds_promotes_and_removes_members() {
     nodes[1].client().put("b", "2").done().expect("two of two are there");
 }
 
-/// As long as the others have not noticed that it hangs, they forward the request to it.
+/// Until the other nodes notice that the leader hangs, they forward the request to it.
 #[test]
 fn a_leader_that_hangs_is_removed_by_its_name_through_another_node() {
     let mut cluster = Cluster::started("members-hung", 3);
@@ -136,7 +136,7 @@ fn a_removal_that_would_lose_the_quorum_is_rejected() {
     cluster.nodes[dead].kill();
     let remove = format!("/cluster/nodes/{}", cluster.nodes[other].name);
     let mut client = http::Client::new(cluster.nodes[leader].api_port, Duration::from_secs(10));
-    // Ask at once: the leader has to notice first that the other node is dead.
+    // Send the request immediately, before the leader has noticed that the other node is dead.
     let response = client.send("DELETE", &remove, None).expect("the leader answers");
     assert_eq!(
         (response.status, response.problem().as_deref()),
@@ -144,7 +144,7 @@ fn a_removal_that_would_lose_the_quorum_is_rejected() {
         "{}",
         response.text()
     );
-    // The dead node can be removed: both remaining voters work.
+    // The dead node can be removed: both remaining voters are healthy.
     let gone = cluster.nodes[dead].name.clone();
     cli_ok(&cluster.nodes[leader], &format!("member remove {gone}"));
     let names = [cluster.nodes[leader].name.clone(), cluster.nodes[other].name.clone()];
@@ -153,7 +153,7 @@ fn a_removal_that_would_lose_the_quorum_is_rejected() {
     wait_voters(&cluster.nodes[leader], &names);
 }
 
-/// Writes until the test ends. A write that fails is sent once more. Returns those that failed both times.
+/// Writes until the test ends, retrying each failed write once. Returns the writes that failed twice.
 fn write_until_stopped(ports: &[u16], number: u64, stop: &AtomicBool, written: &AtomicU64) -> Vec<String> {
     let mut clients: Vec<_> = ports.iter().map(|port| kv::Client::new(*port, Duration::from_secs(10))).collect();
     let mut failures = Vec::new();

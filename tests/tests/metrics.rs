@@ -1,11 +1,11 @@
-//! `/metrics` of real processes: the numbers follow what happens to a cluster.
+//! `/metrics` of real processes: the values track what happens to a cluster.
 
 use std::fs;
 use std::io::{Read, Write};
 
 use e2e::{Cluster, DEADLINE, eventually, free_port, http};
 
-/// Asks by HTTP/1.0, as the tests of some clients do.
+/// Uses HTTP/1.0, as the test suites of some clients do.
 fn scrape(port: u16) -> Result<String, String> {
     let fetch = || {
         let (mut stream, mut response) = (http::connect(http::localhost(port), DEADLINE)?, String::new());
@@ -15,7 +15,7 @@ fn scrape(port: u16) -> Result<String, String> {
     fetch().map_err(|error| error.to_string())
 }
 
-/// The sum of the series that begin with this name and these labels.
+/// The sum of the series that start with this name and these labels.
 fn value(port: u16, series: &str) -> Result<f64, String> {
     let page = scrape(port)?;
     let rests = page.lines().filter_map(|line| line.strip_prefix(series));
@@ -27,7 +27,7 @@ fn wait(port: u16, series: &str, holds: impl Fn(f64) -> bool) -> f64 {
     eventually(series, DEADLINE, || value(port, series).and_then(|it| holds(it).then_some(it).ok_or(format!("{it}"))))
 }
 
-/// Three nodes that elect no other leader on a busy machine, and their indexes with the leader first.
+/// Three nodes with timeouts that avoid elections on a busy machine, and their indexes with the leader first.
 fn three_nodes(test: &str) -> (Cluster, [usize; 3]) {
     let mut cluster = Cluster::new(test, 3);
     cluster.flags = ["--election-timeout-min-ms=1500", "--election-timeout-max-ms=3000"].map(String::from).into();

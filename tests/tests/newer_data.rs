@@ -1,4 +1,5 @@
-//! Data of a newer program. A node calls it that, and not damaged, says what to do, and changes nothing. `quorate inspect` says the same.
+//! Data written by a newer version. A node reports it as such and not as corruption, says what to do, and changes
+//! nothing. `quorate inspect` reports the same.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,7 +12,7 @@ use quorate_core::log::recovery::scan_segment;
 
 const MESSAGE: &str = "written by a newer program: format 2, this one knows 1; start the newer program";
 
-/// A file of the data directory, and how a program with the next format would write it.
+/// A file of the data directory, and a function that converts it to the next format version.
 type FileCase = (&'static str, fn(&mut Vec<u8>));
 
 const CASES: [FileCase; 8] = [
@@ -35,25 +36,25 @@ const CASES: [FileCase; 8] = [
     }),
 ];
 
-/// Sets the version of a header, and the checksum after it.
+/// Sets a header's version to 2, and updates the checksum that follows the header.
 fn bump_version(file: &mut [u8], header: usize, version: usize, crc: usize) {
     file[header + version] = 2;
     let sum = crc32c::crc32c(&file[header..header + crc]);
     file[header + crc..header + crc + 4].copy_from_slice(&sum.to_le_bytes());
 }
 
-/// The segment whose header a file has.
+/// The segment number in a WAL file's header.
 fn newest_segment(file: &[u8]) -> u64 {
     u64::from_le_bytes(file[40..48].try_into().expect("8 bytes"))
 }
 
-/// A checksum, and a protocol buffer of which this program knows only that its first field is the version.
+/// A checksum and a protobuf message, of which this version knows only that the first field is the format version.
 fn newer_record(file: &mut Vec<u8>) {
     let content = [8, 2, 0x7a, 1, b'?'];
     *file = [&crc32c::crc32c(&content).to_le_bytes()[..], &content].concat();
 }
 
-/// The file that begins so, the newest segment of the log.
+/// The file whose name starts with `name`; for the WAL, the newest segment.
 fn path(dir: &Path, name: &str) -> PathBuf {
     let names = fs::read_dir(dir).expect("readable").map(|entry| entry.expect("readable").file_name());
     let segments =
@@ -87,7 +88,7 @@ fn newer_format_is_reported_for_every_file_type() {
     for (number, (name, next_format)) in CASES.into_iter().enumerate() {
         let path = path(&dir, name);
         let original = fs::read(&path).ok();
-        // Only a node without a cluster reads its promise.
+        // Only a node without a cluster reads its `promise` file.
         let cluster_record = (name == "promise").then(|| fs::read(dir.join("bootstrap")).expect("it has one"));
         if cluster_record.is_some() {
             fs::remove_file(dir.join("bootstrap")).expect("writable");

@@ -1,4 +1,4 @@
-//! The log for operators. A node also works if its log is not read.
+//! The operator's log. A node keeps working if its log is not read.
 
 use std::io::{ErrorKind, PipeReader, PipeWriter, Write, pipe};
 use std::process::{Command, Stdio};
@@ -9,7 +9,7 @@ use e2e::{
 };
 use rustix::io::ioctl_fionbio;
 
-/// A pipe that is full, because its reader has stopped reading.
+/// A full pipe whose reader has stopped reading.
 fn full_pipe() -> (PipeReader, PipeWriter) {
     let (reader, mut writer) = pipe().expect("a pipe");
     ioctl_fionbio(&writer, true).expect("it is a pipe");
@@ -40,7 +40,7 @@ fn full_log_pipe_does_not_block_the_node() {
     drop(reader);
 }
 
-/// Runs `quorate` with these words in a shell, with its stderr redirected by `redirect`. Returns the exit code.
+/// Runs `quorate` with these arguments in a shell, with stderr redirected by `redirect`. Returns the exit code.
 fn exit_code(words: &[&str], redirect: &str, stderr: Stdio) -> Option<i32> {
     let mut command = Command::new("sh");
     command.args(["-c", &format!("exec \"$0\" \"$@\" {redirect}")]).arg(quorate().get_program()).args(words);
@@ -52,7 +52,7 @@ fn exit_codes_are_unchanged_when_stderr_is_closed() {
     let directory = TestDir::new("log-codes");
     let file = directory.path().join("file");
     std::fs::write(&file, "").expect("the test's directory is writable");
-    // A wrong flag, and a data directory that cannot be created.
+    // An unknown flag, and a data directory that cannot be created.
     let data_dir = file.join("data").display().to_string();
     let peer_url = format!("127.0.0.1:{}", e2e::free_port());
     let serve = ["--api-addr", "127.0.0.1:0", "--peer-url", &peer_url, "--data-dir", &data_dir];
@@ -69,7 +69,7 @@ fn exit_codes_are_unchanged_when_stderr_is_closed() {
     }
 }
 
-/// Waits for a line of a node's log, and returns it.
+/// Waits for a log line that contains all `words`, and returns it.
 fn wait_log(node: &mut Node, words: &[&str]) -> String {
     let name = node.name.clone();
     eventually(&format!("{name} logs {words:?}"), DEADLINE, || {
@@ -121,7 +121,7 @@ fn leader_changes_and_quorum_loss_are_logged_with_reasons() {
 fn join_failures_are_logged_once_per_reason_and_peer() {
     let directory = TestDir::new("log-reasons");
     let mut nodes = [Node::new("n1", &directory), Node::new("n2", &directory)];
-    // One peer does not run, and the other one waits, too.
+    // One peer is down, and the other is waiting too.
     let join = format!("127.0.0.1:{},127.0.0.1:{}", e2e::free_port(), nodes[1].peer_port);
     start_node(&mut nodes[1], &["--initial-cluster-state", "existing"]);
     start_node(&mut nodes[0], &["--join", &join]);
@@ -130,7 +130,7 @@ fn join_failures_are_logged_once_per_reason_and_peer() {
         2 => Ok(()),
         lines => Err(format!("{lines} lines")),
     });
-    // The node asks its peers three times a second.
+    // The node polls its peers three times a second.
     pause(Duration::from_secs(3));
     assert_eq!(count(&mut nodes[0]), 2);
     let ready = http::get(nodes[0].api_port, "/readyz").expect("it answers");

@@ -12,7 +12,7 @@ fn connect(port: u16) -> TcpStream {
     http::connect(http::localhost(port), TIMEOUT).expect("it listens")
 }
 
-/// Sends bytes, then reads until the node closes the connection. Returns its answer.
+/// Sends bytes, then reads until the node closes the connection. Returns the response.
 fn send(port: u16, bytes: &[u8]) -> Vec<u8> {
     let mut stream = connect(port);
     // The node may close the connection before everything is sent.
@@ -27,7 +27,7 @@ fn send(port: u16, bytes: &[u8]) -> Vec<u8> {
     }
 }
 
-/// The checksum of RFC 3720, appendix B.4. It is computed bit by bit, and so is independent of the code under test.
+/// The checksum of RFC 3720, appendix B.4, computed bit by bit to be independent of the code under test.
 fn crc32c(bytes: &[u8]) -> u32 {
     !bytes.iter().fold(!0, |crc, byte| {
         (0..8).fold(crc ^ u32::from(*byte), |crc, _| if crc & 1 == 1 { (crc >> 1) ^ 0x82f6_3b78 } else { crc >> 1 })
@@ -49,7 +49,7 @@ fn assert_serves(cluster: &Cluster) {
     }
 }
 
-/// Checks that all nodes still run, and reports if the term has changed.
+/// Checks that all nodes are still running, and prints a note if the term has changed.
 fn assert_healthy(cluster: &mut Cluster, term: u64) {
     assert_serves(cluster);
     cluster.wait_leader();
@@ -80,7 +80,7 @@ fn cluster_survives_garbage_of_many_sizes() {
         let garbage: Vec<u8> = (0..size).map(|_| random.number().to_le_bytes()[0]).collect();
         let port = cluster.nodes[random.below(3)].peer_port;
         send(port, &garbage);
-        // Zeros are a length of 0 bytes. Ones are a length of 4 GiB.
+        // Zeros encode a length of 0, and ones a length of 4 GiB.
         send(port, &vec![0; size]);
         send(port, &vec![0xff; size]);
     }
@@ -131,13 +131,13 @@ fn stalled_handshakes_do_not_block_peers() {
         for index in 0..150 {
             let mut stream = connect(node.peer_port);
             let hello = frame(1, 0, 0, &[0; 40]);
-            // Nothing, or some bytes of what could become a handshake.
+            // Nothing, or a prefix of a possible handshake.
             let _ = stream.write_all(&hello[..index % hello.len()]);
             stalled.push(stream);
         }
     }
     assert_serves(&cluster);
-    // A node that restarts has to do its handshake while these connections are open.
+    // A restarted node must complete its handshake while these connections are open.
     let follower = (leader + 1) % 3;
     cluster.nodes[follower].kill();
     cluster.start(follower);

@@ -1,4 +1,4 @@
-//! Data directories and backups that released programs have written (`tests/data`) open, with every document.
+//! Data directories and backups written by earlier releases (`tests/data`) open without losing a document.
 
 use std::fs;
 use std::path::Path;
@@ -9,7 +9,7 @@ use serde_json::Value;
 
 const RELEASES: [&str; 3] = ["f27805c", "0701011", "0780322"];
 
-/// A copy of what a release has written.
+/// Unpacks the data that a release wrote.
 fn unpacked(release: &str) -> TestDir {
     let directory = TestDir::new(release);
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("data").join(format!("{release}.tar.gz"));
@@ -20,14 +20,14 @@ fn unpacked(release: &str) -> TestDir {
     directory
 }
 
-/// A node with new addresses, and data that a release has written to the directory `data`.
+/// A node with new addresses and the release's data directory `data`.
 fn node(name: &str, data: &str, directory: &TestDir) -> Node {
     let mut node = Node::new(name, directory);
     node.data_dir = directory.path().join(data);
     node
 }
 
-/// The documents that the release had returned, with their revisions.
+/// The documents that the release returned, with their revisions.
 fn expected_items(directory: &TestDir, listing: &str) -> Value {
     let listing = fs::read(directory.path().join(listing)).expect("it is in the archive");
     items(&serde_json::from_slice(&listing).expect("JSON"))
@@ -38,7 +38,7 @@ fn items(listing: &Value) -> Value {
     listing["items"].clone()
 }
 
-/// The node has exactly these documents.
+/// Asserts that the node has exactly these documents.
 fn assert_items(node: &mut Node, documents: &Value, what: &str) {
     node.wait_ready();
     let response = http::get(node.api_port, "/kv?limit=1000").expect("it is ready");
@@ -74,7 +74,7 @@ fn released_data_directory_opens_with_all_acknowledged_writes() {
     }
 }
 
-/// Starts a node that is killed at its `number`-th call that changes names or makes data durable, in any thread. Returns whether it
+/// Starts a node that is killed at the `number`-th rename, unlink, truncate or sync of any thread. Returns whether it
 /// became ready.
 fn start_and_kill(node: &mut Node, number: usize) -> bool {
     let calls = "rename,renameat,renameat2,unlink,unlinkat,ftruncate,fsync,fdatasync";
@@ -117,7 +117,7 @@ fn released_cluster_with_a_joined_member_restarts() {
         let directory = unpacked(release);
         let documents = expected_items(&directory, "cluster.json");
         let mut nodes = ["n1", "n2"].map(|name| node(name, name, &directory));
-        // The nodes have new addresses, and find each other by these lists.
+        // The nodes have new addresses, and find each other through this list.
         let peers = nodes.each_ref().map(|node| format!("{}=127.0.0.1:{}", node.name, node.peer_port)).join(",");
         for node in &mut nodes {
             start_node(node, &["--initial-cluster", &peers]);
@@ -156,7 +156,7 @@ fn a_backup_is_restored() {
         assert!(restore(&node.data_dir).status.success(), "{release}");
         start_node(&mut node, &[]);
         assert_items(&mut node, &expected_items(&directory, "backup.json"), release);
-        // What it writes is a backup, too.
+        // The restored node can be backed up again.
         let copy = directory.path().join("again");
         eventually("a backup", DEADLINE, || {
             let mut command = quorate();
@@ -167,13 +167,13 @@ fn a_backup_is_restored() {
     }
 }
 
-/// A request of the user `ann`, who may read and write below `app/`.
+/// A request by the user `ann`, who may read and write below `app/`.
 fn as_ann(node: &Node, method: &str, target: &str) -> http::Response {
     let request = http::with_header(&http::request(method, target, None), ("authorization", "Basic YW5uOm9sZC1hbm4="));
     http::Client::new(node.api_port, DEADLINE).exchange(&request).expect("a response")
 }
 
-/// The node has the lease, the users and the permissions of `full/`. Ends the lease.
+/// Asserts that the node has the lease, the users and the permissions of `full/`. Revokes the lease.
 fn assert_lease_and_users(node: &Node) {
     assert_eq!(http::get(node.api_port, "/kv/app/2").expect("a response").status, 401);
     assert_eq!(as_ann(node, "GET", "/kv/secret").status, 403);

@@ -13,7 +13,7 @@ use e2e::{
     wait_voters,
 };
 
-/// Runs `quorate` with these words to its end.
+/// Runs `quorate` with these arguments to completion.
 fn run(words: &[&str]) -> Output {
     let mut command = quorate();
     command.args(words);
@@ -72,7 +72,7 @@ fn one_node_with_a_wrong_name_does_not_stop_the_others() {
     (0..3).for_each(|index| cluster.nodes[index].wait_ready());
 }
 
-/// The same command, with one of its words replaced.
+/// The same command with one argument replaced.
 fn replaced(command: &Command, word: &str, other: &str) -> Command {
     let mut new = quorate();
     new.args(command.get_args().map(|arg| if arg == word { other.as_ref() } else { arg }));
@@ -108,7 +108,7 @@ fn data_directory_and_ignored_settings_are_logged() {
     let mut node = Node::new("a", &directory);
     start_node(&mut node, &[]);
     node.wait_ready();
-    // SIGHUP comes when a terminal is closed, or a log is rotated.
+    // SIGHUP arrives when a terminal is closed or a log is rotated.
     node.process().signal(Signal::HUP);
     let log = node.log.clone();
     let wait_log = |parts: &[&str]| {
@@ -126,7 +126,7 @@ fn data_directory_and_ignored_settings_are_logged() {
     let mut command = quorate();
     command.args(["--api-addr", &format!("127.0.0.1:{}", node.api_port), "--data-dir"]).arg(&node.data_dir);
     command.args(["--peer-url", &format!("127.0.0.1:{}", node.peer_port)]).env("QUORATE_STORE", "memory");
-    // An empty variable counts as not set. Kubernetes sets QUORATE_PORT for a service called quorate.
+    // An empty variable counts as unset. Kubernetes sets QUORATE_PORT for a service called quorate.
     command.env("QUORATE_JOIN", "").env("QUORATE_PORT", "tcp://10.0.0.1:80").env("QUORATE_DATADIR", "/data");
     node.start(command);
     node.wait_ready();
@@ -151,7 +151,7 @@ fn stopping_leader_transfers_leadership_before_draining_clients() {
         leaders => Err(format!("{leaders:?}")),
     });
     assert!(cluster.nodes[leader].process().exit_status().is_none(), "it waits for the client");
-    // A supervisor may pass on a signal that the terminal has already sent.
+    // A supervisor may forward a signal that the terminal has already sent.
     cluster.nodes[leader].process().signal(Signal::INT);
     pause(Duration::from_millis(500));
     assert!(cluster.nodes[leader].process().exit_status().is_none(), "that is the same request");
@@ -176,7 +176,7 @@ fn backups_are_private_and_work_with_pipes_and_new_volumes() {
     );
     let (file, volume) = (directory.path().join("backup"), directory.path().join("volume"));
     assert!(run(&["backup", text(&file), "--api", &api]).status.success());
-    // The two differ: the second one has the note of the first.
+    // The two backups differ: the second contains the record of the first.
     let from_pipe = directory.path().join("piped");
     fs::write(&from_pipe, &piped.stdout).expect("the test's directory is writable");
     let restored = run(&["restore", text(&from_pipe), "--data-dir", text(&directory.path().join("from-pipe"))]);
@@ -204,7 +204,7 @@ fn backups_are_private_and_work_with_pipes_and_new_volumes() {
     node.process().signal(Signal::CONT);
 }
 
-/// Clients of etcd's API compare revisions, whichever API has made them.
+/// etcd clients compare revisions, whichever API created them.
 #[test]
 fn restore_never_reuses_a_revision() {
     let directory = TestDir::new("restored-history");
@@ -265,7 +265,7 @@ fn commands_default_to_the_local_node_and_give_relevant_hints() {
         output(command)
     };
     assert!(here(&["ready"]).status.success());
-    // No majority is lost: the address is wrong.
+    // The quorum is intact: only the address is wrong.
     let nobody = format!("127.0.0.1:{}", e2e::free_port());
     let rejected = here(&["member", "add", "b", &nobody]);
     let printed = String::from_utf8_lossy(&rejected.stderr).into_owned();

@@ -1,4 +1,4 @@
-//! The end of a process that is asked for it: a node with clients, and a task that cannot go on.
+//! Shutdown on a signal: of a node with active clients, and of a blocked CLI command.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, Write};
@@ -15,8 +15,8 @@ use e2e::{Cluster, DEADLINE, Process, Signal, eventually, pause, quorate};
 
 const CLIENTS: usize = 24;
 
-/// Writes on one connection until an answer says that it closes. Returns the statuses of the answers. A connection that is lost is
-/// an error.
+/// Writes on one connection until a response has `Connection: close`. Returns the status codes. A lost connection is an
+/// error.
 fn write_until_it_closes(port: u16, key: &str, responses: &AtomicUsize) -> io::Result<Vec<u16>> {
     let mut connection = BufReader::new(http::connect(http::localhost(port), DEADLINE)?);
     let request = http::request("PUT", &format!("/kv/{key}"), Some(b"1"));
@@ -74,7 +74,7 @@ fn second_signal_aborts_a_backup_blocked_on_a_pipe() {
         if waits.contains("pipe_write") { Ok(()) } else { Err(waits) }
     });
     backup.signal(Signal::TERM);
-    // Signals that come together are one request.
+    // Signals in quick succession count as one.
     pause(Duration::from_millis(400));
     let started = Instant::now();
     backup.signal(Signal::TERM);
@@ -112,7 +112,7 @@ fn systemd_is_notified_of_start_stop_and_catch_up() {
     cluster.nodes[0].stop(Signal::TERM);
     receive("STOPPING=1");
     start(&mut cluster);
-    // Longer than a first start waits.
+    // Longer than the readiness timeout of a first start.
     pause(Duration::from_secs(4));
     cluster.start(1);
     assert_eq!(receive("READY=1"), "READY=1\nSTATUS=ready");

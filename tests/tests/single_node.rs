@@ -1,9 +1,9 @@
-//! One node with default settings: it serves, keeps acknowledged writes, and stops in an orderly way.
+//! One node with default settings: it serves, keeps acknowledged writes, and shuts down gracefully.
 
 use e2e::{Node, Signal, TestDir, eventually, free_port, http, output, quorate};
 use serde_json::Value;
 
-/// Runs `quorate` in its own directory. The only flags are those for the ports, since the default ports may be in use.
+/// Runs `quorate` in its own directory. Only the ports are set, since the default ports may be in use.
 fn start(directory: &TestDir) -> Node {
     let mut node = Node::new("default", directory);
     restart(&mut node, directory);
@@ -19,7 +19,7 @@ fn restart(node: &mut Node, directory: &TestDir) {
     node.wait_ready();
 }
 
-/// Log lines of level error, and lines that are no log lines at all.
+/// Log lines of level ERROR, and output that is not a log line.
 fn error_lines(log: &str) -> Vec<&str> {
     let level = |line: &str| Some(serde_json::from_str::<Value>(line).ok()?["level"].as_str()?.to_owned());
     log.lines().filter(|line| level(line).is_none_or(|level| level == "ERROR")).collect()
@@ -95,7 +95,7 @@ fn sigterm_and_sigint_exit_with_0_and_log_no_error() {
         let directory = TestDir::new("single-signal");
         let mut node = start(&directory);
         node.client().put("a", "1").done().expect("a single node answers");
-        // An idle connection must not delay the stop.
+        // An idle connection must not delay the shutdown.
         let _idle = http::connect(http::localhost(node.api_port), e2e::DEADLINE).expect("it listens");
         let started = std::time::Instant::now();
         let status = node.stop(signal);
@@ -145,7 +145,7 @@ fn bench_reports_its_operations() {
         assert!(number(row, "succeeded") > 0.0 && number(row, "p50_ms") <= number(row, "p99_ms"), "{rows}");
         assert_eq!(number(row, "errors"), 0.0, "{rows}");
     }
-    // Every put made a revision, also those that wrote all keys before the measurement.
+    // Every put created a revision, including those that loaded the keys before the measurement.
     let listed = node.client().list("bench-", false).done().expect("it answers");
     assert_eq!((listed.found.len(), listed.found[0].value.len()), (40, 100));
     assert!(listed.revision as f64 >= number(0, "succeeded") + 40.0, "{} {rows}", listed.revision);

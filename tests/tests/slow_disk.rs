@@ -1,13 +1,13 @@
-//! A node with a slow disk joins, and gets a state that is large for this disk.
+//! A node with a slow disk joins, and receives a snapshot that is large for that disk.
 //!
-//! Run it with `cargo test -p e2e --release slow_disk:: -- --ignored --nocapture`. `E2E_DATA_MIB` sets the size of the state
-//! (default: 1024), and `E2E_DISK_MIB_PER_S` the speed of the disk (default: 20).
+//! Run it with `cargo test -p e2e --release slow_disk:: -- --ignored --nocapture`. `E2E_DATA_MIB` sets the size of the
+//! state (default: 1024), and `E2E_DISK_MIB_PER_S` the speed of the disk (default: 20).
 
 use std::time::{Duration, Instant};
 
 use e2e::{Node, SlowDisk, TestDir, eventually, start_node, wait_voters};
 
-/// Longer than a chunk of a snapshot, so that values are split.
+/// Larger than a snapshot chunk, so that values are split.
 const VALUE_BYTES: u64 = 300 << 10;
 
 fn env_number(name: &str, default: u64) -> u64 {
@@ -36,7 +36,7 @@ fn large_snapshot_is_installed_on_a_slow_disk() {
     let started = Instant::now();
     let first = format!("127.0.0.1:{}", nodes[0].peer_port);
     start_node(&mut nodes[1], &["--join", &first]);
-    // The node is promoted when it has the whole state. The disk has to write more than that: some pages twice, and the log.
+    // The node is promoted once it has the whole state. The disk writes more than that: some pages twice, and the WAL.
     let within = Duration::from_secs(60 + 4 * mib / mib_per_s);
     eventually("n2 has the state", within, || match nodes[1].client().get("k000000", true).done()?.found {
         Some(_) => Ok(()),
@@ -46,7 +46,7 @@ fn large_snapshot_is_installed_on_a_slow_disk() {
     println!("{mib} MiB joined over {mib_per_s} MiB/s in {:.0?}", started.elapsed());
     let mut client = nodes[1].client();
     for key in (0..keys).step_by(37).chain([keys - 1]) {
-        // The node may be a voter before it has the last entries. A linearizable read waits for them, and a stale read does not.
+        // The node may vote before it has the last entries. A linearizable read waits for them; a stale read does not.
         let read = || client.get(&format!("k{key:06}"), false).done();
         let found = eventually("a read", within, read).found;
         assert!(found.expect("it has all").value == value(key), "the node has a wrong value of key {key}");

@@ -1,11 +1,11 @@
-//! `quorate status`, `/cluster/health` and the metrics of the verdict, with real processes.
+//! `quorate status`, `/cluster/health` and the health metrics, with real processes.
 
 use std::time::Duration;
 
 use e2e::{Cluster, DEADLINE, Node, Signal, eventually, http, run_cli};
 use serde_json::Value;
 
-/// Waits until `quorate WORDS` ends with this code and prints all of these parts.
+/// Waits until `quorate ARGS` exits with `code` and prints all `parts`.
 fn wait_cli(node: &Node, args: &str, code: i32, parts: &[&str]) -> String {
     eventually(&format!("{args} at {} says {parts:?}", node.name), DEADLINE, || {
         let (ended, stdout, stderr) = run_cli(node, args);
@@ -50,7 +50,7 @@ fn status_degrades_as_nodes_hang_and_die() {
     for _ in 0..5 {
         cluster.put(leader, "a", "2");
     }
-    // The node that hangs is the first on the list.
+    // The hung node is the first endpoint.
     let both = format!("status --api 127.0.0.1:{}", cluster.nodes[hung].api_port);
     wait_cli(&cluster.nodes[last], &both, 11, &[&format!("at risk: {name} does not answer"), "To upgrade    not safe"]);
     eventually("its lag is known", DEADLINE, || {
@@ -136,7 +136,7 @@ fn every_node_reports_the_loss_of_two_disks() {
     let all = format!("status --api 127.0.0.1:{},127.0.0.1:{}", cluster.nodes[0].api_port, cluster.nodes[2].api_port);
     wait_cli(&cluster.nodes[1], &all, 12, &lost);
 
-    // Without the survivor they begin an empty cluster.
+    // Without the survivor, the wiped nodes bootstrap an empty cluster.
     cluster.nodes[1].kill();
     wipe(&mut cluster);
     wait_cli(&cluster.nodes[0], "status", 11, &["two voters"]);

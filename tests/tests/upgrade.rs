@@ -1,7 +1,7 @@
-//! Upgrades a cluster of an earlier release node by node, and back, while clients write.
+//! Rolling upgrade from an earlier release, and downgrade, while clients write.
 //!
-//! `E2E_RELEASES` names a directory with the binaries `quorate-COMMIT`. The steps `upgrade` and `old-upgrade` of `.ci/run` build one,
-//! and run the tests whose names begin with `from_COMMIT`.
+//! `E2E_RELEASES` names a directory with the binaries `quorate-COMMIT`. The steps `upgrade` and `old-upgrade` of
+//! `.ci/run` build one, and run the tests whose names begin with `from_COMMIT`.
 
 use std::path::Path;
 use std::process::Command;
@@ -15,9 +15,9 @@ use quorate_core::{FEATURE_LEVEL, StateMachine};
 use quorate_kv::Kv;
 
 const WRITERS: u64 = 4;
-/// The longest time without a successful write that a client may see: a change of the leader, on a busy machine.
+/// The longest acceptable time between two successful writes: a leader change on a busy machine.
 const PAUSE_MAX: Duration = Duration::from_secs(3);
-/// What a program knows: the version of the state machine, and the feature level.
+/// What a binary supports: the state machine version and the feature level.
 type BinaryVersion = (u32, u32);
 
 /// A command that runs the binary of a release.
@@ -30,20 +30,20 @@ fn current() -> BinaryVersion {
     (Kv.version(), FEATURE_LEVEL)
 }
 
-/// What a client knows of its own key, which nobody else writes: it counts up.
+/// A client's statistics for its own counter key, which no other client writes.
 #[derive(Clone, Copy, Debug, Default)]
 struct WriterStats {
-    /// Writes that were answered with success.
+    /// Acknowledged writes.
     done: u64,
-    /// Writes whose outcome is unknown.
+    /// Writes with an unknown outcome.
     unknown: u64,
-    /// The value of the last write that succeeded.
+    /// The value of the last acknowledged write.
     last: u64,
-    /// The longest time between two writes that succeeded.
+    /// The longest time between two acknowledged writes.
     pause: Duration,
 }
 
-/// Counts up through any node, until the test says that it is over.
+/// Increments a counter through random nodes until the test ends.
 fn count_up(ports: &[u16], number: u64, is_over: &AtomicBool) -> WriterStats {
     let mut clients: Vec<_> = ports.iter().map(|port| kv::Client::new(*port, Duration::from_secs(10))).collect();
     let (mut random, mut stats, mut succeeded) = (Random::new(number), WriterStats::default(), Instant::now());
@@ -65,7 +65,7 @@ fn count_up(ports: &[u16], number: u64, is_over: &AtomicBool) -> WriterStats {
     stats
 }
 
-/// Restarts a node in good order with another program. If that knows more or less, the next node must wait until the cluster has heard of it.
+/// Gracefully restarts a node with another binary. If the version changes, waits until the cluster has recorded it.
 fn replace(cluster: &mut Cluster, index: usize, mut binary: Command, changed: Option<BinaryVersion>) {
     let status = cluster.nodes[index].stop(Signal::TERM);
     assert!(status.success(), "n{} ended with {status}", index + 1);
@@ -82,7 +82,7 @@ fn replace(cluster: &mut Cluster, index: usize, mut binary: Command, changed: Op
     });
 }
 
-/// Ends the writers, also if the test fails.
+/// Stops the writers, even if the test fails.
 struct StopOnDrop<'a>(&'a AtomicBool);
 
 impl Drop for StopOnDrop<'_> {
@@ -125,12 +125,12 @@ fn upgrade_and_downgrade(commit: &str, old: BinaryVersion) {
                 replace(&mut cluster, *index, binary, (old != current()).then_some(known));
             }
         };
-        // Two of three, and back: as long as one node has the earlier program, the cluster writes nothing that it does not know.
+        // Upgrade two of three, and downgrade: while one node runs the old binary, the cluster writes no new format.
         replace(&[0, 1], true);
         replace(&[1, 0], false);
         replace(&[2, 0, 1], true);
         if old == current() {
-            // The newer program adds nothing to what is written, so that all nodes can go back.
+            // The new binary writes no new format, so all nodes can be downgraded.
             replace(&[2, 0, 1], false);
             replace(&[0, 1, 2], true);
         }
@@ -153,7 +153,7 @@ fn upgrade_and_downgrade(commit: &str, old: BinaryVersion) {
     if old == current() {
         return;
     }
-    // All members know the new program by now, and say so once they have told each other.
+    // All members now run the new binary, and the cluster version rises once they have exchanged their versions.
     eventually("the earlier program does not start", DEADLINE, || {
         cluster.nodes[0].stop(Signal::TERM);
         let mut binary = earlier();
@@ -163,7 +163,7 @@ fn upgrade_and_downgrade(commit: &str, old: BinaryVersion) {
             if cluster.nodes[0].process().exit_status().is_some() {
                 let log = cluster.nodes[0].process().log();
                 let end = log.lines().last().unwrap_or_default();
-                // Which one depends on whether the node has converted its store yet.
+                // The message depends on whether the node has converted its store yet.
                 let causes = ["newer program", "format version 2, which this program does not know; upgrade this node"];
                 assert!(!cluster.nodes[0].wait_exit().success() && causes.iter().any(|it| end.contains(it)), "{end}");
                 return Ok(());
@@ -172,7 +172,7 @@ fn upgrade_and_downgrade(commit: &str, old: BinaryVersion) {
         }
         Err("it runs".to_owned())
     });
-    // It has changed nothing.
+    // The old binary has changed nothing.
     cluster.start(0);
     cluster.nodes[0].wait_ready();
 }
@@ -197,7 +197,7 @@ fn from_0701011_old_node_tolerates_status_queries() {
     (0..5).for_each(|_| eventually("it goes on naming it", DEADLINE, is_shown));
     let since = log().split_off(before);
     assert!(!since.contains("invalid") && !since.contains("connection closed"), "{since}");
-    // The backup is not noted, since the earlier program would not know the note.
+    // The backup is not recorded, since the old binary could not decode the record.
     e2e::cli_ok(&cluster.nodes[0], &format!("backup {}", cluster.directory().path().join("backup").display()));
     eventually("a backup changes nothing", DEADLINE, is_shown);
 }

@@ -14,9 +14,9 @@ from script import request_of, rpc
 from servers import Both
 from stream import BARRIER, Stream
 
-# Whatever a script has left behind is compared, too.
+# The final state is compared too.
 LAST_STEPS = [{"do": "Range", "request": {"key": "\0", "range_end": "\0"}}, {"do": "LeaseLeases"}, {"do": "Flush"}]
-# A shorter lease could expire during a script, in each server at another step.
+# A shorter lease could expire during a script, at a different step in each server.
 LASTING_TTL_S = 3600
 
 
@@ -66,7 +66,7 @@ class Comparison:
         self.chosen_lease = 0
 
     def run(self, step):
-        """All that each server says because of a step."""
+        """Runs a step, and returns each server's responses."""
         said, number = Both({}, {}), step.get("stream", 0)
         match step["do"]:
             case "Watch":
@@ -108,7 +108,7 @@ class Comparison:
             return Both(ours, ours)
         self.exemptions.adapt_for_etcd(request)
         if method == "LeaseGrant" and request.ID == 0 and int(ours.get("ID", 0)) > 0:
-            # With the same id in both, comparisons of leases have the same result. etcd refuses an id that is in use.
+            # With the same id in both servers, lease comparisons have the same result. etcd rejects an id in use.
             request.ID = self.chosen_lease = int(ours["ID"])
         answers = Both(ours, ask(self.clients.etcd))
         self.exemptions.align(step, request, answers, time.monotonic() - began)
@@ -134,7 +134,7 @@ class Comparison:
         self.streams[number].etcd.send(*((BARRIER, {}) if self.exemptions.is_watcher_refused(request) else (request, step)))
 
     def _may_be_behind(self, step, said):
-        """Whether the step has created a watcher in the past, of which etcd has said nothing more."""
+        """Whether the step has created a watcher at a past revision, for which etcd has sent nothing else."""
         start = request_of(step, self._look_up).create_request.start_revision
         answers = [answer for stream in said.values() for answers in stream.values() for answer in answers]
         return 0 < start <= self.journal.now and len(answers) == 1
@@ -144,7 +144,7 @@ class Comparison:
             stream.watch.close()
 
     def _count_watched(self, answers):
-        """Those with `cancel_reason` include the barriers of the test itself."""
+        """The count of `cancel_reason` includes the test's own barriers."""
         for answer in sum(answers.values(), []):
             kinds = ("cancel_reason", "compact_revision", "canceled", "created", "fragment", "events", "end")
             self.counts.answers["watch: " + next((kind for kind in kinds if kind in answer), "progress")] += 1

@@ -1,8 +1,8 @@
-"""Everything that may differ. Each use is counted under its name, which begins with the reason:
+"""The permitted differences. Each use is counted under its name, which starts with the reason:
 
 - on purpose: the table "What differs from etcd" in docs/src/reference/etcd.md has it;
 - as 3.6: Quorate behaves like etcd 3.6, and the test runs 3.5;
-- open: etcd itself answers differently from run to run, or with the words of a library.
+- open: etcd's own response varies from run to run, or has a library's error text.
 """
 
 import itertools
@@ -24,7 +24,7 @@ class Exemptions:
         self.expects_refusal = False
 
     def is_refused_on_purpose(self, step, request, ours):
-        """Then etcd does not get the request: it would apply it, or crash."""
+        """If so, the request is not sent to etcd, which would apply it, or crash."""
         name = ours.get("code") == INVALID_ARGUMENT and _reason_to_refuse(step, request, ours.get("message", ""))
         if name:
             self.counts[name] += 1
@@ -38,7 +38,7 @@ class Exemptions:
                 self.counts["on purpose: a sort target and a limit without an order (etcd is asked for ASCEND)"] += 1
 
     def align(self, step, request, answers, took_s):
-        """Makes what may differ in the answers to a call equal."""
+        """Normalizes the permitted differences between the responses to a call."""
         self.slowest_step_s = max(self.slowest_step_s, took_s)
         ours, theirs = answers
         if "error" in ours and "error" not in theirs and ours["error"] == ours.get("message"):
@@ -59,12 +59,12 @@ class Exemptions:
             self._align_words(answers, "open: the words for a message above the limit of gRPC")
 
     def is_watcher_refused(self, request):
-        """Then etcd gets a request that it refuses too, for another reason."""
+        """If so, etcd is sent a request that it rejects too, for another reason."""
         self.expects_refusal = len(request.create_request.key) > KEY_BYTES_MAX
         return self.expects_refusal
 
     def align_watched(self, answers, compacted):
-        """The same for the answers on a watch stream."""
+        """Like `align`, for the responses on a watch stream."""
         if self.expects_refusal and all("refusals" in one for one in answers):
             self.expects_refusal = False
             self.counts["on purpose: a watcher of a key above 4096 bytes is refused"] += 1
@@ -82,7 +82,7 @@ class Exemptions:
                 one.sort(key=str)
 
     def _align_time_left(self, ours, theirs):
-        # The servers got the renewal at different times, and this question too.
+        # The servers received the renewal, and this request, at different times.
         left = [int(answer.get("TTL", 0)) for answer in (ours, theirs)]
         is_possible = 0 < left[0] <= int(ours.get("grantedTTL", 0))
         if is_possible and 0 < abs(left[0] - left[1]) <= math.ceil(2 * self.slowest_step_s):
@@ -115,7 +115,7 @@ def _reason_to_refuse(step, request, message):
 
 
 def _reason_for_other_fault(txn, ours, theirs):
-    """Both refuse a transaction that has two faults, each for another one."""
+    """Both servers reject a transaction that has two errors, each for a different one."""
     if ours in BAD_REVISION and theirs in (NO_KEY, NO_LEASE):
         for read, put in itertools.combinations(_parts(txn, (rpc.RangeRequest, rpc.PutRequest)), 2):
             if isinstance(read, rpc.RangeRequest) and read.revision and isinstance(put, rpc.PutRequest):

@@ -1,14 +1,14 @@
-"""Draws steps from a seed. They depend on no answer."""
+"""Generates steps from a seed, independently of any response."""
 
 import random
 
-# With the longest key they are 12. Go's sort keeps the order of equal elements up to that number, and not beyond.
+# 12 keys including the longest one: Go's sort is stable only up to that many elements.
 KEYS = ["\0", "a", "a\0", "a/1", "a/2", "a\xff", "b", "b/1", "c", "\xff", "\xff\xff"]
 VALUES = ["", "1", "2", "10", "\0", "\xfb\xff\xfe", '{"a": 1}', 300]
 LEASES = [1, 1, 1, 2, 2, -5, 2**63 - 1, "chosen"]
 STREAMS = 3
 
-# Bodies that no encoder makes. Each has a meaning, or none, for Range, Put and DeleteRange.
+# Bodies that no encoder produces, sent to Range, Put and DeleteRange. Some are valid.
 RAW_PROTOBUF = [
     "", "\n", "\n\x05a", "\x08\x01", "\x00\x00", "\x0f", "\xff" * 11, "\n\x01a\n\x01b", "\n\x01a\xf8\x07\x01",
     "\n\x01a\xfa\x07\x02hi", "\n\x81\x00a", "\n\x01a\x18", "\n\xff\xff\xff\xff\x0fa",
@@ -34,7 +34,7 @@ class Generator:
             (0.3, "HalfClose", None), (0.8, "Close", None), (1.5, "raw", None), (0.05, "large", None),
         ]
         self.kinds = [kind[1:] for kind in kinds]
-        # Each script has its own mixture: one has a long history, the next one hardly a key.
+        # Each script has its own mix: one has a long history, another hardly any keys.
         self.weights = [kind[0] * self.one_of(0.3, 1, 1, 2) for kind in kinds]
 
     def script(self, length):
@@ -101,7 +101,7 @@ class Generator:
         }
 
     def long_txn(self):
-        """Around the limit of 128, of which an inner transaction has what the outer one leaves."""
+        """Around the limit of 128, which nested transactions share with the outer one."""
         part = self.one_of("compare", "success", "failure")
         one = {"key": "a"} if part == "compare" else {"request_range": {"key": "a", "count_only": True}}
         txn = {part: [one] * self.one_of(127, 128, 129)}

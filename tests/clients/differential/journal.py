@@ -1,4 +1,4 @@
-"""All that has happened in etcd, from a watch of its own. It says what to wait for, never what is right."""
+"""etcd's history, from a separate watch. Determines what to wait for, never what is correct."""
 
 import base64
 import contextlib
@@ -34,7 +34,7 @@ class Journal:
         return next((change for change in reversed(self.changes) if change.key == key), Change(key, 0, 0, 0))
 
     def has_events(self, create, since):
-        """Whether a watcher that was created so has events at this revision or later."""
+        """Whether a watcher with this create request has events at this revision or later."""
         for change in reversed(self.changes):
             if change.modified < since:
                 break
@@ -43,7 +43,7 @@ class Journal:
         return False
 
     def wait_for_old_watchers(self):
-        """etcd serves all watchers that begin in the past together, every 100 ms. Until then it tells them no progress."""
+        """etcd serves all unsynced watchers together, every 100 ms. Until then it sends them no progress."""
         with contextlib.closing(self._watch(key=b"unused", start_revision=self.now)) as probe:
             for _ in range(TIMEOUT_S * 100):
                 probe.send(rpc.WatchRequest(progress_request={}).SerializeToString())

@@ -14,12 +14,12 @@ from protocols import PROTOCOLS
 from servers import Both
 from shrink import shrink
 
-# etcd sends at most 1,000 revisions in one answer to a watcher.
+# etcd sends at most 1,000 revisions in one watch response.
 SCRIPT_STEPS = 1000
 
 
 def main(quorate, etcd, folder):
-    # So that the servers are stopped.
+    # Unwind on SIGTERM, so that the servers are stopped.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     protocols = os.environ.get("PROTOCOLS", "").split() or list(PROTOCOLS)
     if not set(protocols) <= set(PROTOCOLS):

@@ -1,4 +1,4 @@
-"""Clients for gRPC and for the JSON gateway. Both give an answer as the gateway spells it, and an error as `code` and `message`."""
+"""Clients for gRPC and for the JSON gateway. Responses have the gateway's format; errors have `code` and `message`."""
 
 import contextlib
 import http.client
@@ -17,7 +17,7 @@ TIMEOUT_S = 30
 
 
 class Ids:
-    """Replaces what a server has chosen by the order of its appearance: an id that is missing or changes still differs."""
+    """Replaces server-chosen ids with their order of appearance, so a missing or changed id still differs."""
 
     def __init__(self):
         self.seen = {"cluster_id": {}, "member_id": {}, "raft_term": {}}

@@ -1,9 +1,9 @@
-"""A script is a list of steps, and in a file one line of JSON for each.
+"""A script is a list of steps, stored as one line of JSON per step.
 
     {"do": "Range", "request": {"key": "a", "revision": "now-2"}}
 
-A request has etcd's names of fields. Bytes are Latin-1 text, or a number for so many times `x`. A number can be a name that is
-looked up when the step runs, with an offset: so a step keeps its meaning when steps before it are taken away.
+A request has etcd's field names. Bytes are Latin-1 text, or a count of `x` bytes. A number can be a name with an
+offset, resolved when the step runs, so that the step keeps its meaning when earlier steps are removed.
 """
 
 import json
@@ -40,7 +40,7 @@ def dumps(steps):
 
 
 def loads(text):
-    """Raises ValueError if it is no script."""
+    """Raises ValueError if the text is not a script."""
     steps = [json.loads(line) for line in text.splitlines() if line.strip()]
     for step in steps:
         try:

@@ -1,4 +1,4 @@
-"""One empty node of each system. Every script gets its own, so it means the same when it is replayed."""
+"""One empty node of each system. Every script gets new nodes, so that it can be replayed."""
 
 import contextlib
 import http.client
@@ -17,7 +17,7 @@ class Both(NamedTuple):
 
 @contextlib.contextmanager
 def running(programs):
-    """Gives the addresses of both."""
+    """Yields the addresses of both servers."""
     addresses = _free_addresses(4)
     apis, peers = Both(*addresses[:2]), addresses[2:]
     with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as stack:
@@ -36,7 +36,7 @@ def running(programs):
 
 
 def _etcd_flags(api, peer):
-    # With this election timeout etcd starts at once, and its shortest lease is 1 s, too.
+    # With this election timeout etcd starts immediately, and its minimum lease TTL is 1 s, like Quorate's.
     return [
         "--unsafe-no-fsync", "--heartbeat-interval=10", "--election-timeout=50", "--log-level=error",
         f"--listen-client-urls={api}", f"--advertise-client-urls={api}", f"--listen-peer-urls={peer}",

@@ -1,4 +1,4 @@
-"""Makes a script that fails shorter, until no step and no field can be taken away."""
+"""Shrinks a failing script until no step and no field can be removed."""
 
 
 def shrink(steps, fails):
@@ -38,7 +38,7 @@ def _with_simpler_steps(steps, fails):
 
 
 def _simpler(value):
-    """The value with one part less, in every way."""
+    """Yields every variant of the value with one part removed."""
     if isinstance(value, list):
         for at, part in enumerate(value):
             yield value[:at] + value[at + 1 :]

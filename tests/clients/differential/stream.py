@@ -1,4 +1,4 @@
-"""A watch stream to one server. It knows which answers are still due, so that a step can wait for exactly those."""
+"""A watch stream to one server. Tracks the pending responses, so that a step can wait for exactly those."""
 
 import collections
 import dataclasses
@@ -7,7 +7,7 @@ import queue
 from journal import revision_of
 from script import rpc
 
-# Always refused, and answered in order. So it shows that a request before it, which may have no answer, was handled.
+# Always rejected, and in order. Its response shows that an earlier request, which may have no response, was handled.
 BARRIER = rpc.WatchRequest(create_request={"key": b"b", "range_end": b"a"})
 PATIENCE_S = 10
 
@@ -42,13 +42,13 @@ class Stream:
         self.watch.half_close()
 
     def answers(self):
-        """What is due, and whatever else has come, by watcher: there is no order between watchers."""
+        """The pending responses and any others received, by watcher: watchers are unordered."""
         answers = collections.defaultdict(list)
         while self._is_something_due() or not self.watch.inbox.empty():
             try:
                 answer = self.watch.inbox.get(timeout=PATIENCE_S)
             except queue.Empty:
-                # With the name of the client, so that it also differs if both servers are silent.
+                # Include the client's name, so that the results differ even if both servers are silent.
                 return answers | {"silence": [{"of": repr(self.client)}]}
             answers[self._note(answer)].append(answer)
         for watcher in self.watchers.values():
@@ -63,7 +63,7 @@ class Stream:
         return not self.has_ended and (self.creating or self.awaits_progress or any(behind))
 
     def _note(self, answer):
-        """Returns what the answer is about."""
+        """Updates the state, and returns the subject of the response."""
         watch_id = int(answer.get("watch_id", 0))
         if "end" in answer:
             self.has_ended = True
@@ -75,7 +75,7 @@ class Stream:
             self.watchers[watch_id] = Watcher(create, create.start_revision or self.journal.now + 1)
         elif "canceled" in answer:
             if self.watchers.pop(watch_id, None) and "compact_revision" in answer and self.can_send:
-                # Until its client cancels it, etcd keeps such a watcher, and tells the whole stream no progress.
+                # Until the client cancels it, etcd keeps such a watcher and sends no progress on the stream.
                 self.send(rpc.WatchRequest(cancel_request={"watch_id": watch_id}), {})
         elif watch_id == -1:
             self.awaits_progress = False

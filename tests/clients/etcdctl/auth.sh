@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # auth, user, role
 
-# A node answers these from its own state, in etcd. So they all go to one.
+# etcd serves these requests from the node's local state, so they all go to one node.
 as() { # <user:password> <arguments...>
     at=n1 ctl --user "$@"
 }

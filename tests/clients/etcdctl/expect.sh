@@ -1,10 +1,10 @@
 # shellcheck shell=bash
-# Compares what $etcdctl prints with patterns of the shell. Lines are joined by spaces, and etcdctl's own log is left out.
-# Each comparison is a test, and adds a line to the file `results`.
+# Matches the output of $etcdctl against shell patterns. Lines are joined by spaces, and etcdctl's own log is omitted.
+# Each match is a test, and adds a line to the file `results`.
 shopt -s extglob
 hex='+([0-9a-f])' number='+([0-9])'
 
-# Asks $endpoints, or only the node $at.
+# Runs etcdctl against $endpoints, or only against the node $at.
 ctl() {
     local where="$endpoints"
     [ -z "${at:-}" ] || where="$scheme://${api[$at]}"
@@ -19,7 +19,7 @@ json() { # <filter of jq> <arguments...>
     ctl --write-out json "${@:2}" | jq -rc "$1"
 }
 
-# matches <pattern> <command...>: sets $said, which ends with the status if that is not 0.
+# matches <pattern> <command...>: sets $said to the output, followed by the exit status if it is not 0.
 matches() {
     said="$({ "${@:2}" 2>&1 || echo "(status $?)"; } | awk 'NF && !/^\{"level"/ { printf "%s%s", space, $0; space = " " }')"
     # shellcheck disable=SC2053 # it is a pattern
@@ -47,7 +47,7 @@ expect_error() { # <test> <error of the server> <command...>
     expect "$1" "Error: *etcdserver: $2 (status $number)" "${@:3}"
 }
 
-# for_both_releases <suffix of the name> <function>: calls it for both at once, each in its own directory, and reports.
+# for_both_releases <name suffix> <function>: runs it for etcdctl 3.4 and 3.5 in parallel directories, and reports.
 for_both_releases() {
     local etcdctl release runs=() run status=0
     need_etcdctl34

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # endpoint, defrag, alarm, move-leader, snapshot, make-mirror
 
-# The number of answers, and the different hashes in them.
+# The number of responses, and their distinct hashes.
 hashes() {
     json 'length, (map(.HashKV.hash) | unique[])' endpoint hashkv --cluster "$@"
 }
@@ -33,7 +33,7 @@ test_alarm() {
     alarm="memberID:$id alarm:NOSPACE*( )"
     expect "alarm list, none" "" ctl alarm list
     expect "alarm disarm, none" "" ctl alarm disarm
-    # etcdctl cannot raise one.
+    # etcdctl cannot raise an alarm.
     curl -sS -o alarm.log "http://${api[n1]}/v3/maintenance/alarm" -d "{\"action\": \"ACTIVATE\", \"memberID\": \"$id\", \"alarm\": \"NOSPACE\"}"
     at=n2 expect "alarm list" "$alarm" ctl alarm list
     at=n2 expect "endpoint status, alarm" "*, $alarm" ctl endpoint status

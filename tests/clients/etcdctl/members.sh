@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# member. All requests go to n1, which has then applied the earlier ones.
+# member. All requests go to n1, so that each one sees the effects of the earlier ones.
 
 # etcdctl pads ids with spaces.
 of_cluster="cluster +([ 0-9a-f])"
@@ -15,7 +15,7 @@ id_of() { # <name>
 # add_member <test> <name> [flags...]: keeps the variables that etcdctl prints.
 add_member() {
     give_addresses "$2"
-    # etcd refuses for 5 s after a member has connected.
+    # etcd rejects the request for 5 s after a member has connected.
     expect_soon "$1" "Member * added to $of_cluster ETCD_NAME=\"$2\" ETCD_INITIAL_CLUSTER=\"*n1=http://${peer[n1]}*=\"existing\"" \
         ctl member add "$2" --peer-urls "http://${peer[$2]}" "${@:3}"
     grep -o 'ETCD_[^ ]*' <<<"${said//\"/}" >"$2.env" || fail "$2 is added"

@@ -5,7 +5,7 @@ with_certificate() { # <its name> <arguments...>
     ctl --cacert "$tls/ca.pem" --cert "$tls/$1.pem" --key "$tls/$1-key.pem" "${@:2}"
 }
 
-# etcdctl tries again until its time is over.
+# Short timeouts: etcdctl retries until it times out.
 briefly() { # <arguments...>
     "$etcdctl" --endpoints "https://${api[t1]}" --dial-timeout 1s --command-timeout 1s --cacert "$tls/ca.pem" "$@"
 }

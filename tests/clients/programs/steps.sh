@@ -1,8 +1,8 @@
 # shellcheck shell=bash
-# What the scripts of the programs have in common. Each sets $program, and is a row of steps that ends at the first failure.
+# Shared by the application scripts. Each sets $program, and is a sequence of steps that ends at the first failure.
 . "$(dirname "$0")/../lib.sh"
 
-# step <what is expected> <command...>: the command gets one try.
+# step <what is expected> <command...>: runs the command once.
 step() {
     if "${@:2}" >step.log 2>&1; then
         echo "passed $1" >>results
@@ -28,8 +28,8 @@ etcdctl() {
     "$etcd35/etcdctl" --endpoints "$endpoints" "$@"
 }
 
-# with_each_leader_killed <command...>: three times, kills the leader, runs the command with the number of the round, and restarts
-# the node. Each node has its turn to lead, so the one that a program is connected to is among the dead.
+# with_each_leader_killed <command...>: three times, kills the leader, runs the command with the round number, and
+# restarts the node. Each node leads once, so the node that the application is connected to is killed too.
 with_each_leader_killed() {
     local victim round=0
     for victim in "${nodes[@]}"; do
@@ -48,7 +48,7 @@ let_lead() { # <node>
     etcdctl move-leader "$id" && prints "$1" leader
 }
 
-# keep_doing <command...>: with the numbers 1, 2, and so on, until stop_work. Sorts them into the files `succeeded` and `failed`.
+# keep_doing <command...>: runs it with 1, 2, … until stop_work. Records the numbers in `succeeded` and `failed`.
 keep_doing() {
     local number=0
     while [ ! -e enough ]; do

@@ -4,7 +4,7 @@ use quorate::Context;
 use quorate::typed::{Cell, State, StateMachine, Table};
 use serde::{Deserialize, Serialize};
 
-/// The jobs, in the order of their priority, and then of their age.
+/// The jobs, ordered by priority, then by age.
 pub const JOBS: Table<(u8, u64), String> = Table::new("jobs");
 const ADDED: Cell<u64> = Cell::new("added");
 

@@ -1,4 +1,4 @@
-//! Runs the queue in the simulator under thousands of faults, and compares it with a very simple model.
+//! Runs the queue in the simulator under thousands of faults, and compares it with a simple model.
 
 use jobs::{Command, JOBS, Jobs};
 use quorate::Context;

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The modules of a package, by path (`["node", "start"]`; the root is `[]`), with their code.
 pub type Modules = BTreeMap<Vec<String>, String>;
 
-/// The names in a module, each with the path that it is imported from.
+/// The names that a module imports, each with its source path.
 type ImportedNames = BTreeMap<String, Vec<String>>;
 
-/// `src/node/start.rs`, `src/node/mod.rs` and `src/lib.rs` as paths of modules.
+/// Converts a path such as `node/start.rs`, `node/mod.rs` or `lib.rs` to a module path.
 pub fn module_path(file: &str) -> Vec<String> {
     let mut path: Vec<_> = file.trim_end_matches(".rs").split('/').map(str::to_owned).collect();
     if path.last().is_some_and(|last| ["mod", "lib", "main"].contains(&last.as_str())) {
@@ -17,7 +17,7 @@ pub fn module_path(file: &str) -> Vec<String> {
     path
 }
 
-/// Each group of siblings that import each other in a loop: `node: force, start`.
+/// Lists each group of siblings that form an import cycle, as in `node: force, start`.
 ///
 /// An import of a name that the parent re-exports counts as an import of the sibling that defines it.
 pub fn cycles(modules: &Modules) -> Vec<String> {
@@ -50,7 +50,7 @@ pub fn cycles(modules: &Modules) -> Vec<String> {
     found
 }
 
-/// Everything that `from` imports, directly or through other modules.
+/// Everything that `from` imports, directly or transitively.
 fn reachable(edges: &BTreeMap<String, BTreeSet<String>>, from: &str) -> BTreeSet<String> {
     let (mut reached, mut todo) = (BTreeSet::new(), vec![from]);
     while let Some(next) = todo.pop() {
@@ -81,7 +81,7 @@ fn names_of(imports: &[(Vec<String>, Option<String>)]) -> ImportedNames {
     imports.iter().filter_map(|(path, name)| Some((name.clone()?, path.clone()))).collect()
 }
 
-/// The paths into this package in a module's code, from the root, each with the name that a `use` gives it.
+/// The absolute paths into this package in a module's code, each with the name that a `use` binds.
 fn imports(module: &[String], code: &str) -> Vec<(Vec<String>, Option<String>)> {
     let tokens = tokens(code);
     let (mut found, mut at) = (Vec::new(), 0);
@@ -100,7 +100,7 @@ fn imports(module: &[String], code: &str) -> Vec<(Vec<String>, Option<String>)> 
     found
 }
 
-/// Reads a use tree, or a plain path, from `at` on; returns where it ends.
+/// Parses a use tree or a plain path that starts at `at`. Returns the index of its end.
 fn parse_use_tree(
     tokens: &[&str],
     mut at: usize,
@@ -136,7 +136,7 @@ fn parse_use_tree(
     at + if renamed { 2 } else { 0 }
 }
 
-/// A path from the root of the package; `None` if it leads elsewhere.
+/// Makes a path absolute. Returns `None` if it leads out of the package.
 fn absolute(module: &[String], path: &[String]) -> Option<Vec<String>> {
     let mut from = match path.first()?.as_str() {
         "crate" => Vec::new(),
@@ -154,7 +154,7 @@ fn absolute(module: &[String], path: &[String]) -> Option<Vec<String>> {
     Some(from)
 }
 
-/// Words, `::`, and single characters.
+/// Splits code into words, `::` and single characters.
 fn tokens(code: &str) -> Vec<&str> {
     let (mut found, mut rest) = (Vec::new(), code.trim_start());
     while let Some(first) = rest.chars().next() {

@@ -1,5 +1,5 @@
-//! Checks that some things are absent: dependencies in the wrong direction, and code that would make a run of the simulator
-//! depend on more than its seed. clippy also checks much of this, with types (see the `clippy.toml` files).
+//! Architecture tests: no dependencies in the wrong direction, no code that would make a simulator run depend on more
+//! than its seed, and one source layout. clippy checks much of this too, with types (see the `clippy.toml` files).
 
 mod cycles;
 mod source;
@@ -11,15 +11,15 @@ use std::process::Command;
 use cycles::{cycles, module_path};
 use source::{code_of, lines_with, without_unit_tests};
 
-/// Code that may not occur in some folders.
+/// Code that is forbidden in some folders.
 struct Rule {
     /// Words, paths or macros.
     needles: &'static [&'static str],
-    /// Folders in which they may not occur.
+    /// The folders that the rule covers.
     within: &'static [&'static str],
     /// Folders in `within` that are exempt.
     except: &'static [&'static str],
-    /// Whether they may occur in unit tests.
+    /// Whether unit tests are exempt.
     allowed_in_tests: bool,
     /// The reason, and what to do instead.
     why: &'static str,
@@ -30,10 +30,10 @@ const SIMULATED: &[&str] = &["core", "io/src", "sim/check/src", "sim/engine/src"
 /// The binding to the real operating system, and the tests that run against it.
 const OS_BINDING: &[&str] = &["io/src/tokio"];
 
-/// Where the real clock may be read: the binding, and the sweep and its progress line, which are outside of every run.
+/// Where the real clock may be read: the OS binding, and the sweep with its progress line, which is outside any run.
 const CLOCK: &[&str] = &["io/src/tokio", "sim/src/sweep"];
-/// Where `static` is allowed: in the binding, for the clock and the meter of a run (each run has its own thread), and for the allocator of
-/// the simulator's programs.
+/// Where `static` is allowed: the OS binding, a run's clock and meter (each run has its own thread), and the allocator
+/// of the simulator's binaries.
 const STATICS: &[&str] =
     &["io/src/tokio", "sim/engine/src/platform/clock.rs", "sim/engine/src/platform/meter.rs", "sim/src/allocator.rs"];
 
@@ -48,7 +48,7 @@ const RULES: &[Rule] = &[
     Rule {
         needles: &["tokio::"],
         within: SIMULATED,
-        // The second one names the first as the platform of `Node::start`.
+        // The second path selects the first as the platform of `Node::start`.
         except: &["io/src/tokio", "io/src/node/on_tokio.rs"],
         allowed_in_tests: true,
         why: "go through the Runtime and Net seams: tokio's scheduler, clock, channels and sockets are not simulated",
@@ -131,7 +131,7 @@ fn rust_files(dir: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// Whether a file has only tests.
+/// Whether a file contains only tests.
 fn is_test_file(path: &str) -> bool {
     path.contains("/tests/") || path.ends_with("/tests.rs")
 }
@@ -208,7 +208,7 @@ fn sibling_modules_have_no_import_cycles() {
     }
 }
 
-/// Cargo does not build a file that no `mod` names, so its tests would never run.
+/// Cargo does not build a file that no `mod` declares, so its tests would never run.
 #[test]
 fn every_file_of_a_test_binary_is_a_module() {
     let root = root();
@@ -217,7 +217,7 @@ fn every_file_of_a_test_binary_is_a_module() {
         let module = if path.ends_with("mod.rs") { path.with_file_name("") } else { path.with_extension("") };
         let name = module.file_name().expect("it has one").to_string_lossy();
         let parents = ["main.rs", "mod.rs"].map(|parent| fs::read_to_string(module.with_file_name(parent)));
-        // Where there is no parent, cargo makes a binary of the file.
+        // Without a parent module, cargo builds the file as a test binary.
         for parent in parents.into_iter().flatten().filter(|_| name != "main") {
             assert!(code_of(&parent).contains(&format!("mod {name};")), "no `mod` names {}", path.display());
         }
@@ -235,7 +235,7 @@ fn dependencies_of(package: &str) -> Vec<String> {
     tree.lines().filter_map(|line| line.split_whitespace().next()).map(str::to_owned).collect()
 }
 
-/// The pure half depends on no crate that has a scheduler, a clock, files, sockets or randomness.
+/// The pure core depends on no crate that has a scheduler, a clock, files, sockets or randomness.
 #[test]
 fn core_is_built_from_pure_crates() {
     let crates = dependencies_of("quorate-core");
@@ -262,7 +262,7 @@ fn public_simulator_does_not_depend_on_the_server() {
     }
 }
 
-/// Dependencies between packages have one direction. The server contains no code for tests.
+/// Dependencies between packages are layered. The server contains no test code.
 #[test]
 fn dependencies_point_one_way() {
     const ALLOWED: [(&str, &[&str]); 9] = [

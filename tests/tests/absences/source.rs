@@ -1,6 +1,6 @@
 //! Prepares Rust source for the scan: removes comments, literals, whitespace and unit tests.
 
-/// Replaces comments and the content of literals by spaces. Lines keep their numbers.
+/// Replaces comments and literals with spaces, preserving line numbers.
 pub fn code_of(source: &str) -> String {
     let text: Vec<char> = source.chars().collect();
     let (mut out, mut at) = (String::with_capacity(source.len()), 0);
@@ -21,7 +21,7 @@ pub fn code_of(source: &str) -> String {
     out
 }
 
-/// Where the comment, string, character or lifetime that begins at `at` ends; `None` if none does.
+/// The end of the comment, string, character or lifetime that starts at `at`, if any.
 fn token_end(text: &[char], at: usize) -> Option<usize> {
     let after = |n: usize| text.get(at + n).copied();
     let in_word = at > 0 && is_word(text[at - 1]);
@@ -71,7 +71,7 @@ fn string_end(text: &[char], mut at: usize) -> usize {
     (at + 1).min(text.len())
 }
 
-/// `at` is behind the `r`. `None` if it is a raw identifier.
+/// `at` is just after the `r`. Returns `None` for a raw identifier.
 fn raw_string_end(text: &[char], at: usize) -> Option<usize> {
     let hashes = text[at..].iter().take_while(|c| **c == '#').count();
     if text.get(at + hashes) != Some(&'"') {
@@ -81,7 +81,7 @@ fn raw_string_end(text: &[char], at: usize) -> Option<usize> {
     Some(find(text, at + hashes + 1, closes, hashes + 1))
 }
 
-/// Cuts a trailing `#[cfg(test)] mod name { … }`, which by convention is the last item of a file.
+/// Removes a trailing `#[cfg(test)] mod name { … }`, which by convention is the last item of a file.
 pub fn without_unit_tests(code: &str) -> &str {
     let marker = code.match_indices("#[cfg(test)]").find(|(at, marker)| {
         let item = code[at + marker.len()..].trim_start();
@@ -92,7 +92,7 @@ pub fn without_unit_tests(code: &str) -> &str {
     marker.map_or(code, |(at, _)| &code[..at])
 }
 
-/// The lines, from 1, on which `needle` occurs as a word or as a path from its root.
+/// The 1-based numbers of the lines on which `needle` occurs as a word or as the start of a path.
 ///
 /// A path (`std::time::Instant`) is also found in a use tree (`std::time::{Duration, Instant}`) and as the beginning
 /// of a longer path. A macro is a word with its `!`.

@@ -1,4 +1,4 @@
-//! One node becomes three, five, and three again, the leader leaves, and a backup is taken, all under load.
+//! Under load, the cluster grows from one node to five, a backup is taken, and the leader is removed twice.
 
 use std::time::{Duration, Instant};
 
@@ -11,8 +11,8 @@ use quorate_check::history::{Consistency, ListVia, Op, Outcome};
 
 const BACKUP: &str = "cluster.backup";
 
-/// Takes a backup through a node. It must have the same data as a linearizable read at the same time. Returns the index of
-/// that read in the history, and when it ended.
+/// Takes a backup through a node, and records it as a concurrent linearizable read, whose data it must match. Returns
+/// the read's index in the history and its end time.
 fn back_up(record: &SharedHistory, node: &Node, directory: &TestDir) -> (usize, u64) {
     let everything =
         Op::List { prefix: String::new(), consistency: Consistency::Linearizable, via: ListVia::Pages(None) };
@@ -42,7 +42,7 @@ fn restore_and_list(directory: &TestDir) -> Outcome {
     let read = node.client().list("", false).done().expect("nothing is wrong");
     let items = read.found.into_iter().map(item).collect();
     let seen = Outcome::List { revision: read.revision, items };
-    // It is a cluster like any other: another node can join, and gets the state.
+    // The restored cluster is ordinary: another node can join and receives the state.
     let mut second = Node::new("second", directory);
     start_node(&mut second, &["--join", &format!("127.0.0.1:{}", node.peer_port)]);
     wait_voters(&node, &["restored", "second"]);

@@ -1,9 +1,9 @@
-//! Clients write, read and delete while nodes are killed and restarted. Then the simulator's two checkers check the history
-//! of what the clients saw. One test has three nodes and all kinds of faults. One has a single node that is killed two hundred
-//! times. One adds and removes members.
+//! Clients write, read and delete while nodes are killed and restarted. The simulator's two checkers then verify the
+//! client history. One test injects all kinds of faults into three nodes, one kills a single node 200 times, and one
+//! adds and removes members.
 //!
-//! `E2E_CHAOS_SECS` sets the duration in seconds (default: 60). `E2E_CHAOS_SEED` repeats the random choices of a run, but not
-//! its timing.
+//! `E2E_CHAOS_SECS` sets the duration (default: 60). `E2E_CHAOS_SEED` replays a run's random choices, but not its
+//! timing.
 
 mod members;
 
@@ -21,18 +21,18 @@ use quorate_check::revision_order::{self, Evidence};
 
 const CLIENTS: usize = 6;
 const KEYS: usize = 12;
-/// How often a single node is killed.
+/// How many times the single node is killed.
 const RESTARTS: usize = 200;
-/// How long a client waits for an answer: less than the node does, so that some answers come too late.
+/// The client timeout: shorter than the node's, so that some responses arrive too late.
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// Limit of the search for each key.
+/// The step limit of the linearizability search, per key.
 const STEPS_MAX: u64 = 50_000_000;
 
 fn env_number(name: &str, default: impl FnOnce() -> u64) -> u64 {
     std::env::var(name).map_or_else(|_| default(), |value| value.parse().expect("a number"))
 }
 
-/// The history, and the clock for its times.
+/// The history, and the clock for its timestamps.
 struct SharedHistory {
     recorder: Mutex<Recorder>,
     start: Instant,
@@ -113,12 +113,12 @@ fn item(item: kv::KvItem) -> history::Item {
     }
 }
 
-/// One client. It uses the same node until a request fails, as real clients do.
+/// Runs one client, which stays with a node until a request fails, as real clients do.
 fn client(record: &SharedHistory, number: u64, ports: &[u16], mut random: Random) {
     let mut at = random.below(ports.len());
     let mut kv = kv::Client::new(ports[at], TIMEOUT);
     let mut serial = 0;
-    // Key → the value and the revision of the put that this client saw last.
+    // Key → the value and revision that this client last saw.
     let mut seen = BTreeMap::new();
     while !record.is_stopped.load(Ordering::Relaxed) {
         let key = format!("k{:02}", random.below(KEYS));
@@ -126,7 +126,7 @@ fn client(record: &SharedHistory, number: u64, ports: &[u16], mut random: Random
         let op = match random.below(100) {
             0..45 => {
                 serial += 1;
-                // One write in three has the condition that the key has not changed since the client saw it.
+                // One write in three requires that the key is unchanged since the client saw it.
                 let guard = (serial % 3 == 0).then(|| {
                     let (value, mod_revision) = seen.get(&key).cloned().unzip();
                     Guard { value, condition: Condition { mod_revision, is: true } }
@@ -151,7 +151,7 @@ fn client(record: &SharedHistory, number: u64, ports: &[u16], mut random: Random
             at = random.below(ports.len());
             kv = kv::Client::new(ports[at], TIMEOUT);
         }
-        // Wait for a while, to limit the length of the history. Wait longer after a failure.
+        // Pause to limit the length of the history, and longer after a failure.
         e2e::pause(Duration::from_millis(if failed { 20 } else { 2 + random.number() % 6 }));
     }
 }
@@ -164,7 +164,7 @@ struct FaultCounts {
     pauses: usize,
 }
 
-/// Injects faults until the time is up. At the end all nodes run.
+/// Injects faults until the deadline. All nodes are running on return.
 fn chaos(cluster: &mut Cluster, random: &mut Random, until: Instant) -> FaultCounts {
     let mut done = FaultCounts::default();
     let pause = |random: &mut Random, least_ms: u64, most_ms: u64| {
@@ -217,7 +217,7 @@ fn chaos(cluster: &mut Cluster, random: &mut Random, until: Instant) -> FaultCou
     done
 }
 
-/// Runs `attack` while clients send requests.
+/// Runs `nemesis` while clients send requests.
 fn under_load<T>(
     record: &SharedHistory,
     ports: &[u16],
@@ -237,7 +237,7 @@ fn under_load<T>(
     done.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-/// The final state, read through each node after all other requests.
+/// Reads the final state through each node, after all other requests.
 fn read_everything<'a>(record: &SharedHistory, nodes: impl IntoIterator<Item = &'a Node>) {
     let everything =
         Op::List { prefix: String::new(), consistency: Consistency::Linearizable, via: ListVia::Pages(None) };
@@ -298,7 +298,7 @@ fn single_node_history_is_linearizable_across_200_kills() {
     under_load(&record, &ports, &mut random, |random| {
         for _ in 0..RESTARTS {
             let node = &mut cluster.nodes[0];
-            // One node in five is killed before it serves.
+            // One time in five, the node is killed before it is ready.
             if random.below(5) > 0 {
                 node.wait_ready();
             }

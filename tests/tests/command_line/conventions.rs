@@ -1,4 +1,4 @@
-//! What all commands do alike, and the commands around backups and members.
+//! Conventions that all commands share, and the backup and member commands.
 
 use e2e::{Cluster, Node, Signal, free_port, start_node};
 
@@ -15,7 +15,7 @@ fn a_full_disk_fails_a_command_and_a_closed_pipe_does_not() {
     let more = ["history k", "lease grant 60", "member list", "ready", "verify b", "inspect n1", &watch];
     for command in commands.into_iter().chain(more) {
         sh.fails(&format!("quorate {command} > /dev/full"), 1, "No space left");
-        // A named pipe whose only reader has gone.
+        // A named pipe whose only reader is closed.
         let closed = sh.run(&format!("rm -f pipe; mkfifo pipe; exec 3<> pipe 4> pipe 3<&-; quorate {command} >&4"));
         assert_eq!((closed.code, closed.err.as_str()), (0, ""), "{command}");
     }
@@ -50,7 +50,7 @@ fn colours_need_a_terminal_and_respect_no_color() {
         return e2e::skip("there is no `script` (Debian: bsdutils) that makes a terminal");
     }
     let watch = format!("quorate watch k --count 1 --from-revision {}", sh.ok("quorate put k 1 --if-absent -o raw"));
-    // This node logs that it starts, and ends because its directory is in use.
+    // This node logs its startup, then exits because its data directory is in use.
     let node =
         format!("quorate --log-format text --data-dir n1 --api-addr 127.0.0.1:0 --peer-url 127.0.0.1:{}", free_port());
     for command in [watch, node] {

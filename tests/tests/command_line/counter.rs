@@ -1,4 +1,4 @@
-//! Compare-and-set loses no increment and doubles none, while nodes are killed.
+//! Compare-and-set neither loses nor duplicates an increment while nodes are killed.
 
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::thread;
@@ -10,7 +10,7 @@ use super::shell::{Shell, three_nodes};
 const CLIENTS: usize = 16;
 const INCREMENTS: usize = 2;
 const KILLS: usize = 3;
-/// A client loses at most once for each increment of another one.
+/// A client conflicts at most once per increment of another client.
 const ATTEMPTS_MAX: usize = CLIENTS * INCREMENTS;
 const INCREMENT: &str =
     "now=$(quorate get counter --with-revision) && quorate put counter $((${now#* } + 1)) --if-revision ${now% *}";

@@ -112,7 +112,7 @@ fn lease_keep_retries_on_a_full_disk() {
 fn uncached_response_counts_as_applied_and_is_not_retried() {
     let (cluster, node) = (Cluster::new("cli-unkept", 1), TcpListener::bind("127.0.0.1:0").expect("there is a port"));
     let api = node.local_addr().expect("it listens");
-    // One response for each command: a retry would take that of the next.
+    // One response per command: a retry would consume the next command's response.
     std::thread::spawn(move || {
         for (succeeded, client) in [true, false, true, false].into_iter().zip(node.incoming().flatten()) {
             let mut request = BufReader::new(&client);
@@ -146,7 +146,7 @@ fn write_fails_over_from_a_hung_node_and_is_applied_once() {
     let one_node = format!("--api 127.0.0.1:{} --timeout 500ms", cluster.nodes[follower].api_port);
     sh.fails(&format!("quorate put other 1 {one_node}"), 23, "may have been made");
     sh.fails(&format!("quorate get k {one_node}"), 22, "no answer");
-    // It now reads the requests that it was sent.
+    // The resumed node now reads the pending requests.
     cluster.nodes[follower].process().signal(Signal::CONT);
     cluster.put(follower, "later", "1");
     assert!(sh.ok("quorate get k -o json").contains(r#""version":1"#));

@@ -6,7 +6,7 @@ use e2e::{Cluster, Signal};
 
 use super::shell::{Shell, three_nodes};
 
-/// Writes the ids of three processes that ignore SIGTERM: a child, an orphan in a session of its own, and the command.
+/// Writes the pids of three processes that ignore SIGTERM: a child, an orphan in its own session, and the command.
 const IGNORES_TERM: &str =
     "sh -c 'trap \"\" TERM; sleep 60 & echo $! >> pids; (setsid sleep 60 & echo $! >> pids); echo $$ >> pids; wait'";
 

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use e2e::{Cluster, DEADLINE, Process, eventually, output, quorate};
 
-/// Three nodes that keep their leader while many short processes take the CPU from them.
+/// Three nodes with timeouts long enough to keep their leader while many short processes compete for the CPU.
 pub fn three_nodes(test: &str) -> Cluster {
     let mut cluster = Cluster::new(test, 3);
     let flags = "--heartbeat-ms 200 --election-timeout-min-ms 1200 --election-timeout-max-ms 1800";
@@ -17,12 +17,12 @@ pub fn three_nodes(test: &str) -> Cluster {
     cluster
 }
 
-/// A shell in the directory of a test, whose `quorate` asks all nodes of its cluster.
+/// A shell in the test's directory, in which `quorate` uses all nodes of the cluster as endpoints.
 #[derive(Clone)]
 pub struct Shell {
     dir: PathBuf,
     nodes: Vec<String>,
-    /// What runs before each line.
+    /// Commands that run before each line.
     profile: String,
 }
 
@@ -41,14 +41,14 @@ impl Shell {
         Self { dir, nodes, profile: String::new() }
     }
 
-    /// The same shell, but this node is asked first.
+    /// A copy of the shell that tries `node` first.
     pub fn at(&self, node: usize) -> Self {
         let mut shell = self.clone();
         shell.nodes.rotate_left(node % self.nodes.len());
         shell
     }
 
-    /// The same shell, which has run this line.
+    /// A copy of the shell that runs `line` before each command.
     pub fn with(&self, line: &str) -> Self {
         Self { profile: format!("{}{line}\n", self.profile), ..self.clone() }
     }
@@ -59,7 +59,7 @@ impl Shell {
         ShellOutput { code: output.status.code().unwrap_or(-1), out: text(&output.stdout), err: text(&output.stderr) }
     }
 
-    /// The output of a line that succeeds, without its last line end.
+    /// Asserts that the line succeeds. Returns stdout without the final newline.
     #[track_caller]
     pub fn ok(&self, line: &str) -> String {
         let run = self.run(line);
@@ -67,7 +67,7 @@ impl Shell {
         run.out.strip_suffix('\n').unwrap_or(&run.out).to_owned()
     }
 
-    /// The line fails with this exit code, and its last words have this part.
+    /// Asserts that the line fails with `code`, and that the last line of stderr contains `part`.
     #[track_caller]
     pub fn fails(&self, line: &str, code: i32, part: &str) {
         let run = self.run(line);
@@ -75,12 +75,12 @@ impl Shell {
         assert!(run.code == code && last.starts_with("quorate: ") && last.contains(part), "{line}: {run:?}");
     }
 
-    /// Starts one command. All that it prints goes to the file `log`.
+    /// Starts one command, with stdout and stderr going to the file `log`.
     pub fn start(&self, log: &str, command: &str) -> Process {
         Process::start(self.command(&format!("exec {command}")), &self.dir.join(log))
     }
 
-    /// Waits until the file has at least so many whole lines, and returns all.
+    /// Waits until the file has at least `count` complete lines, and returns all lines.
     pub fn wait_lines(&self, file: &str, count: usize) -> Vec<String> {
         eventually(&format!("{file} has {count} lines"), DEADLINE, || {
             let text = fs::read_to_string(self.dir.join(file)).unwrap_or_default();

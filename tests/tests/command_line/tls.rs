@@ -89,7 +89,7 @@ fn every_command_supports_tls_and_explains_failures() {
     assert_eq!(sh.ok("quorate lock l --tls-dir tls -- sh -c 'cd /; quorate get a'"), "1");
     sh.ok(&format!("quorate import copy --from {api} --cacert tls/ca.pem {root} && quorate verify copy"));
     assert_eq!(sh.ok("quorate backup b --tls-dir tls > /dev/null; stat -c %a b copy | xargs"), "600 600");
-    // In the environment of the node.
+    // With the node's environment variables.
     let own = format!("unset QUORATE_API; QUORATE_API_ADDR=:{} QUORATE_NAME=n1", cluster.nodes[0].api_port);
     sh.ok(&format!("mkdir own; cp tls/ca.pem tls/n1* own; {own} QUORATE_TLS_DIR=own quorate ready"));
     let files = "QUORATE_CERT_FILE=own/n1.pem QUORATE_KEY_FILE=own/n1-key.pem QUORATE_TRUSTED_CA_FILE=own/ca.pem";
@@ -148,11 +148,11 @@ fn ca_rotation_does_not_interrupt_a_lock() {
     sh.ok("quorate tls init --client early; quorate put a 1 --tls-dir old");
     (0..3).for_each(|node| sh.at(node).wait_ok("quorate get a --tls-dir tls --user early --api ${QUORATE_API%%,*}"));
     sh.ok("quorate tls renew --new-keys && ! cmp -s tls/n1-key.pem old/n1-key.pem");
-    // Each fails only if all nodes refuse it.
+    // Each command fails only if all nodes reject it.
     sh.wait_ok("quorate get a --tls-dir old; [ $? = 28 ]");
     sh.ok("quorate get a --tls-dir old --cacert tls/ca.pem && quorate tls renew --drop-old-ca");
     sh.wait_ok("quorate get a --tls-dir old --cacert tls/ca.pem; [ $? = 28 ]");
-    // The peers take each other on new connections, too.
+    // The peers also accept each other on new connections.
     cluster.nodes[0].stop(Signal::TERM);
     cluster.start(0);
     sh.wait_ok("quorate put a 2 --tls-dir tls --api ${QUORATE_API%%,*}");
@@ -174,7 +174,7 @@ fn client_certificate_authenticates_a_user() {
         "app\n1"
     );
     sh.fails("quorate put a 2 --user app", 27, "whoami");
-    // A token counts, and not the certificate of root that comes with it; also when it has ended.
+    // A token takes precedence over the root certificate on the same connection, even after the token is revoked.
     sh.ok("echo pw > pw; quorate user passwd app --new-password-file pw");
     sh.ok("quorate auth login app --password-file pw --token-file token");
     sh.fails("quorate put a 2 --token-file token", 27, "whoami");

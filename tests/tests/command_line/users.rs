@@ -1,10 +1,10 @@
-//! `quorate auth`, `user` and `role`, and commands that log in.
+//! `quorate auth`, `user` and `role`, and how other commands authenticate.
 
 use e2e::Cluster;
 
 use super::shell::Shell;
 
-/// A node with logins, and shells of nobody, of root, and of alice, who may read and write `shop/`.
+/// A node with authentication enabled, and three shells: anonymous, root, and alice, who may read and write `shop/`.
 fn with_users(test: &str) -> (Cluster, [Shell; 3]) {
     let cluster = Cluster::started(test, 1);
     let anonymous = Shell::of(&cluster);
@@ -125,7 +125,7 @@ fn password_prompt_does_not_echo() {
     if sh.run("script --version").code != 0 {
         return e2e::skip("`script` (Debian: bsdutils) is not installed");
     }
-    // Types each answer when its question is on the screen, and returns the screen.
+    // Types each response when its prompt appears, and returns the screen contents.
     let interact = |line: &str, responses: &[(&str, &str)]| {
         let wait = |text| format!("for i in $(seq 500); do grep -q '{text}' screen && break; sleep 0.05; done;");
         let typing = responses.iter().map(|(prompt, keys)| format!("{} printf '{keys}';", wait(*prompt)));

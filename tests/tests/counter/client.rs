@@ -1,4 +1,4 @@
-//! A client of the REST API that goes on at another node when one fails.
+//! A REST client that fails over to another node.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -12,12 +12,12 @@ use super::TIMEOUT;
 pub struct Client {
     ports: Vec<u16>,
     http: http::Client,
-    /// How many answers were those of an earlier attempt.
+    /// How many responses were replayed from an earlier attempt.
     pub replayed: u64,
 }
 
 impl Client {
-    /// It begins at the first of these ports.
+    /// The client starts with the first port.
     pub fn new(ports: &[u16]) -> Self {
         Self { ports: ports.to_vec(), http: http::Client::new(ports[0], TIMEOUT), replayed: 0 }
     }
@@ -26,7 +26,7 @@ impl Client {
         self.exchange(&http::request("GET", target, None))
     }
 
-    /// Sends a write with an `Idempotency-Key` until it succeeds.
+    /// Sends a write with an `Idempotency-Key`, retrying until success.
     pub fn post(&mut self, target: &str, key: &str, body: &Value) -> Value {
         let response = self.exchange(&post(target, key, body));
         assert_eq!(response.status, 200, "{}", response.text());
@@ -50,16 +50,16 @@ pub fn post(target: &str, key: &str, body: &Value) -> Vec<u8> {
     http::with_header(&http::request("POST", target, Some(body.to_string().as_bytes())), ("Idempotency-Key", key))
 }
 
-/// A connection on which a request was sent.
+/// Sends a request on a new connection, and returns the connection.
 pub fn send(port: u16, request: &[u8]) -> Option<BufReader<TcpStream>> {
     let mut stream = http::connect(http::localhost(port), DEADLINE).ok()?;
     stream.write_all(request).ok()?;
     Some(BufReader::new(stream))
 }
 
-/// The server-sent events of a watch, until its connection ends. An error has no id.
+/// The server-sent events of a watch, until the connection closes. An error event has no id.
 pub fn events(port: u16, query: &str, last_id: &str) -> impl Iterator<Item = (Option<String>, Value)> + use<> {
-    // HTTP/1.0 has no chunks.
+    // HTTP/1.0 avoids chunked encoding.
     let head = format!("Host: localhost\r\nAccept: text/event-stream\r\nLast-Event-ID: {last_id}\r\n\r\n");
     let stream = send(port, format!("GET /watch?{query} HTTP/1.0\r\n{head}").as_bytes());
     let (mut id, mut data) = (None, None);

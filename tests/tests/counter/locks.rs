@@ -1,4 +1,4 @@
-//! Locks and watches, when their clients and nodes fail.
+//! Locks and watches under client and node failures.
 
 use e2e::http::Response;
 use e2e::{Node, Signal, cli_ok, output, quorate, start_node};
@@ -28,7 +28,7 @@ fn a_paused_holder_is_fenced_off_also_after_a_restore() {
     assert!(fenced_write(&mut paused, "in time", &old));
     let file = cluster.directory().path().join("backup");
     cli_ok(&cluster.nodes[2], &format!("backup {}", file.display()));
-    // The holder renews nothing from here on, and nobody tells it of its loss.
+    // The holder stops renewing its lease, and does not learn that it lost the lock.
     let new = next.post("/locks/job", "new", &json!({ "ttl": 600 }));
     assert!(new["token"].as_u64() > old["token"].as_u64() && fenced_write(&mut next, "new holder", &new));
     assert!(!fenced_write(&mut paused, "too late", &old));

@@ -1,8 +1,8 @@
 //! Clients increment one counter with reads and conditional writes while nodes are killed. The sum must be exact.
 //!
-//! The counter's document also has the last step of every client. After a write with an unknown outcome, a client reads the
-//! document again. If its step is missing, it repeats the write. It may do so while the first write is still under way: both
-//! have the same `If-Match`, so that only one of them succeeds.
+//! The counter's document also records each client's last step. After a write with an unknown outcome, a client rereads
+//! the document, and retries if its step is missing. The first write may still be in flight, but both have the same
+//! `If-Match`, so only one succeeds.
 
 mod client;
 mod locks;
@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 
 const CLIENTS: usize = 16;
 const DURATION: Duration = Duration::from_secs(15);
-/// Shorter than the timeout of a node, so that some answers come too late.
+/// Shorter than the node's timeout, so that some responses arrive too late.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -28,7 +28,7 @@ struct ClientCounts {
     unknown: u64,
 }
 
-/// Whether the counter has this step of a client.
+/// Whether the counter includes this step of a client.
 fn has_step(counter: Option<&Value>, client: &str, step: u64) -> bool {
     counter.and_then(|counter| counter["last"][client].as_u64()).unwrap_or(0) >= step
 }
@@ -49,7 +49,7 @@ fn parsed(item: &KvItem) -> Value {
     serde_json::from_str(&item.value).expect("the counter is JSON")
 }
 
-/// Increments the counter until the test ends, and the last step is certainly in the document.
+/// Increments the counter until the test ends and the client's last step is known to be in the document.
 fn count(client: usize, ports: &[u16], stop: &AtomicBool, mut random: Random) -> ClientCounts {
     let name = client.to_string();
     let mut done = ClientCounts::default();
@@ -73,7 +73,7 @@ fn count(client: usize, ports: &[u16], stop: &AtomicBool, mut random: Random) ->
             KvOutcome::NotApplied(why) | KvOutcome::Unknown(why) => KvOutcome::NotApplied(why),
         };
         match response {
-            // The next read shows it.
+            // The next read confirms the step.
             KvOutcome::Done(Ok(_)) => continue,
             KvOutcome::Done(Err(_)) => done.conflicts += 1,
             KvOutcome::NotApplied(_) => api = kv::Client::new(ports[random.below(ports.len())], TIMEOUT),
@@ -86,7 +86,7 @@ fn count(client: usize, ports: &[u16], stop: &AtomicBool, mut random: Random) ->
     }
 }
 
-/// Kills nodes, one or all, and starts them again.
+/// Repeatedly kills and restarts one node or all nodes.
 fn kill_some(cluster: &mut Cluster, random: &mut Random) -> usize {
     let (until, mut kills) = (Instant::now() + DURATION, 0);
     while Instant::now() < until {
@@ -131,6 +131,6 @@ fn cas_counter_is_exact_while_nodes_are_killed() {
         let counter = parsed(&read.found.expect("the counter exists"));
         assert_eq!(counter["count"], steps, "{} has {counter}, clients say {counts:?}", node.name);
     }
-    // Otherwise the test has shown nothing.
+    // Otherwise the test is vacuous.
     assert!(steps > 30 && conflicts > 0 && unknown > 0);
 }

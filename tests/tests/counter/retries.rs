@@ -1,15 +1,16 @@
-//! The counter is only a number here: `Idempotency-Key` tells a client what became of its transaction. A watch follows it.
+//! The counter as a plain number: `Idempotency-Key` gives a client the outcome of its transaction. A watch observes
+//! every increment.
 
 use std::sync::atomic::AtomicU64;
 
 use super::client::{Client, events};
 use super::*;
 
-/// On a busy machine the kills go on for longer, until there are enough steps.
+/// On a busy machine, extra rounds of kills run until there are enough steps.
 const ROUNDS_MAX: u32 = 8;
 const STEPS_MIN: u64 = 30;
 
-/// Returns how many increments it was told of, and how many answers were replayed.
+/// Returns the number of acknowledged increments and of replayed responses.
 fn increment(name: usize, mut client: Client, stop: &AtomicBool, all_steps: &AtomicU64) -> (u64, u64) {
     let (mut steps, mut value, mut revision) = (0, 0, json!(0));
     for attempt in (0_u64..).take_while(|_| !stop.load(Ordering::Relaxed)) {
@@ -30,7 +31,8 @@ fn increment(name: usize, mut client: Client, stop: &AtomicBool, all_steps: &Ato
     (steps, client.replayed)
 }
 
-/// The events before that of the key `count/end`, and how often it has connected. It also breaks off by itself, often in the middle of a revision.
+/// Returns the events before the put of `count/end`, and the number of connections. Also disconnects at random, often
+/// in the middle of a revision.
 fn watch_events(ports: &[u16], mut random: Random) -> (Vec<Value>, u64) {
     let (mut seen, mut last_id, mut connections) = (Vec::new(), String::new(), 0);
     let deadline = Instant::now() + ROUNDS_MAX * DURATION + 4 * DEADLINE;
@@ -86,6 +88,6 @@ fn retried_txns_are_applied_and_watched_once_while_nodes_are_killed() {
     for (name, (steps, _)) in counts.iter().enumerate() {
         assert_eq!(seen.chunks(2).filter(|pair| pair[1]["value"] == name).count() as u64, *steps, "client {name}");
     }
-    // Otherwise the test has shown nothing.
+    // Otherwise the test is vacuous.
     assert!(steps >= STEPS_MIN && replayed > 0 && connections > 1);
 }

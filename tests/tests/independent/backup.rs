@@ -1,4 +1,4 @@
-//! Backups that are made while the clients work. In the end each is restored, and has to be the state at its revision.
+//! Backups taken under load. At the end each is restored, and must equal the state at its revision.
 
 use std::path::PathBuf;
 use std::time::Instant;
@@ -8,7 +8,7 @@ use e2e::{Node, TestDir, output, quorate, run_cli, start_node};
 use super::client::Client;
 use super::history::Operation;
 
-/// A backup, and when the command ran.
+/// A backup, and when the backup command ran.
 #[derive(Debug)]
 pub struct Backup {
     file: PathBuf,
@@ -17,7 +17,7 @@ pub struct Backup {
 }
 
 impl Backup {
-    /// Makes a backup through a node. `None` if that fails, as it may while the cluster has no quorum.
+    /// Takes a backup through a node. Returns `None` on failure, as when the cluster has no quorum.
     pub fn take(node: &Node, file: PathBuf, clock: Instant) -> Option<Self> {
         let now = || u64::try_from(clock.elapsed().as_nanos()).ok();
         let started = now()?;
@@ -25,7 +25,7 @@ impl Backup {
         (code == 0).then_some(Self { file, started, ended: now()? })
     }
 
-    /// Restores it on a new node, and reads everything there. The answers count as given while the backup was made.
+    /// Restores the backup on a new node and lists all keys. The reads are recorded with the times of the backup.
     pub fn restore_and_read(&self, directory: &TestDir, client: impl Fn(&[u16]) -> Client) -> Vec<Operation> {
         let mut node = Node::new("restored", directory);
         let mut restore = quorate();

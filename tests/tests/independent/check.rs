@@ -1,11 +1,11 @@
-//! Judges a history by what `docs/src/reference/rest.md` and `docs/src/design/faults.md` promise.
+//! Checks a history against the guarantees of `docs/src/reference/rest.md` and `docs/src/design/faults.md`.
 //!
-//! "The revision counts the successful writes of the whole store." So the writes have an order that clients can see, and the
-//! state at every revision follows from the writes up to it. The check replays them once, and compares every answer with the
-//! state at the revision that the answer names.
+//! The revision counts the successful writes of the whole store. So the writes have an order that clients can see, and
+//! the state at each revision follows from the writes up to it. The checker replays them once, and compares every
+//! response with the state at the response's revision.
 //!
-//! A write with an unknown outcome has a revision if somebody saw its value. If nobody did, it may be any revision that no
-//! other write has. After such a revision a key has several *possible* states, until the next answer about the key.
+//! A write with an unknown outcome has a revision if a client saw its value. Otherwise it may have any revision that no
+//! other write has. After such a revision a key has several *possible* states, until the next response about the key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,21 +14,21 @@ use super::history::{
 };
 use super::unversioned::check_unversioned;
 
-/// The operation that made each revision.
+/// The operation that created each revision.
 pub type WritesByRevision<'a> = BTreeMap<u64, &'a Operation>;
 
-/// What a history without a fault consists of.
+/// Statistics of a valid history.
 #[derive(Debug, PartialEq, Eq)]
 pub struct CheckSummary {
     /// The last revision.
     pub revisions: u64,
-    /// Revisions of writes whose values nobody saw.
+    /// Revisions whose values no client saw.
     pub guessed: usize,
-    /// Answers that were compared with the state.
+    /// Responses that were compared with the state.
     pub views: usize,
 }
 
-/// Returns the first broken promise as text.
+/// Returns the first violation as text.
 pub fn check(history: &[Operation]) -> Result<CheckSummary, String> {
     if let Some((operation, malformed)) =
         history.iter().find_map(|operation| Some((operation, operation.malformed.as_ref()?)))
@@ -41,7 +41,7 @@ pub fn check(history: &[Operation]) -> Result<CheckSummary, String> {
     replay(history, &writers)
 }
 
-/// Finds out who made each revision: from the answers to the writes, and from the values that somebody saw.
+/// Assigns a writer to each revision, from the responses to writes and from the values that clients saw.
 fn writers(history: &[Operation]) -> Result<WritesByRevision<'_>, String> {
     let mut writers = WritesByRevision::new();
     let mut by_value = BTreeMap::new();
@@ -87,9 +87,9 @@ fn writers(history: &[Operation]) -> Result<WritesByRevision<'_>, String> {
     Ok(writers)
 }
 
-/// Compares the revisions with the clock.
+/// Checks that the revision order respects real time.
 fn check_real_time(history: &[Operation], writers: &WritesByRevision<'_>) -> Result<(), String> {
-    // After each answer: the highest revision so far, and who saw it.
+    // After each response: the highest revision so far, and the operation that saw it.
     let mut ends: Vec<_> =
         history.iter().filter_map(|one| Some((one.ended, one.view.as_ref()?.revision, one))).collect();
     let acknowledged =
@@ -102,7 +102,7 @@ fn check_real_time(history: &[Operation], writers: &WritesByRevision<'_>) -> Res
             (ends[index].1, ends[index].2) = (ends[index - 1].1, ends[index - 1].2);
         }
     }
-    // For each revision: which of the writes up to it began last.
+    // For each revision: the write up to that revision that started last.
     let mut last: Option<&Operation> = None;
     let started_last: WritesByRevision<'_> = writers
         .iter()
@@ -132,7 +132,7 @@ fn check_real_time(history: &[Operation], writers: &WritesByRevision<'_>) -> Res
     Ok(())
 }
 
-/// Repeats the writes in the order of their revisions, and compares every answer with the state at its revision.
+/// Replays the writes in revision order, and compares every response with the state at its revision.
 fn replay(history: &[Operation], writers: &WritesByRevision<'_>) -> Result<CheckSummary, String> {
     let mut views: BTreeMap<u64, Vec<_>> = BTreeMap::new();
     for operation in history {
@@ -141,7 +141,7 @@ fn replay(history: &[Operation], writers: &WritesByRevision<'_>) -> Result<Check
         }
     }
     let last = views.keys().chain(writers.keys()).max().copied().unwrap_or(0);
-    // Writes without a revision, and revisions without a write: they belong together, but nobody saw how.
+    // Writes without a revision and revisions without a write belong together, but no client saw how.
     let is_open = |write: &Write| matches!(write.outcome, WriteOutcome::Unknown | WriteOutcome::Acknowledged);
     let open = history.iter().filter(|one| one.write.as_ref().is_some_and(is_open));
     let is_free = |operation: &&Operation| !writers.values().any(|writer| std::ptr::eq(*writer, *operation));
@@ -179,7 +179,7 @@ fn replay(history: &[Operation], writers: &WritesByRevision<'_>) -> Result<Check
     Ok(CheckSummary { revisions: last, guessed: gaps.len(), views: views.values().map(Vec::len).sum() })
 }
 
-/// Whether a write may have made this revision, if it is compared with the clock only.
+/// Whether real time alone allows a write to have created this revision.
 fn was_in_flight(history: &[Operation], revision: u64) -> impl Fn(&Operation, &Write) -> bool {
     let views = || history.iter().filter_map(|one| Some((one, one.view.as_ref()?)));
     let with = views().filter(|(_, view)| view.revision >= revision).map(|(one, _)| one.ended).min();
@@ -216,7 +216,7 @@ impl ModelStore {
         Ok(())
     }
 
-    /// One of these writes made this revision. So each key is as before, or as one of them has made it.
+    /// One of these writes created this revision, so each key is either unchanged or the result of one of them.
     fn guess<'a>(&mut self, writes: impl Iterator<Item = &'a Write>, revision: u64) -> Result<(), String> {
         let (before, nothing) = (self.0.clone(), PossibleStates::from([None]));
         let mut is_possible = false;
@@ -231,7 +231,7 @@ impl ModelStore {
         if is_possible { Ok(()) } else { Err(format!("nobody can have made revision {revision}")) }
     }
 
-    /// Keeps the states that agree with an answer. There must be one.
+    /// Keeps the states that agree with a response. Fails if there is none.
     fn compare(&mut self, operation: &Operation, view: &ObservedState) -> Result<(), String> {
         let rejected = operation.write.as_ref().filter(|write| write.outcome == WriteOutcome::ConditionFailed);
         let requested = match &view.scope {

@@ -1,5 +1,5 @@
-//! For each promise one small history that breaks it, and what the check says. An operation with the time `3..5` begins at 3 and
-//! ends at 5.
+//! Tests of the checker: for each guarantee, a small history that violates it and the expected report. An operation
+//! with the time `3..5` starts at 3 and ends at 5.
 
 use std::ops::Range;
 
@@ -8,7 +8,7 @@ use super::history::{
     Condition, Document, ObservedState, Operation, SeenKey, UnversionedRead, ViewScope, Write, WriteOutcome,
 };
 
-/// A key, as `value` of revision `modified`, created at `created`, in its `version`th version.
+/// A document with its create revision, mod revision and version.
 fn document(value: &str, (created, modified, version): (u64, u64, u64)) -> SeenKey {
     SeenKey::Document(Document { value: value.to_owned(), created, modified, version })
 }
@@ -30,7 +30,7 @@ fn view(revision: u64, key: &str, seen: Option<SeenKey>) -> ObservedState {
     ObservedState { revision, stale: false, scope: ViewScope::Key(key.into()), found }
 }
 
-/// A write of `a` that made a revision. Its value is its name.
+/// An applied write of `a`, with its name as the value.
 fn put(time: Range<u64>, name: &str, numbers: (u64, u64, u64)) -> Operation {
     put_if(time, name, Condition::None, numbers)
 }
@@ -47,7 +47,7 @@ fn delete(time: Range<u64>, name: &str, revision: u64) -> Operation {
     operation(time, name, Some(write), Some(view(revision, "a", None)))
 }
 
-/// A write of `a` that failed.
+/// A failed write of `a`.
 fn failed(time: Range<u64>, name: &str, outcome: WriteOutcome) -> Operation {
     let write = Write { key: "a".into(), value: Some(name.into()), condition: Condition::None, outcome };
     operation(time, name, Some(write), None)
@@ -58,7 +58,7 @@ fn get(time: Range<u64>, name: &str, revision: u64, seen: Option<SeenKey>) -> Op
     operation(time, name, None, Some(view(revision, "a", seen)))
 }
 
-/// A read of `a` whose answer has no revision.
+/// A read of `a` whose response has no revision.
 fn unversioned_get(time: Range<u64>, value: Option<&str>) -> Operation {
     let unversioned = Some(UnversionedRead { key: "a".into(), value: value.map(Into::into) });
     Operation { unversioned, ..operation(time, "glimpse", None, None) }
@@ -78,7 +78,7 @@ fn assert_violation(history: &[Operation], violation: &str) {
 fn valid_history_is_accepted() {
     let history = [
         put(0..2, "one", (1, 1, 1)),
-        // Two unknown writes. One is seen, one can only have been revision 3.
+        // Two unknown writes. One is observed, and the other can only be revision 3.
         failed(0..3, "two", WriteOutcome::Unknown),
         failed(0..3, "three", WriteOutcome::Unknown),
         get(5..6, "seen", 2, Some(document("two", (1, 2, 2)))),
@@ -247,7 +247,7 @@ fn detects_a_lost_unversioned_write() {
         &[acknowledged.clone(), put(2..3, "one", (1, 1, 1))],
         "1 acknowledged writes have no revision, and only 0 are left",
     );
-    // Somebody saw it at revision 2. So an answer of revision 1 is too old after it.
+    // A client saw the write at revision 2, so a later response with revision 1 is stale.
     let seen = get(8..9, "seen", 2, Some(document("lost", (1, 2, 2))));
     let old = get(4..5, "read", 1, Some(document("one", (1, 1, 1))));
     assert_violation(

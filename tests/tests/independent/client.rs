@@ -1,4 +1,4 @@
-//! One client: it sends random requests to random nodes, one after the other, and writes down what it learns.
+//! A client that sends random requests to random nodes, one at a time, and records the results.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -15,11 +15,11 @@ pub struct Client {
     rng: Rng,
     keys: Vec<Key>,
     nodes: Vec<Connection>,
-    /// The tag of each key when this client saw it last.
+    /// The tag of each key when this client last saw it.
     tags: BTreeMap<Key, u64>,
-    /// What follows the revision in an `ETag`.
+    /// The suffix after the revision in an `ETag`.
     cluster: Option<String>,
-    /// What it did.
+    /// The recorded operations.
     pub history: Vec<Operation>,
 }
 
@@ -33,7 +33,7 @@ impl Client {
     /// Sends one request, or several for a listing.
     pub fn step(&mut self) {
         let node = *self.rng.pick(&(0..self.nodes.len()).collect::<Vec<_>>());
-        // Half of the requests go to a few keys, so that the clients meet there.
+        // Half of the requests go to a few hot keys, to create contention.
         let few = if self.rng.one_in(2) { 6 } else { self.keys.len() };
         let key = self.rng.pick(&self.keys[..few]).clone();
         let stale = self.rng.one_in(4);
@@ -55,7 +55,7 @@ impl Client {
         u64::try_from(self.clock.elapsed().as_nanos()).expect("a run is shorter than a century")
     }
 
-    /// Most requests wait for elections. Some clients give up early, so that outcomes are unknown.
+    /// Most requests outlast an election. Some time out early, so that their outcomes are unknown.
     fn timeout(&mut self) -> Duration {
         Duration::from_millis(*self.rng.pick(&[50, 500, 6000, 6000]))
     }
@@ -74,7 +74,7 @@ impl Client {
         let ended = self.now();
         let parsed = match response {
             Ok(response) => responses::parse_write(&response, &key, value.as_ref()),
-            // The node does not run. The next request goes to another one, most of the time.
+            // The node is down. The next request probably goes to another node.
             Err(RequestError::NotSent) => return e2e::pause(Duration::from_millis(5)),
             Err(RequestError::Lost) => Ok((WriteOutcome::Unknown, None)),
         };
@@ -86,7 +86,7 @@ impl Client {
         self.history.push(Operation { name, started, ended, write: Some(write), view, unversioned: None, malformed });
     }
 
-    /// A condition, and the header that says it.
+    /// A random condition, and the header that expresses it.
     fn condition(&mut self, key: &Key) -> (Condition, Vec<(&'static str, String)>) {
         let tag = self.tags.get(key).copied().unwrap_or(1);
         let cluster = self.cluster.clone().unwrap_or_default();
@@ -97,7 +97,7 @@ impl Client {
             4 => (Condition::NotTag(tag), vec![(other, format!("\"{tag}{cluster}\""))]),
             5 => (Condition::Exists, vec![(matching, "*".to_owned())]),
             6..8 => (Condition::Absent, vec![(other, "*".to_owned())]),
-            // A tag of another cluster: no key has it.
+            // A tag of another cluster, which matches no key.
             8 if cluster != "-0badc0de" => (Condition::Tag(0), vec![(matching, format!("\"{tag}-0badc0de\""))]),
             _ => (Condition::None, Vec::new()),
         }
@@ -119,13 +119,13 @@ impl Client {
         let parsed = responses::parse_get(&response, &key, stale);
         let mut malformed = parsed.as_ref().err().cloned();
         let view = parsed.ok().flatten();
-        // 304 and 412 are right only for such a condition, and then nothing else is.
+        // 304 and 412 are required for these conditions, and invalid otherwise.
         let modified = view.as_ref().and_then(|view| view.found.get(&key)).map(SeenKey::tag);
         let expected = match (modified, tag) {
             (Some(modified), Some(tag)) if header == "If-None-Match" && modified == tag => 304,
             (Some(modified), Some(tag)) if header == "If-Match" && modified != tag => 412,
             (Some(_), _) => 200,
-            // The page does not say what `If-Match` does if there is no such key.
+            // The reference does not specify `If-Match` on a missing key.
             (None, Some(_)) if header == "If-Match" && response.status == 412 => 412,
             (None, _) => 404,
         };
@@ -170,7 +170,7 @@ impl Client {
         self.record_malformed(format!("{}: a listing of {prefix:?} does not end", self.name));
     }
 
-    /// A write that must be refused with 400, because "a condition is never ignored".
+    /// A write with an invalid condition, which must be rejected with 400 and never ignored.
     fn invalid_write(&mut self, node: usize, key: &Key) {
         let writer = format!("{}-{}", self.name, self.history.len());
         let header = |name: &'static str, value: &str| (name, value.to_owned());
@@ -210,7 +210,7 @@ impl Client {
         });
     }
 
-    /// Remembers tags. Those of deleted keys stay: a condition with such a tag must fail.
+    /// Records tags. The tags of deleted keys are kept: a condition with such a tag must fail.
     fn record_tags(&mut self, view: Option<&ObservedState>) {
         for (key, seen) in view.iter().flat_map(|view| &view.found) {
             self.tags.insert(key.clone(), seen.tag());

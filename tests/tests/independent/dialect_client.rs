@@ -1,4 +1,4 @@
-//! Programs for other systems, as `docs/src/reference/dialects.md` promises them a place: three nodes of one cluster have three
+//! A client of the dialect APIs in `docs/src/reference/dialects.md`. The three nodes of one cluster speak three
 //! dialects, and all read and write the same keys.
 
 use std::collections::BTreeMap;
@@ -12,27 +12,27 @@ use super::http::{Connection, RequestError};
 use super::random::{Rng, encoded};
 use super::responses::{self, abbreviate};
 
-/// The interfaces, by the node that has them.
+/// The dialect of each node.
 pub const DIALECTS: [&str; 3] = ["raftexample", "hraftd", "raftstarter"];
 
-/// A client of all three interfaces.
+/// A client of all three dialects.
 pub struct DialectClient {
     pub name: String,
     pub clock: Instant,
     pub rng: Rng,
     pub keys: Vec<Key>,
-    /// The interface of each node's dialect.
+    /// Connections to each node's dialect API.
     pub dialects: Vec<Connection>,
-    /// Quorate's own interface of each node.
+    /// Connections to each node's REST API.
     pub nodes: Vec<Connection>,
     pub history: Vec<Operation>,
 }
 
 impl DialectClient {
-    /// Sends one request, and looks at its keys in Quorate's own interface, which has revisions.
+    /// Sends one request, then reads the written keys through the REST API, which has revisions.
     pub fn step(&mut self) {
         let keys = [self.rng.pick(&self.keys).clone(), self.rng.pick(&self.keys).clone()];
-        // With raftexample a key is the path as it was sent. So only these keys are the same in all interfaces.
+        // raftexample uses the raw path as the key, so only these keys are the same in all APIs.
         let is_plain = keys[0].iter().all(|byte| byte.is_ascii_alphanumeric() || b"./".contains(byte));
         let node = *self.rng.pick(if is_plain { &[0, 1, 2] } else { &[1, 2] });
         let written = match self.rng.below(5) {
@@ -75,7 +75,7 @@ impl DialectClient {
         let writer = format!("{}-{}", self.name, self.history.len());
         let (method, path, body, values) = if node == 0 {
             let path = self.path(node, &keys[0]);
-            // Bytes that are not text have a form of their own in Quorate's interface.
+            // The REST API has a special representation for bytes that are not text.
             let bytes = [b"\xff", writer.as_bytes()].concat();
             let digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
             match self.rng.one_in(3) {
@@ -108,7 +108,7 @@ impl DialectClient {
 
     fn delete(&mut self, node: usize, key: &Key) -> Vec<Key> {
         if node == 0 {
-            // There it removes a node.
+            // In raftexample, `DELETE` removes a node.
             return Vec::new();
         }
         let path = self.path(node, key);
@@ -165,8 +165,8 @@ impl DialectClient {
     }
 }
 
-/// What became of a write, and what is odd about the answer. Failures are answered as in Quorate's own interface. `None` if the
-/// node does not run.
+/// The outcome of a write, and any defect of the response. Errors have the format of the REST API. Returns `None` if
+/// the node is down.
 fn outcome(response: Result<Response, RequestError>) -> Option<(WriteOutcome, Option<String>)> {
     match response {
         Ok(response) if matches!(response.status, 200 | 204) => Some((WriteOutcome::Acknowledged, None)),
@@ -182,7 +182,7 @@ fn outcome(response: Result<Response, RequestError>) -> Option<(WriteOutcome, Op
     }
 }
 
-/// A raw value as Quorate's own interface shows it. All texts in this test are plain.
+/// A raw value as the REST API shows it. No text in this test needs escaping.
 fn raw(body: &[u8]) -> String {
     match std::str::from_utf8(body) {
         Ok(text) => format!("\"{text}\""),

@@ -1,4 +1,4 @@
-//! A cluster in which every node speaks another dialect, while its processes are killed.
+//! A cluster in which each node speaks a different dialect, while nodes are killed.
 
 use std::process::Command;
 use std::thread;
@@ -16,7 +16,7 @@ use super::seed;
 const CLIENTS: u64 = 8;
 const TIME: Duration = Duration::from_secs(8);
 
-/// The command that runs a member of the cluster with the flags of another system.
+/// The command that runs a member with the flags of another system.
 fn command(cluster: &Cluster, index: usize, port: u16) -> Command {
     let node = &cluster.nodes[index];
     let peers = |text: fn(&Node) -> String| cluster.nodes.iter().map(text).collect::<Vec<_>>().join(",");
@@ -46,7 +46,7 @@ fn command(cluster: &Cluster, index: usize, port: u16) -> Command {
 fn dialect_responses_are_consistent_while_nodes_are_killed() {
     let seed = seed();
     let mut cluster = Cluster::new("independent-dialects", 3);
-    // This is where raftexample has its data.
+    // raftexample's data directory.
     cluster.nodes[0].data_dir = cluster.directory().path().join("raftexample-1");
     (0..3).for_each(|index| cluster.start(index));
     cluster.nodes.iter_mut().for_each(Node::wait_ready);
@@ -60,7 +60,7 @@ fn dialect_responses_are_consistent_while_nodes_are_killed() {
 
     let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.api_port).collect();
     let clock = Instant::now();
-    // `POST` names its keys in JSON, which is text.
+    // `POST` sends its keys in JSON, so they must be UTF-8.
     let keys: Vec<_> = random::keys().into_iter().filter(|key| std::str::from_utf8(key).is_ok()).collect();
     let client = |number: u64| DialectClient {
         name: number.to_string(),

@@ -1,4 +1,4 @@
-//! What happens to the nodes while the clients work.
+//! Fault injection while the clients run.
 
 use std::time::{Duration, Instant};
 
@@ -8,11 +8,11 @@ use super::backup::Backup;
 use super::nodes::{INITIAL, ProxiedCluster};
 use super::random::Rng;
 
-/// More of them would only make the test slower.
+/// More backups would only slow the test down.
 const BACKUPS_MAX: usize = 3;
 
-/// Causes one fault after the other until `end`. All members run and are ready afterwards. Returns what it did, and the backups
-/// that it made in between.
+/// Injects faults until `end`, and leaves all members running and ready. Returns a log of the faults, and the backups
+/// taken in between.
 pub fn inject_faults(
     nodes: &mut ProxiedCluster,
     rng: &mut Rng,
@@ -22,7 +22,7 @@ pub fn inject_faults(
     let (mut log, mut backups) = (Vec::new(), Vec::new());
     while clock.elapsed() < end {
         let at = clock.elapsed().as_millis();
-        // Each round has one or two faults, so that the second one meets a cluster that is not well.
+        // Each round has one or two faults, so that the second hits a degraded cluster.
         let of_leader = rng.one_in(2);
         let leader = nodes.leader().filter(|_| of_leader);
         let mut what = fault(nodes, rng, leader);
@@ -52,7 +52,7 @@ fn wait(rng: &mut Rng, milliseconds: u64) {
     pause(Duration::from_millis(rng.below(milliseconds)));
 }
 
-/// One fault, which lasts until the end of the round. It is the leader's, or that of any member.
+/// Injects one fault, which lasts until the end of the round, into the leader or a random member.
 fn fault(nodes: &mut ProxiedCluster, rng: &mut Rng, leader: Option<usize>) -> String {
     let running = nodes.running();
     if running.is_empty() {
@@ -70,7 +70,7 @@ fn fault(nodes: &mut ProxiedCluster, rng: &mut Rng, leader: Option<usize>) -> St
             "kill all".to_owned()
         }
         4 => {
-            // A process that is paused does not stop.
+            // A paused process cannot shut down.
             running.iter().for_each(|index| nodes.nodes[*index].process().signal(Signal::CONT));
             nodes.stop(one);
             format!("stop {one}")
@@ -94,8 +94,8 @@ fn fault(nodes: &mut ProxiedCluster, rng: &mut Rng, leader: Option<usize>) -> St
     }
 }
 
-/// Removes a member, or adds a node. There are never fewer members than at the beginning. In half of the cases the leader dies
-/// at the same time.
+/// Removes or adds a member, never going below the initial count. In half of the cases the leader is killed at the same
+/// time.
 fn change_members(nodes: &mut ProxiedCluster, rng: &mut Rng) -> String {
     let (members, others): (Vec<_>, Vec<_>) = (0..nodes.nodes.len()).partition(|index| nodes.members[*index]);
     let restarts = rng.one_in(2);

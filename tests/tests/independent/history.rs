@@ -1,4 +1,4 @@
-//! What the clients did, and what the answers said. Nothing here knows how the server works.
+//! The history: the clients' requests and what the responses said. Independent of the server's implementation.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,26 +6,26 @@ use std::fmt;
 /// The bytes of a key.
 pub type Key = Vec<u8>;
 
-/// One request, and what is known after its answer.
+/// One request, and what its response revealed.
 #[derive(Clone, Debug)]
 pub struct Operation {
-    /// The request, for the text of a complaint.
+    /// A description of the request, for violation reports.
     pub name: String,
-    /// When it was sent, in nanoseconds on the clock that all clients share.
+    /// When the request was sent, in nanoseconds on the clock that all clients share.
     pub started: u64,
-    /// When its answer was there, or when the client gave up.
+    /// When the response arrived or the client timed out.
     pub ended: u64,
-    /// What it was to change.
+    /// The requested change.
     pub write: Option<Write>,
-    /// What the answer says about the store at one revision. A successful write says what it has made of its key.
+    /// What the response says about the store at one revision. For a successful write, the key's new state.
     pub view: Option<ObservedState>,
-    /// What it read where answers have no revision.
+    /// The result of a read whose response has no revision.
     pub unversioned: Option<UnversionedRead>,
-    /// What is wrong with the form of the answer.
+    /// Why the response is malformed, if it is.
     pub malformed: Option<String>,
 }
 
-/// A key's value, or that it is not there, at an unknown revision.
+/// A key's value or absence at an unknown revision.
 #[derive(Clone, Debug)]
 pub struct UnversionedRead {
     pub key: Key,
@@ -43,36 +43,36 @@ pub struct Write {
 }
 
 impl Write {
-    /// Whether it makes a revision if this is there. To delete what is not there makes none.
+    /// Whether the write creates a revision in this state. Deleting a missing key creates none.
     pub fn changes(&self, before: Option<&Document>) -> bool {
         self.condition.holds(before) && (self.value.is_some() || before.is_some())
     }
 
-    /// What it makes of its key at `revision`.
+    /// The key's state after the write is applied at `revision`.
     pub fn result(&self, before: Option<&Document>, revision: u64) -> Option<Document> {
         let (created, version) = before.map_or((revision, 1), |before| (before.created, before.version + 1));
         self.value.as_ref().map(|value| Document { value: value.clone(), created, modified: revision, version })
     }
 }
 
-/// What became of a write.
+/// The outcome of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WriteOutcome {
-    /// It made this revision.
+    /// Applied at this revision.
     Applied(u64),
-    /// It was applied, but the answer has no revision: the interfaces of other systems have none.
+    /// Applied, but the response has no revision, as in the dialect APIs.
     Acknowledged,
-    /// A delete found that the key is not there.
+    /// A delete of a missing key.
     NothingToDelete,
     /// 412: the condition did not hold.
     ConditionFailed,
-    /// It did not happen, and it will not happen.
+    /// Not applied, and never will be.
     NotApplied,
-    /// It may have happened, or may still happen.
+    /// May have been applied, or may be applied later.
     Unknown,
 }
 
-/// The condition of a write. A tag is the revision that changed the key last. No key has the tag 0.
+/// The condition of a write. A tag is a key's mod revision. No key has the tag 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {
     None,
@@ -94,34 +94,34 @@ impl Condition {
     }
 }
 
-/// A key's value, and the three numbers that the server keeps of it.
+/// A key's value and metadata.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Document {
     pub value: String,
     /// The revision that created the key.
     pub created: u64,
-    /// The revision that changed it last.
+    /// The revision that last changed the key.
     pub modified: u64,
-    /// How many writes it had since it was created.
+    /// The number of writes since the key was created.
     pub version: u64,
 }
 
-/// What an answer says about a part of the store.
+/// What a response says about a part of the store.
 #[derive(Clone, Debug)]
 pub struct ObservedState {
     pub revision: u64,
-    /// The client allowed an older state.
+    /// The client allowed a stale read.
     pub stale: bool,
     pub scope: ViewScope,
-    /// Every key of that part that is there.
+    /// Every existing key in the scope.
     pub found: BTreeMap<Key, SeenKey>,
 }
 
-/// The keys that an answer is about.
+/// The keys that a response covers.
 #[derive(Clone, Debug)]
 pub enum ViewScope {
     Key(Key),
-    /// The keys with a prefix that come after one key, up to another one, or to the end.
+    /// The keys with `prefix`, from after `after` up to `to` or the end.
     Page {
         prefix: Key,
         after: Option<Key>,
@@ -142,10 +142,10 @@ impl ViewScope {
     }
 }
 
-/// What an answer says about a key that is there.
+/// What a response says about an existing key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SeenKey {
-    /// Only its tag, as 304 and 412 do.
+    /// Only the tag, as with 304 and 412.
     Tag(u64),
     Document(Document),
 }
@@ -182,12 +182,12 @@ impl fmt::Display for SeenKey {
     }
 }
 
-/// What is there, or "nothing".
+/// Formats `found`, or "nothing".
 pub fn or_nothing(found: Option<impl fmt::Display>) -> String {
     found.map_or("nothing".to_owned(), |found| found.to_string())
 }
 
-/// A key in a complaint.
+/// Formats a key for a violation report.
 pub struct KeyLabel<'a>(pub &'a Key);
 
 impl fmt::Display for KeyLabel<'_> {

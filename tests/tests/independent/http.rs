@@ -1,4 +1,4 @@
-//! One HTTP connection to each node, and whether a request that failed may have had its effect.
+//! One HTTP connection per node, and whether a failed request may have taken effect.
 
 use std::io::{self, BufReader, Write};
 use std::net::TcpStream;
@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use e2e::http::{Response, connect, localhost};
 
-/// Why there is no answer.
+/// Why a request got no response.
 #[derive(Debug)]
 pub enum RequestError {
-    /// There was no connection, so nothing was sent.
+    /// Connecting failed, so nothing was sent.
     NotSent,
     /// The request may have arrived.
     Lost,
 }
 
-/// A connection that is opened when it is needed.
+/// A connection that is opened on demand.
 #[derive(Debug)]
 pub struct Connection {
     port: u16,
@@ -27,7 +27,7 @@ impl Connection {
         Self { port, stream: None }
     }
 
-    /// Sends a request and waits at most `patience` for each part of the answer.
+    /// Sends a request, and waits at most `timeout` for each part of the response.
     pub fn request(
         &mut self,
         method: &str,
@@ -64,7 +64,7 @@ fn exchange(stream: &mut BufReader<TcpStream>, request: &[u8], timeout: Duration
     Response::read(stream)
 }
 
-/// Whether the server has not closed the connection since the last answer. So most restarts cost no request.
+/// Whether the connection is still open. With this check, most restarts fail no request.
 fn is_open(stream: &BufReader<TcpStream>) -> bool {
     let stream = stream.get_ref();
     let peeked = stream.set_nonblocking(true).and_then(|()| stream.peek(&mut [0]));

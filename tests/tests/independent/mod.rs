@@ -1,13 +1,14 @@
-//! A second opinion: random clients and faults for a cluster, and a check of every answer, written from the documents alone.
+//! An independent checker: random clients and faults on a real cluster, and a check of every response, written from the
+//! documentation alone.
 //!
 //! ```text
-//! clients ── answers ── history ── check
-//!    └──── nodes ──── disorder
+//! clients ── responses ── history ── check
+//!    └──── nodes ──── faults
 //! ```
 //!
-//! It shares no code with the simulator and its rules, and knows nothing of the server's source. So it finds what their
-//! authors did not think of. Run it again with the seed of a failure: `INDEPENDENT_SEED=7 cargo test -p e2e independent`.
-//! The seed repeats the choices. The timing of real processes differs.
+//! It shares no code with the simulator and knows nothing of the server's source, so it finds what their authors
+//! overlooked. To rerun a failure, pass its seed: `INDEPENDENT_SEED=7 cargo test -p e2e independent`. The seed replays
+//! the choices, but not the timing of real processes.
 
 mod backup;
 mod check;
@@ -47,7 +48,7 @@ fn responses_are_consistent_in_a_long_run_under_faults() {
     run("independent-long", Duration::from_secs(290));
 }
 
-/// The seed of the failure that is to be repeated, or a new one.
+/// `INDEPENDENT_SEED`, or a new seed.
 fn seed() -> u64 {
     let any = || std::time::UNIX_EPOCH.elapsed().map_or(0, |now| u64::from(now.subsec_micros()));
     let seed = std::env::var("INDEPENDENT_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(any);
@@ -55,7 +56,7 @@ fn seed() -> u64 {
     seed
 }
 
-/// Lets clients and faults loose on a cluster for some time, and checks the history.
+/// Runs clients and faults against a cluster for `time`, and checks the history.
 fn run(test: &str, time: Duration) {
     let seed = seed();
     let mut nodes = ProxiedCluster::start(test);
@@ -92,11 +93,11 @@ fn run(test: &str, time: Duration) {
 
     let summary = check::check(&history).unwrap_or_else(|violation| panic!("INDEPENDENT_SEED={seed}: {violation}"));
     println!("{} requests: {summary:?}", history.len());
-    // Otherwise this run has shown nothing.
+    // Otherwise the run is vacuous.
     assert!(summary.revisions > 100 && summary.views > 500, "{summary:?}");
 }
 
-/// In the end every member has the same state: what a linearizable read sees, each of them has itself soon after.
+/// All members converge: each soon has locally what a linearizable read sees.
 fn read_everywhere(nodes: &ProxiedCluster, client: &mut Client) {
     let reached = |client: &Client| client.history.last().and_then(|one| Some(one.view.as_ref()?.revision));
     for node in nodes.running() {

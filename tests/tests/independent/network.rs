@@ -1,7 +1,7 @@
-//! The network between the nodes. Peers connect to a proxy, which passes the bytes on unless they are held back.
+//! The network between the nodes. Peers connect through a proxy, which forwards bytes unless the link is cut.
 //!
-//! A node does not say who it is before the first byte, so the proxy asks the system which process has the other end of a
-//! connection.
+//! A node does not identify itself before its first byte, so the proxy looks up in `/proc` which process owns the other
+//! end of a connection.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -11,21 +11,21 @@ use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::Duration;
 
-/// How long bytes are held back at most, in steps of 5 ms: longer than any fault of this test.
+/// The maximum delay on a cut link, in steps of 5 ms: longer than any fault of this test.
 const STEPS_MAX: usize = 12_000;
 
-/// One way from a node to another one.
+/// A directed link between two nodes.
 #[derive(Debug, Default)]
 struct ProxyLink {
     is_cut: AtomicBool,
 }
 
-/// All nodes, and the ways between them.
+/// All nodes, and the links between them.
 #[derive(Debug)]
 pub struct ProxyNetwork {
-    /// The process of each node, or 0.
+    /// The pid of each node, or 0.
     processes: Vec<AtomicU32>,
-    /// By the sender, and then by the receiver.
+    /// Indexed by sender, then by receiver.
     links: Vec<Vec<ProxyLink>>,
     ports: OnceLock<Vec<u16>>,
 }
@@ -41,7 +41,7 @@ impl ProxyNetwork {
             let port = e2e::free_port();
             let listener = TcpListener::bind(("127.0.0.1", port)).expect("the port is free");
             let (network, peer_port) = (network.clone(), *peer_port);
-            // It ends with the test's process.
+            // The thread runs until the test process exits.
             thread::spawn(move || {
                 for stream in listener.incoming().flatten() {
                     network.connect(node, stream, peer_port);
@@ -53,22 +53,22 @@ impl ProxyNetwork {
         network
     }
 
-    /// Where the others reach a node.
+    /// The proxy port at which the other nodes reach `node`.
     pub fn port(&self, node: usize) -> u16 {
         self.ports.get().expect("it was set before anybody asks")[node]
     }
 
-    /// Says which process a node is now.
+    /// Records a node's current pid.
     pub fn set_pid(&self, node: usize, process: u32) {
         self.processes[node].store(process, Ordering::SeqCst);
     }
 
-    /// Holds back what one node sends to another one.
+    /// Holds back all traffic from `from` to `to`.
     pub fn cut(&self, from: usize, to: usize) {
         self.links[from][to].is_cut.store(true, Ordering::SeqCst);
     }
 
-    /// Holds back all that one node sends or should receive.
+    /// Holds back all traffic to and from `node`.
     pub fn isolate(&self, node: usize) {
         for other in 0..self.links.len() {
             self.cut(node, other);
@@ -76,12 +76,12 @@ impl ProxyNetwork {
         }
     }
 
-    /// Passes on everything again, and what was held back.
+    /// Restores all links, and delivers the delayed bytes.
     pub fn heal(&self) {
         self.links.iter().flatten().for_each(|link| link.is_cut.store(false, Ordering::SeqCst));
     }
 
-    /// Joins a connection to `node` with its peer port. If a node has ended, its connections end, too.
+    /// Proxies a connection to the peer port of `node`. When a node exits, its connections close too.
     fn connect(self: &Arc<Self>, node: usize, near: TcpStream, peer_port: u16) {
         let Some(peer) = near.peer_addr().ok().and_then(|address| self.owner(address.port())) else { return };
         let Ok(far) = TcpStream::connect(("127.0.0.1", peer_port)) else { return };
@@ -93,7 +93,7 @@ impl ProxyNetwork {
         }
     }
 
-    /// The node whose process has a connection from this port.
+    /// The node whose process owns the connection from `port`.
     fn owner(&self, port: u16) -> Option<usize> {
         let table = fs::read_to_string("/proc/net/tcp").ok()?;
         let local = format!("0100007F:{port:04X}");
@@ -106,7 +106,7 @@ impl ProxyNetwork {
         })
     }
 
-    /// Passes bytes on until the connection ends.
+    /// Forwards bytes until the connection closes.
     fn forward(&self, from: usize, to: usize, mut input: TcpStream, mut output: TcpStream) {
         let _ = (input.set_nodelay(true), output.set_nodelay(true));
         let mut buffer = vec![0; 64 << 10];
@@ -122,7 +122,7 @@ impl ProxyNetwork {
                 break;
             }
         }
-        // Either half ends the whole connection. It may have ended already.
+        // Either direction closes the whole connection, which may already be closed.
         let _ = (input.shutdown(Shutdown::Both), output.shutdown(Shutdown::Both));
     }
 }

@@ -1,4 +1,4 @@
-//! The nodes under test: three that begin the cluster, and two that may join it later.
+//! The nodes under test: three initial members, and two that may join later.
 
 use std::fs;
 use std::sync::Arc;
@@ -8,17 +8,17 @@ use e2e::{DEADLINE, Node, Signal, TestDir, eventually, pause, quorate, run_cli};
 
 use super::network::ProxyNetwork;
 
-/// How many nodes begin the cluster.
+/// The number of initial members.
 pub const INITIAL: usize = 3;
 const COUNT: usize = 5;
 
-/// All nodes, those included that are not members now.
+/// All nodes, including those that are not currently members.
 pub struct ProxiedCluster {
     pub nodes: Vec<Node>,
     pub network: Arc<ProxyNetwork>,
-    /// Whether each one is a member.
+    /// Whether each node is a member.
     pub members: Vec<bool>,
-    /// Whether it was started with the list of the initial members. After it was removed it joins instead.
+    /// Whether each node starts with `--initial-cluster`. After its removal a node uses `--join` instead.
     listed: Vec<bool>,
     pub directory: TestDir,
 }
@@ -40,12 +40,12 @@ impl ProxiedCluster {
         self.nodes.iter().map(|node| node.api_port).collect()
     }
 
-    /// The members whose processes run.
+    /// The members that are running.
     pub fn running(&self) -> Vec<usize> {
         (0..COUNT).filter(|index| self.members[*index] && self.nodes[*index].is_started()).collect()
     }
 
-    /// The member that leads, if a node knows one.
+    /// The leader, if any node knows one.
     pub fn leader(&self) -> Option<usize> {
         self.running().into_iter().find_map(|index| {
             let seen = self.nodes[index].nodes().ok()?;
@@ -81,14 +81,14 @@ impl ProxiedCluster {
         self.network.set_pid(index, 0);
     }
 
-    /// Stops a node as an operator does.
+    /// Stops a node with SIGTERM.
     pub fn stop(&mut self, index: usize) {
         let status = self.nodes[index].stop(Signal::TERM);
         assert_eq!(status.code(), Some(0), "{} was asked to stop", self.nodes[index].name);
         self.network.set_pid(index, 0);
     }
 
-    /// Starts all members that do not run, and waits until all are ready.
+    /// Heals the network, starts all stopped members, and waits until all are ready.
     pub fn recover(&mut self) {
         self.network.heal();
         for index in (0..COUNT).filter(|index| self.members[*index]).collect::<Vec<_>>() {
@@ -101,32 +101,32 @@ impl ProxiedCluster {
         }
     }
 
-    /// `kill -9`, and the next start at once.
+    /// `kill -9` and an immediate restart.
     pub fn restart(&mut self, index: usize) {
         self.kill(index);
         self.run(index);
     }
 
-    /// Adds a node with an empty disk, and waits until it is ready. Meanwhile `restarted` dies once.
+    /// Adds a node with an empty disk, and waits until it is ready. Meanwhile `restarted` is restarted once.
     pub fn add(&mut self, index: usize, restarted: Option<usize>) {
         self.members[index] = true;
         self.run(index);
         if let Some(restarted) = restarted {
-            // Long enough that the change has often begun.
+            // Long enough that the change has often started.
             pause(Duration::from_millis(300));
             self.restart(restarted);
         }
         self.nodes[index].wait_ready();
     }
 
-    /// Removes a member, and wipes its disk. All members must run.
+    /// Removes a member and wipes its disk. All members must be running.
     pub fn remove(&mut self, index: usize) {
         let name = self.nodes[index].name.clone();
         let via = self.running().into_iter().find(|node| *node != index).expect("there are others");
         eventually(&format!("{name} is removed"), DEADLINE, || {
             match run_cli(&self.nodes[via], &format!("member remove {name}")) {
                 (0, ..) => Ok(()),
-                // An earlier attempt had succeeded after all.
+                // An earlier attempt succeeded after all.
                 (_, _, why) if why.contains("404") => Ok(()),
                 (_, _, why) => Err(why),
             }
@@ -138,7 +138,7 @@ impl ProxiedCluster {
     }
 }
 
-/// Otherwise the nodes have found a way around the proxies, and no partition of the other tests is one.
+/// If the nodes could bypass the proxies, the partitions of the other tests would have no effect.
 #[test]
 fn isolated_node_cannot_bypass_the_proxies() {
     let mut nodes = ProxiedCluster::start("independent-network");

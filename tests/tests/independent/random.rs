@@ -1,11 +1,11 @@
-//! Random choices, and what the clients choose from: strange keys and strange documents.
+//! Random choices, and the clients' inputs: unusual keys and documents.
 
-/// Choices that a seed repeats.
+/// A seeded random number generator.
 #[derive(Clone, Debug)]
 pub struct Rng(u64);
 
 impl Rng {
-    /// Each `stream` of a seed has choices of its own.
+    /// Each `stream` of a seed is a different sequence.
     pub fn new(seed: u64, stream: u64) -> Self {
         let mut rng = Self(seed.wrapping_mul(0x2545_f491_4f6c_dd1d) ^ stream.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
         rng.below(2);
@@ -21,7 +21,7 @@ impl Rng {
         (self.0 >> 24) % bound
     }
 
-    /// True once in `count` times.
+    /// True with probability 1/`count`.
     pub fn one_in(&mut self, count: u64) -> bool {
         self.below(count) == 0
     }
@@ -32,7 +32,7 @@ impl Rng {
     }
 }
 
-/// All keys: a few plain ones, on which the clients meet, and those that a server may confuse or shorten.
+/// All keys: a few plain ones for contention, and keys that a server might confuse or truncate.
 pub fn keys() -> Vec<Vec<u8>> {
     let plain = ["a", "b", "c", "list/1", "list/2", "list/3", "list/10", "list", "list/", "lisu", "A", "a/b/c"];
     let paths = [".", "..", "a/..", "a/../b", "/", "//", "/a", "a/", "a//b", "a/./b", "kv/a"];
@@ -45,24 +45,24 @@ pub fn keys() -> Vec<Vec<u8>> {
     texts.chain(unicode).chain(bytes.map(<[u8]>::to_vec)).chain(long).collect()
 }
 
-/// A document that no other write has: every one names its writer. A few are big.
+/// A unique document: each contains the name of its writer. A few are large.
 pub fn document(writer: &str, rng: &mut Rng) -> String {
     match rng.below(100) {
         0..40 => format!("\"{writer}\""),
         40..50 => format!("{{\"by\": \"{writer}\", \"max\": 9007199254740993, \"max\":-0.0e-0}}"),
         50..60 => format!("[ 1e999,\t\"{writer}\" , null,\n{{}}, 0.10000000000000000000000001]"),
         60..70 => format!("{{\"\":\"\\u0000\\\"\\/\u{1f980}\\ud83e\\udd80\",\"{writer}\":[]}}"),
-        // Numbers that no float can tell apart.
+        // Numbers that are equal as floats.
         70..80 => format!("1{}", writer.replace('-', "00000000000000000000")),
         80..85 => format!("{}\"{writer}\"{}", "[".repeat(96), "]".repeat(96)),
         85..98 => format!("[\"{writer}\",\"{}\"]", "x".repeat(usize::try_from(rng.below(8000)).unwrap_or(0))),
         98 => format!("\"{writer}{}\"", " ".repeat(300_000)),
-        // The biggest that there may be.
+        // The maximum size.
         _ => format!("\"{writer}{}\"", "y".repeat((1 << 20) - 2 - writer.len())),
     }
 }
 
-/// A key in a path or a query. There are many ways to write one, and all mean the same.
+/// Percent-encodes a key for a path or a query, in one of many equivalent ways.
 pub fn encoded(key: &[u8], rng: &mut Rng) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~/".contains(&byte);
     let all = rng.one_in(8);
@@ -74,7 +74,7 @@ pub fn encoded(key: &[u8], rng: &mut Rng) -> String {
     key.iter().map(encode).collect()
 }
 
-/// The key that a page has in this form.
+/// Decodes a percent-encoded key of a page.
 pub fn decoded(text: &str) -> Option<Vec<u8>> {
     let mut bytes = text.bytes();
     let mut key = Vec::new();

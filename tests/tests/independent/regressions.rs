@@ -1,4 +1,4 @@
-//! What the random runs have found, each as small as it gets.
+//! Minimal regression tests for bugs that the random runs found.
 
 use std::time::Duration;
 

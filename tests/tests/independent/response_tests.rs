@@ -1,4 +1,4 @@
-//! One answer of a wrong form for each rule of `answers`, and what is said about it.
+//! One malformed response for each rule of `responses`, and the expected error.
 
 use e2e::http::Response;
 
@@ -12,7 +12,7 @@ fn response(status: u16, headers: &[(&str, &str)], body: &str) -> Response {
     Response { status, headers, body: body.into() }
 }
 
-/// A right answer to `GET` of a key, but for one header.
+/// A valid response to a `GET` of a key, with one header replaced.
 fn document(but: (&str, &str)) -> Response {
     let mut headers = [
         ("quorate-consistency", "linearizable"),

@@ -1,4 +1,5 @@
-//! What an answer of the REST API says, as `docs/src/reference/rest.md` explains it. An error is something that the page rules out.
+//! Parses REST responses according to `docs/src/reference/rest.md`. An error means that the reference forbids the
+//! response.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -11,7 +12,7 @@ use serde_json::value::RawValue;
 use super::history::{Document, Key, ObservedState, SeenKey, ViewScope, WriteOutcome};
 use super::random::decoded;
 
-/// A page of a listing, and where the next one begins.
+/// A page of a listing, and where the next page starts.
 #[derive(Debug)]
 pub struct ListPage {
     pub view: ObservedState,
@@ -19,7 +20,7 @@ pub struct ListPage {
     pub next: Option<(String, Key)>,
 }
 
-/// A value as the history keeps it: long ones as their beginning and a hash.
+/// A value as the history stores it: a long value becomes a prefix and a hash.
 pub fn abbreviate(value: &str) -> String {
     if value.len() <= 100 {
         return value.to_owned();
@@ -30,7 +31,7 @@ pub fn abbreviate(value: &str) -> String {
     format!("{prefix}… ({} bytes, {:016x})", value.len(), hasher.finish())
 }
 
-/// The answer to a `PUT` of `value`, or to a `DELETE`.
+/// Parses the response to a `PUT` of `value`, or to a `DELETE`.
 pub fn parse_write(
     response: &Response,
     key: &Key,
@@ -70,7 +71,7 @@ pub fn parse_write(
     }
 }
 
-/// The answer to a `GET` of a key. `None` if the node could not say anything.
+/// Parses the response to a `GET` of a key. Returns `None` if the node was unavailable.
 pub fn parse_get(response: &Response, key: &Key, stale: bool) -> Result<Option<ObservedState>, String> {
     let seen = match response.status {
         200 => {
@@ -91,7 +92,7 @@ pub fn parse_get(response: &Response, key: &Key, stale: bool) -> Result<Option<O
     Ok(Some(ObservedState { revision: revision(response, stale)?, stale, scope: ViewScope::Key(key.clone()), found }))
 }
 
-/// The answer to a `GET` of a page with at most `limit` keys.
+/// Parses the response to a `GET` of a page with at most `limit` keys.
 pub fn parse_page(
     response: &Response,
     prefix: &Key,
@@ -149,7 +150,7 @@ pub fn parse_page(
     Ok(Some(ListPage { view, next }))
 }
 
-/// The revision of the store that was read. It must have been read as the client asked.
+/// The store revision of a read, which must have the requested consistency.
 fn revision(response: &Response, stale: bool) -> Result<u64, String> {
     let requested = if stale { "stale" } else { "linearizable" };
     match response.header("quorate-consistency") {
@@ -170,11 +171,11 @@ fn parse_etag(tag: &str) -> Result<u64, String> {
     revision.ok_or_else(|| format!("{tag:?} is not an ETag"))
 }
 
-/// Only a fault of the cluster explains an answer without a result here.
+/// Accepts only errors that an injected fault can explain.
 fn check_failure(response: &Response) -> Result<(), String> {
     let problem = response.problem().unwrap_or_default();
     let known = match response.status {
-        // `internal` is a fault of the server.
+        // `internal` would be a bug in the server.
         500 => problem == "storage",
         503 => {
             let known = [

@@ -1,7 +1,7 @@
-//! Checks reads whose answers have no revision: those of other systems' interfaces.
+//! Checks reads whose responses have no revision: those of the dialect APIs.
 //!
-//! They are linearizable, too. So there is a moment between the beginning and the end of the read at which the key had this
-//! value. There is none if the value was written only later, or was replaced before.
+//! These reads are linearizable too, so the key had the value at some instant during the read. There is no such instant
+//! if the value was written after the read, or replaced before it.
 
 use super::check::WritesByRevision;
 use super::history::{KeyLabel, Operation, Write, WriteOutcome};
@@ -15,7 +15,7 @@ pub fn check_unversioned(history: &[Operation], writers: &WritesByRevision<'_>) 
         let Some(read) = &operation.unversioned else { continue };
         let same_key = |one: &&Operation| one.write.as_ref().is_some_and(|write| write.key == read.key);
         let is_source = |write: &Write| write.value == read.value;
-        // Every write that may have made what was read, with its revision if that is known.
+        // Every write that may have produced the value, with its revision if known.
         let placed = writers.iter().map(|(revision, writer)| (Some(*revision), *writer));
         let sources = placed
             .chain(open.iter().copied())

@@ -26,7 +26,7 @@ impl TestCa {
         self.0.pem()
     }
 
-    /// For this name and 127.0.0.1, until that year begins.
+    /// Issues a certificate for `name` and 127.0.0.1 that expires at the start of `year`.
     pub fn issue(&self, name: &str, year: i32) -> CertAndKey {
         let mut params = CertificateParams::new([name.to_owned(), "127.0.0.1".to_owned()]).expect("hosts");
         params.distinguished_name.push(DnType::CommonName, name);
@@ -37,7 +37,7 @@ impl TestCa {
 }
 
 impl CertAndKey {
-    /// Returns the paths of the certificate and of the key.
+    /// Writes both files, and returns the paths of the certificate and the key.
     pub fn write(&self, dir: &Path, name: &str) -> [String; 2] {
         [(".pem", &self.cert), ("-key.pem", &self.key)].map(|(end, text)| {
             let path = dir.join(format!("{name}{end}"));

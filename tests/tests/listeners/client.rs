@@ -1,4 +1,4 @@
-//! A client at an address of its choice, with TLS or without.
+//! A client with a chosen source address, with or without TLS.
 
 use std::io::{self, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -17,7 +17,7 @@ pub trait Stream: Read + Write + Send {}
 
 impl<S: Read + Write + Send> Stream for S {}
 
-/// Trusts these CAs.
+/// A client configuration that trusts `cas`.
 pub fn config(cas: &str, own: Option<&CertAndKey>) -> Arc<ClientConfig> {
     let parse =
         |pem: &str| CertificateDer::pem_slice_iter(pem.as_bytes()).map(|der| der.expect("PEM")).collect::<Vec<_>>();
@@ -32,10 +32,10 @@ pub fn config(cas: &str, own: Option<&CertAndKey>) -> Arc<ClientConfig> {
     Arc::new(builder.with_client_auth_cert(parse(cert), key).expect("they match"))
 }
 
-/// From 127.0.0.`host`.
+/// Connects from 127.0.0.`host`.
 pub fn tcp(host: u8, port: u16) -> io::Result<TcpStream> {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
-    // The system finds a port faster if it does not have to bind.
+    // The kernel finds a source port faster without an explicit bind.
     if host != 1 {
         socket.bind(&SocketAddr::from(([127, 0, 0, host], 0)).into())?;
     }

@@ -1,4 +1,4 @@
-//! The addresses for clients: their TLS, and what one address of a client can take from the others.
+//! The client listeners: TLS, and per-IP limits under overload.
 
 mod authority;
 mod client;

@@ -1,8 +1,9 @@
-//! A good client at one address is served whatever a crowd at another one does. Each test prints how long its requests took, and
-//! the memory of the node. The figures in the manual come from:
+//! A well-behaved client at one IP address is served during any flood from another. Each test prints the client's
+//! latencies and the node's memory. The figures in the manual come from:
 //!
 //! ```text
-//! E2E_QUORATE=$PWD/target/dist/quorate cargo test --workspace --test e2e -- crowds --include-ignored --nocapture --test-threads 1
+//! E2E_QUORATE=$PWD/target/dist/quorate cargo test --workspace --test e2e -- \
+//!     listeners::overload --include-ignored --nocapture --test-threads 1
 //! ```
 
 use std::io::{BufReader, Read, Write};
@@ -19,7 +20,7 @@ use super::authority::TlsNode;
 use super::client::{Stream, config, connect, document, send, session, tcp};
 
 const MIB: usize = 1 << 20;
-/// The last parts of their addresses.
+/// The last octets of the two source addresses.
 const FLOOD: u8 = 1;
 const GOOD: u8 = 2;
 const ROUNDS: usize = 100;
@@ -52,10 +53,10 @@ impl Fixture {
         connect(host, self.port, self.tls.as_ref()).expect("it listens")
     }
 
-    /// Each sends these bytes, and then nothing.
+    /// Opens `count` connections, each of which sends `bytes` and then stalls.
     fn flood(&self, count: usize, bytes: &[u8]) -> Vec<Box<dyn Stream>> {
         let one = |_| {
-            // The node may displace it at any time.
+            // The node may evict the connection at any time.
             let mut client = connect(FLOOD, self.port, self.tls.as_ref()).ok()?;
             let _ = client.write_all(bytes);
             Some(client)
@@ -63,7 +64,7 @@ impl Fixture {
         (0..count).filter_map(one).collect()
     }
 
-    /// The times of the good client: for a small write on a connection that it keeps, and for a write of 100 KiB on a new one.
+    /// The good client's latencies: a small write on a reused connection, and a 100 KiB write on a new connection.
     fn measure_good(&self, reused: &mut Box<dyn Stream>) -> [Vec<Duration>; 2] {
         let (mut times, large) = ([Vec::new(), Vec::new()], document(100 << 10));
         for _ in 0..ROUNDS {
@@ -77,7 +78,7 @@ impl Fixture {
         times
     }
 
-    /// Prints the figures, and returns by how many MiB the node has grown.
+    /// Prints the results, and returns the growth of the node's memory in MiB.
     fn report(&mut self, load: &str, times: [Vec<Duration>; 2]) -> u64 {
         let [reused, new] = times.map(|mut times| {
             times.sort();
@@ -109,11 +110,11 @@ fn baseline_without_load() {
 #[test]
 fn one_ip_exhausts_neither_memory_nor_connections() {
     let mut cluster = Cluster::new("crowd-small", 1);
-    // That is 150 places.
+    // This yields a limit of 150 connections.
     cluster.start_with_fd_limit(0, 600);
     cluster.nodes[0].wait_ready();
     let fixture = Fixture { port: cluster.nodes[0].api_port, cluster, tls: None, before_mib: 0 };
-    // They have waited longest, and have asked nothing.
+    // These connections have been idle longest, and have sent no request.
     let mut modest: Vec<_> = (0..20).map(|_| fixture.connect(GOOD)).collect();
     let (value, upload) = (document(MIB), [upload_head(MIB), vec![b'1']].concat());
     let mut uploads = fixture.flood(60, &upload);
@@ -157,7 +158,7 @@ fn memory_is_bounded_with_1000_stalled_uploads() {
 fn memory_is_bounded_with_10000_idle_connections() {
     for mut fixture in Fixture::plain_and_tls("crowd-idle") {
         let mut reused = fixture.connect(GOOD);
-        // A few more than there are places.
+        // Slightly more than the connection limit.
         let flood = fixture.flood(10_200, b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n");
         assert!(flood.len() >= 10_000);
         let times = fixture.measure_good(&mut reused);
@@ -170,7 +171,7 @@ fn memory_is_bounded_with_10000_idle_connections() {
 fn memory_is_bounded_in_a_handshake_flood() {
     let mut fixture = Fixture::new("crowd-handshakes", true);
     let (mut hello, mut reused, port) = (Vec::new(), fixture.connect(GOOD), fixture.port);
-    // The same hello each time: it costs the crowd nothing, and the node a signature.
+    // The same ClientHello each time: it costs the flood nothing, and the node a signature.
     session(fixture.tls.as_ref().expect("it has TLS")).write_tls(&mut hello).expect("there is room");
     let (is_over, responded, started) = (AtomicBool::new(false), AtomicU64::new(0), Instant::now());
     let flood = || {

@@ -1,4 +1,4 @@
-//! TLS as curl and rustls see it.
+//! TLS, tested with curl and rustls.
 
 use std::fs;
 use std::io::{BufReader, Read, Write};
@@ -15,7 +15,7 @@ use e2e::{DEADLINE, Process, Signal, TestDir, eventually, free_port, output, quo
 use super::authority::{TestCa, TlsNode, wait_ready};
 use super::client::{config, connect, document, handshake, send, tcp};
 
-/// What curl prints, or else its complaint. Paths are relative to `dir`.
+/// Runs curl, and returns stdout, or stderr as the error. Paths are relative to `dir`.
 fn curl(dir: &Path, port: u16, path: &str, flags: &str) -> Result<String, String> {
     let mut command = Command::new("curl");
     command.current_dir(dir).args(["-sS", "--noproxy", "*", "--cacert", "ca.pem"]).args(flags.split_whitespace());
@@ -139,7 +139,7 @@ fn half_close_pipelining_and_shutdown_work_over_tls() {
     assert_eq!((response.status, response.problem().as_deref()), (400, Some("invalid-request")));
     assert_eq!(send(&mut open(), "PUT", "/kv/a", Some(&document(20 << 20))).expect("an answer").status, 413);
 
-    // HTTP/2 without ALPN: the first frame of the server has its settings.
+    // HTTP/2 without ALPN: the server's first frame is SETTINGS.
     let (mut client, mut frame) = (open(), [0; 9]);
     for piece in [&b"PR"[..], b"I * HTTP/2.0\r\n\r\nSM\r\n\r\n"] {
         client.write_all(piece).expect("it is connected");
@@ -147,7 +147,7 @@ fn half_close_pipelining_and_shutdown_work_over_tls() {
     client.read_exact(&mut frame).expect("a frame");
     assert_eq!(frame[3], 4);
 
-    // More than the sockets hold, so that the end of an answer waits inside TLS.
+    // More than the socket buffers hold, so that the end of a response waits in the TLS layer.
     let mut client = BufReader::new(open());
     client.get_mut().write_all(&http::request("GET", "/kv/a", None).repeat(24)).expect("it is connected");
     for _ in 0..24 {

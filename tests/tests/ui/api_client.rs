@@ -1,11 +1,11 @@
-//! Another client, which changes things while the page is open.
+//! A second client, which changes keys while the page is open.
 
 use std::ops::Range;
 
 use e2e::{DEADLINE, http};
 use serde_json::json;
 
-/// It uses the API at this port. Keys are percent-encoded.
+/// A client of the API at this port. Keys must be percent-encoded.
 pub struct ApiClient(pub u16);
 
 impl ApiClient {
@@ -21,7 +21,7 @@ impl ApiClient {
         assert_ok(self.client().put_with(&format!("/kv/{key}"), ("Content-Type", "application/octet-stream"), bytes));
     }
 
-    /// In one transaction.
+    /// Puts the numbered keys in one transaction.
     pub fn put_many(&self, prefix: &str, numbers: Range<u32>) {
         let put = |number| json!({ "put": { "key": format!("{prefix}{number:03}"), "value": number } });
         let body = json!({ "then": numbers.map(put).collect::<Vec<_>>() }).to_string();

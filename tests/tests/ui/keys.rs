@@ -30,7 +30,7 @@ pub fn a_put_appears(page: &UiPage, api: &ApiClient) {
     api.put(KEY, &document(3, "5s"));
     page.shows("value", &document(3, "5s"));
 
-    // Looking has not made the store keep a history.
+    // Viewing keys has not enabled the MVCC history.
     page.click("tab-history");
     page.click("keep-history");
     page.shows("history", "The history begins");
@@ -52,7 +52,7 @@ pub fn edit_conflict_is_detected(page: &UiPage, api: &ApiClient) {
     page.shows("result", "Nothing was written: the key has changed");
     assert_eq!(api.value(KEY), Some(document(4, "30s").into()));
 
-    // What was typed survives a look at another key.
+    // Unsaved input survives a visit to another key.
     open(page, "config/search");
     page.shows("value", "true");
     open(page, KEY);
@@ -104,7 +104,7 @@ pub fn markup_is_escaped(page: &UiPage, api: &ApiClient) {
     let key = "%3Cimg%20id%3Dplanted%20src%3Dx%20onerror%3Dalert(1)%3E%E2%80%AE";
     api.put(key, &json!(markup).to_string());
     page.go(&format!("history/{key}"));
-    // The character that would turn the text around is spelled out.
+    // The right-to-left override is escaped.
     page.shows("tree", &format!("{markup}\\xe2\\x80\\xae"));
     page.shows("detail h2", markup);
     page.shows("history", markup);
@@ -158,7 +158,7 @@ pub fn lease_revocation_deletes_the_key(page: &UiPage, api: &ApiClient) {
     page.fill("value", "1");
     page.click("save");
     page.shows("facts", "lease");
-    // A change keeps the lease.
+    // An update keeps the lease.
     page.fill("value", "2");
     page.click("save");
     page.shows("result", "Saved");

@@ -1,10 +1,10 @@
-//! The page on a cluster that demands a login.
+//! The page on a cluster that requires authentication.
 
 use e2e::{Cluster, output, quorate};
 
 use super::page::{ENTER, UiPage};
 
-/// Turns logins on while the page is open.
+/// Enables authentication while the page is open.
 pub fn page_follows_user_permissions(page: &UiPage, cluster: &Cluster) {
     let root = |line: &str| {
         let mut command = quorate();
@@ -62,7 +62,7 @@ pub fn page_follows_user_permissions(page: &UiPage, cluster: &Cluster) {
     page.shows("view", "This cluster asks who you are");
     log_in("root", "top secret");
     page.shows("who", "root");
-    // The login outlasts a page that is loaded again.
+    // The session survives a reload.
     page.0.open(&format!("http://127.0.0.1:{}/ui?as-root#cluster", cluster.nodes[0].api_port));
     page.shows("who", "root");
 }

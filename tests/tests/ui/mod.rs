@@ -1,4 +1,4 @@
-//! The page at `/ui`, in a headless Chromium, on three real nodes. With `QUORATE_BLESS=1` the test takes the pictures of the book.
+//! The page at `/ui` in a headless Chromium, on three real nodes. `QUORATE_BLESS=1` retakes the book's screenshots.
 
 mod api_client;
 mod keys;
@@ -18,7 +18,7 @@ fn the_page_works_in_chromium() {
     let Some(browser) = Browser::start() else { return };
     let page = UiPage(browser);
     let mut cluster = Cluster::new("ui", 3);
-    // A browser can keep a small machine so busy that the nodes would hold elections.
+    // A browser can load a small machine enough to cause elections.
     cluster.flags = ["--election-timeout-min-ms=1000", "--election-timeout-max-ms=1500"].map(String::from).into();
     (0..3).for_each(|index| cluster.start(index));
     cluster.wait_leader();
@@ -84,7 +84,7 @@ fn the_graphs_follow_the_metrics(page: &UiPage, api: &ApiClient) {
     let is_dark = || page.0.run("return getComputedStyle(document.body).backgroundColor") == "rgb(17, 20, 24)";
     page.prefer("dark");
     assert!(is_dark());
-    // A page that is loaded again has no older points.
+    // A reload discards the older data points.
     page.0.open(&format!("http://127.0.0.1:{}/ui?again#graphs", api.0));
     eventually("the graph has the writes", DEADLINE, || {
         api.put("counter", "1");
@@ -95,7 +95,7 @@ fn the_graphs_follow_the_metrics(page: &UiPage, api: &ApiClient) {
     });
     assert_eq!(page.0.run("return scrollY"), 0);
     page.shows("charts [data-id=Memory] .legend", "MiB");
-    // A picture needs longer lines.
+    // A screenshot needs longer graphs.
     let started = Instant::now();
     while is_blessing() && started.elapsed() < Duration::from_secs(55) {
         api.put("counter", "1");

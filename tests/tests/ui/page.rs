@@ -1,4 +1,4 @@
-//! The page in a browser, as a user meets it: everything waits until it is there.
+//! Drives the page as a user does. Every step waits for its element to appear.
 
 use std::path::Path;
 
@@ -6,7 +6,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use e2e::{Browser, DEADLINE, eventually};
 use serde_json::{Value, json};
 
-// WebDriver's codes of keys.
+// WebDriver key codes.
 pub const TAB: &str = "\u{e004}";
 pub const ENTER: &str = "\u{e007}";
 pub const CONTROL: &str = "\u{e009}";
@@ -16,7 +16,7 @@ pub const DOWN: &str = "\u{e015}";
 pub const WIDE: (u32, u32) = (1180, 800);
 pub const NARROW: (u32, u32) = (375, 720);
 
-/// Elements are named by an id, which more of a CSS selector may follow.
+/// Elements are selected by an id, optionally followed by more of a CSS selector.
 pub struct UiPage(pub Browser);
 
 impl UiPage {
@@ -24,7 +24,7 @@ impl UiPage {
         self.0.run(&format!("location.hash = {}", json!(address)));
     }
 
-    /// What can be read in an element, or in an input.
+    /// The visible text of an element, or the value of an input.
     pub fn text(&self, id: &str) -> Result<String, String> {
         let script = format!(
             "const found = document.querySelector({});
@@ -70,7 +70,7 @@ impl UiPage {
         assert!(is_reached, "Tab does not reach #{id}");
     }
 
-    /// The value of an expression in which `module` is one of the page's modules.
+    /// Evaluates an expression in which `module` is one of the page's modules.
     pub fn evaluate(&self, module: &str, expression: &str) -> Value {
         self.0.run(&format!("return import('/ui/{module}.js').then(module => {expression})"))
     }
@@ -81,13 +81,14 @@ impl UiPage {
         self.0.devtools("Emulation.setScrollbarsHidden", &json!({ "hidden": true }));
     }
 
-    /// What the user's system prefers: `light` or `dark`.
+    /// Sets the system's color scheme: `light` or `dark`.
     pub fn prefer(&self, scheme: &str) {
         let features = json!({ "features": [{ "name": "prefers-color-scheme", "value": scheme }] });
         self.0.devtools("Emulation.setEmulatedMedia", &features);
     }
 
-    /// Errors in the console. Chromium also lists answers there that the page expects: no such key, a conflict, a node that is gone.
+    /// Console errors, except the failed requests that the page expects: a missing key, a conflict, a node that is
+    /// down.
     pub fn errors(&self) -> Vec<String> {
         let expected = [
             "status of 404",
@@ -101,7 +102,7 @@ impl UiPage {
         self.0.severe_log_lines().into_iter().filter(|line| !is_expected(line)).collect()
     }
 
-    /// With `QUORATE_BLESS=1`, writes a picture for the book.
+    /// With `QUORATE_BLESS=1`, writes a screenshot for the book.
     pub fn screenshot(&self, name: &str) {
         if is_blessing() {
             let taken = self.0.devtools("Page.captureScreenshot", &json!({}));

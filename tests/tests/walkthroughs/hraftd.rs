@@ -27,7 +27,7 @@ fn readme_commands_work() {
     for port in [11000, 11001, 11002] {
         w.curl_until(&format!("curl -XGET localhost:{port}/key/user2"), 200, r#"{"user2":"robin"}"#);
     }
-    // A repeated request to join, as a node sends it at every restart, changes nothing.
+    // A duplicate join request, which a node sends at every restart, changes nothing.
     let again = w.map_ports(r#"{"addr": "localhost:12001", "id": "node1"}"#);
     w.curl_until(&format!("curl -XPOST localhost:11002/join -d '{again}'"), 200, "");
     eventually("three members", DEADLINE, || {

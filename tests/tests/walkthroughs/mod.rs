@@ -1,4 +1,4 @@
-//! Runs the commands in the documents of the systems that Quorate can replace, and checks the output that they promise.
+//! Runs the documented commands of the systems that Quorate can replace, and checks the documented output.
 //! `docs/src/reference/dialects.md` lists the differences.
 
 mod hraftd;
@@ -8,7 +8,7 @@ mod raftstarter;
 
 use e2e::{DEADLINE, Process, Walkthrough, eventually, http, kv, quorate};
 
-/// Starts a line of the document. A variable makes the node also serve the REST API, where the test reads the members.
+/// Starts a documented command line, with a variable that also enables the REST API, from which the test reads members.
 fn with_api(w: &Walkthrough, name: &str, line: &str, port: u16) -> Process {
     let mut command = quorate();
     command.env("QUORATE_API_ADDR", format!("127.0.0.1:{port}"));
@@ -16,8 +16,8 @@ fn with_api(w: &Walkthrough, name: &str, line: &str, port: u16) -> Process {
     w.run(name, command)
 }
 
-/// Waits until exactly these nodes are the voters, and this membership is committed. Before that, a change also needs a majority
-/// of the old voters, and the documents stop one of them next.
+/// Waits until exactly these nodes are the voters and that membership is committed. Until then a change also needs a
+/// majority of the old voters, and the documents stop one of them next.
 fn wait_voters(api: u16, names: &[&str]) {
     eventually(&format!("{names:?} are the voters"), DEADLINE, || {
         let response = http::get(api, "/cluster/nodes")?.json();
@@ -27,6 +27,6 @@ fn wait_voters(api: u16, names: &[&str]) {
         let is_right = voters.into_iter().eq(names.iter().map(|name| (Some(*name), Some(true))));
         if is_right { Ok(()) } else { Err(response.to_string()) }
     });
-    // This write is in the log after the change, so when it is committed, the change is, too.
+    // This write follows the change in the Raft log, so its commit implies that the change is committed.
     kv::Client::new(api, DEADLINE).put("after-the-change", "1").done().expect("nothing is wrong");
 }

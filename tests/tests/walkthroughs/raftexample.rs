@@ -15,7 +15,8 @@ fn article_commands_work() {
     w.curl_until("curl -L http://127.0.0.1:12380/key -XPUT -d foo", 204, "");
     w.curl_until("curl -L http://127.0.0.1:12380/key", 200, "foo");
 
-    // "To join second node …, we have to submit a POST request": before the node runs. The original may panic after this.
+    // "To join second node …, we have to submit a POST request": before the node runs. The original may panic after
+    // this.
     w.curl_until("curl -L http://127.0.0.1:12380/2 -XPOST -d http://127.0.0.1:22379", 204, "");
     let two = "raftexample --id 2 --cluster http://127.0.0.1:12379,http://127.0.0.1:22379 --port 22380 --join";
     let mut second = w.start("2", two);
@@ -38,6 +39,6 @@ fn article_commands_work() {
     w.curl_until("curl -L http://127.0.0.1:32380/key -XPUT -d bar", 204, "");
     w.curl_until("curl -L http://127.0.0.1:12380/key", 200, "bar");
 
-    // Started again, the node says that it was removed, and stops.
+    // After a restart, the node reports that it was removed, and exits.
     assert_eq!(w.start("2", two).wait().code(), Some(5));
 }

@@ -1,5 +1,5 @@
 //! raft-starter's README: settings from the environment, any JSON, and the Procfile. The unit tests of
-//! `server/src/cli/dialect` check the documented defaults, since a test here may not use the default ports.
+//! `server/src/config/dialect` check the documented defaults, since a test here may not use the default ports.
 
 use std::fs;
 use std::path::Path;
@@ -17,12 +17,12 @@ fn procfile() -> Vec<(String, String)> {
     lines.map(|line| line.split_once(": ").expect("name: command")).map(|(n, c)| (n.to_owned(), c.to_owned())).collect()
 }
 
-/// A document without the flag for the dialect, since the lines of the Procfile have it.
+/// A walkthrough without `--dialect`, since the Procfile's lines include that flag.
 fn walkthrough(test: &str) -> Walkthrough {
     Walkthrough::new(test, &[], PORTS)
 }
 
-/// Starts a line in the directory of this test.
+/// Starts a command line with its state in this test's directory.
 fn start(w: &Walkthrough, name: &str, line: &str) -> Process {
     let state = w.directory().path().join(format!("state-{name}"));
     w.start(name, &format!("STATE_DIR={} {line}", state.display()))
@@ -85,7 +85,7 @@ fn in_memory_procfile_cluster_survives_a_rolling_restart() {
 fn with_each_node_restarted(store: &str) {
     let w = walkthrough(&format!("raftstarter-procfile-{store}"));
     let lines = procfile();
-    // The test asks here whether a node is ready. raft-starter itself has no route for that.
+    // The test polls these ports for readiness, for which raft-starter has no route.
     let apis = [free_port(), free_port(), free_port()];
     let start = &|index: usize| {
         let (name, line) = &lines[index];
@@ -98,7 +98,7 @@ fn with_each_node_restarted(store: &str) {
         process
     };
     assert_eq!(lines.len(), 3);
-    // The nodes bootstrap the cluster together, so that none of them is ready alone.
+    // The nodes bootstrap the cluster together, so none of them is ready alone.
     let started: Vec<_> = thread::scope(|scope| {
         let starts: Vec<_> = (0..3).map(|index| scope.spawn(move || start(index))).collect();
         starts.into_iter().map(|start| start.join().expect("it starts")).collect()
@@ -108,7 +108,7 @@ fn with_each_node_restarted(store: &str) {
     for port in [11001, 11002, 11003] {
         w.curl_until(&format!("curl localhost:{port}/key/user1"), 200, r#"{"user1":{"name":"batman"}}"#);
     }
-    // Any one of them can be stopped and started again.
+    // Any one node can be stopped and restarted.
     for (index, (name, _)) in lines.iter().enumerate() {
         drop(nodes[index].take());
         let other = 11001 + (index + 1) % 3;

@@ -30,7 +30,7 @@ impl Endpoint<'_> {
     }
 }
 
-/// The folder has `ca.pem`, `client.pem` and `client-key.pem`.
+/// `dir` contains `ca.pem`, `client.pem` and `client-key.pem`.
 pub(crate) fn tls(dir: &Path) -> Result<TlsConnector> {
     let mut trusted = RootCertStore::empty();
     trusted.add(read(&dir.join("ca.pem"))?)?;

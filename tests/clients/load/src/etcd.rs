@@ -1,4 +1,4 @@
-//! The methods, requests and fields of etcd's API that the loads use. The numbers are those of its `rpc.proto`.
+//! The etcd methods, requests and fields that the workloads use. The field numbers come from etcd's `rpc.proto`.
 
 use crate::protobuf::Message;
 

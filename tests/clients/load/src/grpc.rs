@@ -11,9 +11,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use crate::Result;
 use crate::protobuf::{Answer, Message};
 
-/// Before a message: whether it is compressed, and its length.
+/// The message prefix: a compression flag and the length.
 const PREFIX_BYTES: usize = 5;
-/// So large that flow control never holds a server back.
+/// Large enough that flow control never throttles a server.
 const WINDOW_BYTES: u32 = 16 << 20;
 
 #[derive(Clone)]
@@ -30,7 +30,7 @@ impl Connection {
         authority: Authority,
     ) -> Result<Self> {
         let (requests, driver) = Builder::new().initial_connection_window_size(WINDOW_BYTES).handshake(socket).await?;
-        // Its errors show in the calls.
+        // Connection errors surface in the calls.
         tokio::spawn(driver);
         Ok(Self { scheme, authority, requests })
     }
@@ -39,14 +39,14 @@ impl Connection {
         self.begin(method, request).await?.answer().await
     }
 
-    /// Sends a request, and does not wait for the answer.
+    /// Sends a request without waiting for the response.
     pub(crate) async fn begin(&mut self, method: &'static str, request: &Message) -> Result<Call> {
         let (response, mut body) = self.send_headers(method).await?;
         body.send_data(framed(request)?, true)?;
         Ok(Call(response))
     }
 
-    /// etcd sends its headers only with the answer to the first request.
+    /// etcd sends its headers only with the response to the first request.
     pub(crate) async fn stream(&mut self, method: &'static str, first: &Message) -> Result<Stream> {
         let (response, mut requests) = self.send_headers(method).await?;
         requests.send_data(framed(first)?, false)?;
@@ -104,7 +104,7 @@ impl Answers {
         Ok(Self { body, unread: BytesMut::new() })
     }
 
-    /// `None` after the status OK.
+    /// Returns `None` after the status OK.
     async fn next(&mut self) -> Result<Option<Answer>> {
         loop {
             let len = self.unread.get(1..PREFIX_BYTES).map(|mut len| len.get_u32() as usize);

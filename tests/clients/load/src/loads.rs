@@ -1,4 +1,4 @@
-//! What the clients do. Each has one operation under way, and checks its answer.
+//! The workloads. Each client has one operation in flight, and checks the response.
 
 use std::str::FromStr;
 use std::time::{Duration, Instant};
@@ -79,13 +79,13 @@ pub(crate) async fn prepare(load: Load, count: u64, endpoint: &Endpoint<'_>) -> 
 }
 
 impl Client {
-    /// Does one operation, and adds its latency. For watchers that is one put, and a latency for each event.
+    /// Runs one operation and records its latency. The watch workload runs one put and records a latency per event.
     pub(crate) async fn operate(&mut self, latencies: &mut Vec<Duration>) -> Result<()> {
         self.round += 1;
         let (began, own_key, new_value) = (Instant::now(), key(self.number), value(self.round));
         match &mut self.work {
             Work::Put { revision } => {
-                // Two primes: each client walks through all keys in large steps, from a place of its own.
+                // Two primes: each client strides through all keys from its own offset.
                 let key = key((self.number * 4_099 + self.round * 7_919) % PUT_KEYS);
                 let answer = self.connection.call(etcd::PUT, &etcd::put(&key, &new_value)).await?;
                 let before = std::mem::replace(revision, answer.number(etcd::HEADER_REVISION)?);

@@ -1,7 +1,7 @@
-//! Puts one load on the leader of a cluster that speaks etcd's API. It shares the cores with the nodes, so it has one thread.
+//! A load generator for the leader of an etcd-compatible cluster. Single-threaded: it shares the cores with the nodes.
 //!
-//! Prints four numbers: operations a second, the 99th percentile of their latency in ms, and the CPU for one of them in µs, first
-//! of all nodes and then its own.
+//! Prints four numbers: operations per second, p99 latency in ms, and the CPU time per operation in µs of all nodes and
+//! of this process.
 
 mod endpoint;
 mod etcd;
@@ -24,7 +24,7 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>
 
 const USAGE: &str = "usage: load LOAD CLIENTS SECONDS HOST:PORT,… PID,… [FOLDER WITH CERTIFICATES]";
 const WARM_UP: Duration = Duration::from_secs(1);
-/// How much longer than planned a run may take.
+/// How far a run may exceed its planned duration.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 fn main() -> ExitCode {

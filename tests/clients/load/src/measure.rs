@@ -1,4 +1,4 @@
-//! Lets clients work for a time, and takes the figures.
+//! Runs the clients for a fixed time, and measures throughput, latency and CPU time.
 
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use crate::Result;
 use crate::loads::Client;
 
-/// The unit of times in `/proc`, whatever the kernel's own tick is.
+/// The unit of times in `/proc`, regardless of the kernel's tick rate.
 const TICK: Duration = Duration::from_millis(10);
 
 pub(crate) struct Figures {
@@ -25,7 +25,7 @@ impl fmt::Display for Figures {
     }
 }
 
-/// Operations that are under way at the end are waited for and counted, so that a stall cannot hide there.
+/// Operations still in flight at the end are awaited and counted, so that a final stall is measured too.
 pub(crate) async fn measure(clients: &mut Vec<Client>, time: Duration, servers: &[u32]) -> Result<Figures> {
     let own = [std::process::id()];
     let (servers_before, own_before, began) = (cpu(servers)?, cpu(&own)?, Instant::now());

@@ -1,4 +1,4 @@
-//! The two kinds of fields that etcd's messages have: numbers, and bytes with a length.
+//! The two protobuf wire types that etcd's messages use: varint and length-delimited.
 
 use bytes::{Buf, Bytes};
 
@@ -7,7 +7,7 @@ use crate::Result;
 const NUMBER: u64 = 0;
 const BYTES: u64 = 2;
 
-/// A message that is being written.
+/// A message builder.
 #[derive(Default)]
 pub(crate) struct Message(Vec<u8>);
 
@@ -39,7 +39,7 @@ impl AsRef<[u8]> for Message {
     }
 }
 
-/// A message that was received. A path has the numbers of fields, from the outside in. An absent field is 0, or empty.
+/// A received message. A path lists field numbers, outermost first. An absent field reads as 0 or empty.
 #[derive(Debug)]
 pub(crate) struct Answer(pub(crate) Bytes);
 
@@ -58,7 +58,7 @@ impl Answer {
     }
 }
 
-/// No load expects a field twice, so that is an error: an event that is repeated, for example.
+/// No workload expects a field twice, so a duplicate, such as a duplicate event, is an error.
 fn find(mut message: &[u8], field: u64) -> Result<&[u8]> {
     let mut found = None;
     while !message.is_empty() {
