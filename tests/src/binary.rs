@@ -46,8 +46,8 @@ fn build() {
     }
     cargo.arg("--target-dir").arg(target_dir()).current_dir(env!("CARGO_MANIFEST_DIR"));
     // Cargo set these for this test. ring's build script watches them, so ring and its dependents would be rebuilt.
-    let is_of_test = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
-    for (name, _) in std::env::vars_os().filter(|(name, _)| is_of_test(&name.to_string_lossy())) {
+    let is_test_variable = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
+    for (name, _) in std::env::vars_os().filter(|(name, _)| is_test_variable(&name.to_string_lossy())) {
         cargo.env_remove(name);
     }
     let output = cargo.output().expect("cargo runs");

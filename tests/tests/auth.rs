@@ -98,9 +98,9 @@ fn node_that_missed_auth_enable_leaks_no_peer_data_to_anonymous_clients() {
     eventually("n3 reaches n2", DEADLINE, || {
         let nodes = send(&cluster, 2, "", "GET /cluster/nodes", "");
         let is_reached = |node: &Value| node["name"] == "n2" && node["status"] != "unreachable";
-        let is_over =
+        let is_done =
             nodes.status == 401 || nodes.json()["nodes"].as_array().is_some_and(|all| all.iter().any(is_reached));
-        if is_over { Ok(()) } else { Err(nodes.text().to_owned()) }
+        if is_done { Ok(()) } else { Err(nodes.text().to_owned()) }
     });
     let entries = send(&cluster, 2, "", "GET /cluster/clients", "");
     assert!(entries.status == 401 || entries.json()["missing"] == json!(["n1", "n2"]), "{}", entries.text());

@@ -36,9 +36,9 @@ fn fanout(node: &Node, route: &str, missing: usize) -> Value {
 fn wait_slow(node: &Node, request: &str, part: &str) -> Value {
     eventually(&format!("{request} was slow by {part}"), DEADLINE, || {
         let all = http::get(node.api_port, "/cluster/slow")?.json();
-        let is_it =
+        let is_match =
             |slow: &&Value| (slow["request"] == request || slow["key"] == request) && slow["parts"][0]["name"] == part;
-        all["requests"].as_array().and_then(|all| all.iter().find(is_it)).cloned().ok_or_else(|| all.to_string())
+        all["requests"].as_array().and_then(|all| all.iter().find(is_match)).cloned().ok_or_else(|| all.to_string())
     })
 }
 
@@ -178,16 +178,16 @@ fn slow_disk_is_reported_for_direct_and_forwarded_writes() {
     eventually("the leader's log names its disk", DEADLINE, || {
         cluster.put(leader, "a", "1");
         let log = cluster.nodes[leader].process().log();
-        let is_it = |line: &str| line.contains("for the disk to sync the log") && line.contains("PUT /kv/a");
-        log.lines().any(is_it).then_some(()).ok_or_else(|| log.clone())
+        let is_match = |line: &str| line.contains("for the disk to sync the log") && line.contains("PUT /kv/a");
+        log.lines().any(is_match).then_some(()).ok_or_else(|| log.clone())
     });
     eventually("the leader says what a forwarded write waited for", DEADLINE, || {
         cluster.put((leader + 1) % 3, "b", "1");
         let newest = fanout(&cluster.nodes[(leader + 2) % 3], "slow", 0)["requests"][0].take();
-        let is_it = newest["request"] == "PUT /kv/b"
+        let is_match = newest["request"] == "PUT /kv/b"
             && newest["why"].to_string().contains("at the leader")
             && newest["at_leader"]["parts"][0]["name"] == "log_sync";
-        is_it.then_some(()).ok_or_else(|| newest.to_string())
+        is_match.then_some(()).ok_or_else(|| newest.to_string())
     });
 }
 

@@ -59,10 +59,10 @@ fn readiness_is_reported_to_systemd_and_the_log() {
 #[test]
 fn each_listen_url_serves_only_its_routes() {
     let directory = TestDir::new("etcd-urls");
-    let [first, second, plain, metrics, peer, other_peer, of_image] = std::array::from_fn(|_| free_port());
+    let [first, second, plain, metrics, peer, other_peer, image_port] = std::array::from_fn(|_| free_port());
     let mut command = etcd(&directory, "a", &[first, second], &[peer, other_peer]);
     command.args(["--listen-client-http-urls", &urls(&[plain]), "--listen-metrics-urls", &urls(&[metrics])]);
-    command.env("QUORATE_API_ADDR", urls(&[of_image]));
+    command.env("QUORATE_API_ADDR", urls(&[image_port]));
     command.args(["--enable-grpc-gateway=false", "--max-request-bytes=33554432"]);
     let node = Process::start(command, &directory.path().join("a.log"));
     wait_log(&node, READY);
@@ -81,7 +81,8 @@ fn each_listen_url_serves_only_its_routes() {
     let grpc = http::Client::new(plain, DEADLINE).put_with("/", ("Content-Type", "application/grpc"), b"");
     assert!(grpc.expect("it serves").text().contains("no gRPC"));
     assert!(
-        TcpStream::connect(http::localhost(of_image)).is_err() && node.log().contains("QUORATE_API_ADDR has no effect")
+        TcpStream::connect(http::localhost(image_port)).is_err()
+            && node.log().contains("QUORATE_API_ADDR has no effect")
     );
     assert!([peer, other_peer].iter().all(|port| TcpStream::connect(http::localhost(*port)).is_ok()));
 }

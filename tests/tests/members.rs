@@ -111,8 +111,8 @@ fn invalid_membership_changes_are_rejected_with_a_reason() {
     rejected("POST", "/cluster/nodes/n9/promote", None, 404, "member-not-found");
     rejected("POST", "/cluster/leader", Some(r#"{"to": "n9"}"#), 404, "member-not-found");
     rejected("POST", "/cluster/nodes/n2/promote", None, 409, "conflict");
-    let nobody = format!(r#"{{"name": "n4", "peer_addrs": ["127.0.0.1:{}"]}}"#, e2e::free_port());
-    rejected("POST", "/cluster/nodes", Some(&nobody), 503, "unreachable");
+    let unreachable = format!(r#"{{"name": "n4", "peer_addrs": ["127.0.0.1:{}"]}}"#, e2e::free_port());
+    rejected("POST", "/cluster/nodes", Some(&unreachable), 503, "unreachable");
     for member in &cluster.nodes {
         let taken = format!(r#"{{"name": "{}", "peer_addrs": ["{}"]}}"#, member.name, peer(member));
         rejected("POST", "/cluster/nodes", Some(&taken), 409, "conflict");

@@ -266,8 +266,8 @@ fn commands_default_to_the_local_node_and_give_relevant_hints() {
     };
     assert!(here(&["ready"]).status.success());
     // The quorum is intact: only the address is wrong.
-    let nobody = format!("127.0.0.1:{}", e2e::free_port());
-    let rejected = here(&["member", "add", "b", &nobody]);
+    let unreachable = format!("127.0.0.1:{}", e2e::free_port());
+    let rejected = here(&["member", "add", "b", &unreachable]);
     let printed = String::from_utf8_lossy(&rejected.stderr).into_owned();
     assert!(printed.contains("start it first") && !printed.contains("--force-new-cluster"), "{printed}");
 }

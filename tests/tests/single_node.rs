@@ -164,10 +164,10 @@ fn bench_reports_its_operations() {
     assert_ne!(history["keep_bytes"], 1 << 30, "the limit follows from the volume");
 
     drop(node);
-    let nobody = quorate().args(["bench", "--api", &format!("127.0.0.1:{}", free_port())]).output().expect("it runs");
-    let stderr = String::from_utf8_lossy(&nobody.stderr).into_owned();
+    let failed = quorate().args(["bench", "--api", &format!("127.0.0.1:{}", free_port())]).output().expect("it runs");
+    let stderr = String::from_utf8_lossy(&failed.stderr).into_owned();
     assert_eq!(
-        (nobody.status.code(), stderr.contains("set --api"), stderr.lines().count()),
+        (failed.status.code(), stderr.contains("set --api"), stderr.lines().count()),
         (Some(1), true, 1),
         "{stderr}"
     );

@@ -44,11 +44,11 @@ struct WriterStats {
 }
 
 /// Increments a counter through random nodes until the test ends.
-fn count_up(ports: &[u16], number: u64, is_over: &AtomicBool) -> WriterStats {
+fn count_up(ports: &[u16], number: u64, is_done: &AtomicBool) -> WriterStats {
     let mut clients: Vec<_> = ports.iter().map(|port| kv::Client::new(*port, Duration::from_secs(10))).collect();
     let (mut random, mut stats, mut succeeded) = (Random::new(number), WriterStats::default(), Instant::now());
     for value in 1.. {
-        if is_over.load(Ordering::Relaxed) {
+        if is_done.load(Ordering::Relaxed) {
             break;
         }
         let at = random.below(clients.len());
@@ -77,8 +77,8 @@ fn replace(cluster: &mut Cluster, index: usize, mut binary: Command, changed: Op
     eventually(&format!("the cluster knows what n{} knows", index + 1), DEADLINE, || {
         let log = std::fs::read_to_string(&cluster.nodes[index].log).expect("it logged");
         let logged = log.lines().rev().find(|line| line.contains("the cluster now knows that this node has version"));
-        let is_right = logged.is_some_and(|line| line.contains(&known));
-        if is_right { Ok(()) } else { Err(format!("{logged:?}")) }
+        let is_expected = logged.is_some_and(|line| line.contains(&known));
+        if is_expected { Ok(()) } else { Err(format!("{logged:?}")) }
     });
 }
 
@@ -113,12 +113,12 @@ fn upgrade_and_downgrade(commit: &str, old: BinaryVersion) {
     }
     cluster.wait_leader();
     let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.api_port).collect();
-    let is_over = AtomicBool::new(false);
+    let is_done = AtomicBool::new(false);
     let stats: Vec<WriterStats> = thread::scope(|scope| {
-        let (ports, is_over) = (&ports, &is_over);
+        let (ports, is_done) = (&ports, &is_done);
         let writers: Vec<_> =
-            (0..WRITERS).map(|number| scope.spawn(move || count_up(ports, number, is_over))).collect();
-        let stop_guard = StopOnDrop(is_over);
+            (0..WRITERS).map(|number| scope.spawn(move || count_up(ports, number, is_done))).collect();
+        let stop_guard = StopOnDrop(is_done);
         let mut replace = |indexes: &[usize], is_new: bool| {
             for index in indexes {
                 let (binary, known) = if is_new { (e2e::quorate(), current()) } else { (earlier(), old) };

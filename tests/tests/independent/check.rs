@@ -142,8 +142,8 @@ fn replay(history: &[Operation], writers: &WritesByRevision<'_>) -> Result<Check
     }
     let last = views.keys().chain(writers.keys()).max().copied().unwrap_or(0);
     // Writes without a revision and revisions without a write belong together, but no client saw how.
-    let is_open = |write: &Write| matches!(write.outcome, WriteOutcome::Unknown | WriteOutcome::Acknowledged);
-    let open = history.iter().filter(|one| one.write.as_ref().is_some_and(is_open));
+    let lacks_revision = |write: &Write| matches!(write.outcome, WriteOutcome::Unknown | WriteOutcome::Acknowledged);
+    let open = history.iter().filter(|one| one.write.as_ref().is_some_and(lacks_revision));
     let is_free = |operation: &&Operation| !writers.values().any(|writer| std::ptr::eq(*writer, *operation));
     let free: Vec<(&Operation, &Write)> =
         open.filter(is_free).filter_map(|one| Some((one, one.write.as_ref()?))).collect();
@@ -153,11 +153,11 @@ fn replay(history: &[Operation], writers: &WritesByRevision<'_>) -> Result<Check
         return Err(format!("nobody made {} revisions, and only {count} writes may have: {gaps:?}", gaps.len()));
     }
     // A delete may have found nothing.
-    let is_owed =
+    let needs_revision =
         |(_, write): &&(&Operation, &Write)| write.outcome == WriteOutcome::Acknowledged && write.value.is_some();
-    let owed = free.iter().filter(is_owed).count();
-    if owed > gaps.len() {
-        return Err(format!("{owed} acknowledged writes have no revision, and only {} are left", gaps.len()));
+    let unplaced = free.iter().filter(needs_revision).count();
+    if unplaced > gaps.len() {
+        return Err(format!("{unplaced} acknowledged writes have no revision, and only {} are left", gaps.len()));
     }
     let mut store = ModelStore::default();
     for revision in 0..=last {

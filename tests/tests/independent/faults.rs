@@ -23,8 +23,8 @@ pub fn inject_faults(
     while clock.elapsed() < end {
         let at = clock.elapsed().as_millis();
         // Each round has one or two faults, so that the second hits a degraded cluster.
-        let of_leader = rng.one_in(2);
-        let leader = nodes.leader().filter(|_| of_leader);
+        let targets_leader = rng.one_in(2);
+        let leader = nodes.leader().filter(|_| targets_leader);
         let mut what = fault(nodes, rng, leader);
         wait(rng, 700);
         if rng.one_in(3) {

@@ -13,7 +13,7 @@ fn response(status: u16, headers: &[(&str, &str)], body: &str) -> Response {
 }
 
 /// A valid response to a `GET` of a key, with one header replaced.
-fn document(but: (&str, &str)) -> Response {
+fn document(replaced: (&str, &str)) -> Response {
     let mut headers = [
         ("quorate-consistency", "linearizable"),
         ("quorate-revision", "5"),
@@ -22,7 +22,7 @@ fn document(but: (&str, &str)) -> Response {
         ("quorate-version", "2"),
         ("etag", "\"4-f81d5c9a\""),
     ];
-    headers.iter_mut().filter(|(name, _)| *name == but.0).for_each(|header| header.1 = but.1);
+    headers.iter_mut().filter(|(name, _)| *name == replaced.0).for_each(|header| header.1 = replaced.1);
     response(200, &headers, "1")
 }
 

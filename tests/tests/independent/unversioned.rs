@@ -7,9 +7,9 @@ use super::check::WritesByRevision;
 use super::history::{KeyLabel, Operation, Write, WriteOutcome};
 
 pub fn check_unversioned(history: &[Operation], writers: &WritesByRevision<'_>) -> Result<(), String> {
-    let is_open = |write: &Write| matches!(write.outcome, WriteOutcome::Unknown | WriteOutcome::Acknowledged);
+    let lacks_revision = |write: &Write| matches!(write.outcome, WriteOutcome::Unknown | WriteOutcome::Acknowledged);
     let is_placed = |one: &Operation| writers.values().any(|writer| std::ptr::eq(*writer, one));
-    let open = history.iter().filter(|one| one.write.as_ref().is_some_and(is_open) && !is_placed(one));
+    let open = history.iter().filter(|one| one.write.as_ref().is_some_and(lacks_revision) && !is_placed(one));
     let open: Vec<_> = open.map(|one| (None, one)).collect();
     for operation in history {
         let Some(read) = &operation.unversioned else { continue };

@@ -173,9 +173,9 @@ fn memory_is_bounded_in_a_handshake_flood() {
     let (mut hello, mut reused, port) = (Vec::new(), fixture.connect(GOOD), fixture.port);
     // The same ClientHello each time: it costs the flood nothing, and the node a signature.
     session(fixture.tls.as_ref().expect("it has TLS")).write_tls(&mut hello).expect("there is room");
-    let (is_over, responded, started) = (AtomicBool::new(false), AtomicU64::new(0), Instant::now());
+    let (is_done, responded, started) = (AtomicBool::new(false), AtomicU64::new(0), Instant::now());
     let flood = || {
-        while !is_over.load(Relaxed) && started.elapsed() < 2 * DEADLINE {
+        while !is_done.load(Relaxed) && started.elapsed() < 2 * DEADLINE {
             let greet = |_| tcp(FLOOD, port).and_then(|mut client| client.write_all(&hello).map(|()| client)).ok();
             for mut client in (0..250).filter_map(greet).collect::<Vec<_>>() {
                 responded.fetch_add(client.read(&mut [0]).unwrap_or(0) as u64, Relaxed);
@@ -186,7 +186,7 @@ fn memory_is_bounded_in_a_handshake_flood() {
         (0..4).for_each(|_| drop(scope.spawn(flood)));
         pause(Duration::from_secs(1));
         let times = fixture.measure_good(&mut reused);
-        is_over.store(true, Relaxed);
+        is_done.store(true, Relaxed);
         times
     });
     let rate = responded.into_inner() as f64 / started.elapsed().as_secs_f64();

@@ -171,39 +171,41 @@ fn ca_and_certificate_rotation_under_load_fails_no_request() {
     let node = TlsNode::start("tls-change", &["--client-cert-auth"]);
     let (dir, port, old, new) = (&node.dir, node.port, &node.authority, TestCa::new("second"));
     let both = old.pem() + &new.pem();
-    let of_old = config(&both, Some(&old.issue("a", 2999)));
-    let of_new = config(&both, Some(&new.issue("b", 2999)));
+    let old_client = config(&both, Some(&old.issue("a", 2999)));
+    let new_client = config(&both, Some(&new.issue("b", 2999)));
     let only_new = config(&new.pem(), Some(&new.issue("c", 2999)));
     let accepted =
         |config| connect(1, port, Some(config)).and_then(|mut client| send(&mut client, "GET", "/livez", None));
-    let (has_moved, is_over, responded) = (AtomicBool::new(false), AtomicBool::new(false), AtomicU64::new(0));
-    let (started, mut lasting) = (Instant::now(), connect(1, port, Some(&of_old)).expect("a handshake"));
+    let (has_moved, is_done, responded) = (AtomicBool::new(false), AtomicBool::new(false), AtomicU64::new(0));
+    let (started, mut lasting) = (Instant::now(), connect(1, port, Some(&old_client)).expect("a handshake"));
     thread::scope(|scope| {
         scope.spawn(|| {
-            while !is_over.load(Relaxed) && started.elapsed() < 2 * DEADLINE {
-                let config = if has_moved.load(Relaxed) { &of_new } else { &of_old };
+            while !is_done.load(Relaxed) && started.elapsed() < 2 * DEADLINE {
+                let config = if has_moved.load(Relaxed) { &new_client } else { &old_client };
                 for client in [&mut lasting, &mut connect(1, port, Some(config)).expect("a handshake")] {
                     assert_eq!(send(client, "PUT", "/kv/a", Some(b"1")).expect("an answer").status, 200);
                     responded.fetch_add(1, Relaxed);
                 }
             }
         });
-        let wait = |what, config, is_in| {
-            eventually(what, DEADLINE, || if accepted(config).is_ok() == is_in { Ok(()) } else { Err(String::new()) });
+        let wait = |what, config, is_accepted| {
+            eventually(what, DEADLINE, || {
+                if accepted(config).is_ok() == is_accepted { Ok(()) } else { Err(String::new()) }
+            });
             let before = responded.load(Relaxed);
             eventually("the load goes on", DEADLINE, || {
                 (responded.load(Relaxed) > before + 4).then_some(()).ok_or_else(String::new)
             });
         };
-        assert!(accepted(&of_new).is_err() && accepted(&only_new).is_err());
+        assert!(accepted(&new_client).is_err() && accepted(&only_new).is_err());
         fs::write(dir.join("ca.pem"), &both).expect("the directory is writable");
-        wait("both CAs are trusted", &of_new, true);
+        wait("both CAs are trusted", &new_client, true);
         has_moved.store(true, Relaxed);
         new.issue("n1", 2999).write(dir, "n1");
         wait("the node has the new certificate", &only_new, true);
         fs::write(dir.join("ca.pem"), new.pem()).expect("the directory is writable");
-        wait("the old CA is not trusted", &of_old, false);
-        is_over.store(true, Relaxed);
+        wait("the old CA is not trusted", &old_client, false);
+        is_done.store(true, Relaxed);
     });
     println!("{} requests, none failed", responded.into_inner());
 }

@@ -33,11 +33,11 @@ fn readme_commands_work() {
     eventually("three members", DEADLINE, || {
         let status = w.curl("curl localhost:11001/status").json();
         let me = w.map_ports("localhost:12001");
-        let is_right = status["me"]["id"] == "node1"
+        let is_expected = status["me"]["id"] == "node1"
             && status["me"]["address"] == me.as_str()
             && status["leader"]["id"] == "node0"
             && status["followers"].as_array().is_some_and(|followers| followers.len() == 2);
-        if is_right { Ok(()) } else { Err(status.to_string()) }
+        if is_expected { Ok(()) } else { Err(status.to_string()) }
     });
 
     // "Kill the leader process and watch one of the other nodes be elected leader." Both others must be voters by then.

@@ -24,8 +24,8 @@ fn wait_voters(api: u16, names: &[&str]) {
         let nodes = response["nodes"].as_array().into_iter().flatten();
         let mut voters: Vec<_> = nodes.map(|node| (node["name"].as_str(), node["voter"].as_bool())).collect();
         voters.sort_unstable();
-        let is_right = voters.into_iter().eq(names.iter().map(|name| (Some(*name), Some(true))));
-        if is_right { Ok(()) } else { Err(response.to_string()) }
+        let is_expected = voters.into_iter().eq(names.iter().map(|name| (Some(*name), Some(true))));
+        if is_expected { Ok(()) } else { Err(response.to_string()) }
     });
     // This write follows the change in the Raft log, so its commit implies that the change is committed.
     kv::Client::new(api, DEADLINE).put("after-the-change", "1").done().expect("nothing is wrong");

@@ -9,7 +9,7 @@ use http::{HeaderMap, HeaderValue, Request, Uri};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::Result;
-use crate::protobuf::{Answer, Message};
+use crate::protobuf::{Message, Response};
 
 /// The message prefix: a compression flag and the length.
 const PREFIX_BYTES: usize = 5;
@@ -35,12 +35,12 @@ impl Connection {
         Ok(Self { scheme, authority, requests })
     }
 
-    pub(crate) async fn call(&mut self, method: &'static str, request: &Message) -> Result<Answer> {
-        self.begin(method, request).await?.answer().await
+    pub(crate) async fn call(&mut self, method: &'static str, request: &Message) -> Result<Response> {
+        self.start(method, request).await?.response().await
     }
 
     /// Sends a request without waiting for the response.
-    pub(crate) async fn begin(&mut self, method: &'static str, request: &Message) -> Result<Call> {
+    pub(crate) async fn start(&mut self, method: &'static str, request: &Message) -> Result<Call> {
         let (response, mut body) = self.send_headers(method).await?;
         body.send_data(framed(request)?, true)?;
         Ok(Call(response))
@@ -50,7 +50,7 @@ impl Connection {
     pub(crate) async fn stream(&mut self, method: &'static str, first: &Message) -> Result<Stream> {
         let (response, mut requests) = self.send_headers(method).await?;
         requests.send_data(framed(first)?, false)?;
-        Ok(Stream { requests, answers: Answers::of(response).await? })
+        Ok(Stream { requests, responses: Responses::of(response).await? })
     }
 
     async fn send_headers(&mut self, method: &'static str) -> Result<(ResponseFuture, SendStream<Bytes>)> {
@@ -66,10 +66,10 @@ impl Connection {
 pub(crate) struct Call(ResponseFuture);
 
 impl Call {
-    pub(crate) async fn answer(self) -> Result<Answer> {
-        let mut answers = Answers::of(self.0).await?;
-        match (answers.next().await?, answers.next().await?) {
-            (Some(answer), None) => Ok(answer),
+    pub(crate) async fn response(self) -> Result<Response> {
+        let mut responses = Responses::of(self.0).await?;
+        match (responses.next().await?, responses.next().await?) {
+            (Some(response), None) => Ok(response),
             other => Err(format!("expected one answer, got {other:?}").into()),
         }
     }
@@ -77,7 +77,7 @@ impl Call {
 
 pub(crate) struct Stream {
     requests: SendStream<Bytes>,
-    answers: Answers,
+    responses: Responses,
 }
 
 impl Stream {
@@ -85,17 +85,17 @@ impl Stream {
         Ok(self.requests.send_data(framed(request)?, false)?)
     }
 
-    pub(crate) async fn answer(&mut self) -> Result<Answer> {
-        Ok(self.answers.next().await?.ok_or("the server has ended a stream")?)
+    pub(crate) async fn response(&mut self) -> Result<Response> {
+        Ok(self.responses.next().await?.ok_or("the server has ended a stream")?)
     }
 }
 
-struct Answers {
+struct Responses {
     body: RecvStream,
     unread: BytesMut,
 }
 
-impl Answers {
+impl Responses {
     async fn of(response: ResponseFuture) -> Result<Self> {
         let (head, body) = response.await?.into_parts();
         if body.is_end_stream() {
@@ -105,12 +105,12 @@ impl Answers {
     }
 
     /// Returns `None` after the status OK.
-    async fn next(&mut self) -> Result<Option<Answer>> {
+    async fn next(&mut self) -> Result<Option<Response>> {
         loop {
             let len = self.unread.get(1..PREFIX_BYTES).map(|mut len| len.get_u32() as usize);
             if let Some(len) = len.filter(|len| PREFIX_BYTES + len <= self.unread.len()) {
                 self.unread.advance(PREFIX_BYTES);
-                return Ok(Some(Answer(self.unread.split_to(len).freeze())));
+                return Ok(Some(Response(self.unread.split_to(len).freeze())));
             }
             let Some(data) = self.body.data().await.transpose()? else {
                 return check_status(&self.body.trailers().await?.unwrap_or_default()).map(|()| None);

@@ -7,7 +7,7 @@ use crate::endpoint::Endpoint;
 use crate::grpc::{Connection, Stream};
 use crate::{Result, etcd};
 
-const CLIENTS_ON_A_CONNECTION: u64 = 16;
+const CLIENTS_PER_CONNECTION: u64 = 16;
 const PUT_KEYS: u64 = 10_000;
 const VALUE_BYTES: usize = 256;
 const LEASE_TTL_S: u64 = 100;
@@ -56,7 +56,7 @@ pub(crate) async fn prepare(load: Load, count: u64, endpoint: &Endpoint<'_>) -> 
     let (mut clients, mut watchers) = (Vec::new(), Vec::new());
     let mut connection = endpoint.connect().await?;
     for number in 0..count {
-        if number > 0 && number.is_multiple_of(CLIENTS_ON_A_CONNECTION) {
+        if number > 0 && number.is_multiple_of(CLIENTS_PER_CONNECTION) {
             connection = endpoint.connect().await?;
         }
         let work = match load {
@@ -82,40 +82,40 @@ impl Client {
     /// Runs one operation and records its latency. The watch workload runs one put and records a latency per event.
     pub(crate) async fn operate(&mut self, latencies: &mut Vec<Duration>) -> Result<()> {
         self.round += 1;
-        let (began, own_key, new_value) = (Instant::now(), key(self.number), value(self.round));
+        let (started, own_key, new_value) = (Instant::now(), key(self.number), value(self.round));
         match &mut self.work {
             Work::Put { revision } => {
                 // Two primes: each client strides through all keys from its own offset.
                 let key = key((self.number * 4_099 + self.round * 7_919) % PUT_KEYS);
-                let answer = self.connection.call(etcd::PUT, &etcd::put(&key, &new_value)).await?;
-                let before = std::mem::replace(revision, answer.number(etcd::HEADER_REVISION)?);
-                answer.demand(*revision > before, "a new revision")?;
+                let response = self.connection.call(etcd::PUT, &etcd::put(&key, &new_value)).await?;
+                let before = std::mem::replace(revision, response.number(etcd::HEADER_REVISION)?);
+                response.ensure(*revision > before, "a new revision")?;
             }
             Work::Range => {
-                let answer = self.connection.call(etcd::RANGE, &etcd::range(&own_key)).await?;
-                answer.demand(answer.bytes(etcd::RANGE_VALUE)? == value(self.number), "the value of the key")?;
+                let response = self.connection.call(etcd::RANGE, &etcd::range(&own_key)).await?;
+                response.ensure(response.bytes(etcd::RANGE_VALUE)? == value(self.number), "the value of the key")?;
             }
             Work::Txn { revision } => {
                 let request = etcd::put_if_unchanged(&own_key, *revision, &new_value);
-                let answer = self.connection.call(etcd::TXN, &request).await?;
-                let before = std::mem::replace(revision, answer.number(etcd::HEADER_REVISION)?);
-                answer.demand(answer.number(etcd::TXN_SUCCEEDED)? == 1 && *revision > before, "success")?;
+                let response = self.connection.call(etcd::TXN, &request).await?;
+                let before = std::mem::replace(revision, response.number(etcd::HEADER_REVISION)?);
+                response.ensure(response.number(etcd::TXN_SUCCEEDED)? == 1 && *revision > before, "success")?;
             }
             Work::KeepAlive { lease, stream } => {
                 stream.send(&etcd::keep_alive(*lease))?;
                 await_renewal(stream, *lease).await?;
             }
             Work::FanOut { watchers } => {
-                let put = self.connection.begin(etcd::PUT, &etcd::put(&own_key, &new_value)).await?;
+                let put = self.connection.start(etcd::PUT, &etcd::put(&own_key, &new_value)).await?;
                 for watcher in watchers {
-                    let answer = watcher.answer().await?;
-                    answer.demand(answer.bytes(etcd::EVENT_VALUE)? == new_value, "the event of the last put")?;
-                    latencies.push(began.elapsed());
+                    let response = watcher.response().await?;
+                    response.ensure(response.bytes(etcd::EVENT_VALUE)? == new_value, "the event of the last put")?;
+                    latencies.push(started.elapsed());
                 }
-                return put.answer().await.map(drop);
+                return put.response().await.map(drop);
             }
         }
-        latencies.push(began.elapsed());
+        latencies.push(started.elapsed());
         Ok(())
     }
 }
@@ -132,16 +132,18 @@ async fn create_lease(connection: &mut Connection) -> Result<Work> {
 }
 
 async fn await_renewal(stream: &mut Stream, lease: u64) -> Result<()> {
-    let answer = stream.answer().await?;
-    let is_renewed = answer.number(etcd::LEASE_ID)? == lease && answer.number(etcd::LEASE_TTL)? == LEASE_TTL_S;
-    answer.demand(is_renewed, "the lease with its whole time to live")
+    let response = stream.response().await?;
+    let is_renewed = response.number(etcd::LEASE_ID)? == lease && response.number(etcd::LEASE_TTL)? == LEASE_TTL_S;
+    response.ensure(is_renewed, "the lease with its whole time to live")
 }
 
 async fn create_watcher(connection: &mut Connection) -> Result<Stream> {
     let mut stream = connection.stream(etcd::WATCH, &etcd::watch(&key(0))).await?;
-    let answer = stream.answer().await?;
-    answer
-        .demand(answer.number(etcd::WATCH_CREATED)? == 1 && answer.number(etcd::WATCH_CANCELED)? == 0, "a watcher")?;
+    let response = stream.response().await?;
+    response.ensure(
+        response.number(etcd::WATCH_CREATED)? == 1 && response.number(etcd::WATCH_CANCELED)? == 0,
+        "a watcher",
+    )?;
     Ok(stream)
 }
 

@@ -17,7 +17,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use crate::endpoint::Endpoint;
-use crate::measure::{Figures, measure};
+use crate::measure::{Measurement, measure};
 use crate::protobuf::Message;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
@@ -25,13 +25,13 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>
 const USAGE: &str = "usage: load LOAD CLIENTS SECONDS HOST:PORT,… PID,… [FOLDER WITH CERTIFICATES]";
 const WARM_UP: Duration = Duration::from_secs(1);
 /// How far a run may exceed its planned duration.
-const PATIENCE: Duration = Duration::from_secs(60);
+const GRACE_PERIOD: Duration = Duration::from_secs(60);
 
 fn main() -> ExitCode {
     let arguments: Vec<_> = std::env::args_os().skip(1).map(|one| one.to_string_lossy().into_owned()).collect();
     match run(&arguments) {
-        Ok(figures) => {
-            println!("{figures}");
+        Ok(measurement) => {
+            println!("{measurement}");
             ExitCode::SUCCESS
         }
         Err(error) => {
@@ -41,7 +41,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(arguments: &[String]) -> Result<Figures> {
+fn run(arguments: &[String]) -> Result<Measurement> {
     let [load, clients, seconds, addresses, pids, tls_dir @ ..] = arguments else {
         return Err(USAGE.into());
     };
@@ -59,15 +59,16 @@ fn run(arguments: &[String]) -> Result<Figures> {
         let leader = find_leader(&endpoints).await?;
         let mut clients = loads::prepare(load, clients.get().into(), &endpoints[leader.index]).await?;
         measure(&mut clients, WARM_UP, &pids).await?;
-        let figures = measure(&mut clients, time, &pids).await?;
+        let measurement = measure(&mut clients, time, &pids).await?;
         if find_leader(&endpoints).await? != leader {
             return Err("there was an election meanwhile: measure again on a quiet machine".into());
         }
-        Ok(figures)
+        Ok(measurement)
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime
-        .block_on(async { tokio::time::timeout(time + PATIENCE, point).await.map_err(|_| "an answer did not come")? })
+    runtime.block_on(async {
+        tokio::time::timeout(time + GRACE_PERIOD, point).await.map_err(|_| "an answer did not come")?
+    })
 }
 
 #[derive(PartialEq)]

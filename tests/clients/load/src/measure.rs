@@ -9,7 +9,7 @@ use crate::loads::Client;
 /// The unit of times in `/proc`, regardless of the kernel's tick rate.
 const TICK: Duration = Duration::from_millis(10);
 
-pub(crate) struct Figures {
+pub(crate) struct Measurement {
     operations: usize,
     took: Duration,
     p99: Duration,
@@ -17,7 +17,7 @@ pub(crate) struct Figures {
     client_cpu: Duration,
 }
 
-impl fmt::Display for Figures {
+impl fmt::Display for Measurement {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let each_us = |cpu: Duration| cpu.as_secs_f64() * 1e6 / self.operations as f64;
         let (per_second, p99_ms) = (self.operations as f64 / self.took.as_secs_f64(), self.p99.as_secs_f64() * 1e3);
@@ -26,20 +26,20 @@ impl fmt::Display for Figures {
 }
 
 /// Operations still in flight at the end are awaited and counted, so that a final stall is measured too.
-pub(crate) async fn measure(clients: &mut Vec<Client>, time: Duration, servers: &[u32]) -> Result<Figures> {
+pub(crate) async fn measure(clients: &mut Vec<Client>, time: Duration, servers: &[u32]) -> Result<Measurement> {
     let own = [std::process::id()];
-    let (servers_before, own_before, began) = (cpu(servers)?, cpu(&own)?, Instant::now());
-    let tasks: Vec<_> = clients.drain(..).map(|client| tokio::spawn(work(client, began + time))).collect();
+    let (servers_before, own_before, started) = (cpu(servers)?, cpu(&own)?, Instant::now());
+    let tasks: Vec<_> = clients.drain(..).map(|client| tokio::spawn(work(client, started + time))).collect();
     let mut latencies = Vec::new();
     for task in tasks {
-        let (client, of_client) = task.await??;
+        let (client, client_latencies) = task.await??;
         clients.push(client);
-        latencies.extend(of_client);
+        latencies.extend(client_latencies);
     }
-    let (took, server_cpu, client_cpu) = (began.elapsed(), cpu(servers)? - servers_before, cpu(&own)? - own_before);
+    let (took, server_cpu, client_cpu) = (started.elapsed(), cpu(servers)? - servers_before, cpu(&own)? - own_before);
     latencies.sort_unstable();
     let p99 = *latencies.get(latencies.len() * 99 / 100).ok_or("no operation was done")?;
-    Ok(Figures { operations: latencies.len(), took, p99, server_cpu, client_cpu })
+    Ok(Measurement { operations: latencies.len(), took, p99, server_cpu, client_cpu })
 }
 
 async fn work(mut client: Client, until: Instant) -> Result<(Client, Vec<Duration>)> {

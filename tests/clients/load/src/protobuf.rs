@@ -41,9 +41,9 @@ impl AsRef<[u8]> for Message {
 
 /// A received message. A path lists field numbers, outermost first. An absent field reads as 0 or empty.
 #[derive(Debug)]
-pub(crate) struct Answer(pub(crate) Bytes);
+pub(crate) struct Response(pub(crate) Bytes);
 
-impl Answer {
+impl Response {
     pub(crate) fn number(&self, path: &[u64]) -> Result<u64> {
         let mut bytes = self.bytes(path)?;
         if bytes.is_empty() { Ok(0) } else { take_varint(&mut bytes) }
@@ -53,7 +53,7 @@ impl Answer {
         path.iter().try_fold(&self.0[..], |message, field| find(message, *field))
     }
 
-    pub(crate) fn demand(&self, holds: bool, what: &str) -> Result<()> {
+    pub(crate) fn ensure(&self, holds: bool, what: &str) -> Result<()> {
         if holds { Ok(()) } else { Err(format!("expected {what}, got {self:?}").into()) }
     }
 }
