@@ -38,7 +38,7 @@ impl Browser {
             .lines()
             .map_while(Result::ok)
             .find_map(|line| line.split_once("started successfully on port ")?.1.trim_end_matches('.').parse().ok());
-        let mut browser = Self { driver, port: port.expect("chromedriver says its port"), session: String::new() };
+        let mut browser = Self { driver, port: port.expect("chromedriver prints its port"), session: String::new() };
         let args =
             ["--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--window-size=1500,1300"];
         let wanted = json!({ "goog:chromeOptions": { "args": args }, "goog:loggingPrefs": { "browser": "ALL" } });
@@ -125,8 +125,8 @@ impl Browser {
     }
 
     fn request(&self, method: &str, path: &str, body: &Value) -> Value {
-        let response = self.exchange(method, path, &body.to_string()).expect("chromedriver answers");
-        let response: Value = serde_json::from_str(&response).expect("it answers in JSON");
+        let response = self.exchange(method, path, &body.to_string()).expect("chromedriver responds");
+        let response: Value = serde_json::from_str(&response).expect("the response is JSON");
         let value = response["value"].clone();
         assert!(value.get("error").is_none(), "{method} {path} {body}: {value}");
         value

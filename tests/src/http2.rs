@@ -137,7 +137,7 @@ impl Client {
         let mut before = 0;
         // The deadline applies to each step of progress: thousands of responses take long on a busy machine.
         while before < responses {
-            before = eventually("more answers come", DEADLINE, || match self.count(&is) {
+            before = eventually("more responses arrive", DEADLINE, || match self.count(&is) {
                 count if count > before => Ok(count),
                 count => Err(format!("{count} of {responses}; closed: {}", lock(&self.state).is_closed)),
             });

@@ -88,7 +88,7 @@ impl SmallDisk {
         };
         let mut line = String::new();
         let stdout = holder.stdout.as_mut().expect("it is piped");
-        BufReader::new(stdout).read_line(&mut line).expect("the holder says something or ends");
+        BufReader::new(stdout).read_line(&mut line).expect("the holder prints a line or exits");
         if line.trim() == "mounted" {
             return Some(Self { holder, path: path.to_owned() });
         }

@@ -37,25 +37,25 @@ fn assert_serves(cluster: &Cluster) {
 
 #[test]
 fn txn_with_oversized_response_is_reported_as_applied() {
-    let (cluster, port) = single_node("bad-large-answer");
+    let (cluster, port) = single_node("bad-large-response");
     cluster.put(0, "a", &format!("\"{}\"", "x".repeat(1_000_000)));
     let gets = r#"{"get": {"key": "a"}}, "#.repeat(40);
     let txn = format!(r#"{{"then": [{gets} {{"put": {{"key": "b", "value": 1}}}}]}}"#);
     let request = format!("POST /txn HTTP/1.1\r\nHost: localhost\r\nContent-Length: {}\r\n\r\n{txn}", txn.len());
-    let response = send_raw(port, request.as_bytes()).expect("an answer");
+    let response = send_raw(port, request.as_bytes()).expect("a response");
     assert_eq!((response.status, response.problem().as_deref()), (409, Some("answer-not-kept")));
     let problem = response.json();
     assert!(problem["outcome"] == "applied" && problem["succeeded"] == true, "{problem}");
-    assert_eq!(http::get(port, "/kv/b").expect("an answer").text(), "1");
+    assert_eq!(http::get(port, "/kv/b").expect("a response").text(), "1");
 
     // The gateway reports the gRPC code and message. The keys are `a` and `c`.
     let ranges = r#"{"request_range": {"key": "YQ=="}}, "#.repeat(40);
     let txn = format!(r#"{{"success": [{ranges} {{"request_put": {{"key": "Yw==", "value": "Mg=="}}}}]}}"#);
-    let status = send_raw(port, &http::request("POST", "/v3/kv/txn", Some(txn.as_bytes()))).expect("an answer").json();
+    let status = send_raw(port, &http::request("POST", "/v3/kv/txn", Some(txn.as_bytes()))).expect("a response").json();
     let revision = problem["revision"].as_u64().expect("a revision") + 1;
     assert_eq!(status["code"], 9, "FAILED_PRECONDITION is not retried: {status}");
     assert!(status.to_string().contains(&format!("the write was applied at revision {revision},")), "{status}");
-    assert_eq!(http::get(port, "/kv/c").expect("an answer").text(), "2");
+    assert_eq!(http::get(port, "/kv/c").expect("a response").text(), "2");
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn problems_have_a_type_and_failed_writes_an_outcome() {
         ("PUT", "/kv/a", Some("\u{feff}1"), 400, "invalid-json"),
         ("PUT", &long, Some("1"), 413, "too-large"),
     ] {
-        let response = client.send(method, target, body.map(str::as_bytes)).expect("an answer");
+        let response = client.send(method, target, body.map(str::as_bytes)).expect("a response");
         let got = (response.status, response.problem());
         assert_eq!(got, (status, Some(problem.to_owned())), "{method} {target} {body:?}: {}", response.text());
         let writes = matches!(method, "PUT" | "DELETE") && target.starts_with("/kv/");
@@ -111,16 +111,16 @@ fn oversized_bodies_are_rejected_without_breaking_framing() {
     let (cluster, port) = single_node("bad-bodies");
     let document = |bytes: usize| format!("\"{}\"", "x".repeat(bytes - 2)).into_bytes();
     let mut client = http::Client::new(port, TIMEOUT);
-    let largest = client.send("PUT", "/kv/largest", Some(&document(VALUE_BYTES_MAX))).expect("an answer");
+    let largest = client.send("PUT", "/kv/largest", Some(&document(VALUE_BYTES_MAX))).expect("a response");
     assert_eq!(largest.status, 200, "{}", largest.text());
-    assert_eq!(client.get("/kv/largest").expect("an answer").body.len(), VALUE_BYTES_MAX);
+    assert_eq!(client.get("/kv/largest").expect("a response").body.len(), VALUE_BYTES_MAX);
 
     for bytes in [VALUE_BYTES_MAX + 1, 4 << 20, 40 << 20] {
         let mut stream = connect(port);
         let mut responses = BufReader::new(stream.try_clone().expect("a socket"));
         let sent = stream.write_all(&http::request("PUT", "/kv/oversized", Some(&document(bytes))));
         let response = Response::read(&mut responses);
-        let response = response.unwrap_or_else(|error| panic!("{bytes} bytes: no answer: {error}; sent: {sent:?}"));
+        let response = response.unwrap_or_else(|error| panic!("{bytes} bytes: no response: {error}; sent: {sent:?}"));
         assert_eq!((response.status, response.problem().as_deref()), (413, Some("too-large")), "{bytes} bytes");
         assert_eq!(response.json()["outcome"], "not-applied");
         assert_eq!(response.json()["bytes_max"], VALUE_BYTES_MAX);
@@ -134,11 +134,11 @@ fn oversized_bodies_are_rejected_without_breaking_framing() {
 
     // A false `Content-Length`, and an unterminated chunked body.
     let claimed = "PUT /kv/oversized HTTP/1.1\r\nHost: a\r\nContent-Length: 999999999999\r\n\r\n";
-    let response = send_raw(port, &[claimed.as_bytes(), &document(2 * VALUE_BYTES_MAX)].concat()).expect("an answer");
+    let response = send_raw(port, &[claimed.as_bytes(), &document(2 * VALUE_BYTES_MAX)].concat()).expect("a response");
     assert_eq!(response.status, 413);
     let chunk = [b"10000\r\n".as_slice(), &vec![b'1'; 0x10000], b"\r\n"].concat();
     let head = b"PUT /kv/oversized HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n".as_slice();
-    let response = send_raw(port, &[head, &chunk.repeat(40)].concat()).expect("an answer");
+    let response = send_raw(port, &[head, &chunk.repeat(40)].concat()).expect("a response");
     assert_eq!(response.status, 413);
     let keys: Vec<String> = cluster.list(0).found.into_iter().map(|item| item.key).collect();
     assert_eq!(keys, ["largest"]);
@@ -198,7 +198,7 @@ fn truncated_requests_are_not_applied() {
 /// A node that cannot open another WAL file has to stop, and the same clients could flood all nodes.
 #[test]
 fn connection_flood_leaves_file_descriptors_for_the_log() {
-    let mut cluster = Cluster::new("bad-crowd", 1);
+    let mut cluster = Cluster::new("bad-flood", 1);
     cluster.start_with_fd_limit(0, 700);
     cluster.nodes[0].wait_ready();
     let port = cluster.nodes[0].api_port;
@@ -210,7 +210,7 @@ fn connection_flood_leaves_file_descriptors_for_the_log() {
     // More than two WAL segments.
     let document = format!("\"{}\"", "x".repeat(VALUE_BYTES_MAX - 2)).into_bytes();
     for key in 0..40 {
-        let response = client.send("PUT", &format!("/kv/{key}"), Some(&document)).expect("an answer");
+        let response = client.send("PUT", &format!("/kv/{key}"), Some(&document)).expect("a response");
         assert_eq!(response.status, 200, "{}", response.text());
     }
     drop(idle);

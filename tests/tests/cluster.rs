@@ -137,15 +137,15 @@ fn writes_and_reads_through_any_node() {
             assert!(put.revision > last, "{put:?} after {last}");
             last = put.revision;
             for reader in 0..3 {
-                let read = cluster.nodes[reader].client().get("k", false).done().expect("nothing is wrong");
+                let read = cluster.nodes[reader].client().get("k", false).done().expect("a healthy cluster");
                 assert_eq!(read.found.expect("it was written").value, value, "read through {reader}");
             }
         }
     }
     let follower = (leader + 1) % 3;
-    let deleted = cluster.nodes[follower].client().delete("k").done().expect("nothing is wrong");
+    let deleted = cluster.nodes[follower].client().delete("k").done().expect("a healthy cluster");
     assert!(deleted.deleted);
-    assert_eq!(cluster.nodes[leader].client().get("k", false).done().expect("nothing is wrong").found, None);
+    assert_eq!(cluster.nodes[leader].client().get("k", false).done().expect("a healthy cluster").found, None);
     let stale = || match cluster.nodes[follower].client().get("k", true).done()?.found {
         None => Ok(()),
         Some(item) => Err(format!("{item:?}")),
@@ -191,7 +191,7 @@ fn cpu_secs(pid: u32) -> f64 {
 #[test]
 fn leader_backs_off_from_a_dead_follower() {
     const SECS: u64 = 5;
-    let mut cluster = Cluster::started("cluster-patience", 3);
+    let mut cluster = Cluster::started("cluster-backoff", 3);
     let leader = cluster.wait_leader();
     let pid = cluster.nodes[leader].process().id();
     cluster.nodes[(leader + 1) % 3].kill();

@@ -174,7 +174,7 @@ fn compose_cluster_survives_failover_and_partition() {
     let name = format!("n{}", first + 1);
     project.compose(&["stop", &name]);
     let exit = run_ok(&mut docker(&["inspect", "--format", "{{.State.ExitCode}}", &project.container(first)]));
-    assert_eq!(exit, "0", "as process 1 of its container the node must also stop in an orderly way");
+    assert_eq!(exit, "0", "as process 1 of its container the node must also shut down gracefully");
     let survivors = others(first);
     let second = project.wait_leader(&survivors);
     project.put(survivors[0], "b", "2");

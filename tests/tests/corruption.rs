@@ -111,7 +111,7 @@ fn with_corruption(cluster: &Cluster, what: &str, corrupt: impl FnOnce(), parts:
 
 #[test]
 fn corrupt_log_is_rejected_with_file_and_offset_and_left_unchanged() {
-    let mut cluster = killed_node("damaged-log");
+    let mut cluster = killed_node("corrupt-log");
     let segments = segments(&cluster.nodes[0].data_dir);
     let name = |path: &Path| path.file_name().expect("a file").to_str().expect("UTF-8").to_owned();
     let data = |batches: &[FoundBatch]| -> Vec<u64> {
@@ -139,7 +139,7 @@ fn corrupt_log_is_rejected_with_file_and_offset_and_left_unchanged() {
 
     cluster.start(0);
     cluster.wait_leader();
-    assert_eq!(cluster.list(0).found.len(), 20, "the data was put back, and is whole");
+    assert_eq!(cluster.list(0).found.len(), 20, "the restored data is intact");
 }
 
 #[test]
@@ -176,7 +176,7 @@ fn inspect_describes_intact_data_without_changing_it() {
 
 #[test]
 fn corrupt_identity_or_bootstrap_file_is_rejected_by_name() {
-    let mut cluster = killed_node("damaged-files");
+    let mut cluster = killed_node("corrupt-files");
     let dir = cluster.nodes[0].data_dir.clone();
     for file in ["identity", "bootstrap"] {
         let path = dir.join(file);
@@ -188,12 +188,12 @@ fn corrupt_identity_or_bootstrap_file_is_rejected_by_name() {
     }
     cluster.start(0);
     cluster.wait_leader();
-    assert_eq!(cluster.list(0).found.len(), 20, "the data was put back, and is whole");
+    assert_eq!(cluster.list(0).found.len(), 20, "the restored data is intact");
 }
 
 #[test]
 fn corrupt_store_is_rebuilt_from_the_log() {
-    let mut cluster = killed_node("damaged-store");
+    let mut cluster = killed_node("corrupt-store");
     let store = cluster.nodes[0].data_dir.join("store");
     let names = || fs::read_dir(&store).expect("readable").map(|entry| entry.expect("readable").path());
     for name in ["CURRENT", "db"] {

@@ -15,7 +15,7 @@ const LONG_TIMEOUTS: [&str; 2] = ["--election-timeout-min-ms=1500", "--election-
 
 fn send(node: &Node, method: &str, target: &str, body: &str) -> Value {
     let response = http::Client::new(node.api_port, DEADLINE).send(method, target, Some(body.as_bytes()));
-    let response = response.expect("it answers");
+    let response = response.expect("the node responds");
     assert_eq!(response.status, 200, "{target}: {}", response.text());
     response.json()
 }
@@ -63,11 +63,11 @@ fn three_nodes(test: &str) -> (Cluster, [usize; 3]) {
 
 #[test]
 fn any_node_reports_writers_and_the_busiest_clients() {
-    let (mut cluster, [first, second, third]) = three_nodes("insight-who");
+    let (mut cluster, [first, second, third]) = three_nodes("diagnostics-who");
     let [a, b, c] = [first, second, third].map(|index| &cluster.nodes[index]);
     let mut busy = http::Client::new(b.api_port, DEADLINE);
     for _ in 0..100 {
-        let put = busy.put_with("/kv/rest", ("User-Agent", "loud\t\u{9b}"), b"1").expect("it answers");
+        let put = busy.put_with("/kv/rest", ("User-Agent", "loud\t\u{9b}"), b"1").expect("the node responds");
         assert_eq!(put.status, 200);
     }
     // Both are no-ops, and both responses carry the revision of the last write.
@@ -119,7 +119,7 @@ fn any_node_reports_writers_and_the_busiest_clients() {
 
 #[test]
 fn slow_request_reports_its_longest_phase() {
-    let (mut cluster, [leader, second, third]) = three_nodes("insight-slow");
+    let (mut cluster, [leader, second, third]) = three_nodes("diagnostics-slow");
     cluster.put(leader, "a", "1");
     let port = cluster.nodes[leader].api_port;
     let mut grpc = http2::Client::connect(port, 1 << 16);
@@ -133,7 +133,7 @@ fn slow_request_reports_its_longest_phase() {
     socket.write_all(&put[..put.len() - 1]).expect("it reads");
     pause(STALL);
     socket.write_all(b"2").expect("it reads");
-    assert_eq!(http::Response::read(&mut BufReader::new(&socket)).expect("it answers").status, 200);
+    assert_eq!(http::Response::read(&mut BufReader::new(&socket)).expect("the node responds").status, 200);
     wait_slow(&cluster.nodes[second], "PUT /kv/late", "body");
 
     [second, third].into_iter().for_each(|index| freeze(&mut cluster.nodes[index]));
@@ -165,7 +165,7 @@ fn slow_disk_is_reported_for_direct_and_forwarded_writes() {
     if !can_trace() {
         return;
     }
-    let mut cluster = Cluster::new("insight-disk", 3);
+    let mut cluster = Cluster::new("diagnostics-disk", 3);
     cluster.flags = LONG_TIMEOUTS.iter().chain(&["--slow-request-ms=100"]).map(|flag| (*flag).to_owned()).collect();
     for index in 0..3 {
         let mut command = Command::new("strace");
@@ -181,7 +181,7 @@ fn slow_disk_is_reported_for_direct_and_forwarded_writes() {
         let is_match = |line: &str| line.contains("for the disk to sync the log") && line.contains("PUT /kv/a");
         log.lines().any(is_match).then_some(()).ok_or_else(|| log.clone())
     });
-    eventually("the leader says what a forwarded write waited for", DEADLINE, || {
+    eventually("the leader reports the phases of a forwarded write", DEADLINE, || {
         cluster.put((leader + 1) % 3, "b", "1");
         let newest = fanout(&cluster.nodes[(leader + 2) % 3], "slow", 0)["requests"][0].take();
         let is_match = newest["request"] == "PUT /kv/b"
@@ -193,13 +193,13 @@ fn slow_disk_is_reported_for_direct_and_forwarded_writes() {
 
 #[test]
 fn log_level_changes_at_runtime() {
-    let mut cluster = Cluster::started("insight-level", 1);
+    let mut cluster = Cluster::started("diagnostics-level", 1);
     assert_eq!(cli_ok(&cluster.nodes[0], "log-level debug"), "n1 logs at the level debug; it was info\n");
     cluster.put(0, "a", "1");
     send(&cluster.nodes[0], "PUT", "/cluster/log-level", r#"{"level": "WARN"}"#);
     assert_eq!(cli_ok(&cluster.nodes[0], "log-level -o raw"), "warn\n");
     cluster.nodes[0].stop(Signal::TERM);
     let log = std::fs::read_to_string(&cluster.nodes[0].log).expect("it has a log");
-    let (before, after) = log.rsplit_once("the level of this log is changed").expect("it says so");
+    let (before, after) = log.rsplit_once("the level of this log is changed").expect("the change is logged");
     assert!(before.contains("\"DEBUG\"") && !after.contains("\"stopped\""), "{log}");
 }

@@ -127,7 +127,7 @@ fn responded_at(calls: &[Syscall], value: &str) -> Time {
         let sends = matches!(call.name.as_str(), "write" | "writev" | "sendto" | "sendmsg");
         sends && call.file() == socket && call.rest.contains("\"HTTP/1.1 200")
     });
-    response.expect("the answer was sent").start
+    response.expect("the response was sent").start
 }
 
 /// When `value` was first written to the node's WAL and synced.

@@ -18,7 +18,7 @@ fn measure(cluster: &mut Cluster) -> Duration {
         .map(|index| kv::Client::new(cluster.nodes[index].api_port, Duration::from_secs(5)))
         .collect();
     for client in &mut clients {
-        client.put("failover", "0").done().expect("nothing is wrong yet");
+        client.put("failover", "0").done().expect("a healthy cluster");
     }
     cluster.nodes[leader].kill();
     let killed = Instant::now();

@@ -17,7 +17,7 @@ fn write(port: u16, key: &str, stop: &AtomicBool) -> u64 {
     while !stop.load(Ordering::Relaxed) {
         writes += 1;
         let put = client.put(key, &writes.to_string()).done();
-        let put = put.unwrap_or_else(|why| panic!("write {writes} of {key} through a node that is well: {why}"));
+        let put = put.unwrap_or_else(|why| panic!("write {writes} of {key} through a healthy node: {why}"));
         assert_eq!(put.version, writes, "each write of {key} is applied once");
     }
     writes

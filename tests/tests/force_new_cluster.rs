@@ -17,8 +17,8 @@ fn survivor_of_quorum_loss_serves_only_when_forced() {
     cluster.start(survivor);
     let port = cluster.nodes[survivor].api_port;
     eventually("it runs", DEADLINE, || http::get(port, "/healthz").map(drop));
-    assert_ne!(http::get(port, "/readyz").expect("it answers").status, 200);
-    let response = http::get(port, "/kv/a").expect("it answers");
+    assert_ne!(http::get(port, "/readyz").expect("the node responds").status, 200);
+    let response = http::get(port, "/kv/a").expect("the node responds");
     assert_eq!(response.status, 503, "{}", response.text());
     cluster.nodes[survivor].kill();
     let directory = TestDir::new("force-empty");
@@ -52,7 +52,7 @@ fn survivor_of_quorum_loss_serves_only_when_forced() {
     // old member list.
     cluster.start(gone);
     let log = cluster.nodes[gone].log.clone();
-    eventually("it is refused", DEADLINE, || {
+    eventually("the old node is rejected", DEADLINE, || {
         let log = fs::read_to_string(&log).map_err(|error| error.to_string())?;
         if log.contains("does not talk to this node") && log.contains(&format!("the node that asks is in {old}")) {
             Ok(())
@@ -72,7 +72,7 @@ fn survivor_of_quorum_loss_serves_only_when_forced() {
     let nodes = wait_voters(&cluster.nodes[survivor], &names);
     assert_ne!(nodes.cluster_id, old);
     cluster.nodes[other].wait_ready();
-    let found = cluster.nodes[other].client().get("b", false).done().expect("nothing is wrong").found;
+    let found = cluster.nodes[other].client().get("b", false).done().expect("a healthy cluster").found;
     assert_eq!(found.expect("it was written").value, "2");
 }
 
@@ -106,6 +106,6 @@ fn in_memory_node_without_quorum_serves_a_stale_backup() {
     node.data_dir = data.into();
     start_node(node, &[]);
     node.wait_ready();
-    let found = node.client().get("a", false).done().expect("nothing is wrong").found;
+    let found = node.client().get("a", false).done().expect("a healthy cluster").found;
     assert_eq!(found.expect("it was written").value, "1");
 }

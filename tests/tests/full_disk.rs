@@ -101,7 +101,7 @@ fn check_single_node(test: &str, kind: FileSystem, mib: u64, left: u64) {
     fill_by_writing(&cluster, 0, &mut acknowledged);
     println!("{} writes acknowledged", acknowledged.len());
     assert_stored(&cluster, 0, &acknowledged);
-    let ready = http::get(cluster.nodes[0].api_port, "/readyz").expect("it answers");
+    let ready = http::get(cluster.nodes[0].api_port, "/readyz").expect("the node responds");
     assert_eq!(ready.status, 200, "it serves reads: {}", ready.text());
 
     for round in 0..5 {
@@ -116,7 +116,7 @@ fn check_single_node(test: &str, kind: FileSystem, mib: u64, left: u64) {
         let rejected = cluster.nodes[0].client().put("more", "1");
         assert!(
             matches!(&rejected, KvOutcome::NotApplied(why) if why.starts_with("507 ")),
-            "life {round}: {rejected:?}"
+            "restart {round}: {rejected:?}"
         );
     }
 
@@ -166,7 +166,7 @@ fn leader_on_a_full_disk_transfers_leadership_and_catches_up_later() {
         let node = node.expect("it is a member");
         if node["disk_full"] == true { Ok(()) } else { Err(node.to_string()) }
     });
-    let ready = http::get(cluster.nodes[full].api_port, "/readyz").expect("it answers");
+    let ready = http::get(cluster.nodes[full].api_port, "/readyz").expect("the node responds");
     assert!(ready.status == 503 && ready.text().contains("free space there"), "{}", ready.text());
     // After either change, no quorum could commit a write.
     let third = cluster.nodes[(full + 2) % 3].name.clone();

@@ -23,7 +23,7 @@ fn document(bytes: usize) -> Vec<u8> {
 
 #[track_caller]
 fn assert_live(port: u16) {
-    let response = Client::new(port, PROBE).get("/livez").expect("a probe is answered in time");
+    let response = Client::new(port, PROBE).get("/livez").expect("the probe does not time out");
     assert_eq!((response.status, response.text()), (200, "ok"));
 }
 
@@ -33,7 +33,7 @@ fn memory_cost_mib(test: &str, clients: usize, bytes: &[u8]) -> u64 {
     let port = cluster.nodes[0].api_port;
     let mut good = Client::new(port, TIMEOUT);
     for key in 0..5 {
-        assert_eq!(good.send("PUT", &format!("/kv/big/{key}"), Some(&document(MIB))).expect("an answer").status, 200);
+        assert_eq!(good.send("PUT", &format!("/kv/big/{key}"), Some(&document(MIB))).expect("a response").status, 200);
     }
     let before = cluster.nodes[0].process().peak_mib();
     let mut sockets = Vec::new();
@@ -51,7 +51,7 @@ fn memory_cost_mib(test: &str, clients: usize, bytes: &[u8]) -> u64 {
     for _ in 0..30 {
         assert_live(port);
         cluster.put(0, "small", "1");
-        assert_eq!(good.get("/kv/small").expect("an answer").status, 200);
+        assert_eq!(good.get("/kv/small").expect("a response").status, 200);
         pause(Duration::from_secs(1));
         match cluster.nodes[0].process().peak_mib() {
             higher if higher > peak => peak = higher,
@@ -104,15 +104,15 @@ fn sender_of_an_oversized_body_receives_413() {
     for bytes in [2 * MIB, 20 * MIB, 20 * MIB, 50 * MIB] {
         let mut stream = connect(port);
         // Like ordinary clients, send everything before reading the response.
-        stream.write_all(&http::request("PUT", "/kv/a", Some(&document(bytes)))).expect("the node listens to the end");
-        let response = Response::read(&mut BufReader::new(stream)).expect("an answer");
+        stream.write_all(&http::request("PUT", "/kv/a", Some(&document(bytes)))).expect("the node drains the body");
+        let response = Response::read(&mut BufReader::new(stream)).expect("a response");
         assert_eq!((response.status, response.problem().as_deref()), (413, Some("too-large")), "{bytes} bytes");
         assert_eq!(response.header("connection"), Some("close"));
     }
     let mut stream = connect(port);
     let head = "PUT /kv/a HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\nContent-Length: 20971520\r\n\r\n";
     stream.write_all(head.as_bytes()).expect("it is connected");
-    let response = Response::read(&mut BufReader::new(stream)).expect("an answer");
+    let response = Response::read(&mut BufReader::new(stream)).expect("a response");
     assert_eq!(response.status, 413, "and not 100 before");
     assert_eq!(cluster.list(0).revision, 0);
 }
@@ -124,12 +124,12 @@ fn unread_backup_stream_is_disconnected() {
     let port = cluster.nodes[0].api_port;
     let mut good = Client::new(port, TIMEOUT);
     for key in 0..32 {
-        assert_eq!(good.send("PUT", &format!("/kv/{key}"), Some(&document(MIB))).expect("an answer").status, 200);
+        assert_eq!(good.send("PUT", &format!("/kv/{key}"), Some(&document(MIB))).expect("a response").status, 200);
     }
     let started = Instant::now();
     let mut stream = connect(port);
     stream.write_all(&http::request("GET", "/cluster/snapshot", None)).expect("it is connected");
-    stream.read_exact(&mut [0; 15]).expect("it begins");
+    stream.read_exact(&mut [0; 15]).expect("the stream starts");
     let error = eventually("the end of the connection", 3 * DEADLINE, || {
         stream.take_error().expect("a socket").ok_or_else(|| "it is still open".to_owned())
     });
@@ -153,7 +153,7 @@ fn cross_origin_browser_requests_are_rejected() {
         let mut stream = connect(port);
         let request = format!("{method} {target} HTTP/1.1\r\n{headers}\r\nContent-Length: 2\r\n\r\n{{}}");
         stream.write_all(request.as_bytes()).expect("it is connected");
-        Response::read(&mut BufReader::new(stream)).expect("an answer")
+        Response::read(&mut BufReader::new(stream)).expect("a response")
     };
     let agent = "User-Agent: Mozilla/5.0 (X11; Linux x86_64)";
     for (method, target, headers) in [

@@ -29,8 +29,8 @@ impl Fixture {
 
     #[track_caller]
     fn assert_serves_within(&mut self, mib: u64) {
-        assert!(self.good.call("KV/Put", &put(b"good", VALUE_BYTES)) > 0, "a write is refused");
-        assert!(self.good.call("KV/Range", &large_values()) > 4 * VALUE_BYTES, "a listing is refused");
+        assert!(self.good.call("KV/Put", &put(b"good", VALUE_BYTES)) > 0, "a write is rejected");
+        assert!(self.good.call("KV/Range", &large_values()) > 4 * VALUE_BYTES, "a listing is rejected");
         let cost = self.cluster.nodes[0].process().peak_mib() - self.before_mib;
         println!("it costs {cost} MiB");
         assert!(cost < mib, "{cost} MiB");
@@ -84,7 +84,7 @@ fn streams_that_are_half_closed_too_early_get_errors() {
 
 #[test]
 fn half_closed_streams_count_until_their_responses_are_read() {
-    let mut fixture = Fixture::new("grpc-small-answers");
+    let mut fixture = Fixture::new("grpc-small-responses");
     let mut client = fixture.connect(0);
     for _ in 0..19_000 {
         let id = client.start_call("KV/Range", &field(1, b"nothing"));
@@ -117,7 +117,7 @@ fn metadata_is_limited_per_stream_and_in_total() {
     let mut fixture = Fixture::new("grpc-metadata");
     let mut endless = fixture.connect(LARGE_WINDOW);
     endless.open("KV/Range", 8 << 20);
-    endless.wait("it is turned away", |state| state.is_closed);
+    endless.wait("the connection is closed", |state| state.is_closed);
     let mut client = fixture.connect(LARGE_WINDOW);
     client.open("KV/Range", 65 << 10);
     client.wait_for(1, |response| response.has_ended);

@@ -19,7 +19,7 @@ fn cli_adds_promotes_and_removes_members() {
     let mut nodes: Vec<_> = (1..=4).map(|number| Node::new(&format!("n{number}"), &directory)).collect();
     start_node(&mut nodes[0], &[]);
     nodes[0].wait_ready();
-    nodes[0].client().put("a", "1").done().expect("nothing is wrong");
+    nodes[0].client().put("a", "1").done().expect("a healthy cluster");
 
     // One node joins by itself, and one waits to be added.
     let first = peer(&nodes[0]);
@@ -31,7 +31,7 @@ fn cli_adds_promotes_and_removes_members() {
     wait_voters(&nodes[0], &["n1", "n2", "n3"]);
     for node in &mut nodes[..3] {
         node.wait_ready();
-        let found = node.client().get("a", false).done().expect("nothing is wrong").found;
+        let found = node.client().get("a", false).done().expect("a healthy cluster").found;
         assert_eq!(found.expect("it was written").value, "1");
     }
     let (_, list, _) = run_cli(&nodes[2], "member list");
@@ -89,7 +89,7 @@ fn a_leader_that_hangs_is_removed_by_its_name_through_another_node() {
 
 #[test]
 fn invalid_membership_changes_are_rejected_with_a_reason() {
-    let cluster = Cluster::started("members-refused", 3);
+    let cluster = Cluster::started("members-rejected", 3);
     let node = &cluster.nodes[0];
     let mut client = http::Client::new(node.api_port, Duration::from_secs(10));
     let mut rejected = |method: &str, path: &str, body: Option<&str>, status: u16, problem: &str| {
@@ -137,7 +137,7 @@ fn a_removal_that_would_lose_the_quorum_is_rejected() {
     let remove = format!("/cluster/nodes/{}", cluster.nodes[other].name);
     let mut client = http::Client::new(cluster.nodes[leader].api_port, Duration::from_secs(10));
     // Send the request immediately, before the leader has noticed that the other node is dead.
-    let response = client.send("DELETE", &remove, None).expect("the leader answers");
+    let response = client.send("DELETE", &remove, None).expect("the leader responds");
     assert_eq!(
         (response.status, response.problem().as_deref()),
         (409, Some("would-lose-quorum")),
@@ -209,7 +209,7 @@ fn a_rolling_restart_fails_no_write_of_a_client_that_retries_once() {
     let written = written.into_inner();
     println!("six restarts under load: {written} writes, {} failed at both tries", failures.len());
     assert!(failures.is_empty(), "{failures:#?}");
-    let read = cluster.nodes[0].client().get("0-0", false).done().expect("nothing is wrong");
+    let read = cluster.nodes[0].client().get("0-0", false).done().expect("a healthy cluster");
     assert!(read.found.is_some() && read.revision >= written, "{read:?} after {written} writes");
 }
 
@@ -238,7 +238,7 @@ fn id_reserved_by_member_add_survives_failover_and_goes_to_the_joiner() {
     let other = &cluster.nodes[(leader + 1) % 3];
     let succeeded = |response: serde_json::Value| response.get("error").map_or(Ok(()), |error| Err(error.to_string()));
     eventually("it is promoted", DEADLINE, || succeeded(post(other, "cluster/member/promote", id.clone())));
-    eventually("it takes writes", DEADLINE, || succeeded(put()));
+    eventually("it accepts writes", DEADLINE, || succeeded(put()));
     new.wait_ready();
     assert_eq!(post(other, "cluster/member/remove", id.clone())["members"].as_array().map(Vec::len), Some(3));
     assert_eq!(new.wait_exit().code(), Some(5));

@@ -103,7 +103,7 @@ fn all_listeners_share_metrics_even_before_bootstrap() {
     cluster.flags = vec![format!("--client-url=http://127.0.0.1:{other}")];
     cluster.start(0);
     wait(other, "etcd_server_has_leader", |has| has == 0.0);
-    http::get(other, "/nothing").expect("an answer");
+    http::get(other, "/nothing").expect("a response");
     let series = r#"quorate_http_requests_total{code="404",method="GET",route="other"}"#;
     assert_eq!(value(cluster.nodes[0].api_port, series), Ok(1.0));
 }

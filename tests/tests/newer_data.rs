@@ -63,7 +63,7 @@ fn path(dir: &Path, name: &str) -> PathBuf {
         "log-" => dir.join(segments.max().expect("a log")),
         "store/store-" => {
             let current = fs::read(dir.join("store/CURRENT")).expect("readable");
-            dir.join(format!("{name}{}.db", quorate_core::store_file::decode_current(&current).expect("it is whole")))
+            dir.join(format!("{name}{}.db", quorate_core::store_file::decode_current(&current).expect("it is intact")))
         }
         _ => dir.join(name),
     }
@@ -125,5 +125,5 @@ fn newer_format_is_reported_for_every_file_type() {
 
     cluster.start(0);
     cluster.wait_leader();
-    assert_eq!(cluster.list(0).found.len(), 1, "the data was put back, and is whole");
+    assert_eq!(cluster.list(0).found.len(), 1, "the restored data is intact");
 }

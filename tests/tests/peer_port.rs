@@ -57,7 +57,7 @@ fn assert_healthy(cluster: &mut Cluster, term: u64) {
         assert_eq!(node.process().exit_status(), None);
         let log = node.process().log();
         assert!(!log.contains("panicked"), "a task of {} panicked", node.name);
-        let now = node.nodes().expect("it answers").term;
+        let now = node.nodes().expect("the node responds").term;
         if now != term {
             println!("the term went from {term} to {now}: an election that a busy machine may cause");
         }
@@ -66,7 +66,7 @@ fn assert_healthy(cluster: &mut Cluster, term: u64) {
 
 fn started(test: &str) -> (Cluster, u64) {
     let cluster = Cluster::started(test, 3);
-    let term = cluster.nodes[0].nodes().expect("it answers").term;
+    let term = cluster.nodes[0].nodes().expect("the node responds").term;
     (cluster, term)
 }
 

@@ -70,7 +70,7 @@ fn released_data_directory_opens_with_all_acknowledged_writes() {
         assert_eq!(cluster(&inspect(&node.data_dir)), before, "{release}");
         start_node(&mut node, &[]);
         node.wait_ready();
-        node.client().put("new", "1").done().expect("it takes writes");
+        node.client().put("new", "1").done().expect("it accepts writes");
     }
 }
 

@@ -39,7 +39,7 @@ fn a_node_that_was_restored_beside_its_old_cluster_is_not_ready() {
     cluster.start(0);
     let port = cluster.nodes[0].api_port;
     let others = [1, 2].map(|index: usize| cluster.nodes[index].peer_port.to_string());
-    eventually("it says why it is not ready", DEADLINE, || {
+    eventually("/readyz names the other nodes", DEADLINE, || {
         let response = http::get(port, "/readyz")?;
         let named = others.iter().all(|port| response.text().contains(port));
         if response.status == 503 && named { Ok(()) } else { Err(response.text().to_owned()) }
@@ -112,7 +112,7 @@ fn data_directory_and_ignored_settings_are_logged() {
     node.process().signal(Signal::HUP);
     let log = node.log.clone();
     let wait_log = |parts: &[&str]| {
-        eventually("the log says so", DEADLINE, || {
+        eventually("the log line appears", DEADLINE, || {
             let log = fs::read_to_string(&log).map_err(|error| error.to_string())?;
             if log.lines().any(|line| parts.iter().all(|part| line.contains(part))) { Ok(()) } else { Err(log) }
         });
@@ -198,7 +198,7 @@ fn backups_are_private_and_work_with_pipes_and_new_volumes() {
         let names = fs::read_dir(directory.path()).expect("it is there").flatten().map(|entry| entry.file_name());
         names.filter(|name| name.to_string_lossy().ends_with(".part")).count()
     };
-    eventually("it has begun", DEADLINE, || if parts() == 1 { Ok(()) } else { Err("it has not".to_owned()) });
+    eventually("the backup has started", DEADLINE, || if parts() == 1 { Ok(()) } else { Err("it has not".to_owned()) });
     interrupted.signal(Signal::INT);
     assert_eq!((interrupted.wait().code(), parts()), (Some(1), 0));
     node.process().signal(Signal::CONT);
@@ -212,7 +212,7 @@ fn restore_never_reuses_a_revision() {
     start_node(&mut node, &[]);
     node.wait_ready();
     let mut http = http::Client::new(node.api_port, DEADLINE);
-    let kept = http.send("PUT", "/cluster/history", Some(b"{\"keep_seconds\": 60}")).expect("an answer");
+    let kept = http.send("PUT", "/cluster/history", Some(b"{\"keep_seconds\": 60}")).expect("a response");
     assert_eq!(kept.status, 200, "{kept:?}");
     let put = |node: &Node, value: &str| node.client().put("price", value).done().expect("it is written").revision;
     put(&node, "1");

@@ -34,7 +34,7 @@ fn write_until_it_closes(port: u16, key: &str, responses: &AtomicUsize) -> io::R
 
 #[test]
 fn every_write_gets_a_response_during_shutdown() {
-    let mut cluster = Cluster::started("stop-answers", 3);
+    let mut cluster = Cluster::started("stop-responses", 3);
     let leader = cluster.wait_leader();
     for stopped in [(leader + 1) % 3, leader] {
         let (port, responses) = (cluster.nodes[stopped].api_port, Arc::new(AtomicUsize::new(0)));
@@ -44,12 +44,12 @@ fn every_write_gets_a_response_during_shutdown() {
         };
         let clients: Vec<_> = (0..CLIENTS).map(client).collect();
         eventually("all clients write", DEADLINE, || match responses.load(Ordering::Relaxed) {
-            few if few < 10 * CLIENTS => Err(format!("{few} answers")),
+            few if few < 10 * CLIENTS => Err(format!("{few} responses")),
             _ => Ok(()),
         });
         assert_eq!(cluster.nodes[stopped].stop(Signal::TERM).code(), Some(0));
         for client in clients {
-            let statuses = client.join().expect("it does not panic").expect("every request has an answer");
+            let statuses = client.join().expect("it does not panic").expect("every request gets a response");
             assert!(statuses.iter().all(|status| *status == 200), "{statuses:?}");
         }
         cluster.start(stopped);

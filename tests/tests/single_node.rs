@@ -34,7 +34,7 @@ fn defaults_serve_put_get_delete_and_list() {
         assert_eq!((response.status, response.text()), (200, "ok"), "{path}");
     }
     assert!(directory.path().join("data").is_dir(), "the default data directory is ./data");
-    let nodes = node.nodes().expect("it answers");
+    let nodes = node.nodes().expect("the node responds");
     assert_eq!(nodes.nodes.len(), 1);
     let member = &nodes.nodes[0];
     assert_eq!((member.name.as_str(), member.status.as_str(), member.voter), ("default", "leader", true));
@@ -47,31 +47,31 @@ fn defaults_serve_put_get_delete_and_list() {
     assert_eq!(client.put("b/c", "[]").done(), Ok(done(2, 2, 1)));
     assert_eq!(client.put("b/c", "null").done(), Ok(done(3, 2, 2)));
     for stale in [false, true] {
-        let read = client.get("a", stale).done().expect("it answers");
+        let read = client.get("a", stale).done().expect("the node responds");
         let item = read.found.expect("it is there");
         assert_eq!((read.revision, item.value.as_str(), item.mod_revision), (3, exact, 1));
     }
-    let listed = client.list("", false).done().expect("it answers");
+    let listed = client.list("", false).done().expect("the node responds");
     assert_eq!(listed.found.iter().map(|item| item.key.as_str()).collect::<Vec<_>>(), ["a", "b/c"]);
-    assert_eq!(client.list("b", false).done().expect("it answers").found.len(), 1);
-    let deleted = client.delete("a").done().expect("it answers");
+    assert_eq!(client.list("b", false).done().expect("the node responds").found.len(), 1);
+    let deleted = client.delete("a").done().expect("the node responds");
     assert_eq!((deleted.revision, deleted.deleted), (4, true));
-    let deleted = client.delete("a").done().expect("it answers");
+    let deleted = client.delete("a").done().expect("the node responds");
     assert_eq!((deleted.revision, deleted.deleted), (4, false));
-    assert_eq!(client.get("a", false).done().expect("it answers").found, None);
+    assert_eq!(client.get("a", false).done().expect("the node responds").found, None);
 }
 
 #[test]
 fn acknowledged_writes_survive_kill_and_restart() {
     let directory = TestDir::new("single-restart");
     let mut node = start(&directory);
-    let identity = node.nodes().expect("it answers");
+    let identity = node.nodes().expect("the node responds");
     let mut written = Vec::new();
     for round in 0..4 {
         let mut client = node.client();
         for index in 0..25 {
             let (key, value) = (format!("{round}-{index:02}"), format!("\"{round}.{index}\""));
-            let put = client.put(&key, &value).done().expect("a single node answers");
+            let put = client.put(&key, &value).done().expect("a single node responds");
             assert_eq!(put.revision, written.len() as u64 + 1, "one revision for each write, over restarts too");
             written.push((key, value, put.revision));
         }
@@ -81,9 +81,9 @@ fn acknowledged_writes_survive_kill_and_restart() {
             assert!(node.stop(Signal::TERM).success());
         }
         restart(&mut node, &directory);
-        let again = node.nodes().expect("it answers");
+        let again = node.nodes().expect("the node responds");
         assert_eq!((&again.cluster_id, &again.node_id), (&identity.cluster_id, &identity.node_id));
-        let items = node.client().list("", false).done().expect("it answers").found;
+        let items = node.client().list("", false).done().expect("the node responds").found;
         let items: Vec<_> = items.into_iter().map(|item| (item.key, item.value, item.mod_revision)).collect();
         assert_eq!(items, written);
     }
@@ -94,7 +94,7 @@ fn sigterm_and_sigint_exit_with_0_and_log_no_error() {
     for (name, signal) in [("SIGTERM", Signal::TERM), ("SIGINT", Signal::INT)] {
         let directory = TestDir::new("single-signal");
         let mut node = start(&directory);
-        node.client().put("a", "1").done().expect("a single node answers");
+        node.client().put("a", "1").done().expect("a single node responds");
         // An idle connection must not delay the shutdown.
         let _idle = http::connect(http::localhost(node.api_port), e2e::DEADLINE).expect("it listens");
         let started = std::time::Instant::now();
@@ -112,7 +112,7 @@ fn sigterm_and_sigint_exit_with_0_and_log_no_error() {
 fn second_process_on_the_same_data_directory_is_rejected() {
     let directory = TestDir::new("single-locked");
     let node = start(&directory);
-    node.client().put("a", "1").done().expect("a single node answers");
+    node.client().put("a", "1").done().expect("a single node responds");
     let mut second = quorate();
     second.current_dir(directory.path()).args(["--api-addr", &format!("127.0.0.1:{}", free_port())]);
     second.args(["--peer-url", &format!("127.0.0.1:{}", free_port())]);
@@ -146,7 +146,7 @@ fn bench_reports_its_operations() {
         assert_eq!(number(row, "errors"), 0.0, "{rows}");
     }
     // Every put created a revision, including those that loaded the keys before the measurement.
-    let listed = node.client().list("bench-", false).done().expect("it answers");
+    let listed = node.client().list("bench-", false).done().expect("the node responds");
     assert_eq!((listed.found.len(), listed.found[0].value.len()), (40, 100));
     assert!(listed.revision as f64 >= number(0, "succeeded") + 40.0, "{} {rows}", listed.revision);
 
@@ -160,7 +160,7 @@ fn bench_reports_its_operations() {
         |name: &str| rows.iter().find(|row| row["operation"] == name).and_then(|row| row["succeeded"].as_u64());
     assert!(succeeded("update") > Some(0) && succeeded("event") >= succeeded("update"), "{rows:?}");
     assert!(succeeded("list") > Some(0), "{rows:?}");
-    let history = e2e::http::get(node.api_port, "/cluster/history").expect("it responds").json();
+    let history = e2e::http::get(node.api_port, "/cluster/history").expect("the node responds").json();
     assert_ne!(history["keep_bytes"], 1 << 30, "the limit follows from the volume");
 
     drop(node);

@@ -92,7 +92,7 @@ fn every_node_reports_the_last_backup_after_a_restart() {
         wait_cli(node, "status", 0, &[" ago: 2", "at revision 1, from n2"]);
         assert!(metric(node, "quorate_last_backup_timestamp_seconds") > 1_700_000_000);
     }
-    let history = http::get(cluster.nodes[0].api_port, "/cluster/history").expect("an answer").json();
+    let history = http::get(cluster.nodes[0].api_port, "/cluster/history").expect("a response").json();
     assert!(history["revision"] == 1 && history["begins"].is_null(), "{history}");
 }
 
@@ -108,7 +108,7 @@ fn a_single_node_is_healthy_until_its_quota_is_reached() {
 
     let mut client = http::Client::new(node.api_port, Duration::from_secs(10));
     let mut send =
-        |method, target, body: &str| client.send(method, target, Some(body.as_bytes())).expect("an answer").status;
+        |method, target, body: &str| client.send(method, target, Some(body.as_bytes())).expect("a response").status;
     assert_eq!(send("POST", "/v3/maintenance/snapshot", "{}"), 200);
     wait_cli(node, "status", 0, &["from n1", "the writes since the last backup are lost"]);
     assert_eq!(send("PUT", "/kv/a", "1"), 200);

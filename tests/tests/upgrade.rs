@@ -154,7 +154,7 @@ fn upgrade_and_downgrade(commit: &str, old: BinaryVersion) {
         return;
     }
     // All members now run the new binary, and the cluster version rises once they have exchanged their versions.
-    eventually("the earlier program does not start", DEADLINE, || {
+    eventually("the old binary does not start", DEADLINE, || {
         cluster.nodes[0].stop(Signal::TERM);
         let mut binary = earlier();
         cluster.add_flags(&mut binary, 0);
@@ -191,10 +191,10 @@ fn from_0701011_old_node_tolerates_status_queries() {
         (0, screen, _) if screen.contains("older program runs on n3") && screen.contains("Go on with n3") => Ok(()),
         other => Err(format!("{other:?}")),
     };
-    eventually("the status names the older program", DEADLINE, is_shown);
+    eventually("the status names the old version", DEADLINE, is_shown);
     let log = || std::fs::read_to_string(&cluster.nodes[2].log).expect("it logged");
     let before = log().len();
-    (0..5).for_each(|_| eventually("it goes on naming it", DEADLINE, is_shown));
+    (0..5).for_each(|_| eventually("the status stays the same", DEADLINE, is_shown));
     let since = log().split_off(before);
     assert!(!since.contains("invalid") && !since.contains("connection closed"), "{since}");
     // The backup is not recorded, since the old binary could not decode the record.

@@ -58,7 +58,7 @@ const RULES: &[Rule] = &[
         within: &["io/src/node"],
         except: &[],
         allowed_in_tests: true,
-        why: "ask `raft/consensus.rs`: another version of openraft then changes nothing in a node",
+        why: "go through `raft/consensus.rs`, so that an openraft upgrade does not affect the node",
     },
     Rule {
         needles: &["std::time::Instant", "std::time::SystemTime", "SystemTime", "UNIX_EPOCH"],

@@ -151,7 +151,8 @@ fn occurrences(code: &str, needle: &str) -> Vec<usize> {
 
 #[test]
 fn comments_literals_and_lifetimes_are_not_code() {
-    let source = "a // unsafe\nb /* unsafe /* unsafe */ unsafe */ c \"unsafe \\\" unsafe\" r#\"unsafe \" unsafe\"# '\"' '\\'' &'static d";
+    let source = "a // unsafe\nb /* unsafe /* unsafe */ unsafe */ c \"unsafe \\\" unsafe\" \
+                  r#\"unsafe \" unsafe\"# '\"' '\\'' &'static d";
     let code = code_of(source);
     assert_eq!(code.split_whitespace().collect::<Vec<_>>(), ["a", "b", "c", "&", "d"]);
     assert_eq!(code.lines().count(), 2);

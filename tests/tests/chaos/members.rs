@@ -39,7 +39,7 @@ fn restore_and_list(directory: &TestDir) -> Outcome {
     assert!(!again.status.success() && String::from_utf8_lossy(&again.stderr).contains("not empty"), "{again:?}");
     start_node(&mut node, &[]);
     node.wait_ready();
-    let read = node.client().list("", false).done().expect("nothing is wrong");
+    let read = node.client().list("", false).done().expect("a healthy cluster");
     let items = read.found.into_iter().map(item).collect();
     let seen = Outcome::List { revision: read.revision, items };
     // The restored cluster is ordinary: another node can join and receives the state.
@@ -47,7 +47,7 @@ fn restore_and_list(directory: &TestDir) -> Outcome {
     start_node(&mut second, &["--join", &format!("127.0.0.1:{}", node.peer_port)]);
     wait_voters(&node, &["restored", "second"]);
     second.wait_ready();
-    let revision = second.client().put("again", "1").done().expect("nothing is wrong").revision;
+    let revision = second.client().put("again", "1").done().expect("a healthy cluster").revision;
     assert_eq!(revision, read.revision + 1);
     seen
 }

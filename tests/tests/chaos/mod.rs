@@ -268,7 +268,7 @@ fn history_is_linearizable_under_faults() {
 
     let healed = Instant::now();
     cluster.wait_leader();
-    println!("all nodes agree {:?} after the last attack", healed.elapsed());
+    println!("all nodes agree {:?} after the last fault", healed.elapsed());
     read_everything(&record, &cluster.nodes);
     for node in &mut cluster.nodes {
         let log = node.process().log();
@@ -326,7 +326,7 @@ fn print_summary(history: &[Operation], done: &FaultCounts) {
     let not_applied = count(&|operation| operation.op.is_write() && operation.outcome == Outcome::NotApplied);
     let reads_failed = count(&|operation| !operation.op.is_write() && operation.outcome.revision().is_none());
     println!(
-        "{} operations: {writes} writes, {} answered, {not_applied} not applied, {unknown} unknown; {} reads, \
+        "{} operations: {writes} writes, {} acknowledged, {not_applied} not applied, {unknown} unknown; {} reads, \
          {reads_failed} failed",
         history.len(),
         writes - unknown - not_applied,

@@ -96,9 +96,9 @@ fn slow_restore_reports_progress() {
     let cluster = Cluster::started("cli-progress", 1);
     let sh = Shell::of(&cluster);
     sh.ok("quorate backup b");
-    let slowly = "(head -c 9 b; for _ in $(seq 250); do test -s told && break; sleep 0.1; done; tail -c +10 b)";
-    sh.ok(&format!("{slowly} | quorate restore /dev/stdin --data-dir new 2> told"));
-    assert!(sh.ok("cat told").starts_with("restored 0"));
+    let slowly = "(head -c 9 b; for _ in $(seq 250); do test -s progress && break; sleep 0.1; done; tail -c +10 b)";
+    sh.ok(&format!("{slowly} | quorate restore /dev/stdin --data-dir new 2> progress"));
+    assert!(sh.ok("cat progress").starts_with("restored 0"));
 }
 
 #[test]
@@ -155,7 +155,7 @@ fn keys_are_shown_as_they_were_typed() {
 fn invalid_value_or_revision_gets_a_hint() {
     let cluster = Cluster::started("cli-way-out", 1);
     let mut client = e2e::http::Client::new(cluster.nodes[0].api_port, e2e::DEADLINE);
-    let response = client.send("PUT", "/kv/a", Some(b"hello".as_slice())).expect("an answer");
+    let response = client.send("PUT", "/kv/a", Some(b"hello".as_slice())).expect("a response");
     assert!(["double quotes", "application/octet-stream"].iter().all(|part| response.text().contains(part)));
     let sh = Shell::of(&cluster);
     sh.ok("quorate put k 1 --if-absent");

@@ -35,7 +35,7 @@ fn cas_counter_is_exact_while_leaders_are_killed() {
         }
         for kill in 1..=KILLS {
             let due = kill * CLIENTS * INCREMENTS / (KILLS + 2);
-            eventually("the clients go on", DEADLINE * 4, || match done.load(SeqCst) {
+            eventually("the clients make progress", DEADLINE * 4, || match done.load(SeqCst) {
                 done if done >= due => Ok(()),
                 done => Err(format!("{done} of {due}")),
             });

@@ -107,15 +107,16 @@ fn command_is_killed_when_its_supervisor_dies() {
 fn signals_reach_the_command() {
     let cluster = Cluster::started("cli-signals", 1);
     let sh = Shell::of(&cluster);
-    let script = "trap \"echo usr1 >> said\" USR1; trap \"exit 9\" TERM; echo up >> said; for _ in 1 2 3; do sleep 30 & wait; done";
+    let script = "trap \"echo usr1 >> out\" USR1; trap \"exit 9\" TERM; echo up >> out; \
+                  for _ in 1 2 3; do sleep 30 & wait; done";
     let mut holder = sh.start("holder", &format!("quorate lock l -- sh -c '{script}'"));
-    sh.wait_lines("said", 1);
+    sh.wait_lines("out", 1);
     let mut waiter = sh.start("waiter", "quorate lock l -- true");
     sh.wait_ok("quorate lock l --show | grep '1 waiting'");
     waiter.signal(Signal::TERM);
     assert_eq!(waiter.wait().code(), Some(143));
     holder.signal(Signal::USR1);
-    assert_eq!(sh.wait_lines("said", 2), ["up", "usr1"]);
+    assert_eq!(sh.wait_lines("out", 2), ["up", "usr1"]);
     holder.signal(Signal::TERM);
     assert_eq!(holder.wait().code(), Some(9));
     assert_eq!(sh.ok("quorate lease list"), "");

@@ -97,7 +97,7 @@ fn every_command_authenticates_and_explains_failures() {
 
 #[test]
 fn long_command_survives_logout_but_not_permission_loss() {
-    let (_cluster, [_, root, alice]) = with_users("cli-rights");
+    let (_cluster, [_, root, alice]) = with_users("cli-permissions");
     let first = alice.ok("quorate put shop/a 1 --if-absent -o raw");
     let echo = "echo $QUORATE_USER ${QUORATE_PASSWORD-none}";
     assert_eq!(alice.ok(&format!("quorate lock shop/l -- sh -c '{echo}'")), "alice none");
@@ -130,7 +130,8 @@ fn password_prompt_does_not_echo() {
         let wait = |text| format!("for i in $(seq 500); do grep -q '{text}' screen && break; sleep 0.05; done;");
         let typing = responses.iter().map(|(prompt, keys)| format!("{} printf '{keys}';", wait(*prompt)));
         let typing = typing.collect::<String>() + &wait("speed");
-        sh.ok(&format!(": > screen; ({typing}) | script -qc 'trap : INT; {line}; echo code $?; stty -a' /dev/null > screen; cat screen"))
+        let script = format!("script -qc 'trap : INT; {line}; echo code $?; stty -a' /dev/null");
+        sh.ok(&format!(": > screen; ({typing}) | {script} > screen; cat screen"))
     };
     let screen = interact("quorate auth enable", &[("New password", "hush\\n"), ("again", "other\\n")]);
     assert!(screen.contains("differ") && screen.contains("code 2"), "{screen}");

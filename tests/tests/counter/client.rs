@@ -35,7 +35,7 @@ impl Client {
     }
 
     fn exchange(&mut self, request: &[u8]) -> Response {
-        eventually("a node answers", 2 * DEADLINE, || match self.http.exchange(request) {
+        eventually("a node responds", 2 * DEADLINE, || match self.http.exchange(request) {
             Ok(response) if response.status < 500 => Ok(response),
             failed => {
                 self.ports.rotate_left(1);

@@ -69,11 +69,11 @@ fn node_loss_keeps_lock_queue_order_and_cancels_watches() {
     assert_eq!(first["token"], holder["token"].as_u64().expect("a number") + 1);
 
     let mut watches = [stopped, last].map(|port| events(port, "key=quiet", ""));
-    assert!(watches.iter_mut().all(|watch| watch.next().expect("it begins").1["type"] == "watching"));
+    assert!(watches.iter_mut().all(|watch| watch.next().expect("the stream starts").1["type"] == "watching"));
     assert!(cluster.nodes[1].stop(Signal::TERM).success());
-    assert_eq!(Response::read(&mut second).expect("an answer").problem().as_deref(), Some("stopping"));
+    assert_eq!(Response::read(&mut second).expect("a response").problem().as_deref(), Some("stopping"));
     for (watch, problem) in watches.into_iter().zip(["stopping", "no-leader"]) {
-        let (_, end) = watch.take(20).last().expect("it says why it ends");
+        let (_, end) = watch.take(20).last().expect("a final event");
         assert_eq!(end["problem"]["type"], format!("urn:quorate:problem:{problem}"), "{end}");
     }
 }

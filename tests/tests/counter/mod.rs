@@ -56,7 +56,7 @@ fn count(client: usize, ports: &[u16], stop: &AtomicBool, mut random: Random) ->
     let mut api = kv::Client::new(ports[client % ports.len()], TIMEOUT);
     let deadline = Instant::now() + DURATION + DEADLINE;
     loop {
-        assert!(Instant::now() < deadline, "client {client} gets no answer");
+        assert!(Instant::now() < deadline, "client {client} gets no response");
         let response = match api.get("counter", false) {
             KvOutcome::Done(read) => {
                 let counter = read.found.as_ref().map(parsed);

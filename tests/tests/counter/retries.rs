@@ -16,7 +16,10 @@ fn increment(name: usize, mut client: Client, stop: &AtomicBool, all_steps: &Ato
     for attempt in (0_u64..).take_while(|_| !stop.load(Ordering::Relaxed)) {
         let swap = json!({
             "if": [{ "key": "count", "mod_revision": revision }],
-            "then": [{ "put": { "key": "count", "value": value + 1 } }, { "put": { "key": "count/by", "value": name } }],
+            "then": [
+                { "put": { "key": "count", "value": value + 1 } },
+                { "put": { "key": "count/by", "value": name } },
+            ],
             "else": [{ "get": { "key": "count" } }],
         });
         let done = client.post("/txn", &format!("{name}-{attempt}"), &swap);
@@ -57,7 +60,7 @@ fn retried_txns_are_applied_and_watched_once_while_nodes_are_killed() {
     let seed = Random::any_seed();
     println!("from seed {seed}");
     let mut random = Random::new(seed);
-    let mut cluster = Cluster::started("repeats", 3);
+    let mut cluster = Cluster::started("retries", 3);
     let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.api_port).collect();
     let (stop, all_steps) = (AtomicBool::new(false), AtomicU64::new(0));
     let (kills, counts, (seen, connections)) = thread::scope(|scope| {
@@ -76,7 +79,7 @@ fn retried_txns_are_applied_and_watched_once_while_nodes_are_killed() {
         (kills.expect("nodes start again"), counts, watch.join().expect("it follows"))
     });
     let (steps, replayed) = counts.iter().fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
-    println!("{steps} steps, {replayed} replayed answers, {connections} connections of the watch, {kills} kills");
+    println!("{steps} steps, {replayed} replayed responses, {connections} connections of the watch, {kills} kills");
     for port in ports {
         assert_eq!(Client::new(&[port]).get("/kv/count").json(), steps);
     }

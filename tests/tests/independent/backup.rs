@@ -37,7 +37,7 @@ impl Backup {
         let mut client = client(&[node.api_port]);
         client.list(0, &Vec::new(), None, false);
         node.kill();
-        std::fs::remove_dir_all(&node.data_dir).expect("nobody uses it");
+        std::fs::remove_dir_all(&node.data_dir).expect("it is not in use");
         let read = |operation| Operation { started: self.started, ended: self.ended, ..operation };
         client.history.into_iter().map(read).collect()
     }

@@ -64,7 +64,7 @@ fn writers(history: &[Operation]) -> Result<WritesByRevision<'_>, String> {
             let SeenKey::Document(document) = observed else { continue };
             let (key, at, value) = (KeyLabel(key), document.modified, &document.value);
             let Some((writer, write)) = by_value.get(value) else {
-                return Err(format!("nobody wrote the value {value} of {key}: {}", operation.name));
+                return Err(format!("no client wrote the value {value} of {key}: {}", operation.name));
             };
             let seen = format!("{} saw {key} = {value} of revision {at}", operation.name);
             match write.outcome {
@@ -80,7 +80,7 @@ fn writers(history: &[Operation]) -> Result<WritesByRevision<'_>, String> {
                         return Err(format!("{seen}, but that revision is another write: {}", other.name));
                     }
                 }
-                outcome => return Err(format!("{seen}, but the answer to that write was {outcome:?}")),
+                outcome => return Err(format!("{seen}, but the outcome of that write was {outcome:?}")),
             }
         }
     }
@@ -126,7 +126,7 @@ fn check_real_time(history: &[Operation], writers: &WritesByRevision<'_>) -> Res
             && writer.started > operation.ended
         {
             let (name, at) = (&operation.name, view.revision);
-            return Err(format!("{name} ended at revision {at} before a write up to there began: {}", writer.name));
+            return Err(format!("{name} ended at revision {at} before an included write started: {}", writer.name));
         }
     }
     Ok(())
@@ -150,7 +150,10 @@ fn replay(history: &[Operation], writers: &WritesByRevision<'_>) -> Result<Check
     let gaps: Vec<u64> = (1..=last).filter(|revision| !writers.contains_key(revision)).collect();
     if gaps.len() > free.len() {
         let count = free.len();
-        return Err(format!("nobody made {} revisions, and only {count} writes may have: {gaps:?}", gaps.len()));
+        return Err(format!(
+            "{} revisions have no writer, and only {count} writes are candidates: {gaps:?}",
+            gaps.len()
+        ));
     }
     // A delete may have found nothing.
     let needs_revision =
@@ -228,7 +231,7 @@ impl ModelStore {
                 }
             }
         }
-        if is_possible { Ok(()) } else { Err(format!("nobody can have made revision {revision}")) }
+        if is_possible { Ok(()) } else { Err(format!("no write can have created revision {revision}")) }
     }
 
     /// Keeps the states that agree with a response. Fails if there is none.
@@ -256,7 +259,7 @@ impl ModelStore {
             if let Some(write) = rejected
                 && states.iter().all(|state| write.condition.holds(state.as_ref()))
             {
-                return Err(format!("{} was refused at {at}, but there was {}", operation.name, text(states)));
+                return Err(format!("{} was rejected at {at}, but there was {}", operation.name, text(states)));
             }
         }
         Ok(())

@@ -61,7 +61,7 @@ fn get(time: Range<u64>, name: &str, revision: u64, seen: Option<SeenKey>) -> Op
 /// A read of `a` whose response has no revision.
 fn unversioned_get(time: Range<u64>, value: Option<&str>) -> Operation {
     let unversioned = Some(UnversionedRead { key: "a".into(), value: value.map(Into::into) });
-    Operation { unversioned, ..operation(time, "glimpse", None, None) }
+    Operation { unversioned, ..operation(time, "unversioned read", None, None) }
 }
 
 fn stale(mut read: Operation) -> Operation {
@@ -113,7 +113,10 @@ fn detects_two_writes_at_one_revision() {
 
 #[test]
 fn detects_a_revision_without_a_write() {
-    assert_violation(&[put(0..1, "one", (2, 2, 1))], "nobody made 1 revisions, and only 0 writes may have: [1]");
+    assert_violation(
+        &[put(0..1, "one", (2, 2, 1))],
+        "1 revisions have no writer, and only 0 writes are candidates: [1]",
+    );
 }
 
 #[test]
@@ -128,7 +131,8 @@ fn detects_a_lost_write() {
             put(2..3, "two", (1, 2, 2)),
             get(4..5, "read", 2, Some(document("one", (1, 1, 1)))),
         ],
-        "read saw 'a' = one (created at 1, modified at 1, version 1) at 2, but there was two (created at 1, modified at 2, version 2)",
+        "read saw 'a' = one (created at 1, modified at 1, version 1) at 2, \
+         but there was two (created at 1, modified at 2, version 2)",
     );
 }
 
@@ -136,7 +140,7 @@ fn detects_a_lost_write() {
 fn detects_a_value_that_was_never_written() {
     assert_violation(
         &[get(0..1, "read", 1, Some(document("dirt", (1, 1, 1))))],
-        "nobody wrote the value dirt of 'a': read",
+        "no client wrote the value dirt of 'a': read",
     );
 }
 
@@ -151,7 +155,7 @@ fn detects_a_read_of_a_not_applied_write() {
     let seen = get(2..3, "read", 1, Some(document("no", (1, 1, 1))));
     assert_violation(
         &[failed(0..1, "no", WriteOutcome::NotApplied), seen],
-        "read saw 'a' = no of revision 1, but the answer to that write was NotApplied",
+        "read saw 'a' = no of revision 1, but the outcome of that write was NotApplied",
     );
 }
 
@@ -161,7 +165,7 @@ fn detects_the_effect_of_a_not_applied_delete() {
     not.view = None;
     not.write.as_mut().expect("it is a write").outcome = WriteOutcome::NotApplied;
     let history = [put(0..1, "one", (1, 1, 1)), not, get(4..5, "read", 2, None)];
-    assert_violation(&history, "nobody made 1 revisions, and only 0 writes may have: [2]");
+    assert_violation(&history, "1 revisions have no writer, and only 0 writes are candidates: [2]");
 }
 
 #[test]
@@ -201,7 +205,7 @@ fn detects_a_rejected_write_whose_condition_holds() {
     rejected.view = Some(view(1, "a", Some(SeenKey::Tag(1))));
     assert_violation(
         &[put(0..1, "one", (1, 1, 1)), rejected],
-        "two was refused at 1, but there was one (created at 1, modified at 1, version 1)",
+        "two was rejected at 1, but there was one (created at 1, modified at 1, version 1)",
     );
 }
 
@@ -215,7 +219,7 @@ fn detects_a_stale_linearizable_read() {
 #[test]
 fn detects_writes_out_of_real_time_order() {
     let history = [put(0..1, "one", (1, 2, 2)), put(2..3, "two", (1, 1, 1))];
-    assert_violation(&history, "one ended at revision 2 before a write up to there began: two");
+    assert_violation(&history, "one ended at revision 2 before an included write started: two");
 }
 
 #[test]
@@ -223,7 +227,7 @@ fn detects_a_read_of_a_future_write() {
     let early = stale(get(0..1, "read", 1, Some(document("one", (1, 1, 1)))));
     assert_violation(
         &[put(2..3, "one", (1, 1, 1)), early],
-        "read ended at revision 1 before a write up to there began: one",
+        "read ended at revision 1 before an included write started: one",
     );
 }
 
@@ -260,7 +264,8 @@ fn detects_a_lost_unversioned_write() {
 fn unversioned_reads_are_checked_against_real_time() {
     let writes = [put(10..11, "one", (1, 1, 1)), put(20..21, "two", (1, 2, 2)), delete(30..31, "gone", 3)];
     let check = |read: Operation| check(&[&writes[..], &[read]].concat()).err();
-    let says = |value: &str| Some(format!("glimpse saw 'a' = {value}, but it was not so at that time"));
+    let says =
+        |value: &str| Some(format!("unversioned read saw 'a' = {value}, which was not its value during the read"));
     for (time, value, violation) in [
         (10..12, Some("one"), None),
         (20..22, Some("one"), None),
@@ -287,6 +292,6 @@ fn detects_a_revision_with_no_write_in_flight() {
     let late = failed(8..9, "late", WriteOutcome::Unknown);
     assert_violation(
         &[put(0..1, "one", (1, 1, 1)), put(2..3, "three", (1, 3, 3)), late],
-        "nobody can have made revision 2",
+        "no write can have created revision 2",
     );
 }

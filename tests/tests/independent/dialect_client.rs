@@ -136,7 +136,7 @@ impl DialectClient {
             Ok(response) if response.status == 200 && node == 0 => Ok(Some(raw(&response.body))),
             Ok(response) if response.status == 200 => field(&response, node),
             Ok(response) if response.status >= 500 => return,
-            Ok(response) => Err(format!("unexpected answer {}", response.status)),
+            Ok(response) => Err(format!("unexpected response {}", response.status)),
             Err(_) => return,
         };
         let name = format!("{}-{} (GET {} for {})", self.name, self.history.len(), KeyLabel(key), DIALECTS[node]);

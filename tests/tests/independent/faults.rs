@@ -85,11 +85,11 @@ fn fault(nodes: &mut ProxiedCluster, rng: &mut Rng, leader: Option<usize>) -> St
         }
         8 => {
             (0..nodes.nodes.len()).for_each(|index| nodes.network.cut(index, one));
-            format!("{one} hears nobody")
+            format!("cut all links to {one}")
         }
         _ => {
             nodes.network.cut(one, other);
-            format!("{other} does not hear {one}")
+            format!("cut the link from {one} to {other}")
         }
     }
 }

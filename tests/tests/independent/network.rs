@@ -55,7 +55,7 @@ impl ProxyNetwork {
 
     /// The proxy port at which the other nodes reach `node`.
     pub fn port(&self, node: usize) -> u16 {
-        self.ports.get().expect("it was set before anybody asks")[node]
+        self.ports.get().expect("set in `open`")[node]
     }
 
     /// Records a node's current pid.

@@ -133,7 +133,7 @@ impl ProxiedCluster {
         });
         assert_eq!(self.nodes[index].wait_exit().code(), Some(5), "{name} was removed");
         self.network.set_pid(index, 0);
-        fs::remove_dir_all(&self.nodes[index].data_dir).expect("nobody uses it");
+        fs::remove_dir_all(&self.nodes[index].data_dir).expect("it is not in use");
         (self.members[index], self.listed[index]) = (false, false);
     }
 }

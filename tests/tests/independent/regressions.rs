@@ -14,15 +14,15 @@ fn joining_node_uses_the_etags_of_its_cluster() {
     cluster.start(0);
     cluster.nodes[0].wait_ready();
     let mut member = Connection::new(cluster.nodes[0].api_port);
-    member.request("PUT", "/kv/a", &[], Some(b"1"), TIMEOUT).expect("it answers");
-    let response = member.request("GET", "/kv/a", &[], None, TIMEOUT).expect("it answers");
+    member.request("PUT", "/kv/a", &[], Some(b"1"), TIMEOUT).expect("the node responds");
+    let response = member.request("GET", "/kv/a", &[], None, TIMEOUT).expect("the node responds");
     let tag = response.header("etag").expect("every read has one").to_owned();
 
     // Requests that arrive before the node is a member wait until it is one.
     let mut joiner = Node::new("n2", cluster.directory());
     start_node(&mut joiner, &["--join", &format!("127.0.0.1:{}", cluster.nodes[0].peer_port)]);
     let mut connection = Connection::new(joiner.api_port);
-    let response = eventually("the new node answers", DEADLINE, || {
+    let response = eventually("the new node responds", DEADLINE, || {
         let condition = [("If-None-Match", tag.clone())];
         let response = connection.request("PUT", "/kv/a", &condition, Some(b"2"), TIMEOUT);
         response.map_err(|failure| format!("{failure:?}")).and_then(|response| match response.status {
@@ -40,10 +40,10 @@ fn stale_read_honours_preconditions() {
     cluster.start(0);
     cluster.nodes[0].wait_ready();
     let mut node = Connection::new(cluster.nodes[0].api_port);
-    node.request("PUT", "/kv/a", &[], Some(b"1"), TIMEOUT).expect("it answers");
+    node.request("PUT", "/kv/a", &[], Some(b"1"), TIMEOUT).expect("the node responds");
     for target in ["/kv/a", "/kv/a?consistency=stale"] {
         let condition = [("If-None-Match", "\"1\"".to_owned())];
-        let response = node.request("GET", target, &condition, None, TIMEOUT).expect("it answers");
+        let response = node.request("GET", target, &condition, None, TIMEOUT).expect("the node responds");
         assert_eq!(response.status, 304, "{target}");
     }
 }

@@ -28,14 +28,15 @@ fn document(replaced: (&str, &str)) -> Response {
 
 #[track_caller]
 fn assert_error<T>(result: Result<T, String>, expected: &str) {
-    let error = result.err().expect("the answer is wrong");
+    let error = result.err().expect("the response is invalid");
     assert!(error.starts_with(expected), "{error}");
 }
 
 #[test]
 fn malformed_get_headers_are_detected() {
     let key = b"a".to_vec();
-    let valid = parse_get(&document(("", "")), &key, false).expect("it is right").expect("it says something");
+    let valid =
+        parse_get(&document(("", "")), &key, false).expect("the response is valid").expect("the response has a state");
     assert_eq!((valid.revision, valid.found[&key].tag()), (5, 4));
     assert_error(
         parse_get(&document(("quorate-consistency", "stale")), &key, false),
@@ -45,7 +46,7 @@ fn malformed_get_headers_are_detected() {
     assert_error(parse_get(&document(("quorate-version", "x")), &key, false), "no quorate-version");
     assert_error(parse_get(&document(("etag", "\"3-f81d5c9a\"")), &key, false), "the ETag is not that of revision 4");
     assert_error(parse_get(&document(("etag", "4")), &key, false), "\"4\" is not an ETag");
-    assert_error(parse_get(&response(418, &[], "tea"), &key, false), "unexpected answer 418");
+    assert_error(parse_get(&response(418, &[], "tea"), &key, false), "unexpected response 418");
 }
 
 #[test]
@@ -56,10 +57,10 @@ fn malformed_write_responses_are_detected() {
         parse_write(&response(status, &[&[("content-type", PROBLEM)], headers].concat(), &body), &key, None)
     };
     let retry = [("retry-after", "1")];
-    let valid = failure(503, "no-leader", "not-applied", &retry).expect("it is right");
+    let valid = failure(503, "no-leader", "not-applied", &retry).expect("the response is valid");
     assert_eq!(valid.0, WriteOutcome::NotApplied);
-    assert_error(failure(503, "no-leader", "not-applied", &[]), "unexpected answer 503");
-    assert_error(failure(503, "tired", "not-applied", &retry), "unexpected answer 503");
+    assert_error(failure(503, "no-leader", "not-applied", &[]), "unexpected response 503");
+    assert_error(failure(503, "tired", "not-applied", &retry), "unexpected response 503");
     assert_error(failure(504, "outcome-unknown", "not-applied", &[]), "outcome not-applied with status 504");
     assert_error(
         parse_write(&response(200, &[], r#"{"revision": 1}"#), &key, Some(&"1".to_owned())),

@@ -67,7 +67,7 @@ pub fn parse_write(
                 _ => Err(format!("outcome {outcome} with status {}", response.status)),
             }
         }
-        _ => Err(format!("unexpected answer {} {body}", response.status)),
+        _ => Err(format!("unexpected response {} {body}", response.status)),
     }
 }
 
@@ -112,7 +112,7 @@ pub fn parse_page(
     let mut found = BTreeMap::new();
     for item in &items {
         let field = |name: &str| item.get(name).copied().ok_or_else(|| format!("an item without {name}"));
-        let number = |name: &str| parse(field(name)?)?.as_u64().ok_or_else(|| format!("{name} is no number"));
+        let number = |name: &str| parse(field(name)?)?.as_u64().ok_or_else(|| format!("{name} is not a number"));
         let key = parse(field("key")?)?.as_str().and_then(decoded).ok_or("a key that is not percent-encoded")?;
         if found.last_key_value().is_some_and(|(last, _)| *last >= key) {
             return Err(format!("'{}' is out of order", key.escape_ascii()));
@@ -189,5 +189,5 @@ fn check_failure(response: &Response) -> Result<(), String> {
         _ => false,
     };
     let text = String::from_utf8_lossy(&response.body);
-    if known { Ok(()) } else { Err(format!("unexpected answer {} {text} {:?}", response.status, response.headers)) }
+    if known { Ok(()) } else { Err(format!("unexpected response {} {text} {:?}", response.status, response.headers)) }
 }

@@ -31,7 +31,7 @@ pub fn check_unversioned(history: &[Operation], writers: &WritesByRevision<'_>) 
         let mut sources = sources.filter(|(_, source)| source.started <= operation.ended);
         if !started_empty && !sources.any(|(revision, _)| is_possible(revision)) {
             let (key, value) = (KeyLabel(&read.key), read.value.as_deref().unwrap_or("nothing"));
-            return Err(format!("{} saw {key} = {value}, but it was not so at that time", operation.name));
+            return Err(format!("{} saw {key} = {value}, which was not its value during the read", operation.name));
         }
     }
     Ok(())

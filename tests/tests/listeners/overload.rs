@@ -69,10 +69,13 @@ impl Fixture {
         let (mut times, large) = ([Vec::new(), Vec::new()], document(100 << 10));
         for _ in 0..ROUNDS {
             let started = Instant::now();
-            assert_eq!(send(reused, "PUT", "/kv/small", Some(b"1")).expect("an answer").status, 200);
+            assert_eq!(send(reused, "PUT", "/kv/small", Some(b"1")).expect("a response").status, 200);
             times[0].push(started.elapsed());
             let started = Instant::now();
-            assert_eq!(send(&mut self.connect(GOOD), "PUT", "/kv/large", Some(&large)).expect("an answer").status, 200);
+            assert_eq!(
+                send(&mut self.connect(GOOD), "PUT", "/kv/large", Some(&large)).expect("a response").status,
+                200
+            );
             times[1].push(started.elapsed());
         }
         times
@@ -101,7 +104,7 @@ fn upload_head(bytes: usize) -> Vec<u8> {
 #[test]
 #[ignore = "it only measures, for comparison"]
 fn baseline_without_load() {
-    for mut fixture in Fixture::plain_and_tls("crowd-none") {
+    for mut fixture in Fixture::plain_and_tls("overload-none") {
         let times = fixture.measure_good(&mut fixture.connect(GOOD));
         fixture.report("no load", times);
     }
@@ -109,7 +112,7 @@ fn baseline_without_load() {
 
 #[test]
 fn one_ip_exhausts_neither_memory_nor_connections() {
-    let mut cluster = Cluster::new("crowd-small", 1);
+    let mut cluster = Cluster::new("overload-small", 1);
     // This yields a limit of 150 connections.
     cluster.start_with_fd_limit(0, 600);
     cluster.nodes[0].wait_ready();
@@ -118,34 +121,34 @@ fn one_ip_exhausts_neither_memory_nor_connections() {
     let mut modest: Vec<_> = (0..20).map(|_| fixture.connect(GOOD)).collect();
     let (value, upload) = (document(MIB), [upload_head(MIB), vec![b'1']].concat());
     let mut uploads = fixture.flood(60, &upload);
-    eventually("the crowd has used up its memory", DEADLINE, || {
+    eventually("the flood has exhausted its memory budget", DEADLINE, || {
         uploads.extend(fixture.flood(5, &upload));
-        let response = send(&mut fixture.connect(FLOOD), "PUT", "/kv/a", Some(&value)).expect("an answer");
+        let response = send(&mut fixture.connect(FLOOD), "PUT", "/kv/a", Some(&value)).expect("a response");
         if response.problem().as_deref() == Some("overloaded") { Ok(()) } else { Err(response.text().to_owned()) }
     });
-    assert_eq!(send(&mut fixture.connect(GOOD), "PUT", "/kv/a", Some(&value)).expect("an answer").status, 200);
+    assert_eq!(send(&mut fixture.connect(GOOD), "PUT", "/kv/a", Some(&value)).expect("a response").status, 200);
     let _flood = fixture.flood(400, &upload);
     modest.push(fixture.connect(GOOD));
     for client in &mut modest {
-        assert_eq!(send(client, "GET", "/livez", None).expect("it has kept its place").status, 200);
+        assert_eq!(send(client, "GET", "/livez", None).expect("it is still connected").status, 200);
     }
 }
 
 #[test]
 fn stalled_handshakes_do_not_block_other_ips() {
-    let fixture = Fixture::new("crowd-stalled", true);
+    let fixture = Fixture::new("overload-stalled", true);
     let stall = |_| tcp(FLOOD, fixture.port).and_then(|mut client| client.write_all(&[0x16, 3, 1]).map(|()| client));
     let flood: Vec<_> = (0..1100).map(stall).collect::<Result<_, _>>().expect("it listens");
-    assert_eq!(send(&mut fixture.connect(GOOD), "GET", "/livez", None).expect("an answer").status, 200);
+    assert_eq!(send(&mut fixture.connect(GOOD), "GET", "/livez", None).expect("a response").status, 200);
     let mut first = &flood[0];
     first.set_nonblocking(true).expect("it is a socket");
-    assert!(first.read(&mut [0]).is_err(), "the good client had to wait until a handshake of the crowd was given up");
+    assert!(first.read(&mut [0]).is_err(), "the good client had to wait for a stalled handshake to time out");
 }
 
 #[test]
 #[ignore = "it sends 2 GiB"]
 fn memory_is_bounded_with_1000_stalled_uploads() {
-    for mut fixture in Fixture::plain_and_tls("crowd-uploads") {
+    for mut fixture in Fixture::plain_and_tls("overload-uploads") {
         let mut reused = fixture.connect(GOOD);
         let _flood = fixture.flood(1000, &[upload_head(MIB), vec![b'1'; MIB - 1]].concat());
         let times = fixture.measure_good(&mut reused);
@@ -156,7 +159,7 @@ fn memory_is_bounded_with_1000_stalled_uploads() {
 #[test]
 #[ignore = "it needs 11,000 open files, and makes as many handshakes"]
 fn memory_is_bounded_with_10000_idle_connections() {
-    for mut fixture in Fixture::plain_and_tls("crowd-idle") {
+    for mut fixture in Fixture::plain_and_tls("overload-idle") {
         let mut reused = fixture.connect(GOOD);
         // Slightly more than the connection limit.
         let flood = fixture.flood(10_200, b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n");
@@ -169,10 +172,10 @@ fn memory_is_bounded_with_10000_idle_connections() {
 #[test]
 #[ignore = "it keeps the processors busy for seconds"]
 fn memory_is_bounded_in_a_handshake_flood() {
-    let mut fixture = Fixture::new("crowd-handshakes", true);
+    let mut fixture = Fixture::new("overload-handshakes", true);
     let (mut hello, mut reused, port) = (Vec::new(), fixture.connect(GOOD), fixture.port);
     // The same ClientHello each time: it costs the flood nothing, and the node a signature.
-    session(fixture.tls.as_ref().expect("it has TLS")).write_tls(&mut hello).expect("there is room");
+    session(fixture.tls.as_ref().expect("it has TLS")).write_tls(&mut hello).expect("a Vec grows");
     let (is_done, responded, started) = (AtomicBool::new(false), AtomicU64::new(0), Instant::now());
     let flood = || {
         while !is_done.load(Relaxed) && started.elapsed() < 2 * DEADLINE {
@@ -190,21 +193,21 @@ fn memory_is_bounded_in_a_handshake_flood() {
         times
     });
     let rate = responded.into_inner() as f64 / started.elapsed().as_secs_f64();
-    assert!(rate > 0.0, "the node has taken no hello, so there was no flood");
+    assert!(rate > 0.0, "the node accepted no ClientHello, so there was no flood");
     assert!(fixture.report(&format!("1,000 handshakes at once, {rate:.0} a second"), times) < 200);
 }
 
 #[test]
 #[ignore = "it sends 2 GiB"]
 fn memory_is_bounded_with_a_1_gib_body() {
-    for mut fixture in Fixture::plain_and_tls("crowd-body") {
+    for mut fixture in Fixture::plain_and_tls("overload-body") {
         let (mut reused, mut sender) = (fixture.connect(GOOD), fixture.connect(FLOOD));
         let times = thread::scope(|scope| {
             scope.spawn(move || {
                 let piece = vec![b'1'; MIB];
                 sender.write_all(&upload_head(1024 * MIB)).expect("it is connected");
-                (0..1024).try_for_each(|_| sender.write_all(&piece)).expect("the node listens to the end");
-                assert_eq!(Response::read(&mut BufReader::new(sender)).expect("an answer").status, 413);
+                (0..1024).try_for_each(|_| sender.write_all(&piece)).expect("the node drains the body");
+                assert_eq!(Response::read(&mut BufReader::new(sender)).expect("a response").status, 413);
             });
             fixture.measure_good(&mut reused)
         });

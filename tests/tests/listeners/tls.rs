@@ -31,16 +31,16 @@ fn every_version_of_tls_and_http_carries_large_values() {
     fs::write(dir.join("value"), document(1 << 20)).expect("the directory is writable");
     for tls in ["--tlsv1.3", "--tls-max 1.2"] {
         for (http, version) in [("--http1.1", "1.1"), ("--http2", "2"), ("--no-alpn", "1.1")] {
-            let flags = format!("{tls} {http} -o answer -w %{{http_version}}:%{{http_code}}");
+            let flags = format!("{tls} {http} -o response -w %{{http_version}}:%{{http_code}}");
             let expected = Ok(format!("{version}:200"));
             assert_eq!(curl(&dir, port, "/kv/a", &format!("{flags} -T value")), expected, "{flags}");
             assert_eq!(curl(&dir, port, "/kv/a", &flags), expected, "{flags}");
-            assert!(fs::metadata(dir.join("answer")).expect("it was written").len() >= 1 << 20, "{flags}");
+            assert!(fs::metadata(dir.join("response")).expect("it was written").len() >= 1 << 20, "{flags}");
         }
     }
     fs::write(dir.join("empty"), [0; 5]).expect("the directory is writable");
     let grpc = "--http2 -i -H content-type:application/grpc --data-binary @empty";
-    let members = curl(&dir, port, "/etcdserverpb.Cluster/MemberList", grpc).expect("an answer");
+    let members = curl(&dir, port, "/etcdserverpb.Cluster/MemberList", grpc).expect("a response");
     assert!(members.contains("grpc-status: 0") && members.matches("https://127.0.0.1:").count() == 2, "{members}");
 }
 
@@ -50,7 +50,7 @@ fn loopback_accepts_a_foreign_host_only_by_san_grpc_or_client_cert() {
     authority.issue("alice", 2999).write(&dir, "alice");
     fs::write(dir.join("empty"), [0; 5]).expect("the directory is writable");
     let status = |path: &str, flags: &str| {
-        curl(&dir, port, path, &format!("-H Host:db.example -o answer -w %{{http_code}} {flags}"))
+        curl(&dir, port, path, &format!("-H Host:db.example -o response -w %{{http_code}} {flags}"))
     };
     for version in ["--http1.1", "--http2"] {
         assert_eq!(status("/kv", version).as_deref(), Ok("403"), "{version}");
@@ -68,14 +68,14 @@ fn loopback_accepts_a_foreign_host_only_by_san_grpc_or_client_cert() {
 
 #[test]
 fn node_reports_https_urls_and_certificate_expiry() {
-    let mut node = TlsNode::start("tls-told", &[]);
+    let mut node = TlsNode::start("tls-reported", &[]);
     let (port, url) = (node.port, format!("https://127.0.0.1:{}", node.port));
     for _ in 0..3 {
-        let response = http::get(port, "/livez").expect("an answer");
+        let response = http::get(port, "/livez").expect("a response");
         assert_eq!((response.status, response.text()), (400, "this port speaks TLS: use https://\n"));
     }
     let mut client = connect(1, port, Some(&config(&node.authority.pem(), None))).expect("a handshake");
-    let mut get = |path| send(&mut client, "GET", path, None).expect("an answer").json();
+    let mut get = |path| send(&mut client, "GET", path, None).expect("a response").json();
     assert_eq!(get("/cluster/nodes")["nodes"][0]["api_addrs"][0], url);
     let health = get("/cluster/health");
     assert_eq!(health["members"][0]["api_url"], url);
@@ -83,7 +83,7 @@ fn node_reports_https_urls_and_certificate_expiry() {
     assert_eq!(health["certificates"][0]["expires"], "2999-01-01T00:00:00Z");
     let page = http::get(node.metrics_port, "/metrics").expect("a page");
     assert!(page.text().contains("quorate_certificate_expiry_timestamp_seconds{kind=\"peer\"} 32472144000\n"));
-    assert_eq!(http::get(node.metrics_port, "/kv").expect("an answer").status, 404);
+    assert_eq!(http::get(node.metrics_port, "/kv").expect("a response").status, 404);
     let log = eventually("the line", DEADLINE, || {
         Some(node.log()).filter(|log| log.contains("does not speak TLS")).ok_or_else(String::new)
     });
@@ -133,11 +133,11 @@ fn half_close_pipelining_and_shutdown_work_over_tls() {
             client.conn.send_close_notify();
         }
         client.flush().and_then(|()| client.sock.shutdown(Shutdown::Write)).expect("it is connected");
-        assert_eq!(Response::read(&mut BufReader::new(client)).expect("an answer after the end").status, 200);
+        assert_eq!(Response::read(&mut BufReader::new(client)).expect("a response after the half-close").status, 200);
     }
-    let response = send(&mut open(), "GET", "/a b", None).expect("an answer");
+    let response = send(&mut open(), "GET", "/a b", None).expect("a response");
     assert_eq!((response.status, response.problem().as_deref()), (400, Some("invalid-request")));
-    assert_eq!(send(&mut open(), "PUT", "/kv/a", Some(&document(20 << 20))).expect("an answer").status, 413);
+    assert_eq!(send(&mut open(), "PUT", "/kv/a", Some(&document(20 << 20))).expect("a response").status, 413);
 
     // HTTP/2 without ALPN: the server's first frame is SETTINGS.
     let (mut client, mut frame) = (open(), [0; 9]);
@@ -151,17 +151,17 @@ fn half_close_pipelining_and_shutdown_work_over_tls() {
     let mut client = BufReader::new(open());
     client.get_mut().write_all(&http::request("GET", "/kv/a", None).repeat(24)).expect("it is connected");
     for _ in 0..24 {
-        assert!(Response::read(&mut client).expect("an answer").body.len() >= 1 << 20);
+        assert!(Response::read(&mut client).expect("a response").body.len() >= 1 << 20);
     }
 
     let (mut silent, mut uploading) = (tcp(1, node.port).expect("it listens"), open());
     let request = http::request("PUT", "/kv/b", Some(b"12"));
     uploading.write_all(&request[..request.len() - 1]).expect("it is connected");
-    assert_eq!(send(&mut open(), "GET", "/livez", None).expect("an answer").status, 200);
+    assert_eq!(send(&mut open(), "GET", "/livez", None).expect("a response").status, 200);
     node.cluster.nodes[0].process().signal(Signal::TERM);
-    assert_eq!(silent.read(&mut [0]).expect("an orderly end"), 0);
+    assert_eq!(silent.read(&mut [0]).expect("a clean close"), 0);
     uploading.write_all(b"2").expect("it is connected");
-    let response = Response::read(&mut BufReader::new(uploading)).expect("an answer");
+    let response = Response::read(&mut BufReader::new(uploading)).expect("a response");
     assert_eq!((response.status, response.header("connection")), (200, Some("close")));
     assert_eq!(node.cluster.nodes[0].wait_exit().code(), Some(0));
 }
@@ -183,7 +183,7 @@ fn ca_and_certificate_rotation_under_load_fails_no_request() {
             while !is_done.load(Relaxed) && started.elapsed() < 2 * DEADLINE {
                 let config = if has_moved.load(Relaxed) { &new_client } else { &old_client };
                 for client in [&mut lasting, &mut connect(1, port, Some(config)).expect("a handshake")] {
-                    assert_eq!(send(client, "PUT", "/kv/a", Some(b"1")).expect("an answer").status, 200);
+                    assert_eq!(send(client, "PUT", "/kv/a", Some(b"1")).expect("a response").status, 200);
                     responded.fetch_add(1, Relaxed);
                 }
             }
@@ -193,7 +193,7 @@ fn ca_and_certificate_rotation_under_load_fails_no_request() {
                 if accepted(config).is_ok() == is_accepted { Ok(()) } else { Err(String::new()) }
             });
             let before = responded.load(Relaxed);
-            eventually("the load goes on", DEADLINE, || {
+            eventually("the load continues", DEADLINE, || {
                 (responded.load(Relaxed) > before + 4).then_some(()).ok_or_else(String::new)
             });
         };

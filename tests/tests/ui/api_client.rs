@@ -29,13 +29,13 @@ impl ApiClient {
     }
 
     pub fn value(&self, key: &str) -> Option<Vec<u8>> {
-        let response = self.client().get(&format!("/kv/{key}")).expect("an answer");
+        let response = self.client().get(&format!("/kv/{key}")).expect("a response");
         assert!(matches!(response.status, 200 | 404), "{}", response.text());
         (response.status == 200).then_some(response.body)
     }
 }
 
 fn assert_ok(response: Result<http::Response, http::SendError>) {
-    let response = response.expect("an answer");
+    let response = response.expect("a response");
     assert_eq!(response.status, 200, "{}", response.text());
 }

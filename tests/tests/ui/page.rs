@@ -28,7 +28,8 @@ impl UiPage {
     pub fn text(&self, id: &str) -> Result<String, String> {
         let script = format!(
             "const found = document.querySelector({});
-             return found?.checkVisibility() ? (found.matches('input, textarea, select') ? found.value : found.innerText) : null",
+             return found?.checkVisibility() \
+                 ? (found.matches('input, textarea, select') ? found.value : found.innerText) : null",
             json!(format!("#{id}"))
         );
         let text = self.0.run(&script);

@@ -28,5 +28,5 @@ fn wait_voters(api: u16, names: &[&str]) {
         if is_expected { Ok(()) } else { Err(response.to_string()) }
     });
     // This write follows the change in the Raft log, so its commit implies that the change is committed.
-    kv::Client::new(api, DEADLINE).put("after-the-change", "1").done().expect("nothing is wrong");
+    kv::Client::new(api, DEADLINE).put("after-the-change", "1").done().expect("a healthy cluster");
 }

@@ -25,8 +25,8 @@ fn article_commands_work() {
     w.curl_until("curl -L http://127.0.0.1:12380/3 -XPOST -d http://127.0.0.1:32379", 204, "");
     let _third = w.start(
         "3",
-        "raftexample --id 3 --cluster http://127.0.0.1:12379,http://127.0.0.1:22379,http://127.0.0.1:32379 --port 32380 \
-         --join",
+        "raftexample --id 3 --cluster http://127.0.0.1:12379,http://127.0.0.1:22379,http://127.0.0.1:32379 \
+         --port 32380 --join",
     );
     w.curl_until("curl -L http://127.0.0.1:32380/key", 200, "foo");
 

@@ -70,7 +70,7 @@ impl Call {
         let mut responses = Responses::of(self.0).await?;
         match (responses.next().await?, responses.next().await?) {
             (Some(response), None) => Ok(response),
-            other => Err(format!("expected one answer, got {other:?}").into()),
+            other => Err(format!("expected one response, got {other:?}").into()),
         }
     }
 }

@@ -134,7 +134,7 @@ async fn create_lease(connection: &mut Connection) -> Result<Work> {
 async fn await_renewal(stream: &mut Stream, lease: u64) -> Result<()> {
     let response = stream.response().await?;
     let is_renewed = response.number(etcd::LEASE_ID)? == lease && response.number(etcd::LEASE_TTL)? == LEASE_TTL_S;
-    response.ensure(is_renewed, "the lease with its whole time to live")
+    response.ensure(is_renewed, "the lease with its full TTL")
 }
 
 async fn create_watcher(connection: &mut Connection) -> Result<Stream> {

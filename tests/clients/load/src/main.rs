@@ -66,9 +66,8 @@ fn run(arguments: &[String]) -> Result<Measurement> {
         Ok(measurement)
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(async {
-        tokio::time::timeout(time + GRACE_PERIOD, point).await.map_err(|_| "an answer did not come")?
-    })
+    runtime
+        .block_on(async { tokio::time::timeout(time + GRACE_PERIOD, point).await.map_err(|_| "a response timed out")? })
 }
 
 #[derive(PartialEq)]

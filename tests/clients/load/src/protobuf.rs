@@ -66,11 +66,11 @@ fn find(mut message: &[u8], field: u64) -> Result<&[u8]> {
         let len = match tag & 7 {
             NUMBER => message.iter().take_while(|byte| **byte >= 0x80).count() + 1,
             BYTES => take_varint(&mut message)?.try_into()?,
-            other => return Err(format!("an answer has a field of wire type {other}").into()),
+            other => return Err(format!("a response has a field of wire type {other}").into()),
         };
-        let content = message.split_off(..len).ok_or("an answer ends inside a field")?;
+        let content = message.split_off(..len).ok_or("a response ends inside a field")?;
         if tag >> 3 == field && found.replace(content).is_some() {
-            return Err(format!("an answer has field {field} twice").into());
+            return Err(format!("a response has field {field} twice").into());
         }
     }
     Ok(found.unwrap_or_default())
@@ -85,5 +85,5 @@ fn take_varint(bytes: &mut &[u8]) -> Result<u64> {
             return Ok(number);
         }
     }
-    Err("an answer has a number of more than 64 bits".into())
+    Err("a response has a number of more than 64 bits".into())
 }
