@@ -13,6 +13,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
 use crate::api::problem::{Problem, ProblemType};
+pub(crate) use crate::service::lease_text;
 use crate::util::percent;
 
 pub(super) const LEASE_ID_RULE: &str =
@@ -110,11 +111,6 @@ pub(crate) fn value(json: Option<&RawValue>, base64: Option<&str>) -> Result<Opt
 /// For `deserialize_with` together with `default`: a `null` field counts as present.
 pub(crate) fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Option<T>, D::Error> {
     T::deserialize(from).map(Some)
-}
-
-/// A lease id as `etcdctl` prints it.
-pub(crate) fn lease_text(id: i64) -> String {
-    format!("{id:016x}")
 }
 
 /// Parses a lease id, which is never 0.
