@@ -222,7 +222,7 @@ sweep() {
 step_sweep() {
     sweep 6
     # A seed must give the same run in both builds, or reports could not be reproduced.
-    SIM_BINARY="$CARGO_TARGET_DIR/dist/sim" selected_tests --test sim seeds::a_seed_repeats
+    SIM_BINARY="$CARGO_TARGET_DIR/dist/sim" selected_tests --test sim seeds::seeds_are_deterministic
 }
 
 step_sweep_apis() {

@@ -14,9 +14,9 @@ EXEMPT = {
 
 
 def grpc_methods():
-    for path in sorted(SOURCE.glob("grpc/*.rs")):
+    for path in sorted(SOURCE.glob("api/etcd/*.rs")):
         service = None
-        for call, name in re.findall(r'\.(service|unary|answers|streaming)\(\s*"([\w.]+)"', path.read_text()):
+        for call, name in re.findall(r'\.(service|unary\w*|\w*streaming)\(\s*"([\w.]+)"', path.read_text()):
             if call == "service":
                 service = name
             else:
@@ -27,7 +27,7 @@ def rest_routes():
     def methods(expression):
         return re.findall(r"(?<![:\w])(get|put|post|delete|patch|head|options)\(", expression)
 
-    for name in ("rest/mod.rs", "rest/auth/mod.rs", "grpc/mod.rs"):
+    for name in ("api/rest/mod.rs", "api/rest/auth/mod.rs", "api/etcd/mod.rs"):
         text = (SOURCE / name).read_text()
         for path, handler in re.findall(r'\.route\(\s*"([^"]+)",\s*(.*?)(?=\.route\(|\n\}|;)', text, re.S):
             if not methods(handler):

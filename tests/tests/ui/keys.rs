@@ -92,7 +92,7 @@ pub fn binary_values_round_trip(page: &UiPage, api: &ApiClient) {
     let indented = page.evaluate("value", &format!("module.indented({})", json!(odd)));
     assert_eq!(indented.as_str().expect("text").split_whitespace().collect::<String>(), odd);
     let response = json!(format!(r#"{{"key":"value","value":{odd},"prev":{{"value":null}}}}"#));
-    let parsed = page.evaluate("value", &format!("module.parseAnswer({response})"));
+    let parsed = page.evaluate("value", &format!("module.parseResponse({response})"));
     assert_eq!(parsed, json!({ "key": "value", "value": odd, "prev": { "value": "null" } }));
     let all = "Array.from({length: 256}, (_, code) => String.fromCharCode(code)).join('') + '\\\\x41\\xc3\\xa9'";
     let survives = "key => module.typed(module.label(key)) === key && module.decode(module.inPath(key)) === key";
