@@ -17,21 +17,22 @@ pub fn module_path(file: &str) -> Vec<String> {
     path
 }
 
-/// Lists each group of siblings that form an import cycle, as in `node: force, start`.
-///
-/// An import of a name that the parent re-exports counts as an import of the sibling that defines it.
-pub fn cycles(modules: &Modules) -> Vec<String> {
+/// Lists each import as the importing module and the module that defines the item, following re-exports.
+pub fn dependencies(modules: &Modules) -> Vec<(&Vec<String>, Vec<String>)> {
     let used: Vec<_> = modules.iter().map(|(module, code)| (module, imports(module, code))).collect();
     let names: BTreeMap<_, ImportedNames> = used.iter().map(|(module, imports)| (*module, names_of(imports))).collect();
+    let paths = used.iter().flat_map(|(module, imports)| imports.iter().map(|(path, _)| (*module, path)));
+    paths.map(|(module, path)| (module, defining_module(path, modules, &names))).collect()
+}
+
+/// Lists each group of siblings that form an import cycle, as in `node: force, start`.
+pub fn cycles(modules: &Modules) -> Vec<String> {
     let mut edges: BTreeMap<Vec<String>, BTreeMap<String, BTreeSet<String>>> = BTreeMap::new();
-    for (module, imports) in &used {
-        for (path, _) in imports {
-            let target = defining_module(path, modules, &names);
-            let shared = module.iter().zip(&target).take_while(|(a, b)| a == b).count();
-            if let (Some(from), Some(to)) = (module.get(shared), target.get(shared)) {
-                let siblings = edges.entry(module[..shared].to_vec()).or_default();
-                siblings.entry(from.clone()).or_default().insert(to.clone());
-            }
+    for (module, target) in dependencies(modules) {
+        let shared = module.iter().zip(&target).take_while(|(a, b)| a == b).count();
+        if let (Some(from), Some(to)) = (module.get(shared), target.get(shared)) {
+            let siblings = edges.entry(module[..shared].to_vec()).or_default();
+            siblings.entry(from.clone()).or_default().insert(to.clone());
         }
     }
     let mut found = Vec::new();

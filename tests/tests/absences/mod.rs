@@ -8,7 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use cycles::{cycles, module_path};
+use cycles::{Modules, cycles, dependencies, module_path};
 use source::{code_of, lines_with, without_unit_tests};
 
 /// Code that is forbidden in some folders.
@@ -36,6 +36,9 @@ const CLOCK: &[&str] = &["io/src/tokio", "sim/src/sweep"];
 /// of the simulator's binaries.
 const STATICS: &[&str] =
     &["io/src/tokio", "sim/engine/src/platform/clock.rs", "sim/engine/src/platform/meter.rs", "sim/src/allocator.rs"];
+
+/// `max_width` in `rustfmt.toml`.
+const COLUMNS_MAX: usize = 120;
 
 const RULES: &[Rule] = &[
     Rule {
@@ -131,6 +134,31 @@ fn rust_files(dir: &Path) -> Vec<PathBuf> {
     files
 }
 
+/// All Rust files of the repository: the path from the root, and the content.
+fn sources() -> Vec<(String, String)> {
+    let root = root();
+    let read = |path: PathBuf| {
+        let name = path.strip_prefix(&root).expect("it was found below").to_string_lossy().into_owned();
+        (name, fs::read_to_string(&path).expect("it can be read"))
+    };
+    let sources: Vec<_> = EVERYWHERE.iter().flat_map(|dir| rust_files(&root.join(dir))).map(read).collect();
+    assert!(sources.len() > 50, "only {} source files were found", sources.len());
+    sources
+}
+
+/// The modules below a package's `src`, without comments, literals and tests.
+fn modules_of(package: &str) -> Modules {
+    let dir = root().join(package);
+    let modules = rust_files(&dir).into_iter().filter_map(|path| {
+        let name = path.strip_prefix(&dir).expect("it was found below").to_string_lossy().into_owned();
+        let code = code_of(&fs::read_to_string(&path).expect("it can be read"));
+        (!is_test_file(&format!("/{name}"))).then(|| (module_path(&name), without_unit_tests(&code).to_owned()))
+    });
+    let modules: Modules = modules.collect();
+    assert!(modules.len() > 1, "{package} has no files");
+    modules
+}
+
 /// Whether a file contains only tests.
 fn is_test_file(path: &str) -> bool {
     path.contains("/tests/") || path.ends_with("/tests.rs")
@@ -151,16 +179,20 @@ fn violations(rule: &Rule, path: &str, code: &str) -> Vec<String> {
 
 #[test]
 fn no_source_file_has_forbidden_code() {
-    let root = root();
-    let (mut files, mut found) = (0, Vec::new());
-    for path in EVERYWHERE.iter().flat_map(|dir| rust_files(&root.join(dir))) {
-        let name = path.strip_prefix(&root).expect("it was found below").to_string_lossy().into_owned();
-        let code = code_of(&fs::read_to_string(&path).expect("it can be read"));
+    let mut found = Vec::new();
+    for (name, source) in sources() {
+        let code = code_of(&source);
         found.extend(RULES.iter().flat_map(|rule| violations(rule, &name, &code)));
-        files += 1;
     }
-    assert!(files > 50, "only {files} source files were found");
     assert!(found.is_empty(), "{} places:\n{}", found.len(), found.join("\n"));
+}
+
+/// A rule whose folder has moved would pass without checking anything.
+#[test]
+fn every_path_in_a_rule_exists() {
+    for path in RULES.iter().flat_map(|rule| rule.within.iter().chain(rule.except)) {
+        assert!(root().join(path).exists(), "a rule names {path}, which does not exist");
+    }
 }
 
 #[test]
@@ -192,19 +224,52 @@ const PACKAGES: [(&str, &[&str]); 8] = [
     ("tests/src", &[]),
 ];
 
-/// Sibling modules have no import cycles, so that each can be read after those that it imports.
+/// Sibling modules have no import cycles, so that each can be read after those that it imports. `compat` is exempt: it
+/// aliases items of other modules, which re-export the aliases under their released paths.
 #[test]
 fn sibling_modules_have_no_import_cycles() {
     for (package, known) in PACKAGES {
-        let dir = root().join(package);
-        let modules = rust_files(&dir).into_iter().filter_map(|path| {
-            let name = path.strip_prefix(&dir).expect("it was found below").to_string_lossy().into_owned();
-            let code = code_of(&fs::read_to_string(&path).expect("it can be read"));
-            (!is_test_file(&format!("/{name}"))).then(|| (module_path(&name), without_unit_tests(&code).to_owned()))
-        });
-        let modules: cycles::Modules = modules.collect();
-        assert!(modules.len() > 1, "{package} has no files");
+        let mut modules = modules_of(package);
+        modules.retain(|module, _| module.first().is_none_or(|top| top != "compat"));
         assert_eq!(cycles(&modules), known, "{package}");
+    }
+}
+
+/// The HTTP layer is below the APIs. What it shares with the REST API belongs outside `api/rest`, as `api::problem` is.
+#[test]
+fn http_layer_does_not_name_the_rest_api() {
+    let is_below = |module: &[String], parent: &[&str]| module.get(..parent.len()).is_some_and(|top| top == parent);
+    let modules = modules_of("server/src");
+    for parent in [&["http"][..], &["api", "rest"]] {
+        assert!(modules.keys().any(|module| is_below(module, parent)), "the server has no module {parent:?}");
+    }
+    for (module, code) in modules.iter().filter(|(module, _)| is_below(module, &["http"])) {
+        assert!(!code.contains("api::rest"), "{} names api::rest", module.join("::"));
+    }
+    // This also finds use trees and re-exports.
+    for (module, target) in dependencies(&modules) {
+        let is_forbidden = is_below(module, &["http"]) && is_below(&target, &["api", "rest"]);
+        assert!(!is_forbidden, "{} imports from {}", module.join("::"), target.join("::"));
+    }
+}
+
+/// rustfmt does not wrap comments, string literals or most macros.
+#[test]
+fn no_line_exceeds_120_columns() {
+    let mut found = Vec::new();
+    for (name, source) in sources() {
+        let long = (1..).zip(source.lines()).filter(|(_, line)| line.chars().count() > COLUMNS_MAX);
+        found.extend(long.map(|(number, _)| format!("{name}:{number}")));
+    }
+    assert!(found.is_empty(), "{} lines exceed {COLUMNS_MAX} columns:\n{}", found.len(), found.join("\n"));
+}
+
+#[test]
+fn module_with_a_folder_is_in_mod_rs() {
+    let root = root();
+    for (name, _) in sources() {
+        let folder = Path::new(&name).with_extension("");
+        assert!(rust_files(&root.join(&folder)).is_empty(), "move {name} to {}/mod.rs", folder.display());
     }
 }
 
@@ -213,6 +278,7 @@ fn sibling_modules_have_no_import_cycles() {
 fn every_file_of_a_test_binary_is_a_module() {
     let root = root();
     let packages = ["core", "core/kv", "io", "server", "sim", "sim/check", "sim/engine", "tests"];
+    assert!(packages.iter().all(|package| root.join(package).join("Cargo.toml").exists()), "a package has moved");
     for path in packages.iter().flat_map(|package| rust_files(&root.join(package).join("tests"))) {
         let module = if path.ends_with("mod.rs") { path.with_file_name("") } else { path.with_extension("") };
         let name = module.file_name().expect("it has one").to_string_lossy();
