@@ -128,7 +128,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }} uses {{ $value | humanizePercentage }} of its quota. At 100%, puts are refused."
+          summary: "{{ $labels.job }} uses {{ $value | humanizePercentage }} of its quota. At 100%, puts are rejected."
           action: Run `quorate usage`. Delete keys and compact, or raise the quota with `PUT /cluster/limits`.
 
       - alert: QuorateBackupOld
