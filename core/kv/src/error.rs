@@ -62,7 +62,7 @@ pub enum KvError {
     )]
     TooMuchWork = 17,
     /// The command is malformed or unknown to this machine version, or the stored revision is corrupt.
-    #[error("the state machine cannot apply the command")]
+    #[error("the state machine cannot apply the command: the command is malformed, or the stored revision is corrupt")]
     InvalidCommand = 18,
 }
 

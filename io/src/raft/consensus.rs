@@ -22,11 +22,10 @@ use quorate_core::{Command, LogId, Member, Membership, NodeId, Vote};
 use super::log_store::LogStore;
 use super::network::NetworkFactory;
 use super::state_machine::StateMachineStore;
-use super::types::{SharedMember, Types, log_id_from, log_id_to, membership_from, nodes_to, raft, vote_from, vote_to};
+use super::types::{
+    SharedMember, Types, TypesOf, log_id_from, log_id_to, membership_from, nodes_to, raft, vote_from, vote_to,
+};
 use crate::platform::{AsyncRuntime, Moment, Platform, WatchReceiver};
-
-/// openraft's type configuration for a platform.
-pub(super) type TypesOf<P> = Types<<P as Platform>::Runtime>;
 
 /// openraft's handle with our types.
 pub type Raft<P> = openraft::Raft<TypesOf<P>, StateMachineStore<P>>;

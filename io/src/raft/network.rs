@@ -28,11 +28,10 @@ use quorate_core::wire::{
 };
 use quorate_core::{LogId, NodeId, Vote};
 
-use super::consensus::TypesOf;
 use super::state_machine::{Snapshot, StateMachineStore};
 use super::streams::AppendStreams;
 use super::types::{
-    SharedMember, Types, entry_from, log_id_from, log_id_to, raft, stored_membership_from, vote_from, vote_to,
+    SharedMember, Types, TypesOf, entry_from, log_id_from, log_id_to, raft, stored_membership_from, vote_from, vote_to,
 };
 use crate::platform::Platform;
 use crate::snapshot::{ChunkReader, SnapshotData};

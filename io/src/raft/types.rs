@@ -11,6 +11,11 @@ use openraft::vote::leader_id_std::CommittedLeaderId;
 use openraft_rt::{AsyncRuntime, OptionalSend};
 use quorate_core::{Command, Entry, LogId, Member, Membership, NodeId, Payload, StoredMembership, Vote};
 
+use crate::platform::Platform;
+
+/// openraft's type configuration for a platform.
+pub(super) type TypesOf<P> = Types<<P as Platform>::Runtime>;
+
 /// The state machine's response; `None` if the entry has no command, or is a duplicate.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct ApplyResponse(pub Option<Bytes>);

@@ -8,10 +8,21 @@
 
 use std::collections::BTreeMap;
 
+use quorate_core::process::Process;
 use quorate_core::{ClusterId, NodeId};
 
-use super::handshake::PeerIdentity;
 use crate::net::PeerCredential;
+
+/// The identity that the remote end sent in the handshake.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct PeerIdentity {
+    pub(crate) node_id: NodeId,
+    /// [`ClusterId::NONE`] if the peer is uninitialized.
+    pub(crate) cluster_id: ClusterId,
+    pub(crate) process: Process,
+    /// The human-readable name.
+    pub(crate) name: String,
+}
 
 /// The names that identify a node.
 #[derive(Clone, Debug, PartialEq, Eq)]

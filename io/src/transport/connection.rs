@@ -13,8 +13,9 @@ use quorate_core::wire::{
     FRAME_BYTES_MAX, Frame, FrameError, FrameKind, Request, ResponseEnvelope, SnapshotReply, decode_frame, encode_frame,
 };
 
+use super::cert_binding::PeerIdentity;
 use super::config::{TransportConfig, ms};
-use super::handshake::{DialledConnection, PeerIdentity, small_frame};
+use super::handshake::{DialledConnection, small_frame};
 use super::known_peers::PresenceGuard;
 use super::queue::{BoundedQueue, Latch, PushError, detach};
 use super::{CallError, NotSentReason, UnknownReason};

@@ -14,7 +14,7 @@ use quorate_core::wire::{
 use quorate_core::{ClusterId, LogId, NodeId};
 
 use super::NotSentReason;
-use super::cert_binding::CertBindings;
+use super::cert_binding::{CertBindings, PeerIdentity};
 use super::config::{TransportConfig, ms};
 use super::known_peers::{KnownPeers, PresenceGuard};
 use super::queue::Latch;
@@ -141,17 +141,6 @@ impl SharedIdentity {
         identity.membership = identity.membership.max(at);
         identity.membership
     }
-}
-
-/// The identity that the remote end sent in the handshake.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct PeerIdentity {
-    pub(crate) node_id: NodeId,
-    /// [`ClusterId::NONE`] if the peer is uninitialized.
-    pub(crate) cluster_id: ClusterId,
-    pub(crate) process: Process,
-    /// The human-readable name.
-    pub(crate) name: String,
 }
 
 /// A frame whose payload is known to be small.

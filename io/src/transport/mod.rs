@@ -35,10 +35,10 @@ mod traffic;
 use quorate_core::wire::{HandshakeError, RejectCode};
 
 pub(crate) use append::check_response;
+pub(crate) use cert_binding::PeerIdentity;
 pub(crate) use cert_binding::{CertBindings, NodeNames};
 pub use client::{PeerClient, PeerTarget};
 pub use config::TransportConfig;
-pub(crate) use handshake::PeerIdentity;
 pub use handshake::{LocalIdentity, SharedIdentity};
 pub(crate) use server::{PeerServer, PeerService};
 pub(crate) use snapshot::{PullStream, SnapshotStream};

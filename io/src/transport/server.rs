@@ -17,9 +17,10 @@ use quorate_core::wire::{
 };
 use quorate_core::{ClusterId, LogId, NodeId, Vote};
 
+use super::cert_binding::PeerIdentity;
 use super::config::{TransportConfig, ms};
 use super::connection::{Outbox, write_frames};
-use super::handshake::{LocalIdentity, PeerIdentity, SharedIdentity, clusters_differ, read_handshake, small_frame};
+use super::handshake::{LocalIdentity, SharedIdentity, clusters_differ, read_handshake, small_frame};
 use super::handshake_limit::{HandshakeLimit, RejectionLog};
 use super::known_peers::PresenceGuard;
 use super::queue::{BoundedQueue, Latch, PushError, detach};

@@ -32,11 +32,6 @@ pub(crate) struct LeaseDetails {
     pub(crate) keys: Vec<Bytes>,
 }
 
-/// Formats a lease id as the REST API and the diagnostics show it.
-pub(crate) fn lease_text(id: i64) -> String {
-    format!("{id:016x}")
-}
-
 impl<P: Platform> Store<P> {
     /// Grants a lease with this id, or with a new one if `id` is 0. Returns the revision, the id and the TTL.
     pub(crate) async fn grant(&self, id: i64, ttl_s: i64, idempotency: &Idempotency) -> Result<(u64, i64, i64)> {

@@ -48,7 +48,7 @@ pub(crate) use self::health::{BackupStatus, ClusterHealth, HealthStatus, MemberH
 pub(crate) use self::host::{CertValidity, HostInfo, VolumeSpace};
 pub(crate) use self::idempotency::Idempotency;
 pub(crate) use self::kv::{HistoryStatus, RangeOutput};
-pub(crate) use self::lease::{LeaseDetails, LeaseSummary, lease_text};
+pub(crate) use self::lease::{LeaseDetails, LeaseSummary};
 pub(crate) use self::lock::{ElectionObserver, LOCK_TTL_S, LockKey, LockLease, LockOutcome, LockRequest};
 pub use self::options::Budgets;
 pub(crate) use self::options::{InitialSettings, StoreOptions};

@@ -21,6 +21,8 @@ use super::{Error, Idempotency, IdempotencyError, Result, Store};
 const HEAVY_TIMEOUT: Duration = Duration::from_secs(5);
 /// A write that returns more than this is heavy.
 const LIGHT_RESPONSE_BYTES: usize = 256 << 10;
+/// The encodings of one command differ in length by less than this.
+const ENCODINGS_DIFFER_BYTES: usize = 32;
 
 /// A command that was applied without an error.
 pub(crate) struct Executed {
@@ -46,18 +48,17 @@ impl<P: Platform> Store<P> {
         let key_version = if idempotency.has_key() { IdempotentCommand::VERSION } else { 0 };
         self.check_version(command.version().max(key_version)).await?;
         let bytes = command.encode_for(self.node.machine_version());
-        // The REST API limits the size of a document by itself.
-        if command.starts_history() && bytes.len() > self.options.request_bytes_max {
-            let (bytes, bytes_max) = (bytes.len() as u64, self.options.request_bytes_max as u64);
-            return Err(Error::NotApplied(Reason::TooLarge { bytes, bytes_max }));
-        }
+        self.check_size(command, bytes.len())?;
         let lease = match command {
             KvCommand::Put(put) => put.request.lease,
             KvCommand::LeaseGrant { id, .. } => *id,
             _ => 0,
         };
         let written = self.write(idempotency.wrap(bytes, lease, self.caller())).await?;
-        self.last_write_index.fetch_max(written.log_id.index, Ordering::AcqRel);
+        // Only etcd's API promises that a stale read sees the client's last write.
+        if command.starts_history() {
+            self.last_write_index.fetch_max(written.log_id.index, Ordering::AcqRel);
+        }
         let (response, lease) = idempotency.unwrap_reply(written.response, lease)?;
         let KvResponse { revision, outcome } = KvResponse::decode_for(command, &response)?;
         self.record_command(command, revision, outcome.as_ref().ok());
@@ -102,6 +103,19 @@ impl<P: Platform> Store<P> {
         });
         // A node that cannot read rejects the write, too.
         bytes.unwrap_or(0) > LIGHT_RESPONSE_BYTES
+    }
+
+    /// Enforces `--max-request-bytes`. The REST API has its own limit for a JSON document.
+    fn check_size(&self, command: &KvCommand, len: usize) -> Result<()> {
+        let bytes_max = self.options.request_bytes_max;
+        if !command.starts_history() || len + ENCODINGS_DIFFER_BYTES <= bytes_max {
+            return Ok(());
+        }
+        // An upgrade must not move the limit, so it always applies to the same encoding.
+        match command.encode_for(quorate_kv::BOUNDED).len() {
+            len if len <= bytes_max => Ok(()),
+            len => Err(Error::NotApplied(Reason::TooLarge { bytes: len as u64, bytes_max: bytes_max as u64 })),
+        }
     }
 
     /// Fails unless all members have this machine version.

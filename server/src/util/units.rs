@@ -26,6 +26,11 @@ pub(crate) fn age(seconds: u64) -> String {
     format!("{} {unit}", seconds / length)
 }
 
+/// Formats a lease id as the REST API and the diagnostics show it.
+pub(crate) fn lease_text(id: i64) -> String {
+    format!("{id:016x}")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

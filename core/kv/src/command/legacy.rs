@@ -12,7 +12,7 @@
 use bytes::Bytes;
 use prost::Message as _;
 
-use super::codec::{decode_condition, proto};
+use super::proto::{self, PutV2, decode_condition};
 use super::{KvCommand, KvOutcome, KvResponse, Malformed, PutCommand};
 use crate::api::{PutRequest, Request, Response, TxnRequest};
 use crate::{Document, HISTORY, KvError, QUOTAS, UNIFIED};
@@ -156,20 +156,6 @@ struct PutV0 {
 struct CommandV1 {
     #[prost(oneof = "proto::Kind", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17")]
     kind: Option<proto::Kind>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct PutV2 {
-    #[prost(bytes = "bytes", tag = "1")]
-    key: Bytes,
-    #[prost(bytes = "bytes", tag = "2")]
-    value: Bytes,
-    #[prost(message, optional, tag = "3")]
-    condition: Option<proto::Condition>,
-    #[prost(int64, tag = "4")]
-    lease: i64,
-    #[prost(int64, tag = "5")]
-    ttl_s: i64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

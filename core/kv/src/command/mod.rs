@@ -6,6 +6,7 @@
 mod codec;
 mod condition;
 pub(crate) mod legacy;
+mod proto;
 
 use bytes::Bytes;
 

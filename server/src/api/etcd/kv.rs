@@ -47,6 +47,7 @@ pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
             chunks.map_ok(move |Reserved { value, memory }| Reserved { value: wrap(value), memory })
         })
         .unary("Put", &["kv/put"], Authz::Permission, |store, request: PutRequest| async move {
+            store.record_key(&request.key);
             let Executed { revision, outcome, .. } = store.put(PutCommand::from(request), Idempotency::NONE).await?;
             let KvOutcome::Put { prev_kv, .. } = outcome else { return Err(Error::unexpected_response()) };
             Ok(PutResponse { header: Some(store.header(revision)), prev_kv })

@@ -13,8 +13,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
 use crate::api::problem::{Problem, ProblemType};
-pub(crate) use crate::service::lease_text;
 use crate::util::percent;
+pub(crate) use crate::util::units::lease_text;
 
 pub(super) const LEASE_ID_RULE: &str =
     "the id of a lease has 1 to 16 hexadecimal digits, such as 694d77aa9e38260f, and is not 0";

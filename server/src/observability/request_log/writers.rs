@@ -12,7 +12,8 @@ use quorate::inside::lock;
 
 use super::identity::ClientIdentity;
 use super::text::timestamp;
-use crate::service::{RevisionWriter, WRITERS_MAX, WriteEffect, lease_text};
+use crate::service::{RevisionWriter, WRITERS_MAX, WriteEffect};
+use crate::util::units::lease_text;
 
 #[derive(Default)]
 pub(super) struct WriterTable {

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::observer::{RevisionWriter, WRITERS_MAX};
 use crate::service::cluster::{FanoutResult, FanoutTopic};
-use crate::service::{Result, Store, lease_text};
+use crate::service::{Result, Store};
+use crate::util::units::lease_text;
 
 const WRITERS_TOPIC: FanoutTopic = FanoutTopic { name: "writers", needs_root: true };
 

@@ -12,7 +12,6 @@ impl<P: Platform> Store<P> {
     /// Puts one key. A new lease gets its id here.
     pub(crate) async fn put(&self, mut put: PutCommand, idempotency: &Idempotency) -> Result<Executed> {
         put.request.check()?;
-        self.record_key(&put.request.key);
         if put.ttl_s != 0 {
             put.request.lease = Self::new_lease_id();
         }

@@ -24,7 +24,7 @@ pub fn explains(history: &[Operation], strictness: Strictness<'_>) -> bool {
     let stale_reads = history.iter().filter(|read| read.op.is_stale_read() && read.outcome.revision().is_some());
     let stale_reads = if matches!(strictness, Strictness::Values) { Vec::new() } else { stale_reads.collect() };
     let store = Store { by_value: matches!(strictness, Strictness::Values), ..Store::default() };
-    let mut attempt = Attempt { strictness: strictness, stale_reads, order: Vec::new(), states: vec![store] };
+    let mut attempt = Attempt { strictness, stale_reads, order: Vec::new(), states: vec![store] };
     attempt.extend(&history.iter().filter(candidates).collect::<Vec<_>>())
 }
 

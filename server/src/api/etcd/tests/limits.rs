@@ -164,7 +164,7 @@ async fn a_transaction_beyond_the_memory_for_decoding_is_not_applied() {
 async fn write_limit_is_1536_kib_and_message_limit_is_2_mib() {
     let app = start().await;
     let long = |len| PutRequest { value: vec![0; len].into(), ..put("a", "") };
-    let overhead = quorate_kv::KvCommand::Put(long(1 << 20).into()).encode().len() - (1 << 20);
+    let overhead = quorate_kv::KvCommand::Txn(txn([Op::Put(long(1 << 20))])).encode().len() - (1 << 20);
     let _: PutResponse = call(&app, "KV/Put", long((1536 << 10) - overhead)).await.expect("the longest write");
     assert_fails(call::<Empty>(&app, "KV/Put", long((1536 << 10) - overhead + 1)).await, "3", "request is too large");
     let longest = (2 << 20) - 7;
