@@ -154,7 +154,7 @@ fn inspect_describes_intact_data_without_changing_it() {
         "identity   node ",
         "bootstrap  cluster ",
         "initial member n1",
-        "every block is whole",
+        "every block is intact",
         "vote       term ",
         "starts     3",
     ] {
@@ -168,7 +168,7 @@ fn inspect_describes_intact_data_without_changing_it() {
 
     let (code, text) = inspect(cluster.directory().path(), &[]);
     assert_eq!(code, Some(1), "{text}");
-    assert!(text.contains("no node has kept data"), "{text}");
+    assert!(text.contains("contains no node data"), "{text}");
     let (code, text) = inspect(Path::new("/nowhere"), &[]);
     assert_eq!(code, Some(1), "{text}");
     assert!(text.contains("/nowhere"), "{text}");

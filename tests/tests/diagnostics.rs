@@ -102,7 +102,7 @@ fn any_node_reports_writers_and_the_busiest_clients() {
 
     let who = cli_ok(c, "who rest");
     assert!(who.starts_with("rest was written at revision ") && who.contains("loud%09%C2%9B"), "{who}");
-    assert!(cli_ok(c, "who ends").ends_with("by no client that is known: the lease 0000000000000002 has expired\n"));
+    assert!(cli_ok(c, "who ends").ends_with("by an unknown client: the lease 0000000000000002 has expired\n"));
     assert!(cli_ok(c, "clients -o raw").contains("\tloud%09%C2%9B\n"));
     let usage = cli_ok(c, "usage");
     assert!(usage.starts_with("PREFIX") && usage.contains("(keys without a further /)  2 "), "{usage}");
@@ -112,7 +112,7 @@ fn any_node_reports_writers_and_the_busiest_clients() {
     let why = |cluster: &Cluster, missing| {
         fanout(&cluster.nodes[first], "writers?key=rest", missing)["unknown"][0]["why"].take()
     };
-    assert_eq!(why(&cluster, 1), format!("it came through a node that does not answer ({name})"));
+    assert_eq!(why(&cluster, 1), format!("it came through a node that does not respond ({name})"));
     cluster.start(second);
     assert_eq!(why(&cluster, 0), format!("it came through a node that has started since ({name})"));
 }
@@ -200,6 +200,6 @@ fn log_level_changes_at_runtime() {
     assert_eq!(cli_ok(&cluster.nodes[0], "log-level -o raw"), "warn\n");
     cluster.nodes[0].stop(Signal::TERM);
     let log = std::fs::read_to_string(&cluster.nodes[0].log).expect("it has a log");
-    let (before, after) = log.rsplit_once("the level of this log is changed").expect("the change is logged");
+    let (before, after) = log.rsplit_once("changed the log level").expect("the change is logged");
     assert!(before.contains("\"DEBUG\"") && !after.contains("\"stopped\""), "{log}");
 }

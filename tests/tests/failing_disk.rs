@@ -92,7 +92,7 @@ fn a_node_whose_disk_hangs_stops_before_its_supervisor_would_kill_it() {
         state if state.starts_with('Z') => Ok(()),
         state => Err(state),
     });
-    assert!(process.log().contains("storage failed: the disk does not answer"), "{}", process.log());
+    assert!(process.log().contains("storage failed: the disk does not respond"), "{}", process.log());
     kill_process(tracer, Signal::KILL).expect("this test has started it");
     assert_eq!(cluster.nodes[0].wait_exit().code(), Some(4));
 

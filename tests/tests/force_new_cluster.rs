@@ -54,7 +54,7 @@ fn survivor_of_quorum_loss_serves_only_when_forced() {
     let log = cluster.nodes[gone].log.clone();
     eventually("the old node is rejected", DEADLINE, || {
         let log = fs::read_to_string(&log).map_err(|error| error.to_string())?;
-        if log.contains("does not talk to this node") && log.contains(&format!("the node that asks is in {old}")) {
+        if log.contains("rejects this node") && log.contains(&format!("the dialling node is in {old}")) {
             Ok(())
         } else {
             Err(log)

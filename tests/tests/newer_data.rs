@@ -10,7 +10,7 @@ use e2e::{Cluster, output, quorate};
 use quorate_core::log::format::parse_segment_name;
 use quorate_core::log::recovery::scan_segment;
 
-const MESSAGE: &str = "written by a newer program: format 2, this one knows 1; start the newer program";
+const MESSAGE: &str = "written by a newer version: format 2, this binary supports 1; start the newer binary";
 
 /// A file of the data directory, and a function that converts it to the next format version.
 type FileCase = (&'static str, fn(&mut Vec<u8>));
@@ -77,6 +77,10 @@ fn run_output(mut command: Command, code: i32) -> String {
     text
 }
 
+fn mentions_corruption(text: &str) -> bool {
+    ["corrupt", "damage"].iter().any(|word| text.to_lowercase().contains(word))
+}
+
 #[test]
 fn newer_format_is_reported_for_every_file_type() {
     let mut cluster = Cluster::started("newer-data", 1);
@@ -103,7 +107,7 @@ fn newer_format_is_reported_for_every_file_type() {
             let file = path.file_name().and_then(|name| name.to_str()).expect("UTF-8");
             let is_reported = text.lines().any(|line| line.contains(file) && line.contains(MESSAGE));
             assert!(is_reported, "{number} {name}: {text}");
-            assert!(!text.to_lowercase().contains("damage") && !text.contains("rebuild"), "{number} {name}: {text}");
+            assert!(!mentions_corruption(&text) && !text.contains("rebuild"), "{number} {name}: {text}");
         }
         assert!(fs::read(&path).expect("it is there") == newer, "{number} {name} was changed");
 
@@ -121,7 +125,7 @@ fn newer_format_is_reported_for_every_file_type() {
     let mut restore = quorate();
     restore.arg("restore").arg(&backup).arg("--data-dir").arg(cluster.directory().path().join("restored"));
     let text = run_output(restore, 3);
-    assert!(text.contains(MESSAGE) && !text.contains("damage"), "{text}");
+    assert!(text.contains(MESSAGE) && !mentions_corruption(&text), "{text}");
 
     cluster.start(0);
     cluster.wait_leader();

@@ -52,7 +52,12 @@ fn status_degrades_as_nodes_hang_and_die() {
     }
     // The hung node is the first endpoint.
     let both = format!("status --api 127.0.0.1:{}", cluster.nodes[hung].api_port);
-    wait_cli(&cluster.nodes[last], &both, 11, &[&format!("at risk: {name} does not answer"), "To upgrade    not safe"]);
+    wait_cli(
+        &cluster.nodes[last],
+        &both,
+        11,
+        &[&format!("at risk: {name} does not respond"), "To upgrade    not safe"],
+    );
     eventually("its lag is known", DEADLINE, || {
         let member = health(&cluster.nodes[last], 11)["members"][hung].clone();
         let lags = member["role"] == "unreachable" && member["lag_entries"].as_u64().is_some_and(|lag| lag >= 5);
@@ -113,7 +118,7 @@ fn a_single_node_is_healthy_until_its_quota_is_reached() {
     wait_cli(node, "status", 0, &["from n1", "the writes since the last backup are lost"]);
     assert_eq!(send("PUT", "/kv/a", "1"), 200);
     assert_eq!(send("PUT", "/cluster/limits", r#"{"quota_bytes": 10}"#), 200);
-    wait_cli(node, "status", 12, &["of its quota of 10 B: puts are refused"]);
+    wait_cli(node, "status", 12, &["of its quota of 10 B: puts are rejected"]);
     assert_eq!(send("PUT", "/kv/a", "2"), 507);
 }
 
@@ -132,7 +137,7 @@ fn every_node_reports_the_loss_of_two_disks() {
     let lost = ["the data of n1 and n3 is lost", "The majority is lost"];
     wipe(&mut cluster);
     wait_cli(&cluster.nodes[1], "status", 12, &lost);
-    wait_cli(&cluster.nodes[0], "status", 12, &["n1 is no member"]);
+    wait_cli(&cluster.nodes[0], "status", 12, &["n1 is not a member"]);
     let all = format!("status --api 127.0.0.1:{},127.0.0.1:{}", cluster.nodes[0].api_port, cluster.nodes[2].api_port);
     wait_cli(&cluster.nodes[1], &all, 12, &lost);
 

@@ -163,8 +163,13 @@ fn upgrade_and_downgrade(commit: &str, old: BinaryVersion) {
             if cluster.nodes[0].process().exit_status().is_some() {
                 let log = cluster.nodes[0].process().log();
                 let end = log.lines().last().unwrap_or_default();
-                // The message depends on whether the node has converted its store yet.
-                let causes = ["newer program", "format version 2, which this program does not know; upgrade this node"];
+                // The message depends on whether the node has converted its store yet, and on the release.
+                let causes = [
+                    "newer program",
+                    "newer version",
+                    "newer binary",
+                    "format version 2, which this program does not know; upgrade this node",
+                ];
                 assert!(!cluster.nodes[0].wait_exit().success() && causes.iter().any(|it| end.contains(it)), "{end}");
                 return Ok(());
             }
@@ -188,7 +193,7 @@ fn from_0701011_old_node_tolerates_status_queries() {
     (0..2).for_each(|index| cluster.start(index));
     cluster.wait_leader();
     let is_shown = || match e2e::run_cli(&cluster.nodes[0], "status") {
-        (0, screen, _) if screen.contains("older program runs on n3") && screen.contains("Go on with n3") => Ok(()),
+        (0, screen, _) if screen.contains("older version runs on n3") && screen.contains("Go on with n3") => Ok(()),
         other => Err(format!("{other:?}")),
     };
     eventually("the status names the old version", DEADLINE, is_shown);

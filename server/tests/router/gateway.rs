@@ -209,7 +209,7 @@ async fn bad_requests_get_the_errors_of_the_gateway() {
     let gateway = Gateway::start().await;
     for (path, body, status, expected) in [
         ("/v3/kv/put", "", 400, "key is not provided"),
-        ("/v3beta/kv/put", "key=a", 400, "no JSON"),
+        ("/v3beta/kv/put", "key=a", 400, "not valid JSON"),
         ("/v3/kv/put", r#"{"key": "a b"}"#, 400, "base64"),
         ("/v3/kv/put", &" ".repeat(4 << 20), 429, "at most"),
         ("/v3/lease/revoke", r#"{"ID": "9"}"#, 404, "lease not found"),

@@ -17,7 +17,7 @@ use crate::messages::{HeaderOnly, LeaseGrantRequest, LeaseId, LeaseKeys, LeaseTi
 /// Longer than any run.
 const LEASE_TTL_S: i64 = 100_000;
 /// The error text of a leaderless node for an unknown credential.
-const UNCONFIRMED: &str = "does not accept the login";
+const UNCONFIRMED: &str = "does not accept the credentials";
 
 /// Sends any request except a watch.
 pub(super) async fn send(app: &Router, call: &AuthCall) -> AuthResult {

@@ -103,7 +103,7 @@ fn invalid_plan_is_rejected_with_its_field_or_path() {
     for (args, expected) in [
         (&["replay", path][..], "workload.clients: 0 is not in"),
         (&["plan", path], "bad.plan: workload.clients"),
-        (&["replay", "no.plan"], "no.plan is no seed"),
+        (&["replay", "no.plan"], "no.plan is neither a seed"),
         (&["plan", "1", "-o", "no/such/folder/x.plan"], "cannot write no/such/folder/x.plan"),
     ] {
         let output = sim(args);

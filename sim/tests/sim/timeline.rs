@@ -110,7 +110,7 @@ fn timeline_marks_and_explains_the_operations_of_a_violation() {
     let data = self::data(&page(&report, recorded));
     let story = data["violation"]["story"].to_string();
     assert!(
-        story.contains("The first entry that replicas answered differently is ") && story.contains("; n"),
+        story.contains("The first entry that replicas applied differently is ") && story.contains("; n"),
         "{story}"
     );
     assert!(!data["violation"]["explanation"].to_string().contains("00000000"), "nodes have their names");

@@ -87,7 +87,7 @@ fn a_backup_is_checked_without_a_restore() {
     let summary = ["revision", "keys", "leases", "changes", "members"].map(|field| summary[field].to_string());
     assert_eq!(summary, [&revision, "2", "1", "3", r#"["n1"]"#]);
     sh.fails("head -c -1 b > cut; quorate verify cut", 3, "ends too early");
-    sh.fails("printf XXXX | dd of=b bs=1 seek=$(($(wc -c < b) - 60)) conv=notrunc; quorate verify b", 3, "damaged");
+    sh.fails("printf XXXX | dd of=b bs=1 seek=$(($(wc -c < b) - 60)) conv=notrunc; quorate verify b", 3, "corrupt");
     sh.fails("quorate verify nowhere", 1, "nowhere");
 }
 

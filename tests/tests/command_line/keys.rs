@@ -145,7 +145,7 @@ fn write_fails_over_from_a_hung_node_and_is_applied_once() {
     sh.at(follower).ok("quorate put k 1");
     let one_node = format!("--api 127.0.0.1:{} --timeout 500ms", cluster.nodes[follower].api_port);
     sh.fails(&format!("quorate put other 1 {one_node}"), 23, "may have been made");
-    sh.fails(&format!("quorate get k {one_node}"), 22, "no answer");
+    sh.fails(&format!("quorate get k {one_node}"), 22, "no response");
     // The resumed node now reads the pending requests.
     cluster.nodes[follower].process().signal(Signal::CONT);
     cluster.put(follower, "later", "1");

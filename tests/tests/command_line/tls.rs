@@ -59,7 +59,7 @@ fn certificates_are_added_and_never_overwritten() {
          -addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:n1 -out tls/monkey.pem"
     ));
     sh.fails("quorate tls renew monkey", 21, "tls/monkey.pem was not made");
-    sh.fails("cp other/ca-key.pem tls; quorate tls init --client bob", 1, "is the key of no CA");
+    sh.fails("cp other/ca-key.pem tls; quorate tls init --client bob", 1, "is not the key of any CA");
     sh.fails("rm tls/ca-key.pem; quorate tls init --client bob", 1, "tls/ca-key.pem is missing");
 }
 
@@ -79,7 +79,7 @@ fn every_command_supports_tls_and_explains_failures() {
     let bench = "bench --clients 2 --seconds 1 --warm-up 0";
     for command in commands.iter().chain(&[bench]) {
         sh.fails(&format!("quorate {command}"), 28, "write https://");
-        sh.fails(&format!("quorate {command} --cacert tls/ca.pem"), 28, "demands a client certificate");
+        sh.fails(&format!("quorate {command} --cacert tls/ca.pem"), 28, "requires a client certificate");
     }
     for command in commands[..6].iter().chain(&[bench]) {
         sh.ok(&format!("quorate {command} --tls-dir tls"));

@@ -80,7 +80,7 @@ fn every_command_authenticates_and_explains_failures() {
         alice.ok(&format!("quorate {command}"));
     }
     let import = "quorate import copy --from $QUORATE_API";
-    root.fails(import, 26, "demands a user");
+    root.fails(import, 26, "requires a user");
     anonymous.fails(&format!("echo wonder:land | {import} --user alice --password-file -"), 27, "role root");
     anonymous.ok(&format!("{import} --user root --password-file root.password"));
     anonymous.fails("quorate get a --user root", 2, "--password-file");
@@ -133,9 +133,9 @@ fn password_prompt_does_not_echo() {
         let script = format!("script -qc 'trap : INT; {line}; echo code $?; stty -a' /dev/null");
         sh.ok(&format!(": > screen; ({typing}) | {script} > screen; cat screen"))
     };
-    let screen = interact("quorate auth enable", &[("New password", "hush\\n"), ("again", "other\\n")]);
+    let screen = interact("quorate auth enable", &[("New password", "hush\\n"), ("Confirm the password", "other\\n")]);
     assert!(screen.contains("differ") && screen.contains("code 2"), "{screen}");
-    let screen = interact("quorate auth enable", &[("New password", "hush\\n"), ("again", "hush\\n")]);
+    let screen = interact("quorate auth enable", &[("New password", "hush\\n"), ("Confirm the password", "hush\\n")]);
     assert!(screen.contains("code 0") && !screen.contains("hush"), "{screen}");
     let screen = interact("quorate auth whoami --user root", &[("Password of root", "hush\\n")]);
     assert!(

@@ -27,7 +27,7 @@ fn watch_fails_over_without_gaps_or_duplicates() {
     assert_eq!(sh.wait_lines("seen", 9), (0..9).map(|n| n.to_string()).collect::<Vec<_>>());
     watch.signal(Signal::TERM);
     assert_eq!(watch.wait().code(), Some(0));
-    assert!(watch.log().matches("goes on at").count() >= 2, "{}", watch.log());
+    assert!(watch.log().matches("resumes at").count() >= 2, "{}", watch.log());
 }
 
 #[test]
@@ -46,5 +46,5 @@ fn a_command_runs_for_each_change() {
         sh.ok(&format!("{watch} --count 3 --exec '{echo}'")),
         format!("{first} put a b one\n{second} put a b two\n{third} delete a b")
     );
-    sh.fails(&format!("{watch} --exec 'grep -q one'"), 1, &format!("--from-revision {second} goes on"));
+    sh.fails(&format!("{watch} --exec 'grep -q one'"), 1, &format!("resume with --from-revision {second}"));
 }

@@ -45,7 +45,7 @@ pub fn edit_conflict_is_detected(page: &UiPage, api: &ApiClient) {
 
     page.fill("value", &document(5, "5s"));
     api.put(KEY, &document(4, "30s"));
-    page.shows("conflict", "Somebody has changed this key");
+    page.shows("conflict", "Another client has changed this key");
     page.shows("conflict .diff", "-   \"timeout\": \"30s\"");
     page.screenshot("conflict");
     page.click("save");

@@ -42,7 +42,7 @@ pub fn page_follows_user_permissions(page: &UiPage, cluster: &Cluster) {
     page.screenshot("user");
     assert_eq!(page.0.run("return document.cookie + localStorage.getItem('quorate-token /')"), "null");
     page.go("keys/config/checkout");
-    page.shows("detail", "This is not open to you");
+    page.shows("detail", "You lack permission for this");
 
     page.go("watch");
     page.click("own-keys button");
@@ -50,16 +50,16 @@ pub fn page_follows_user_permissions(page: &UiPage, cluster: &Cluster) {
     root("put shop/mode closed");
     page.shows("changes", "closed");
     root("user logout alice");
-    page.shows("view", "Your login has ended");
+    page.shows("view", "Your session has ended");
     log_in("alice", "wonderland");
     page.shows("watch-state", "Watching");
     root("user revoke alice shop");
-    page.shows("watch-state", "not open to you");
+    page.shows("watch-state", "lack permission to read");
     page.go("cluster");
     page.shows("view", "A user with the role root can download one");
 
     page.click("logout");
-    page.shows("view", "This cluster asks who you are");
+    page.shows("view", "This cluster requires authentication");
     log_in("root", "top secret");
     page.shows("who", "root");
     // The session survives a reload.

@@ -89,7 +89,7 @@ fn the_graphs_follow_the_metrics(page: &UiPage, api: &ApiClient) {
     eventually("the graph has the writes", DEADLINE, || {
         api.put("counter", "1");
         let rate = page.text("charts .legend strong")?;
-        let time = page.text("charts [data-id='Time of a write'] strong")?;
+        let time = page.text("charts [data-id='Write latency'] strong")?;
         let has_both = rate.parse::<f64>().is_ok_and(|rate| rate > 0.0) && time.ends_with('s');
         if has_both { Ok(()) } else { Err(format!("{rate}, {time}")) }
     });
@@ -150,9 +150,9 @@ fn nodes_die_and_return(page: &UiPage, cluster: &mut Cluster) {
     page.shows("value", "replicas");
 
     cluster.nodes[0].kill();
-    page.shows("gone", "n1 does not answer");
-    page.shows("gone", "ask n2 or n3");
-    page.shows("state", "No answer");
+    page.shows("gone", "n1 does not respond");
+    page.shows("gone", "try n2 or n3");
+    page.shows("state", "No response");
 
     (0..3).for_each(|index| cluster.start(index));
     page.shows("state", "Healthy");

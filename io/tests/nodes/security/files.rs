@@ -332,7 +332,7 @@ fn invalid_key_pair_keeps_the_last_good_pair_and_cas_still_reload() {
         until("the new pair", async || name() == "new" && tls.loaded().problem.is_none()).await;
     });
     fs::write(&ca.path, &fs::read(&next_ca.path).unwrap()[..100]).unwrap();
-    fails_with(tls.reload(), &["cut off"]);
+    fails_with(tls.reload(), &["truncated"]);
     assert_eq!(tls.loaded().trusted.len(), 1);
 }
 

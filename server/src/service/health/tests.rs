@@ -207,7 +207,7 @@ fn expiring_certificate_is_reported_in_advance() {
     const DAY: u64 = 86_400;
     for (life, left, problem, verdict, part) in [
         (365 * DAY, 15 * DAY, None, Healthy, "All 3"),
-        (365 * DAY, 13 * DAY, None, Degraded, "The certificate that n2 shows to peers expires in 13 days"),
+        (365 * DAY, 13 * DAY, None, Degraded, "The certificate that n2 presents to peers expires in 13 days"),
         (365 * DAY, 2 * DAY, None, AtRisk, "expires in 2 days"),
         (365 * DAY, 0, Some("it has expired"), AtRisk, "expired on 1971-01-01"),
         (DAY, DAY / 3, None, Healthy, "All 3"),
