@@ -8,7 +8,6 @@
 //! - Reading: [`range`], [`range_stream`], [`count`], [`listing`], [`versions`], and [`events`] for watches.
 //! - Compaction: [`state`] has the compacted revision, [`retention`] advances it, and [`compaction`] removes the rows.
 
-
 pub(crate) mod compaction;
 pub(crate) mod count;
 pub(crate) mod cursor;
