@@ -61,7 +61,7 @@ impl KnownProcess {
 /// The rejection of a process while another process of the same node runs.
 pub fn copied(boot_epoch: u64) -> HandshakeError {
     let text =
-        format!("another process answers as this node; the refused one is start {boot_epoch} of its data directory");
+        format!("another process runs as this node; the rejected one is start {boot_epoch} of its data directory");
     HandshakeError::new(RejectCode::Copied, text)
 }
 

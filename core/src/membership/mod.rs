@@ -184,7 +184,7 @@ impl LeaderView<'_> {
         match (change, member) {
             (Change::Add { .. }, Some(_)) => Verdict::Done,
             (Change::Add { member, .. }, None) => self.add(id, member),
-            (_, None) => reject(MemberErrorKind::NotFound, format!("node {id} is no member")),
+            (_, None) => reject(MemberErrorKind::NotFound, format!("node {id} is not a member")),
             (Change::Remove { force, .. }, Some(member)) => self.remove(id, member, force),
             (Change::Promote { .. }, Some(member)) => self.promote(id, member),
             (Change::Move { name, peer_addrs, api_addrs, machine_version, feature_level, .. }, Some(member)) => {
@@ -233,7 +233,7 @@ impl LeaderView<'_> {
         } else {
             return None;
         };
-        let text = format!("{name:?} runs a program with {why}: start it with a newer program");
+        let text = format!("{name:?} runs a binary with {why}: start it with a newer binary");
         Some(reject(MemberErrorKind::Conflict, text))
     }
 
@@ -256,11 +256,11 @@ impl LeaderView<'_> {
                 continue;
             }
             if other.name == *name {
-                let text = format!("member {other_id} has the name {name:?} and answers, so it is not replaced");
+                let text = format!("member {other_id} has the name {name:?} and responds, so it is not replaced");
                 return reject(MemberErrorKind::Conflict, text);
             }
             if let Some(addr) = other.peer_addrs.iter().find(|addr| member.peer_addrs.contains(addr)) {
-                let text = format!("{addr} is the address of member {:?}, which answers", other.name);
+                let text = format!("{addr} is the address of member {:?}, which responds", other.name);
                 return reject(MemberErrorKind::Conflict, text);
             }
         }
@@ -297,7 +297,7 @@ impl LeaderView<'_> {
             return reject(MemberErrorKind::Conflict, format!("{name:?} is a voter already"));
         }
         if !progress.reachable {
-            return reject(MemberErrorKind::Unreachable, format!("{name:?} does not answer"));
+            return reject(MemberErrorKind::Unreachable, format!("{name:?} does not respond"));
         }
         if progress.disk_full {
             return reject(MemberErrorKind::Conflict, format!("the disk of {name:?} is full: free space there first"));
@@ -335,7 +335,7 @@ impl LeaderView<'_> {
         }
         let name = |id: &&NodeId| self.membership.members.get(id).map_or_else(|| id.to_string(), |m| m.name.clone());
         let names: Vec<_> = missing.iter().map(name).collect();
-        Some(format!("of its {} voters these do not answer, or have no space: {}", voters.len(), names.join(", ")))
+        Some(format!("of its {} voters these do not respond, or have no space: {}", voters.len(), names.join(", ")))
     }
 }
 

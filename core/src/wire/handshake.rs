@@ -110,7 +110,7 @@ impl RejectCode {
 
 /// The rejection of a connection.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("refused ({code:?}): {text}")]
+#[error("rejected ({code:?}): {text}")]
 pub struct HandshakeError {
     /// The machine-readable reason.
     pub code: RejectCode,
