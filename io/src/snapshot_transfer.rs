@@ -1,4 +1,5 @@
 //! Resumable snapshot transfers: the state kept after an interruption, and progress logging.
+//! `transport/snapshot.rs` sends and receives the chunks.
 //!
 //! A transfer has only an idle timeout. If it is retried within [`RESUME_TTL`], it resumes where it stopped:
 //!

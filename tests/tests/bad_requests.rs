@@ -41,8 +41,7 @@ fn txn_with_oversized_response_is_reported_as_applied() {
     cluster.put(0, "a", &format!("\"{}\"", "x".repeat(1_000_000)));
     let gets = r#"{"get": {"key": "a"}}, "#.repeat(40);
     let txn = format!(r#"{{"then": [{gets} {{"put": {{"key": "b", "value": 1}}}}]}}"#);
-    let request = format!("POST /txn HTTP/1.1\r\nHost: localhost\r\nContent-Length: {}\r\n\r\n{txn}", txn.len());
-    let response = send_raw(port, request.as_bytes()).expect("a response");
+    let response = send_raw(port, &http::request("POST", "/txn", Some(txn.as_bytes()))).expect("a response");
     assert_eq!((response.status, response.problem().as_deref()), (409, Some("answer-not-kept")));
     let problem = response.json();
     assert!(problem["outcome"] == "applied" && problem["succeeded"] == true, "{problem}");

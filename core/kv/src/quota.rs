@@ -1,6 +1,7 @@
 //! The space quota, the transaction limits, and the alarms that reject writes.
 //!
-//! The [`Quota`] ends the `HistoryState` row, which every command reads, if the store ever had settings or an alarm.
+//! If the store ever had settings or an alarm, the [`Quota`] is appended to the row of `HistoryState`, which every
+//! command reads.
 //!
 //! ```text
 //! quota u64 | freed u64 | exempt u64 | operations u32, 0 without settings | flags u8 |

@@ -19,7 +19,7 @@ const RELOAD_RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The credentials as configured. No file is read until a request needs it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Credentials {
+pub(crate) struct ClientCredentials {
     /// Defaults to the system's CAs: `SSL_CERT_FILE` or the standard locations.
     pub(crate) cacert: Option<PathBuf>,
     pub(crate) certificate: Option<CertFiles>,
@@ -60,10 +60,10 @@ impl PasswordSource {
     }
 }
 
-/// [`Credentials`] with their loaded contents. All connections of a command share one, so it prompts only once.
+/// [`ClientCredentials`] with their loaded contents. All connections of a command share one, so it prompts only once.
 #[derive(Debug, Default)]
 pub(crate) struct ClientAuth {
-    pub(super) credentials: Credentials,
+    pub(super) credentials: ClientCredentials,
     tls: OnceCell<Result<ClientTls, String>>,
     authorization: OnceCell<Result<HeaderValue, String>>,
 }
@@ -72,13 +72,13 @@ pub(crate) struct ClientAuth {
 impl RefUnwindSafe for ClientAuth {}
 
 impl ClientAuth {
-    pub(crate) fn new(credentials: Credentials) -> Arc<Self> {
+    pub(crate) fn new(credentials: ClientCredentials) -> Arc<Self> {
         Arc::new(Self { credentials, ..Self::default() })
     }
 
     /// The TLS configuration. It reloads changed files, so a long-running command survives a renewal.
     pub(super) async fn tls(&self, protocol: &[u8]) -> Result<&ClientTls, String> {
-        let Credentials { cacert, certificate, .. } = &self.credentials;
+        let ClientCredentials { cacert, certificate, .. } = &self.credentials;
         let own = certificate.as_ref().map(|pair| (pair.cert.as_path(), pair.key.as_path()));
         let of_system = || std::env::var_os("SSL_CERT_FILE").filter(|file| !file.is_empty()).map(PathBuf::from);
         let cacert = cacert.clone().or_else(of_system);

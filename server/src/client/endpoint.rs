@@ -119,7 +119,7 @@ impl fmt::Display for Endpoint {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::Credentials;
+    use crate::client::ClientCredentials;
     use crate::util::address::AddressError;
 
     #[test]
@@ -131,8 +131,10 @@ mod tests {
             ("a:1", true, "https://a:1"),
             ("http://a:1", true, "http://a:1"),
         ] {
-            let auth =
-                ClientAuth::new(Credentials { cacert: has_ca.then(|| "ca.pem".into()), ..Credentials::default() });
+            let auth = ClientAuth::new(ClientCredentials {
+                cacert: has_ca.then(|| "ca.pem".into()),
+                ..ClientCredentials::default()
+            });
             assert_eq!(Endpoint::new(text.parse().expect(text), auth).to_flag_value(), written, "{text}");
         }
         assert_eq!("https://root:secret@a:1".parse::<Url>(), Err(AddressError::More));

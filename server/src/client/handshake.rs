@@ -7,7 +7,7 @@ use quorate::inside::tls::{TlsError, date};
 use rustls::pki_types::UnixTime;
 use rustls::{AlertDescription as Alert, CertificateError as Bad, Error as Tls};
 
-use super::auth::Credentials;
+use super::auth::ClientCredentials;
 
 pub(super) const TLS_REQUIRED: &str =
     "this port speaks TLS; write https:// before the address, and add --cacert or --tls-dir";
@@ -29,7 +29,7 @@ pub(super) fn is_cert_rejected(error: &Tls) -> bool {
         || matches!(alert, DecryptError | HandshakeFailure | AccessDenied)
 }
 
-pub(super) fn explain(error: &Tls, credentials: &Credentials) -> String {
+pub(super) fn explain(error: &Tls, credentials: &ClientCredentials) -> String {
     let own = credentials.certificate.as_ref().map(|pair| pair.cert.display());
     match (error, own) {
         (Tls::InvalidCertificate(bad), _) => explain_server_cert(bad, credentials),
@@ -55,7 +55,7 @@ pub(super) fn explain(error: &Tls, credentials: &Credentials) -> String {
     }
 }
 
-fn explain_server_cert(bad: &Bad, credentials: &Credentials) -> String {
+fn explain_server_cert(bad: &Bad, credentials: &ClientCredentials) -> String {
     let when = |time: &UnixTime| date(time.as_secs().try_into().unwrap_or(i64::MAX));
     match (bad, &credentials.cacert) {
         (Bad::UnknownIssuer | Bad::BadSignature, Some(cacert)) => format!(

@@ -20,7 +20,7 @@ use hyper_util::rt::TokioIo;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 
-pub(crate) use self::auth::{AuthMethod, CertFiles, ClientAuth, Credentials, PasswordSource};
+pub(crate) use self::auth::{AuthMethod, CertFiles, ClientAuth, ClientCredentials, PasswordSource};
 pub(crate) use self::endpoint::Endpoint;
 pub(crate) use self::error::ClientError;
 pub(crate) use self::grpc::{GrpcChannel, Proto};
@@ -53,7 +53,7 @@ impl From<Address> for Endpoints {
 }
 
 impl Endpoints {
-    pub(crate) fn new(urls: Vec<Url>, credentials: Credentials) -> Option<Self> {
+    pub(crate) fn new(urls: Vec<Url>, credentials: ClientCredentials) -> Option<Self> {
         let auth = ClientAuth::new(credentials);
         (!urls.is_empty()).then(|| Self(urls.into_iter().map(|url| Endpoint::new(url, auth.clone())).collect()))
     }

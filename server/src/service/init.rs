@@ -1,4 +1,6 @@
 //! Lazy initialization: binds the store to this cluster, proposes its initial settings, and loads the member id.
+//!
+//! Reads take their state from [`Store::view`], which initializes the store first.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -16,11 +18,11 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 impl<P: Platform> Store<P> {
     /// Reads a state whose history belongs to this cluster. Its revision is never 0, which means "now" to clients.
     pub(crate) async fn view(&self, consistency: Consistency) -> Result<View> {
-        let responded = self.last_write_index.load(Ordering::Acquire);
+        let last_write = self.last_write_index.load(Ordering::Acquire);
         let mut view = self.read_timed(consistency).await?;
-        if view.applied().is_some_and(|applied| applied.index < responded) {
+        if view.applied().is_some_and(|applied| applied.index < last_write) {
             drop(view);
-            Box::pin(self.wait_for_own_write(responded)).await?;
+            Box::pin(self.wait_for_own_write(last_write)).await?;
             view = self.read_timed(consistency).await?;
         }
         if self.is_initialized() || self.load_identity(&view)? {
@@ -81,9 +83,9 @@ impl<P: Platform> Store<P> {
         if self.load_identity(&view)? {
             return Ok(());
         }
-        for action in self.volume_action(&view).await?.into_iter().chain(self.init_actions(&view)?) {
+        for command in self.volume_command(&view).await?.into_iter().chain(self.init_commands(&view)?) {
             // The client's own request is not applied, whatever the outcome of this command.
-            self.as_node().propose(&action, Idempotency::NONE).await.map_err(Error::before_write)?;
+            self.as_node().propose(&command, Idempotency::NONE).await.map_err(Error::before_write)?;
         }
         match self.load_identity(&self.read_timed(Consistency::Linearizable).await?)? {
             true => Ok(()),
@@ -92,7 +94,7 @@ impl<P: Platform> Store<P> {
     }
 
     /// Gives a history that is about to start a size limit that fits the volume, unless flags set one.
-    async fn volume_action(&self, view: &View) -> Result<Option<KvCommand>> {
+    async fn volume_command(&self, view: &View) -> Result<Option<KvCommand>> {
         let is_new = !view.query(|state| quorate_kv::keeps_history(state))? && self.options.initial.is_none();
         if !is_new || self.host().is_none() || view.membership().machine_version() < quorate_kv::BOUNDED {
             return Ok(None);
@@ -107,7 +109,7 @@ impl<P: Platform> Store<P> {
     /// Loads this node's member id and role from an initialized state. Returns whether the state is initialized.
     pub(super) fn load_identity(&self, view: &View) -> Result<bool> {
         let own = self.node.node_id();
-        if !view.membership().members.contains_key(&own) || !self.init_actions(view)?.is_empty() {
+        if !view.membership().members.contains_key(&own) || !self.init_commands(view)?.is_empty() {
             return Ok(false);
         }
         let table = MemberTable::of(view)?;
@@ -124,20 +126,20 @@ impl<P: Platform> Store<P> {
     }
 
     /// The commands that initialization still has to propose.
-    fn init_actions(&self, view: &View) -> Result<Vec<KvCommand>> {
-        let mut actions = Vec::new();
+    fn init_commands(&self, view: &View) -> Result<Vec<KvCommand>> {
+        let mut commands = Vec::new();
         if !self.is_own_cluster(view)? {
-            actions.push(KvCommand::Init { cluster: self.node.cluster_id().0 });
+            commands.push(KvCommand::Init { cluster: self.node.cluster_id().0 });
         }
-        let Some(first) = self.options.initial else { return Ok(actions) };
+        let Some(first) = self.options.initial else { return Ok(commands) };
         let configure = KvCommand::SetLimits(first.settings());
         let (settings, retention) = stored_settings(view)?;
         if settings.is_none() && view.membership().machine_version() >= configure.version() {
             let is_default = retention == Retention::default() || !view.query(|state| Retention::is_set(state))?;
-            actions.extend(is_default.then_some(KvCommand::SetRetention(first.retention)));
-            actions.push(configure);
+            commands.extend(is_default.then_some(KvCommand::SetRetention(first.retention)));
+            commands.push(configure);
         }
-        Ok(actions)
+        Ok(commands)
     }
 
     /// In etcd, a restart with different flags changes these settings.

@@ -3,6 +3,8 @@
 //! ```text
 //! KvCommand ─► encode ─► idempotency key ─► caller ─► Node::write ─► log ─► Kv::apply ─► KvResponse ─► Executed
 //! ```
+//!
+//! `Store::write` in `auth/mod.rs` adds the caller, and `write_timed` in `diagnostics/timed.rs` calls the node.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -22,7 +24,7 @@ const HEAVY_TIMEOUT: Duration = Duration::from_secs(5);
 /// A write that returns more than this is heavy.
 const LIGHT_RESPONSE_BYTES: usize = 256 << 10;
 /// The encodings of one command differ in length by less than this.
-const ENCODINGS_DIFFER_BYTES: usize = 32;
+const ENCODING_SLACK_BYTES: usize = 32;
 
 /// A command that was applied without an error.
 pub(crate) struct Executed {
@@ -108,7 +110,7 @@ impl<P: Platform> Store<P> {
     /// Enforces `--max-request-bytes`. The REST API has its own limit for a JSON document.
     fn check_size(&self, command: &KvCommand, len: usize) -> Result<()> {
         let bytes_max = self.options.request_bytes_max;
-        if !command.starts_history() || len + ENCODINGS_DIFFER_BYTES <= bytes_max {
+        if !command.starts_history() || len + ENCODING_SLACK_BYTES <= bytes_max {
             return Ok(());
         }
         // An upgrade must not move the limit, so it always applies to the same encoding.

@@ -89,6 +89,7 @@ fn put(
     has_history: bool,
     state: &mut dyn StateMut,
 ) -> KvResult<KvOutcome> {
+    // Earlier encodings could mark only these values as JSON, and the rows must not depend on the encoding.
     let is_json = command.is_plain_document();
     let PutCommand { request, condition, ttl_s, with_version, .. } = command;
     request.check()?;

@@ -1,4 +1,4 @@
-//! Leadership transfer: before a node stops, and when it is unfit to lead.
+//! Leadership transfer: before a node stops, and when it is unfit to lead. An operator's request is in `members`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

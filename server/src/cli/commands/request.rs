@@ -1,4 +1,4 @@
-//! The commands behind [`Command::Admin`](crate::Command::Admin).
+//! Dispatches the subcommands behind [`Command::Admin`](crate::Command::Admin).
 //!
 //! Library users match `Command` exhaustively, so it gets no new variants. A new command is instead a variant of the
 //! private [`AdminCmd`] and an arm in [`Request::run_on`].

@@ -8,7 +8,7 @@ use std::process::Command;
 use clap::{Arg, Args};
 use quorate_kv::auth::ROOT;
 
-use crate::client::{AuthMethod, CertFiles, Credentials, PasswordSource, Secret};
+use crate::client::{AuthMethod, CertFiles, ClientCredentials, PasswordSource, Secret};
 
 /// The password has no flag, because other users of a host can read command lines.
 pub(crate) const PASSWORD_VARIABLE: &str = "QUORATE_PASSWORD";
@@ -61,7 +61,7 @@ impl clap::builder::TypedValueParser for UserNameParser {
 }
 
 impl AuthFlags {
-    pub(crate) fn credentials(&self) -> Credentials {
+    pub(crate) fn credentials(&self) -> ClientCredentials {
         let given = self.cert.clone().zip(self.cert_key.clone()).map(|(cert, key)| CertFiles { cert, key });
         let in_dir = |name: &str| Some(cert_files_in(self.tls_dir.as_ref()?, name)).filter(|pair| pair.cert.exists());
         let of_user = in_dir(self.user.as_deref().unwrap_or(ROOT)).filter(|_| given.is_none());
@@ -72,7 +72,7 @@ impl AuthFlags {
         };
         // In a node's environment, the node's own certificate may be the only one.
         let of_node = || in_dir(&env::var("QUORATE_NAME").ok()?);
-        Credentials {
+        ClientCredentials {
             cacert: self.cacert.clone().or_else(|| Some(self.tls_dir.as_ref()?.join(CA_FILE))),
             certificate: given.or(of_user).or_else(of_node),
             auth,
@@ -95,7 +95,7 @@ impl AuthFlags {
     /// The same TLS flags, without a password or token.
     #[must_use]
     pub(crate) fn tls_only(self) -> Self {
-        let Credentials { cacert, certificate, .. } = self.credentials();
+        let ClientCredentials { cacert, certificate, .. } = self.credentials();
         let (cert, cert_key) = certificate.map(|pair| (pair.cert, pair.key)).unzip();
         Self { tls_dir: None, cacert, cert, cert_key, user: None, password_file: None, token_file: None }
     }
@@ -130,9 +130,13 @@ pub(crate) fn cert_files_in(dir: &Path, name: &str) -> CertFiles {
 }
 
 /// The TLS files of the node in whose environment this command runs, if its variables set a certificate.
-pub(super) fn local_node_credentials() -> Option<Credentials> {
+pub(super) fn local_node_credentials() -> Option<ClientCredentials> {
     let path = |name| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let pair = CertFiles { cert: path("QUORATE_CERT_FILE")?, key: path("QUORATE_KEY_FILE")? };
     let is_required = env::var("QUORATE_CLIENT_CERT_AUTH").is_ok_and(|set| !["", "0", "false"].contains(&set.as_str()));
-    Some(Credentials { cacert: path("QUORATE_TRUSTED_CA_FILE"), certificate: is_required.then_some(pair), auth: None })
+    Some(ClientCredentials {
+        cacert: path("QUORATE_TRUSTED_CA_FILE"),
+        certificate: is_required.then_some(pair),
+        auth: None,
+    })
 }

@@ -1,4 +1,4 @@
-//! One user agent on one connection. A proxy's connection has several in succession.
+//! Identifies a client for the request log: one user agent on one connection. A proxy's connection has several.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -155,7 +155,7 @@ fn quota_alarms_and_leadership_affect_health_status() {
         (used(Some(80), 100), Degraded, "80 %"),
         (used(Some(99), 100), AtRisk, "99 %"),
         (used(Some(u64::MAX), u64::MAX), Down, "100 %"),
-        (alarm(Alarm::NO_SPACE), Down, "NOSPACE for member a1"),
+        (alarm(Alarm::NO_SPACE), Down, "NOSPACE was raised manually for member a1"),
         (alarm(Alarm::CORRUPT), Down, "reads and writes"),
         (ClusterFacts { has_leader: false, ..three() }, Down, "follows no leader"),
         // n1 is partitioned from most others, and n2 is not.

@@ -12,8 +12,8 @@ use super::scans::ScanConsumer;
 use crate::service::memory::Reserved;
 use crate::service::{Error, Executed, Idempotency, Result, Store};
 
-/// A scan also skips the tombstones since the store's last commit. They differ between replicas, so only the node can
-/// count them: it allows this multiple of the budget's rows.
+/// A scan also skips the storage engine's tombstones since its last commit. They differ between replicas, so only the
+/// node can count them: it allows this multiple of the budget's rows.
 const TOMBSTONE_FACTOR: u64 = 10;
 
 /// How a transaction reads: [`quorate_kv::read_txn_within`], or with a further limit.

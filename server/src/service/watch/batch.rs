@@ -1,4 +1,4 @@
-//! Reads the events of a watcher's runs, up to a limit.
+//! Reads the events of a watcher's runs of changes (`ChangeRun` in `mailbox.rs`), up to a limit.
 
 use std::collections::BTreeMap;
 

@@ -18,7 +18,7 @@ pub(crate) enum DiagnosticsCmd {
     /// Show the busiest clients
     Clients(clients::Clients),
     /// Show the size and growth of key prefixes
-    Usage(usage::Usage),
+    Usage(usage::UsageCmd),
     /// Show which client last changed a key
     Who(who::Who),
     /// Show or change the log level of a running node

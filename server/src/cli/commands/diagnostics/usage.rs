@@ -13,7 +13,7 @@ use crate::util::{percent, units};
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  quorate usage\n  quorate usage /registry/\n  quorate usage --timeout 2m -o json")]
-pub(crate) struct Usage {
+pub(crate) struct UsageCmd {
     /// Group the keys under this prefix up to the next / [default: all keys]
     prefix: Option<OsString>,
     /// Maximum number of prefixes, fastest growing first; JSON output has up to 1000
@@ -26,7 +26,7 @@ pub(crate) struct Usage {
     args: ClientArgs,
 }
 
-impl Usage {
+impl UsageCmd {
     pub(super) async fn run(self, console: &mut Console) -> CmdResult<()> {
         let prefix = percent::encode(self.prefix.as_deref().unwrap_or_default().as_encoded_bytes());
         let target = format!("/cluster/usage?prefix={prefix}&consistency={}", consistency(self.stale));

@@ -34,7 +34,7 @@ use self::source::EtcdSource;
 use super::atomic_file::AtomicFile;
 use super::etcd_files;
 use crate::cli::common::{ProgressLine, UserNameParser, eprint_line};
-use crate::client::{CertFiles, ClientAuth, Credentials, Endpoint, PasswordSource};
+use crate::client::{CertFiles, ClientAuth, ClientCredentials, Endpoint, PasswordSource};
 use crate::util::url::Url;
 use crate::util::{terminal, units};
 
@@ -100,7 +100,7 @@ impl ImportCmd {
 
     async fn source(&self) -> Result<EtcdSource, ImportError> {
         let certificate = self.cert.clone().zip(self.key.clone()).map(|(cert, key)| CertFiles { cert, key });
-        let auth = ClientAuth::new(Credentials { cacert: self.cacert.clone(), certificate, auth: None });
+        let auth = ClientAuth::new(ClientCredentials { cacert: self.cacert.clone(), certificate, auth: None });
         let from = Endpoint::new(self.from.clone(), auth);
         let Some(user) = &self.user else { return EtcdSource::connect(&from).await };
         let password = self.password_file.clone().map_or(PasswordSource::Prompt, PasswordSource::File);

@@ -20,7 +20,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use self::relay::{SignalRelay, exit_code};
-use self::session::{HeldLock, HolderInfo, LockSession, LockState};
+use self::session::{HeldLock, HolderInfo, LockJson, LockSession};
 pub(super) use self::watchdog::LockWatchdog;
 use super::kv::item::{key_text, one_line};
 use super::kv::{input, lease};
@@ -176,7 +176,7 @@ impl Lock {
     async fn show(&self, console: &mut Console) -> CmdResult {
         let (mut cluster, name) = (self.args.cluster(), key_text(&self.name));
         let response = cluster.get(&format!("/locks/{}", self.name)).await?;
-        let LockState { holder, waiting } = cluster.parse(&response.body)?;
+        let LockJson { holder, waiting } = cluster.parse(&response.body)?;
         match (self.args.output, &holder) {
             (OutputFormat::Json, _) => console.json(&response.body)?,
             (OutputFormat::Raw, _) => holder.iter().try_for_each(|info| console.line(info.fence.to_string()))?,

@@ -29,7 +29,7 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// The response of `GET /locks/NAME`.
 #[derive(Deserialize)]
-pub(super) struct LockState {
+pub(super) struct LockJson {
     pub(super) holder: Option<HolderInfo>,
     pub(super) waiting: u64,
 }
@@ -234,7 +234,7 @@ impl HeldLock {
     /// Fails with [`code::NOT_FOUND`] if the lock is free or has another holder.
     async fn check(&mut self) -> CmdResult<()> {
         let LockSession { cluster, target, .. } = &mut self.session;
-        match cluster.fetch::<LockState>(&RestRequest::get(target.as_str())).await?.holder {
+        match cluster.fetch::<LockJson>(&RestRequest::get(target.as_str())).await?.holder {
             Some(info) if info.fence == self.fence => Ok(()),
             _ => Err(AdminError::new("its key was deleted, or its lease has ended").with_code(code::NOT_FOUND)),
         }
