@@ -114,9 +114,9 @@ impl Api {
     pub(crate) fn coverage_overrides(self) -> &'static [(&'static str, u64)] {
         const SLOW_FOLLOWERS: &str = "nodes that knew of a follower that could not keep up";
         match self {
-            Self::Rest | Self::Retries => &[],
+            Self::Rest => &[],
             // These clients write fewer bytes, and those of `Rights` do not report why a write was rejected.
-            Self::Etcd => &[(SLOW_FOLLOWERS, 50)],
+            Self::Etcd | Self::Retries => &[(SLOW_FOLLOWERS, 50)],
             Self::Services => &[(SLOW_FOLLOWERS, 0), ("torn tails at boot", 10), ("torn tails cut", 5)],
             Self::Rights => &[
                 (SLOW_FOLLOWERS, 0),
