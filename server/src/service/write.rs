@@ -48,8 +48,7 @@ impl<P: Platform> Store<P> {
     /// As [`execute`](Self::execute), without initializing the store first.
     pub(super) async fn propose(&self, command: &KvCommand, idempotency: &Idempotency) -> Result<Executed> {
         let key_version = if idempotency.has_key() { IdempotentCommand::VERSION } else { 0 };
-        self.check_version(command.version().max(key_version)).await?;
-        let bytes = command.encode_for(self.node.machine_version());
+        let bytes = command.encode_for(self.check_version(command.version().max(key_version)).await?);
         self.check_size(command, bytes.len())?;
         let lease = match command {
             KvCommand::Put(put) => put.request.lease,
@@ -120,16 +119,18 @@ impl<P: Platform> Store<P> {
         }
     }
 
-    /// Fails unless all members have this machine version.
-    pub(super) async fn check_version(&self, version: u32) -> Result<()> {
-        if self.node.machine_version() < version {
-            // A node that has just started may not know its cluster's version.
-            let view = Box::pin(self.node.read(Consistency::Linearizable)).await?;
-            if let Some(old) = view.membership().members.values().find(|member| member.machine_version < version) {
-                let why = "runs an older version, which does not support this request: upgrade all members";
-                return Err(Error::NotReady(format!("member {:?} {why}", old.name)));
-            }
+    /// Fails unless all members have this machine version. Returns the cluster's version as this node knows it.
+    pub(super) async fn check_version(&self, version: u32) -> Result<u32> {
+        let known = self.node.machine_version();
+        if known >= version {
+            return Ok(known);
         }
-        Ok(())
+        // A node that has just started may not know its cluster's version.
+        let view = Box::pin(self.node.read(Consistency::Linearizable)).await?;
+        if let Some(old) = view.membership().members.values().find(|member| member.machine_version < version) {
+            let why = "runs an older version, which does not support this request: upgrade all members";
+            return Err(Error::NotReady(format!("member {:?} {why}", old.name)));
+        }
+        Ok(self.node.machine_version())
     }
 }

@@ -1,4 +1,4 @@
-//! Human-readable dates, sizes and ages.
+//! Human-readable dates, sizes, ages and lease ids.
 
 use std::time::{Duration, SystemTime};
 
