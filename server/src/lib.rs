@@ -29,9 +29,9 @@ mod observability;
 mod service;
 mod util;
 
-pub use api::etcd::{admit_reserved, etcd, etcd_with_budgets};
+pub use api::etcd::{admit_reserved, etcd};
 pub use api::rest::dialect;
-pub use api::{app, app_with_budgets, problem};
+pub use api::{app, app_with_options, problem};
 pub use cli::commands::admin::ready;
 pub use cli::commands::backup::{BackupError, back_up, restore_from};
 pub use cli::commands::bench::{Bench, BenchError};
@@ -48,5 +48,5 @@ pub use config::{ConfigError, LogFormat, LogLevel, ServerConfig};
 pub use daemon::signals::{interrupted, interrupted_again};
 pub use daemon::{ServeError, serve};
 pub use observability::logging;
-pub use service::Budgets;
+pub use service::{Budgets, InitialSettings, StoreOptions};
 pub use util::address::{Address, AddressError};

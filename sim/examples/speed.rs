@@ -10,7 +10,7 @@ use std::ops::Range;
 
 use quorate_sim::plan::RunPlan;
 use sim::allocator::keep_freed_memory;
-use sim::kv::run;
+use sim::run::run;
 
 /// The unit of times in `/proc`: `USER_HZ`, which is the same on all common platforms.
 const TICKS_PER_SECOND: f64 = 100.0;

@@ -3,11 +3,12 @@
 use std::fmt::Display;
 use std::path::Path;
 
+use clap::ValueEnum;
 use quorate_sim::harness::profile_flag;
 use quorate_sim::plan::RunPlan;
 use quorate_sim::run::RunReport;
 
-use crate::api::Api;
+use crate::workload::Preset;
 
 /// The command that invoked this simulator. In a test it is `cargo run` with the test's profile: only `dev` has
 /// openraft's debug assertions, so it may find violations that other profiles do not.
@@ -33,8 +34,8 @@ fn reproduce<O>(report: &RunReport<O>) -> String {
 
 /// The seed or file that names the run on the command line; `None` if the plan has to be saved to a file first.
 fn target<O>(report: &RunReport<O>) -> Option<String> {
-    let seed = |api: Api| (report.plan == api.draw(report.seed)).then(|| format!("{}{}", report.seed, api.flag()));
-    report.file.clone().or_else(|| Api::ALL.into_iter().find_map(seed))
+    let seed = |api: &Preset| (report.plan == api.draw(report.seed)).then(|| format!("{}{}", report.seed, api.flag()));
+    report.file.clone().or_else(|| Preset::value_variants().iter().find_map(seed))
 }
 
 /// The follow-up commands for a run's timeline page, each with a label.

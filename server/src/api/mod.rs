@@ -17,7 +17,7 @@ use quorate_kv::Limits;
 
 pub(crate) use self::rest::with_metrics;
 use crate::observability::metrics::MetricsExporter;
-use crate::service::{Budgets, Store};
+use crate::service::{Store, StoreOptions};
 
 /// The REST API, etcd's API and the web UI over `node`, whose state machine is [`quorate_kv::Kv`]. The router has no
 /// socket of its own and can be nested in another router:
@@ -36,14 +36,19 @@ use crate::service::{Budgets, Store};
 /// # }
 /// ```
 pub fn app<P: Platform>(node: Node<P>, limits: Limits) -> Router {
-    app_with_budgets(node, limits, Budgets::default())
+    app_with_options(node, limits, StoreOptions::default()).0
 }
 
-/// Like [`app`], with custom memory budgets.
+/// Like [`app`], with other options. Also returns the store's background tasks, which run until the node stops.
 #[doc(hidden)]
-pub fn app_with_budgets<P: Platform>(node: Node<P>, limits: Limits, budgets: Budgets) -> Router {
-    let store = Store::with_budgets(node, budgets);
-    with_metrics(router(store.clone(), limits), &MetricsExporter::new(store, None))
+pub fn app_with_options<P: Platform>(
+    node: Node<P>,
+    limits: Limits,
+    options: StoreOptions,
+) -> (Router, impl Future<Output = ()> + Send + 'static) {
+    let store = Store::with_options(node, options);
+    let router = with_metrics(router(store.clone(), limits), &MetricsExporter::new(store.clone(), None));
+    (router, store.run_leader_tasks())
 }
 
 /// Both APIs over a store that other routers may share.

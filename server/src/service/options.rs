@@ -6,23 +6,26 @@ use quorate::Work;
 use quorate_kv::Retention;
 
 /// The settings of one node. They may differ between the nodes of a cluster.
+///
+/// Public only for the simulator, which names every field so that it draws each new one. It may change in any release.
+#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct StoreOptions {
+pub struct StoreOptions {
     /// The maximum size of a write.
-    pub(crate) request_bytes_max: usize,
+    pub request_bytes_max: usize,
     /// How often an idle watcher gets a progress notification, if it requested them.
-    pub(crate) progress_interval: Duration,
+    pub progress_interval: Duration,
     /// How many learners `MemberAdd` allows.
-    pub(crate) learners_max: usize,
+    pub learners_max: usize,
     /// Whether membership changes that endanger the quorum are rejected.
-    pub(crate) strict_reconfig: bool,
+    pub strict_reconfig: bool,
     /// While leading, this node compacts all but this many revisions every five minutes.
-    pub(crate) revision_retention: Option<u64>,
+    pub revision_retention: Option<u64>,
     /// A token expires at a node once it is this old and has not been used there for this long.
-    pub(crate) token_ttl: Duration,
+    pub token_ttl: Duration,
     /// The settings for a cluster that has none yet.
-    pub(crate) initial: Option<InitialSettings>,
-    pub(crate) budgets: Budgets,
+    pub initial: Option<InitialSettings>,
+    pub budgets: Budgets,
 }
 
 /// Resource budgets for a node's requests. The simulator lowers them so that small states exceed them.
@@ -70,13 +73,14 @@ impl Budgets {
     }
 }
 
-/// Settings that are replicated.
+/// Settings that are replicated. Public only for the simulator.
+#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct InitialSettings {
-    pub(crate) retention: Retention,
+pub struct InitialSettings {
+    pub retention: Retention,
     /// 0 means no quota.
-    pub(crate) quota_bytes: u64,
-    pub(crate) txn_ops_max: u32,
+    pub quota_bytes: u64,
+    pub txn_ops_max: u32,
 }
 
 impl Default for StoreOptions {

@@ -19,7 +19,8 @@ impl Server {
     pub(super) fn with_small_budgets(self) -> Self {
         let mut budgets = Budgets::default();
         (budgets.memory_bytes, budgets.step) = (8 << 20, Work { rows: 4, bytes: 1 << 10 });
-        Self { app: quorate_server::app_with_budgets(self.node.clone(), Limits::default(), budgets), ..self }
+        let options = quorate_server::StoreOptions { budgets, ..Default::default() };
+        Self { app: quorate_server::app_with_options(self.node.clone(), Limits::default(), options).0, ..self }
     }
 
     /// The status of a request to etcd's gateway.

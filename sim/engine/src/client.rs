@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_channel::oneshot;
+use futures_util::future::join_all;
 use openraft_rt::AsyncRuntime;
 use quorate::Health;
 use quorate_check::history::{Operation, Recorder};
@@ -174,6 +175,18 @@ impl<S: Subject> SimClient<S> {
     /// See [`Subject::probe_read`].
     pub fn probe_read(&mut self) -> Option<S::Op> {
         self.subject.probe_read(&mut self.rng, &mut self.serials)
+    }
+
+    /// Performs [`Subject::final_ops`] on the running ones of these processes.
+    pub async fn perform_final_ops(&mut self, processes: &[ProcessHandle]) {
+        let running: Vec<_> = processes.iter().filter_map(|process| Some((process, process.1()?))).collect();
+        let (ops, first) = (self.subject.final_ops(&mut self.rng, &mut self.serials), self.node(running.len()));
+        let performing = ops.into_iter().zip(running.iter().cycle().skip(first)).map(|(op, (process, live))| {
+            let mut client =
+                Self::new(self.subject.clone(), self.rng.next(), self.serials.client, self.journal.clone());
+            async move { client.perform(process, live, op).await }
+        });
+        join_all(performing).await;
     }
 
     /// The client API of the process that runs on a node.

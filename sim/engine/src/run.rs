@@ -178,7 +178,7 @@ async fn execute<S: Subject>(
     let machines = subject.clone();
     let observers = (monitor.clone(), fault_model);
     let machines = move |newer| -> Arc<dyn StateMachine> {
-        Arc::new(VersionedMachine { machine: machines.machine(), version: machines.first_version() + newer })
+        Arc::new(VersionedMachine { machine: machines.machine(), version: machines.version(newer) })
     };
     let mut cluster = SimCluster::new(&plan, Box::new(machines), observers, trace.clone());
     if subject.costs().needs_meter() {
@@ -224,6 +224,10 @@ async fn execute<S: Subject>(
         let _ = client.await;
     }
     let mut converged = liveness::check_all(&mut cluster, &mut last, &plan).await;
+    if converged.is_ok() {
+        let processes: Vec<_> = cluster.healthy().map(SimMember::process).collect();
+        last.perform_final_ops(&processes).await;
+    }
     last.disconnect();
     cluster.inspect().await;
     if converged.is_ok() {
@@ -243,15 +247,15 @@ async fn execute<S: Subject>(
     }
     let simulated_ns = global_now();
     let history = journal.finish();
-    let log = monitor.all_applied();
-    let result = subject.check_with_versions(&history, &log, &monitor.versions());
+    let log = monitor.run_log();
+    let result = subject.check_run(&history, &log);
     if let Some(violation) = result.violation {
         monitor.report(violation);
     }
     if let Err(violation) = guarantees::check::<S>(&plan, &history) {
         monitor.report(violation);
     }
-    if let Err(violation) = guarantees::check_time::<S>(&plan, &history, &result.written, &log) {
+    if let Err(violation) = guarantees::check_time::<S>(&plan, &history, &result.written, &log.applied) {
         monitor.report(violation);
     }
     let mut stats = Stats { simulated_ns, faults, restarts: cluster.restarts(), ..Stats::default() };
@@ -275,7 +279,7 @@ async fn execute<S: Subject>(
     stats.reached.insert("clusters bootstrapped by a part of the list", by_a_part.into());
     stats.reached.extend(cluster.fault_model.counts());
     stats.reached.extend(result.reached);
-    stats.reached.insert("ticks", log.ticks.len() as u64);
+    stats.reached.insert("ticks", log.applied.ticks.len() as u64);
     for drive in cluster.drives() {
         let counters = drive.counters();
         add_disk(&mut stats.disk, &counters);

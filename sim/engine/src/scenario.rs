@@ -105,7 +105,7 @@ pub enum NodeState {
 }
 
 /// A plan without faults or clients. Logs are short: 100 writes make two snapshots.
-pub(crate) fn plan(seed: u64, nodes: u32) -> RunPlan {
+pub fn plan(seed: u64, nodes: u32) -> RunPlan {
     let setup = NodeSetup { snapshot_every_entries: 40, keep_entries: KEEP_ENTRIES, ..NodeSetup::default() };
     let workload = Workload { clients: 0, ..Workload::default() };
     RunPlan { setup, workload, ..RunPlan::new(seed, nodes, 0) }

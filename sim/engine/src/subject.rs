@@ -88,8 +88,17 @@ pub struct Applied {
     pub ticks: Vec<(LogId, Duration)>,
 }
 
-/// The agreed [version](quorate_core::Context::version) at each command and tick, by log index.
-pub type VersionsByIndex = BTreeMap<u64, u32>;
+/// The log of a run, with what the simulator knows about each entry.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct RunLog {
+    /// The commands and ticks.
+    pub applied: Applied,
+    /// The agreed [version](quorate_core::Context::version) at each of them, by log index.
+    pub versions: BTreeMap<u64, u32>,
+    /// When the first replica applied each of them, in nanoseconds of the run, by log index.
+    pub applied_ns: BTreeMap<u64, u64>,
+}
 
 /// The result of checking a history.
 #[derive(Clone, Debug, Default)]
@@ -119,9 +128,9 @@ pub trait Subject: Clone + Send + Sync + 'static {
     /// The machine's [version](StateMachine::version) in the oldest binary of a run.
     const FIRST_VERSION: u32 = 0;
 
-    /// Overrides [`FIRST_VERSION`](Self::FIRST_VERSION), for a subject whose runs start at different versions.
-    fn first_version(&self) -> u32 {
-        Self::FIRST_VERSION
+    /// The machine's version in a binary that is this many upgrades newer than the oldest.
+    fn version(&self, upgrades: u32) -> u32 {
+        Self::FIRST_VERSION + upgrades
     }
 
     /// Creates the state machine of a starting process.
@@ -161,6 +170,12 @@ pub trait Subject: Clone + Send + Sync + 'static {
     /// A linearizable read that must succeed through every node of a healed cluster. It should cover much of the state.
     fn probe_read(&self, rng: &mut SplitMix, serials: &mut Serials) -> Option<Self::Op>;
 
+    /// Operations that run once, concurrently and through different nodes, after the cluster has recovered. The
+    /// checker can require that they make progress: for example, that a waiter gets a lock that is released.
+    fn final_ops(&self, _rng: &mut SplitMix, _serials: &mut Serials) -> Vec<Self::Op> {
+        Vec::new()
+    }
+
     /// Whether an operation may change the state.
     fn is_write(op: &Self::Op) -> bool;
 
@@ -191,14 +206,9 @@ pub trait Subject: Clone + Send + Sync + 'static {
     /// Checks the client history against the applied commands, in log order.
     fn judge(&self, history: &[Operation<Self::Op, Self::Outcome>], log: &Applied) -> CheckResult;
 
-    /// Like [`judge`](Self::judge), for a subject that also needs the machine's version at each command and tick.
-    fn check_with_versions(
-        &self,
-        history: &[Operation<Self::Op, Self::Outcome>],
-        log: &Applied,
-        _versions: &VersionsByIndex,
-    ) -> CheckResult {
-        self.judge(history, log)
+    /// Like [`judge`](Self::judge), for a subject that needs to know more about the log.
+    fn check_run(&self, history: &[Operation<Self::Op, Self::Outcome>], log: &RunLog) -> CheckResult {
+        self.judge(history, &log.applied)
     }
 }
 

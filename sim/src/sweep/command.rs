@@ -16,8 +16,8 @@ use super::record::{SweepError, SweepRecord, merge};
 use super::shard::Shard;
 use super::summary::{by_class, stats_text, table};
 use super::{SweepConfig, SweepSummary, run_sweep};
-use crate::api::Api;
 use crate::replay::describe;
+use crate::workload::{MIXED_RUNS, Preset, goals};
 
 /// The exit code for invalid usage, and for a failure of the simulator.
 const USAGE_EXIT: u8 = 2;
@@ -30,7 +30,7 @@ pub struct SweepArgs {
     seeds: Range<u64>,
     /// The client workload
     #[arg(long, value_enum, default_value_t)]
-    api: Api,
+    api: Preset,
     /// Number of threads
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=256))]
     jobs: u64,
@@ -158,7 +158,7 @@ fn merge_files(args: &MergeArgs) -> Result<ExitCode, SweepError> {
         println!("{} seeds between the first and the last did not run: the result is incomplete", merged.missing);
     }
     let failures = record.failures.iter().map(|failure| (failure.seed, failure.property.as_str()));
-    let verdict = verdict(failures, (Api::from_stats(&record.stats), record.seeds), &record.stats, true);
+    let verdict = verdict(failures, (Preset::Mixed, record.seeds), &record.stats, true);
     // Seeds that did not run cannot count as clean.
     Ok(if verdict == ExitCode::SUCCESS && merged.missing > 0 { ExitCode::from(3) } else { verdict })
 }
@@ -166,7 +166,7 @@ fn merge_files(args: &MergeArgs) -> Result<ExitCode, SweepError> {
 /// Prints the failures or the coverage gaps. The coverage of a shard is checked only when the shards are merged.
 fn verdict<'a>(
     failures: impl IntoIterator<Item = (u64, &'a str)>,
-    (api, seeds): (Api, u64),
+    (api, seeds): (Preset, u64),
     stats: &Stats,
     is_whole: bool,
 ) -> ExitCode {
@@ -183,7 +183,9 @@ fn verdict<'a>(
         println!("clean; `sim merge` checks the coverage of all shards together");
         return ExitCode::SUCCESS;
     }
-    let missing = missing(seeds, stats, &[api.coverage_min(), api.coverage_overrides()].concat());
+    // A preset leaves out most features on purpose.
+    let missing =
+        if stats.reached.get(MIXED_RUNS) == Some(&seeds) { missing(seeds, stats, &goals()) } else { Vec::new() };
     if !missing.is_empty() {
         println!("clean, but the sweep did not reach enough of these situations:\n{}", missing.join("\n"));
         return ExitCode::from(3);

@@ -25,14 +25,14 @@ pub use record::{MergedSweep, SeedFailure, SweepError, SweepRecord, merge};
 pub use shard::{SeedRange, Shard};
 pub use summary::{FailureClass, by_class, table};
 
-use crate::api::Api;
 use crate::run::{Report, run};
+use crate::workload::Preset;
 
 /// The parameters of a sweep.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SweepConfig {
     /// The client workload.
-    pub api: Api,
+    pub api: Preset,
     /// The seeds.
     pub seeds: Range<u64>,
     /// The shard that this sweep runs.
@@ -46,9 +46,9 @@ pub struct SweepConfig {
 }
 
 impl SweepConfig {
-    /// A sweep of all these seeds, with the REST workload.
+    /// A sweep of all these seeds, with the mixed workload.
     pub fn all(seeds: Range<u64>, jobs: u64) -> Self {
-        Self { api: Api::Rest, seeds, shard: Shard::ALL, jobs, time_max: None, fail_fast: false }
+        Self { api: Preset::Mixed, seeds, shard: Shard::ALL, jobs, time_max: None, fail_fast: false }
     }
 }
 
@@ -56,7 +56,7 @@ impl SweepConfig {
 #[derive(Debug, Default)]
 pub struct SweepSummary {
     /// The client workload.
-    pub api: Api,
+    pub api: Preset,
     /// How many seeds ran.
     pub seeds: u64,
     /// Exactly the shard's seeds below this one ran.

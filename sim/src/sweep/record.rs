@@ -9,8 +9,8 @@ use serde_json::{Map, Value, json};
 
 use super::shard::{SeedRange, Shard};
 use super::{SweepSummary, add};
-use crate::api::Api;
 use crate::run::run;
+use crate::workload::Preset;
 
 /// The version of the JSON format.
 const FORMAT: u64 = 1;
@@ -64,7 +64,7 @@ pub struct SweepRecord {
 }
 
 /// Identifies the code that a sweep runs: its version, and the trace hash of one seed.
-fn fingerprint(api: Api) -> (String, u64) {
+fn fingerprint(api: Preset) -> (String, u64) {
     (env!("CARGO_PKG_VERSION").to_owned(), run(&api.draw(0), 0).hash)
 }
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use quorate_sim::run::Stats;
 
-use crate::api::Api;
 use crate::replay::binary;
+use crate::workload::Preset;
 
 /// How many seeds of each class are printed.
 const FIRST_SEEDS: usize = 5;
@@ -38,7 +38,7 @@ pub fn by_class<'a>(failures: impl IntoIterator<Item = (u64, &'a str)>) -> Vec<F
 }
 
 /// The classes as a table, with the command that explains the first seed of each.
-pub fn table(classes: &[FailureClass], api: Api) -> String {
+pub fn table(classes: &[FailureClass], api: Preset) -> String {
     let longest = classes.iter().map(|class| class.property.chars().count()).max().unwrap_or(0);
     let wide = longest.max("violated property".len());
     let mut text = format!("{:<wide$}  {:>5}  {:<32}  explain\n", "violated property", "seeds", "the first");
@@ -86,7 +86,7 @@ mod tests {
         let classes = by_class([(9, "b"), (3, "a"), (1, "b"), (4, "c")]);
         let as_pairs: Vec<_> = classes.iter().map(|c| (c.property.as_str(), c.seeds.as_slice())).collect();
         assert_eq!(as_pairs, [("b", &[1, 9][..]), ("a", &[3]), ("c", &[4])]);
-        let text = table(&classes, Api::Rest);
+        let text = table(&classes, Preset::Mixed);
         assert_eq!(text.lines().count(), 4);
         let line = text.lines().nth(1).expect("b's");
         assert!(line.starts_with("b ") && line.contains("  1 9 ") && line.ends_with("-- explain 1"), "{line}");
@@ -94,7 +94,7 @@ mod tests {
 
     #[test]
     fn table_lists_only_the_first_seeds() {
-        let text = table(&by_class((0..100).map(|seed| (seed, "p"))), Api::Rest);
+        let text = table(&by_class((0..100).map(|seed| (seed, "p"))), Preset::Mixed);
         assert!(text.contains("100  0 1 2 3 4 "), "{text}");
     }
 }

@@ -1,7 +1,7 @@
 //! Liveness of a core: a quorum serves despite any fault of the other nodes, and a minority core is detected.
 use quorate_sim::plan::{Core, PermanentFault, RunPlan};
 use quorate_sim::property::CORE_LIVENESS;
-use sim::kv::run;
+use sim::run::run;
 
 fn plan(nodes: u32, members: &[u32], fault: PermanentFault) -> RunPlan {
     let others = (1..=nodes).filter(|node| !members.contains(node));

@@ -7,7 +7,7 @@ use quorate_sim::plan::Place::{Identity, Log, Store};
 use quorate_sim::scenario::AS_WRITTEN;
 use quorate_sim::scenario::NodeState::*;
 use quorate_sim::scenario::Step::{self, *};
-use sim::kv::play;
+use sim::run::play;
 
 /// Keeps one step per line, which rustfmt would not do in an array.
 macro_rules! scenario {

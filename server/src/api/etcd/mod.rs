@@ -36,7 +36,7 @@ use quorate::inside::Platform;
 use self::routes::GrpcRoutes;
 pub(crate) use self::status::panicked;
 use crate::config::ETCD_VERSION;
-use crate::service::{Budgets, Store};
+use crate::service::Store;
 
 const STORAGE_VERSION: &str = "3.6.0";
 
@@ -62,12 +62,6 @@ const STORAGE_VERSION: &str = "3.6.0";
 /// ```
 pub fn etcd<P: Platform>(node: Node<P>) -> Router {
     routes(Store::new(node))
-}
-
-/// Like [`etcd`], with custom memory budgets.
-#[doc(hidden)]
-pub fn etcd_with_budgets<P: Platform>(node: Node<P>, budgets: Budgets) -> Router {
-    routes(Store::with_budgets(node, budgets))
 }
 
 /// While `node` is the leader, admits the nodes for which etcd's `MemberAdd` has reserved an id. Runs until `node`

@@ -29,7 +29,7 @@ pub(crate) use replica_diff::REPLICAS_DIFFER;
 use crate::identities::{ConfigUpdate, Identities};
 use crate::platform::{Drive, FileClass, SimRuntime, global_now};
 use crate::property::{NO_INTRUDERS, ONE_IDENTITY, STEADY, WIPED_STAYS_OUT};
-use crate::subject::{self, Committed, Formatters, VersionsByIndex};
+use crate::subject::{self, Committed, Formatters, RunLog};
 use crate::trace::{Event, Trace, fold_bytes};
 use durable_log::DurableLog;
 use peer_knowledge::PeerKnowledge;
@@ -58,7 +58,9 @@ struct Oracles {
     commands: BTreeMap<u64, Committed>,
     /// The applied ticks, likewise.
     ticks: BTreeMap<u64, (LogId, Duration)>,
-    versions: VersionsByIndex,
+    versions: BTreeMap<u64, u32>,
+    /// When the first replica applied each command and tick.
+    applied_ns: BTreeMap<u64, u64>,
     /// The first violation, and when it was reported.
     violation: Option<(Violation, u64)>,
     stats: MonitorStats,
@@ -177,6 +179,7 @@ impl Oracles {
         self.on_quorum.observe_committed(at, index, id.term);
         self.stays.observe_applied(at, index);
         self.versions.entry(index).or_insert(version);
+        self.applied_ns.entry(index).or_insert_with(global_now);
         match command {
             Some(command) => _ = self.commands.entry(index).or_insert(Committed { at: id, time, command, response }),
             None => _ = self.ticks.entry(index).or_insert((id, time)),
@@ -263,14 +266,11 @@ impl RunMonitor {
     }
 
     /// What was applied so far.
-    pub fn all_applied(&self) -> subject::Applied {
+    pub fn run_log(&self) -> RunLog {
         let oracles = self.lock();
         let (commands, ticks) = (oracles.commands.values(), oracles.ticks.values());
-        subject::Applied { commands: commands.cloned().collect(), ticks: ticks.copied().collect() }
-    }
-
-    pub(crate) fn versions(&self) -> VersionsByIndex {
-        self.lock().versions.clone()
+        let applied = subject::Applied { commands: commands.cloned().collect(), ticks: ticks.copied().collect() };
+        RunLog { applied, versions: oracles.versions.clone(), applied_ns: oracles.applied_ns.clone() }
     }
 
     /// The index of the last tick that was applied.

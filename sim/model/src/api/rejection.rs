@@ -1,0 +1,37 @@
+//! The errors that follow from the state and the request. A retry in the same state gets the same error.
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Rejection {
+    // Keys and transactions.
+    EmptyKey,
+    KeyNotFound,
+    KeyTooLong,
+    ValueProvided,
+    LeaseProvided,
+    DuplicateKey,
+    Compacted,
+    FutureRevision,
+
+    // Leases.
+    LeaseNotFound,
+    LeaseExists,
+    TtlTooLarge,
+
+    // Locks and elections.
+
+    // Limits and alarms.
+    TooManyOps,
+    TooLarge,
+    TooMuchWork,
+    NoSpace,
+    Corrupt,
+
+    // Authentication and permissions.
+    Unauthenticated,
+    PermissionDenied,
+
+    // Members.
+
+    // A member runs a release that does not support the request.
+    UnsupportedVersion,
+}

@@ -1,0 +1,41 @@
+//! The committed log, in the model's terms.
+
+use std::time::Duration;
+
+use crate::api::{Rejection, Request};
+
+/// An applied entry. An entry that batches several requests appears once for each.
+#[derive(Clone, Debug)]
+pub struct Entry {
+    pub index: u64,
+    pub term: u64,
+    /// The cluster time.
+    pub time: Duration,
+    /// The machine version.
+    pub version: u32,
+    /// When the first replica applied it, in nanoseconds of the simulation.
+    pub applied_ns: u64,
+    pub command: Command,
+    pub observed: Observed,
+}
+
+#[derive(Clone, Debug)]
+pub enum Command {
+    /// A write, and the state machine's error, if any.
+    Request(Request, Option<Rejection>),
+    /// Binds the store to a cluster, and starts its history.
+    Init { cluster: u64 },
+    /// Time has passed: leases expire.
+    Tick,
+    /// It changes nothing that the model has: bookkeeping, a retry that got its cached response, or a write without
+    /// permission. The rules for calls decide whether its client's response is correct.
+    Nothing,
+}
+
+/// What the state machine under test reports after an entry. The model takes from it the decisions that the contract
+/// leaves to the store, such as when to compact, and checks their bounds.
+#[derive(Clone, Debug, Default)]
+pub struct Observed {
+    pub revision: i64,
+    pub compacted: i64,
+}

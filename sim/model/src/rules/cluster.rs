@@ -1,0 +1,17 @@
+//! TODO
+
+use quorate_check::history::Violation;
+
+use super::Run;
+use crate::coverage::{Coverage, Goal};
+
+pub(super) const GOALS: &[Goal] = &[];
+
+pub(super) fn check(_run: &Run<'_>, _coverage: &mut Coverage) -> Result<(), Violation> {
+    Ok(())
+}
+
+/// Whether a compound call, or the server itself, may have caused this step.
+pub(super) fn explains(_run: &Run<'_>, _step: usize) -> bool {
+    false
+}

@@ -1,0 +1,73 @@
+//! The properties of a run. Each module has their names, and the situations that the seeds must reach.
+
+mod auth;
+mod cluster;
+mod idempotency;
+mod kv;
+mod leases;
+mod limits;
+mod linearizability;
+mod locks;
+mod replay;
+mod retention;
+mod watches;
+
+use quorate_check::history::Violation;
+
+use crate::call::{Call, Outcome};
+use crate::coverage::{Coverage, Goal};
+use crate::log::Entry;
+use crate::timeline::Timeline;
+
+const DOCUMENTED: &str = "every response and error is a documented one";
+
+/// The goals of all rules.
+pub fn goals() -> Vec<Goal> {
+    [
+        auth::GOALS,
+        cluster::GOALS,
+        idempotency::GOALS,
+        kv::GOALS,
+        leases::GOALS,
+        limits::GOALS,
+        linearizability::GOALS,
+        locks::GOALS,
+        retention::GOALS,
+        watches::GOALS,
+    ]
+    .concat()
+}
+
+/// What the rules must know about the nodes and the faults of a run.
+#[derive(Clone, Debug, Default)]
+pub struct Environment {}
+
+/// A run whose log follows the model.
+pub struct Run<'a> {
+    pub timeline: &'a Timeline,
+    pub calls: &'a [Call],
+    pub environment: &'a Environment,
+}
+
+/// Checks a run. Returns the acknowledged writes whose entry is certain: the operation, and the log index.
+///
+/// # Errors
+/// The first violation, those of the log first.
+pub fn check(
+    log: &[Entry],
+    calls: &[Call],
+    environment: &Environment,
+    coverage: &mut Coverage,
+) -> Result<Vec<(usize, u64)>, Violation> {
+    let timeline = &replay::replay(log, coverage)?;
+    if let Some(call) = calls.iter().find(|call| matches!(call.outcome, Outcome::Unexpected(_))) {
+        return Err(call.violates(DOCUMENTED, "the client does not know this outcome"));
+    }
+    let run = Run { timeline, calls, environment };
+    let merged = idempotency::merge_attempts(&run, coverage)?;
+    let written = linearizability::check(&Run { calls: &merged, ..run }, coverage)?;
+    for rule in [kv::check, watches::check, leases::check, locks::check, auth::check, limits::check, cluster::check] {
+        rule(&run, coverage)?;
+    }
+    Ok(written)
+}

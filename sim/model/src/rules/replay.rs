@@ -1,0 +1,60 @@
+//! Replays the log on the model: the state machine must have rejected the same commands, and be at the same revision.
+
+use quorate_check::history::Violation;
+use quorate_check::log_order::FOLLOWS;
+
+use super::{leases, limits, retention};
+use crate::coverage::Coverage;
+use crate::log::{Command, Entry};
+use crate::state::auth::Caller;
+use crate::state::{Context, State};
+use crate::timeline::{Step, Timeline};
+
+pub(super) fn replay(log: &[Entry], coverage: &mut Coverage) -> Result<Timeline, Violation> {
+    let mut timeline = Timeline { steps: vec![Step::default()] };
+    for entry in log {
+        let context = Context { time: entry.time, version: entry.version, new_lease: leases::granted_by(entry) };
+        let step = |request, state| {
+            let Entry { index, term, applied_ns, .. } = *entry;
+            Step { index, term, applied_ns, context, request, state }
+        };
+        // The store enforces its retention before it applies the command.
+        if let Some(state) = retention::compact(&timeline, entry, coverage)? {
+            timeline.steps.push(step(None, state));
+        }
+        let state = apply(timeline.last(), &context, entry, coverage)?;
+        if state.mvcc.revision != entry.observed.revision {
+            let revisions = format!("{} instead of {}", entry.observed.revision, state.mvcc.revision);
+            return Err(deviates(entry, &format!("the revision is {revisions}")));
+        }
+        limits::check_entry(&state, entry, coverage)?;
+        let request = match &entry.command {
+            Command::Request(request, _) if state != *timeline.last() => Some(request.clone()),
+            _ => None,
+        };
+        timeline.steps.push(step(request, state));
+    }
+    Ok(timeline)
+}
+
+fn apply(state: &State, context: &Context, entry: &Entry, coverage: &mut Coverage) -> Result<State, Violation> {
+    let mut next = state.clone();
+    match &entry.command {
+        Command::Request(request, rejection) => {
+            let executed = state.execute(context, &Caller::Node, request);
+            let expected = executed.as_ref().err();
+            if expected != rejection.as_ref() {
+                return Err(deviates(entry, &format!("the model's error is {expected:?}")));
+            }
+            next = executed.map_or(next, |(_, next)| next);
+        }
+        Command::Init { cluster } => next.init(context, *cluster),
+        Command::Tick => leases::expire(&mut next, entry, coverage)?,
+        Command::Nothing => {}
+    }
+    Ok(next)
+}
+
+fn deviates(entry: &Entry, how: &str) -> Violation {
+    Violation::new(FOLLOWS, format!("at index {}, {how}: {:?}", entry.index, entry.command), [])
+}

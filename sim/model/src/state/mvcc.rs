@@ -1,0 +1,94 @@
+//! The keys at every revision.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use crate::api::kv::{Event, KeyValue};
+use crate::api::{ByteString, KeyRange};
+
+pub type Keys = BTreeMap<ByteString, KeyValue>;
+
+/// Compaction only moves `compacted`: the rules need all revisions.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Mvcc {
+    /// The current revision. During a write it includes that write's changes so far.
+    pub revision: i64,
+    /// The oldest readable revision.
+    pub compacted: i64,
+    /// The cluster to which the history belongs; `None` while the store keeps no history.
+    pub cluster: Option<u64>,
+    keys: Rc<Keys>,
+    /// The changes of the write in progress.
+    pending: Vec<Event>,
+    history: Rc<Vec<Rc<Revision>>>,
+}
+
+/// A revision that changed keys.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Revision {
+    pub number: i64,
+    pub events: Vec<Event>,
+    keys: Rc<Keys>,
+}
+
+impl Mvcc {
+    /// The current keys.
+    pub fn keys(&self) -> &Keys {
+        &self.keys
+    }
+
+    /// The keys at a revision, compacted or not.
+    pub fn keys_at(&self, revision: i64) -> &Keys {
+        static EMPTY: Keys = Keys::new();
+        if revision >= self.revision {
+            return &self.keys;
+        }
+        let count = self.history.partition_point(|it| it.number <= revision);
+        self.history[..count].last().map_or(&EMPTY, |it| &it.keys)
+    }
+
+    /// The current keys in a range.
+    pub fn range(&self, range: &KeyRange) -> impl Iterator<Item = &KeyValue> + use<'_> {
+        self.keys.range::<ByteString, _>(range.bounds()).map(|(_, kv)| kv)
+    }
+
+    /// The revisions from `first` on, compacted or not.
+    pub fn revisions_from(&self, first: i64) -> impl DoubleEndedIterator<Item = &Revision> {
+        self.history[self.history.partition_point(|it| it.number < first)..].iter().map(|it| &**it)
+    }
+
+    /// Returns the previous record.
+    pub(super) fn put(&mut self, key: &ByteString, value: ByteString, lease: i64) -> Option<KeyValue> {
+        let (mod_revision, previous) = (self.open_revision(), self.keys.get(key).cloned());
+        let (create_revision, version) =
+            previous.as_ref().map_or((mod_revision, 1), |it| (it.create_revision, it.version + 1));
+        let kv = KeyValue { key: key.clone(), value, create_revision, mod_revision, version, lease };
+        Rc::make_mut(&mut self.keys).insert(key.clone(), kv.clone());
+        self.pending.push(Event { key: key.clone(), revision: mod_revision, kv: Some(kv), prev_kv: previous.clone() });
+        previous
+    }
+
+    /// Deletes the keys that `selects` accepts, and returns their records.
+    pub(super) fn delete(&mut self, selects: impl Fn(&KeyValue) -> bool) -> Vec<KeyValue> {
+        let deleted: Vec<_> = self.keys.values().filter(|kv| selects(kv)).cloned().collect();
+        for kv in &deleted {
+            let revision = self.open_revision();
+            Rc::make_mut(&mut self.keys).remove(&kv.key);
+            self.pending.push(Event { key: kv.key.clone(), revision, kv: None, prev_kv: Some(kv.clone()) });
+        }
+        deleted
+    }
+
+    /// Ends a write: all of its changes have one revision.
+    pub(super) fn commit(&mut self) {
+        if !self.pending.is_empty() {
+            let (events, keys) = (std::mem::take(&mut self.pending), self.keys.clone());
+            Rc::make_mut(&mut self.history).push(Rc::new(Revision { number: self.revision, events, keys }));
+        }
+    }
+
+    fn open_revision(&mut self) -> i64 {
+        self.revision += i64::from(self.pending.is_empty());
+        self.revision
+    }
+}

@@ -1,0 +1,61 @@
+//! The errors of etcd's API. Clients compare both the code and the text.
+
+use model::api::Rejection;
+use model::call::Outcome;
+
+use crate::workload::client::exchange::Exchange;
+
+const INVALID_ARGUMENT: u64 = 3;
+const NOT_FOUND: u64 = 5;
+const RESOURCE_EXHAUSTED: u64 = 8;
+const FAILED_PRECONDITION: u64 = 9;
+const OUT_OF_RANGE: u64 = 11;
+const UNAVAILABLE: u64 = 14;
+const DATA_LOSS: u64 = 15;
+
+/// The code, and the start of the text after `etcdserver: `.
+const REJECTIONS: &[(u64, &str, Rejection)] = &[
+    // Keys and transactions.
+    (INVALID_ARGUMENT, "key is not provided", Rejection::EmptyKey),
+    (INVALID_ARGUMENT, "key not found", Rejection::KeyNotFound),
+    (INVALID_ARGUMENT, "key is too long", Rejection::KeyTooLong),
+    (INVALID_ARGUMENT, "value is provided", Rejection::ValueProvided),
+    (INVALID_ARGUMENT, "lease is provided", Rejection::LeaseProvided),
+    (INVALID_ARGUMENT, "duplicate key given in txn request", Rejection::DuplicateKey),
+    (OUT_OF_RANGE, "mvcc: required revision has been compacted", Rejection::Compacted),
+    (OUT_OF_RANGE, "mvcc: required revision is a future revision", Rejection::FutureRevision),
+    // Leases.
+    (NOT_FOUND, "requested lease not found", Rejection::LeaseNotFound),
+    (FAILED_PRECONDITION, "lease already exists", Rejection::LeaseExists),
+    (OUT_OF_RANGE, "too large lease TTL", Rejection::TtlTooLarge),
+    // Locks and elections.
+
+    // Limits and alarms.
+    (INVALID_ARGUMENT, "too many operations in txn request", Rejection::TooManyOps),
+    (INVALID_ARGUMENT, "request is too large", Rejection::TooLarge),
+    (INVALID_ARGUMENT, "transaction not applied: it exceeds the work budget", Rejection::TooMuchWork),
+    (DATA_LOSS, "corrupt cluster", Rejection::Corrupt),
+    // Authentication and permissions.
+
+    // Members.
+];
+
+/// After these errors a write was not applied, and never will be.
+const NOT_APPLIED: [&str; 3] = ["no leader", "leader changed", "server stopped"];
+
+pub(super) fn outcome_of(_exchange: &Exchange, code: u64, text: &str) -> Outcome {
+    let text = text.strip_prefix("etcdserver: ").unwrap_or(text);
+    if let Some((_, _, rejection)) =
+        REJECTIONS.iter().find(|(known, start, _)| *known == code && text.starts_with(start))
+    {
+        return Outcome::Rejected(*rejection);
+    }
+    match (code, text) {
+        (RESOURCE_EXHAUSTED, "mvcc: database space exceeded") => Outcome::DiskFull,
+        (RESOURCE_EXHAUSTED, "too many requests") => Outcome::NotApplied,
+        (UNAVAILABLE, _) if text.contains("runs an older version") => Outcome::Rejected(Rejection::UnsupportedVersion),
+        (UNAVAILABLE, _) if NOT_APPLIED.contains(&text) => Outcome::NotApplied,
+        (UNAVAILABLE, _) => Outcome::Unknown,
+        _ => Outcome::Unexpected(format!("code {code}: {text}")),
+    }
+}

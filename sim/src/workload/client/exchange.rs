@@ -1,0 +1,69 @@
+//! A call in progress, and the log in which it is recorded.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use axum::body::Body;
+use axum::http;
+use model::api::auth::Credential;
+use model::api::{Request, Response};
+use model::call::{Call, Outcome, Protocol};
+use quorate_sim::platform::global_now;
+use tower::ServiceExt;
+
+use crate::workload::server::Server;
+
+/// The calls of an operation, in the order in which they started.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct CallLog(Arc<Mutex<Vec<Call>>>);
+
+impl CallLog {
+    pub(crate) fn calls(&self) -> MutexGuard<'_, Vec<Call>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+pub(super) struct Exchange {
+    pub(super) server: Server,
+    pub(super) request: Request,
+    pub(super) protocol: Protocol,
+    credential: Credential,
+    idempotency_key: Option<String>,
+    log: CallLog,
+    index: usize,
+}
+
+impl Exchange {
+    pub(super) fn start(server: Server, log: CallLog, call: Call) -> Self {
+        let Call { request, protocol, credential, idempotency_key, .. } = call.clone();
+        let index = log.calls().len();
+        log.calls().push(call);
+        Self { server, request, protocol, credential, idempotency_key, log, index }
+    }
+
+    /// Sends an HTTP request with the call's credential and idempotency key.
+    pub(super) async fn http(&self, mut request: http::request::Builder, body: Body) -> http::Response<Body> {
+        match &self.credential {
+            Credential::None => {}
+        }
+        if let Some(key) = &self.idempotency_key {
+            request = request.header("idempotency-key", key);
+        }
+        let request = request.body(body).expect("a well-formed request");
+        self.server.router.clone().oneshot(request).await.expect("the router does not fail")
+    }
+
+    /// Records a message of a stream.
+    pub(super) fn receive(&self, message: Response) {
+        self.log.calls()[self.index].messages.push((global_now(), message));
+    }
+
+    pub(super) fn complete(&self, outcome: Outcome) -> Outcome {
+        let call = &mut self.log.calls()[self.index];
+        (call.outcome, call.completed_ns) = (outcome.clone(), global_now());
+        outcome
+    }
+
+    pub(super) fn call(&self) -> Call {
+        self.log.calls()[self.index].clone()
+    }
+}

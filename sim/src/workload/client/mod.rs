@@ -1,0 +1,93 @@
+//! Sends requests to a node's router, without a connection, and records them. The encodings are written from the
+//! manual and etcd's documentation, and share no code with the server.
+
+mod etcd;
+mod exchange;
+mod rest;
+
+use std::time::Duration;
+
+use model::api::Request;
+use model::api::auth::Credential;
+use model::call::{Call, Outcome, Protocol};
+use openraft_rt::AsyncRuntime;
+use quorate_sim::platform::{SimRuntime, global_now};
+
+pub(super) use self::exchange::CallLog;
+use self::exchange::Exchange;
+pub(super) use self::rest::probe;
+use super::server::Server;
+
+/// An operation makes no further call after this time: the simulator waits five seconds for all of it.
+const START_WITHIN_NS: u64 = 1_500_000_000;
+
+/// A client's connection to one node, for one operation.
+#[derive(Clone)]
+pub(super) struct Session {
+    pub(super) server: Server,
+    /// A request that this protocol cannot express takes another one.
+    pub(super) protocol: Protocol,
+    pub(super) credential: Credential,
+    /// Sent with REST writes.
+    pub(super) idempotency_key: Option<String>,
+    log: CallLog,
+    is_after_faults: bool,
+    started_ns: u64,
+}
+
+impl Session {
+    pub(super) fn new(server: Server, log: CallLog, is_after_faults: bool) -> Self {
+        let (protocol, credential, started_ns) = (Protocol::Rest, Credential::None, global_now());
+        Self { server, protocol, credential, idempotency_key: None, log, is_after_faults, started_ns }
+    }
+
+    /// Sends a request, and waits for its response or the end of its stream. If the operation has taken too long
+    /// already, nothing is sent, and the outcome is `Closed`.
+    pub(super) async fn send(&self, request: Request) -> Outcome {
+        let Some(exchange) = self.start(request) else { return Outcome::Closed };
+        exchange.complete(transmit(&exchange).await)
+    }
+
+    /// Like [`send`](Self::send), but disconnects after `timeout`. Also returns what a stream has delivered.
+    pub(super) async fn send_for(&self, request: Request, timeout: Duration) -> Option<Call> {
+        let exchange = self.start(request)?;
+        exchange.complete(SimRuntime::timeout(timeout, transmit(&exchange)).await.unwrap_or(Outcome::Closed));
+        Some(exchange.call())
+    }
+
+    fn start(&self, request: Request) -> Option<Exchange> {
+        if !self.is_after_faults && global_now() > self.started_ns + START_WITHIN_NS {
+            return None;
+        }
+        let protocol = match self.protocol {
+            Protocol::Rest if rest::supports(&request) => Protocol::Rest,
+            Protocol::Gateway if etcd::supports(&request, Protocol::Gateway) => Protocol::Gateway,
+            _ if etcd::supports(&request, Protocol::Grpc) => Protocol::Grpc,
+            _ => Protocol::Rest,
+        };
+        let node = &self.server.node;
+        let call = Call {
+            operation: 0,
+            protocol,
+            credential: self.credential.clone(),
+            idempotency_key: self.idempotency_key.clone().filter(|_| protocol == Protocol::Rest),
+            node: node.node_id().0,
+            node_index: node.store().applied().map_or(0, |applied| applied.index),
+            is_after_faults: self.is_after_faults,
+            sent_ns: global_now(),
+            completed_ns: u64::MAX,
+            outcome: Outcome::Unknown,
+            messages: Vec::new(),
+            request,
+        };
+        Some(Exchange::start(self.server.clone(), self.log.clone(), call))
+    }
+}
+
+async fn transmit(exchange: &Exchange) -> Outcome {
+    let response = match exchange.protocol {
+        Protocol::Rest => Box::pin(rest::send(exchange)).await,
+        Protocol::Grpc | Protocol::Gateway => Box::pin(etcd::send(exchange)).await,
+    };
+    response.map_or_else(|outcome| outcome, Outcome::Ok)
+}

@@ -1,0 +1,40 @@
+//! The problems (RFC 9457) of the REST API.
+
+use model::api::Rejection;
+use model::call::Outcome;
+use serde_json::Value;
+
+use crate::workload::client::exchange::Exchange;
+
+/// The status, the type, and a part of the detail if the type has several meanings.
+const REJECTIONS: &[(u64, &str, &str, Rejection)] = &[
+    // Keys and transactions.
+    (400, "invalid-key", "the key is empty", Rejection::EmptyKey),
+    // Leases.
+    (404, "lease-not-found", "", Rejection::LeaseNotFound),
+    // Locks and elections.
+
+    // Limits and alarms.
+    (507, "disk-full", "has reached its quota", Rejection::NoSpace),
+    // Authentication and permissions.
+
+    // Members.
+
+    // Versions.
+    (503, "not-ready", "runs an older version", Rejection::UnsupportedVersion),
+];
+
+pub(super) fn outcome_of(exchange: &Exchange, problem: &Value) -> Outcome {
+    let text = |name: &str| problem[name].as_str().unwrap_or_default();
+    let (status, kind) =
+        (problem["status"].as_u64().unwrap_or(0), text("type").trim_start_matches("urn:quorate:problem:"));
+    let known = REJECTIONS.iter().find(|it| (it.0, it.1) == (status, kind) && text("detail").contains(it.2));
+    match (known, status, text("outcome")) {
+        (Some((.., rejection)), _, "" | "not-applied") => Outcome::Rejected(*rejection),
+        (None, 507, "not-applied") => Outcome::DiskFull,
+        (None, 429 | 503 | 504, "not-applied") => Outcome::NotApplied,
+        (None, 503 | 504, "unknown") => Outcome::Unknown,
+        (None, 429 | 503 | 504, "") if !exchange.request.is_write() => Outcome::NotApplied,
+        _ => Outcome::Unexpected(problem.to_string()),
+    }
+}

@@ -1,0 +1,14 @@
+//! TODO
+
+use model::api::lease::{LeaseRequest, LeaseResponse};
+use model::call::Outcome;
+
+use crate::workload::client::exchange::Exchange;
+
+pub(super) fn supports(_request: &LeaseRequest) -> bool {
+    true
+}
+
+pub(super) async fn send(_exchange: &Exchange, _request: &LeaseRequest) -> Result<LeaseResponse, Outcome> {
+    Err(Outcome::NotApplied)
+}

@@ -1,0 +1,61 @@
+//! Translates the log of a run into the model's entries.
+//!
+//! The production types are destructured without `..`, so a field that is added to a request does not compile until
+//! the model has it.
+
+mod commands;
+mod observe;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use model::log::{Command, Entry};
+use quorate_check::history::Violation;
+use quorate_check::log_order::{FOLLOWS, NO_PHANTOM};
+use quorate_core::{Context, StateMachine};
+use quorate_kv::{Kv, KvResponse};
+use quorate_sim::subject::RunLog;
+
+/// The state machine under test runs once more, on a plain map, to report what no response shows. It must respond as
+/// it did on the nodes' stores.
+pub(super) fn decode(log: &RunLog) -> Result<Vec<Entry>, Violation> {
+    let commands =
+        log.applied.commands.iter().map(|command| (command.at.index, (command.at, command.time, Some(command))));
+    let ticks = log.applied.ticks.iter().map(|(at, time)| (at.index, (*at, *time, None)));
+    let (mut state, mut entries) = (BTreeMap::new(), Vec::new());
+    for (index, (at, time, committed)) in commands.chain(ticks).collect::<BTreeMap<_, _>>() {
+        let (version, applied_ns) = (log.versions[&index].min(Kv.version()), log.applied_ns[&index]);
+        let context = Context::new(at).at(time).as_version(version);
+        let commands = match committed {
+            Some(committed) if Kv.apply(&context, &committed.command, &mut state) != committed.response => {
+                let what =
+                    format!("{} at {at} has another response on a plain map", describe_command(&committed.command));
+                return Err(Violation::new(FOLLOWS, what, []));
+            }
+            Some(committed) => commands::decode(&committed.command, &committed.response).ok_or_else(|| {
+                Violation::new(NO_PHANTOM, format!("no client sends the command at {at}: {:?}", committed.command), [])
+            })?,
+            None => {
+                Kv.on_deadline(&context, &mut state);
+                vec![Command::Tick]
+            }
+        };
+        let observed = observe::observe(&state, committed.is_none());
+        let entry =
+            |command| Entry { index, term: at.term, time, version, applied_ns, command, observed: observed.clone() };
+        entries.extend(commands.into_iter().map(entry));
+    }
+    Ok(entries)
+}
+
+pub(super) fn describe_command(command: &Bytes) -> String {
+    format!("a command of {} B", command.len())
+}
+
+pub(super) fn describe_response(response: &Bytes) -> String {
+    match KvResponse::decode(response) {
+        Ok(KvResponse { revision, outcome: Ok(_) }) => format!("revision {revision}"),
+        Ok(KvResponse { revision, outcome: Err(error) }) => format!("{error}, at revision {revision}"),
+        Err(_) => format!("a response of {} B", response.len()),
+    }
+}

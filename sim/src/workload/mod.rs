@@ -1,0 +1,182 @@
+//! The clients of Quorate's server. They call the production router, and the [`model`] judges what they get.
+//!
+//! ```text
+//! seed ─► features ─► tasks ─► client ─► server ─► node
+//!                                │ calls              │ the log
+//!                                ▼                    ▼
+//!                           model::rules ◄────────── log
+//! ```
+
+mod client;
+mod features;
+mod log;
+mod op;
+mod preset;
+mod server;
+mod tasks;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use model::call::Call;
+use model::coverage::{Coverage, Goal};
+use quorate::{Health, Node, Work};
+use quorate_check::history::Operation;
+use quorate_core::StateMachine;
+use quorate_sim::SplitMix;
+use quorate_sim::cost::{ApplyCall, Costs};
+use quorate_sim::plan::{RunPlan, Workload};
+use quorate_sim::platform::SimPlatform;
+use quorate_sim::subject::{Applied, CheckResult, OpResponse, OpStatus, RunLog, Serials, Subject};
+
+use self::features::Features;
+use self::op::{Op, OpResult};
+pub use self::preset::Preset;
+use self::server::Server;
+use self::tasks::{Draw, Memory};
+
+/// Counts the runs that draw their features. Only sweeps of those must reach the [`goals`].
+pub const MIXED_RUNS: &str = "runs of the mixed workload";
+
+/// The situations that a sweep of the mixed workload must reach.
+pub fn goals() -> Vec<Goal> {
+    model::rules::goals()
+}
+
+/// The server as a [`Subject`], for the runs of one plan.
+#[derive(Clone, Debug)]
+pub struct ServerSubject(Arc<Setup>);
+
+/// What clients, servers and rules know of a plan.
+#[derive(Debug)]
+struct Setup {
+    plan: RunPlan,
+    features: Features,
+}
+
+impl ServerSubject {
+    /// # Panics
+    /// If the plan has an unknown feature. [`Preset::load`] rejects such a plan.
+    pub fn of(plan: &RunPlan) -> Self {
+        let features = preset::features_of(plan).unwrap_or_else(|error| panic!("{error}"));
+        Self(Arc::new(Setup { plan: plan.clone(), features }))
+    }
+
+    /// Draws an operation without a client's memory.
+    fn draw_with<T>(&self, rng: &mut SplitMix, serials: &mut Serials, draw: fn(&mut Draw<'_>) -> T) -> T {
+        let (memory, workload) = (&Memory::default(), &self.0.plan.workload);
+        draw(&mut Draw::new(&self.0.features, workload, memory, rng, (serials.client, serials.take())))
+    }
+}
+
+impl Subject for ServerSubject {
+    type Service = Server;
+    type Op = Op;
+    type Outcome = OpResult;
+    type Memory = Memory;
+
+    const NOT_APPLIED: OpResult = OpResult::NOT_APPLIED;
+
+    /// An upgrade goes from a release directly to today's version. Later ones change only the number.
+    fn version(&self, upgrades: u32) -> u32 {
+        let newest = quorate_kv::Kv.version();
+        match self.0.features.first_version {
+            Some(first) if upgrades == 0 => first,
+            Some(_) => newest + upgrades - 1,
+            None => newest + upgrades,
+        }
+    }
+
+    fn machine(&self) -> Arc<dyn StateMachine> {
+        Arc::new(quorate_kv::Kv)
+    }
+
+    fn costs(&self) -> Costs {
+        server::costs(&self.0.features)
+    }
+
+    fn work_max(&self, call: &ApplyCall<'_>) -> Work {
+        server::work_max(call)
+    }
+
+    fn serve(&self, node: &Node<SimPlatform>) -> Server {
+        Server::new(node.clone(), self.0.clone())
+    }
+
+    /// Only numbers the operation. Its task depends on the client's memory, so `hang` draws it.
+    fn draw(&self, _workload: &Workload, _rng: &mut SplitMix, serials: &mut Serials) -> Op {
+        Op::empty((serials.client, serials.take()))
+    }
+
+    fn hang(&self, op: Op, memory: &Memory, workload: &Workload, rng: &mut SplitMix) -> Op {
+        Op::new(op.id, Draw::new(&self.0.features, workload, memory, rng, op.id).operation())
+    }
+
+    fn remember(&self, memory: &mut Memory, op: &Op, _outcome: &OpResult) {
+        op.log.calls().iter().for_each(|call| memory.remember(call));
+    }
+
+    fn again(&self, op: Op, _workload: &Workload, _serials: &mut Serials) -> Op {
+        Op::new(op.id, op.task)
+    }
+
+    fn probe_write(&self, rng: &mut SplitMix, serials: &mut Serials) -> Op {
+        self.draw_with(rng, serials, |draw| Op::new(draw.id, draw.probe_write()))
+    }
+
+    fn probe_read(&self, rng: &mut SplitMix, serials: &mut Serials) -> Option<Op> {
+        Some(self.draw_with(rng, serials, |draw| Op::new(draw.id, draw.probe_read())))
+    }
+
+    fn final_ops(&self, rng: &mut SplitMix, serials: &mut Serials) -> Vec<Op> {
+        self.draw_with(rng, serials, |draw| {
+            let id = draw.id;
+            draw.final_tasks().into_iter().map(|task| Op { is_after_faults: true, ..Op::new(id, task) }).collect()
+        })
+    }
+
+    fn is_write(op: &Op) -> bool {
+        op.task.may_write()
+    }
+
+    fn fate(outcome: &OpResult) -> OpStatus {
+        outcome.status
+    }
+
+    async fn ask(server: Server, op: Op) -> OpResponse<OpResult> {
+        op.execute(server).await
+    }
+
+    async fn probe(server: Server) -> Option<Health> {
+        client::probe(&server).await
+    }
+
+    fn command_in_words(command: &Bytes) -> String {
+        log::describe_command(command)
+    }
+
+    fn response_in_words(response: &Bytes) -> String {
+        log::describe_response(response)
+    }
+
+    fn revision(outcome: &OpResult) -> Option<u64> {
+        outcome.revision
+    }
+
+    fn judge(&self, _history: &[Operation<Op, OpResult>], _log: &Applied) -> CheckResult {
+        unreachable!("the simulator calls check_run")
+    }
+
+    fn check_run(&self, history: &[Operation<Op, OpResult>], log: &RunLog) -> CheckResult {
+        let mut calls = Vec::new();
+        for (operation, Operation { op, .. }) in history.iter().enumerate() {
+            calls.extend(op.log.calls().iter().map(|call| Call { operation, ..call.clone() }));
+        }
+        let mut coverage = Coverage::default();
+        coverage.0.insert(MIXED_RUNS, self.0.plan.workload.api.starts_with("mixed").into());
+        let environment = server::environment(&self.0);
+        let checked = log::decode(log).and_then(|log| model::rules::check(&log, &calls, &environment, &mut coverage));
+        let written = checked.as_ref().cloned().unwrap_or_default();
+        CheckResult { violation: checked.err(), reached: coverage.0, written }
+    }
+}

@@ -1,0 +1,110 @@
+//! An operation in a run's history: a task, and the calls that it has made.
+
+use std::fmt::{self, Write as _};
+
+use model::api::Response;
+use model::api::kv::KvResponse;
+use model::call::{Call, Outcome};
+use quorate_sim::subject::{OpResponse, OpStatus};
+
+use super::client::{CallLog, Session};
+use super::server::Server;
+use super::tasks::{OpId, Task};
+
+/// Longer descriptions are cut.
+const TEXT_BYTES_MAX: usize = 600;
+
+#[derive(Clone, Debug)]
+pub struct Op {
+    pub(super) id: OpId,
+    pub(super) task: Task,
+    pub(super) is_after_faults: bool,
+    /// Filled during the operation, so that a response counts even if the client or the node crashes afterwards.
+    pub(super) log: CallLog,
+}
+
+/// What the calls of an operation amount to.
+#[derive(Clone, Debug)]
+pub struct OpResult {
+    pub(super) status: OpStatus,
+    /// The revision of its last write of keys.
+    pub(super) revision: Option<u64>,
+    text: String,
+}
+
+impl Op {
+    pub(super) fn new(id: OpId, task: Task) -> Self {
+        Self { id, task, is_after_faults: false, log: CallLog::default() }
+    }
+
+    pub(super) fn empty(id: OpId) -> Self {
+        Self::new(id, Task::Sequence(Vec::new()))
+    }
+
+    /// Runs in the node's process.
+    pub(super) async fn execute(self, server: Server) -> OpResponse<OpResult> {
+        server.start_tasks();
+        self.task.run(&Session::new(server, self.log.clone(), self.is_after_faults)).await;
+        let calls = self.log.calls();
+        let has = |outcome: Outcome| calls.iter().any(|call| call.outcome == outcome);
+        let status = match () {
+            () if calls.iter().any(|call| call.outcome == Outcome::Unknown && call.request.is_write()) => {
+                OpStatus::Unknown
+            }
+            () if has(Outcome::Unknown) || has(Outcome::NotApplied) || has(Outcome::DiskFull) => OpStatus::NotApplied,
+            () => OpStatus::Done,
+        };
+        let text = abbreviated(&calls.iter().map(|call| &call.outcome).collect::<Vec<_>>());
+        let outcome = OpResult { status, revision: calls.iter().rev().find_map(written_revision), text };
+        OpResponse { outcome, disk_full: has(Outcome::DiskFull) }
+    }
+}
+
+fn written_revision(call: &Call) -> Option<u64> {
+    match call.response()? {
+        Response::Kv(KvResponse::Put { revision, .. } | KvResponse::Delete { revision, .. }) => {
+            Some(revision.unsigned_abs())
+        }
+        _ => None,
+    }
+}
+
+/// Formats a value, and stops early: a response can have hundreds of keys.
+fn abbreviated(value: &impl fmt::Debug) -> String {
+    struct Bounded(String);
+
+    impl fmt::Write for Bounded {
+        fn write_str(&mut self, text: &str) -> fmt::Result {
+            self.0.push_str(text);
+            if self.0.len() < TEXT_BYTES_MAX { Ok(()) } else { Err(fmt::Error) }
+        }
+    }
+
+    let mut text = Bounded(String::new());
+    if write!(text, "{value:?}").is_err() {
+        text.0.push('…');
+    }
+    text.0
+}
+
+impl OpResult {
+    pub(super) const NOT_APPLIED: Self = Self { status: OpStatus::NotApplied, revision: None, text: String::new() };
+}
+
+impl Default for OpResult {
+    fn default() -> Self {
+        Self { status: OpStatus::Unknown, ..Self::NOT_APPLIED }
+    }
+}
+
+impl fmt::Display for Op {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&abbreviated(&self.task))
+    }
+}
+
+impl fmt::Display for OpResult {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.text.is_empty() { write!(f, "{:?}", self.status) } else { f.write_str(&self.text) }
+    }
+}

@@ -1,0 +1,88 @@
+//! Named sets of features (`--api`).
+
+use clap::ValueEnum;
+use quorate_sim::plan::{PlanError, RunPlan};
+
+use super::features::{Feature, Features, name_of};
+use super::tasks;
+
+/// Which features the clients of a seed use.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum Preset {
+    /// Each seed draws its features.
+    #[default]
+    Mixed,
+    /// Documents and backups, through the REST API.
+    Rest,
+    /// etcd's KV, watch and lease services.
+    Etcd,
+    /// etcd's locks, elections, members, alarms and hashes, through the JSON gateway.
+    Services,
+    /// REST writes that are retried under an `Idempotency-Key`.
+    Retries,
+    /// Both APIs, with authentication and changing permissions.
+    Rights,
+    /// etcd's API, with large requests, small budgets, and work that takes time.
+    Cost,
+}
+
+impl Preset {
+    fn features(self) -> &'static [Feature] {
+        use Feature::*;
+        match self {
+            Self::Mixed => &[],
+            Self::Rest => &[Rest, Backups],
+            Self::Etcd => &[Grpc, Transactions, History, Watches, Leases],
+            Self::Services => &[Gateway, History, Locks, Elections, Quota, Members, Maintenance],
+            Self::Retries => &[Rest, Leases, Idempotency],
+            Self::Rights => &[Rest, Grpc, Transactions, History, Watches, Leases, Users],
+            Self::Cost => &[Grpc, Bulk],
+        }
+    }
+
+    /// The arguments that follow a seed on the command line.
+    pub fn flag(self) -> String {
+        if self == Self::Mixed { String::new() } else { format!(" --api {}", name_of(&self)) }
+    }
+
+    /// The plan of a seed.
+    pub fn draw(self, seed: u64) -> RunPlan {
+        let mut plan = RunPlan::draw(seed);
+        let drawn = if self == Self::Mixed { Features::draw(&plan) } else { Features::of_version(&plan) };
+        plan.workload.api = format!("{}{drawn}", name_of(&self));
+        if let Ok(features) = features_of(&plan) {
+            tasks::adapt(&mut plan, &features);
+        }
+        plan
+    }
+
+    /// The plan of a seed, or of a file, which names its own features.
+    ///
+    /// # Errors
+    /// The plan cannot be loaded.
+    pub fn load(self, target: &str) -> Result<RunPlan, PlanError> {
+        match target.parse() {
+            Ok(seed) => Ok(self.draw(seed)),
+            Err(_) => RunPlan::load(target).and_then(|plan| features_of(&plan).map(|_| plan)),
+        }
+    }
+}
+
+/// A plan that names no preset has `rest`.
+pub(super) fn features_of(plan: &RunPlan) -> Result<Features, PlanError> {
+    let mut words = plan.workload.api.split_whitespace();
+    let name = words.next().unwrap_or("rest");
+    let preset = Preset::from_str(name, false).map_err(|_| name);
+    preset.and_then(|preset| Features::parse(preset.features(), words)).map_err(|word| PlanError::Field {
+        field: "workload.api".to_owned(),
+        what: format!(
+            "{word:?} is not known: write a preset ({}), then any features ({}) and version=N",
+            names::<Preset>(),
+            names::<Feature>()
+        ),
+    })
+}
+
+fn names<T: ValueEnum>() -> String {
+    T::value_variants().iter().map(name_of).collect::<Vec<_>>().join(", ")
+}

@@ -1,0 +1,184 @@
+//! What clients do. Each module draws the tasks of some features, from what its client remembers of earlier calls.
+
+mod auth;
+mod bulk;
+mod cluster;
+mod draw;
+mod idempotency;
+mod kv;
+mod lease;
+mod lock;
+mod settings;
+mod watch;
+
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, join_all};
+use model::api::Request;
+use model::call::{Call, Protocol};
+use openraft_rt::AsyncRuntime;
+use quorate_sim::plan::RunPlan;
+use quorate_sim::platform::SimRuntime;
+
+pub(super) use self::draw::{Draw, OpId};
+use super::client::Session;
+use super::features::{Feature, Features};
+
+/// Calls to one node. A flow is a task whose later calls depend on the responses to its earlier ones.
+#[derive(Clone, Debug)]
+pub(super) enum Task {
+    Send(Request),
+    /// Sends a request, and disconnects after this many milliseconds.
+    SendFor(Request, u64),
+    Sleep {
+        ms: u64,
+    },
+    Sequence(Vec<Task>),
+    Concurrent(Vec<Task>),
+    By(Protocol, Box<Task>),
+    Kv(kv::Flow),
+    Watch(watch::Flow),
+    Lease(lease::Flow),
+    Lock(lock::Flow),
+    Auth(auth::Flow),
+    Idempotency(idempotency::Flow),
+    Cluster(cluster::Flow),
+}
+
+impl Task {
+    pub(super) fn run<'a>(&'a self, session: &'a Session) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            match self {
+                Self::Send(request) => drop(session.send(request.clone()).await),
+                Self::SendFor(request, ms) => drop(session.send_for(request.clone(), Duration::from_millis(*ms)).await),
+                Self::Sleep { ms } => SimRuntime::sleep(Duration::from_millis(*ms)).await,
+                Self::Sequence(tasks) => {
+                    for task in tasks {
+                        task.run(session).await;
+                    }
+                }
+                Self::Concurrent(tasks) => drop(join_all(tasks.iter().map(|task| task.run(session))).await),
+                Self::By(protocol, task) => {
+                    let mut session = session.clone();
+                    session.protocol = *protocol;
+                    task.run(&session).await;
+                }
+                Self::Kv(flow) => flow.run(session).await,
+                Self::Watch(flow) => flow.run(session).await,
+                Self::Lease(flow) => flow.run(session).await,
+                Self::Lock(flow) => flow.run(session).await,
+                Self::Auth(flow) => flow.run(session).await,
+                Self::Idempotency(flow) => flow.run(session).await,
+                Self::Cluster(flow) => flow.run(session).await,
+            }
+        })
+    }
+
+    pub(super) fn may_write(&self) -> bool {
+        match self {
+            Self::Send(request) | Self::SendFor(request, _) => request.is_write(),
+            Self::Sleep { .. } => false,
+            Self::Sequence(tasks) | Self::Concurrent(tasks) => tasks.iter().any(Self::may_write),
+            Self::By(_, task) => task.may_write(),
+            Self::Kv(flow) => flow.may_write(),
+            Self::Watch(flow) => flow.may_write(),
+            Self::Lease(flow) => flow.may_write(),
+            Self::Lock(flow) => flow.may_write(),
+            Self::Auth(flow) => flow.may_write(),
+            Self::Idempotency(flow) => flow.may_write(),
+            Self::Cluster(flow) => flow.may_write(),
+        }
+    }
+}
+
+/// What a client remembers of its calls.
+#[derive(Debug, Default)]
+pub struct Memory {
+    kv: kv::Memory,
+    watch: watch::Memory,
+    lease: lease::Memory,
+    lock: lock::Memory,
+    auth: auth::Memory,
+    idempotency: idempotency::Memory,
+    settings: settings::Memory,
+    cluster: cluster::Memory,
+    bulk: bulk::Memory,
+}
+
+impl Memory {
+    pub(super) fn remember(&mut self, call: &Call) {
+        self.kv.remember(call);
+        self.watch.remember(call);
+        self.lease.remember(call);
+        self.lock.remember(call);
+        self.auth.remember(call);
+        self.idempotency.remember(call);
+        self.settings.remember(call);
+        self.cluster.remember(call);
+        self.bulk.remember(call);
+    }
+}
+
+/// Draws a task for the current protocol; `None` if it has none to offer now.
+type DrawTask = fn(&mut Draw<'_>) -> Option<Task>;
+
+/// The tasks of each feature, and their weight.
+const TASKS: [(Feature, u64, DrawTask); 12] = [
+    (Feature::Transactions, 25, kv::draw_txn),
+    (Feature::History, 12, kv::draw_history),
+    (Feature::Watches, 15, watch::draw),
+    (Feature::Leases, 15, lease::draw),
+    (Feature::Locks, 15, lock::draw_lock),
+    (Feature::Elections, 15, lock::draw_election),
+    (Feature::Users, 20, auth::draw),
+    (Feature::Quota, 6, settings::draw),
+    (Feature::Members, 10, cluster::draw_members),
+    (Feature::Backups, 3, cluster::draw_backup),
+    (Feature::Maintenance, 8, cluster::draw_maintenance),
+    (Feature::Bulk, 200, bulk::draw),
+];
+/// The weight of plain reads and writes.
+const PLAIN_WEIGHT: u64 = 40;
+
+impl Draw<'_> {
+    /// The task of a client's next operation.
+    pub(super) fn operation(&mut self) -> Task {
+        let task = self.any_task();
+        let task = idempotency::wrap(self, task);
+        Task::By(self.protocol, auth::with_credential(self, task).into())
+    }
+
+    /// A task of one of the enabled features.
+    fn any_task(&mut self) -> Task {
+        let features = self.features;
+        let enabled = || TASKS.iter().filter(|(feature, ..)| features.has(*feature));
+        let mut rest = self.rng.below(PLAIN_WEIGHT + enabled().map(|(_, weight, _)| weight).sum::<u64>());
+        let chosen = enabled().find(|(_, weight, _)| rest.checked_sub(*weight).map(|less| rest = less).is_none());
+        chosen.and_then(|(.., draw)| draw(self)).unwrap_or_else(|| kv::draw_plain(self))
+    }
+
+    /// A write that goes through the log, whatever the version, the users and the quota are.
+    pub(super) fn probe_write(&mut self) -> Task {
+        let task = kv::probe_write(self);
+        auth::as_root(self, task)
+    }
+
+    /// A linearizable read of all keys, likewise.
+    pub(super) fn probe_read(&mut self) -> Task {
+        let task = kv::probe_read(self);
+        auth::as_root(self, task)
+    }
+
+    /// The tasks that run concurrently, each at another node, after the cluster has recovered. They test liveness.
+    pub(super) fn final_tasks(&mut self) -> Vec<Task> {
+        let tasks = [watch::final_tasks, lock::final_tasks, cluster::final_tasks].map(|draw| draw(self));
+        tasks.into_iter().flatten().map(|task| Task::By(self.protocol, auth::as_root(self, task).into())).collect()
+    }
+}
+
+/// Adapts a drawn plan to its features.
+pub(super) fn adapt(plan: &mut RunPlan, features: &Features) {
+    if features.has(Feature::Bulk) {
+        bulk::adapt(plan);
+    }
+}
