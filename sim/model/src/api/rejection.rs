@@ -18,6 +18,10 @@ pub enum Rejection {
     TtlTooLarge,
 
     // Locks and elections.
+    /// The entry has left the queue: it was deleted, or its lease has ended.
+    NotInQueue,
+    NoElectionLeader,
+    NoLeaderKey,
 
     // Limits and alarms.
     TooManyOps,

@@ -4,7 +4,7 @@ pub mod auth;
 pub mod cluster;
 mod kv;
 pub mod leases;
-mod locks;
+pub(crate) mod locks;
 pub mod mvcc;
 pub mod settings;
 
@@ -51,7 +51,7 @@ impl State {
         let response = match request {
             Request::Kv(request) => Response::Kv(next.execute_kv(context, request)?),
             Request::Lease(request) => Response::Lease(next.execute_lease(context, caller, request)?),
-            Request::Lock(request) => Response::Lock(next.execute_lock(context, request)?),
+            Request::Lock(request) => Response::Lock(next.execute_lock(context, caller, request)?),
             Request::Auth(request) => Response::Auth(next.execute_auth(context, caller, request)?),
             Request::Settings(request) => Response::Settings(next.execute_settings(context, request)?),
             Request::Cluster(request) => Response::Cluster(next.execute_cluster(context, request)?),
