@@ -25,6 +25,8 @@ pub enum Command {
     Request(Request, Option<Rejection>),
     /// Binds the store to a cluster, and starts its history.
     Init { cluster: u64 },
+    /// Replaces the member registry.
+    SetMembers(crate::state::cluster::Cluster),
     /// Time has passed: leases expire.
     Tick,
     /// It changes nothing that the model has: bookkeeping, a retry that got its cached response, or a write without

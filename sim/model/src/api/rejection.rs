@@ -35,6 +35,20 @@ pub enum Rejection {
     PermissionDenied,
 
     // Members.
+    BadUrls,
+    PeerUrlExists,
+    MemberNotFound,
+    TooManyLearners,
+    NotLearner,
+    LearnerNotReady,
+    NotLeader,
+    BadTransferee,
+    WouldLoseQuorum,
+    /// The change conflicts with the configuration, or with another change in progress.
+    MemberConflict,
+    /// The node that is to be added, or to lead, does not respond.
+    NodeUnreachable,
+    NoDowngrade,
 
     // A member runs a release that does not support the request.
     UnsupportedVersion,

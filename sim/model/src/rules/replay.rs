@@ -49,6 +49,7 @@ fn apply(state: &State, context: &Context, entry: &Entry, coverage: &mut Coverag
             next = executed.map_or(next, |(_, next)| next);
         }
         Command::Init { cluster } => next.init(context, *cluster),
+        Command::SetMembers(cluster) => next.cluster = cluster.clone(),
         Command::Tick => leases::expire(&mut next, entry, coverage)?,
         Command::Nothing => {}
     }
