@@ -19,8 +19,10 @@ pub struct StoreOptions {
     pub learners_max: usize,
     /// Whether membership changes that endanger the quorum are rejected.
     pub strict_reconfig: bool,
-    /// While leading, this node compacts all but this many revisions every five minutes.
+    /// While leading, this node compacts all but this many revisions periodically.
     pub revision_retention: Option<u64>,
+    /// The period of that compaction.
+    pub compaction_interval: Duration,
     /// A token expires at a node once it is this old and has not been used there for this long.
     pub token_ttl: Duration,
     /// The settings for a cluster that has none yet.
@@ -92,6 +94,7 @@ impl Default for StoreOptions {
             learners_max: 1,
             strict_reconfig: true,
             revision_retention: None,
+            compaction_interval: Duration::from_secs(300),
             token_ttl: Duration::from_secs(300),
             initial: None,
             budgets: Budgets::default(),

@@ -16,6 +16,7 @@
 pub mod api;
 pub mod call;
 pub mod coverage;
+pub mod environment;
 pub mod log;
 mod matching;
 pub mod rules;

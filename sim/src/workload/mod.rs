@@ -7,10 +7,12 @@
 //!                           model::rules ◄────────── log
 //! ```
 
+mod budgets;
 mod client;
 mod features;
 mod log;
 mod op;
+mod options;
 mod preset;
 mod server;
 mod tasks;
@@ -29,7 +31,7 @@ use quorate_sim::plan::{RunPlan, Workload};
 use quorate_sim::platform::SimPlatform;
 use quorate_sim::subject::{Applied, CheckResult, OpResponse, OpStatus, RunLog, Serials, Subject};
 
-use self::features::Features;
+use self::features::{Feature, Features};
 use self::op::{Op, OpResult};
 pub use self::preset::Preset;
 use self::server::Server;
@@ -92,11 +94,11 @@ impl Subject for ServerSubject {
     }
 
     fn costs(&self) -> Costs {
-        server::costs(&self.0.features)
+        if self.0.features.has(Feature::Bulk) { budgets::costs() } else { Costs::default() }
     }
 
     fn work_max(&self, call: &ApplyCall<'_>) -> Work {
-        server::work_max(call)
+        if self.0.features.has(Feature::Bulk) { budgets::work_max(call) } else { Work::UNLIMITED }
     }
 
     fn serve(&self, node: &Node<SimPlatform>) -> Server {
@@ -174,7 +176,7 @@ impl Subject for ServerSubject {
         }
         let mut coverage = Coverage::default();
         coverage.0.insert(MIXED_RUNS, self.0.plan.workload.api.starts_with("mixed").into());
-        let environment = server::environment(&self.0);
+        let environment = options::environment(&self.0, calls.iter().map(|call| call.node));
         let checked = log::decode(log).and_then(|log| model::rules::check(&log, &calls, &environment, &mut coverage));
         let written = checked.as_ref().cloned().unwrap_or_default();
         CheckResult { violation: checked.err(), reached: coverage.0, written }

@@ -13,8 +13,6 @@ use quorate_kv::auth::AuthCommand;
 use crate::service::{MemberTable, Result, Store};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// As in etcd.
-const COMPACTION_INTERVAL: Duration = Duration::from_secs(300);
 /// A new leader loses the time that no command has recorded, so each election can extend a token by this much.
 const CLOCK_TICK_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -77,7 +75,7 @@ impl<P: Platform> Store<P> {
     async fn run_compactor(&self) {
         let Some(retained) = self.options.revision_retention else { return std::future::pending().await };
         loop {
-            P::Runtime::sleep(COMPACTION_INTERVAL).await;
+            P::Runtime::sleep(self.options.compaction_interval).await;
             if self.node.leadership().current().is_local
                 && let Ok(history) = self.history().await
                 && history.oldest.is_some_and(|begins| history.revision.saturating_sub(retained) > begins)

@@ -16,6 +16,7 @@ use quorate_check::history::Violation;
 
 use crate::call::{Call, Outcome};
 use crate::coverage::{Coverage, Goal};
+pub use crate::environment::Environment;
 use crate::log::Entry;
 use crate::timeline::Timeline;
 
@@ -37,10 +38,6 @@ pub fn goals() -> Vec<Goal> {
     ]
     .concat()
 }
-
-/// What the rules must know about the nodes and the faults of a run.
-#[derive(Clone, Debug, Default)]
-pub struct Environment {}
 
 /// A run whose log follows the model.
 pub struct Run<'a> {

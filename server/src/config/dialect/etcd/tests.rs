@@ -126,6 +126,7 @@ fn store_flags_map_to_options() {
         strict_reconfig: false,
         token_ttl: Duration::from_secs(300),
         revision_retention: None,
+        compaction_interval: Duration::from_secs(300),
         initial: Some(InitialSettings {
             retention: Retention { seconds: 7200, bytes: 0 },
             quota_bytes: 0,

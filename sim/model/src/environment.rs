@@ -1,0 +1,57 @@
+//! What the rules must know about the nodes of a run.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::api::settings::{Limits, Retention};
+
+#[derive(Clone, Debug, Default)]
+pub struct Environment {
+    /// The options of the nodes, by id.
+    pub nodes: BTreeMap<u64, NodeOptions>,
+    /// The settings that the nodes propose for a cluster that has no limits yet.
+    pub initial: Option<(Limits, Retention)>,
+    /// The leader periodically compacts all but this many revisions.
+    pub revision_retention: Option<i64>,
+}
+
+/// The options that may differ between nodes.
+#[derive(Clone, Copy, Debug)]
+pub struct NodeOptions {
+    pub request_bytes_max: u64,
+    /// The limit for the body of a REST request other than a transaction.
+    pub value_bytes_max: u64,
+    pub page_items_default: usize,
+    pub page_items_max: usize,
+    /// A REST page ends with the item that takes it above this size.
+    pub page_bytes_max: usize,
+    pub memory_bytes: u64,
+    pub progress_interval: Duration,
+    pub token_ttl: Duration,
+    pub learners_max: usize,
+    pub strict_reconfig: bool,
+}
+
+impl Environment {
+    /// The options of the node that received a call.
+    pub fn node(&self, id: u64) -> NodeOptions {
+        self.nodes.get(&id).copied().unwrap_or_default()
+    }
+}
+
+impl Default for NodeOptions {
+    fn default() -> Self {
+        Self {
+            request_bytes_max: 1536 << 10,
+            value_bytes_max: 1 << 20,
+            page_items_default: 100,
+            page_items_max: 1000,
+            page_bytes_max: 4 << 20,
+            memory_bytes: 16 << 30,
+            progress_interval: Duration::from_secs(600),
+            token_ttl: Duration::from_secs(300),
+            learners_max: 1,
+            strict_reconfig: true,
+        }
+    }
+}
