@@ -155,7 +155,7 @@ pub use view::View;
 pub mod inside {
     pub use crate::inspect::{has_data, inspect_on};
     pub use crate::jobs::{Jobs, JobsStopped, lock};
-    pub use crate::node::{FanoutError, SlowForwarded, Stopwatch, WriteTimes, read_bootstrap};
+    pub use crate::node::{FanoutError, SlowForwarded, Stopwatch, WriteTimes, read_bootstrap, restore_on};
     pub use crate::platform::{Moment, Platform, RowMeter};
     pub use crate::timings::Histogram;
 

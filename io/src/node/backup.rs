@@ -146,8 +146,11 @@ pub struct Restored {
     pub pairs: u64,
 }
 
-/// See [`restore`](crate::restore).
-pub(crate) async fn restore_on<P: Platform>(
+/// [`restore`](crate::restore) on any platform.
+///
+/// # Errors
+/// See [`RestoreError`].
+pub async fn restore_on<P: Platform>(
     platform: &P,
     config: &NodeConfig,
     layout: Option<Layout>,

@@ -48,7 +48,7 @@ use bytes::Bytes;
 use quorate_core::wire::FanoutQuery;
 use quorate_core::{ClusterId, NodeId, StateMachine};
 
-pub use backup::{RestoreError, Restored};
+pub use backup::{RestoreError, Restored, restore_on};
 #[doc(hidden)]
 pub use cluster::bootstrap::read_bootstrap;
 pub use config::{InitialState, NodeConfig, Storage};

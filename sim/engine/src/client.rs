@@ -107,9 +107,9 @@ impl<S: Subject> ClientJournal<S> {
         self.0.services.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes the recorded history.
-    pub fn finish(&self) -> OpHistory<S> {
-        std::mem::take(&mut *self.0.recorder.lock().unwrap_or_else(PoisonError::into_inner)).finish()
+    /// The history so far. An operator's request may still be in flight.
+    pub fn history(&self) -> OpHistory<S> {
+        self.0.recorder.lock().unwrap_or_else(PoisonError::into_inner).operations().to_vec()
     }
 }
 

@@ -192,7 +192,7 @@ pub async fn check_all<S: Subject>(
     client: &mut SimClient<S>,
     plan: &RunPlan,
 ) -> Result<(), Violation> {
-    let within = LIVENESS_WITHIN + Duration::from_millis(plan.slowest_disk_ms() + plan.slowest_link_ms());
+    let within = recovery_time(plan);
     await_removals(cluster, within).await?;
     for index in (0..plan.nodes as usize).filter(|_| plan.setup.repairs) {
         if cluster.request_replacement(index) {
@@ -233,6 +233,50 @@ pub async fn check_all<S: Subject>(
         }
         SimRuntime::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Upgrades the nodes that no restart has upgraded yet, and checks that the cluster then uses the new version.
+///
+/// # Errors
+/// What does not happen in time.
+pub async fn complete_upgrade<S: Subject>(
+    cluster: &mut SimCluster,
+    client: &mut SimClient<S>,
+    plan: &RunPlan,
+    version: u32,
+) -> Result<(), Violation> {
+    if cluster.machine_version() >= Some(version) {
+        cluster.monitor().reached("upgrades from a release that ended during the faults");
+        return Ok(());
+    }
+    let mut healthy: Vec<u32> = cluster.healthy().map(|member| member.machine.node()).collect();
+    // A leader that was killed at the end starts first.
+    healthy.sort_by_key(|node| cluster.members[*node as usize - 1].machine.is_running());
+    let check = || LivenessCheck::new(LIVENESS, &healthy, recovery_time(plan));
+    for node in &healthy {
+        // A node without a disk must get the state back before the next one loses it.
+        if cluster.upgrade(*node as usize - 1, version) && plan.setup.memory {
+            check().await_service(cluster, client).await?;
+        }
+    }
+    let check = check();
+    check.await_service(cluster, client).await?;
+    while cluster.machine_version() < Some(version) {
+        if !cluster.all_support(version) {
+            cluster.monitor().reached("upgrades from a release that a member prevented");
+            return Ok(());
+        }
+        if check.is_expired() {
+            return Err(check.timed_out(&format!("all members support version {version}, and none uses it")));
+        }
+        SimRuntime::sleep(POLL_INTERVAL).await;
+    }
+    cluster.monitor().reached("upgrades from a release that ended after the faults");
+    check.await_service(cluster, client).await
+}
+
+fn recovery_time(plan: &RunPlan) -> Duration {
+    LIVENESS_WITHIN + Duration::from_millis(plan.slowest_disk_ms() + plan.slowest_link_ms())
 }
 
 /// Waits until all running nodes have applied the same log. Ticks may follow, so this holds only for a moment.

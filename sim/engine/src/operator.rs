@@ -1,22 +1,26 @@
-//! A simulated operator that removes a member: it retries through any node until the removal succeeds, so that the
-//! machine can rejoin with an empty disk.
+//! A simulated operator. It retries the removal of a member through any node until that succeeds, so that the machine
+//! can rejoin with an empty disk.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_channel::oneshot;
+use futures_util::future::BoxFuture;
 use openraft_rt::AsyncRuntime;
 use quorate::MemberError;
 use quorate_check::history::Violation;
 use quorate_core::NodeId;
 use quorate_core::disk::Wake;
 
+use crate::SplitMix;
+use crate::client::{ClientJournal, SimClient};
 use crate::identities::Identities;
 use crate::monitor::RunMonitor;
 use crate::platform::{SimRuntime, SimWake};
-use crate::process::ProcessHandle;
+use crate::process::{LiveNode, ProcessHandle};
 use crate::property::FAILED_REMOVAL_INVISIBLE;
+use crate::subject::{OpStatus, OperatorRequest, Serials, Subject};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
@@ -25,10 +29,35 @@ const ATTEMPTS: u32 = 1_000;
 
 /// The outcome of one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum RemovalOutcome {
-    Removed,
+pub(crate) enum RequestOutcome {
+    Granted,
+    /// An earlier attempt of the same request may still take effect.
+    Rejected,
     NotApplied,
     Unknown,
+}
+
+/// Sends a request through the subject's client API; `None` if the subject leaves it to the node's own methods.
+pub(crate) type OperatorApi =
+    Arc<dyn Fn(&OperatorRequest, ProcessHandle, LiveNode) -> Option<BoxFuture<'static, RequestOutcome>> + Send + Sync>;
+
+/// The [`OperatorApi`] of a subject.
+pub(crate) fn api_of<S: Subject>(subject: S, seed: u64, journal: ClientJournal<S>) -> OperatorApi {
+    let draws = Mutex::new((SplitMix::labelled(seed, "operator"), Serials::new(0)));
+    Arc::new(move |request, process, live| {
+        let (rng, serials) = &mut *draws.lock().unwrap_or_else(PoisonError::into_inner);
+        let op = subject.operator_op(request, rng, serials)?;
+        let mut client = SimClient::new(subject.clone(), rng.next(), 0, journal.clone());
+        Some(Box::pin(async move {
+            let outcome = client.perform(&process, &live, op).await;
+            match S::fate(&outcome) {
+                _ if S::is_granted(&outcome) => RequestOutcome::Granted,
+                OpStatus::Done => RequestOutcome::Rejected,
+                OpStatus::NotApplied => RequestOutcome::NotApplied,
+                OpStatus::Unknown => RequestOutcome::Unknown,
+            }
+        }))
+    })
 }
 
 /// The removal of a member, pending or done.
@@ -55,7 +84,7 @@ impl MemberRemoval {
         index: usize,
         rejoin_ns: u64,
         member: u64,
-        processes: Vec<ProcessHandle>,
+        (processes, api): (Vec<ProcessHandle>, OperatorApi),
         identities: Identities,
         (wake, monitor): (SimWake, RunMonitor),
     ) -> Self {
@@ -68,9 +97,11 @@ impl MemberRemoval {
             for attempt in 0..ATTEMPTS {
                 let process = &processes[(index + attempt as usize) % processes.len()];
                 let was_member = identities.is_member(member);
-                let response = request_removal(process, member, &identities).await;
-                is_in_flight |= response == RemovalOutcome::Unknown;
-                if response == RemovalOutcome::Removed {
+                let response = request_removal(process, member, &api).await;
+                is_in_flight |= response != RequestOutcome::NotApplied;
+                // A leader that does not know yet that it was deposed may not have learned of the member.
+                let is_gone = response == RequestOutcome::Rejected && !identities.is_member(member);
+                if response == RequestOutcome::Granted || is_gone {
                     identities.set_leaving(None);
                     task_done.store(true, Ordering::Relaxed);
                     wake.wake();
@@ -113,21 +144,23 @@ impl MemberRemoval {
 }
 
 /// Sends one removal request to a node.
-async fn request_removal(process: &ProcessHandle, member: u64, identities: &Identities) -> RemovalOutcome {
-    let Some(live) = process.1() else { return RemovalOutcome::NotApplied };
+async fn request_removal(process: &ProcessHandle, member: u64, api: &OperatorApi) -> RequestOutcome {
+    let Some(live) = process.1() else { return RequestOutcome::NotApplied };
+    if let Some(request) = api(&OperatorRequest::Remove(NodeId(member)), process.clone(), live.clone()) {
+        return request.await;
+    }
     let (sender, receiver) = oneshot::channel();
     let task = process.0.spawn(async move {
         // The caller may have given up.
         let _ = sender.send(live.node.remove_member(&NodeId(member).to_string(), false).await);
     });
     if task.is_none() {
-        return RemovalOutcome::NotApplied;
+        return RequestOutcome::NotApplied;
     }
     match SimRuntime::timeout(REQUEST_TIMEOUT, receiver).await {
-        Ok(Ok(Ok(_))) => RemovalOutcome::Removed,
-        // A leader that does not know yet that it was deposed may not have learned of the member.
-        Ok(Ok(Err(MemberError::NotFound(_)))) if !identities.is_member(member) => RemovalOutcome::Removed,
-        Ok(Ok(Err(MemberError::NotApplied(_)))) => RemovalOutcome::NotApplied,
-        _ => RemovalOutcome::Unknown,
+        Ok(Ok(Ok(_))) => RequestOutcome::Granted,
+        Ok(Ok(Err(MemberError::NotFound(_)))) => RequestOutcome::Rejected,
+        Ok(Ok(Err(MemberError::NotApplied(_)))) => RequestOutcome::NotApplied,
+        _ => RequestOutcome::Unknown,
     }
 }

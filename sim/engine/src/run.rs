@@ -24,7 +24,7 @@ use crate::property::NO_PANIC;
 use crate::scenario::{self, Step};
 use crate::subject::{Formatters, OpStatus, Subject};
 use crate::trace::{Recorded, Trace};
-use crate::{guarantees, liveness, log};
+use crate::{guarantees, liveness, log, operator};
 
 #[doc(hidden)]
 #[deprecated]
@@ -194,6 +194,7 @@ async fn execute<S: Subject>(
         drop(SimRuntime::spawn(keep_first_leader(monitor.clone(), Duration::from_millis(plan.setup.heartbeat_ms))));
     }
     let journal = ClientJournal::<S>::new(trace.clone(), monitor.in_flight());
+    cluster.operator_api = operator::api_of(subject.clone(), plan.seed, journal.clone());
     let mut nemesis = Nemesis::new(&plan, &mut cluster);
     nemesis.boot(&mut cluster);
     let until_ns = plan.heal_ms * 1_000_000;
@@ -224,6 +225,10 @@ async fn execute<S: Subject>(
         let _ = client.await;
     }
     let mut converged = liveness::check_all(&mut cluster, &mut last, &plan).await;
+    if let Some(version) = subject.final_version().filter(|_| plan.setup.upgrades && converged.is_ok()) {
+        converged = liveness::complete_upgrade(&mut cluster, &mut last, &plan, version).await;
+    }
+    let recovered = cluster.healthy().filter_map(|member| Some(member.live()?.node.node_id())).collect();
     if converged.is_ok() {
         let processes: Vec<_> = cluster.healthy().map(SimMember::process).collect();
         last.perform_final_ops(&processes).await;
@@ -246,8 +251,10 @@ async fn execute<S: Subject>(
         monitor.report(violation);
     }
     let simulated_ns = global_now();
-    let history = journal.finish();
-    let log = monitor.run_log();
+    let history = journal.history();
+    let mut log = monitor.run_log();
+    let uptimes = |member: &SimMember| (format!("n{}", member.machine.node()), member.machine.uptimes());
+    (log.cluster.uptimes, log.cluster.recovered) = (cluster.members.iter().map(uptimes).collect(), recovered);
     let result = subject.check_run(&history, &log);
     if let Some(violation) = result.violation {
         monitor.report(violation);
@@ -287,6 +294,11 @@ async fn execute<S: Subject>(
     }
     add_net(&mut stats.net, &cluster.world.network().counters());
     cluster.shut_down().await;
+    if monitor.violation().is_none() {
+        let result = subject.epilogue(&cluster.world, &history, &log).await;
+        result.violation.into_iter().for_each(|violation| monitor.report(violation));
+        result.reached.into_iter().for_each(|(what, count)| *stats.reached.entry(what).or_default() += count);
+    }
     let (hash, events, tail) = (trace.hash(), trace.events(), trace.tail());
     let (violation, violated_ns) = monitor.violation().unzip();
     let history: OpHistory<S> = if violation.is_some() || trace.is_recording() { history } else { Vec::new() };

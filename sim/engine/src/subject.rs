@@ -4,21 +4,22 @@
 //! [`crate::harness`] makes a [`Subject`] from a machine and its model. An application with its own API in front of the
 //! machine, like Quorate's server, implements [`Subject`] itself.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{Debug, Display};
 use std::future::Future;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate::{Health, Node};
 use quorate_check::history::{Operation, Violation};
-use quorate_core::{LogId, StateMachine, Work};
+use quorate_core::{LogId, Membership, NodeId, StateMachine, Work};
 
 use crate::SplitMix;
 use crate::cost::{ApplyCall, Costs};
 use crate::plan::Workload;
-use crate::platform::SimPlatform;
+use crate::platform::{SimPlatform, World};
 
 #[doc(hidden)]
 #[deprecated]
@@ -98,6 +99,49 @@ pub struct RunLog {
     pub versions: BTreeMap<u64, u32>,
     /// When the first replica applied each of them, in nanoseconds of the run, by log index.
     pub applied_ns: BTreeMap<u64, u64>,
+    /// The members and the leaders.
+    pub cluster: ClusterLog,
+}
+
+/// What the simulator has observed of the cluster. Times are in nanoseconds of the run.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ClusterLog {
+    /// Every Raft configuration that a node has had in its log, by its entry.
+    pub configurations: BTreeMap<LogId, Configuration>,
+    /// The node id of each term's leader, and when it was elected.
+    pub leaders: BTreeMap<u64, (u64, u64)>,
+    /// When each machine had a process, by the name of its node.
+    pub uptimes: BTreeMap<String, Vec<Range<u64>>>,
+    /// The healthy nodes that ran during the [final operations](Subject::final_ops).
+    pub recovered: BTreeSet<NodeId>,
+}
+
+/// A Raft configuration.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Configuration {
+    /// The members and the voters.
+    pub membership: Membership,
+    /// When a node first reported it.
+    pub appended_ns: u64,
+    /// When a node first reported it as committed.
+    pub committed_ns: Option<u64>,
+}
+
+/// What the operator of a run requests of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum OperatorRequest {
+    /// Removes a member, unless that costs the quorum.
+    Remove(NodeId),
+    /// Transfers the leadership.
+    Transfer {
+        /// The name of the next leader.
+        name: String,
+        /// Its id, if it has started.
+        id: Option<NodeId>,
+    },
 }
 
 /// The result of checking a history.
@@ -131,6 +175,12 @@ pub trait Subject: Clone + Send + Sync + 'static {
     /// The machine's version in a binary that is this many upgrades newer than the oldest.
     fn version(&self, upgrades: u32) -> u32 {
         Self::FIRST_VERSION + upgrades
+    }
+
+    /// The machine version that a run with upgrades must reach, if all of its members can be restarted. After the
+    /// recovery, the nodes that still run an older binary are upgraded.
+    fn final_version(&self) -> Option<u32> {
+        None
     }
 
     /// Creates the state machine of a starting process.
@@ -176,6 +226,17 @@ pub trait Subject: Clone + Send + Sync + 'static {
         Vec::new()
     }
 
+    /// The operation that makes an operator's request through the client API; `None` to call the [`Node`] directly. It
+    /// is recorded in the history, as one of client 0.
+    fn operator_op(&self, _request: &OperatorRequest, _rng: &mut SplitMix, _serials: &mut Serials) -> Option<Self::Op> {
+        None
+    }
+
+    /// Whether the request of an [`operator_op`](Self::operator_op) has succeeded. A rejected one is done too.
+    fn is_granted(outcome: &Self::Outcome) -> bool {
+        Self::fate(outcome) == OpStatus::Done
+    }
+
     /// Whether an operation may change the state.
     fn is_write(op: &Self::Op) -> bool;
 
@@ -209,6 +270,17 @@ pub trait Subject: Clone + Send + Sync + 'static {
     /// Like [`judge`](Self::judge), for a subject that needs to know more about the log.
     fn check_run(&self, history: &[Operation<Self::Op, Self::Outcome>], log: &RunLog) -> CheckResult {
         self.judge(history, &log.applied)
+    }
+
+    /// Continues a run without violations after its machines are switched off: for example, restores a backup on a new
+    /// machine. It must kill the machines that it adds. Its result is added to that of the run.
+    fn epilogue(
+        &self,
+        _world: &World,
+        _history: &[Operation<Self::Op, Self::Outcome>],
+        _log: &RunLog,
+    ) -> impl Future<Output = CheckResult> {
+        async { CheckResult::default() }
     }
 }
 

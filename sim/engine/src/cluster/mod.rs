@@ -6,6 +6,7 @@ mod copied_disks;
 mod foreign_machines;
 mod log_length;
 mod operators;
+mod upgrades;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -25,7 +26,7 @@ use quorate_core::{FEATURE_LEVEL, StateMachine};
 
 use crate::fault_model::{DATA_DIR, ExitCause, FaultModel, has_cluster, has_fatal_failure};
 use crate::monitor::{ObservedMachine, RunMonitor, WorkMax};
-use crate::operator::MemberRemoval;
+use crate::operator::{MemberRemoval, OperatorApi};
 use crate::plan::{Maintenance, RunPlan};
 use crate::platform::{DiskProfile, Drive, LinkProfile, Machine, SimRuntime, SimWake, World, WorldConfig};
 use crate::process::{LiveNode, ProcessHandle};
@@ -120,6 +121,8 @@ pub struct SimCluster {
     pub fault_model: FaultModel,
     /// Woken when a member or its disk needs attention.
     pub wake: SimWake,
+    /// How the operator reaches the nodes.
+    pub(crate) operator_api: OperatorApi,
     monitor: RunMonitor,
     factory: MachineFactory,
     /// Whether nodes keep everything in memory.
@@ -132,6 +135,8 @@ pub struct SimCluster {
     has_force_flag: bool,
     /// Whether nodes that start later run newer binaries.
     upgrades: bool,
+    /// They are at least this many versions ahead of the first.
+    upgrades_min: u64,
     /// See [`ObservedMachine::tick_interval`].
     tick_interval: Option<Duration>,
     /// See [`ObservedMachine::work_max`].
@@ -215,6 +220,7 @@ impl SimCluster {
             members,
             fault_model,
             wake,
+            operator_api: Arc::new(|_, _, _| None),
             monitor,
             factory: machines,
             memory: plan.setup.memory,
@@ -222,6 +228,7 @@ impl SimCluster {
             foreign_machines: Vec::new(),
             has_force_flag: false,
             upgrades: plan.setup.upgrades,
+            upgrades_min: 0,
             tick_interval: Some(Duration::from_millis(plan.setup.waits_for_ms))
                 .filter(|tick_interval| !tick_interval.is_zero()),
             work_max: None,
@@ -240,7 +247,7 @@ impl SimCluster {
         // A new version exists once every member could have been started with the last one.
         let starts: u64 = self.members.iter().map(|member| member.boots).sum();
         let newer = if self.upgrades { starts / self.members.len() as u64 } else { 0 };
-        (self.factory)(newer as u32)
+        (self.factory)(newer.max(self.upgrades_min) as u32)
     }
 
     /// All disks, from node 1.
@@ -324,9 +331,8 @@ impl SimCluster {
 
     /// Whether a node is not admitted because its binary is older than the cluster's version. An operator upgrades it.
     fn is_outdated(&self, index: usize) -> bool {
-        let applied = self.members.iter().filter_map(SimMember::live).map(|live| live.node.machine_version()).max();
         let member = &self.members[index];
-        member.machine.is_running() && applied.is_some_and(|version| version > member.version)
+        member.machine.is_running() && self.machine_version().is_some_and(|version| version > member.version)
     }
 
     /// Starts every process that is not running.

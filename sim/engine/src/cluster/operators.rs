@@ -1,11 +1,15 @@
 //! Operator actions on the membership: removals, replacements and leadership transfers.
 
+use openraft_rt::AsyncRuntime;
 use quorate_check::history::Violation;
 use quorate_core::NodeId;
 
 use super::{SimCluster, SimMember};
-use crate::operator::MemberRemoval;
+use crate::operator::{MemberRemoval, RequestOutcome};
+use crate::platform::SimRuntime;
+use crate::process::LiveNode;
 use crate::property::SERVES_WITH_A_QUORUM;
+use crate::subject::OperatorRequest;
 
 impl SimCluster {
     /// Removes a member; at `rejoin_ns` its machine restarts with an empty disk. Returns whether that is allowed.
@@ -27,14 +31,14 @@ impl SimCluster {
         let others = self.members.iter().enumerate().filter(|(other, _)| *other != index);
         let Some((via, live)) = others.filter_map(|(_, other)| Some((other, other.live()?))).next() else { return };
         let monitor = self.monitor.clone();
-        drop(via.machine.spawn(async move {
-            if live.node.remove_member(&NodeId(member).to_string(), false).await.is_ok() {
+        self.request(OperatorRequest::Remove(NodeId(member)), via, live, move |is_granted| {
+            if is_granted {
                 let text = format!("n{} was removed, and the members that are left are no quorum", index + 1);
                 monitor.report(Violation::new(SERVES_WITH_A_QUORUM, text, []));
             } else {
                 monitor.reached("refused removals that cost the quorum");
             }
-        }));
+        });
     }
 
     /// Gives an unhealthy machine an empty disk and replaces its lost member. Returns whether that is allowed.
@@ -62,14 +66,13 @@ impl SimCluster {
 
     /// Requests a leadership transfer to `node`, through any running node.
     pub fn request_transfer(&self, node: u32) {
-        let via = self.members.iter().find_map(|member| Some((member.machine.clone(), member.live()?)));
-        let Some((machine, live)) = via else { return };
-        let monitor = self.monitor.clone();
-        drop(machine.spawn(async move {
-            if live.node.transfer_leadership(Some(&format!("n{node}"))).await.is_ok() {
+        let Some((via, live)) = self.members.iter().find_map(|member| Some((member, member.live()?))) else { return };
+        let (monitor, id) = (self.monitor.clone(), self.fault_model.identities().current_id(node).map(NodeId));
+        self.request(OperatorRequest::Transfer { name: format!("n{node}"), id }, via, live, move |is_granted| {
+            if is_granted {
                 monitor.reached("leaderships handed over on request");
             }
-        }));
+        });
     }
 
     /// Restarts the machines of removed members with an empty disk, once they are due.
@@ -131,7 +134,28 @@ impl SimCluster {
         let (identities, wake) = (self.fault_model.identities().clone(), self.wake.clone());
         let processes = self.members.iter().map(SimMember::process).collect();
         let observers = (wake, self.monitor.clone());
-        self.removals.push(MemberRemoval::start(index, rejoin_ns, member, processes, identities, observers));
+        let nodes = (processes, self.operator_api.clone());
+        self.removals.push(MemberRemoval::start(index, rejoin_ns, member, nodes, identities, observers));
+    }
+
+    /// Sends a request once, and tells `done` whether it was granted.
+    fn request(
+        &self,
+        request: OperatorRequest,
+        via: &SimMember,
+        live: LiveNode,
+        done: impl FnOnce(bool) + Send + 'static,
+    ) {
+        if let Some(sent) = (self.operator_api)(&request, via.process(), live.clone()) {
+            return drop(SimRuntime::spawn(async move { done(sent.await == RequestOutcome::Granted) }));
+        }
+        drop(via.machine.spawn(async move {
+            let result = match request {
+                OperatorRequest::Remove(member) => live.node.remove_member(&member.to_string(), false).await,
+                OperatorRequest::Transfer { name, .. } => live.node.transfer_leadership(Some(&name)).await,
+            };
+            done(result.is_ok());
+        }));
     }
 
     fn is_being_removed(&self, index: usize) -> bool {

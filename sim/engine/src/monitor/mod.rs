@@ -1,5 +1,6 @@
 //! The monitor: observes the nodes of a run, and feeds the oracles as events happen.
 
+mod cluster_log;
 mod durable_log;
 mod observed;
 mod peer_knowledge;
@@ -29,7 +30,7 @@ pub(crate) use replica_diff::REPLICAS_DIFFER;
 use crate::identities::{ConfigUpdate, Identities};
 use crate::platform::{Drive, FileClass, SimRuntime, global_now};
 use crate::property::{NO_INTRUDERS, ONE_IDENTITY, STEADY, WIPED_STAYS_OUT};
-use crate::subject::{self, Committed, Formatters, RunLog};
+use crate::subject::{self, ClusterLog, Committed, Formatters, RunLog};
 use crate::trace::{Event, Trace, fold_bytes};
 use durable_log::DurableLog;
 use peer_knowledge::PeerKnowledge;
@@ -61,6 +62,7 @@ struct Oracles {
     versions: BTreeMap<u64, u32>,
     /// When the first replica applied each command and tick.
     applied_ns: BTreeMap<u64, u64>,
+    cluster: ClusterLog,
     /// The first violation, and when it was reported.
     violation: Option<(Violation, u64)>,
     stats: MonitorStats,
@@ -270,7 +272,8 @@ impl RunMonitor {
         let oracles = self.lock();
         let (commands, ticks) = (oracles.commands.values(), oracles.ticks.values());
         let applied = subject::Applied { commands: commands.cloned().collect(), ticks: ticks.copied().collect() };
-        RunLog { applied, versions: oracles.versions.clone(), applied_ns: oracles.applied_ns.clone() }
+        let (versions, applied_ns) = (oracles.versions.clone(), oracles.applied_ns.clone());
+        RunLog { applied, versions, applied_ns, cluster: oracles.cluster.clone() }
     }
 
     /// The index of the last tick that was applied.
@@ -359,6 +362,7 @@ impl RunMonitor {
         self.confirmed(node, progress.term, progress.applied.unwrap_or(0));
         let at = self.at(node);
         self.check(|o| {
+            cluster_log::record(&mut o.cluster, metrics);
             let (stats, replica) = (&mut o.stats, o.nodes.entry(node).or_default());
             stats.terms = stats.terms.max(metrics.current_term);
             stats.snapshots += u64::from(snapshot.is_some_and(|index| index > replica.snapshot));

@@ -24,6 +24,7 @@ mod runtime;
 mod threads;
 
 use std::fmt;
+use std::ops::Range;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -152,7 +153,7 @@ impl World {
         let handle = Handle::current().create_node().name(host).build();
         let trace = self.config.trace.clone();
         let drive = Drive::new(node, self.config.seed, self.config.disk.clone(), trace.clone());
-        let process = Mutex::new(SimProcess { handle, running: false, paused: false });
+        let process = Mutex::new(SimProcess { handle, running: false, paused: false, uptimes: Vec::new() });
         Machine(Arc::new(MachineInner { node, drive, network: self.network.clone(), trace, process }))
     }
 
@@ -197,6 +198,8 @@ struct SimProcess {
     handle: NodeHandle,
     running: bool,
     paused: bool,
+    /// When each process ran, in nanoseconds of the run.
+    uptimes: Vec<Range<u64>>,
 }
 
 impl fmt::Debug for Machine {
@@ -221,6 +224,11 @@ impl Machine {
         self.process().running
     }
 
+    /// When the machine had a process, in nanoseconds of the run.
+    pub(crate) fn uptimes(&self) -> Vec<Range<u64>> {
+        self.process().uptimes.clone()
+    }
+
     /// Starts a process, after killing the one that runs, and returns its main task; `main` is called inside it. The
     /// process does not end with that task.
     ///
@@ -242,6 +250,7 @@ impl Machine {
         Handle::current().restart(id);
         process.handle = Handle::current().get_node(id).expect("the machine created it");
         process.running = true;
+        process.uptimes.push(global_now()..u64::MAX);
         process.handle.spawn(async move { main(platform).await })
     }
 
@@ -332,6 +341,7 @@ impl Machine {
         let id = {
             let mut process = self.process();
             (process.running, process.paused) = (false, false);
+            process.uptimes.last_mut().into_iter().for_each(|last| last.end = last.end.min(global_now()));
             process.handle.id()
         };
         Handle::current().kill(id);

@@ -1,0 +1,24 @@
+//! Records the configurations and the leaders that nodes report, for the subject's checker.
+
+use openraft::{RaftMetrics, ServerState};
+use quorate::inside::raft::types::{Types, log_id_from, membership_from};
+
+use crate::platform::{SimRuntime, global_now};
+use crate::subject::{ClusterLog, Configuration};
+
+pub(super) fn record(log: &mut ClusterLog, metrics: &RaftMetrics<Types<SimRuntime>>) {
+    for (stored, is_committed) in [(&metrics.membership_config, false), (&metrics.committed_membership_config, true)] {
+        let Some(at) = stored.log_id().as_ref().map(log_id_from) else { continue };
+        let configuration = log.configurations.entry(at).or_insert_with(|| Configuration {
+            membership: membership_from(stored.membership()),
+            appended_ns: global_now(),
+            committed_ns: None,
+        });
+        if is_committed {
+            configuration.committed_ns.get_or_insert_with(global_now);
+        }
+    }
+    if metrics.state == ServerState::Leader {
+        log.leaders.entry(metrics.current_term).or_insert_with(|| (metrics.id.0, global_now()));
+    }
+}
