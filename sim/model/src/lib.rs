@@ -21,4 +21,6 @@ pub mod log;
 mod matching;
 pub mod rules;
 pub mod state;
+#[cfg(test)]
+mod testing;
 pub mod timeline;

@@ -11,6 +11,12 @@ pub enum Rejection {
     DuplicateKey,
     Compacted,
     FutureRevision,
+    /// A `RangeStream` that sorts or filters.
+    UnsupportedRange,
+    /// The error that a [`Malformed`](super::kv::Malformed) request names.
+    Malformed,
+    /// No client gets this error: the server starts the history before it executes a request that needs one.
+    NoHistory,
 
     // Leases.
     LeaseNotFound,

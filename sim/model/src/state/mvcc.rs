@@ -13,10 +13,14 @@ pub type Keys = BTreeMap<ByteString, KeyValue>;
 pub struct Mvcc {
     /// The current revision. During a write it includes that write's changes so far.
     pub revision: i64,
-    /// The oldest readable revision.
+    /// The oldest readable revision; 0 while the store keeps no history.
     pub compacted: i64,
     /// The cluster to which the history belongs; `None` while the store keeps no history.
     pub cluster: Option<u64>,
+    /// The store's revision when the history began: it has the events of all later ones. 0 for an empty store.
+    pub began: i64,
+    /// The revision of a compaction at 0 or 1, which removes nothing.
+    pub(super) early_compaction: Option<i64>,
     keys: Rc<Keys>,
     /// The changes of the write in progress.
     pending: Vec<Event>,
@@ -55,6 +59,11 @@ impl Mvcc {
     /// The revisions from `first` on, compacted or not.
     pub fn revisions_from(&self, first: i64) -> impl DoubleEndedIterator<Item = &Revision> {
         self.history[self.history.partition_point(|it| it.number < first)..].iter().map(|it| &**it)
+    }
+
+    /// The last compaction as etcd reports it: -1 if there was none.
+    pub fn last_compaction(&self) -> i64 {
+        if self.compacted > 1 { self.compacted } else { self.early_compaction.unwrap_or(-1) }
     }
 
     /// Returns the previous record.

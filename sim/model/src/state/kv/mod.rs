@@ -1,0 +1,78 @@
+//! Reads and writes of keys, and the start and the compaction of the history.
+
+mod etcd;
+mod rest;
+mod validate;
+
+use super::{Context, State};
+use crate::api::Rejection;
+use crate::api::kv::{Format, KvRequest, KvResponse, Set};
+
+/// The first machine version with a history.
+const HISTORY_VERSION: u32 = 1;
+/// The first version with any value or a lease in a REST put, and with etcd's rules for revisions below 2.
+const RAW_VALUES_VERSION: u32 = 2;
+/// How far the revision jumps after a restore.
+const RESTORE_JUMP: i64 = 1_000_000_000;
+
+impl State {
+    pub(super) fn execute_kv(&mut self, context: &Context, request: &KvRequest) -> Result<KvResponse, Rejection> {
+        request.validate()?;
+        match first_version(request) {
+            0 => {}
+            version if context.version < version => return Err(Rejection::UnsupportedVersion),
+            _ if self.mvcc.cluster.is_none() => return Err(Rejection::NoHistory),
+            _ => {}
+        }
+        match request {
+            KvRequest::Range(range) | KvRequest::RangeStream { range, .. } => self.range(range),
+            KvRequest::Put(put) => self.put(put),
+            KvRequest::Delete(delete) => Ok(self.delete(delete)),
+            KvRequest::Txn(txn) => self.txn(txn, context.version >= RAW_VALUES_VERSION || txn.only_reads()),
+            KvRequest::Compact { revision, physical: _ } => self.compact(context, *revision),
+            KvRequest::Get(get) => self.get(get),
+            KvRequest::Set(set) => self.set(context, set),
+            KvRequest::Remove { key, condition } => Ok(self.remove(key, condition.as_ref())),
+            KvRequest::List(list) => self.list(list),
+            KvRequest::History(history) => self.history(history),
+            KvRequest::Malformed(_) => Err(Rejection::Malformed),
+        }
+    }
+
+    /// Starts the history, or takes over that of another cluster. Revision 0 means "now" to clients, so it is skipped.
+    pub(crate) fn init(&mut self, _context: &Context, cluster: u64) {
+        let mvcc = &mut self.mvcc;
+        match mvcc.cluster.replace(cluster) {
+            Some(before) if before == cluster => return,
+            Some(_) => mvcc.revision += RESTORE_JUMP,
+            None => {}
+        }
+        mvcc.began = mvcc.revision;
+        mvcc.revision = mvcc.revision.max(1);
+        mvcc.compacted = mvcc.revision;
+    }
+
+    fn compact(&mut self, context: &Context, revision: i64) -> Result<KvResponse, Rejection> {
+        let mvcc = &mut self.mvcc;
+        let last = if context.version >= RAW_VALUES_VERSION { mvcc.last_compaction() } else { mvcc.compacted };
+        match revision {
+            _ if revision <= last => return Err(Rejection::Compacted),
+            _ if revision > mvcc.revision => return Err(Rejection::FutureRevision),
+            0 | 1 => mvcc.early_compaction = Some(revision),
+            _ => mvcc.compacted = revision,
+        }
+        Ok(KvResponse::Compact { revision: mvcc.revision })
+    }
+}
+
+/// The first machine version that supports a request. Exactly those of version 0 need no history.
+fn first_version(request: &KvRequest) -> u32 {
+    match request {
+        KvRequest::Set(Set { format: Format::Json | Format::RawJson, lease: 0, ttl_s: 0, .. }) => 0,
+        KvRequest::Set(_) => RAW_VALUES_VERSION,
+        KvRequest::Get(get) if get.revision.is_none() => 0,
+        KvRequest::List(list) if list.revision.is_none() => 0,
+        KvRequest::Remove { .. } => 0,
+        _ => HISTORY_VERSION,
+    }
+}
