@@ -1,21 +1,58 @@
 //! Decodes a command of the log.
 
 use bytes::Bytes;
+use model::api::kv::KvRequest;
+use model::api::{Rejection, Request};
 use model::log::Command;
-use quorate_kv::{KvCommand, KvResponse};
+use quorate_kv::{KvCommand, KvError, KvResponse};
+
+use super::kv;
 
 /// `None` if no client sends such a command.
 pub(super) fn decode(command: &Bytes, response: &Bytes) -> Option<Vec<Command>> {
     let command = KvCommand::decode(command).ok()?;
-    let _response = KvResponse::decode_for(&command, response).ok()?;
+    let rejection = match KvResponse::decode_for(&command, response).ok()?.outcome {
+        Ok(_) => None,
+        Err(error) => Some(rejection_of(error)?),
+    };
+    let requested = |request: Request| vec![Command::Request(request, rejection)];
     Some(match command {
         KvCommand::Init { cluster } => vec![Command::Init { cluster }],
         // Keys and transactions.
+        KvCommand::Put(put) => requested(kv::put(put).into()),
+        KvCommand::Delete { key, condition } => {
+            requested(KvRequest::Remove { key: (&key).into(), condition: condition.map(kv::condition) }.into())
+        }
+        KvCommand::Txn(txn) => requested(KvRequest::Txn(kv::txn(txn)?).into()),
+        KvCommand::Compact { revision } => requested(KvRequest::Compact { revision, physical: false }.into()),
 
         // Leases.
 
         // Settings and members.
         KvCommand::RecordBackup(_) | KvCommand::AddUsage { .. } => vec![Command::Nothing],
+        _ => return None,
+    })
+}
+
+/// `None` if no command of a client gets this error.
+fn rejection_of(error: KvError) -> Option<Rejection> {
+    Some(match error {
+        KvError::EmptyKey => Rejection::EmptyKey,
+        KvError::KeyNotFound => Rejection::KeyNotFound,
+        KvError::KeyTooLong => Rejection::KeyTooLong,
+        KvError::ValueProvided => Rejection::ValueProvided,
+        KvError::LeaseProvided => Rejection::LeaseProvided,
+        KvError::DuplicateKey => Rejection::DuplicateKey,
+        KvError::Compacted => Rejection::Compacted,
+        KvError::FutureRevision => Rejection::FutureRevision,
+        KvError::LeaseNotFound => Rejection::LeaseNotFound,
+        KvError::LeaseExists => Rejection::LeaseExists,
+        KvError::TtlTooLarge => Rejection::TtlTooLarge,
+        KvError::TooManyOps => Rejection::TooManyOps,
+        KvError::TooLarge => Rejection::TooLarge,
+        KvError::TooMuchWork => Rejection::TooMuchWork,
+        KvError::NoSpace => Rejection::NoSpace,
+        KvError::Corrupt => Rejection::Corrupt,
         _ => return None,
     })
 }

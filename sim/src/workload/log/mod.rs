@@ -4,6 +4,7 @@
 //! the model has it.
 
 mod commands;
+mod kv;
 mod observe;
 
 use std::collections::BTreeMap;

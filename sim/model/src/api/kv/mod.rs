@@ -27,17 +27,26 @@ use super::{ByteString, KeyRange, Semantics};
 pub enum KvRequest {
     Range(Range),
     /// The client merges the chunks, and pauses after each of the first ones.
-    RangeStream { range: Range, pause_ms: u64 },
+    RangeStream {
+        range: Range,
+        pause_ms: u64,
+    },
     Put(Put),
     /// Also `DELETE /kv`.
     Delete(Delete),
     /// Also `POST /txn`.
     Txn(Txn),
-    Compact { revision: i64, physical: bool },
+    Compact {
+        revision: i64,
+        physical: bool,
+    },
     Get(Get),
     Set(Set),
     /// `DELETE /kv/{key}`.
-    Remove { key: ByteString, condition: Option<Condition> },
+    Remove {
+        key: ByteString,
+        condition: Option<Condition>,
+    },
     List(List),
     History(History),
     Malformed(Malformed),
@@ -46,28 +55,65 @@ pub enum KvRequest {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KvResponse {
     Range(RangeResult),
-    Put { revision: i64, prev_kv: Option<KeyValue> },
+    Put {
+        revision: i64,
+        prev_kv: Option<KeyValue>,
+    },
     /// Also the response to `Remove`.
-    Delete { revision: i64, deleted: i64, prev_kvs: Vec<KeyValue> },
+    Delete {
+        revision: i64,
+        deleted: i64,
+        prev_kvs: Vec<KeyValue>,
+    },
     /// The revision of a nested transaction is 0.
-    Txn { revision: i64, succeeded: bool, responses: Vec<KvResponse> },
-    Compact { revision: i64 },
-    Get { revision: i64, kv: Option<KeyValue> },
+    Txn {
+        revision: i64,
+        succeeded: bool,
+        responses: Vec<KvResponse>,
+    },
+    Compact {
+        revision: i64,
+    },
+    Get {
+        revision: i64,
+        kv: Option<KeyValue>,
+    },
     /// 304. The record has no value.
-    NotModified { revision: i64, kv: KeyValue },
+    NotModified {
+        revision: i64,
+        kv: KeyValue,
+    },
     /// 412, with the key's `mod_revision` if it exists.
-    ConditionFailed { revision: i64, mod_revision: Option<i64> },
-    Set { revision: i64, create_revision: i64, version: i64, lease: i64 },
+    ConditionFailed {
+        revision: i64,
+        mod_revision: Option<i64>,
+    },
+    Set {
+        revision: i64,
+        create_revision: i64,
+        version: i64,
+        lease: i64,
+    },
     Page(Page),
     /// A delete has only its key and `mod_revision`.
-    History { revision: i64, begins: i64, changes: Vec<KeyValue>, next: Option<i64> },
+    History {
+        revision: i64,
+        begins: i64,
+        changes: Vec<KeyValue>,
+        next: Option<i64>,
+    },
 }
 
 /// A request that the other types cannot express, and that the server must reject in any state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Malformed {
     /// `line` has the method and the target, and `problem` the expected type.
-    Rest { line: &'static str, headers: &'static [(&'static str, &'static str)], body: &'static str, problem: &'static str },
+    Rest {
+        line: &'static str,
+        headers: &'static [(&'static str, &'static str)],
+        body: &'static str,
+        problem: &'static str,
+    },
     UnknownSortOrder,
     UnknownSortTarget,
     EmptyTxnOp,

@@ -50,7 +50,8 @@ impl State {
         let mut page = Page { revision, ..Page::default() };
         for kv in self.readable(revision)?.values().filter(|kv| kv.key.starts_with(&list.prefix)) {
             let rest = &kv.key[list.prefix.len()..];
-            let end = (1..=rest.len()).find(|end| !list.delimiter.is_empty() && rest[..*end].ends_with(&list.delimiter));
+            let end =
+                (1..=rest.len()).find(|end| !list.delimiter.is_empty() && rest[..*end].ends_with(&list.delimiter));
             let group = end.map(|end| ByteString::from(&kv.key[..list.prefix.len() + end]));
             if Some(group.as_ref().unwrap_or(&kv.key)) <= page.last().max(list.after.as_ref()) {
                 continue;

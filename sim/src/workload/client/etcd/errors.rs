@@ -10,6 +10,7 @@ const NOT_FOUND: u64 = 5;
 const RESOURCE_EXHAUSTED: u64 = 8;
 const FAILED_PRECONDITION: u64 = 9;
 const OUT_OF_RANGE: u64 = 11;
+const UNIMPLEMENTED: u64 = 12;
 const UNAVAILABLE: u64 = 14;
 const DATA_LOSS: u64 = 15;
 
@@ -24,6 +25,8 @@ const REJECTIONS: &[(u64, &str, Rejection)] = &[
     (INVALID_ARGUMENT, "duplicate key given in txn request", Rejection::DuplicateKey),
     (OUT_OF_RANGE, "mvcc: required revision has been compacted", Rejection::Compacted),
     (OUT_OF_RANGE, "mvcc: required revision is a future revision", Rejection::FutureRevision),
+    (INVALID_ARGUMENT, "invalid sort option", Rejection::Malformed),
+    (UNIMPLEMENTED, "RangeStream does not support", Rejection::UnsupportedRange),
     // Leases.
     (NOT_FOUND, "requested lease not found", Rejection::LeaseNotFound),
     (FAILED_PRECONDITION, "lease already exists", Rejection::LeaseExists),

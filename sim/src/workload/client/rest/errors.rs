@@ -10,6 +10,10 @@ use crate::workload::client::exchange::Exchange;
 const REJECTIONS: &[(u64, &str, &str, Rejection)] = &[
     // Keys and transactions.
     (400, "invalid-key", "the key is empty", Rejection::EmptyKey),
+    (413, "too-large", "the key is larger than", Rejection::KeyTooLong),
+    (400, "invalid-request", "would change one key twice", Rejection::DuplicateKey),
+    (410, "compacted", "", Rejection::Compacted),
+    (400, "future-revision", "", Rejection::FutureRevision),
     // Leases.
     (404, "lease-not-found", "", Rejection::LeaseNotFound),
     // Locks and elections.
