@@ -37,8 +37,26 @@ pub enum Rejection {
     Corrupt,
 
     // Authentication and permissions.
+    /// The credential is missing, wrong, revoked or expired.
     Unauthenticated,
     PermissionDenied,
+    AuthNotEnabled,
+    /// It would remove root, or grant a permission for no key.
+    InvalidAuthChange,
+    NoPermissionGiven,
+    BadName,
+    BadHash,
+    NoRootUser,
+    NoRootRole,
+    UserExists,
+    UserNotFound,
+    RoleExists,
+    RoleNotFound,
+    RoleNotGranted,
+    PermissionNotGranted,
+
+    // The idempotency key belongs to another request.
+    KeyReused,
 
     // Members.
     BadUrls,
