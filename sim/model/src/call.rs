@@ -24,6 +24,8 @@ pub struct Call {
     pub protocol: Protocol,
     pub credential: Credential,
     pub idempotency_key: Option<String>,
+    /// Whether the response has the header `Idempotency-Replayed`.
+    pub is_replayed: bool,
     /// The id of the node that received the request.
     pub node: u64,
     /// The log index that this node had applied then.

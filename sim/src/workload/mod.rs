@@ -13,6 +13,7 @@ mod features;
 mod log;
 mod op;
 mod options;
+mod passwords;
 mod preset;
 mod server;
 mod tasks;

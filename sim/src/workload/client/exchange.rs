@@ -3,8 +3,9 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use axum::body::Body;
-use axum::http;
-use model::api::auth::Credential;
+use axum::http::{self, header::AUTHORIZATION};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use model::api::auth::{Credential, Login};
 use model::api::{Request, Response};
 use model::call::{Call, Outcome, Protocol};
 use quorate_sim::platform::global_now;
@@ -42,14 +43,23 @@ impl Exchange {
 
     /// Sends an HTTP request with the call's credential and idempotency key.
     pub(super) async fn http(&self, mut request: http::request::Builder, body: Body) -> http::Response<Body> {
-        match &self.credential {
-            Credential::None => {}
-        }
+        request = match (&self.credential, self.protocol) {
+            (Credential::None, _) => request,
+            (Credential::Password(Login { user, password }), _) => {
+                request.header(AUTHORIZATION, format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}"))))
+            }
+            (Credential::Token(token), Protocol::Rest) => request.header(AUTHORIZATION, format!("Bearer {token}")),
+            (Credential::Token(token), Protocol::Grpc) => request.header("token", token),
+            (Credential::Token(token), Protocol::Gateway) => request.header(AUTHORIZATION, token),
+        };
         if let Some(key) = &self.idempotency_key {
             request = request.header("idempotency-key", key);
         }
         let request = request.body(body).expect("a well-formed request");
-        self.server.router.clone().oneshot(request).await.expect("the router does not fail")
+        let response = self.server.router.clone().oneshot(request).await.expect("the router does not fail");
+        let is_replayed = response.headers().get("idempotency-replayed").is_some_and(|value| value == "true");
+        self.log.calls()[self.index].is_replayed = is_replayed;
+        response
     }
 
     /// Records a message of a stream.

@@ -71,6 +71,7 @@ impl Session {
             protocol,
             credential: self.credential.clone(),
             idempotency_key: self.idempotency_key.clone().filter(|_| protocol == Protocol::Rest),
+            is_replayed: false,
             node: node.node_id().0,
             node_index: node.store().applied().map_or(0, |applied| applied.index),
             is_after_faults: self.is_after_faults,

@@ -3,9 +3,11 @@
 //! The production types are destructured without `..`, so a field that is added to a request does not compile until
 //! the model has it.
 
+mod auth;
 mod commands;
 mod kv;
 mod observe;
+mod wrappers;
 
 use std::collections::BTreeMap;
 
@@ -33,7 +35,7 @@ pub(super) fn decode(log: &RunLog) -> Result<Vec<Entry>, Violation> {
                     format!("{} at {at} has another response on a plain map", describe_command(&committed.command));
                 return Err(Violation::new(FOLLOWS, what, []));
             }
-            Some(committed) => commands::decode(&committed.command, &committed.response).ok_or_else(|| {
+            Some(committed) => wrappers::decode(&committed.command, &committed.response).ok_or_else(|| {
                 Violation::new(NO_PHANTOM, format!("no client sends the command at {at}: {:?}", committed.command), [])
             })?,
             None => {

@@ -65,7 +65,9 @@ impl State {
         let response = match request {
             AuthRequest::Status => AuthResponse::default(),
             AuthRequest::Login(_) if !auth.is_enabled => return Err(Rejection::AuthNotEnabled),
-            AuthRequest::Login(login) => auth.verify(login).map(|_| Default::default()).ok_or(Rejection::Unauthenticated)?,
+            AuthRequest::Login(login) => {
+                auth.verify(login).map(|_| Default::default()).ok_or(Rejection::Unauthenticated)?
+            }
             AuthRequest::Me => auth.describe_users(|name| auth.is_enabled && caller.user() == Some(name)),
             AuthRequest::GetUser(user) if !auth.users.contains_key(user) => return Err(Rejection::UserNotFound),
             AuthRequest::GetUser(user) => auth.describe_users(|name| name == user),
@@ -134,7 +136,9 @@ impl Auth {
                 users.entry(name.clone()).or_default().set_password(*password, now);
             }
             Change::DeleteUser(name) => _ = users.remove(name).ok_or(UserNotFound)?,
-            Change::SetPassword(name, password) => users.get_mut(name).ok_or(UserNotFound)?.set_password(*password, now),
+            Change::SetPassword(name, password) => {
+                users.get_mut(name).ok_or(UserNotFound)?.set_password(*password, now)
+            }
             Change::RevokeTokens(name) => users.get_mut(name).ok_or(UserNotFound)?.tokens_since = now,
             Change::GrantRole { user, role } => {
                 users.get_mut(user).ok_or(UserNotFound)?.roles.insert(role.clone());

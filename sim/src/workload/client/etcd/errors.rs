@@ -7,12 +7,14 @@ use crate::workload::client::exchange::Exchange;
 
 const INVALID_ARGUMENT: u64 = 3;
 const NOT_FOUND: u64 = 5;
+const PERMISSION_DENIED: u64 = 7;
 const RESOURCE_EXHAUSTED: u64 = 8;
 const FAILED_PRECONDITION: u64 = 9;
 const OUT_OF_RANGE: u64 = 11;
 const UNIMPLEMENTED: u64 = 12;
 const UNAVAILABLE: u64 = 14;
 const DATA_LOSS: u64 = 15;
+const UNAUTHENTICATED: u64 = 16;
 
 /// The code, and the start of the text after `etcdserver: `.
 const REJECTIONS: &[(u64, &str, Rejection)] = &[
@@ -39,7 +41,24 @@ const REJECTIONS: &[(u64, &str, Rejection)] = &[
     (INVALID_ARGUMENT, "transaction not applied: it exceeds the work budget", Rejection::TooMuchWork),
     (DATA_LOSS, "corrupt cluster", Rejection::Corrupt),
     // Authentication and permissions.
-
+    (INVALID_ARGUMENT, "user name is empty", Rejection::Unauthenticated),
+    (INVALID_ARGUMENT, "authentication failed, invalid user ID or password", Rejection::Unauthenticated),
+    (UNAUTHENTICATED, "invalid auth token", Rejection::Unauthenticated),
+    (PERMISSION_DENIED, "permission denied", Rejection::PermissionDenied),
+    (FAILED_PRECONDITION, "authentication is not enabled", Rejection::AuthNotEnabled),
+    (INVALID_ARGUMENT, "invalid auth management", Rejection::InvalidAuthChange),
+    (INVALID_ARGUMENT, "permission not given", Rejection::NoPermissionGiven),
+    (INVALID_ARGUMENT, "role name is empty", Rejection::BadName),
+    (INVALID_ARGUMENT, "a name may have 255 bytes at most", Rejection::BadName),
+    (INVALID_ARGUMENT, "a hash must be a PHC string", Rejection::BadHash),
+    (FAILED_PRECONDITION, "root user does not exist", Rejection::NoRootUser),
+    (FAILED_PRECONDITION, "root user does not have root role", Rejection::NoRootRole),
+    (FAILED_PRECONDITION, "user name already exists", Rejection::UserExists),
+    (FAILED_PRECONDITION, "user name not found", Rejection::UserNotFound),
+    (FAILED_PRECONDITION, "role name already exists", Rejection::RoleExists),
+    (FAILED_PRECONDITION, "role name not found", Rejection::RoleNotFound),
+    (FAILED_PRECONDITION, "role is not granted to the user", Rejection::RoleNotGranted),
+    (FAILED_PRECONDITION, "permission is not granted to the role", Rejection::PermissionNotGranted),
     // Members.
 ];
 
@@ -57,6 +76,8 @@ pub(super) fn outcome_of(_exchange: &Exchange, code: u64, text: &str) -> Outcome
         (RESOURCE_EXHAUSTED, "mvcc: database space exceeded") => Outcome::DiskFull,
         (RESOURCE_EXHAUSTED, "too many requests") => Outcome::NotApplied,
         (UNAVAILABLE, _) if text.contains("runs an older version") => Outcome::Rejected(Rejection::UnsupportedVersion),
+        (RESOURCE_EXHAUSTED, _) if text.starts_with("too many logins") => Outcome::NotApplied,
+        (UNAVAILABLE, _) if text.starts_with("this node does not accept the credentials") => Outcome::NotApplied,
         (UNAVAILABLE, _) if NOT_APPLIED.contains(&text) => Outcome::NotApplied,
         (UNAVAILABLE, _) => Outcome::Unknown,
         _ => Outcome::Unexpected(format!("code {code}: {text}")),

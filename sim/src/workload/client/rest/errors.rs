@@ -21,7 +21,24 @@ const REJECTIONS: &[(u64, &str, &str, Rejection)] = &[
     // Limits and alarms.
     (507, "disk-full", "has reached its quota", Rejection::NoSpace),
     // Authentication and permissions.
-
+    (401, "unauthenticated", "", Rejection::Unauthenticated),
+    (400, "invalid-request", "user name is empty", Rejection::Unauthenticated),
+    (403, "forbidden", "permission denied", Rejection::PermissionDenied),
+    (409, "conflict", "authentication is not enabled", Rejection::AuthNotEnabled),
+    (409, "conflict", "the user root must keep", Rejection::InvalidAuthChange),
+    (400, "invalid-request", "the range has no keys", Rejection::InvalidAuthChange),
+    (400, "invalid-request", "role name is empty", Rejection::BadName),
+    (400, "invalid-request", "no control characters", Rejection::BadName),
+    (400, "invalid-request", "a PHC string", Rejection::BadHash),
+    (409, "conflict", "there is no user root", Rejection::NoRootUser),
+    (409, "conflict", "lacks the role root", Rejection::NoRootRole),
+    (409, "conflict", "a user with this name", Rejection::UserExists),
+    (404, "not-found", "no such user", Rejection::UserNotFound),
+    (409, "conflict", "a role with this name", Rejection::RoleExists),
+    (404, "not-found", "no such role", Rejection::RoleNotFound),
+    (404, "not-found", "does not have this role", Rejection::RoleNotGranted),
+    (404, "not-found", "no permission for exactly this range", Rejection::PermissionNotGranted),
+    (422, "idempotency-key-reused", "", Rejection::KeyReused),
     // Members.
 
     // Versions.
