@@ -5,7 +5,8 @@ use crate::api::auth::{Access, AuthRequest, Change, ROOT};
 use crate::api::kv::{Delete, KvRequest, Put, Txn, TxnOp};
 use crate::api::lease::LeaseRequest;
 use crate::api::lock::{LockRequest, queue_range};
-use crate::api::{ByteString, KeyRange, Rejection, Request};
+use crate::api::settings::SettingsRequest;
+use crate::api::{ByteString, KeyRange, Rejection, Request, cluster};
 use crate::state::{Context, State};
 
 /// What a route requires of its caller.
@@ -13,9 +14,7 @@ use crate::state::{Context, State};
 pub enum Requirement {
     Nothing,
     /// Any user. So that operators need no quorum, the node may judge by its own state.
-    LocalUser,
-    /// The role root, likewise.
-    LocalRoot,
+    User,
     /// A user with the permissions for what the request touches.
     Permissions,
     Root,
@@ -34,8 +33,13 @@ impl Requirement {
                 | AuthRequest::Change(Change::SetPassword(..) | Change::RevokeTokens(_)) => Self::Permissions,
                 AuthRequest::ListUsers | AuthRequest::ListRoles { .. } | AuthRequest::Change(_) => Self::Root,
             },
-            Request::Settings(_) => Self::Root,
-            Request::Cluster(_) => Self::Root,
+            Request::Settings(SettingsRequest::GetLimits | SettingsRequest::GetHistory) => Self::User,
+            Request::Settings(SettingsRequest::SetLimits { .. } | SettingsRequest::SetRetention { .. }) => Self::Root,
+            Request::Cluster(request) => match request.access() {
+                cluster::Access::Public => Self::Nothing,
+                cluster::Access::User => Self::User,
+                cluster::Access::Root => Self::Root,
+            },
         }
     }
 }
@@ -55,9 +59,9 @@ impl State {
     pub fn authorize(&self, _context: &Context, caller: &Caller, request: &Request) -> Result<(), Rejection> {
         match Requirement::of(request) {
             Requirement::Nothing => Ok(()),
-            Requirement::LocalUser => self.unless_root(caller, |_| true),
+            Requirement::User => self.unless_root(caller, |_| true),
             Requirement::Permissions => self.unless_root(caller, |grants| grants.allow(request)),
-            Requirement::LocalRoot | Requirement::Root => self.unless_root(caller, |_| false),
+            Requirement::Root => self.unless_root(caller, |_| false),
         }
     }
 
@@ -119,7 +123,7 @@ impl Grants<'_> {
         }
     }
 
-    /// Users may see and change their own account. Otherwise than with the old password, a token would become one.
+    /// Users may see and change their own account. A new password requires the old one, or a token could become one.
     fn allow_auth(&self, request: &AuthRequest) -> bool {
         let is_own = |name: &str| self.caller.user() == Some(name);
         match request {
