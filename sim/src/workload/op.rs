@@ -3,7 +3,6 @@
 use std::fmt::{self, Write as _};
 
 use model::api::Response;
-use model::api::kv::KvResponse;
 use model::call::{Call, Outcome};
 use quorate_sim::subject::{OpResponse, OpStatus};
 
@@ -62,9 +61,7 @@ impl Op {
 
 fn written_revision(call: &Call) -> Option<u64> {
     match call.response()? {
-        Response::Kv(KvResponse::Put { revision, .. } | KvResponse::Delete { revision, .. }) => {
-            Some(revision.unsigned_abs())
-        }
+        Response::Kv(response) if call.request.is_write() => Some(response.revision().unsigned_abs()),
         _ => None,
     }
 }

@@ -16,7 +16,7 @@ use quorate_check::history::Violation;
 use quorate_check::log_order::{DURABILITY, EXACTLY_ONCE, NO_PHANTOM, NOT_APPLIED_INVISIBLE, REAL_TIME};
 
 use super::{Run, auth, cluster, limits, locks};
-use crate::api::{Rejection, Response, Semantics};
+use crate::api::{Rejection, Request, Response, Semantics};
 use crate::call::{Call, Outcome};
 use crate::coverage::{Coverage, Goal};
 use crate::matching::assign;
@@ -94,6 +94,12 @@ impl AtomicCall<'_> {
 
     /// Whether the call gets its outcome in the state after `step`, and changes nothing.
     fn observes(&self, step: usize) -> bool {
+        // An invalid request may be rejected before its permissions, the limits or the version are checked.
+        if let (Request::Kv(request), Outcome::Rejected(rejection)) = (&self.call.request, &self.call.outcome)
+            && request.validate() == Err(*rejection)
+        {
+            return true;
+        }
         let steps = &self.timeline.steps;
         // A write has the context of its own entry, which is a later one.
         let contexts = steps[step..=*self.window.end().max(&step)].iter().take(2);

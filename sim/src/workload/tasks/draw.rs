@@ -13,6 +13,8 @@ pub(crate) type OpId = (u64, u64);
 
 /// Keys that differ only in characters that software tends to strip, normalise or decode.
 const ODD_KEYS: [&str; 8] = ["a/0", "a/0/", "A/0", "a/0//", "a/%30", "a/ 0", "a/+0", "a/0/\u{e4}?#&="];
+/// Keys at the edges of ranges and of paths.
+const EDGE_KEYS: [&[u8]; 5] = [b"a/", b"a/0\0", b"a/\xff", b"a/\xff\xff0", b"a/../0"];
 /// The prefixes of the keys. Locks, elections and bulk data have others.
 const PREFIXES: [&str; 4] = ["a/", "b/", "a/0", "a"];
 
@@ -66,6 +68,7 @@ impl<'a> Draw<'a> {
     pub(super) fn key(&mut self) -> ByteString {
         let number = self.rng.below(self.workload.keys.into()) as usize;
         match ODD_KEYS.get(number).filter(|_| self.workload.odd_names) {
+            Some(_) if self.chance(100) => self.one_of(&EDGE_KEYS).into(),
             Some(key) => (*key).into(),
             None => format!("{}{}", PREFIXES[number % 2], number / 2).into(),
         }

@@ -162,6 +162,22 @@ impl KvRequest {
 }
 
 impl KvResponse {
+    pub fn revision(&self) -> i64 {
+        use KvResponse::*;
+        let (Range(RangeResult { revision, .. })
+        | Put { revision, .. }
+        | Delete { revision, .. }
+        | Txn { revision, .. }
+        | Compact { revision }
+        | Get { revision, .. }
+        | NotModified { revision, .. }
+        | ConditionFailed { revision, .. }
+        | Set { revision, .. }
+        | Page(self::Page { revision, .. })
+        | History { revision, .. }) = self;
+        *revision
+    }
+
     /// A node may end a page early, for its size.
     pub(super) fn allows(&self, received: &Self) -> bool {
         match (self, received) {
