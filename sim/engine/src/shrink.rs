@@ -263,7 +263,10 @@ fn workloads(plan: &RunPlan) -> Vec<RunPlan> {
         |work| work.backup_per_mille = 0,
         |work| work.history_s = 0,
     ];
-    changes.into_iter().map(|change| with_workload(plan, change)).collect()
+    // The first word of the API names it, and the others are optional features.
+    let words: Vec<&str> = plan.workload.api.split_whitespace().collect();
+    let fewer_words = without(&words, 1).skip(1).map(|words| with_workload(plan, |work| work.api = words.join(" ")));
+    fewer_words.chain(changes.into_iter().map(|change| with_workload(plan, change))).collect()
 }
 
 /// The state of shrinking a plan. It proposes simpler plans one at a time; the caller accepts those that still fail.
@@ -468,6 +471,14 @@ mod tests {
         assert_eq!((least.setup, least.workload.bursts_ms.len()), (NodeSetup::default(), 0));
         assert!(least.faults.iter().all(|fault| fault.for_ms <= SHORT_MS), "{:?}", least.faults);
         assert!(runs < 500, "{runs} runs for {} faults", plan.faults.len());
+    }
+
+    #[test]
+    fn shrinking_drops_the_words_of_the_api_but_the_first() {
+        let plan = with_workload(&bad_plan(), |work| work.api = "mixed grpc watches users".to_owned());
+        let check = |plan: &RunPlan| check(plan).filter(|_| plan.workload.api.contains("watches"));
+        let shrunk = shrink_plan(&plan, 10_000, 1, check, |_, _| ()).expect("the plan fails");
+        assert_eq!(shrunk.plan.workload.api, "mixed watches");
     }
 
     #[test]
