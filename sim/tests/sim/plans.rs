@@ -3,9 +3,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
 use quorate_sim::plan::RunPlan;
-use quorate_sim::run::Stats;
-use sim::replay::describe;
-use sim::run::{record, run};
+use sim::corpus::{CorpusError, check};
 
 fn sim(args: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_sim")).args(args).output().expect("the binary was built with this test")
@@ -15,67 +13,34 @@ fn scratch(name: &str) -> PathBuf {
     Path::new(env!("CARGO_TARGET_TMPDIR")).join(name)
 }
 
-/// Runs a plan of the corpus, and returns the requirements in its comments that the run does not meet.
-///
-/// - `// Reaches: NAME`: this counter of `sim replay` is not 0; with `NAME >= 3`, at least 3.
-/// - `// Logs: TEXT`: some node writes a log line with this text, as `sim replay --log info` shows.
-///
-/// `// Misses: TEXT` is for readers only: the bug needs this situation, but the plan does not reach it.
-fn unreached(path: &str, text: &str) -> Vec<String> {
-    let goals = |label| text.lines().filter_map(|line| line.strip_prefix(label)).collect::<Vec<_>>();
-    let (mut counters, mut lines) = (goals("// Reaches: "), goals("// Logs: "));
-    if counters.is_empty() && lines.is_empty() {
-        return vec![format!("{path} has no comment `// Reaches: NAME` or `// Logs: TEXT`")];
-    }
-    let plan = RunPlan::parse(text).unwrap_or_else(|error| panic!("{path}: {error}"));
-    // A recording keeps every byte of the run.
-    let (report, events) = if lines.is_empty() { (run(&plan, 0), Vec::new()) } else { record(&plan) };
-    let report = report.with_file(Some(path.to_owned()));
-    assert!(report.violation.is_none(), "{text}\n{}", describe(&report));
-    counters.retain(|counter| !is_reached(&report.stats, counter));
-    lines.retain(|line| !events.iter().any(|event| event.kind == "log" && event.subject.contains(line)));
-    counters.iter().chain(&lines).map(|what| format!("{path} does not reach: {what}")).collect()
-}
-
-/// Fault counters do not qualify: they count a fault even if it had no effect.
-fn is_reached(stats: &Stats, counter: &str) -> bool {
-    let (name, least) = counter.split_once(" >= ").unwrap_or((counter, "1"));
-    let count = match name {
-        "acknowledged" => Some(&stats.acknowledged),
-        "unknown" => Some(&stats.unknown),
-        "not_applied" => Some(&stats.not_applied),
-        "restarts" => Some(&stats.restarts),
-        _ => [&stats.reached, &stats.disk, &stats.points, &stats.net].into_iter().find_map(|counts| counts.get(name)),
-    };
-    count.is_some_and(|count| *count >= least.parse().expect(counter))
-}
-
-/// Each plan is a regression test. A timing change can make a plan miss its situation, so that it proves nothing.
 #[test]
 fn the_corpus_is_clean() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus");
     let files = std::fs::read_dir(&dir).expect("it is committed").map(|entry| entry.expect("it is a folder").path());
-    let mut files: Vec<PathBuf> = files.collect();
-    files.sort();
+    let files: Vec<PathBuf> = files.collect();
     assert!(files.len() >= 2, "{files:?}");
-    let mut missing = Vec::new();
-    for file in files {
-        let path = file.to_str().expect("the path is UTF-8");
-        assert_eq!(file.extension().and_then(|extension| extension.to_str()), Some("plan"), "{path} is not a plan");
-        let text = std::fs::read_to_string(&file).expect(path);
-        assert!(text.starts_with("// "), "{path}: a comment at its head must say which bug it showed");
-        missing.extend(unreached(path, &text));
-    }
-    assert!(missing.is_empty(), "change the times or the seed of these plans:\n{}", missing.join("\n"));
+    let errors = files.iter().filter_map(|file| Some(format!("{}: {:?}", file.display(), check(file, false).err()?)));
+    let errors: Vec<_> = errors.collect();
+    assert!(errors.is_empty(), "{}\nif they only miss goals, see `sim corpus --repin`", errors.join("\n"));
 }
 
 #[test]
-fn plan_that_misses_its_coverage_goal_is_reported() {
-    let plan = "(seed: 1, nodes: 3, heal_ms: 900)";
+fn plan_that_misses_its_goal_is_reported_and_repinned() {
+    let (file, plan) = (scratch("goals.plan"), "(seed: 1, nodes: 3, heal_ms: 900)");
+    let checked = |goals: &str, planted| {
+        std::fs::write(&file, format!("{goals}{plan}")).expect("the scratch directory is writable");
+        check(&file, planted)
+    };
     let goals = "// Reaches: leaders\n// Reaches: leaders >= 9\n// Reaches: nodes wiped\n// Logs: no such line\n";
-    let missing = ["leaders >= 9", "nodes wiped", "no such line"].map(|what| format!("x does not reach: {what}"));
-    assert_eq!(unreached("x", &format!("{goals}{plan}")), missing);
-    assert!(unreached("x", plan)[0].contains("has no comment"));
+    let missed = ["leaders >= 9", "nodes wiped", "no such line"].map(str::to_owned);
+    assert_eq!(checked(goals, false), Err(CorpusError::Misses(missed.into())));
+    assert!(matches!(checked("", false), Err(CorpusError::Invalid(_))));
+    assert!(matches!(checked("// Reaches: leaders\n", true), Err(CorpusError::Invalid(_))), "it names no bug");
+
+    let first = sim::run::run(&RunPlan::parse(plan).expect("it is a plan"), 0).stats.net["bytes delivered"];
+    assert!(checked(&format!("// Reaches: bytes delivered >= {}\n", first + 1), false).is_err());
+    let output = sim(&["corpus", "--repin", "200", file.to_str().expect("the path is UTF-8")]);
+    assert_eq!((output.status.code(), check(&file, false)), (Some(0), Ok(())), "{output:?}");
 }
 
 #[test]
