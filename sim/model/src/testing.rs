@@ -97,6 +97,7 @@ impl TestRun {
             protocol: Protocol::Grpc,
             credential: Default::default(),
             idempotency_key: None,
+            is_replayed: false,
             node: 1,
             node_index: self.log.len() as u64,
             is_after_faults: false,

@@ -95,7 +95,7 @@ impl Auth {
 impl Grants<'_> {
     fn allow(&self, request: &Request) -> bool {
         match request {
-            Request::Kv(request) => self.allow_kv(request),
+            Request::Kv(request) => self.allow_txn(&request.as_txn()),
             Request::Lease(request) => match *request {
                 LeaseRequest::Renew { id } | LeaseRequest::Revoke { id } => self.cover_lease(Access::Write, id),
                 LeaseRequest::TimeToLive { id, keys } => !keys || self.cover_lease(Access::Read, id),
@@ -110,16 +110,6 @@ impl Grants<'_> {
             Request::Lock(_) | Request::Watch(_) => true,
             Request::Auth(request) => self.allow_auth(request),
             Request::Settings(_) | Request::Cluster(_) => false,
-        }
-    }
-
-    fn allow_kv(&self, request: &KvRequest) -> bool {
-        match request {
-            KvRequest::Range(range) => self.cover(Access::Read, &range.range),
-            KvRequest::Put(put) => self.allow_put(put),
-            KvRequest::Delete(Delete { range, prev_kv }) => self.allow_change(range, *prev_kv),
-            KvRequest::Txn(txn) => self.allow_txn(txn),
-            KvRequest::Compact { .. } => false,
         }
     }
 
