@@ -1,14 +1,133 @@
-//! TODO
+//! `GET /watch`, as lines of JSON or as server-sent events.
 
-use model::api::watch::{WatchRequest, WatchResponse};
+use axum::body::Body;
+use axum::http::request::Builder;
+use bytes::BytesMut;
+use http_body_util::BodyExt;
+use model::api::kv::Event;
+use model::api::watch::{EventId, Malformed, RestWatch, Until, WatchRequest, WatchResponse, WatchStream};
+use model::api::{Rejection, Response};
 use model::call::Outcome;
+use percent_encoding::percent_decode_str;
+use serde_json::Value;
 
-use crate::workload::client::exchange::Exchange;
+use super::errors::outcome_of;
+use super::transport::{Url, encoded};
+use crate::workload::client::exchange::{Exchange, pause};
 
-pub(super) fn supports(_request: &WatchRequest) -> bool {
-    true
+pub(super) fn supports(request: &WatchRequest) -> bool {
+    matches!(request.stream, WatchStream::Rest(_))
 }
 
-pub(super) async fn send(_exchange: &Exchange, _request: &WatchRequest) -> Result<WatchResponse, Outcome> {
-    Err(Outcome::NotApplied)
+pub(super) async fn send(exchange: &Exchange, request: &WatchRequest) -> Result<WatchResponse, Outcome> {
+    let WatchStream::Rest(watch) = &request.stream else { unreachable!("the request is not supported") };
+    let (head, mut body) = exchange.http(encode(watch), Body::empty()).await.into_parts();
+    if !head.status.is_success() {
+        let problem = body.collect().await.map_err(|_| Outcome::Unknown)?.to_bytes();
+        return Err(failure(exchange, &serde_json::from_slice(&problem).unwrap_or_default()));
+    }
+    let content_type = if watch.is_event_stream { "text/event-stream" } else { "application/x-ndjson" };
+    if head.headers.get("content-type").is_none_or(|it| it != content_type) {
+        return Err(Outcome::Unexpected(format!("{:?}", head.headers)));
+    }
+    let (mut buffer, mut current) = (BytesMut::new(), 0);
+    loop {
+        let frame = body.frame().await.ok_or_else(|| Outcome::Unexpected("the stream has ended".to_owned()))?;
+        buffer.extend_from_slice(&frame.map_err(|_| Outcome::Unknown)?.into_data().unwrap_or_default());
+        while let Some(text) = take_message(&mut buffer, watch.is_event_stream) {
+            let unexpected = || Outcome::Unexpected(text.clone());
+            let (id, data) = if watch.is_event_stream { parse_event(&text).ok_or_else(unexpected)? } else { (None, &*text) };
+            let json: Value = serde_json::from_str(data).map_err(|_| unexpected())?;
+            if json["type"] == "error" && id.is_none() {
+                return Err(failure(exchange, &json["problem"]));
+            }
+            let response = decode(&json, data).filter(|_| id.is_some() == watch.is_event_stream).ok_or_else(unexpected)?;
+            let (mut position, mut is_event) = (None, false);
+            let is_caught_up = match &response {
+                WatchResponse::Created { revision, .. } => {
+                    let after = json["revision"].as_i64().ok_or_else(unexpected)?;
+                    (current, position) = (*revision, Some(after));
+                    after == current
+                }
+                WatchResponse::Events { revision, events, is_fragment, .. } => {
+                    is_event = !events.is_empty();
+                    !is_fragment && *revision >= current
+                }
+                _ => false,
+            };
+            exchange.receive(Response::Watch(response));
+            // `watching` does not say how many events of the next revision are skipped.
+            let skipped = id.or(watch.start()).filter(|id| id.events > 0 && Some(id.revision - 1) == position);
+            let position = position.map(|revision| skipped.unwrap_or(EventId { revision, events: 0 }));
+            position.into_iter().chain(id).for_each(|id| exchange.receive(Response::Watch(WatchResponse::Position(id))));
+            if (request.until == Until::Event && is_event) || (request.until == Until::CaughtUp && is_caught_up) {
+                return Ok(WatchResponse::Done);
+            }
+        }
+        pause(request.read_pause_ms).await;
+    }
+}
+
+fn encode(watch: &RestWatch) -> Builder {
+    let RestWatch { range, from_revision, prev, last_event_id, is_event_stream, malformed } = watch;
+    let mut url = Url("/watch".to_owned())
+        .with("key", range.is_single_key().then(|| encoded(&range.key)))
+        .with("prefix", range.as_prefix().filter(|prefix| !prefix.is_empty()).map(|prefix| encoded(&prefix)))
+        .with("from_revision", *from_revision)
+        .with("prev", *prev);
+    let mut id = last_event_id.map(|EventId { revision, events }| match events {
+        0 => revision.to_string(),
+        _ => format!("{revision}.{events}"),
+    });
+    match malformed {
+        Some(Malformed::Parameter(name, value)) => url = url.with(name, Some(value)),
+        Some(Malformed::LastEventId(text)) => id = Some((*text).to_owned()),
+        None => {}
+    }
+    let accept = is_event_stream.then(|| ("accept", "text/event-stream".to_owned()));
+    let headers = accept.into_iter().chain(id.map(|id| ("last-event-id", id)));
+    headers.fold(url.request("GET"), |request, (name, value)| request.header(name, value))
+}
+
+/// The next complete message, without its terminator.
+fn take_message(buffer: &mut BytesMut, is_event_stream: bool) -> Option<String> {
+    let terminator = if is_event_stream { &b"\n\n"[..] } else { b"\n" };
+    let len = buffer.windows(terminator.len()).position(|it| it == terminator)?;
+    Some(String::from_utf8_lossy(&buffer.split_to(len + terminator.len())[..len]).into_owned())
+}
+
+/// The id and the data of a server-sent event.
+fn parse_event(text: &str) -> Option<(Option<EventId>, &str)> {
+    let Some(rest) = text.strip_prefix("id: ") else { return Some((None, text.strip_prefix("data: ")?)) };
+    let (id, data) = rest.split_once("\ndata: ").filter(|(_, data)| !data.contains(['\n', '\r']))?;
+    let (revision, events) = id.split_once('.').unwrap_or((id, "0"));
+    Some((Some(EventId { revision: revision.parse().ok()?, events: events.parse().ok()? }), data))
+}
+
+fn decode(json: &Value, _text: &str) -> Option<WatchResponse> {
+    let (revision, events) = match json["type"].as_str()? {
+        "watching" => return Some(WatchResponse::Created { id: 0, revision: json["current"].as_i64()? }),
+        "progress" => (json["revision"].as_i64()?, Vec::new()),
+        kind @ ("put" | "delete") => {
+            let key = Vec::from_iter(percent_decode_str(json["key"].as_str()?)).into();
+            let revision = json["mod_revision"].as_i64()?;
+            let kv = if kind == "put" { Some(item(json)?) } else { None };
+            let prev_kv = if json["prev"].is_null() { None } else { Some(item(&json["prev"])?) };
+            (revision, vec![Event { key, revision, kv, prev_kv }])
+        }
+        _ => return None,
+    };
+    Some(WatchResponse::Events { id: 0, revision, is_fragment: !events.is_empty() && json["last"] != true, events })
+}
+
+fn item(_json: &Value) -> Option<model::api::kv::KeyValue> { None }
+
+/// The outcome of a problem. A compaction is recorded with its revision.
+fn failure(exchange: &Exchange, problem: &Value) -> Outcome {
+    let outcome = outcome_of(exchange, problem);
+    if outcome == Outcome::Rejected(Rejection::Compacted) {
+        let compact_revision = problem["begins"].as_i64().unwrap_or(0);
+        exchange.receive(Response::Watch(WatchResponse::Compacted { id: 0, compact_revision }));
+    }
+    outcome
 }
