@@ -18,6 +18,11 @@ pub enum Rejection {
     /// No client gets this error: the server starts the history before it executes a request that needs one.
     NoHistory,
 
+    // Watches.
+    EmptyWatchRange,
+    DuplicateWatchId,
+    TooManyWatchers,
+
     // Leases.
     LeaseNotFound,
     LeaseExists,
@@ -33,6 +38,7 @@ pub enum Rejection {
     TooManyOps,
     TooLarge,
     TooMuchWork,
+    ResponseTooLarge,
     NoSpace,
     Corrupt,
 

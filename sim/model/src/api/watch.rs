@@ -134,6 +134,10 @@ impl RestWatch {
 }
 
 impl WatchRequest {
+    pub fn requires_leader(&self) -> bool {
+        matches!(&self.stream, WatchStream::Etcd(watch) if watch.requires_leader)
+    }
+
     pub(super) fn semantics(&self) -> super::Semantics {
         super::Semantics::Compound { is_write: false }
     }

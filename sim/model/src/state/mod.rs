@@ -11,6 +11,8 @@ pub mod settings;
 use std::time::Duration;
 
 use self::auth::Caller;
+pub(crate) use self::kv::HISTORY_VERSION;
+pub use self::kv::KEY_BYTES_MAX;
 use crate::api::{Rejection, Request, Response};
 
 /// The replicated state. A clone shares what it does not change, and comparing clones is cheap.

@@ -1,6 +1,7 @@
 //! A call in progress, and the log in which it is recorded.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{self, header::AUTHORIZATION};
@@ -8,7 +9,9 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use model::api::auth::{Credential, Login};
 use model::api::{Request, Response};
 use model::call::{Call, Outcome, Protocol};
-use quorate_sim::platform::global_now;
+use openraft_rt::AsyncRuntime;
+use quorate::inside::Platform;
+use quorate_sim::platform::{SimPlatform, SimRuntime, global_now};
 use tower::ServiceExt;
 
 use crate::workload::server::Server;
@@ -23,6 +26,7 @@ impl CallLog {
     }
 }
 
+#[derive(Clone)]
 pub(super) struct Exchange {
     pub(super) server: Server,
     pub(super) request: Request,
@@ -76,4 +80,10 @@ impl Exchange {
     pub(super) fn call(&self) -> Call {
         self.log.calls()[self.index].clone()
     }
+}
+
+/// Pauses between two responses of a stream. It yields even for 0: the client shares a task with the server's handler,
+/// whose next step must be a separate poll.
+pub(super) async fn pause(ms: u64) {
+    if ms == 0 { SimPlatform::yield_now().await } else { SimRuntime::sleep(Duration::from_millis(ms)).await }
 }

@@ -3,16 +3,19 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use model::api::kv::{KvRequest, KvResponse, Put, Range};
+use model::api::kv::{KvRequest, List, Put, Range, Set};
 use model::api::watch::{
     Create, EtcdWatch, EventId, Malformed, RestWatch, StreamRequest, Until, WatchRequest, WatchResponse, WatchStream,
 };
 use model::api::{KeyRange, Request, Response};
 use model::call::{Call, Outcome};
+use model::state::KEY_BYTES_MAX;
 
 use super::{Draw, Task};
 use crate::workload::client::Session;
 use crate::workload::features::Feature;
+use crate::workload::options;
+use crate::workload::server::Server;
 
 /// The longest watch. An idle REST watch reports its progress after three seconds.
 const DURATION_MS_MAX: u64 = 3_300;
@@ -21,7 +24,6 @@ const DURATION_MS_MAX: u64 = 3_300;
 const TIMEOUT_MS: u64 = 2_800;
 /// Kubernetes requests progress at this interval.
 const PROGRESS_REQUEST_MS: u64 = 100;
-const KEY_BYTES_MAX: usize = 4_096;
 const MALFORMED: [Malformed; 6] = [
     Malformed::Parameter("from_revision", "0"),
     Malformed::Parameter("prev", "yes"),
@@ -46,9 +48,13 @@ impl Flow {
         let watch = |request, ms| session.send_for(Request::Watch(request), Duration::from_millis(ms));
         match self {
             Self::ListAndWatch { range, is_rest, ms } => {
-                let list = KvRequest::Range(Range { range: range.clone(), ..Range::default() });
-                if let Outcome::Ok(Response::Kv(KvResponse::Range(list))) = session.send(Request::Kv(list)).await {
-                    watch(plain(*is_rest, range.clone(), list.revision + 1, Until::Timeout), *ms).await;
+                let prefix = range.as_prefix().unwrap_or_else(|| range.key.clone());
+                let list = match is_rest {
+                    true => KvRequest::List(List { prefix, revision: Some(0), ..List::default() }),
+                    false => KvRequest::Range(Range::of(range.clone())),
+                };
+                if let Outcome::Ok(Response::Kv(list)) = session.send(list.into()).await {
+                    watch(plain(*is_rest, range.clone(), list.revision() + 1, Until::Timeout), *ms).await;
                 }
             }
             Self::CatchUp { is_rest } => {
@@ -58,7 +64,7 @@ impl Flow {
                     from = call.and_then(|call| compact_revision(&call)).filter(|oldest| *oldest > start);
                 }
             }
-            Self::AwaitNotification if session.server.options.progress_interval <= Duration::from_secs(1) => {
+            Self::AwaitNotification if progress_interval(&session.server) <= Duration::from_secs(1) => {
                 let create = Create { range: KeyRange::key("idle"), progress_notify: true, ..Create::default() };
                 watch(request(etcd([create], None), Until::CaughtUp), TIMEOUT_MS).await;
             }
@@ -69,6 +75,10 @@ impl Flow {
     pub(super) fn may_write(&self) -> bool {
         false
     }
+}
+
+fn progress_interval(server: &Server) -> Duration {
+    options::of_node(&server.setup, server.node.node_id().0).1.progress_interval
 }
 
 #[derive(Debug, Default)]
@@ -86,7 +96,7 @@ impl Memory {
     pub(super) fn remember(&mut self, call: &Call) {
         match (&call.request, call.response()) {
             (Request::Kv(KvRequest::Compact { revision, .. }), Some(_)) => self.compacted = *revision,
-            (_, Some(Response::Kv(response))) => self.revision = self.revision.max(revision_of(response)),
+            (_, Some(Response::Kv(response))) => self.revision = self.revision.max(response.revision()),
             (Request::Watch(watch), _) => self.remember_watch(call, &watch.stream),
             _ => {}
         }
@@ -117,16 +127,6 @@ impl Memory {
             }
         }
         self.compacted = compact_revision(call).unwrap_or(self.compacted);
-    }
-}
-
-fn revision_of(response: &KvResponse) -> i64 {
-    match response {
-        KvResponse::Range(result) => result.revision,
-        KvResponse::Put { revision, .. } | KvResponse::Delete { revision, .. } | KvResponse::Txn { revision, .. } => {
-            *revision
-        }
-        _ => 0,
     }
 }
 
@@ -195,9 +195,13 @@ pub(super) fn final_tasks(draw: &mut Draw<'_>) -> Vec<Task> {
 
 /// A put, and the range of its key.
 fn put(draw: &mut Draw<'_>) -> (Task, KeyRange) {
-    let put = Put { key: draw.key(), value: draw.value(), ..Put::default() };
-    let range = KeyRange::key(put.key.clone());
-    (Task::Send(Request::Kv(KvRequest::Put(put))), range)
+    let (key, value) = (draw.key(), draw.value());
+    let range = KeyRange::key(key.clone());
+    let put = match draw.is_rest() {
+        true => KvRequest::Set(Set { key, value, ..Set::default() }),
+        false => KvRequest::Put(Put { key, value, ..Put::default() }),
+    };
+    (Task::Send(put.into()), range)
 }
 
 fn request(stream: WatchStream, until: Until) -> WatchRequest {
@@ -234,7 +238,7 @@ fn draw_rest(draw: &mut Draw<'_>) -> WatchStream {
         _ => (from, None),
     };
     let (prev, is_event_stream) = (draw.one_of(&[None, Some(false), Some(true), Some(true)]), draw.chance(600));
-    let malformed = draw.is_invalid().then(|| draw.one_of(&MALFORMED));
+    let malformed = (draw.is_invalid() && !range.is_single_key()).then(|| draw.one_of(&MALFORMED));
     WatchStream::Rest(RestWatch { range, from_revision, prev, last_event_id, is_event_stream, malformed })
 }
 
@@ -272,7 +276,9 @@ fn range(draw: &mut Draw<'_>) -> KeyRange {
     match draw.rng.below(20) {
         _ if draw.is_invalid() => KeyRange::key("k".repeat(draw.one_of(&[0, KEY_BYTES_MAX + 1]))),
         0..3 => KeyRange::all(),
-        3 if !draw.is_rest() => KeyRange { key: if draw.chance(300) { "".into() } else { draw.key() }, end: "\0".into() },
+        3 if !draw.is_rest() => {
+            KeyRange { key: if draw.chance(300) { "".into() } else { draw.key() }, end: "\0".into() }
+        }
         _ => draw.range(),
     }
 }

@@ -4,12 +4,13 @@ mod etcd;
 mod rest;
 mod validate;
 
+pub use self::validate::KEY_BYTES_MAX;
 use super::{Context, State};
 use crate::api::Rejection;
 use crate::api::kv::{Format, KvRequest, KvResponse, Set};
 
 /// The first machine version with a history.
-const HISTORY_VERSION: u32 = 1;
+pub(crate) const HISTORY_VERSION: u32 = 1;
 /// The first version with any value or a lease in a REST put, and with etcd's rules for revisions below 2.
 const RAW_VALUES_VERSION: u32 = 2;
 /// How far the revision jumps after a restore.

@@ -3,7 +3,7 @@
 use crate::api::kv::{Get, History, KvRequest, Set, Txn, TxnOp};
 use crate::api::{ByteString, KeyRange, Rejection};
 
-const KEY_BYTES_MAX: usize = 4096;
+pub const KEY_BYTES_MAX: usize = 4096;
 
 impl KvRequest {
     /// # Errors

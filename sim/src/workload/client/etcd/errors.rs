@@ -29,6 +29,8 @@ const REJECTIONS: &[(u64, &str, Rejection)] = &[
     (OUT_OF_RANGE, "mvcc: required revision is a future revision", Rejection::FutureRevision),
     (INVALID_ARGUMENT, "invalid sort option", Rejection::Malformed),
     (UNIMPLEMENTED, "RangeStream does not support", Rejection::UnsupportedRange),
+    // Watches.
+    (RESOURCE_EXHAUSTED, "too many watchers", Rejection::TooManyWatchers),
     // Leases.
     (NOT_FOUND, "requested lease not found", Rejection::LeaseNotFound),
     (FAILED_PRECONDITION, "lease already exists", Rejection::LeaseExists),
@@ -39,6 +41,7 @@ const REJECTIONS: &[(u64, &str, Rejection)] = &[
     (INVALID_ARGUMENT, "too many operations in txn request", Rejection::TooManyOps),
     (INVALID_ARGUMENT, "request is too large", Rejection::TooLarge),
     (INVALID_ARGUMENT, "transaction not applied: it exceeds the work budget", Rejection::TooMuchWork),
+    (RESOURCE_EXHAUSTED, "the response exceeds", Rejection::ResponseTooLarge),
     (DATA_LOSS, "corrupt cluster", Rejection::Corrupt),
     // Authentication and permissions.
     (INVALID_ARGUMENT, "user name is empty", Rejection::Unauthenticated),

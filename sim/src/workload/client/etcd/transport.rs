@@ -32,10 +32,13 @@ pub(super) async fn open<'a>(
     requests: impl Stream<Item = Message> + Send + 'static,
 ) -> Responses<'a> {
     let is_grpc = exchange.protocol == Protocol::Grpc;
-    let request = match is_grpc {
+    let mut request = match is_grpc {
         true => Request::post(format!("/{grpc}")).header("content-type", "application/grpc").header("te", "trailers"),
         false => Request::post(format!("/v3/{gateway}")),
     };
+    if matches!(&exchange.request, model::api::Request::Watch(watch) if watch.requires_leader()) {
+        request = request.header(if is_grpc { "hasleader" } else { "grpc-metadata-hasleader" }, "true");
+    }
     let body = requests.map(move |message| std::io::Result::Ok(encode(&message, is_grpc)));
     let (head, body) = exchange.http(request, Body::from_stream(body)).await.into_parts();
     Responses { exchange, body, buffer: BytesMut::new(), headers: head.headers }

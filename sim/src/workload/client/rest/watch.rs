@@ -8,10 +8,10 @@ use model::api::kv::Event;
 use model::api::watch::{EventId, Malformed, RestWatch, Until, WatchRequest, WatchResponse, WatchStream};
 use model::api::{Rejection, Response};
 use model::call::Outcome;
-use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
 use super::errors::outcome_of;
+use super::kv::key_value;
 use super::transport::{Url, encoded};
 use crate::workload::client::exchange::{Exchange, pause};
 
@@ -24,7 +24,7 @@ pub(super) async fn send(exchange: &Exchange, request: &WatchRequest) -> Result<
     let (head, mut body) = exchange.http(encode(watch), Body::empty()).await.into_parts();
     if !head.status.is_success() {
         let problem = body.collect().await.map_err(|_| Outcome::Unknown)?.to_bytes();
-        return Err(failure(exchange, &serde_json::from_slice(&problem).unwrap_or_default()));
+        return Err(failure(exchange, watch, &serde_json::from_slice(&problem).unwrap_or_default()));
     }
     let content_type = if watch.is_event_stream { "text/event-stream" } else { "application/x-ndjson" };
     if head.headers.get("content-type").is_none_or(|it| it != content_type) {
@@ -35,32 +35,19 @@ pub(super) async fn send(exchange: &Exchange, request: &WatchRequest) -> Result<
         let frame = body.frame().await.ok_or_else(|| Outcome::Unexpected("the stream has ended".to_owned()))?;
         buffer.extend_from_slice(&frame.map_err(|_| Outcome::Unknown)?.into_data().unwrap_or_default());
         while let Some(text) = take_message(&mut buffer, watch.is_event_stream) {
-            let unexpected = || Outcome::Unexpected(text.clone());
-            let (id, data) = if watch.is_event_stream { parse_event(&text).ok_or_else(unexpected)? } else { (None, &*text) };
-            let json: Value = serde_json::from_str(data).map_err(|_| unexpected())?;
-            if json["type"] == "error" && id.is_none() {
-                return Err(failure(exchange, &json["problem"]));
-            }
-            let response = decode(&json, data).filter(|_| id.is_some() == watch.is_event_stream).ok_or_else(unexpected)?;
-            let (mut position, mut is_event) = (None, false);
-            let is_caught_up = match &response {
-                WatchResponse::Created { revision, .. } => {
-                    let after = json["revision"].as_i64().ok_or_else(unexpected)?;
-                    (current, position) = (*revision, Some(after));
-                    after == current
+            let (response, id) = parse(exchange, watch, &text)?;
+            let is_done = match (&response, request.until) {
+                (WatchResponse::Created { revision, .. }, until) => {
+                    current = *revision;
+                    until == Until::CaughtUp && watch.start().is_none_or(|start| start.next_revision() > current)
                 }
-                WatchResponse::Events { revision, events, is_fragment, .. } => {
-                    is_event = !events.is_empty();
-                    !is_fragment && *revision >= current
-                }
+                (WatchResponse::Events { events, .. }, Until::Event) => !events.is_empty(),
+                (WatchResponse::Events { revision, is_fragment: false, .. }, Until::CaughtUp) => *revision >= current,
                 _ => false,
             };
             exchange.receive(Response::Watch(response));
-            // `watching` does not say how many events of the next revision are skipped.
-            let skipped = id.or(watch.start()).filter(|id| id.events > 0 && Some(id.revision - 1) == position);
-            let position = position.map(|revision| skipped.unwrap_or(EventId { revision, events: 0 }));
-            position.into_iter().chain(id).for_each(|id| exchange.receive(Response::Watch(WatchResponse::Position(id))));
-            if (request.until == Until::Event && is_event) || (request.until == Until::CaughtUp && is_caught_up) {
+            id.into_iter().for_each(|id| exchange.receive(Response::Watch(WatchResponse::Position(id))));
+            if is_done {
                 return Ok(WatchResponse::Done);
             }
         }
@@ -96,6 +83,18 @@ fn take_message(buffer: &mut BytesMut, is_event_stream: bool) -> Option<String> 
     Some(String::from_utf8_lossy(&buffer.split_to(len + terminator.len())[..len]).into_owned())
 }
 
+/// A message, and its id if it is a server-sent event.
+fn parse(exchange: &Exchange, watch: &RestWatch, text: &str) -> Result<(WatchResponse, Option<EventId>), Outcome> {
+    let unexpected = || Outcome::Unexpected(text.to_owned());
+    let (id, data) = if watch.is_event_stream { parse_event(text).ok_or_else(unexpected)? } else { (None, text) };
+    let json: Value = serde_json::from_str(data).map_err(|_| unexpected())?;
+    if json["type"] == "error" && id.is_none() {
+        return Err(failure(exchange, watch, &json["problem"]));
+    }
+    let response = decode(watch, &json).filter(|_| id.is_some() == watch.is_event_stream);
+    Ok((response.ok_or_else(unexpected)?, id))
+}
+
 /// The id and the data of a server-sent event.
 fn parse_event(text: &str) -> Option<(Option<EventId>, &str)> {
     let Some(rest) = text.strip_prefix("id: ") else { return Some((None, text.strip_prefix("data: ")?)) };
@@ -104,26 +103,33 @@ fn parse_event(text: &str) -> Option<(Option<EventId>, &str)> {
     Some((Some(EventId { revision: revision.parse().ok()?, events: events.parse().ok()? }), data))
 }
 
-fn decode(json: &Value, _text: &str) -> Option<WatchResponse> {
+fn decode(watch: &RestWatch, json: &Value) -> Option<WatchResponse> {
     let (revision, events) = match json["type"].as_str()? {
-        "watching" => return Some(WatchResponse::Created { id: 0, revision: json["current"].as_i64()? }),
+        "watching" => {
+            let revision = json["current"].as_i64()?;
+            let after = watch.start().map_or(revision, |start| start.next_revision() - 1);
+            return (json["revision"] == after).then_some(WatchResponse::Created { id: 0, revision });
+        }
         "progress" => (json["revision"].as_i64()?, Vec::new()),
         kind @ ("put" | "delete") => {
-            let key = Vec::from_iter(percent_decode_str(json["key"].as_str()?)).into();
-            let revision = json["mod_revision"].as_i64()?;
-            let kv = if kind == "put" { Some(item(json)?) } else { None };
-            let prev_kv = if json["prev"].is_null() { None } else { Some(item(&json["prev"])?) };
-            (revision, vec![Event { key, revision, kv, prev_kv }])
+            let kv = key_value(json)?;
+            let prev_kv = if json["prev"].is_null() { None } else { Some(key_value(&json["prev"])?) };
+            let (key, revision) = (kv.key.clone(), kv.mod_revision);
+            (revision, vec![Event { key, revision, kv: (kind == "put").then_some(kv), prev_kv }])
         }
         _ => return None,
     };
     Some(WatchResponse::Events { id: 0, revision, is_fragment: !events.is_empty() && json["last"] != true, events })
 }
 
-fn item(_json: &Value) -> Option<model::api::kv::KeyValue> { None }
-
 /// The outcome of a problem. A compaction is recorded with its revision.
-fn failure(exchange: &Exchange, problem: &Value) -> Outcome {
+fn failure(exchange: &Exchange, watch: &RestWatch, problem: &Value) -> Outcome {
+    if let (Some(Malformed::Parameter(..)), Some("urn:quorate:problem:invalid-query"))
+    | (Some(Malformed::LastEventId(_)), Some("urn:quorate:problem:invalid-request")) =
+        (watch.malformed, problem["type"].as_str())
+    {
+        return Outcome::Rejected(Rejection::Malformed);
+    }
     let outcome = outcome_of(exchange, problem);
     if outcome == Outcome::Rejected(Rejection::Compacted) {
         let compact_revision = problem["begins"].as_i64().unwrap_or(0);
