@@ -1,12 +1,198 @@
-//! TODO
+//! What linearizability does not say about keys: streams, the start of the history, and stale reads after a write.
 
 use quorate_check::history::Violation;
+use quorate_check::log_order::{READ_YOUR_WRITES, READS_FOLLOW};
 
 use super::Run;
+use crate::api::kv::{KvRequest, KvResponse, Range, TxnOp};
+use crate::api::{Rejection, Request, Response, Semantics};
+use crate::call::{Call, Outcome, Protocol};
 use crate::coverage::{Coverage, Goal};
 
-pub(super) const GOALS: &[Goal] = &[];
+/// How long a serializable read waits for a write that its node has acknowledged, less a margin for fast clocks.
+const OWN_WRITE_WAIT_NS: u64 = 900_000_000;
 
-pub(super) fn check(_run: &Run<'_>, _coverage: &mut Coverage) -> Result<(), Violation> {
-    Ok(())
+const CONDITION_HELD: Goal = ("conditional writes that were carried out", 1);
+const CONDITION_FAILED: Goal = ("conditional writes that missed", 1);
+const NOT_MODIFIED: Goal = ("cached values that were revalidated", 1);
+const TXN_SUCCEEDED: Goal = ("transactions that succeeded", 1);
+const TXN_FAILED: Goal = ("transactions that missed", 1);
+const NESTED_TXNS: Goal = ("nested transactions", 1);
+const READ_ONLY_TXNS: Goal = ("transactions without writes", 1);
+const RANGE_COMPARES: Goal = ("transactions that compared a range", 1);
+const PAST_READS: Goal = ("reads of the past", 1);
+const COMPACTED_READS: Goal = ("reads of a compacted revision", 1);
+const COMPACTIONS: Goal = ("compactions by clients", 1);
+const LATER_PAGES: Goal = ("later pages of listings", 1);
+const KEY_HISTORIES: Goal = ("histories of a key with several changes", 1);
+const CHUNKED_RANGES: Goal = ("ranges that were streamed in several chunks", 1);
+const OWN_WRITES: Goal = ("serializable reads that waited for their client's write", 1);
+const INVALID: Goal = ("invalid requests for keys", 1);
+const TOO_OLD: Goal = ("requests for keys that the cluster's version did not support", 1);
+const WITHOUT_HISTORY: Goal = ("stores that never kept a history", 1);
+pub(super) const GOALS: &[Goal] = &[
+    CONDITION_HELD,
+    CONDITION_FAILED,
+    NOT_MODIFIED,
+    TXN_SUCCEEDED,
+    TXN_FAILED,
+    NESTED_TXNS,
+    READ_ONLY_TXNS,
+    RANGE_COMPARES,
+    PAST_READS,
+    COMPACTED_READS,
+    COMPACTIONS,
+    LATER_PAGES,
+    KEY_HISTORIES,
+    CHUNKED_RANGES,
+    OWN_WRITES,
+    INVALID,
+    TOO_OLD,
+    WITHOUT_HISTORY,
+];
+
+pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<(), Violation> {
+    coverage.add(WITHOUT_HISTORY, run.timeline.last().mvcc.cluster.is_none().into());
+    for call in run.calls {
+        let Request::Kv(request) = &call.request else { continue };
+        count(call, request, coverage);
+        check_messages(run, call, request)?;
+    }
+    run.calls.windows(2).try_for_each(|pair| check_own_write(run, &pair[0], &pair[1], coverage))
+}
+
+/// Whether a compaction has overtaken a range of the current revision, while it was sent in chunks.
+pub(super) fn is_overtaken(run: &Run<'_>, call: &Call) -> bool {
+    let Request::Kv(KvRequest::Range(range) | KvRequest::RangeStream { range, .. }) = &call.request else {
+        return false;
+    };
+    let window = run.timeline.window(call);
+    let [first, last] = [window.start(), window.end()].map(|step| &run.timeline.steps[*step].state.mvcc);
+    call.outcome == Outcome::Rejected(Rejection::Compacted)
+        && call.protocol == Protocol::Grpc
+        && range.revision <= 0
+        && !range.range.is_single_key()
+        && last.compacted > first.revision
+}
+
+/// The chunks of a stream that has failed are a part of one result. A 410 names a revision at which the history began.
+fn check_messages(run: &Run<'_>, call: &Call, request: &KvRequest) -> Result<(), Violation> {
+    let (mut chunks, mut states) = (Vec::new(), run.timeline.window(call).map(|step| &run.timeline.steps[step].state));
+    for (_, message) in call.messages.iter().filter(|_| call.response().is_none()) {
+        match message {
+            Response::Kv(KvResponse::Range(chunk)) => chunks.extend(&chunk.kvs),
+            Response::Kv(KvResponse::Compact { revision }) if !states.any(|it| it.mvcc.compacted == *revision) => {
+                return Err(call.violates(READS_FOLLOW, format!("the history did not begin at revision {revision}")));
+            }
+            _ => {}
+        }
+    }
+    let KvRequest::RangeStream { range, .. } = request else { return Ok(()) };
+    let starts_result = |state: &crate::state::State| {
+        matches!(state.range(range), Ok(KvResponse::Range(all)) if all.kvs.iter().take(chunks.len()).eq(chunks.clone()))
+    };
+    match chunks.is_empty() || states.any(starts_result) {
+        true => Ok(()),
+        false => Err(call.violates(READS_FOLLOW, format!("no result of this range starts with its chunks {chunks:?}"))),
+    }
+}
+
+/// In etcd's API, a serializable read sees a write that its node has acknowledged. An operation stays at one process.
+fn check_own_write(run: &Run<'_>, write: &Call, read: &Call, coverage: &mut Coverage) -> Result<(), Violation> {
+    let (Some(Response::Kv(written)), Some(Response::Kv(seen))) = (write.response(), read.response()) else {
+        return Ok(());
+    };
+    let applies = write.operation == read.operation
+        && (write.request.is_write() && read.request.semantics() == Semantics::StaleRead)
+        && (write.protocol != Protocol::Rest && read.protocol != Protocol::Rest)
+        && (write.completed_ns <= read.sent_ns && read.completed_ns < write.completed_ns + OWN_WRITE_WAIT_NS);
+    let applied = run.timeline.steps[run.timeline.at_index(read.node_index)].state.mvcc.revision;
+    coverage.add(OWN_WRITES, (applies && applied < written.revision()).into());
+    match applies && seen.revision() < written.revision() {
+        true => Err(read.violates(READ_YOUR_WRITES, format!("its node had acknowledged {write}"))),
+        false => Ok(()),
+    }
+}
+
+fn count(call: &Call, request: &KvRequest, coverage: &mut Coverage) {
+    let mut count = |goal, is_reached: bool| coverage.add(goal, is_reached.into());
+    let response = match &call.outcome {
+        Outcome::Ok(Response::Kv(response)) => response,
+        Outcome::Rejected(Rejection::Compacted) => return count(COMPACTED_READS, !call.request.is_write()),
+        Outcome::Rejected(Rejection::UnsupportedVersion) => return count(TOO_OLD, true),
+        Outcome::Rejected(_) => return count(INVALID, request.validate().is_err()),
+        _ => return,
+    };
+    match (request, response) {
+        (KvRequest::Get(_), KvResponse::NotModified { .. }) => count(NOT_MODIFIED, true),
+        (KvRequest::Get(get), _) => count(PAST_READS, get.revision.is_some()),
+        (_, KvResponse::ConditionFailed { .. }) => count(CONDITION_FAILED, true),
+        (KvRequest::Set(set), _) => count(CONDITION_HELD, set.condition.is_some()),
+        (KvRequest::Remove { condition, .. }, _) => count(CONDITION_HELD, condition.is_some()),
+        (KvRequest::Txn(txn), KvResponse::Txn { succeeded, .. }) => {
+            count(if *succeeded { TXN_SUCCEEDED } else { TXN_FAILED }, true);
+            count(NESTED_TXNS, txn.ops().any(|op| matches!(op, TxnOp::Txn(_))));
+            count(READ_ONLY_TXNS, txn.only_reads());
+            count(RANGE_COMPARES, txn.compare.iter().any(|compare| !compare.range.is_single_key()));
+        }
+        (KvRequest::Range(Range { revision, .. }), _) => count(PAST_READS, (1..response.revision()).contains(revision)),
+        (KvRequest::RangeStream { .. }, _) => count(CHUNKED_RANGES, !call.messages.is_empty()),
+        (KvRequest::Compact { .. }, _) => count(COMPACTIONS, true),
+        (KvRequest::List(list), _) => count(LATER_PAGES, list.cursor.is_some()),
+        (_, KvResponse::History { changes, .. }) => count(KEY_HISTORIES, changes.len() > 1),
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::KeyRange;
+    use crate::api::kv::{Get, RangeResult};
+    use crate::testing::{TestRun, put};
+
+    fn compact(revision: i64) -> Request {
+        KvRequest::Compact { revision, physical: false }.into()
+    }
+
+    #[test]
+    fn a_serializable_read_sees_the_write_that_its_node_acknowledged() {
+        for (protocol, violated) in [(Protocol::Grpc, Some(READ_YOUR_WRITES)), (Protocol::Rest, None)] {
+            let mut run = TestRun::new();
+            let read = Request::from(KvRequest::Range(Range { serializable: true, ..Range::of(KeyRange::all()) }));
+            let outdated = run.commit(read.clone());
+            run.call(put("a", "1")).protocol = protocol;
+            let call = run.call_with(read, outdated);
+            (call.operation, call.node_index) = (0, 1);
+            assert_eq!(run.violated(), violated);
+        }
+    }
+
+    #[test]
+    fn a_stream_fails_only_after_a_compaction_and_correct_chunks() {
+        for (compacted, value, violated) in [(3, "1", None), (2, "1", Some(READS_FOLLOW)), (3, "9", Some(READS_FOLLOW))] {
+            let mut run = TestRun::new();
+            run.call(put("a", "1"));
+            let mut kvs: Vec<_> = run.state.mvcc.keys().values().cloned().collect();
+            kvs[0].value = value.into();
+            let stream = run.start(KvRequest::RangeStream { range: Range::of(KeyRange::all()), pause_ms: 0 }.into());
+            run.call(put("a", "2"));
+            run.call(compact(compacted));
+            let chunk = Response::Kv(KvResponse::Range(RangeResult { kvs, ..RangeResult::default() }));
+            run.complete(stream, Outcome::Rejected(Rejection::Compacted)).messages.push((0, chunk));
+            assert_eq!(run.violated(), violated);
+        }
+    }
+
+    #[test]
+    fn a_compacted_read_names_the_start_of_the_history() {
+        for (revision, violated) in [(2, None), (1, Some(READS_FOLLOW))] {
+            let mut run = TestRun::new();
+            run.call(put("a", "1"));
+            run.call(compact(2));
+            let call = run.call(KvRequest::Get(Get { key: "a".into(), revision: Some(1), ..Get::default() }).into());
+            call.messages.push((0, Response::Kv(KvResponse::Compact { revision })));
+            assert_eq!(run.violated(), violated);
+        }
+    }
 }

@@ -13,18 +13,16 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use quorate_check::history::Violation;
-use quorate_check::log_order::{DURABILITY, EXACTLY_ONCE, NO_PHANTOM, NOT_APPLIED_INVISIBLE, REAL_TIME};
+use quorate_check::log_order::{DURABILITY, EXACTLY_ONCE, FOLLOWS, NO_PHANTOM, NOT_APPLIED_INVISIBLE, READS_FOLLOW, REAL_TIME};
 
-use super::{Run, auth, cluster, limits, locks};
-use crate::api::{Rejection, Request, Response, Semantics};
+use super::{Run, auth, cluster, kv, limits, locks};
+use crate::api::{Request, Response, Semantics};
 use crate::call::{Call, Outcome};
 use crate::coverage::{Coverage, Goal};
 use crate::matching::assign;
 use crate::state::auth::Caller;
 use crate::state::{Context, State};
 use crate::timeline::Timeline;
-
-const RESPONSE_IS_CORRECT: &str = "a response is that of the model in some state";
 
 const UNKNOWN_APPLIED: Goal = ("writes of unknown outcome that took effect", 1);
 pub(super) const GOALS: &[Goal] = &[UNKNOWN_APPLIED];
@@ -48,7 +46,7 @@ pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<Vec<(usize
     let mut fits = |call: usize, step: usize| *known.entry((call, step)).or_insert_with(|| calls[call].fits(step));
 
     let needs_step = |call: &AtomicCall<'_>| {
-        call.is_completed() && !limits::may_reject(run, call.call) && !call.window.clone().any(|it| call.observes(it))
+        call.is_completed() && !limits::may_reject(run, call.call) && !kv::is_overtaken(run, call.call) && !call.window.clone().any(|it| call.observes(it))
     };
     let writes: Vec<_> = (0..calls.len()).filter(|call| needs_step(&calls[*call])).collect();
     assign(writes.iter().copied(), |call| calls[call].steps().collect(), &mut fits)
@@ -123,35 +121,41 @@ impl AtomicCall<'_> {
         })
     }
 
-    /// The model's responses in the first and last state of the window.
-    fn expected(&self) -> Vec<Result<Response, Rejection>> {
+    /// The model's responses: at the revision that the client got, or else at both ends of the window.
+    fn expected(&self) -> String {
+        let revision = |response: &Response| if let Response::Kv(it) = response { Some(it.revision()) } else { None };
+        let received = self.call.response().and_then(revision);
         let mut expected = Vec::new();
-        for step in [self.window.start(), self.window.end()].map(|step| &self.timeline.steps[*step]) {
+        for step in &self.timeline.steps[self.window.clone()] {
             let execute = |caller| step.state.execute(&step.context, caller, &self.call.request).map(|it| it.0);
-            expected.extend(self.callers.iter().map(execute));
+            expected.extend(self.callers.iter().map(|caller| (step.index, execute(caller))));
         }
-        expected.dedup();
-        expected
+        expected.dedup_by(|one, other| one.1 == other.1);
+        let is_closest = |(_, it): &(_, Result<_, _>)| received.is_some() && it.as_ref().ok().and_then(revision) == received;
+        if expected.iter().any(is_closest) {
+            expected.retain(is_closest);
+        }
+        if expected.len() > 2 {
+            expected.drain(1..expected.len() - 1);
+        }
+        expected.iter().map(|(index, result)| format!("\n  the model after index {index}: {result:?}")).collect()
     }
 
     /// The violation of a completed call that has neither a state nor a step.
     fn unexplained(&self) -> Violation {
         let (steps, call) = (&self.timeline.steps, self.call);
         let [first, last] = [self.window.start(), self.window.end()].map(|step| steps[*step].index);
-        let window = format!("between the indexes {first} and {last}, where the model gives {:?}", self.expected());
         let elsewhere = (0..steps.len()).rev().find(|step| self.observes(*step) || (*step > 0 && self.fits(*step)));
-        match elsewhere {
-            Some(step) if self.steps().contains(&step) => {
-                call.violates(DURABILITY, format!("index {} is the write of another call", steps[step].index))
+        let (property, why) = match (elsewhere, call.response()) {
+            (Some(step), _) if self.steps().contains(&step) => {
+                (DURABILITY, format!("the entry {} is the write of another call", steps[step].index))
             }
-            Some(step) if call.response().is_some() => {
-                call.violates(REAL_TIME, format!("this is correct at index {}, but it ran {window}", steps[step].index))
-            }
-            None if call.request.is_write() && call.response().is_some() => {
-                call.violates(DURABILITY, format!("the log has no such write {window}"))
-            }
-            _ => call.violates(RESPONSE_IS_CORRECT, format!("it ran {window}")),
-        }
+            (Some(step), Some(_)) => (REAL_TIME, format!("that was correct at index {}", steps[step].index)),
+            (None, Some(_)) if call.request.is_write() => (DURABILITY, "no entry has this effect and response".into()),
+            _ if call.request.is_write() => (FOLLOWS, "no state justifies this error".into()),
+            _ => (READS_FOLLOW, "no state gives this outcome".into()),
+        };
+        call.violates(property, format!("{why}. The call ran from index {first} to {last}.{}", self.expected()))
     }
 }
 
@@ -173,6 +177,63 @@ fn without_author(timeline: &Timeline, calls: &[AtomicCall<'_>], step: usize) ->
         Some(_) => (NOT_APPLIED_INVISIBLE, "its client was told that it was not applied"),
     };
     let step = &timeline.steps[step];
-    let explanation = format!("{:?} was applied at index {}: {why}", step.request, step.index);
+    let request = step.request.as_ref().expect("a request caused the step");
+    let explanation = format!("{request:?} was applied at index {}: {why}", step.index);
     Violation::new(property, explanation, same.iter().rev().take(4).map(|call| call.operation))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::kv::{KvRequest, Range};
+    use crate::api::{KeyRange, Rejection};
+    use crate::testing::{TestRun, get, put};
+
+    /// Each case continues a run in which `a` has had the values 1 and 2.
+    #[test]
+    fn each_kind_of_wrong_history_has_its_property() {
+        type Case = (fn(&mut TestRun), Option<&'static str>);
+        let cases: [Case; 11] = [
+            (|run| _ = run.call(get("a")), None),
+            (|run| _ = run.call_with(get("a"), run.calls[1].outcome.clone()), Some(REAL_TIME)),
+            (|run| run.call(get("a")).request = get("b"), Some(READS_FOLLOW)),
+            (|run| run.call(get("a")).outcome = Outcome::Rejected(Rejection::Compacted), Some(READS_FOLLOW)),
+            (|run| _ = run.call_with(put("b", ""), Outcome::Rejected(Rejection::EmptyKey)), Some(FOLLOWS)),
+            (|run| _ = run.call_with(put("b", ""), run.calls[2].outcome.clone()), Some(DURABILITY)),
+            (|run| run.calls.push(run.calls[2].clone()), Some(DURABILITY)),
+            (|run| _ = run.commit(put("b", "")), Some(NO_PHANTOM)),
+            (|run| _ = run.commit(put("a", "2")), Some(EXACTLY_ONCE)),
+            (|run| run.calls[2].outcome = Outcome::NotApplied, Some(NOT_APPLIED_INVISIBLE)),
+            (|run| run.calls[2].outcome = Outcome::Unknown, None),
+        ];
+        for (number, (change, violated)) in cases.into_iter().enumerate() {
+            let mut run = TestRun::new();
+            [put("a", "1"), get("a"), put("a", "2")].into_iter().for_each(|request| _ = run.call(request));
+            change(&mut run);
+            assert_eq!(run.violated(), violated, "case {number}");
+        }
+    }
+
+    #[test]
+    fn a_write_of_unknown_outcome_takes_effect_late_but_only_once() {
+        let mut run = TestRun::new();
+        run.call_with(put("a", "1"), Outcome::Unknown);
+        run.call(put("a", "2"));
+        run.commit(put("a", "1"));
+        assert_eq!(run.violated(), None);
+        run.commit(put("a", "1"));
+        assert_eq!(run.violated(), Some(EXACTLY_ONCE));
+    }
+
+    #[test]
+    fn a_stale_read_is_at_least_as_new_as_its_node() {
+        let read = Request::from(KvRequest::Range(Range { serializable: true, ..Range::of(KeyRange::all()) }));
+        for (node_index, violated) in [(1, None), (2, Some(REAL_TIME))] {
+            let mut run = TestRun::new();
+            let outdated = run.commit(read.clone());
+            run.call(put("a", "1"));
+            run.call_with(read.clone(), outdated).node_index = node_index;
+            assert_eq!(run.violated(), violated);
+        }
+    }
 }

@@ -23,10 +23,7 @@ pub(super) fn replay(log: &[Entry], coverage: &mut Coverage) -> Result<Timeline,
             timeline.steps.push(step(None, state));
         }
         let state = apply(timeline.last(), &context, entry, coverage)?;
-        if state.mvcc.revision != entry.observed.revision {
-            let revisions = format!("{} instead of {}", entry.observed.revision, state.mvcc.revision);
-            return Err(deviates(entry, &format!("the revision is {revisions}")));
-        }
+        check_revisions(&state, entry)?;
         limits::check_entry(&state, entry, coverage)?;
         let request = match &entry.command {
             Command::Request(request, _) if state != *timeline.last() => Some(request.clone()),
@@ -44,7 +41,7 @@ fn apply(state: &State, context: &Context, entry: &Entry, coverage: &mut Coverag
             let executed = state.execute(context, &Caller::Node, request);
             let expected = executed.as_ref().err();
             if expected != rejection.as_ref() {
-                return Err(deviates(entry, &format!("the model's error is {expected:?}")));
+                return Err(deviates(entry, &format!("the store's error is {rejection:?}, the model's {expected:?}")));
             }
             next = executed.map_or(next, |(_, next)| next);
         }
@@ -56,6 +53,38 @@ fn apply(state: &State, context: &Context, entry: &Entry, coverage: &mut Coverag
     Ok(next)
 }
 
+fn check_revisions(State { mvcc, .. }: &State, entry: &Entry) -> Result<(), Violation> {
+    // Without a history, only the current revision is readable.
+    let oldest = if mvcc.cluster.is_some() { mvcc.compacted } else { mvcc.revision };
+    let (expected, observed) = (oldest..=mvcc.revision, entry.observed.compacted..=entry.observed.revision);
+    match observed == expected {
+        true => Ok(()),
+        false => Err(deviates(entry, &format!("the store has the revisions {observed:?}, the model {expected:?}"))),
+    }
+}
+
 fn deviates(entry: &Entry, how: &str) -> Violation {
     Violation::new(FOLLOWS, format!("at index {}, {how}: {:?}", entry.index, entry.command), [])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::Rejection;
+    use crate::testing::{TestRun, put};
+
+    #[test]
+    fn the_store_must_agree_on_errors_and_revisions() {
+        let changes: [fn(&mut Entry); 3] = [
+            |entry| entry.observed.revision += 1,
+            |entry| entry.observed.compacted -= 1,
+            |entry| entry.command = Command::Request(put("a", "1"), Some(Rejection::KeyNotFound)),
+        ];
+        for change in changes {
+            let mut run = TestRun::new();
+            run.call(put("a", "1"));
+            change(&mut run.log[1]);
+            assert_eq!(run.violated(), Some(FOLLOWS));
+        }
+    }
 }

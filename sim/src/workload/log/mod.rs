@@ -5,19 +5,21 @@
 
 mod auth;
 mod commands;
+mod describe;
 mod kv;
 mod observe;
 mod wrappers;
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use model::log::{Command, Entry};
 use quorate_check::history::Violation;
 use quorate_check::log_order::{FOLLOWS, NO_PHANTOM};
 use quorate_core::{Context, StateMachine};
-use quorate_kv::{Kv, KvResponse};
+use quorate_kv::Kv;
 use quorate_sim::subject::RunLog;
+
+pub(super) use self::describe::{describe_command, describe_response};
 
 /// The state machine under test runs once more, on a plain map, to report what no response shows. It must respond as
 /// it did on the nodes' stores.
@@ -49,16 +51,4 @@ pub(super) fn decode(log: &RunLog) -> Result<Vec<Entry>, Violation> {
         entries.extend(commands.into_iter().map(entry));
     }
     Ok(entries)
-}
-
-pub(super) fn describe_command(command: &Bytes) -> String {
-    format!("a command of {} B", command.len())
-}
-
-pub(super) fn describe_response(response: &Bytes) -> String {
-    match KvResponse::decode(response) {
-        Ok(KvResponse { revision, outcome: Ok(_) }) => format!("revision {revision}"),
-        Ok(KvResponse { revision, outcome: Err(error) }) => format!("{error}, at revision {revision}"),
-        Err(_) => format!("a response of {} B", response.len()),
-    }
 }

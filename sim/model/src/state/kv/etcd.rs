@@ -20,7 +20,7 @@ impl State {
     }
 
     /// Filters, then sorts, then cuts. Ties stay in key order.
-    pub(super) fn range(&self, range: &Range) -> Result<KvResponse, Rejection> {
+    pub(crate) fn range(&self, range: &Range) -> Result<KvResponse, Rejection> {
         let all = self.readable(range.revision)?.range::<ByteString, _>(range.range.bounds()).map(|(_, kv)| kv);
         let within = |revision, min, max| (min == 0 || revision >= min) && (max == 0 || revision <= max);
         let is_selected = |kv: &&KeyValue| {

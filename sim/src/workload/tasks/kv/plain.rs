@@ -11,6 +11,8 @@ pub(crate) fn draw_plain(draw: &mut Draw<'_>) -> Task {
     match (draw.is_invalid(), draw.chance(draw.workload.read_per_mille), draw.is_rest()) {
         (true, ..) => invalid::draw(draw).into(),
         (_, true, true) => rest_read(draw),
+        // The client gives up, mostly before the response.
+        (_, false, true) if draw.chance(20) => Task::SendFor(rest_write(draw).into(), draw.rng.below(5)),
         (_, false, true) => rest_write(draw).into(),
         (_, true, false) => {
             let range = draw.any_range();
