@@ -8,9 +8,9 @@
 
 use std::ops::Range;
 
-use quorate_sim::plan::RunPlan;
 use sim::allocator::keep_freed_memory;
 use sim::run::run;
+use sim::workload::Preset;
 
 /// The unit of times in `/proc`: `USER_HZ`, which is the same on all common platforms.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -34,12 +34,12 @@ fn main() -> Result<(), String> {
     keep_freed_memory();
     let seeds = seeds()?;
     // A first run that is not measured: it does what a process does only once.
-    run(&RunPlan::draw(seeds.start), 0);
+    run(&Preset::Mixed.draw(seeds.start), 0);
     println!("nodes  seeds  simulated s  CPU s  simulated s/core s  seeds/h/core  operations/core s  faults/core s");
     for nodes in [3, 5] {
         let began = cpu_seconds()?;
         let (mut count, mut simulated, mut operations, mut faults) = (0.0, 0.0, 0.0, 0.0);
-        for plan in seeds.clone().map(RunPlan::draw).filter(|plan| plan.nodes == nodes) {
+        for plan in seeds.clone().map(|seed| Preset::Mixed.draw(seed)).filter(|plan| plan.nodes == nodes) {
             let report = run(&plan, 0);
             if let Some(violation) = &report.violation {
                 println!("seed {} violates: {}", report.seed, violation.property);

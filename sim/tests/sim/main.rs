@@ -2,8 +2,8 @@
 
 mod core;
 mod crash_states;
-mod etcd;
 mod plans;
+mod presets;
 mod scenarios;
 mod seeds;
 mod sweep;

@@ -4,6 +4,7 @@ use std::process::{Command, Output, Stdio};
 
 use quorate_sim::plan::RunPlan;
 use sim::corpus::{CorpusError, check};
+use sim::workload::Preset;
 
 fn sim(args: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_sim")).args(args).output().expect("the binary was built with this test")
@@ -56,7 +57,7 @@ fn saved_plan_has_the_trace_hash_of_its_seed() {
     };
     assert_eq!(hash(path), hash("3"));
     let printed = sim(&["plan", path]).stdout;
-    assert_eq!(String::from_utf8(printed).expect("it is text"), RunPlan::draw(3).to_text());
+    assert_eq!(String::from_utf8(printed).expect("it is text"), Preset::Mixed.draw(3).to_text());
 }
 
 #[test]

@@ -8,12 +8,12 @@
 use std::collections::BTreeMap;
 use std::process::{Command, Output};
 
-use quorate_check::history::{Op, Operation, Outcome, Violation};
+use quorate_check::history::Violation;
 use quorate_sim::coverage::missing;
-use quorate_sim::plan::RunPlan;
-use sim::kv::{COVERAGE_MIN, run};
 use sim::replay::describe;
+use sim::run::run;
 use sim::sweep::sweep;
+use sim::workload::{Preset, goals};
 
 /// Seeds whose hashes are compared. The sweep runs others.
 const REPEATED: std::ops::Range<u64> = 1_000_000..1_000_050;
@@ -28,7 +28,7 @@ fn sim(args: &[&str]) -> Output {
 }
 
 fn replay(seed: u64) {
-    let plan = RunPlan::draw(seed);
+    let plan = Preset::Mixed.draw(seed);
     let report = run(&plan, 200);
     println!("{plan}{}\n{:#?}", report.tail.join("\n"), report.stats);
     assert!(report.violation.is_none(), "{}", describe(&report));
@@ -39,7 +39,7 @@ fn no_seed_violates_a_property() {
     if let Some(seed) = number("SIM_SEED") {
         return replay(seed);
     }
-    let count = number("SIM_SEEDS").unwrap_or(1_000);
+    let count = number("SIM_SEEDS").unwrap_or(3_000);
     let summary = sweep(0..count, 2, |report, _| {
         if report.violation.is_some() {
             println!("{}", describe(report));
@@ -52,7 +52,7 @@ fn no_seed_violates_a_property() {
     if let Some(first) = summary.failures.iter().min_by_key(|report| report.seed) {
         panic!("{} of {count} seeds failed: {failed:?}. The first:\n{}", failed.len(), describe(first));
     }
-    let missing = missing(count, &summary.stats, &COVERAGE_MIN);
+    let missing = missing(count, &summary.stats, &goals());
     assert!(missing.is_empty(), "the seeds did not reach enough of these situations:\n{}", missing.join("\n"));
 }
 
@@ -103,16 +103,9 @@ fn wrong_usage_is_not_a_violation() {
 
 #[test]
 fn violation_report_has_the_commands_that_reproduce_it() {
-    let operation = Operation {
-        client: 1,
-        invoke_ns: 5,
-        complete_ns: Some(9),
-        op: Op::Delete { key: "k0".to_owned(), guard: None },
-        outcome: Outcome::Unknown,
-    };
-    let violation = Violation::new("a planted property", "planted".to_owned(), vec![0]);
-    let mut report = run(&RunPlan::draw(77), 0);
-    (report.violation, report.history) = (Some(violation), vec![operation]);
+    let mut report = run(&Preset::Mixed.draw(77), 0);
+    report.violation = Some(Violation::new("a planted property", "planted".to_owned(), vec![0]));
+    let operation = report.history[0].op.to_string();
     let text = describe(&report);
     let from_a_file = describe(&report.clone().with_file(Some("x/failing.plan".to_owned())));
     assert!(from_a_file.contains(" replay x/failing.plan\n"), "{from_a_file}");
@@ -122,7 +115,7 @@ fn violation_report_has_the_commands_that_reproduce_it() {
         !edited.contains("replay 77") && edited.contains("explain failing.plan") && edited.contains("nodes: 1"),
         "{edited}"
     );
-    for part in ["seed 77 violates: a planted property", "k0", " replay 77\n", " explain 77\n"] {
+    for part in ["seed 77 violates: a planted property", &operation, " replay 77\n", " explain 77\n"] {
         assert!(text.contains(part), "{part:?} is missing in:\n{text}");
     }
 }

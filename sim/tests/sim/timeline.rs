@@ -3,18 +3,14 @@
 use std::path::{Path, PathBuf};
 
 use e2e::Browser;
-use quorate_check::history::{Outcome, Violation};
+use quorate_check::history::Violation;
 use quorate_check::revision_order::REAL_TIME;
 use quorate_sim::Recorded;
 use quorate_sim::plan::{RunPlan, Workload};
-use quorate_sim::timeline;
+use quorate_sim::subject::Subject;
 use serde_json::{Value, json};
-use sim::kv::{KvSubject, Report, record, run};
-use sim::replay::commands;
-
-fn page(report: &Report, recorded: Vec<Recorded>) -> String {
-    timeline::html::<KvSubject>(report, recorded, &commands(report))
-}
+use sim::run::{Report, page, record, run};
+use sim::workload::{Preset, ServerSubject};
 
 fn data(page: &str) -> Value {
     let (_, json) = page.split_once(r#"id="data">"#).expect("the page has data");
@@ -28,8 +24,8 @@ fn rows<'a>(data: &'a Value, of: &str) -> &'a Vec<Value> {
 
 /// A clean run with a fabricated violation between two acknowledged operations.
 fn with_violation() -> (Report, Vec<Recorded>, [usize; 2]) {
-    let (mut report, recorded) = record(&RunPlan::draw(3));
-    let done = report.history.iter().enumerate().filter(|(_, o)| matches!(o.outcome, Outcome::Put { .. }));
+    let (mut report, recorded) = record(&Preset::Mixed.draw(3));
+    let done = report.history.iter().enumerate().filter(|(_, o)| ServerSubject::revision(&o.outcome).is_some());
     let done: Vec<usize> = done.map(|(index, _)| index).collect();
     let pair = [done[done.len() / 2], done[done.len() / 2 + 1]];
     report.violation = Some(Violation::new(REAL_TIME, "these two <b>disagree</b>".to_owned(), pair));
@@ -48,7 +44,7 @@ fn busy() -> RunPlan {
 
 #[test]
 fn recording_and_replay_produce_the_same_run() {
-    for plan in [RunPlan::draw(5), RunPlan::draw(2).with_canary()] {
+    for plan in [Preset::Mixed.draw(5), RunPlan::draw(2).with_canary()] {
         let (replayed, (report, recorded)) = (run(&plan, 0), record(&plan));
         assert_eq!(report.hash, replayed.hash);
         assert_eq!((report.events, &report.violation), (replayed.events, &replayed.violation));
@@ -67,7 +63,10 @@ fn every_operation_fault_and_boot_of_a_run_is_in_its_data() {
         for row in operations {
             let operation = &report.history[row[0].as_u64().expect("an index") as usize];
             assert_eq!(row[1], operation.client);
-            assert_eq!(row[8], operation.outcome.revision().map_or(json!(-1), |revision| json!(revision)));
+            assert_eq!(
+                row[8],
+                ServerSubject::revision(&operation.outcome).map_or(json!(-1), |revision| json!(revision))
+            );
             assert!(
                 row[5].as_str().is_some_and(|op| operation
                     .op

@@ -88,9 +88,7 @@ fn check_messages(run: &Run<'_>, call: &Call, request: &KvRequest) -> Result<(),
         }
     }
     let KvRequest::RangeStream { range, .. } = request else { return Ok(()) };
-    let starts_result = |state: &crate::state::State| {
-        matches!(state.range(range), Ok(KvResponse::Range(all)) if all.kvs.iter().take(chunks.len()).eq(chunks.clone()))
-    };
+    let starts_result = |state: &crate::state::State| matches!(state.range(range), Ok(KvResponse::Range(all)) if all.kvs.iter().take(chunks.len()).eq(chunks.clone()));
     match chunks.is_empty() || states.any(starts_result) {
         true => Ok(()),
         false => Err(call.violates(READS_FOLLOW, format!("no result of this range starts with its chunks {chunks:?}"))),
@@ -170,7 +168,8 @@ mod tests {
 
     #[test]
     fn a_stream_fails_only_after_a_compaction_and_correct_chunks() {
-        for (compacted, value, violated) in [(3, "1", None), (2, "1", Some(READS_FOLLOW)), (3, "9", Some(READS_FOLLOW))] {
+        for (compacted, value, violated) in [(3, "1", None), (2, "1", Some(READS_FOLLOW)), (3, "9", Some(READS_FOLLOW))]
+        {
             let mut run = TestRun::new();
             run.call(put("a", "1"));
             let mut kvs: Vec<_> = run.state.mvcc.keys().values().cloned().collect();

@@ -13,7 +13,9 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use quorate_check::history::Violation;
-use quorate_check::log_order::{DURABILITY, EXACTLY_ONCE, FOLLOWS, NO_PHANTOM, NOT_APPLIED_INVISIBLE, READS_FOLLOW, REAL_TIME};
+use quorate_check::log_order::{
+    DURABILITY, EXACTLY_ONCE, FOLLOWS, NO_PHANTOM, NOT_APPLIED_INVISIBLE, READS_FOLLOW, REAL_TIME,
+};
 
 use super::{Run, auth, cluster, kv, limits, locks};
 use crate::api::{Request, Response, Semantics};
@@ -46,7 +48,10 @@ pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<Vec<(usize
     let mut fits = |call: usize, step: usize| *known.entry((call, step)).or_insert_with(|| calls[call].fits(step));
 
     let needs_step = |call: &AtomicCall<'_>| {
-        call.is_completed() && !limits::may_reject(run, call.call) && !kv::is_overtaken(run, call.call) && !call.window.clone().any(|it| call.observes(it))
+        call.is_completed()
+            && !limits::may_reject(run, call.call)
+            && !kv::is_overtaken(run, call.call)
+            && !call.window.clone().any(|it| call.observes(it))
     };
     let writes: Vec<_> = (0..calls.len()).filter(|call| needs_step(&calls[*call])).collect();
     assign(writes.iter().copied(), |call| calls[call].steps().collect(), &mut fits)
@@ -131,7 +136,8 @@ impl AtomicCall<'_> {
             expected.extend(self.callers.iter().map(|caller| (step.index, execute(caller))));
         }
         expected.dedup_by(|one, other| one.1 == other.1);
-        let is_closest = |(_, it): &(_, Result<_, _>)| received.is_some() && it.as_ref().ok().and_then(revision) == received;
+        let is_closest =
+            |(_, it): &(_, Result<_, _>)| received.is_some() && it.as_ref().ok().and_then(revision) == received;
         if expected.iter().any(is_closest) {
             expected.retain(is_closest);
         }

@@ -16,7 +16,9 @@ pub(crate) fn describe_command(bytes: &Bytes) -> String {
             let lease = if put.request.lease == 0 { String::new() } else { format!(" (lease {})", put.request.lease) };
             format!("put {key:?}={value:?}{lease}{}", only_if(put.condition))
         }
-        Ok(KvCommand::Delete { key, condition }) => format!("delete {:?}{}", ByteString::from(&key), only_if(condition)),
+        Ok(KvCommand::Delete { key, condition }) => {
+            format!("delete {:?}{}", ByteString::from(&key), only_if(condition))
+        }
         Ok(KvCommand::Txn(txn)) => kv::txn(txn).map_or_else(|| "an invalid txn".to_owned(), |txn| format!("{txn:?}")),
         Ok(command) => format!("{command:?}"),
         Err(_) => match (IdempotentCommand::from_command(bytes), AuthCommand::from_command(bytes)) {
