@@ -1,14 +1,204 @@
-//! TODO
+//! A write with an `Idempotency-Key` takes effect once, and its retries get the first response.
+//!
+//! The attempts under each key are compared, and reduced to the calls that can have been executed. The other rules see
+//! only those, so a second effect has no author. Each user has separate keys.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_check::history::Violation;
 
-use super::Run;
-use crate::call::Call;
+use super::{Run, auth};
+use crate::api::kv::{KvRequest, KvResponse};
+use crate::api::{Rejection, Request, Response, Semantics};
+use crate::call::{Call, Outcome};
 use crate::coverage::{Coverage, Goal};
 
-pub(super) const GOALS: &[Goal] = &[];
+const IDEMPOTENT: &str = "a write with an Idempotency-Key takes effect once";
+const SAME_RESPONSE: &str = "a repeat gets the first answer";
+const ONE_REQUEST: &str = "an Idempotency-Key is refused for another request, and only then";
+
+const WAS_APPLIED: Goal = ("unknown writes whose repeat got their answer", 1);
+const WAS_LOST: Goal = ("unknown writes whose repeat was applied", 1);
+const REPLAYED_MISS: Goal = ("missed conditions that were replayed", 1);
+const REUSED: Goal = ("other requests refused for their key", 1);
+const SHARED: Goal = ("idempotency keys that two users had", 1);
+pub(super) const GOALS: &[Goal] = &[WAS_APPLIED, WAS_LOST, REPLAYED_MISS, REUSED, SHARED];
+
+/// The machine version that added idempotency keys.
+const VERSION: u32 = 2;
+/// A response of up to 64 KiB is kept. Its records have a little more than their values.
+const DROPPED_VALUE_BYTES_MIN: usize = 56 << 10;
+
+struct Attempt {
+    call: Call,
+    /// Whose key it may be; `None` is a client without a credential.
+    users: BTreeSet<Option<&'static str>>,
+}
 
 /// Checks the attempts of each idempotent write against each other, and merges them into one call.
-pub(super) fn merge_attempts(run: &Run<'_>, _coverage: &mut Coverage) -> Result<Vec<Call>, Violation> {
-    Ok(run.calls.to_vec())
+pub(super) fn merge_attempts(run: &Run<'_>, coverage: &mut Coverage) -> Result<Vec<Call>, Violation> {
+    let (mut calls, mut by_key) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+    for call in run.calls {
+        match (&call.idempotency_key, &call.request) {
+            (_, request) if matches!(request.semantics(), Semantics::Compound { .. }) => calls.push(call.clone()),
+            (Some(key), Request::Kv(_) | Request::Lease(_) | Request::Lock(_)) if !is_too_early(run, call) => {
+                let users = auth::identities(run, call).iter().map(|caller| caller.user()).collect();
+                by_key.entry(key).or_default().push(Attempt { call: call.clone(), users });
+            }
+            (Some(_), Request::Kv(_) | Request::Lease(_) | Request::Lock(_)) => {}
+            _ if call.is_replayed => return Err(call.violates(SAME_RESPONSE, "it is not an idempotent write")),
+            _ => calls.push(call.clone()),
+        }
+    }
+    for attempts in by_key.into_values() {
+        calls.extend(merge(attempts, coverage)?);
+    }
+    calls.sort_by_key(|call| call.operation);
+    Ok(calls)
+}
+
+fn is_too_early(run: &Run<'_>, call: &Call) -> bool {
+    call.outcome == Outcome::Rejected(Rejection::UnsupportedVersion)
+        && run.timeline.steps[*run.timeline.window(call).start()].context.version < VERSION
+}
+
+/// The calls that remain of the attempts under one key.
+fn merge(mut attempts: Vec<Attempt>, coverage: &mut Coverage) -> Result<Vec<Call>, Violation> {
+    attempts.sort_by_key(|it| it.call.sent_ns);
+    let is_retry = |it: &Attempt| it.call.is_replayed || it.call.outcome == Outcome::Rejected(Rejection::KeyReused);
+    let (retries, mut firsts): (Vec<_>, Vec<_>) = attempts.into_iter().partition(is_retry);
+    for (index, attempt) in firsts.iter().enumerate().filter(|(_, it)| it.is_recorded()) {
+        let mut earlier = firsts[..index].iter().filter(|it| it.has_user_of(attempt));
+        coverage.add(WAS_LOST, earlier.clone().any(Attempt::is_unknown).into());
+        if let Some(first) = earlier.find(|it| it.is_recorded()) {
+            let property = if first.call.request == attempt.call.request { IDEMPOTENT } else { ONE_REQUEST };
+            return Err(attempt.contradicts(property, first));
+        }
+        coverage.add(SHARED, firsts[..index].iter().any(Attempt::is_recorded).into());
+    }
+    for retry in &retries {
+        check_retry(retry, &mut firsts, coverage)?;
+    }
+    let is_superseded = |index: usize, attempt: &Attempt| {
+        let is_same = |it: &Attempt| (&it.call.request, &it.call.credential) == (&attempt.call.request, &attempt.call.credential);
+        let mut own = firsts.iter().enumerate().filter(|(_, it)| it.has_user_of(attempt));
+        attempt.is_unknown() && own.any(|(other, it)| it.is_recorded() || (other < index && it.is_unknown() && is_same(it)))
+    };
+    Ok(firsts.iter().enumerate().filter(|(index, it)| !is_superseded(*index, it)).map(|(_, it)| it.call.clone()).collect())
+}
+
+/// Finds the attempt whose record a retry has met. If its outcome was unknown, it gets that of the retry.
+fn check_retry(retry: &Attempt, firsts: &mut [Attempt], coverage: &mut Coverage) -> Result<(), Violation> {
+    let (call, is_replayed) = (&retry.call, retry.call.is_replayed);
+    let is_miss = matches!(call.response(), Some(Response::Kv(KvResponse::ConditionFailed { .. })));
+    coverage.add(REPLAYED_MISS, is_miss.into());
+    coverage.add(REUSED, (!is_replayed).into());
+    let fits = |it: &Attempt| (it.call.request == call.request) == is_replayed;
+    let explains = |it: &Attempt| fits(it) && (!is_replayed || repeats(&it.call, &call.outcome));
+    if let Some(first) = firsts.iter().find(|it| it.is_recorded() && it.has_user_of(retry) && !explains(it)) {
+        return Err(retry.contradicts(if fits(first) { SAME_RESPONSE } else { ONE_REQUEST }, first));
+    }
+    let is_possible =
+        |it: &Attempt| it.may_be_recorded() && it.call.sent_ns <= call.completed_ns && !it.users.is_disjoint(&retry.users);
+    if firsts.iter().any(|it| is_possible(it) && explains(it)) {
+        return Ok(());
+    }
+    let Some(first) = firsts.iter_mut().find(|it| is_possible(it) && fits(it) && it.is_unknown()) else {
+        let property = if is_replayed { SAME_RESPONSE } else { ONE_REQUEST };
+        return Err(call.violates(property, "no earlier attempt can have left such a record"));
+    };
+    coverage.count(WAS_APPLIED);
+    if !matches!(call.outcome, Outcome::Rejected(Rejection::ResponseDropped { .. })) {
+        let Call { operation, sent_ns, node_index, .. } = first.call;
+        *first = Attempt { call: Call { operation, sent_ns, node_index, ..call.clone() }, users: retry.users.clone() };
+    }
+    Ok(())
+}
+
+/// Whether a retry may get this outcome after the first attempt.
+fn repeats(first: &Call, outcome: &Outcome) -> bool {
+    match (&first.request, first.response(), outcome) {
+        (
+            Request::Kv(KvRequest::Txn(_)),
+            Some(Response::Kv(response @ KvResponse::Txn { revision, succeeded, .. })),
+            Outcome::Rejected(dropped @ Rejection::ResponseDropped { .. }),
+        ) => {
+            *dropped == Rejection::ResponseDropped { revision: *revision, succeeded: *succeeded }
+                && value_bytes(response) >= DROPPED_VALUE_BYTES_MIN
+        }
+        _ => first.outcome == *outcome,
+    }
+}
+
+fn value_bytes(response: &KvResponse) -> usize {
+    match response {
+        KvResponse::Range(result) => result.kvs.iter().map(|kv| kv.key.len() + kv.value.len() + 24).sum(),
+        KvResponse::Txn { responses, .. } => responses.iter().map(value_bytes).sum(),
+        _ => 0,
+    }
+}
+
+impl Attempt {
+    fn is_unknown(&self) -> bool {
+        matches!(self.call.outcome, Outcome::Unknown | Outcome::Closed)
+    }
+
+    /// Whether it has certainly taken the key.
+    fn is_recorded(&self) -> bool {
+        matches!(self.call.outcome, Outcome::Ok(_) | Outcome::Rejected(Rejection::LeaseNotFound))
+    }
+
+    /// After an error that an operator can resolve, a retry must be executed.
+    fn may_be_recorded(&self) -> bool {
+        use Rejection::{Corrupt, NoSpace, TooMuchWork, UnsupportedVersion};
+        !auth::is_denied(&self.call)
+            && !matches!(self.call.outcome, Outcome::NotApplied | Outcome::DiskFull)
+            && !matches!(self.call.outcome, Outcome::Rejected(NoSpace | Corrupt | TooMuchWork | UnsupportedVersion))
+    }
+
+    /// Whether both certainly have the same user.
+    fn has_user_of(&self, other: &Self) -> bool {
+        self.users.len() == 1 && self.users == other.users
+    }
+
+    fn contradicts(&self, property: &'static str, first: &Self) -> Violation {
+        let explanation = format!("{}: the key was taken by {}", self.call, first.call);
+        Violation::new(property, explanation, [first.call.operation, self.call.operation])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_check::log_order::EXACTLY_ONCE;
+
+    use super::*;
+    use crate::testing::{TestRun, put};
+
+    #[test]
+    fn a_retry_gets_the_first_response_and_has_no_effect() {
+        let response = |revision| Outcome::Ok(Response::Kv(KvResponse::Put { revision, prev_kv: None }));
+        let reused = || Outcome::Rejected(Rejection::KeyReused);
+        // The first outcome; the retry's value, whether it is executed, its outcome and replay header; the violation.
+        let cases = [
+            (response(2), "1", false, response(2), true, None),
+            (Outcome::Unknown, "1", false, response(2), true, None),
+            (response(2), "2", false, reused(), false, None),
+            (response(2), "1", true, response(3), false, Some(IDEMPOTENT)),
+            (Outcome::Unknown, "1", true, response(3), false, Some(EXACTLY_ONCE)),
+            (Outcome::Unknown, "1", true, Outcome::Unknown, false, Some(EXACTLY_ONCE)),
+            (response(2), "1", false, response(3), true, Some(SAME_RESPONSE)),
+            (Outcome::NotApplied, "1", false, response(2), true, Some(SAME_RESPONSE)),
+            (response(2), "2", true, response(3), false, Some(ONE_REQUEST)),
+            (response(2), "2", false, response(2), true, Some(ONE_REQUEST)),
+            (response(2), "1", false, reused(), false, Some(ONE_REQUEST)),
+        ];
+        for (case, (first, value, is_executed, outcome, is_replayed, violated)) in cases.into_iter().enumerate() {
+            let mut run = TestRun::new();
+            run.call(put("a", "1")).outcome = first;
+            let retry = if is_executed { run.call(put("a", value)) } else { run.call_with(put("a", value), reused()) };
+            (retry.outcome, retry.is_replayed) = (outcome, is_replayed);
+            run.calls.iter_mut().for_each(|call| call.idempotency_key = Some("k".into()));
+            assert_eq!(run.violated(), violated, "case {case}");
+        }
+    }
 }

@@ -1,0 +1,171 @@
+//! A request is served only with a valid credential and its permissions, and denied only without them. Wrong passwords
+//! are throttled.
+//!
+//! Linearizability then requires that a request is authorized by the very state that it reads or changes. Streams and
+//! locks are authorized repeatedly, which their own rules check.
+
+mod credentials;
+#[cfg(test)]
+mod tests;
+
+use quorate_check::auth::denied::HAS_A_REASON;
+use quorate_check::auth::served::NEEDS_PERMISSION;
+use quorate_check::auth::tokens::{ENDS, LIVES};
+use quorate_check::history::Violation;
+
+pub(super) use self::credentials::identities;
+use self::credentials::{Expiry, expiry, local_window};
+use super::Run;
+use crate::api::auth::{AuthRequest, Credential, ROOT};
+use crate::api::kv::KvRequest;
+use crate::api::lease::LeaseRequest;
+use crate::api::lock::LockRequest;
+use crate::api::{Rejection, Request, Semantics};
+use crate::call::{Call, Outcome};
+use crate::coverage::{Coverage, Goal};
+use crate::state::auth::{Caller, Requirement};
+use crate::timeline::Step;
+
+const THROTTLED: &str = "a login waits after three wrong passwords";
+
+const CHANGES: Goal = ("changes of rights", 1);
+const BY_TOKEN: Goal = ("requests served for a token", 1);
+const BY_PASSWORD: Goal = ("requests served for a user's password", 1);
+const DENIED_READS: Goal = ("reads that were forbidden", 1);
+const DENIED_TXNS: Goal = ("transactions that were forbidden", 1);
+const DENIED_LEASES: Goal = ("lease requests that were forbidden", 1);
+const DENIED_ADMIN: Goal = ("requests that were forbidden without the role root", 1);
+const REFUSED_TOKENS: Goal = ("tokens that were refused", 1);
+const EXPIRED_TOKENS: Goal = ("tokens that were refused after their TTL", 1);
+const THROTTLED_LOGINS: Goal = ("logins that were throttled", 1);
+pub(super) const GOALS: &[Goal] = &[
+    CHANGES,
+    BY_TOKEN,
+    BY_PASSWORD,
+    DENIED_READS,
+    DENIED_TXNS,
+    DENIED_LEASES,
+    DENIED_ADMIN,
+    REFUSED_TOKENS,
+    EXPIRED_TOKENS,
+    THROTTLED_LOGINS,
+];
+
+/// These follow from the request and the node alone, so they may precede authorization.
+const EARLY_REJECTIONS: [Rejection; 14] = {
+    use Rejection::*;
+    [
+        EmptyKey, KeyTooLong, ValueProvided, LeaseProvided, DuplicateKey, UnsupportedRange, Malformed, TtlTooLarge,
+        NoLeaderKey, TooManyOps, TooLarge, BadHash, NoDowngrade, UnsupportedVersion,
+    ]
+};
+
+/// The first delay is 250 ms on the node's clock, which may run fast.
+const DELAY_NS_MIN: u64 = 200_000_000;
+const FREE_ATTEMPTS: usize = 3;
+
+pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<(), Violation> {
+    coverage.add(CHANGES, run.timeline.last().auth.revision);
+    for call in run.calls {
+        match call.outcome {
+            Outcome::Rejected(why) if is_denied(call) => check_denied(run, call, why, coverage)?,
+            Outcome::Ok(_) if run.timeline.last().auth.revision > 0 => check_served(run, call, coverage)?,
+            _ => {}
+        }
+    }
+    run.calls.chunk_by(|one, next| one.operation == next.operation).try_for_each(|it| check_throttle(run, it, coverage))
+}
+
+pub(super) fn is_denied(call: &Call) -> bool {
+    matches!(call.outcome, Outcome::Rejected(Rejection::Unauthenticated | Rejection::PermissionDenied))
+}
+
+/// As whom the model executes a call: its [`identities`], or with all permissions where they do not matter or
+/// [`check`] has found them.
+pub(super) fn callers(run: &Run<'_>, call: &Call) -> Vec<Caller> {
+    let is_authorized = match call.outcome {
+        Outcome::Rejected(why) if EARLY_REJECTIONS.contains(&why) => true,
+        Outcome::Ok(_) if Requirement::of(&call.request) == Requirement::User => true,
+        _ => call.is_replayed && !is_compound(call),
+    };
+    if is_authorized { vec![Caller::Node] } else { identities(run, call) }
+}
+
+fn is_compound(call: &Call) -> bool {
+    matches!(call.request.semantics(), Semantics::Compound { .. })
+}
+
+/// The steps whose users and roles can have decided a call.
+fn deciding<'a>(run: &Run<'a>, call: &Call) -> &'a [Step] {
+    let is_local = match &call.request {
+        Request::Cluster(request) if !request.is_linearizable() => true,
+        Request::Watch(_) | Request::Lock(LockRequest::Observe { .. }) => true,
+        request => Requirement::of(request) == Requirement::User,
+    };
+    &run.timeline.steps[if is_local { local_window(run, call) } else { run.timeline.window(call) }]
+}
+
+fn check_served(run: &Run<'_>, call: &Call, coverage: &mut Coverage) -> Result<(), Violation> {
+    if is_compound(call) && Requirement::of(&call.request) == Requirement::Permissions {
+        return Ok(());
+    }
+    let (callers, mut errors) = (identities(run, call), Vec::new());
+    for (step, caller) in deciding(run, call).iter().flat_map(|step| callers.iter().map(move |it| (step, it))) {
+        match (step.state.authorize(&step.context, caller, &call.request), caller) {
+            (Err(error), _) => errors.push(error),
+            (Ok(()), Caller::Token(user, _) | Caller::Password(user, _)) if *user != ROOT => {
+                coverage.count(if matches!(caller, Caller::Token(..)) { BY_TOKEN } else { BY_PASSWORD });
+                return Ok(());
+            }
+            (Ok(()), _) => return Ok(()),
+        }
+    }
+    Err(match call.credential {
+        Credential::Token(_) if !errors.contains(&Rejection::PermissionDenied) => {
+            call.violates(ENDS, "the token was never issued, or was revoked, or had expired")
+        }
+        _ => call.violates(NEEDS_PERMISSION, format!("no state during the call permits it to {callers:?}")),
+    })
+}
+
+fn check_denied(run: &Run<'_>, call: &Call, why: Rejection, coverage: &mut Coverage) -> Result<(), Violation> {
+    let callers = identities(run, call);
+    let denies = |Step { state, context, .. }: &Step, caller| match &call.request {
+        Request::Watch(_) | Request::Lease(LeaseRequest::KeepAlive { .. }) if why == Rejection::PermissionDenied => true,
+        request if is_compound(call) => state.authorize(context, caller, request) == Err(why),
+        request => state.execute(context, caller, request).err() == Some(why),
+    };
+    let is_for_token = why == Rejection::Unauthenticated && matches!(call.credential, Credential::Token(_));
+    if !deciding(run, call).iter().any(|step| callers.iter().any(|caller| denies(step, caller))) {
+        let explanation = format!("no state during the call denies it to {callers:?}");
+        return Err(call.violates(if is_for_token { LIVES } else { HAS_A_REASON }, explanation));
+    }
+    coverage.add(EXPIRED_TOKENS, (is_for_token && expiry(run, call) == Expiry::Certain).into());
+    match &call.request {
+        _ if is_for_token => coverage.count(REFUSED_TOKENS),
+        _ if why == Rejection::Unauthenticated => {}
+        request if Requirement::of(request) == Requirement::Root => coverage.count(DENIED_ADMIN),
+        Request::Kv(KvRequest::Txn(_)) => coverage.count(DENIED_TXNS),
+        request @ Request::Kv(_) if !request.is_write() => coverage.count(DENIED_READS),
+        Request::Lease(_) => coverage.count(DENIED_LEASES),
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Checks the calls of one operation, which all reach the same process. Even the correct password has to wait.
+fn check_throttle(run: &Run<'_>, calls: &[Call], coverage: &mut Coverage) -> Result<(), Violation> {
+    let user = |call: &Call| match &call.request {
+        Request::Auth(AuthRequest::Login(login)) if call.response().is_some() || is_denied(call) => Some(login.user),
+        _ => None,
+    };
+    for call in calls.iter().filter(|call| user(call).is_some() && !run.environment.has_clock_steps) {
+        let mut failures = calls.iter().filter(|it| user(it) == user(call) && is_denied(it));
+        let Some(third) = failures.nth(FREE_ATTEMPTS - 1).filter(|it| it.completed_ns <= call.sent_ns) else { continue };
+        if call.completed_ns < third.sent_ns + DELAY_NS_MIN {
+            return Err(call.violates(THROTTLED, "it was not delayed"));
+        }
+        coverage.count(THROTTLED_LOGINS);
+    }
+    Ok(())
+}

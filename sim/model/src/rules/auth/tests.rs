@@ -1,0 +1,91 @@
+use std::time::Duration;
+
+use super::*;
+use crate::api::auth::{Access, AuthResponse, Change, Login, NewPassword};
+use crate::api::{KeyRange, Response};
+use crate::testing::{TestRun, get, put};
+
+const ANN: Login = Login { user: "ann", password: "one" };
+const UNAUTHENTICATED: Outcome = Outcome::Rejected(Rejection::Unauthenticated);
+
+fn change(run: &mut TestRun, change: Change) {
+    run.call(Request::Auth(AuthRequest::Change(change))).credential = Credential::Password(Login { user: ROOT, ..ANN });
+}
+
+/// Ann may read `a` to `c` through two permissions, and has got the token `t` at node 1.
+fn with_ann() -> TestRun {
+    let mut run = TestRun::new();
+    change(&mut run, Change::AddRole("red".into()));
+    for (user, role) in [(ROOT, ROOT), (ANN.user, "red")] {
+        change(&mut run, Change::AddUser(user.into(), NewPassword::Hashed(ANN.password)));
+        change(&mut run, Change::GrantRole { user: user.into(), role: role.into() });
+    }
+    for range in [KeyRange::prefix("a"), KeyRange::prefix("b")] {
+        change(&mut run, Change::GrantPermission("red".into(), Some((range, Access::Read))));
+    }
+    change(&mut run, Change::Enable(true));
+    let response = Response::Auth(AuthResponse { token: Some("t".into()), ..AuthResponse::default() });
+    run.call_with(Request::Auth(AuthRequest::Login(ANN)), Outcome::Ok(response));
+    run
+}
+
+#[test]
+fn a_request_is_served_exactly_with_its_permissions() {
+    let range = |end: &str| KvRequest::Range(crate::api::kv::Range::of(KeyRange { key: "a".into(), end: end.into() }));
+    let cases =
+        [(get("a"), true), (range("c").into(), true), (range("c0").into(), false), (put("a", "1"), false)];
+    for (request, is_permitted) in cases {
+        let (mut served, mut denied) = (with_ann(), with_ann());
+        served.call(request.clone()).credential = Credential::Password(ANN);
+        denied.call_with(request, Outcome::Rejected(Rejection::PermissionDenied)).credential = Credential::Password(ANN);
+        assert_eq!(served.violated(), (!is_permitted).then_some(NEEDS_PERMISSION));
+        assert_eq!(denied.violated(), is_permitted.then_some(HAS_A_REASON));
+    }
+}
+
+#[test]
+fn a_token_is_accepted_until_it_is_revoked_or_expires() {
+    let other = || Change::AddRole("blue".into());
+    let cases = [
+        (290, other(), true),
+        (400, other(), false),
+        (0, Change::RevokeTokens("ann".into()), false),
+        (0, Change::SetPassword("ann".into(), NewPassword::Hashed(ANN.password)), false),
+    ];
+    for (wait_s, then, is_valid) in cases {
+        let mut served = with_ann();
+        served.wait(Duration::from_secs(wait_s));
+        change(&mut served, then);
+        let mut denied = served.clone();
+        served.call(get("a")).credential = Credential::Token("t".into());
+        denied.call_with(get("a"), UNAUTHENTICATED).credential = Credential::Token("t".into());
+        assert_eq!((served.violated(), denied.violated()), ((!is_valid).then_some(ENDS), is_valid.then_some(LIVES)));
+    }
+}
+
+#[test]
+fn a_token_lives_while_it_is_used() {
+    let mut run = with_ann();
+    let operation = run.calls.len() - 1;
+    for _ in 0..3 {
+        run.wait(Duration::from_secs(200));
+        let call = run.call(get("a"));
+        (call.operation, call.credential) = (operation, Credential::Token("t".into()));
+    }
+    assert_eq!(run.violated(), None);
+    run.calls.last_mut().unwrap().outcome = UNAUTHENTICATED;
+    assert_eq!(run.violated(), Some(LIVES));
+}
+
+#[test]
+fn the_fourth_guess_waits() {
+    for (pause_ms, violated) in [(250, None), (1, Some(THROTTLED))] {
+        let mut run = with_ann();
+        for _ in 0..4 {
+            run.wait(Duration::from_millis(pause_ms));
+            let guess = Request::Auth(AuthRequest::Login(Login { password: "two", ..ANN }));
+            run.call_with(guess, UNAUTHENTICATED).operation = 0;
+        }
+        assert_eq!(run.violated(), violated);
+    }
+}
