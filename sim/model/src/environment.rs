@@ -13,6 +13,8 @@ pub struct Environment {
     pub initial: Option<(Limits, Retention)>,
     /// The leader periodically compacts all but this many revisions.
     pub revision_retention: Option<i64>,
+    /// Whether the clock of a node may jump ahead, which shortens its timers.
+    pub has_clock_steps: bool,
 }
 
 /// The options that may differ between nodes.

@@ -11,7 +11,7 @@ use quorate::Work;
 use quorate_kv::{Limits, Retention};
 use quorate_server::{Budgets, InitialSettings, StoreOptions};
 use quorate_sim::SplitMix;
-use quorate_sim::plan::Workload;
+use quorate_sim::plan::{FaultSpec, Workload};
 
 use super::features::Feature;
 use super::{Setup, budgets};
@@ -55,7 +55,8 @@ pub(super) fn environment(setup: &Setup, nodes: impl Iterator<Item = u64>) -> En
         (limits, settings::Retention { keep_seconds: retention.seconds, keep_bytes: retention.bytes })
     });
     let revision_retention = revision_retention.map(u64::cast_signed);
-    let mut environment = Environment { initial, revision_retention, ..Environment::default() };
+    let has_clock_steps = setup.plan.faults.iter().any(|fault| matches!(fault.kind, FaultSpec::ClockStep(..)));
+    let mut environment = Environment { initial, revision_retention, has_clock_steps, ..Environment::default() };
     for node in nodes {
         environment.nodes.entry(node).or_insert_with(|| {
             let (limits, options) = of_node(setup, node);

@@ -61,8 +61,14 @@ pub enum Rejection {
     RoleNotGranted,
     PermissionNotGranted,
 
-    // The idempotency key belongs to another request.
+    // Idempotency keys.
+    /// The key belongs to another request.
     KeyReused,
+    /// The transaction was applied, but its response was too large to keep for a retry.
+    ResponseDropped {
+        revision: i64,
+        succeeded: bool,
+    },
 
     // Members.
     BadUrls,

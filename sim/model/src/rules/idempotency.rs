@@ -80,11 +80,18 @@ fn merge(mut attempts: Vec<Attempt>, coverage: &mut Coverage) -> Result<Vec<Call
         check_retry(retry, &mut firsts, coverage)?;
     }
     let is_superseded = |index: usize, attempt: &Attempt| {
-        let is_same = |it: &Attempt| (&it.call.request, &it.call.credential) == (&attempt.call.request, &attempt.call.credential);
+        let is_same =
+            |it: &Attempt| (&it.call.request, &it.call.credential) == (&attempt.call.request, &attempt.call.credential);
         let mut own = firsts.iter().enumerate().filter(|(_, it)| it.has_user_of(attempt));
-        attempt.is_unknown() && own.any(|(other, it)| it.is_recorded() || (other < index && it.is_unknown() && is_same(it)))
+        attempt.is_unknown()
+            && own.any(|(other, it)| it.is_recorded() || (other < index && it.is_unknown() && is_same(it)))
     };
-    Ok(firsts.iter().enumerate().filter(|(index, it)| !is_superseded(*index, it)).map(|(_, it)| it.call.clone()).collect())
+    Ok(firsts
+        .iter()
+        .enumerate()
+        .filter(|(index, it)| !is_superseded(*index, it))
+        .map(|(_, it)| it.call.clone())
+        .collect())
 }
 
 /// Finds the attempt whose record a retry has met. If its outcome was unknown, it gets that of the retry.
@@ -98,8 +105,9 @@ fn check_retry(retry: &Attempt, firsts: &mut [Attempt], coverage: &mut Coverage)
     if let Some(first) = firsts.iter().find(|it| it.is_recorded() && it.has_user_of(retry) && !explains(it)) {
         return Err(retry.contradicts(if fits(first) { SAME_RESPONSE } else { ONE_REQUEST }, first));
     }
-    let is_possible =
-        |it: &Attempt| it.may_be_recorded() && it.call.sent_ns <= call.completed_ns && !it.users.is_disjoint(&retry.users);
+    let is_possible = |it: &Attempt| {
+        it.may_be_recorded() && it.call.sent_ns <= call.completed_ns && !it.users.is_disjoint(&retry.users)
+    };
     if firsts.iter().any(|it| is_possible(it) && explains(it)) {
         return Ok(());
     }

@@ -41,6 +41,7 @@ struct AtomicCall<'a> {
 pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<Vec<(usize, u64)>, Violation> {
     let timeline = run.timeline;
     let atomic = run.calls.iter().filter(|call| !matches!(call.request.semantics(), Semantics::Compound { .. }));
+    let atomic = atomic.filter(|call| call.request.is_write() || !auth::is_denied(call));
     let calls: Vec<_> = atomic
         .map(|call| AtomicCall { call, timeline, window: timeline.window(call), callers: auth::callers(run, call) })
         .collect();
@@ -73,7 +74,8 @@ pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<Vec<(usize
         [step] => Some((calls[call].call.operation, timeline.steps[step].index)),
         _ => None,
     };
-    Ok(writes.into_iter().filter_map(only_step).collect())
+    // A write that only its retry has confirmed may have been applied after its operation.
+    Ok(writes.into_iter().filter(|call| !calls[*call].call.is_replayed).filter_map(only_step).collect())
 }
 
 impl AtomicCall<'_> {
@@ -90,7 +92,7 @@ impl AtomicCall<'_> {
         self.call.request.is_write()
             && match self.call.outcome {
                 Outcome::Ok(_) => self.steps().contains(&step),
-                Outcome::Unknown => step > *self.window.start(),
+                Outcome::Unknown | Outcome::Closed => step > *self.window.start(),
                 _ => false,
             }
     }

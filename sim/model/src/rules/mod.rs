@@ -60,10 +60,11 @@ pub fn check(
     if let Some(call) = calls.iter().find(|call| matches!(call.outcome, Outcome::Unexpected(_))) {
         return Err(call.violates(DOCUMENTED, "the client does not know this outcome"));
     }
+    auth::check(&Run { timeline, calls, environment }, coverage)?;
+    let calls = &idempotency::merge_attempts(&Run { timeline, calls, environment }, coverage)?;
     let run = Run { timeline, calls, environment };
-    let merged = idempotency::merge_attempts(&run, coverage)?;
-    let written = linearizability::check(&Run { calls: &merged, ..run }, coverage)?;
-    for rule in [kv::check, watches::check, leases::check, locks::check, auth::check, limits::check, cluster::check] {
+    let written = linearizability::check(&run, coverage)?;
+    for rule in [kv::check, watches::check, leases::check, locks::check, limits::check, cluster::check] {
         rule(&run, coverage)?;
     }
     Ok(written)

@@ -31,7 +31,7 @@ pub(super) struct Exchange {
     pub(super) server: Server,
     pub(super) request: Request,
     pub(super) protocol: Protocol,
-    credential: Credential,
+    pub(super) credential: Credential,
     idempotency_key: Option<String>,
     log: CallLog,
     index: usize,

@@ -5,10 +5,12 @@ mod etcd;
 mod exchange;
 mod rest;
 
+use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::future::{Either, select};
 use model::api::Request;
-use model::api::auth::Credential;
+use model::api::auth::{AuthRequest, Credential, ROOT};
 use model::call::{Call, Outcome, Protocol};
 use openraft_rt::AsyncRuntime;
 use quorate_sim::platform::{SimRuntime, global_now};
@@ -20,6 +22,7 @@ use super::server::Server;
 
 /// An operation makes no further call after this time: the simulator waits five seconds for all of it.
 const START_WITHIN_NS: u64 = 1_500_000_000;
+const THROTTLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A client's connection to one node, for one operation.
 #[derive(Clone)]
@@ -85,7 +88,22 @@ impl Session {
     }
 }
 
+/// A node delays a user's passwords after wrong ones. That is no failure, so the client disconnects. It also does when
+/// the node has stopped: a real server drains its requests before it exits, but a simulated process does not.
 async fn transmit(exchange: &Exchange) -> Outcome {
+    match (&exchange.request, &exchange.credential) {
+        (Request::Auth(AuthRequest::Login(login)), _) | (_, Credential::Password(login)) if login.user != ROOT => {
+            let response = SimRuntime::timeout(THROTTLE_TIMEOUT, transmit_now(exchange));
+            match select(pin!(response), pin!(exchange.server.node.stopped())).await {
+                Either::Left((Ok(outcome), _)) => outcome,
+                _ => Outcome::Closed,
+            }
+        }
+        _ => transmit_now(exchange).await,
+    }
+}
+
+async fn transmit_now(exchange: &Exchange) -> Outcome {
     let response = match exchange.protocol {
         Protocol::Rest => Box::pin(rest::send(exchange)).await,
         Protocol::Grpc | Protocol::Gateway => Box::pin(etcd::send(exchange)).await,

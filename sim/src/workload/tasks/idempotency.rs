@@ -55,10 +55,12 @@ pub(super) fn wrap(draw: &mut Draw<'_>, task: Task) -> Task {
     if !draw.has(Feature::Idempotency) || !draw.is_rest() {
         return task;
     }
-    let keyed = |key: Option<String>, task: Task| Task::Idempotency(Flow { key: key.unwrap_or_default(), task: task.into() });
+    let keyed =
+        |key: Option<String>, task: Task| Task::Idempotency(Flow { key: key.unwrap_or_default(), task: task.into() });
     let retry = |call: &Call| keyed(call.idempotency_key.clone(), Task::Send(call.request.clone()));
     let Memory { unknown, completed } = &draw.memory.idempotency;
-    let mut recall = |calls: &[Call], per_mille| (!calls.is_empty() && draw.chance(per_mille)).then(|| draw.one_of(calls));
+    let mut recall =
+        |calls: &[Call], per_mille| (!calls.is_empty() && draw.chance(per_mille)).then(|| draw.one_of(calls));
     if let Some(call) = recall(unknown, 600).or_else(|| recall(completed, 120)) {
         return auth::with(call.credential.clone(), retry(&call));
     }

@@ -65,7 +65,9 @@ pub(super) fn expiry(run: &Run<'_>, call: &Call) -> Expiry {
     // One operation reaches one process.
     if issue.operation == call.operation && !run.environment.has_clock_steps {
         let refreshes = |it: &&Call| {
-            it.operation == call.operation && it.completed_ns <= call.sent_ns && it.response().is_some()
+            it.operation == call.operation
+                && it.completed_ns <= call.sent_ns
+                && it.response().is_some()
                 && Requirement::of(&it.request) != Requirement::Nothing
         };
         let refresh = |seen_ns, it: &Call| if is_prompt(it, seen_ns) { it.sent_ns.max(seen_ns) } else { seen_ns };

@@ -52,12 +52,9 @@ pub(super) const GOALS: &[Goal] = &[
 ];
 
 /// These follow from the request and the node alone, so they may precede authorization.
-const EARLY_REJECTIONS: [Rejection; 14] = {
+const EARLY_REJECTIONS: [Rejection; 8] = {
     use Rejection::*;
-    [
-        EmptyKey, KeyTooLong, ValueProvided, LeaseProvided, DuplicateKey, UnsupportedRange, Malformed, TtlTooLarge,
-        NoLeaderKey, TooManyOps, TooLarge, BadHash, NoDowngrade, UnsupportedVersion,
-    ]
+    [EmptyKey, KeyTooLong, TtlTooLarge, NoLeaderKey, TooManyOps, TooLarge, BadHash, UnsupportedVersion]
 };
 
 /// The first delay is 250 ms on the node's clock, which may run fast.
@@ -131,7 +128,9 @@ fn check_served(run: &Run<'_>, call: &Call, coverage: &mut Coverage) -> Result<(
 fn check_denied(run: &Run<'_>, call: &Call, why: Rejection, coverage: &mut Coverage) -> Result<(), Violation> {
     let callers = identities(run, call);
     let denies = |Step { state, context, .. }: &Step, caller| match &call.request {
-        Request::Watch(_) | Request::Lease(LeaseRequest::KeepAlive { .. }) if why == Rejection::PermissionDenied => true,
+        Request::Watch(_) | Request::Lease(LeaseRequest::KeepAlive { .. }) if why == Rejection::PermissionDenied => {
+            true
+        }
         request if is_compound(call) => state.authorize(context, caller, request) == Err(why),
         request => state.execute(context, caller, request).err() == Some(why),
     };
@@ -161,7 +160,9 @@ fn check_throttle(run: &Run<'_>, calls: &[Call], coverage: &mut Coverage) -> Res
     };
     for call in calls.iter().filter(|call| user(call).is_some() && !run.environment.has_clock_steps) {
         let mut failures = calls.iter().filter(|it| user(it) == user(call) && is_denied(it));
-        let Some(third) = failures.nth(FREE_ATTEMPTS - 1).filter(|it| it.completed_ns <= call.sent_ns) else { continue };
+        let Some(third) = failures.nth(FREE_ATTEMPTS - 1).filter(|it| it.completed_ns <= call.sent_ns) else {
+            continue;
+        };
         if call.completed_ns < third.sent_ns + DELAY_NS_MIN {
             return Err(call.violates(THROTTLED, "it was not delayed"));
         }

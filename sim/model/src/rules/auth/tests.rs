@@ -32,12 +32,12 @@ fn with_ann() -> TestRun {
 #[test]
 fn a_request_is_served_exactly_with_its_permissions() {
     let range = |end: &str| KvRequest::Range(crate::api::kv::Range::of(KeyRange { key: "a".into(), end: end.into() }));
-    let cases =
-        [(get("a"), true), (range("c").into(), true), (range("c0").into(), false), (put("a", "1"), false)];
+    let cases = [(get("a"), true), (range("c").into(), true), (range("c0").into(), false), (put("a", "1"), false)];
     for (request, is_permitted) in cases {
         let (mut served, mut denied) = (with_ann(), with_ann());
         served.call(request.clone()).credential = Credential::Password(ANN);
-        denied.call_with(request, Outcome::Rejected(Rejection::PermissionDenied)).credential = Credential::Password(ANN);
+        denied.call_with(request, Outcome::Rejected(Rejection::PermissionDenied)).credential =
+            Credential::Password(ANN);
         assert_eq!(served.violated(), (!is_permitted).then_some(NEEDS_PERMISSION));
         assert_eq!(denied.violated(), is_permitted.then_some(HAS_A_REASON));
     }

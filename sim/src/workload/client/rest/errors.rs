@@ -52,6 +52,10 @@ pub(super) fn outcome_of(exchange: &Exchange, problem: &Value) -> Outcome {
     let known = REJECTIONS.iter().find(|it| (it.0, it.1) == (status, kind) && text("detail").contains(it.2));
     match (known, status, text("outcome")) {
         (Some((.., rejection)), _, "" | "not-applied") => Outcome::Rejected(*rejection),
+        (None, 409, "applied") if kind == "answer-not-kept" => Outcome::Rejected(Rejection::ResponseDropped {
+            revision: problem["revision"].as_i64().unwrap_or(0),
+            succeeded: problem["succeeded"] == true,
+        }),
         (None, 507, "not-applied") => Outcome::DiskFull,
         (None, 429 | 503 | 504, "not-applied") => Outcome::NotApplied,
         (None, 503 | 504, "unknown") => Outcome::Unknown,

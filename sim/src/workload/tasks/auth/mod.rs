@@ -42,8 +42,9 @@ impl Flow {
                 task.run(&session).await;
             }
             Self::Phases(phases) => {
-                let is_done =
-                    |it: &_| matches!(it, Outcome::Ok(_) | Outcome::Rejected(Rejection::UserExists | Rejection::RoleExists));
+                let is_done = |it: &_| {
+                    matches!(it, Outcome::Ok(_) | Outcome::Rejected(Rejection::UserExists | Rejection::RoleExists))
+                };
                 for phase in phases {
                     let sent = phase.iter().map(|it| session.send(Request::Auth(AuthRequest::Change(it.clone()))));
                     if !join_all(sent).await.iter().all(is_done) {
@@ -91,7 +92,8 @@ impl Memory {
             (Request::Auth(AuthRequest::Login(login)), _) | (_, Credential::Password(login)) => Some(*login),
             _ => None,
         };
-        let token = self.tokens.iter_mut().find(|it| matches!(&call.credential, Credential::Token(text) if *text == it.text));
+        let token =
+            self.tokens.iter_mut().find(|it| matches!(&call.credential, Credential::Token(text) if *text == it.text));
         self.denied = None;
         match (&call.outcome, &call.request, login, token) {
             (Outcome::Ok(Response::Auth(AuthResponse { token: Some(text), .. })), _, Some(Login { user, .. }), _) => {
@@ -104,9 +106,12 @@ impl Memory {
                 self.has_guessed = true;
             }
             (Outcome::Rejected(Rejection::Unauthenticated), _, None, Some(token)) => token.was_rejected = true,
-            (Outcome::Rejected(why @ (Rejection::Unauthenticated | Rejection::PermissionDenied)), request, _, token)
-                if Requirement::of(request) != Requirement::Root =>
-            {
+            (
+                Outcome::Rejected(why @ (Rejection::Unauthenticated | Rejection::PermissionDenied)),
+                request,
+                _,
+                token,
+            ) if Requirement::of(request) != Requirement::Root => {
                 self.denied = login.map(|it| it.user).or(token.map(|it| it.user)).map(|user| (user, *why));
             }
             _ => {}
@@ -127,7 +132,8 @@ pub(super) fn draw(draw: &mut Draw<'_>) -> Option<Task> {
         }
         // Uses a token beyond the shortest TTL.
         48..51 if draw.has(Feature::Options) => {
-            let uses = (0..4).flat_map(|_| [Task::Sleep { ms: 330 }, AuthRequest::GetUser(GUEST.login.user.into()).into()]);
+            let uses =
+                (0..4).flat_map(|_| [Task::Sleep { ms: 330 }, AuthRequest::GetUser(GUEST.login.user.into()).into()]);
             Task::Auth(Flow::LoggedIn(ADMIN, Task::Sequence(uses.collect()).into()))
         }
         _ => accounts::draw_request(draw).into(),
@@ -136,7 +142,8 @@ pub(super) fn draw(draw: &mut Draw<'_>) -> Option<Task> {
 
 /// A put follows the first change: it gives watches an event, and a stale read a way to show its age.
 fn administer(draw: &mut Draw<'_>) -> Task {
-    let mut tasks: Vec<Task> = accounts::draw_changes(draw).into_iter().map(|it| AuthRequest::Change(it).into()).collect();
+    let mut tasks: Vec<Task> =
+        accounts::draw_changes(draw).into_iter().map(|it| AuthRequest::Change(it).into()).collect();
     tasks.insert(1, KvRequest::Set(Set { key: draw.key(), value: draw.value(), ..Set::default() }).into());
     as_root(draw, Task::Sequence(tasks))
 }
@@ -160,7 +167,9 @@ pub(super) fn with_credential(draw: &mut Draw<'_>, task: Task) -> Task {
         (990..993, task) if !draw.memory.auth.has_guessed => {
             with(Credential::Password(Login { password: OTHER, ..WORKERS[0].login }), task)
         }
-        (number, task) => as_user(draw, if (850..950).contains(&number) { GUEST } else { WORKERS[number as usize % 2] }.login, task),
+        (number, task) => {
+            as_user(draw, if (850..950).contains(&number) { GUEST } else { WORKERS[number as usize % 2] }.login, task)
+        }
     };
     if !draw.chance(if is_long { 150 } else { 50 }) {
         return task;
