@@ -15,6 +15,7 @@ pub struct Environment {
     pub revision_retention: Option<i64>,
     /// Whether the clock of a node may jump ahead, which shortens its timers.
     pub has_clock_steps: bool,
+    pub raft: crate::raft::Raft,
 }
 
 /// The options that may differ between nodes.

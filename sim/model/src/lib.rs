@@ -19,6 +19,7 @@ pub mod coverage;
 pub mod environment;
 pub mod log;
 mod matching;
+pub mod raft;
 pub mod rules;
 pub mod state;
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::api::{Rejection, Request};
 
 /// An applied entry. An entry that batches several requests appears once for each.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Entry {
     pub index: u64,
     pub term: u64,
@@ -19,18 +19,21 @@ pub struct Entry {
     pub observed: Observed,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub enum Command {
     /// A write, and the state machine's error, if any.
     Request(Request, Option<Rejection>),
     /// Binds the store to a cluster, and starts its history.
     Init { cluster: u64 },
+    /// A backup of the entries so far is restored. The later entries and all calls are those of the new cluster.
+    Restore,
     /// Replaces the member registry.
     SetMembers(crate::state::cluster::Cluster),
     /// Time has passed: leases expire.
     Tick,
     /// It changes nothing that the model has: bookkeeping, a retry that got its cached response, or a write without
     /// permission. The rules for calls decide whether its client's response is correct.
+    #[default]
     Nothing,
 }
 

@@ -32,11 +32,11 @@ pub(super) enum Feature {
     Elections,
     Idempotency,
     Users,
-    /// The quota, the limits of a transaction, and alarms.
+    /// The quota, and the limits of a transaction.
     Quota,
     Members,
     Backups,
-    /// Status, health, hashes, diagnostics and defragmentation.
+    /// Alarms, status, health, hashes, diagnostics and defragmentation.
     Maintenance,
     /// Requests that the server must reject.
     Invalid,

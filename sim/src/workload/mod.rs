@@ -15,6 +15,7 @@ mod op;
 mod options;
 mod passwords;
 mod preset;
+mod restore;
 mod server;
 mod tasks;
 
@@ -23,14 +24,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 use model::call::Call;
 use model::coverage::{Coverage, Goal};
+use model::environment::Environment;
+use model::raft::Raft;
 use quorate::{Health, Node, Work};
 use quorate_check::history::Operation;
 use quorate_core::StateMachine;
 use quorate_sim::SplitMix;
 use quorate_sim::cost::{ApplyCall, Costs};
 use quorate_sim::plan::{RunPlan, Workload};
-use quorate_sim::platform::SimPlatform;
-use quorate_sim::subject::{Applied, CheckResult, OpResponse, OpStatus, RunLog, Serials, Subject};
+use quorate_sim::platform::{SimPlatform, World};
+use quorate_sim::subject::{Applied, CheckResult, OpResponse, OpStatus, OperatorRequest, RunLog, Serials, Subject};
 
 use self::features::{Feature, Features};
 use self::op::{Op, OpResult};
@@ -66,7 +69,7 @@ impl ServerSubject {
     }
 
     /// Draws an operation without a client's memory.
-    fn draw_with<T>(&self, rng: &mut SplitMix, serials: &mut Serials, draw: fn(&mut Draw<'_>) -> T) -> T {
+    fn draw_with<T>(&self, rng: &mut SplitMix, serials: &mut Serials, draw: impl FnOnce(&mut Draw<'_>) -> T) -> T {
         let (memory, workload) = (&Memory::default(), &self.0.plan.workload);
         draw(&mut Draw::new(&self.0.features, workload, memory, rng, (serials.client, serials.take())))
     }
@@ -88,6 +91,10 @@ impl Subject for ServerSubject {
             Some(_) => newest + upgrades - 1,
             None => newest + upgrades,
         }
+    }
+
+    fn final_version(&self) -> Option<u32> {
+        self.0.features.first_version.map(|_| quorate_kv::Kv.version())
     }
 
     fn machine(&self) -> Arc<dyn StateMachine> {
@@ -138,6 +145,14 @@ impl Subject for ServerSubject {
         })
     }
 
+    fn operator_op(&self, request: &OperatorRequest, rng: &mut SplitMix, serials: &mut Serials) -> Option<Op> {
+        self.draw_with(rng, serials, |draw| Some(Op::new(draw.id, draw.operator_task(request)?)))
+    }
+
+    fn is_granted(outcome: &OpResult) -> bool {
+        outcome.is_granted
+    }
+
     fn is_write(op: &Op) -> bool {
         op.task.may_write()
     }
@@ -171,15 +186,35 @@ impl Subject for ServerSubject {
     }
 
     fn check_run(&self, history: &[Operation<Op, OpResult>], log: &RunLog) -> CheckResult {
-        let mut calls = Vec::new();
-        for (operation, Operation { op, .. }) in history.iter().enumerate() {
-            calls.extend(op.log.calls().iter().map(|call| Call { operation, ..call.clone() }));
+        let mut result = self.0.check(&calls_of(history), log::raft(&self.0.plan, &log.cluster), log, None);
+        result.reached.insert(MIXED_RUNS, self.0.plan.workload.api.starts_with("mixed").into());
+        result
+    }
+
+    async fn epilogue(&self, world: &World, history: &[Operation<Op, OpResult>], log: &RunLog) -> CheckResult {
+        match self.0.features.has(Feature::Backups) {
+            true => restore::check(&self.0, world, &calls_of(history), log).await,
+            false => CheckResult::default(),
         }
+    }
+}
+
+impl Setup {
+    /// Judges calls by the model. See [`log::decode`] for `restored`.
+    fn check(&self, calls: &[Call], raft: Raft, log: &RunLog, restored: Option<u64>) -> CheckResult {
+        let environment = Environment { raft, ..options::environment(self, calls.iter().map(|call| call.node)) };
         let mut coverage = Coverage::default();
-        coverage.0.insert(MIXED_RUNS, self.0.plan.workload.api.starts_with("mixed").into());
-        let environment = options::environment(&self.0, calls.iter().map(|call| call.node));
-        let checked = log::decode(log).and_then(|log| model::rules::check(&log, &calls, &environment, &mut coverage));
+        let checked =
+            log::decode(log, restored).and_then(|log| model::rules::check(&log, calls, &environment, &mut coverage));
         let written = checked.as_ref().cloned().unwrap_or_default();
         CheckResult { violation: checked.err(), reached: coverage.0, written }
     }
+}
+
+fn calls_of(history: &[Operation<Op, OpResult>]) -> Vec<Call> {
+    let mut calls = Vec::new();
+    for (operation, Operation { op, .. }) in history.iter().enumerate() {
+        calls.extend(op.log.calls().iter().map(|call| Call { operation, ..call.clone() }));
+    }
+    calls
 }

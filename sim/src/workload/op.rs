@@ -28,6 +28,8 @@ pub struct OpResult {
     pub(super) status: OpStatus,
     /// The revision of its last write of keys.
     pub(super) revision: Option<u64>,
+    /// Whether a request about the cluster has succeeded.
+    pub(super) is_granted: bool,
     text: String,
 }
 
@@ -54,7 +56,8 @@ impl Op {
             () => OpStatus::Done,
         };
         let text = abbreviated(&calls.iter().map(|call| &call.outcome).collect::<Vec<_>>());
-        let outcome = OpResult { status, revision: calls.iter().rev().find_map(written_revision), text };
+        let is_granted = calls.iter().any(|call| matches!(call.response(), Some(Response::Cluster(_))));
+        let outcome = OpResult { status, is_granted, revision: calls.iter().rev().find_map(written_revision), text };
         OpResponse { outcome, disk_full: has(Outcome::DiskFull) }
     }
 }
@@ -85,7 +88,8 @@ fn abbreviated(value: &impl fmt::Debug) -> String {
 }
 
 impl OpResult {
-    pub(super) const NOT_APPLIED: Self = Self { status: OpStatus::NotApplied, revision: None, text: String::new() };
+    pub(super) const NOT_APPLIED: Self =
+        Self { status: OpStatus::NotApplied, revision: None, is_granted: false, text: String::new() };
 }
 
 impl Default for OpResult {

@@ -2,6 +2,7 @@
 
 mod core;
 mod crash_states;
+mod joining;
 mod plans;
 mod presets;
 mod scenarios;

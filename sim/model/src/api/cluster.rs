@@ -55,6 +55,9 @@ pub enum Probe {
     Named { readiness: bool, check: Option<&'static str>, exclude: Option<&'static str>, verbose: bool },
 }
 
+/// The named checks of `/readyz`. `/livez` has only the first.
+pub const CHECKS: [&str; 4] = ["serializable_read", "data_corruption", "linearizable_read", "non_learner"];
+
 /// A response of which only the shape is specified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Page {
@@ -106,10 +109,9 @@ pub enum ClusterResponse {
         revision: i64,
         members: BTreeSet<u64>,
     },
-    /// The number of keys below each prefix.
     Usage {
         revision: i64,
-        keys: BTreeMap<ByteString, u64>,
+        prefixes: BTreeMap<ByteString, PrefixUsage>,
     },
     /// The revisions that the response describes. `deleted` is for the last change of a key.
     Writers {
@@ -164,6 +166,22 @@ pub enum AlarmKind {
     NoSpace = 1,
     /// Reads and writes of keys are rejected.
     Corrupt = 2,
+}
+
+impl AlarmKind {
+    pub fn name(self) -> &'static str {
+        if self == Self::NoSpace { "NOSPACE" } else { "CORRUPT" }
+    }
+
+    pub fn named(name: &str) -> Option<Self> {
+        [Self::NoSpace, Self::Corrupt].into_iter().find(|kind| kind.name() == name)
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PrefixUsage {
+    pub keys: u64,
+    pub bytes: u64,
 }
 
 /// The data in a backup.
@@ -224,6 +242,12 @@ impl ClusterRequest {
             Self::Status | Self::Health | Self::Metrics => Access::User,
             _ => Access::Root,
         }
+    }
+}
+
+impl From<ClusterRequest> for super::Request {
+    fn from(request: ClusterRequest) -> Self {
+        Self::Cluster(request)
     }
 }
 

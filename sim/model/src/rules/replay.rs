@@ -30,6 +30,9 @@ pub(super) fn replay(log: &[Entry], coverage: &mut Coverage) -> Result<Timeline,
             _ => None,
         };
         timeline.steps.push(step(request, state));
+        if matches!(entry.command, Command::Restore) {
+            timeline.steps.iter_mut().for_each(|step| step.request = None);
+        }
     }
     Ok(timeline)
 }
@@ -46,6 +49,7 @@ fn apply(state: &State, context: &Context, entry: &Entry, coverage: &mut Coverag
             next = executed.map_or(next, |(_, next)| next);
         }
         Command::Init { cluster } => next.init(context, *cluster),
+        Command::Restore => next.mvcc.is_restored = true,
         Command::SetMembers(cluster) => next.cluster = cluster.clone(),
         Command::Tick => leases::expire(&mut next, entry, coverage)?,
         Command::Nothing => {}

@@ -6,6 +6,9 @@ use std::rc::Rc;
 use crate::api::kv::{Event, KeyValue};
 use crate::api::{ByteString, KeyRange};
 
+/// How far the revision jumps after a restore.
+pub const RESTORE_JUMP: i64 = 1_000_000_000;
+
 pub type Keys = BTreeMap<ByteString, KeyValue>;
 
 /// Compaction only moves `compacted`: the rules need all revisions.
@@ -19,6 +22,8 @@ pub struct Mvcc {
     pub cluster: Option<u64>,
     /// The store's revision when the history began: it has the events of all later ones. 0 for an empty store.
     pub began: i64,
+    /// Whether the store was restored from a backup.
+    pub is_restored: bool,
     /// The revision of a compaction at 0 or 1, which removes nothing.
     pub(super) early_compaction: Option<i64>,
     keys: Rc<Keys>,

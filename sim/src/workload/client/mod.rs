@@ -1,6 +1,7 @@
 //! Sends requests to a node's router, without a connection, and records them. The encodings are written from the
 //! manual and etcd's documentation, and share no code with the server.
 
+mod backup;
 mod etcd;
 mod exchange;
 mod rest;

@@ -6,13 +6,15 @@ use model::api::{Rejection, Request};
 use model::log::Command;
 use quorate_kv::{KvCommand, KvError, KvResponse};
 
-use super::kv;
+use super::{cluster, kv};
 
 /// `None` if no client sends such a command.
 pub(super) fn decode(command: &Bytes, response: &Bytes) -> Option<Vec<Command>> {
     let command = KvCommand::decode(command).ok()?;
     let rejection = match KvResponse::decode_for(&command, response).ok()?.outcome {
         Ok(_) => None,
+        // The node reads the member registry again, and retries.
+        Err(KvError::Outdated) => return Some(vec![Command::Nothing]),
         Err(error) => Some(rejection_of(error)?),
     };
     let requested = |request: Request| vec![Command::Request(request, rejection)];
@@ -29,6 +31,7 @@ pub(super) fn decode(command: &Bytes, response: &Bytes) -> Option<Vec<Command>> 
         // Leases.
 
         // Settings and members.
+        KvCommand::SetMembers(registry) => vec![Command::SetMembers(cluster::registry(registry)?)],
         KvCommand::RecordBackup(_) | KvCommand::AddUsage { .. } => vec![Command::Nothing],
         _ => return None,
     })

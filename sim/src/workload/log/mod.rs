@@ -4,6 +4,7 @@
 //! the model has it.
 
 mod auth;
+mod cluster;
 mod commands;
 mod describe;
 mod kv;
@@ -19,18 +20,23 @@ use quorate_core::{Context, StateMachine};
 use quorate_kv::Kv;
 use quorate_sim::subject::RunLog;
 
+pub(super) use self::cluster::{nodes, raft};
 pub(super) use self::describe::{describe_command, describe_response};
 
 /// The state machine under test runs once more, on a plain map, to report what no response shows. It must respond as
-/// it did on the nodes' stores.
-pub(super) fn decode(log: &RunLog) -> Result<Vec<Entry>, Violation> {
+/// it did on the nodes' stores. The entries after the index `restored` are those of a cluster that was restored from a
+/// backup of the earlier ones.
+pub(super) fn decode(log: &RunLog, restored: Option<u64>) -> Result<Vec<Entry>, Violation> {
     let commands =
         log.applied.commands.iter().map(|command| (command.at.index, (command.at, command.time, Some(command))));
     let ticks = log.applied.ticks.iter().map(|(at, time)| (at.index, (*at, *time, None)));
     let (mut state, mut entries) = (BTreeMap::new(), Vec::new());
     for (index, (at, time, committed)) in commands.chain(ticks).collect::<BTreeMap<_, _>>() {
         let (version, applied_ns) = (log.versions[&index].min(Kv.version()), log.applied_ns[&index]);
-        let context = Context::new(at).at(time).as_version(version);
+        let context = Context::new(at)
+            .at(time)
+            .as_version(version)
+            .after_restores(restored.is_some_and(|last| index > last).into());
         let commands = match committed {
             Some(committed) if Kv.apply(&context, &committed.command, &mut state) != committed.response => {
                 let what =
@@ -49,6 +55,11 @@ pub(super) fn decode(log: &RunLog) -> Result<Vec<Entry>, Violation> {
         let entry =
             |command| Entry { index, term: at.term, time, version, applied_ns, command, observed: observed.clone() };
         entries.extend(commands.into_iter().map(entry));
+    }
+    if let Some(index) = restored {
+        let count = entries.partition_point(|entry| entry.index <= index);
+        let last = entries[..count].last().cloned().unwrap_or_default();
+        entries.insert(count, Entry { index, command: Command::Restore, ..last });
     }
     Ok(entries)
 }

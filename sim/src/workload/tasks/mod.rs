@@ -143,7 +143,7 @@ const PLAIN_WEIGHT: u64 = 40;
 impl Draw<'_> {
     /// The task of a client's next operation.
     pub(super) fn operation(&mut self) -> Task {
-        let task = self.any_task();
+        let task = cluster::disarm(self).unwrap_or_else(|| self.any_task());
         let task = idempotency::wrap(self, task);
         Task::By(self.protocol, auth::with_credential(self, task).into())
     }
@@ -178,6 +178,9 @@ impl Draw<'_> {
 
 /// Adapts a drawn plan to its features.
 pub(super) fn adapt(plan: &mut RunPlan, features: &Features) {
+    if features.first_version.is_some() {
+        cluster::add_upgrade(plan);
+    }
     if features.has(Feature::Bulk) {
         bulk::adapt(plan);
     }

@@ -85,6 +85,10 @@ impl State {
 }
 
 impl Auth {
+    pub(crate) fn roles_by_user(&self) -> BTreeMap<String, BTreeSet<String>> {
+        self.users.iter().map(|(name, user)| (name.clone(), user.roles.clone())).collect()
+    }
+
     /// The roles of each user.
     pub fn user_roles(&self) -> BTreeMap<String, BTreeSet<String>> {
         self.users.iter().map(|(name, user)| (name.clone(), user.roles.clone())).collect()

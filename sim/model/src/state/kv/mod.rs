@@ -5,6 +5,8 @@ mod rest;
 mod validate;
 
 pub use self::validate::KEY_BYTES_MAX;
+use super::cluster::Cluster;
+use super::mvcc::RESTORE_JUMP;
 use super::{Context, State};
 use crate::api::Rejection;
 use crate::api::kv::{Format, KvRequest, KvResponse, Set};
@@ -13,8 +15,6 @@ use crate::api::kv::{Format, KvRequest, KvResponse, Set};
 pub(crate) const HISTORY_VERSION: u32 = 1;
 /// The first version with any value or a lease in a REST put, and with etcd's rules for revisions below 2.
 const RAW_VALUES_VERSION: u32 = 2;
-/// How far the revision jumps after a restore.
-const RESTORE_JUMP: i64 = 1_000_000_000;
 
 impl State {
     pub(super) fn execute_kv(&mut self, context: &Context, request: &KvRequest) -> Result<KvResponse, Rejection> {
@@ -43,10 +43,12 @@ impl State {
     /// Starts the history, or takes over that of another cluster. Revision 0 means "now" to clients, so it is skipped.
     pub(crate) fn init(&mut self, _context: &Context, cluster: u64) {
         let mvcc = &mut self.mvcc;
-        match mvcc.cluster.replace(cluster) {
-            Some(before) if before == cluster => return,
-            Some(_) => mvcc.revision += RESTORE_JUMP,
-            None => {}
+        if mvcc.cluster.replace(cluster) == Some(cluster) {
+            return;
+        }
+        // The old cluster may have started its history after the backup.
+        if mvcc.is_restored {
+            (mvcc.revision, self.cluster) = (mvcc.revision.max(1) + RESTORE_JUMP, Cluster::default());
         }
         mvcc.began = mvcc.revision;
         mvcc.revision = mvcc.revision.max(1);

@@ -63,6 +63,17 @@ const REJECTIONS: &[(u64, &str, Rejection)] = &[
     (FAILED_PRECONDITION, "role is not granted to the user", Rejection::RoleNotGranted),
     (FAILED_PRECONDITION, "permission is not granted to the role", Rejection::PermissionNotGranted),
     // Members.
+    (INVALID_ARGUMENT, "given member URLs are invalid", Rejection::BadUrls),
+    (FAILED_PRECONDITION, "Peer URLs already exists", Rejection::PeerUrlExists),
+    (NOT_FOUND, "member not found", Rejection::MemberNotFound),
+    (FAILED_PRECONDITION, "too many learner members in cluster", Rejection::TooManyLearners),
+    (FAILED_PRECONDITION, "can only promote a learner member which is in sync", Rejection::LearnerNotReady),
+    (FAILED_PRECONDITION, "can only promote a learner member", Rejection::NotLearner),
+    (FAILED_PRECONDITION, "re-configuration failed due to not enough started members", Rejection::WouldLoseQuorum),
+    (UNAVAILABLE, "unhealthy cluster", Rejection::WouldLoseQuorum),
+    (FAILED_PRECONDITION, "not leader", Rejection::NotLeader),
+    (FAILED_PRECONDITION, "bad leader transferee", Rejection::BadTransferee),
+    (UNIMPLEMENTED, "Quorate has no downgrade", Rejection::NoDowngrade),
 ];
 
 /// After these errors a write was not applied, and never will be.

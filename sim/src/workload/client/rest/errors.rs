@@ -39,8 +39,6 @@ const REJECTIONS: &[(u64, &str, &str, Rejection)] = &[
     (404, "not-found", "does not have this role", Rejection::RoleNotGranted),
     (404, "not-found", "no permission for exactly this range", Rejection::PermissionNotGranted),
     (422, "idempotency-key-reused", "", Rejection::KeyReused),
-    // Members.
-
     // Versions.
     (503, "not-ready", "runs an older version", Rejection::UnsupportedVersion),
 ];

@@ -87,12 +87,12 @@ pub(super) async fn call(exchange: &Exchange, request: Builder, body: Option<Val
     if reply.status.is_success() { reply.json() } else { Err(reply.problem(exchange)) }
 }
 
-/// Probes liveness and readiness, as Kubernetes does.
+/// Probes liveness and readiness, as Kubernetes does. An alarm that a client has left behind does not count.
 pub(crate) async fn probe(server: &Server) -> Option<Health> {
     let check = async |path| {
         let response = server.router.clone().oneshot(Request::get(path).body(Body::empty()).ok()?).await.ok()?;
         let (is_ok, why) = (response.status() == StatusCode::OK, response.into_body().collect().await.ok()?.to_bytes());
         Some(if is_ok { Ok(()) } else { Err(String::from_utf8_lossy(&why).into_owned()) })
     };
-    Some(Health::new(check("/livez").await?, check("/readyz").await?))
+    Some(Health::new(check("/livez").await?, check("/readyz?exclude=data_corruption").await?))
 }

@@ -1,0 +1,199 @@
+//! Backups, hashes, status, health and diagnostics each describe one state that their call can have seen.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_check::history::Violation;
+
+use super::call::{ClusterCall, has_quota};
+use crate::api::cluster::{
+    Alarm, AlarmKind, CHECKS, ClusterRequest, ClusterResponse, Contents, PrefixUsage, Probe, ProbeResult,
+};
+use crate::api::{ByteString, Rejection};
+use crate::coverage::{Coverage, Goal};
+use crate::state::State;
+use crate::state::cluster::Nodes;
+
+pub(super) const BACKUP_IS_COMPLETE: &str = "a backup has the whole state, and every write that it must have";
+pub(super) const HASHES_AGREE: &str = "hashes of the same revision and compaction are equal";
+pub(super) const HEALTH_IS_TRUE: &str = "a health check reports what its node can know";
+pub(super) const BECOMES_HEALTHY: &str = "a recovered cluster whose members all run is healthy";
+pub(super) const STATUS_IS_TRUE: &str = "a status or a diagnosis describes a state of its time";
+
+pub(super) const COMPARED: Goal = ("hashes compared", 1);
+
+/// What the quota counts for a key, besides the key and its value.
+const OVERHEAD_BYTES: u64 = 64;
+
+pub(super) fn check(calls: &[ClusterCall<'_>], coverage: &mut Coverage) -> Result<(), Violation> {
+    for call in calls {
+        let Some(result) = call.result() else { continue };
+        let property = match call.request {
+            ClusterRequest::Backup { .. } => BACKUP_IS_COMPLETE,
+            ClusterRequest::Probe(_) | ClusterRequest::Health => HEALTH_IS_TRUE,
+            _ => STATUS_IS_TRUE,
+        };
+        let states: Vec<_> = match result {
+            Ok(ClusterResponse::Backup { index, .. } | ClusterResponse::Status { index, .. }) => {
+                call.state_at(*index).into_iter().collect()
+            }
+            _ => call.states().collect(),
+        };
+        if !states.iter().any(|state| describes(call, result, state)) {
+            let indexes = [call.steps.start(), call.steps.end()].map(|step| call.run.timeline.steps[*step].index);
+            let last = states.last().map(|state| (contents(state), state.mvcc.compacted, &state.cluster.alarms));
+            return Err(call.call.violates(property, format!("it ran between the indexes {indexes:?}: {last:?}")));
+        }
+    }
+    check_recovery(calls)?;
+    compare_hashes(calls, coverage)
+}
+
+fn describes(call: &ClusterCall<'_>, result: Result<&ClusterResponse, Rejection>, state: &State) -> bool {
+    use ClusterRequest::*;
+    let mvcc = &state.mvcc;
+    match (call.request, result) {
+        (Backup { .. }, Ok(ClusterResponse::Backup { contents: received, .. })) => *received == contents(state),
+        (AlarmList { kind }, Ok(ClusterResponse::Alarms(listed))) => lists_alarms(call, state, *kind, listed),
+        (Status, Ok(ClusterResponse::Status { revision, alarms, .. })) => {
+            *revision == mvcc.revision && lists_alarms(call, state, None, alarms)
+        }
+        (HashKv { revision }, _) if *revision > mvcc.revision => result == Err(Rejection::FutureRevision),
+        (HashKv { revision }, _) if (1..mvcc.compacted).contains(revision) => result == Err(Rejection::Compacted),
+        (Hash | HashKv { .. }, Ok(ClusterResponse::Hash { revision, hashed, compacted, .. })) => {
+            let requested = if let HashKv { revision: at @ 1.. } = call.request { *at } else { mvcc.revision };
+            (*revision, *hashed) == (mvcc.revision, requested)
+                && compacted.is_none_or(|it| it == mvcc.last_compaction())
+        }
+        (Downgrade, _) => result == Err(Rejection::NoDowngrade),
+        (Probe(probe), Ok(ClusterResponse::Probe(result))) => reports(call, probe, result, state),
+        (Health, Ok(ClusterResponse::Health { is_healthy, revision, members, .. })) => {
+            let may_work = |nodes: &&Nodes| {
+                let raft = &call.run.environment.raft;
+                let all_ran = nodes.values().all(|node| raft.has_run(&node.name, call.call));
+                nodes.keys().eq(members) && all_ran && !has_two_voters(nodes)
+            };
+            // A restored cluster ignores the alarms of the old one.
+            let has_alarm = !state.cluster.alarms.is_empty() && !mvcc.is_restored;
+            *revision == mvcc.revision && (!is_healthy || (!has_alarm && call.configurations.iter().any(may_work)))
+        }
+        (Usage { prefix, .. }, Ok(ClusterResponse::Usage { revision, prefixes })) => {
+            *revision == mvcc.revision && *prefixes == usage(state, prefix)
+        }
+        (LastWriter { key, .. }, _) => {
+            let last = mvcc.revisions_from(0).rev().flat_map(|it| &it.events).find(|event| event.key == *key);
+            let is_forgotten = |revision| mvcc.cluster.is_none() || revision <= mvcc.compacted;
+            match result {
+                Ok(ClusterResponse::Writers { revisions, deleted }) => {
+                    last.is_some_and(|last| *revisions == [last.revision] && *deleted == Some(last.kv.is_none()))
+                }
+                _ => {
+                    result == Err(Rejection::KeyNotFound)
+                        && last.is_none_or(|last| last.kv.is_none() && is_forgotten(last.revision))
+                }
+            }
+        }
+        (Writers { revisions, .. }, _) if revisions.contains(&0) => result == Err(Rejection::Malformed),
+        (Writers { revisions, .. }, Ok(ClusterResponse::Writers { revisions: described, .. })) => {
+            BTreeSet::from_iter(revisions) == BTreeSet::from_iter(described)
+        }
+        (Metrics, Ok(ClusterResponse::Metrics { revision })) => *revision == mvcc.revision,
+        (Defragment | Page(_), _) => result.is_ok(),
+        (Backup { .. } | AlarmList { .. } | Status | Hash | HashKv { .. } | Probe(_) | Health, _) => false,
+        (Usage { .. } | Writers { .. } | Metrics, _) => false,
+        _ => true,
+    }
+}
+
+pub(super) fn contents(state: &State) -> Contents {
+    Contents {
+        revision: state.mvcc.revision,
+        kvs: state.mvcc.keys().values().cloned().collect(),
+        leases: state.leases.iter().map(|lease| (lease.id, lease.ttl_s)).collect(),
+        users: state.auth.roles_by_user(),
+    }
+}
+
+/// The usage of each prefix that extends `prefix` to the next slash.
+fn usage(state: &State, prefix: &ByteString) -> BTreeMap<ByteString, PrefixUsage> {
+    let mut prefixes = BTreeMap::<_, PrefixUsage>::new();
+    for kv in state.mvcc.keys().values() {
+        let Some(rest) = kv.key.strip_prefix(&**prefix) else { continue };
+        let len = prefix.len() + rest.iter().position(|byte| *byte == b'/').map_or(0, |slash| slash + 1);
+        let usage = prefixes.entry((&kv.key[..len]).into()).or_default();
+        usage.keys += 1;
+        usage.bytes += (kv.key.len() + kv.value.len()) as u64 + OVERHEAD_BYTES;
+    }
+    prefixes
+}
+
+fn lists_alarms(call: &ClusterCall<'_>, state: &State, kind: Option<AlarmKind>, listed: &BTreeSet<Alarm>) -> bool {
+    let (raised, is_wanted) = (&state.cluster.alarms, |alarm: &Alarm| kind.is_none_or(|kind| alarm.kind == kind));
+    raised.iter().all(|alarm| listed.contains(alarm) || !is_wanted(alarm))
+        && listed.iter().all(|alarm| is_wanted(alarm) && (raised.contains(alarm) || call.may_raise(state, alarm.kind)))
+}
+
+fn reports(call: &ClusterCall<'_>, probe: &Probe, result: &ProbeResult, state: &State) -> bool {
+    let is_known = match probe {
+        Probe::Grpc { service, .. } => service.is_empty(),
+        Probe::Named { readiness, check: Some(check), .. } => {
+            *check == CHECKS[0] || (*readiness && CHECKS.contains(check))
+        }
+        _ => true,
+    };
+    let fails_for = |kind: AlarmKind| match *probe {
+        Probe::Etcd { exclude, .. } => exclude != Some(kind),
+        Probe::Named { readiness: true, check, exclude, .. } => {
+            let name = Some("data_corruption");
+            kind == AlarmKind::Corrupt && check.or(name) == name && exclude != name
+        }
+        _ => false,
+    };
+    match result {
+        ProbeResult::Passed => is_known && !state.cluster.alarms.iter().any(|alarm| fails_for(alarm.kind)),
+        ProbeResult::Alarm(kind) => {
+            fails_for(*kind) && (state.cluster.has_alarm(*kind) || call.may_raise(state, *kind))
+        }
+        ProbeResult::Unavailable(_) => !call.call.is_after_faults,
+        ProbeResult::UnknownCheck => !is_known,
+    }
+}
+
+/// Either of them can stop the cluster.
+fn has_two_voters(nodes: &Nodes) -> bool {
+    nodes.values().filter(|node| node.is_voter).count() == 2
+}
+
+/// After the faults, a client repeats its request for a while if the verdict is not healthy.
+fn check_recovery(calls: &[ClusterCall<'_>]) -> Result<(), Violation> {
+    let last = calls.iter().rfind(|call| call.call.is_after_faults && *call.request == ClusterRequest::Health);
+    let Some((call, Ok(ClusterResponse::Health { is_healthy: false, .. }))) =
+        last.and_then(|it| Some((it, it.result()?)))
+    else {
+        return Ok(());
+    };
+    let recovered = &call.run.environment.raft.recovered;
+    let is_impaired = |nodes: &&Nodes| has_two_voters(nodes) || !nodes.keys().all(|id| recovered.contains(id));
+    let may_be_stopped = |state: &State| !state.cluster.alarms.is_empty() || has_quota(state);
+    match call.configurations.iter().any(is_impaired) || call.states().any(may_be_stopped) {
+        true => Ok(()),
+        false => Err(call.call.violates(BECOMES_HEALTHY, "all members run, and there is no alarm")),
+    }
+}
+
+fn compare_hashes(calls: &[ClusterCall<'_>], coverage: &mut Coverage) -> Result<(), Violation> {
+    let mut hashes = BTreeMap::new();
+    for call in calls {
+        let Some(result @ Ok(ClusterResponse::Hash { hashed, hash, .. })) = call.result() else { continue };
+        let states = call.states().filter(|state| describes(call, result, state));
+        let [compacted] = Vec::from_iter(BTreeSet::from_iter(states.map(|state| state.mvcc.compacted)))[..] else {
+            continue;
+        };
+        let Some((other, known)) = hashes.insert((*hashed, compacted), (call.call.operation, hash)) else { continue };
+        if known != hash {
+            let explanation = format!("revision {hashed} has the hashes {known} and {hash}");
+            return Err(Violation::new(HASHES_AGREE, explanation, [other, call.call.operation]));
+        }
+        coverage.count(COMPARED);
+    }
+    Ok(())
+}

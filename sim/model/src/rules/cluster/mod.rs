@@ -1,0 +1,107 @@
+//! Members, alarms, backups and maintenance. These calls depend on the Raft configuration or on their node too, so
+//! each is compared with the states and the configurations that it can have seen.
+
+mod call;
+mod maintenance;
+mod nodes;
+mod registry;
+#[cfg(test)]
+mod tests;
+
+use quorate_check::history::Violation;
+
+use self::call::{ADMISSION_ERRORS, ClusterCall};
+use super::{Run, auth};
+use crate::api::Rejection;
+use crate::api::cluster::{ClusterRequest, ClusterResponse};
+use crate::call::{Call, Outcome};
+use crate::coverage::{Coverage, Goal};
+use crate::state::mvcc::RESTORE_JUMP;
+use crate::timeline::Step;
+
+const PROGRESS: &str = "a recovered cluster serves its members and its status";
+const ADMITTED: &str = "a request about the cluster needs its role and its machine version, and no more";
+
+/// The machine version that added the member registry.
+const REGISTRY_VERSION: u32 = 2;
+
+const CHANGED: Goal = ("members added, updated or removed by clients", 1);
+const REMOVED: Goal = ("nodes removed through an API", 1);
+const TRANSFERRED: Goal = ("leaderships transferred through an API", 1);
+const REJECTED: Goal = ("rejected changes of members", 1);
+const ALARMS: Goal = ("alarms raised", 1);
+const BACKUPS: Goal = ("backups compared", 1);
+const RESTORED: Goal = ("backups restored", 1);
+const JUMPED: Goal = ("revisions that jumped after a restore", 1);
+const DEFRAGMENTED: Goal = ("defragmentations", 1);
+const HEALTHY: Goal = ("verdicts that a cluster is healthy", 1);
+const UNHEALTHY: Goal = ("verdicts that a cluster is not healthy", 1);
+pub(super) const GOALS: &[Goal] = &[
+    CHANGED,
+    REMOVED,
+    TRANSFERRED,
+    REJECTED,
+    ALARMS,
+    BACKUPS,
+    RESTORED,
+    JUMPED,
+    DEFRAGMENTED,
+    HEALTHY,
+    UNHEALTHY,
+    maintenance::COMPARED,
+];
+
+pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<(), Violation> {
+    let calls: Vec<_> = run.calls.iter().filter_map(|call| ClusterCall::new(run, call)).collect();
+    registry::check(run, &calls)?;
+    nodes::check(run, &calls)?;
+    maintenance::check(&calls, coverage)?;
+    for ClusterCall { call, .. } in &calls {
+        check_admission(run, call)?;
+        if call.is_after_faults && !matches!(call.outcome, Outcome::Ok(_) | Outcome::Rejected(_)) {
+            return Err(call.violates(PROGRESS, "all faults have ended"));
+        }
+    }
+    calls.iter().filter_map(goal_of).for_each(|goal| coverage.count(goal));
+    let mvcc = &run.timeline.last().mvcc;
+    coverage.add(RESTORED, mvcc.is_restored.into());
+    coverage.add(JUMPED, (mvcc.revision >= RESTORE_JUMP).into());
+    Ok(())
+}
+
+/// A node may authorize these requests by its own state, so that operators need no quorum.
+fn check_admission(run: &Run<'_>, call: &Call) -> Result<(), Violation> {
+    let (timeline, callers) = (run.timeline, auth::callers(run, call));
+    let steps = &timeline.steps[timeline.at_index(call.node_index)..=timeline.until(call.completed_ns)];
+    let expected = match call.outcome {
+        Outcome::Rejected(Rejection::UnsupportedVersion) if steps[0].context.version < REGISTRY_VERSION => {
+            return Ok(());
+        }
+        Outcome::Rejected(rejection) if ADMISSION_ERRORS.contains(&rejection) => Err(rejection),
+        Outcome::Ok(_) | Outcome::Rejected(_) => Ok(()),
+        _ => return Ok(()),
+    };
+    let authorizes =
+        |step: &Step| callers.iter().any(|it| step.state.authorize(&step.context, it, &call.request) == expected);
+    if steps.iter().any(authorizes) {
+        Ok(())
+    } else {
+        Err(call.violates(ADMITTED, format!("its caller is one of {callers:?}")))
+    }
+}
+
+fn goal_of(call: &ClusterCall<'_>) -> Option<Goal> {
+    use ClusterRequest::*;
+    Some(match (call.request, call.result()?) {
+        (_, Err(_)) => call.call.request.is_write().then_some(REJECTED)?,
+        (NodeRemove { .. } | MemberRemove { .. }, _) if nodes::removed_by(call).is_some() => REMOVED,
+        (MemberAdd { .. } | MemberUpdate { .. } | MemberRemove { .. }, _) => CHANGED,
+        (MoveLeader { .. } | Transfer { .. }, _) => TRANSFERRED,
+        (AlarmRaise(_), _) => ALARMS,
+        (Backup { .. }, _) => BACKUPS,
+        (Defragment, _) => DEFRAGMENTED,
+        (_, Ok(ClusterResponse::Health { is_healthy: true, .. })) => HEALTHY,
+        (Health, _) => UNHEALTHY,
+        _ => return None,
+    })
+}
