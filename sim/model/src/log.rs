@@ -43,4 +43,6 @@ pub enum Command {
 pub struct Observed {
     pub revision: i64,
     pub compacted: i64,
+    /// The leases that exist after a tick.
+    pub leases: Vec<i64>,
 }

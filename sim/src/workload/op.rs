@@ -47,9 +47,13 @@ impl Op {
         server.start_tasks();
         self.task.run(&Session::new(server, self.log.clone(), self.is_after_faults)).await;
         let calls = self.log.calls();
-        let has = |outcome: Outcome| calls.iter().any(|call| call.outcome == outcome);
+        // The client has given up on a call that is still in flight.
+        let completed = || calls.iter().filter(|call| call.completed_ns != u64::MAX);
+        let has = |outcome: Outcome| completed().any(|call| call.outcome == outcome);
         let status = match () {
-            () if calls.iter().any(|call| call.outcome == Outcome::Unknown && call.request.is_write()) => {
+            () if self.task.may_write()
+                && completed().any(|call| call.outcome == Outcome::Unknown && call.request.is_write()) =>
+            {
                 OpStatus::Unknown
             }
             () if has(Outcome::Unknown) || has(Outcome::NotApplied) || has(Outcome::DiskFull) => OpStatus::NotApplied,

@@ -33,7 +33,12 @@ pub enum LockRequest {
         name: ByteString,
         token: i64,
     },
+    /// A REST request for a lock or a lease that is invalid in every state.
+    Malformed(Malformed),
 }
+
+/// The method, the target and the body of a request, and the type of its problem.
+pub type Malformed = [&'static str; 4];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Acquire {
@@ -82,9 +87,10 @@ pub enum LockResponse {
         ttl_s: i64,
         is_replayed: bool,
     },
-    /// REST's `wait` has passed, and this token holds the lock.
+    /// REST's `wait` has passed, and this token holds the lock. The time is that of the node's clock.
     TimedOut {
         token: i64,
+        waited_ms: u64,
     },
     Done {
         revision: i64,
@@ -103,6 +109,8 @@ pub enum LockResponse {
         revision: i64,
         released: bool,
     },
+    /// The expected problem of a malformed request.
+    Invalid,
 }
 
 /// The TTL of a lease that the server grants for a lock.
@@ -141,7 +149,7 @@ impl LockRequest {
     pub(super) fn semantics(&self) -> Semantics {
         match self {
             Self::Acquire(_) => Semantics::Compound { is_write: true },
-            Self::Observe { .. } => Semantics::Compound { is_write: false },
+            Self::Observe { .. } | Self::Malformed(_) => Semantics::Compound { is_write: false },
             Self::Leader { .. } | Self::Get { .. } => Semantics::Read,
             Self::Unlock { .. } | Self::Proclaim { .. } | Self::Resign { .. } | Self::Release { .. } => {
                 Semantics::Write

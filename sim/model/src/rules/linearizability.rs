@@ -65,8 +65,11 @@ pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<Vec<(usize
         authors
     };
     let caused = assign((0..timeline.steps.len()).filter(is_requested), authors, |step, call| fits(call, step))
-        .map_err(|step| without_author(timeline, &calls, step))?;
-    coverage.add(UNKNOWN_APPLIED, caused.keys().filter(|call| !calls[**call].is_completed()).count() as u64);
+        .map_err(|step| locks::removed_holder(run, step).unwrap_or_else(|| without_author(timeline, &calls, step)))?;
+    coverage.add(
+        UNKNOWN_APPLIED,
+        caused.keys().filter(|call| calls[**call].call.outcome == Outcome::Unknown).count() as u64,
+    );
 
     let only_step = |call: usize| match calls[call].steps().filter(|step| fits(call, *step)).collect::<Vec<_>>()[..] {
         [step] => Some((calls[call].call.operation, timeline.steps[step].index)),

@@ -63,7 +63,9 @@ pub fn check(
     auth::check(&Run { timeline, calls, environment }, coverage)?;
     let calls = &idempotency::merge_attempts(&Run { timeline, calls, environment }, coverage)?;
     let run = Run { timeline, calls, environment };
-    let written = linearizability::check(&run, coverage)?;
+    let parts = calls.iter().flat_map(leases::renewals).chain(calls.iter().filter_map(locks::lease_grant));
+    let with_parts: Vec<_> = calls.iter().cloned().chain(parts).collect();
+    let written = linearizability::check(&Run { calls: &with_parts, ..run }, coverage)?;
     for rule in [kv::check, watches::check, leases::check, locks::check, limits::check, cluster::check] {
         rule(&run, coverage)?;
     }

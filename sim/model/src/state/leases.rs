@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::auth::Caller;
+use super::kv::HISTORY_VERSION;
 use super::{Context, State};
 use crate::api::lease::{LeaseRequest, LeaseResponse, LeaseStatus};
 use crate::api::{ByteString, Rejection, Request};
@@ -74,6 +75,10 @@ impl State {
         caller: &Caller,
         request: &LeaseRequest,
     ) -> Result<LeaseResponse, Rejection> {
+        if context.version < HISTORY_VERSION {
+            return Err(Rejection::UnsupportedVersion);
+        }
+        self.mvcc.cluster.ok_or(Rejection::NoHistory)?;
         let revision = self.mvcc.revision;
         Ok(match *request {
             LeaseRequest::Grant { id, ttl_s } => {

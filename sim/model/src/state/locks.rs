@@ -33,7 +33,9 @@ impl State {
             Ok(!matches!(response, Response::Kv(KvResponse::Txn { succeeded: false, .. })))
         };
         Ok(match request {
-            LockRequest::Acquire(_) | LockRequest::Observe { .. } => unreachable!("the request is compound"),
+            LockRequest::Acquire(_) | LockRequest::Observe { .. } | LockRequest::Malformed(_) => {
+                unreachable!("the request is compound")
+            }
             LockRequest::Unlock { key } => {
                 run(self, KvRequest::Delete(delete(key)))?;
                 LockResponse::Done { revision: self.mvcc.revision }
@@ -76,7 +78,7 @@ pub(crate) fn read_queue(name: &ByteString) -> KvRequest {
 }
 
 /// Runs an operation if the key has this create revision.
-pub(crate) fn if_created(key: &ByteString, revision: i64, op: TxnOp) -> KvRequest {
+pub fn if_created(key: &ByteString, revision: i64, op: TxnOp) -> KvRequest {
     let (range, operand) = (KeyRange::key(key.clone()), Operand::CreateRevision(revision));
     let compare = vec![Compare { range, result: CompareResult::Equal, operand }];
     KvRequest::Txn(Txn { compare, success: vec![op], failure: Vec::new() })

@@ -4,7 +4,7 @@ pub mod auth;
 pub mod cluster;
 mod kv;
 pub mod leases;
-pub(crate) mod locks;
+pub mod locks;
 pub mod mvcc;
 pub mod settings;
 

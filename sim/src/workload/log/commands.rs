@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use model::api::kv::KvRequest;
+use model::api::lease::LeaseRequest;
 use model::api::{Rejection, Request};
 use model::log::Command;
 use quorate_kv::{KvCommand, KvError, KvResponse};
@@ -29,6 +30,13 @@ pub(super) fn decode(command: &Bytes, response: &Bytes) -> Option<Vec<Command>> 
         KvCommand::Compact { revision } => requested(KvRequest::Compact { revision, physical: false }.into()),
 
         // Leases.
+        KvCommand::LeaseGrant { id, ttl_s } => requested(Request::Lease(LeaseRequest::Grant { id, ttl_s })),
+        KvCommand::LeaseRevoke { id } => requested(Request::Lease(LeaseRequest::Revoke { id })),
+        // It records the idempotency key of a request for a lock.
+        KvCommand::LeaseRenew { ids } if ids.is_empty() => vec![Command::Nothing],
+        KvCommand::LeaseRenew { ids } => {
+            ids.into_iter().flat_map(|id| requested(Request::Lease(LeaseRequest::Renew { id }))).collect()
+        }
 
         // Settings and members.
         KvCommand::SetMembers(registry) => vec![Command::SetMembers(cluster::registry(registry)?)],

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use model::log::Observed;
 
-pub(super) fn observe(state: &BTreeMap<Bytes, Bytes>, _is_tick: bool) -> Observed {
+pub(super) fn observe(state: &BTreeMap<Bytes, Bytes>, is_tick: bool) -> Observed {
     Observed {
         revision: quorate_kv::revision(state).cast_signed(),
         compacted: quorate_kv::compacted(state).cast_signed(),
+        leases: if is_tick { quorate_kv::leases(state) } else { Vec::new() },
     }
 }

@@ -1,8 +1,13 @@
 //! Grants, renewals, revocations and reads of leases.
 
+use std::time::Duration;
+
 use model::api::lease::{LeaseRequest, LeaseResponse};
 use model::api::{Rejection, Request, Response};
 use model::call::{Call, Outcome};
+use model::state::leases::TTL_S_MAX;
+use openraft_rt::AsyncRuntime;
+use quorate_sim::platform::SimRuntime;
 
 use super::{Draw, Task};
 use crate::workload::client::Session;
@@ -12,12 +17,26 @@ use crate::workload::features::Feature;
 const SHARED_IDS: [i64; 4] = [1, 2, -2, i64::MAX];
 /// How many leases a client remembers.
 const REMEMBERED_MAX: usize = 4;
+const POLL_INTERVAL: Duration = Duration::from_millis(400);
 
 #[derive(Clone, Debug)]
-pub(crate) enum Flow {}
+pub(crate) enum Flow {
+    /// Grants a lease for a second, and reads it until it is gone.
+    AwaitExpiry,
+}
 
 impl Flow {
-    pub(super) async fn run(&self, _session: &Session) {}
+    pub(super) async fn run(&self, session: &Session) {
+        let granted = session.send(Request::Lease(LeaseRequest::Grant { id: 0, ttl_s: 1 })).await;
+        let Outcome::Ok(Response::Lease(LeaseResponse::Ttl { id, .. })) = granted else { return };
+        while has_cluster_time(session) {
+            SimRuntime::sleep(POLL_INTERVAL).await;
+            let found = session.send(Request::Lease(LeaseRequest::TimeToLive { id, keys: true })).await;
+            if !matches!(found, Outcome::Ok(Response::Lease(LeaseResponse::TimeToLive { lease: Some(_), .. }))) {
+                return;
+            }
+        }
+    }
 
     pub(super) fn may_write(&self) -> bool {
         true
@@ -28,6 +47,7 @@ impl Flow {
 pub(super) struct Memory {
     /// The leases that the client believes to exist, the newest last.
     ids: Vec<i64>,
+    next_page: i64,
 }
 
 impl Memory {
@@ -40,6 +60,7 @@ impl Memory {
         }
         match (&call.request, &call.outcome) {
             (Request::Lease(LeaseRequest::Revoke { id }), _) => self.ids.retain(|it| it != id),
+            (_, Outcome::Ok(Response::Lease(LeaseResponse::Page { next, .. }))) => self.next_page = next.unwrap_or(0),
             (_, Outcome::Rejected(Rejection::LeaseNotFound)) => self.ids.clear(),
             _ => drop(self.ids.drain(..self.ids.len().saturating_sub(REMEMBERED_MAX))),
         }
@@ -57,6 +78,53 @@ impl Draw<'_> {
     }
 }
 
-pub(super) fn draw(_draw: &mut Draw<'_>) -> Option<Task> {
-    None
+pub(super) fn draw(draw: &mut Draw<'_>) -> Option<Task> {
+    let request = match draw.rng.below(20) {
+        _ if draw.memory.lease.ids.is_empty() && draw.chance(600) => grant(draw),
+        0..5 => grant(draw),
+        5..8 if !draw.is_rest() => LeaseRequest::KeepAlive { ids: (0..draw.rng.below(5)).map(|_| id(draw)).collect() },
+        5..11 => LeaseRequest::Renew { id: id(draw) },
+        11..14 => LeaseRequest::Revoke { id: id(draw) },
+        14..18 => LeaseRequest::TimeToLive { id: id(draw), keys: draw.is_rest() || draw.chance(700) },
+        _ if !draw.is_rest() => LeaseRequest::List,
+        _ => {
+            let after = if draw.chance(700) { draw.memory.lease.next_page } else { id(draw) };
+            LeaseRequest::Page { after, limit: draw.one_of(&[None, Some(1), Some(1), Some(2), Some(1000)]) }
+        }
+    };
+    Some(Task::Send(Request::Lease(request)))
+}
+
+fn grant(draw: &mut Draw<'_>) -> LeaseRequest {
+    let id = match draw.rng.below(3) {
+        _ if draw.is_rest() => 0,
+        0 => 0,
+        1 => draw.one_of(&SHARED_IDS),
+        _ => (draw.id.0 << 32 | draw.id.1).cast_signed(),
+    };
+    let ttl_s = match draw.rng.below(10) {
+        _ if draw.is_invalid() => draw.one_of(&[TTL_S_MAX + 1, i64::MAX]),
+        0 if !draw.is_rest() => draw.one_of(&[0, -1, i64::MIN]),
+        1 => draw.one_of(&[60, TTL_S_MAX]),
+        _ => draw.rng.between(1, 4).cast_signed(),
+    };
+    LeaseRequest::Grant { id, ttl_s }
+}
+
+fn id(draw: &mut Draw<'_>) -> i64 {
+    match draw.lease() {
+        _ if draw.is_invalid() => 0,
+        0 => draw.one_of(&SHARED_IDS),
+        id => id,
+    }
+}
+
+/// Few runs wait for an expiry, because that takes a second.
+pub(super) fn final_tasks(draw: &mut Draw<'_>) -> Vec<Task> {
+    Vec::from_iter((draw.has(Feature::Leases) && draw.chance(150)).then_some(Task::Lease(Flow::AwaitExpiry)))
+}
+
+/// Whether leases can expire: cluster time stands still until all members support it.
+pub(super) fn has_cluster_time(session: &Session) -> bool {
+    session.server.node.store().view().membership().membership.feature_level() >= quorate_core::FEATURE_LEVEL
 }

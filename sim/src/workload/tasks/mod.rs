@@ -171,7 +171,8 @@ impl Draw<'_> {
 
     /// The tasks that run concurrently, each at another node, after the cluster has recovered. They test liveness.
     pub(super) fn final_tasks(&mut self) -> Vec<Task> {
-        let tasks = [watch::final_tasks, lock::final_tasks, cluster::final_tasks].map(|draw| draw(self));
+        let tasks =
+            [watch::final_tasks, lease::final_tasks, lock::final_tasks, cluster::final_tasks].map(|draw| draw(self));
         tasks.into_iter().flatten().map(|task| Task::By(self.protocol, auth::as_root(self, task).into())).collect()
     }
 }

@@ -5,6 +5,7 @@ use model::call::Outcome;
 
 use crate::workload::client::exchange::Exchange;
 
+const UNKNOWN: u64 = 2;
 const INVALID_ARGUMENT: u64 = 3;
 const NOT_FOUND: u64 = 5;
 const PERMISSION_DENIED: u64 = 7;
@@ -36,7 +37,10 @@ const REJECTIONS: &[(u64, &str, Rejection)] = &[
     (FAILED_PRECONDITION, "lease already exists", Rejection::LeaseExists),
     (OUT_OF_RANGE, "too large lease TTL", Rejection::TtlTooLarge),
     // Locks and elections.
-
+    (UNKNOWN, "mutex: session is expired", Rejection::NotInQueue),
+    (UNKNOWN, "election: not leader", Rejection::NotInQueue),
+    (UNKNOWN, "election: no leader", Rejection::NoElectionLeader),
+    (UNKNOWN, "\"leader\" field must be provided", Rejection::NoLeaderKey),
     // Limits and alarms.
     (INVALID_ARGUMENT, "too many operations in txn request", Rejection::TooManyOps),
     (INVALID_ARGUMENT, "request is too large", Rejection::TooLarge),

@@ -14,10 +14,9 @@ const REJECTIONS: &[(u64, &str, &str, Rejection)] = &[
     (400, "invalid-request", "would change one key twice", Rejection::DuplicateKey),
     (410, "compacted", "", Rejection::Compacted),
     (400, "future-revision", "", Rejection::FutureRevision),
-    // Leases.
+    // Leases and locks.
+    (404, "lease-not-found", "has lost its place in the queue", Rejection::NotInQueue),
     (404, "lease-not-found", "", Rejection::LeaseNotFound),
-    // Locks and elections.
-
     // Limits and alarms.
     (507, "disk-full", "has reached its quota", Rejection::NoSpace),
     // Authentication and permissions.
