@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::api::{Rejection, Request};
+use crate::api::{ByteString, KeyRange, Rejection, Request};
 
 /// An applied entry. An entry that batches several requests appears once for each.
 #[derive(Clone, Debug, Default)]
@@ -45,4 +45,13 @@ pub struct Observed {
     pub compacted: i64,
     /// The leases that exist after a tick.
     pub leases: Vec<i64>,
+    /// What counts against the quota, if the store knows it.
+    pub used_bytes: Option<u64>,
+    /// Whether a compaction has steps left, and how many rows of the history those must remove.
+    pub is_compacting: bool,
+    pub compacted_rows: u64,
+    /// The large deletes that are being swept: the revision, and a range that has the remaining keys.
+    pub pending_deletes: Vec<(i64, KeyRange)>,
+    /// A row that belongs to a lease that does not exist.
+    pub orphaned_lease_row: Option<ByteString>,
 }

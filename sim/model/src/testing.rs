@@ -55,6 +55,7 @@ impl TestRun {
     pub(crate) fn append(&mut self, command: Command) -> &mut Entry {
         let mut observed = Observed::default();
         (observed.revision, observed.compacted) = (self.state.mvcc.revision, self.state.mvcc.compacted);
+        observed.used_bytes = self.state.used_bytes();
         let (index, Context { time, version, .. }) = (self.log.len() as u64 + 1, self.context);
         let applied_ns = self.step();
         self.log.push(Entry { index, term: 1, time, version, applied_ns, command, observed });

@@ -81,6 +81,7 @@ fn draw_limits(workload: &Workload, default: Limits, rng: &mut SplitMix) -> Limi
     Limits {
         value_bytes_max: either(default.value_bytes_max, rng, |_| value_bytes_max(workload)),
         page_items_default: either(default.page_items_default, rng, |rng| rng.between(1, 5) as usize),
+        // Clients rely on this one: a transaction cannot continue a read in pages.
         page_items_max: default.page_items_max,
         page_bytes_max: either(default.page_bytes_max, rng, |rng| rng.skewed(1, 5_000) as usize),
     }

@@ -38,6 +38,8 @@ pub enum Rejection {
     TooManyOps,
     TooLarge,
     TooMuchWork,
+    /// Decoding the request would exceed the node's memory limit.
+    RequestTooComplex,
     ResponseTooLarge,
     NoSpace,
     Corrupt,

@@ -1,26 +1,247 @@
-//! TODO
+//! A request is rejected for a limit exactly if it exceeds it.
+//!
+//! [`State::execute`] rejects what certainly exceeds a replicated limit. This module has the limits of a node, and the
+//! rejections that are allowed because the model knows a size only within bounds.
 
 use quorate_check::history::Violation;
+use quorate_check::log_order::FOLLOWS;
 
 use super::Run;
+use crate::api::kv::{Format, KvRequest, KvResponse, Operand, Set, Txn, TxnOp};
+use crate::api::{KeyRange, Rejection, Request, Response};
+use crate::call::{Call, Outcome, Protocol};
 use crate::coverage::{Coverage, Goal};
+use crate::environment::NodeOptions;
+use crate::log::{Command, Entry};
+use crate::state::State;
+use crate::state::settings::ops_needed;
+use crate::state::work::parts;
 
-pub(super) const GOALS: &[Goal] = &[];
+const REJECTS_AT_LIMIT: &str = "a request is refused for a limit exactly if it exceeds it";
+const ENFORCES_QUOTA: &str = "a store refuses to grow exactly at its quota or under an alarm";
 
-pub(super) fn check(_run: &Run<'_>, _coverage: &mut Coverage) -> Result<(), Violation> {
+const NO_SPACE: Goal = ("requests refused for want of space", 1);
+const AT_QUOTA: Goal = ("writes refused exactly at the quota", 1);
+const TOO_MANY_OPS: Goal = ("transactions refused for their number of operations", 1);
+const TOO_LARGE: Goal = ("requests refused for their size", 1);
+const AT_BUDGET: Goal = ("transactions that used the whole work budget", 1);
+const REJECTED_BY_NODE: Goal = ("transactions that a node refused for the work budget", 1);
+const REJECTED_BY_APPLY: Goal = ("transactions that apply refused for the work budget", 1);
+const OLD_READS_OVER_BUDGET: Goal = ("reads of an old revision refused for the work budget", 0);
+const OVER_MEMORY: Goal = ("reads refused for their memory", 1);
+const LARGE_READS: Goal = ("reads of all keys", 1);
+pub(super) const GOALS: &[Goal] = &[
+    NO_SPACE,
+    AT_QUOTA,
+    TOO_MANY_OPS,
+    TOO_LARGE,
+    AT_BUDGET,
+    REJECTED_BY_NODE,
+    REJECTED_BY_APPLY,
+    OLD_READS_OVER_BUDGET,
+    OVER_MEMORY,
+    LARGE_READS,
+];
+
+/// A read-only transaction may do this multiple of the work budget.
+const READ_ONLY_FACTOR: u64 = 100;
+/// What a comparison or an operation adds to a request at most, besides its keys and its value.
+const PART_BYTES: u64 = 100;
+/// The memory to decode one, from protobuf and at most from JSON.
+const DECODED_PART_BYTES: u64 = 768;
+const DECODED_JSON_PART_BYTES: u64 = 4 * DECODED_PART_BYTES;
+/// A response with this many keys is large.
+const LARGE_KEYS: usize = 100;
+
+/// Checks that no node accepted a request beyond its limits.
+pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<(), Violation> {
+    for call in run.calls {
+        let node = run.environment.node(call.node);
+        match (&call.request, &call.outcome) {
+            (Request::Kv(request), Outcome::Ok(_)) if exceeds_size(request, &node, false) => {
+                return Err(call.violates(REJECTS_AT_LIMIT, format!("it is too large for {node:?}")));
+            }
+            (_, Outcome::Ok(Response::Kv(response))) => coverage.add(LARGE_READS, is_large(response).into()),
+            (request, Outcome::Rejected(rejection)) => match rejection {
+                Rejection::NoSpace => coverage.count(NO_SPACE),
+                Rejection::TooManyOps => coverage.count(TOO_MANY_OPS),
+                Rejection::TooLarge => coverage.count(TOO_LARGE),
+                Rejection::TooMuchWork if request.is_write() => coverage.count(REJECTED_BY_NODE),
+                Rejection::TooMuchWork => coverage.count(OLD_READS_OVER_BUDGET),
+                Rejection::ResponseTooLarge => coverage.count(OVER_MEMORY),
+                _ => {}
+            },
+            _ => {}
+        }
+    }
     Ok(())
 }
 
-/// Checks what the store reports about its size after an entry.
-pub(super) fn check_entry(
-    _state: &crate::state::State,
-    _entry: &crate::log::Entry,
-    _coverage: &mut Coverage,
-) -> Result<(), Violation> {
-    Ok(())
+/// Whether the call was rejected for a limit, and may have exceeded it. A node checks these limits before others.
+pub(super) fn may_reject(run: &Run<'_>, call: &Call) -> bool {
+    let (Request::Kv(request), Outcome::Rejected(rejection)) = (&call.request, &call.outcome) else { return false };
+    let (node, txn) = (run.environment.node(call.node), request.as_txn());
+    let in_some_state = |holds: &dyn Fn(&State) -> bool| {
+        run.timeline.steps[run.timeline.window(call)].iter().any(|step| holds(&step.state))
+    };
+    // The shares of the memory limit, from the manual.
+    let unit_bytes = (node.memory_bytes - (node.memory_bytes / 8 * 3).min(384 << 20)) / 80;
+    match rejection {
+        Rejection::TooLarge => exceeds_size(request, &node, true),
+        Rejection::TooManyOps => in_some_state(&|state| ops_needed(&txn) > state.settings.limits().txn_ops_max),
+        Rejection::TooMuchWork if call.request.is_write() || call.idempotency_key.is_some() => {
+            in_some_state(&|state| may_exceed_budget(state, &txn))
+        }
+        Rejection::TooMuchWork => in_some_state(&|state| may_exceed_read_budget(state, &txn)),
+        Rejection::ResponseTooLarge => in_some_state(&|state| state.response_bytes(&txn) >= 30 * unit_bytes / 5 * 2),
+        Rejection::RequestTooComplex => {
+            let part_bytes = if call.protocol == Protocol::Grpc { DECODED_PART_BYTES } else { DECODED_JSON_PART_BYTES };
+            parts(&txn, 1) * part_bytes + 3 * payload_bytes(&txn) > 4 * unit_bytes
+        }
+        _ => false,
+    }
 }
 
-/// Whether the call was rejected for a limit that the model knows only approximately, and may have exceeded it.
-pub(super) fn may_reject(_run: &Run<'_>, _call: &crate::call::Call) -> bool {
+/// Whether the state machine rejected an entry for its work, and it may have exceeded the budget.
+pub(super) fn may_reject_entry(state: &State, entry: &Entry, coverage: &mut Coverage) -> bool {
+    let Command::Request(request, rejection) = &entry.command else { return false };
+    let limits = state.settings.limits();
+    match (request, rejection) {
+        (Request::Kv(KvRequest::Txn(txn)), Some(Rejection::TooMuchWork)) => {
+            coverage.count(REJECTED_BY_APPLY);
+            return may_exceed_budget(state, txn);
+        }
+        (Request::Kv(KvRequest::Txn(txn)), None) => {
+            coverage.add(AT_BUDGET, (state.work(txn).least.rows == limits.txn_rows_max).into());
+        }
+        (_, Some(Rejection::NoSpace)) => {
+            coverage.add(AT_QUOTA, (state.used_bytes() == Some(limits.quota_bytes)).into())
+        }
+        _ => {}
+    }
     false
+}
+
+/// The property that is violated if the model and the state machine have these errors for an entry.
+pub(super) fn property_of(errors: [Option<&Rejection>; 2]) -> &'static str {
+    let property = |error: &Rejection| match error {
+        Rejection::NoSpace => Some(ENFORCES_QUOTA),
+        Rejection::TooManyOps | Rejection::TooMuchWork => Some(REJECTS_AT_LIMIT),
+        _ => None,
+    };
+    errors.into_iter().flatten().find_map(property).unwrap_or(FOLLOWS)
+}
+
+fn may_exceed_budget(state: &State, txn: &Txn) -> bool {
+    state.work(txn).most.exceeds(&state.settings.limits())
+}
+
+fn may_exceed_read_budget(state: &State, txn: &Txn) -> bool {
+    let (limits, work) = (state.settings.limits(), state.work(txn).most);
+    let is_small = work.rows == 0;
+    work.rows / READ_ONLY_FACTOR >= limits.txn_rows_max
+        || work.bytes / READ_ONLY_FACTOR >= limits.txn_bytes_max
+        || (!is_small && state.response_bytes(txn) > limits.txn_bytes_max)
+}
+
+/// Whether a request exceeds a node's size limits for certain or, `with_overhead`, possibly.
+fn exceeds_size(request: &KvRequest, node: &NodeOptions, with_overhead: bool) -> bool {
+    let txn = request.as_txn();
+    let bytes = payload_bytes(&txn) + if with_overhead { parts(&txn, 1) * PART_BYTES } else { 0 };
+    match request {
+        KvRequest::Set(set) if set.value.len() as u64 > node.value_bytes_max => true,
+        // Only the limit for values applies to a plain document.
+        KvRequest::Set(Set { format: Format::Json | Format::RawJson, lease: 0, ttl_s: 0, .. }) => false,
+        KvRequest::Remove { .. } => false,
+        // REST limits the body of any transaction, and each of its values.
+        KvRequest::Txn(_) if with_overhead => {
+            bytes > node.request_bytes_max || longest_value(&txn) > node.value_bytes_max
+        }
+        _ => !txn.only_reads() && bytes > node.request_bytes_max,
+    }
+}
+
+/// The keys and values of a request.
+fn payload_bytes(txn: &Txn) -> u64 {
+    let range_bytes = |range: &KeyRange| (range.key.len() + range.end.len()) as u64;
+    let compared = txn.compare.iter().map(|compare| match &compare.operand {
+        Operand::Value(value) => range_bytes(&compare.range) + value.len() as u64,
+        _ => range_bytes(&compare.range),
+    });
+    let ops = txn.ops().map(|op| match op {
+        TxnOp::Range(read) => range_bytes(&read.range),
+        TxnOp::Put(put) => (put.key.len() + put.value.trim_ascii().len()) as u64,
+        TxnOp::Delete(delete) => range_bytes(&delete.range),
+        TxnOp::Txn(nested) => payload_bytes(nested),
+    });
+    compared.chain(ops).sum()
+}
+
+fn longest_value(txn: &Txn) -> u64 {
+    txn.ops().map(|op| if let TxnOp::Put(put) = op { put.value.len() as u64 } else { 0 }).max().unwrap_or(0)
+}
+
+fn is_large(response: &KvResponse) -> bool {
+    match response {
+        KvResponse::Range(result) => result.kvs.len() >= LARGE_KEYS,
+        KvResponse::Txn { responses, .. } => responses.iter().any(is_large),
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::kv::{Delete, Range};
+    use crate::api::settings::Limits;
+    use crate::testing::{TestRun, put};
+
+    /// The store has one key, which counts 66 B.
+    fn run_with(limits: Limits) -> TestRun {
+        let mut run = TestRun::new();
+        run.call(put("a", "1"));
+        run.call(Request::Settings(limits.into()));
+        run
+    }
+
+    /// Two operations, of 35 rows.
+    fn scan() -> Request {
+        let delete = Delete { range: KeyRange::key("b"), prev_kv: false };
+        KvRequest::Txn(Txn::of([TxnOp::Range(Range::of(KeyRange::all())), TxnOp::Delete(delete)])).into()
+    }
+
+    #[test]
+    fn the_state_machine_rejects_exactly_at_a_limit() {
+        let quota = |quota_bytes| Limits { quota_bytes, ..Limits::default() };
+        let ops = |txn_ops_max| Limits { txn_ops_max, ..Limits::default() };
+        let rows = |txn_rows_max| Limits { txn_rows_max, ..Limits::default() };
+        for (request, too_low, enough, rejection, property) in [
+            (put("b", "1"), quota(66), quota(67), Rejection::NoSpace, ENFORCES_QUOTA),
+            (scan(), ops(1), ops(2), Rejection::TooManyOps, REJECTS_AT_LIMIT),
+            (scan(), rows(34), rows(35), Rejection::TooMuchWork, REJECTS_AT_LIMIT),
+        ] {
+            let cases = [(too_low, Some(rejection), None), (too_low, None, Some(property))];
+            for (limits, error, expected) in cases.into_iter().chain([(enough, Some(rejection), Some(property))]) {
+                let mut run = run_with(limits);
+                run.append(Command::Request(request.clone(), error));
+                assert_eq!(run.violated(), expected, "{limits:?}, {error:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_node_rejects_only_what_may_exceed_its_limits() {
+        use Rejection::{RequestTooComplex, ResponseTooLarge, TooLarge, TooManyOps, TooMuchWork};
+        for rejection in [TooLarge, TooManyOps, TooMuchWork, ResponseTooLarge, RequestTooComplex] {
+            let mut run = run_with(Limits { txn_rows_max: 35, txn_ops_max: 2, ..Limits::default() });
+            run.call_with(scan(), Outcome::Rejected(rejection));
+            assert!(run.violated().is_some(), "{rejection:?}");
+        }
+        let mut run = TestRun::new();
+        run.environment.nodes.insert(1, NodeOptions { request_bytes_max: 5, ..NodeOptions::default() });
+        run.call_with(put("a", "12345"), Outcome::Rejected(TooLarge));
+        assert_eq!(run.violated(), None);
+        run.call(put("a", "12345"));
+        assert_eq!(run.violated(), Some(REJECTS_AT_LIMIT));
+    }
 }

@@ -17,7 +17,7 @@ use quorate_check::log_order::{
     DURABILITY, EXACTLY_ONCE, FOLLOWS, NO_PHANTOM, NOT_APPLIED_INVISIBLE, READS_FOLLOW, REAL_TIME,
 };
 
-use super::{Run, auth, kv, limits, locks};
+use super::{Run, auth, kv, limits, locks, settings};
 use crate::api::{Request, Response, Semantics};
 use crate::call::{Call, Outcome};
 use crate::coverage::{Coverage, Goal};
@@ -58,7 +58,9 @@ pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<Vec<(usize
     assign(writes.iter().copied(), |call| calls[call].steps().collect(), &mut fits)
         .map_err(|call| calls[call].unexplained())?;
 
-    let is_requested = |step: &usize| timeline.steps[*step].request.is_some() && !locks::explains(run, *step);
+    let is_requested = |step: &usize| {
+        timeline.steps[*step].request.is_some() && !locks::explains(run, *step) && !settings::explains(run, *step)
+    };
     let authors = |step: usize| {
         let mut authors: Vec<_> = (0..calls.len()).filter(|call| calls[*call].may_cause(step)).collect();
         authors.sort_by_key(|call| !calls[*call].is_completed());

@@ -10,6 +10,8 @@ mod linearizability;
 mod locks;
 mod replay;
 mod retention;
+mod settings;
+mod storage;
 mod watches;
 
 use quorate_check::history::Violation;
@@ -34,6 +36,8 @@ pub fn goals() -> Vec<Goal> {
         linearizability::GOALS,
         locks::GOALS,
         retention::GOALS,
+        settings::GOALS,
+        storage::GOALS,
         watches::GOALS,
     ]
     .concat()
@@ -66,7 +70,8 @@ pub fn check(
     let parts = calls.iter().flat_map(leases::renewals).chain(calls.iter().filter_map(locks::lease_grant));
     let with_parts: Vec<_> = calls.iter().cloned().chain(parts).collect();
     let written = linearizability::check(&Run { calls: &with_parts, ..run }, coverage)?;
-    for rule in [kv::check, watches::check, leases::check, locks::check, limits::check, cluster::check] {
+    for rule in [kv::check, watches::check, leases::check, locks::check, limits::check, settings::check, cluster::check]
+    {
         rule(&run, coverage)?;
     }
     Ok(written)

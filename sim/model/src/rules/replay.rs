@@ -3,7 +3,9 @@
 use quorate_check::history::Violation;
 use quorate_check::log_order::FOLLOWS;
 
-use super::{leases, limits, retention};
+use super::retention::Compactions;
+use super::storage::{self, Storage};
+use super::{leases, limits};
 use crate::coverage::Coverage;
 use crate::log::{Command, Entry};
 use crate::state::auth::Caller;
@@ -12,6 +14,7 @@ use crate::timeline::{Step, Timeline};
 
 pub(super) fn replay(log: &[Entry], coverage: &mut Coverage) -> Result<Timeline, Violation> {
     let mut timeline = Timeline { steps: vec![Step::default()] };
+    let (mut compactions, mut storage) = (Compactions::default(), Storage::default());
     for entry in log {
         let context = Context { time: entry.time, version: entry.version, new_lease: leases::granted_by(entry) };
         let step = |request, state| {
@@ -19,17 +22,18 @@ pub(super) fn replay(log: &[Entry], coverage: &mut Coverage) -> Result<Timeline,
             Step { index, term, applied_ns, context, request, state }
         };
         // The store enforces its retention before it applies the command.
-        if let Some(state) = retention::compact(&timeline, entry, coverage)? {
-            timeline.steps.push(step(None, state));
-        }
+        let mut before = compactions.before(&timeline, entry, coverage)?;
+        storage::before(&mut before, entry);
+        timeline.steps.extend((before != *timeline.last()).then(|| step(None, before)));
         let state = apply(timeline.last(), &context, entry, coverage)?;
         check_revisions(&state, entry)?;
-        limits::check_entry(&state, entry, coverage)?;
+        let after = storage.after(timeline.last(), &state, entry, coverage)?;
         let request = match &entry.command {
             Command::Request(request, _) if state != *timeline.last() => Some(request.clone()),
             _ => None,
         };
         timeline.steps.push(step(request, state));
+        timeline.steps.extend((after != *timeline.last()).then(|| step(None, after)));
         if matches!(entry.command, Command::Restore) {
             timeline.steps.iter_mut().for_each(|step| step.request = None);
         }
@@ -40,11 +44,14 @@ pub(super) fn replay(log: &[Entry], coverage: &mut Coverage) -> Result<Timeline,
 fn apply(state: &State, context: &Context, entry: &Entry, coverage: &mut Coverage) -> Result<State, Violation> {
     let mut next = state.clone();
     match &entry.command {
+        _ if limits::may_reject_entry(state, entry, coverage) => {}
         Command::Request(request, rejection) => {
             let executed = state.execute(context, &Caller::Node, request);
             let expected = executed.as_ref().err();
             if expected != rejection.as_ref() {
-                return Err(deviates(entry, &format!("the store's error is {rejection:?}, the model's {expected:?}")));
+                let how = format!("the store's error is {rejection:?}, the model's {expected:?}");
+                let property = limits::property_of([expected, rejection.as_ref()]);
+                return Err(Violation { property, ..deviates(entry, &how) });
             }
             next = executed.map_or(next, |(_, next)| next);
         }

@@ -1,19 +1,163 @@
-//! TODO
+//! Automatic compaction keeps what the retention promises, and not much more.
+//!
+//! The store decides when it compacts, before a write or at a tick, and not during the sweep of a large delete. It
+//! compacts only to revisions that it has marked, about 32 for each limit.
+
+use std::collections::VecDeque;
+use std::time::Duration;
 
 use quorate_check::history::Violation;
 
+use crate::api::Request;
+use crate::api::kv::{Event, KvRequest};
+use crate::api::settings::Retention;
 use crate::coverage::{Coverage, Goal};
-use crate::log::Entry;
+use crate::log::{Command, Entry};
 use crate::state::State;
+use crate::state::settings::BUDGET_VERSION;
 use crate::timeline::Timeline;
 
-pub(super) const GOALS: &[Goal] = &[];
+const KEEPS_HISTORY: &str = "the store compacts by itself only what exceeds its retention";
+const COMPACTS_IN_TIME: &str = "the store compacts what is older than its retention";
+pub(super) const STAYS_NEAR_LIMIT: &str = "the history stays near its limit under batched writes";
 
-/// The state after the automatic compaction that precedes an entry's command, if there is one.
-pub(super) fn compact(
-    _timeline: &Timeline,
-    _entry: &Entry,
-    _coverage: &mut Coverage,
-) -> Result<Option<State>, Violation> {
-    Ok(None)
+const CUT_FOR_AGE: Goal = ("histories that were cut for their age", 50);
+const CUT_FOR_SIZE: Goal = ("histories that were cut for their size", 50);
+pub(super) const GOALS: &[Goal] = &[CUT_FOR_AGE, CUT_FOR_SIZE];
+
+const MARKS: u32 = 32;
+/// What a change takes in the history besides its key and the value that it replaced: at least, and at most.
+const CHANGE_BYTES_MIN: u64 = 18;
+const CHANGE_BYTES_MAX: u64 = 100;
+
+#[derive(Default)]
+pub(super) struct Compactions {
+    /// At each of these times, the store must have had a mark at this revision or a later one.
+    marks: VecDeque<(Duration, i64)>,
+    /// The size limit, and the revision since which it has applied.
+    size_limit: (u64, i64),
+    /// The revision at which the store could last compact, and the most bytes that it wrote between two such points.
+    last_chance: i64,
+    burst_bytes: u64,
+}
+
+impl Compactions {
+    /// The state after the automatic compaction that precedes an entry's command.
+    pub(super) fn before(
+        &mut self,
+        timeline: &Timeline,
+        entry: &Entry,
+        coverage: &mut Coverage,
+    ) -> Result<State, Violation> {
+        let mut state = timeline.last().clone();
+        match entry.command {
+            _ if state.mvcc.cluster.is_none() => return Ok(state),
+            // These compact further than the retention did.
+            Command::Request(Request::Kv(KvRequest::Compact { revision: 2.., .. }), None) => return Ok(state),
+            Command::Init { cluster } if state.mvcc.cluster != Some(cluster) => return Ok(state),
+            _ => {}
+        }
+        let (retention, compacted) = (state.settings.retention, entry.observed.compacted);
+        let violation = |property, what: String| {
+            let at = format!("at index {} and {:?}, with {retention:?}", entry.index, entry.time);
+            Violation::new(property, format!("{at}, the history begins at revision {compacted}: {what}"), [])
+        };
+        if compacted != state.mvcc.compacted {
+            let reason = reason_to_compact(timeline, entry).filter(|_| compacted > state.mvcc.compacted);
+            let before = || violation(KEEPS_HISTORY, format!("it began at {}", state.mvcc.compacted));
+            coverage.count(reason.ok_or_else(before)?);
+            state.mvcc.compacted = compacted;
+        }
+        let is_write = |request: &Request| matches!(request, Request::Kv(_) | Request::Lease(_) | Request::Settings(_));
+        let is_chance = matches!(&entry.command, Command::Request(request, _) if is_write(request))
+            || matches!(entry.command, Command::Tick);
+        if is_chance && state.settings.unswept.is_none() {
+            self.check_age(timeline, entry).map_err(|what| violation(COMPACTS_IN_TIME, what))?;
+            self.check_size(&state, entry).map_err(|what| violation(STAYS_NEAR_LIMIT, what))?;
+        }
+        Ok(state)
+    }
+
+    fn check_age(&mut self, timeline: &Timeline, entry: &Entry) -> Result<(), String> {
+        let Some(period) = period(timeline.last().settings.retention) else { return Ok(()) };
+        self.marks.push_back((entry.time, revision_at(timeline, entry.time, period / MARKS)));
+        while let Some((time, revision)) = self.marks.pop_front_if(|(time, _)| entry.time - *time >= period) {
+            if revision > entry.observed.compacted {
+                return Err(format!("the store was at revision {revision} before {time:?}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Only what was written under the current limit counts: older marks can be far apart.
+    fn check_size(&mut self, state: &State, entry: &Entry) -> Result<(), String> {
+        let (limit, revision) = (state.settings.retention.keep_bytes, state.mvcc.revision);
+        if limit != self.size_limit.0 || entry.version < BUDGET_VERSION {
+            (self.size_limit, self.last_chance, self.burst_bytes) = ((limit, revision), revision, 0);
+        }
+        if limit == 0 || limit >= Retention::default().keep_bytes {
+            return Ok(());
+        }
+        let since = std::mem::replace(&mut self.last_chance, revision);
+        self.burst_bytes = self.burst_bytes.max(history_bytes(state, since, CHANGE_BYTES_MIN));
+        let bytes = history_bytes(state, state.mvcc.compacted.max(self.size_limit.1), CHANGE_BYTES_MIN);
+        match bytes <= limit + 2 * (limit / u64::from(MARKS) + 1) + self.burst_bytes {
+            true => Ok(()),
+            false => Err(format!("it has at least {bytes} B, and at most {} B were added at once", self.burst_bytes)),
+        }
+    }
+}
+
+/// Which limit allows the compaction before an entry.
+fn reason_to_compact(timeline: &Timeline, entry: &Entry) -> Option<Goal> {
+    let (state, compacted) = (timeline.last(), entry.observed.compacted);
+    let retention = state.settings.retention;
+    if period(retention).is_some_and(|period| compacted <= revision_at(timeline, entry.time, period)) {
+        return Some(CUT_FOR_AGE);
+    }
+    (1..history_bytes(state, compacted, CHANGE_BYTES_MAX)).contains(&retention.keep_bytes).then_some(CUT_FOR_SIZE)
+}
+
+fn period(retention: Retention) -> Option<Duration> {
+    (retention.keep_seconds > 0).then(|| Duration::from_secs(retention.keep_seconds))
+}
+
+/// The store's revision `ago` before the cluster time `now`.
+fn revision_at(timeline: &Timeline, now: Duration, ago: Duration) -> i64 {
+    let count = timeline.steps.partition_point(|step| Some(step.context.time) <= now.checked_sub(ago));
+    timeline.steps[..count].last().map_or(0, |step| step.state.mvcc.revision)
+}
+
+/// The size of the changes after a revision.
+fn history_bytes(state: &State, after: i64, change_bytes: u64) -> u64 {
+    let bytes = |it: &Event| (it.key.len() + it.prev_kv.as_ref().map_or(0, |kv| kv.value.len())) as u64 + change_bytes;
+    state.mvcc.revisions_from(after + 1).flat_map(|revision| &revision.events).map(bytes).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{TestRun, put};
+
+    /// Twenty puts of 100 B, one each second. `compacted` gives the compaction before each, from the revision.
+    fn violated(keep_seconds: u64, keep_bytes: u64, compacted: impl Fn(i64) -> i64) -> Option<&'static str> {
+        let mut run = TestRun::new();
+        run.call(Request::Settings(Retention { keep_seconds, keep_bytes }.into()));
+        for number in 0..20 {
+            run.wait(Duration::from_secs(1));
+            run.state.mvcc.compacted = compacted(run.state.mvcc.revision).max(1);
+            run.call(put("a", &format!("{number:081}")));
+        }
+        run.violated()
+    }
+
+    #[test]
+    fn a_history_is_neither_too_short_nor_too_long() {
+        assert_eq!(violated(5, 0, |revision| revision - 4), None);
+        assert_eq!(violated(5, 0, |revision| revision - 3), Some(KEEPS_HISTORY));
+        assert_eq!(violated(5, 0, |revision| revision - 6), Some(COMPACTS_IN_TIME));
+        assert_eq!(violated(0, 500, |revision| revision - 5), None);
+        assert_eq!(violated(0, 500, |revision| revision - 2), Some(KEEPS_HISTORY));
+        assert_eq!(violated(0, 500, |revision| revision - 7), Some(STAYS_NEAR_LIMIT));
+    }
 }

@@ -7,6 +7,7 @@ pub mod leases;
 pub mod locks;
 pub mod mvcc;
 pub mod settings;
+pub(crate) mod work;
 
 use std::time::Duration;
 

@@ -1,23 +1,154 @@
-//! TODO
+//! The replicated settings, the bytes that count against the quota, and the requests that limits and alarms reject.
 
-use super::{Context, State};
-use crate::api::Rejection;
-use crate::api::settings::{SettingsRequest, SettingsResponse};
+use super::{Context, HISTORY_VERSION, State};
+use crate::api::cluster::AlarmKind;
+use crate::api::kv::{Get, KeyValue, KvRequest, List, Txn, TxnOp};
+use crate::api::lease::LeaseRequest;
+use crate::api::settings::{Limits, Retention, SettingsRequest, SettingsResponse};
+use crate::api::{Rejection, Request};
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Settings;
+/// The machine versions that added the limits, and the work budget.
+const LIMITS_VERSION: u32 = 2;
+pub(crate) const BUDGET_VERSION: u32 = 4;
+
+/// What a value counts in addition to its own length and its key's.
+const OVERHEAD_BYTES: u64 = 64;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Settings {
+    /// `None` until they are first set.
+    pub limits: Option<Limits>,
+    pub retention: Retention,
+    /// The compacted values that the store has not removed yet. `None` while it does not know its size.
+    pub(crate) backlog_bytes: Option<u64>,
+    /// The revision of the oldest large delete whose keys the store has not all removed yet.
+    pub(crate) unswept: Option<i64>,
+}
+
+impl Settings {
+    /// The limits that are in effect.
+    pub fn limits(&self) -> Limits {
+        self.limits.unwrap_or_default()
+    }
+
+    /// The settings after a request.
+    pub(crate) fn changed(mut self, request: &SettingsRequest) -> Self {
+        let (limits, retention) = (self.limits(), self.retention);
+        match *request {
+            SettingsRequest::GetLimits | SettingsRequest::GetHistory => {}
+            SettingsRequest::SetLimits { quota_bytes, txn_ops_max, txn_rows_max, txn_bytes_max } => {
+                self.backlog_bytes = if self.limits.is_none() { Some(0) } else { self.backlog_bytes };
+                self.limits = Some(Limits {
+                    quota_bytes: quota_bytes.unwrap_or(limits.quota_bytes),
+                    txn_ops_max: txn_ops_max.unwrap_or(limits.txn_ops_max),
+                    txn_rows_max: txn_rows_max.unwrap_or(limits.txn_rows_max),
+                    txn_bytes_max: txn_bytes_max.unwrap_or(limits.txn_bytes_max),
+                });
+            }
+            SettingsRequest::SetRetention { keep_seconds, keep_bytes } => {
+                self.retention.keep_seconds = keep_seconds.unwrap_or(retention.keep_seconds);
+                self.retention.keep_bytes = keep_bytes.unwrap_or(retention.keep_bytes);
+            }
+        }
+        self
+    }
+}
 
 impl State {
+    /// What counts against the quota.
+    pub fn used_bytes(&self) -> Option<u64> {
+        Some(self.settings.backlog_bytes? + self.bytes_from(self.mvcc.compacted))
+    }
+
+    pub fn is_over_quota(&self) -> bool {
+        let quota_bytes = self.settings.limits().quota_bytes;
+        quota_bytes > 0 && self.used_bytes() >= Some(quota_bytes)
+    }
+
+    /// Counts every value that exists at this revision or a later one.
+    pub(crate) fn bytes_from(&self, revision: i64) -> u64 {
+        let events = self.mvcc.revisions_from(revision + 1).flat_map(|revision| &revision.events);
+        let values = events.filter_map(|event| event.prev_kv.as_ref()).chain(self.mvcc.keys().values());
+        values.map(|kv| payload_bytes(kv) + OVERHEAD_BYTES).sum()
+    }
+
     pub(super) fn execute_settings(
         &mut self,
-        _context: &Context,
-        _request: &SettingsRequest,
+        context: &Context,
+        request: &SettingsRequest,
     ) -> Result<SettingsResponse, Rejection> {
-        Err(Rejection::UnsupportedVersion)
+        self.settings = self.settings.changed(request);
+        let (limits @ Limits { txn_ops_max, txn_rows_max, txn_bytes_max, .. }, default) =
+            (self.settings.limits(), Limits::default());
+        if [txn_ops_max, txn_rows_max, txn_bytes_max].contains(&0) || txn_ops_max > u32::MAX.into() {
+            return Err(Rejection::Malformed);
+        }
+        let has_default_budget = (txn_rows_max, txn_bytes_max) == (default.txn_rows_max, default.txn_bytes_max);
+        let first_version = match request {
+            SettingsRequest::GetLimits | SettingsRequest::GetHistory => 0,
+            SettingsRequest::SetRetention { .. } => HISTORY_VERSION,
+            SettingsRequest::SetLimits { .. } if has_default_budget => LIMITS_VERSION,
+            SettingsRequest::SetLimits { .. } => BUDGET_VERSION,
+        };
+        match request {
+            _ if context.version < first_version => Err(Rejection::UnsupportedVersion),
+            SettingsRequest::GetLimits | SettingsRequest::SetLimits { .. } => {
+                Ok(SettingsResponse::Limits { limits, used_bytes: self.used_bytes() })
+            }
+            SettingsRequest::GetHistory | SettingsRequest::SetRetention { .. } => Ok(SettingsResponse::History {
+                retention: self.settings.retention,
+                revision: self.mvcc.revision,
+                begins: self.mvcc.cluster.map(|_| self.mvcc.compacted),
+            }),
+        }
     }
 
     /// Checks the alarms, the quota and the limits of a transaction.
-    pub(super) fn check_limits(&self, _context: &Context, _request: &crate::api::Request) -> Result<(), Rejection> {
-        Ok(())
+    pub(crate) fn check_limits(&self, context: &Context, request: &Request) -> Result<(), Rejection> {
+        match request {
+            Request::Lease(_) if context.version < HISTORY_VERSION => Err(Rejection::UnsupportedVersion),
+            Request::Lease(LeaseRequest::Grant { .. }) => self.check_alarms(true),
+            Request::Lease(LeaseRequest::Revoke { .. }) => self.check_alarms(false),
+            // No alarm stops REST's reads of the current keys.
+            Request::Kv(KvRequest::Get(Get { revision: None, .. }) | KvRequest::List(List { revision: None, .. })) => {
+                Ok(())
+            }
+            Request::Kv(request) => match request {
+                KvRequest::Txn(txn) => self.check_txn(context, txn),
+                _ => self.check_alarms(matches!(request, KvRequest::Put(_) | KvRequest::Set(_))),
+            }
+            // An invalid request does not get this far.
+            .or_else(|error| request.validate().and(Err(error))),
+            _ => Ok(()),
+        }
     }
+
+    /// A transaction grows the store if any of its branches has a put.
+    fn check_txn(&self, context: &Context, txn: &Txn) -> Result<(), Rejection> {
+        let limits = self.settings.limits();
+        if ops_needed(txn) > limits.txn_ops_max {
+            return Err(Rejection::TooManyOps);
+        }
+        self.check_alarms(txn.ops().flat_map(TxnOp::flattened).any(|op| matches!(op, TxnOp::Put(_))))?;
+        let has_budget = context.version >= BUDGET_VERSION && !txn.only_reads();
+        if has_budget && self.work(txn).least.exceeds(&limits) { Err(Rejection::TooMuchWork) } else { Ok(()) }
+    }
+
+    fn check_alarms(&self, grows: bool) -> Result<(), Rejection> {
+        if self.cluster.has_alarm(AlarmKind::Corrupt) {
+            return Err(Rejection::Corrupt);
+        }
+        let is_full = || self.cluster.has_alarm(AlarmKind::NoSpace) || self.is_over_quota();
+        if grows && is_full() { Err(Rejection::NoSpace) } else { Ok(()) }
+    }
+}
+
+/// The lowest `txn_ops_max` that allows a transaction. A nested one gets what its parent leaves.
+pub(crate) fn ops_needed(txn: &Txn) -> u64 {
+    let nested = txn.ops().filter_map(|op| if let TxnOp::Txn(nested) = op { Some(ops_needed(nested)) } else { None });
+    txn.compare.len().max(txn.success.len()).max(txn.failure.len()) as u64 + nested.max().unwrap_or(0)
+}
+
+pub(crate) fn payload_bytes(kv: &KeyValue) -> u64 {
+    (kv.key.len() + kv.value.len()) as u64
 }

@@ -3,9 +3,10 @@
 use bytes::Bytes;
 use model::api::kv::KvRequest;
 use model::api::lease::LeaseRequest;
-use model::api::{Rejection, Request};
+use model::api::{Rejection, Request, settings};
 use model::log::Command;
-use quorate_kv::{KvCommand, KvError, KvResponse};
+use quorate::Work;
+use quorate_kv::{KvCommand, KvError, KvResponse, Retention, Settings};
 
 use super::{cluster, kv};
 
@@ -39,6 +40,14 @@ pub(super) fn decode(command: &Bytes, response: &Bytes) -> Option<Vec<Command>> 
         }
 
         // Settings and members.
+        KvCommand::SetLimits(Settings { quota_bytes, txn_ops_max, work_max: Work { rows, bytes }, .. }) => {
+            let txn_ops_max = txn_ops_max.into();
+            let limits = settings::Limits { quota_bytes, txn_ops_max, txn_rows_max: rows, txn_bytes_max: bytes };
+            requested(Request::Settings(limits.into()))
+        }
+        KvCommand::SetRetention(Retention { seconds, bytes }) => {
+            requested(Request::Settings(settings::Retention { keep_seconds: seconds, keep_bytes: bytes }.into()))
+        }
         KvCommand::SetMembers(registry) => vec![Command::SetMembers(cluster::registry(registry)?)],
         KvCommand::RecordBackup(_) | KvCommand::AddUsage { .. } => vec![Command::Nothing],
         _ => return None,

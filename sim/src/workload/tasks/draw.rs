@@ -96,6 +96,13 @@ impl<'a> Draw<'a> {
 
     /// A unique value, which is a JSON document.
     pub(super) fn value(&mut self) -> ByteString {
-        format!("\"{}{}\"", self.unique_name(), "x".repeat(self.workload.padding_bytes)).into()
+        // The meter of bulk data allows only short rows.
+        self.value_of(if self.has(Feature::Bulk) { 0 } else { self.workload.padding_bytes })
+    }
+
+    /// A unique document of this length, or as short as possible.
+    pub(super) fn value_of(&mut self, bytes: usize) -> ByteString {
+        let name = self.unique_name();
+        format!("\"{name}{}\"", "x".repeat(bytes.saturating_sub(name.len() + 2))).into()
     }
 }

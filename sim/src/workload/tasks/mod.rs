@@ -43,6 +43,8 @@ pub(super) enum Task {
     Auth(auth::Flow),
     Idempotency(idempotency::Flow),
     Cluster(cluster::Flow),
+    Settings(settings::Flow),
+    UncheckedScan(bulk::UncheckedScan),
 }
 
 impl Task {
@@ -70,6 +72,8 @@ impl Task {
                 Self::Auth(flow) => flow.run(session).await,
                 Self::Idempotency(flow) => flow.run(session).await,
                 Self::Cluster(flow) => flow.run(session).await,
+                Self::Settings(flow) => flow.run(session).await,
+                Self::UncheckedScan(scan) => scan.run(session).await,
             }
         })
     }
@@ -87,6 +91,7 @@ impl Task {
             Self::Auth(flow) => flow.may_write(),
             Self::Idempotency(flow) => flow.may_write(),
             Self::Cluster(flow) => flow.may_write(),
+            Self::Settings(_) | Self::UncheckedScan(_) => true,
         }
     }
 }
@@ -123,7 +128,7 @@ impl Memory {
 type DrawTask = fn(&mut Draw<'_>) -> Option<Task>;
 
 /// The tasks of each feature, and their weight.
-const TASKS: [(Feature, u64, DrawTask); 12] = [
+const TASKS: &[(Feature, u64, DrawTask)] = &[
     (Feature::Transactions, 25, kv::draw_txn),
     (Feature::History, 12, kv::draw_history),
     (Feature::Watches, 15, watch::draw),
@@ -131,7 +136,9 @@ const TASKS: [(Feature, u64, DrawTask); 12] = [
     (Feature::Locks, 15, lock::draw_lock),
     (Feature::Elections, 15, lock::draw_election),
     (Feature::Users, 20, auth::draw),
-    (Feature::Quota, 6, settings::draw),
+    (Feature::History, 4, settings::draw_retention),
+    (Feature::Quota, 10, settings::draw),
+    (Feature::Options, 2, settings::draw_large),
     (Feature::Members, 10, cluster::draw_members),
     (Feature::Backups, 3, cluster::draw_backup),
     (Feature::Maintenance, 8, cluster::draw_maintenance),
@@ -143,7 +150,8 @@ const PLAIN_WEIGHT: u64 = 40;
 impl Draw<'_> {
     /// The task of a client's next operation.
     pub(super) fn operation(&mut self) -> Task {
-        let task = cluster::disarm(self).unwrap_or_else(|| self.any_task());
+        let urgent = [cluster::disarm, bulk::prepare, settings::free_space].iter().find_map(|draw| draw(self));
+        let task = urgent.unwrap_or_else(|| self.any_task());
         let task = idempotency::wrap(self, task);
         Task::By(self.protocol, auth::with_credential(self, task).into())
     }
@@ -173,7 +181,11 @@ impl Draw<'_> {
     pub(super) fn final_tasks(&mut self) -> Vec<Task> {
         let tasks =
             [watch::final_tasks, lease::final_tasks, lock::final_tasks, cluster::final_tasks].map(|draw| draw(self));
-        tasks.into_iter().flatten().map(|task| Task::By(self.protocol, auth::as_root(self, task).into())).collect()
+        let wrap = |task| {
+            let task = settings::without_quota(self, task);
+            Task::By(self.protocol, auth::as_root(self, task).into())
+        };
+        tasks.into_iter().flatten().map(wrap).collect()
     }
 }
 

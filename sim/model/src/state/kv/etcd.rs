@@ -92,7 +92,7 @@ impl State {
 
     /// A comparison must hold for every key of its range. An empty range is like one missing key: its numbers are 0,
     /// and it has no value to compare.
-    fn holds(&self, compare: &Compare) -> bool {
+    pub(crate) fn holds(&self, compare: &Compare) -> bool {
         let holds_for = |kv: &KeyValue| {
             let ordering = match &compare.operand {
                 Operand::Version(version) => kv.version.cmp(version),

@@ -2,6 +2,7 @@
 
 use model::api::Rejection;
 use model::call::Outcome;
+use quorate_sim::plan::{DiskFault, FaultSpec, RunPlan};
 
 use crate::workload::client::exchange::Exchange;
 
@@ -46,6 +47,7 @@ const REJECTIONS: &[(u64, &str, Rejection)] = &[
     (INVALID_ARGUMENT, "request is too large", Rejection::TooLarge),
     (INVALID_ARGUMENT, "transaction not applied: it exceeds the work budget", Rejection::TooMuchWork),
     (RESOURCE_EXHAUSTED, "the response exceeds", Rejection::ResponseTooLarge),
+    (RESOURCE_EXHAUSTED, "request not applied: decoding it takes", Rejection::RequestTooComplex),
     (DATA_LOSS, "corrupt cluster", Rejection::Corrupt),
     // Authentication and permissions.
     (INVALID_ARGUMENT, "user name is empty", Rejection::Unauthenticated),
@@ -80,10 +82,12 @@ const REJECTIONS: &[(u64, &str, Rejection)] = &[
     (UNIMPLEMENTED, "Quorate has no downgrade", Rejection::NoDowngrade),
 ];
 
+/// The text for the quota, and for a full disk too.
+const NO_SPACE: &str = "mvcc: database space exceeded";
 /// After these errors a write was not applied, and never will be.
 const NOT_APPLIED: [&str; 3] = ["no leader", "leader changed", "server stopped"];
 
-pub(super) fn outcome_of(_exchange: &Exchange, code: u64, text: &str) -> Outcome {
+pub(super) fn outcome_of(exchange: &Exchange, code: u64, text: &str) -> Outcome {
     let text = text.strip_prefix("etcdserver: ").unwrap_or(text);
     if let Some((_, _, rejection)) =
         REJECTIONS.iter().find(|(known, start, _)| *known == code && text.starts_with(start))
@@ -91,7 +95,8 @@ pub(super) fn outcome_of(_exchange: &Exchange, code: u64, text: &str) -> Outcome
         return Outcome::Rejected(*rejection);
     }
     match (code, text) {
-        (RESOURCE_EXHAUSTED, "mvcc: database space exceeded") => Outcome::DiskFull,
+        (RESOURCE_EXHAUSTED, NO_SPACE) if may_fill_disk(&exchange.server.setup.plan) => Outcome::DiskFull,
+        (RESOURCE_EXHAUSTED, NO_SPACE) => Outcome::Rejected(Rejection::NoSpace),
         (RESOURCE_EXHAUSTED, "too many requests") => Outcome::NotApplied,
         (UNAVAILABLE, _) if text.contains("runs an older version") => Outcome::Rejected(Rejection::UnsupportedVersion),
         (RESOURCE_EXHAUSTED, _) if text.starts_with("too many logins") => Outcome::NotApplied,
@@ -100,4 +105,8 @@ pub(super) fn outcome_of(_exchange: &Exchange, code: u64, text: &str) -> Outcome
         (UNAVAILABLE, _) => Outcome::Unknown,
         _ => Outcome::Unexpected(format!("code {code}: {text}")),
     }
+}
+
+fn may_fill_disk(plan: &RunPlan) -> bool {
+    plan.faults.iter().any(|fault| matches!(fault.kind, FaultSpec::Disk(DiskFault::Full { .. })))
 }

@@ -7,7 +7,6 @@ mod kv;
 mod lease;
 mod lock;
 mod message;
-mod settings;
 mod transport;
 mod watch;
 
@@ -24,7 +23,7 @@ pub(super) fn supports(request: &Request, protocol: Protocol) -> bool {
         Request::Lease(request) => lease::supports(request, protocol),
         Request::Lock(request) => lock::supports(request, protocol),
         Request::Auth(request) => auth::supports(request, protocol),
-        Request::Settings(request) => settings::supports(request, protocol),
+        Request::Settings(_) => false,
         Request::Cluster(request) => cluster::supports(request, protocol),
     }
 }
@@ -36,7 +35,7 @@ pub(super) async fn send(exchange: &Exchange) -> Result<Response, Outcome> {
         Request::Lease(request) => lease::send(exchange, request).await.map(Response::Lease),
         Request::Lock(request) => lock::send(exchange, request).await.map(Response::Lock),
         Request::Auth(request) => auth::send(exchange, request).await.map(Response::Auth),
-        Request::Settings(request) => settings::send(exchange, request).await.map(Response::Settings),
+        Request::Settings(_) => unreachable!("etcd's API has no settings"),
         Request::Cluster(request) => cluster::send(exchange, request).await.map(Response::Cluster),
     }
 }

@@ -18,6 +18,12 @@ const REJECTIONS: &[(u64, &str, &str, Rejection)] = &[
     (404, "lease-not-found", "has lost its place in the queue", Rejection::NotInQueue),
     (404, "lease-not-found", "", Rejection::LeaseNotFound),
     // Limits and alarms.
+    (400, "invalid-request", "too many conditions or operations", Rejection::TooManyOps),
+    (413, "too-large", "exceeds the work budget", Rejection::TooMuchWork),
+    (413, "too-large", "decoding it takes", Rejection::RequestTooComplex),
+    (413, "too-large", "the response exceeds", Rejection::ResponseTooLarge),
+    (413, "too-large", "", Rejection::TooLarge),
+    (500, "internal", "has the alarm CORRUPT", Rejection::Corrupt),
     (507, "disk-full", "has reached its quota", Rejection::NoSpace),
     // Authentication and permissions.
     (401, "unauthenticated", "", Rejection::Unauthenticated),

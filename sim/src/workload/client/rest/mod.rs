@@ -24,7 +24,7 @@ pub(super) fn supports(request: &Request) -> bool {
         Request::Lease(request) => lease::supports(request),
         Request::Lock(request) => lock::supports(request),
         Request::Auth(request) => auth::supports(request),
-        Request::Settings(request) => settings::supports(request),
+        Request::Settings(_) => true,
         Request::Cluster(request) => cluster::supports(request),
     }
 }

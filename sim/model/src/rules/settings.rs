@@ -1,0 +1,189 @@
+//! A change of the settings takes effect during its call, and the settings change for no other reason.
+//!
+//! A change is not atomic: the node reads the settings, writes all of them with the named fields replaced, and reads
+//! them again for its response. So it can undo a concurrent change of another field.
+
+use std::time::Duration;
+
+use quorate_check::history::Violation;
+use quorate_check::log_order::NO_PHANTOM;
+
+use super::{Run, auth};
+use crate::api::kv::KvRequest;
+use crate::api::settings::SettingsRequest;
+use crate::api::{Rejection, Request, Response};
+use crate::call::{Call, Outcome};
+use crate::coverage::{Coverage, Goal};
+use crate::matching::assign;
+use crate::state::auth::Caller;
+use crate::timeline::Step;
+
+const TAKES_EFFECT: &str = "a change of the settings takes effect, or is rejected for a reason";
+
+const CHANGED: Goal = ("settings changed by clients", 1);
+const INITIALIZED: Goal = ("initial settings proposed by a node", 1);
+const COMPACTED_BY_LEADER: Goal = ("compactions to a number of revisions by the leader", 1);
+pub(super) const GOALS: &[Goal] = &[CHANGED, INITIALIZED, COMPACTED_BY_LEADER];
+
+/// Several nodes may see that there are no limits yet. Their proposals reach the log within this time.
+const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(10);
+
+pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<(), Violation> {
+    let changes = run.calls.iter().filter_map(|call| match &call.request {
+        Request::Settings(request) if call.request.is_write() => Some(Change { run, call, request }),
+        _ => None,
+    });
+    let changes: Vec<_> = changes.collect();
+    if let Some(change) = changes.iter().find(|change| !change.is_justified()) {
+        let (steps, window) = (&run.timeline.steps, run.timeline.window(change.call));
+        let [first, last] = [window.start(), window.end()].map(|step| steps[*step].state.settings);
+        return Err(change.call.violates(TAKES_EFFECT, format!("the model went from {first:?} to {last:?}")));
+    }
+
+    let steps = &run.timeline.steps;
+    let written = (0..steps.len()).filter(|step| matches!(steps[*step].request, Some(Request::Settings(_))));
+    let (initial, requested): (Vec<_>, Vec<_>) = written.partition(|step| is_initial(run, &steps[*step]));
+    coverage.add(INITIALIZED, initial.len() as u64);
+    coverage.add(CHANGED, requested.len() as u64);
+    assign(requested, |_| (0..changes.len()).collect(), |step, change| changes[change].causes(step)).map_err(
+        |step| {
+            let Step { request, index, .. } = &steps[step];
+            Violation::new(NO_PHANTOM, format!("{request:?} was applied at index {index}: no client requested it"), [])
+        },
+    )?;
+
+    let is_requested = |step: &Step| run.calls.iter().any(|call| Some(&call.request) == step.request.as_ref());
+    let by_leader = steps.iter().filter(|step| is_periodic_compaction(run, step) && !is_requested(step));
+    coverage.add(COMPACTED_BY_LEADER, by_leader.count() as u64);
+    Ok(())
+}
+
+/// Whether [`check`] finds the author of this step, or the leader may be the author.
+pub(super) fn explains(run: &Run<'_>, step: usize) -> bool {
+    let step = &run.timeline.steps[step];
+    matches!(step.request, Some(Request::Settings(_))) || is_periodic_compaction(run, step)
+}
+
+fn is_periodic_compaction(run: &Run<'_>, step: &Step) -> bool {
+    let Some(Request::Kv(KvRequest::Compact { revision, .. })) = step.request else { return false };
+    run.environment.revision_retention.is_some_and(|kept| revision + kept <= step.state.mvcc.revision)
+}
+
+fn is_initial(run: &Run<'_>, step: &Step) -> bool {
+    let Some((limits, retention)) = run.environment.initial else { return false };
+    let first = run.timeline.steps.iter().find(|step| step.state.settings.limits.is_some());
+    [limits.into(), retention.into()].map(|request| Some(Request::Settings(request))).contains(&step.request)
+        && first.is_none_or(|first| step.context.time <= first.context.time + PROPOSAL_TIME_MAX)
+}
+
+struct Change<'a> {
+    run: &'a Run<'a>,
+    call: &'a Call,
+    request: &'a SettingsRequest,
+}
+
+impl Change<'_> {
+    fn is_justified(&self) -> bool {
+        let (steps, window) = (&self.run.timeline.steps, self.run.timeline.window(self.call));
+        match &self.call.outcome {
+            Outcome::Rejected(rejection) => {
+                window.into_iter().any(|step| self.results(step).contains(&Err(*rejection)))
+            }
+            Outcome::Ok(response) => {
+                let is_limits = matches!(self.request, SettingsRequest::SetLimits { .. });
+                let read = if is_limits { SettingsRequest::GetLimits } else { SettingsRequest::GetHistory };
+                let shows = |step: &Step| {
+                    let executed = step.state.execute(&step.context, &Caller::Node, &Request::Settings(read));
+                    executed.is_ok_and(|(expected, _)| expected == *response)
+                };
+                let written = window.clone().find(|step| self.may_have_written(*step));
+                written.is_some_and(|written| steps[written..=*window.end()].iter().any(shows))
+            }
+            _ => true,
+        }
+    }
+
+    fn causes(&self, step: usize) -> bool {
+        let (steps, window) = (&self.run.timeline.steps, self.run.timeline.window(self.call));
+        let is_same_kind = matches!(&steps[step].request, Some(Request::Settings(written))
+            if std::mem::discriminant(written) == std::mem::discriminant(self.request));
+        let is_in_time = match self.call.outcome {
+            Outcome::Ok(_) => step <= *window.end(),
+            Outcome::Unknown | Outcome::Closed => true,
+            _ => false,
+        };
+        is_same_kind && is_in_time && step > *window.start() && self.may_have_written(step)
+    }
+
+    /// Whether the call is allowed at this step, which has the settings that it made of earlier ones.
+    fn may_have_written(&self, step: usize) -> bool {
+        let (steps, window) = (&self.run.timeline.steps, self.run.timeline.window(self.call));
+        let now = steps[step].state.settings;
+        let is_result = |read: &Step| match (self.request, read.state.settings.changed(self.request)) {
+            (SettingsRequest::SetLimits { .. }, changed) => changed.limits == now.limits,
+            (_, changed) => changed.retention == now.retention,
+        };
+        // The settings of the step itself would make any change of the other fields a result of this call.
+        let last_read = (step - usize::from(step > *window.start())).min(*window.end());
+        steps[*window.start()..=last_read].iter().any(is_result) && self.results(step).iter().any(Result::is_ok)
+    }
+
+    /// The model's results in the state after a step, for each possible caller.
+    fn results(&self, step: usize) -> Vec<Result<Response, Rejection>> {
+        let Step { state, context, .. } = &self.run.timeline.steps[step];
+        let execute = |caller| state.execute(context, &caller, &self.call.request).map(|(response, _)| response);
+        auth::callers(self.run, self.call).into_iter().map(execute).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::settings::{Limits, Retention};
+    use crate::testing::{TestRun, put};
+
+    const QUOTA: Request = Request::Settings(SettingsRequest::SetLimits {
+        quota_bytes: Some(9),
+        txn_ops_max: None,
+        txn_rows_max: None,
+        txn_bytes_max: None,
+    });
+
+    #[test]
+    fn a_change_writes_what_it_names() {
+        for (txn_ops_max, expected) in [(128, None), (5, Some(TAKES_EFFECT))] {
+            let mut run = TestRun::new();
+            let call = run.start(QUOTA);
+            let outcome =
+                run.commit(Request::Settings(Limits { quota_bytes: 9, txn_ops_max, ..Limits::default() }.into()));
+            run.complete(call, outcome);
+            assert_eq!(run.violated(), expected);
+        }
+        let mut run = TestRun::new();
+        run.call_with(QUOTA, Outcome::Rejected(Rejection::UnsupportedVersion));
+        assert_eq!(run.violated(), Some(TAKES_EFFECT));
+    }
+
+    #[test]
+    fn nodes_propose_their_settings_only_at_first() {
+        for (later_s, expected) in [(1, None), (60, Some(NO_PHANTOM))] {
+            let mut run = TestRun::new();
+            run.environment.initial = Some((Limits::default(), Retention::default()));
+            run.call(QUOTA);
+            run.wait(Duration::from_secs(later_s));
+            run.commit(Request::Settings(Limits::default().into()));
+            assert_eq!(run.violated(), expected);
+        }
+    }
+
+    #[test]
+    fn the_leader_keeps_its_number_of_revisions() {
+        for (revision, expected) in [(2, None), (3, Some(NO_PHANTOM))] {
+            let mut run = TestRun::new();
+            run.environment.revision_retention = Some(2);
+            ["1", "2", "3"].into_iter().for_each(|value| _ = run.call(put("a", value)));
+            run.commit(KvRequest::Compact { revision, physical: false }.into());
+            assert_eq!(run.violated(), expected);
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! The store counts the bytes that it keeps, and removes the rows that it no longer needs.
+//!
+//! It removes compacted and deleted keys in steps. The model takes their progress from [`Observed`], within bounds.
+
+use quorate_check::history::Violation;
+
+use super::retention::STAYS_NEAR_LIMIT;
+use crate::api::kv::Event;
+use crate::api::lease::LeaseRequest;
+use crate::api::{Rejection, Request};
+use crate::coverage::{Coverage, Goal};
+use crate::log::{Command, Entry, Observed};
+use crate::state::State;
+use crate::state::settings::BUDGET_VERSION;
+
+const COUNTS_BYTES: &str = "a store counts the bytes that it keeps";
+const LEAVES_NO_ROWS: &str = "a revoked lease leaves no rows";
+
+const COUNTED_AFTER_COMPACTION: Goal = ("sizes compared after a compaction", 1);
+const LARGE_DELETES: Goal = ("revisions that deleted hundreds of keys", 1);
+const PUTS_IN_SWEEP: Goal = ("keys put into the range of a pending delete", 1);
+const DELETES_IN_SWEEP: Goal = ("deletes in the range of a pending delete", 1);
+const LARGE_COMPACTIONS: Goal = ("compactions after a range delete", 1);
+const PACED: Goal = ("batches that removed compacted rows", 1);
+const REVOKED: Goal = ("revoked leases", 1);
+pub(super) const GOALS: &[Goal] =
+    &[COUNTED_AFTER_COMPACTION, LARGE_DELETES, PUTS_IN_SWEEP, DELETES_IN_SWEEP, LARGE_COMPACTIONS, PACED, REVOKED];
+
+/// A revision with this many events has more rows than a node publishes on its consensus thread.
+const LARGE_EVENTS: usize = 250;
+/// A write of this many keys is a batch.
+const BATCH_KEYS: usize = 32;
+/// A store that has written less than this counts its size at once when it gets its first limits.
+const COUNTED_AT_ONCE_BYTES: u64 = 256 << 10;
+
+#[derive(Default)]
+pub(super) struct Storage {
+    /// What the previous entry left.
+    previous: Observed,
+    /// The store has removed the values that ended before this revision.
+    removed: i64,
+    /// Versions without a work budget leave the deadline of a revoked lease behind.
+    had_old_version: bool,
+}
+
+/// A write first removes some compacted values, so the quota sees a smaller backlog than the previous entry left. If the
+/// write is rejected, the backlog is what it leaves. Otherwise it may have been none.
+pub(super) fn before(state: &mut State, entry: &Entry) {
+    match entry.command {
+        Command::Request(_, Some(Rejection::NoSpace)) => state.settings.backlog_bytes = backlog_bytes(state, entry),
+        Command::Request(..) if state.settings.backlog_bytes > Some(0) && state.is_over_quota() => {
+            state.settings.backlog_bytes = Some(0);
+        }
+        _ => {}
+    }
+}
+
+impl Storage {
+    /// Checks an entry that led from `before` to `after`. Returns the state with the progress of the removals.
+    pub(super) fn after(
+        &mut self,
+        before: &State,
+        after: &State,
+        entry: &Entry,
+        coverage: &mut Coverage,
+    ) -> Result<State, Violation> {
+        let violation = |property, what| Violation::new(property, format!("at index {}, {what}", entry.index), []);
+        let (observed, previous) = (&entry.observed, std::mem::replace(&mut self.previous, entry.observed.clone()));
+        let events = after.mvcc.revisions_from(before.mvcc.revision + 1).flat_map(|revision| &revision.events);
+        let events: Vec<_> = events.collect();
+        count(&previous, entry, &events, coverage);
+        self.check_size(after, observed, coverage).map_err(|what| violation(COUNTS_BYTES, what))?;
+        self.had_old_version |= entry.version < BUDGET_VERSION;
+        if !self.had_old_version {
+            check_pace(&previous, observed, after, &events, coverage).map_err(|it| violation(STAYS_NEAR_LIMIT, it))?;
+            if let Some(row) = &observed.orphaned_lease_row {
+                return Err(violation(LEAVES_NO_ROWS, format!("the row {row:?} is left")));
+            }
+        }
+        let mut next = after.clone();
+        next.settings.backlog_bytes = backlog_bytes(after, entry);
+        next.settings.unswept = observed.pending_deletes.iter().map(|(revision, _)| *revision).min();
+        Ok(next)
+    }
+
+    fn check_size(&mut self, state: &State, observed: &Observed, coverage: &mut Coverage) -> Result<(), String> {
+        let compacted = state.mvcc.compacted;
+        if !observed.is_compacting && std::mem::replace(&mut self.removed, compacted) < compacted {
+            coverage.add(COUNTED_AFTER_COMPACTION, observed.used_bytes.is_some().into());
+        }
+        let (least, most) = match state.settings.limits {
+            None => (None, None),
+            Some(_) if observed.used_bytes.is_none() && state.bytes_from(0) > COUNTED_AT_ONCE_BYTES => (None, None),
+            Some(_) if observed.is_compacting => {
+                (Some(state.bytes_from(compacted)), Some(state.bytes_from(self.removed - 1)))
+            }
+            Some(_) => [Some(state.bytes_from(compacted)); 2].into(),
+        };
+        let revisions = || format!("revisions {compacted} to {}", state.mvcc.revision);
+        match (least..=most).contains(&observed.used_bytes) {
+            true => Ok(()),
+            false => Err(format!("{} have {least:?} B, and it counts {:?}", revisions(), observed.used_bytes)),
+        }
+    }
+}
+
+fn backlog_bytes(state: &State, entry: &Entry) -> Option<u64> {
+    Some(entry.observed.used_bytes?.saturating_sub(state.bytes_from(state.mvcc.compacted)))
+}
+
+/// A batch of puts removes at least as many compacted rows as it adds, up to a quarter of the work budget.
+fn check_pace(
+    before: &Observed,
+    after: &Observed,
+    state: &State,
+    events: &[&Event],
+    coverage: &mut Coverage,
+) -> Result<(), String> {
+    let is_batch = events.len() >= BATCH_KEYS && events.iter().all(|event| event.kv.is_some());
+    if !is_batch || !before.pending_deletes.is_empty() || before.compacted != after.compacted {
+        return Ok(());
+    }
+    let due = before.compacted_rows.min(events.len() as u64).min(state.settings.limits().txn_rows_max / 4);
+    coverage.add(PACED, due.min(1));
+    match after.compacted_rows + due <= before.compacted_rows {
+        true => Ok(()),
+        false => Err(format!(
+            "{} puts left {} of {} compacted rows",
+            events.len(),
+            after.compacted_rows,
+            before.compacted_rows
+        )),
+    }
+}
+
+fn count(previous: &Observed, entry: &Entry, events: &[&Event], coverage: &mut Coverage) {
+    let is_in_sweep = |event: &&&Event| previous.pending_deletes.iter().any(|(_, range)| range.contains(&event.key));
+    let (puts, deletes): (Vec<&Event>, Vec<_>) = events.iter().filter(is_in_sweep).partition(|it| it.kv.is_some());
+    let is_large = |rows| rows >= LARGE_EVENTS as u64;
+    let is_revocation = matches!(entry.command, Command::Request(Request::Lease(LeaseRequest::Revoke { .. }), None));
+    coverage.add(PUTS_IN_SWEEP, puts.len() as u64);
+    coverage.add(DELETES_IN_SWEEP, (!deletes.is_empty()).into());
+    coverage.add(LARGE_DELETES, is_large(events.len() as u64).into());
+    coverage
+        .add(LARGE_COMPACTIONS, (is_large(entry.observed.compacted_rows) && !is_large(previous.compacted_rows)).into());
+    coverage.add(REVOKED, is_revocation.into());
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::kv::{KvRequest, Put, Txn, TxnOp};
+    use crate::api::settings::Limits;
+    use crate::testing::{TestRun, put};
+
+    /// `alter` gets the observations after a compaction, and after the batch that follows it.
+    fn violated(alter: fn(&mut Observed, &mut Observed)) -> Option<&'static str> {
+        let mut run = TestRun::new();
+        run.call(Request::Settings(Limits::default().into()));
+        ["1", "2", "3"].into_iter().for_each(|value| _ = run.call(put("a", value)));
+        run.call(KvRequest::Compact { revision: 4, physical: false }.into());
+        let puts = (0..40).map(|key| TxnOp::Put(Put { key: key.to_string().into(), ..Put::default() }));
+        run.call(KvRequest::Txn(Txn::of(puts)).into());
+        let [.., compaction, batch] = &mut run.log[..] else { unreachable!() };
+        assert_eq!(compaction.observed.used_bytes, Some(66));
+        alter(&mut compaction.observed, &mut batch.observed);
+        run.violated()
+    }
+
+    #[test]
+    fn compacted_values_count_only_until_they_are_removed() {
+        assert_eq!(violated(|it, _| (it.used_bytes, it.is_compacting) = (Some(3 * 66), true)), None);
+        assert_eq!(violated(|it, _| (it.used_bytes, it.is_compacting) = (Some(3 * 66 + 1), true)), Some(COUNTS_BYTES));
+        assert_eq!(violated(|it, _| it.used_bytes = Some(67)), Some(COUNTS_BYTES));
+        assert_eq!(violated(|it, _| it.used_bytes = None), Some(COUNTS_BYTES));
+    }
+
+    #[test]
+    fn rows_are_removed() {
+        assert_eq!(violated(|a, b| (a.compacted_rows, b.compacted_rows) = (50, 10)), None);
+        assert_eq!(violated(|a, b| (a.compacted_rows, b.compacted_rows) = (50, 11)), Some(STAYS_NEAR_LIMIT));
+        assert_eq!(violated(|it, _| it.orphaned_lease_row = Some("t".into())), Some(LEAVES_NO_ROWS));
+    }
+}
