@@ -1,4 +1,4 @@
-//! Requests that the server must reject in any state.
+//! Requests that the server must reject in any state, and some that it must just accept.
 
 use model::api::kv::{Delete, Get, KvRequest, Malformed, Put, Range, Set, Txn, TxnOp};
 use model::api::{ByteString, KeyRange};
@@ -52,8 +52,8 @@ const MALFORMED: &[RawRequest] = &[
 ];
 
 pub(super) fn draw(draw: &mut Draw<'_>) -> KvRequest {
-    let too_long = ByteString::from(format!("a/{}", "k".repeat(4095)));
-    let key = draw.one_of(&[ByteString::default(), too_long]);
+    // The second length is the longest valid one.
+    let key = ByteString::from(&format!("a/{}", "k".repeat(4095))[..draw.one_of(&[0, 4096, 4097])]);
     let put = match draw.rng.below(3) {
         0 => Put { key: key.clone(), ..draw.put() },
         1 => Put { value: draw.value(), ignore_value: true, ..draw.put() },

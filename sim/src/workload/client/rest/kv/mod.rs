@@ -59,7 +59,9 @@ pub(super) async fn send(exchange: &Exchange, request: &KvRequest) -> Result<KvR
             return Err(reply.problem(exchange));
         }
     };
-    response.ok_or_else(|| reply.unexpected())
+    // A node that has received nothing from its cluster must not pass for an empty store.
+    let is_blank = |response: &KvResponse| response.revision() == 0 && exchange.server.node.store().applied().is_none();
+    response.filter(|response| exchange.request.is_write() || !is_blank(response)).ok_or_else(|| reply.unexpected())
 }
 
 fn encode(request: &KvRequest, cluster: ClusterId) -> (Builder, Body) {
