@@ -1,4 +1,4 @@
-//! What linearizability does not say about keys: streams, the start of the history, and stale reads after a write.
+//! What linearizability does not say about keys: streams, the size of pages, and stale reads after a write.
 
 use quorate_check::history::Violation;
 use quorate_check::log_order::{READ_YOUR_WRITES, READS_FOLLOW};
@@ -9,6 +9,10 @@ use crate::api::{Rejection, Request, Response, Semantics};
 use crate::call::{Call, Outcome, Protocol};
 use crate::coverage::{Coverage, Goal};
 
+const PAGES_ARE_BOUNDED: &str = "a page ends at its limit of items or bytes";
+
+/// An item may count this much more than its key and value.
+const ITEM_OVERHEAD_BYTES: usize = 32;
 /// How long a serializable read waits for a write that its node has acknowledged, less a margin for fast clocks.
 const OWN_WRITE_WAIT_NS: u64 = 900_000_000;
 
@@ -24,6 +28,7 @@ const PAST_READS: Goal = ("reads of the past", 1);
 const COMPACTED_READS: Goal = ("reads of a compacted revision", 1);
 const COMPACTIONS: Goal = ("compactions by clients", 1);
 const LATER_PAGES: Goal = ("later pages of listings", 1);
+const FULL_PAGES: Goal = ("pages that ended for their size", 1);
 const KEY_HISTORIES: Goal = ("histories of a key with several changes", 1);
 const CHUNKED_RANGES: Goal = ("ranges that were streamed in several chunks", 1);
 const OWN_WRITES: Goal = ("serializable reads that waited for their client's write", 1);
@@ -43,6 +48,7 @@ pub(super) const GOALS: &[Goal] = &[
     COMPACTED_READS,
     COMPACTIONS,
     LATER_PAGES,
+    FULL_PAGES,
     KEY_HISTORIES,
     CHUNKED_RANGES,
     OWN_WRITES,
@@ -57,6 +63,7 @@ pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<(), Violat
         let Request::Kv(request) = &call.request else { continue };
         count(call, request, coverage);
         check_messages(run, call, request)?;
+        check_page_size(run, call, request, coverage)?;
     }
     run.calls.windows(2).try_for_each(|pair| check_own_write(run, &pair[0], &pair[1], coverage))
 }
@@ -93,6 +100,32 @@ fn check_messages(run: &Run<'_>, call: &Call, request: &KvRequest) -> Result<(),
         true => Ok(()),
         false => Err(call.violates(READS_FOLLOW, format!("no result of this range starts with its chunks {chunks:?}"))),
     }
+}
+
+/// The model lets a page end anywhere, because the limits are those of a node.
+fn check_page_size(run: &Run<'_>, call: &Call, request: &KvRequest, coverage: &mut Coverage) -> Result<(), Violation> {
+    let (limit, kvs, prefixes, has_next) = match (request, call.response()) {
+        (KvRequest::List(list), Some(Response::Kv(KvResponse::Page(page)))) => {
+            (list.limit, &page.kvs, &page.prefixes[..], page.next.is_some())
+        }
+        (KvRequest::History(history), Some(Response::Kv(KvResponse::History { changes, next, .. }))) => {
+            (history.limit, changes, &[][..], next.is_some())
+        }
+        _ => return Ok(()),
+    };
+    let options = run.environment.node(call.node);
+    let items_max = limit.unwrap_or(options.page_items_default);
+    let bytes_max = if items_max == usize::MAX { usize::MAX } else { options.page_bytes_max };
+    let sizes = kvs.iter().map(|kv| kv.key.len() + kv.value.len()).chain(prefixes.iter().map(|prefix| prefix.len()));
+    let (items, bytes, largest) = (sizes.clone().count(), sizes.clone().sum::<usize>(), sizes.max().unwrap_or(0));
+    let is_cut = has_next && items < items_max;
+    coverage.add(FULL_PAGES, is_cut.into());
+    if items > items_max || bytes - largest > bytes_max || (is_cut && bytes + items * ITEM_OVERHEAD_BYTES <= bytes_max)
+    {
+        let sizes = format!("it has {items} items and {bytes} bytes; the limits are {items_max} and {bytes_max}");
+        return Err(call.violates(PAGES_ARE_BOUNDED, sizes));
+    }
+    Ok(())
 }
 
 /// In etcd's API, a serializable read sees a write that its node has acknowledged. An operation stays at one process.
@@ -146,7 +179,7 @@ fn count(call: &Call, request: &KvRequest, coverage: &mut Coverage) {
 mod tests {
     use super::*;
     use crate::api::KeyRange;
-    use crate::api::kv::{Get, RangeResult};
+    use crate::api::kv::{Get, List, RangeResult};
     use crate::testing::{TestRun, put};
 
     fn compact(revision: i64) -> Request {
@@ -179,6 +212,17 @@ mod tests {
             run.call(compact(compacted));
             let chunk = Response::Kv(KvResponse::Range(RangeResult { kvs, ..RangeResult::default() }));
             run.complete(stream, Outcome::Rejected(Rejection::Compacted)).messages.push((0, chunk));
+            assert_eq!(run.violated(), violated);
+        }
+    }
+
+    #[test]
+    fn a_page_has_a_prefix_of_the_keys_and_ends_only_at_a_limit() {
+        let list = |limit| Request::from(KvRequest::List(List { limit: Some(limit), ..List::default() }));
+        for (requested, got, violated) in [(2, 2, None), (2, 1, Some(PAGES_ARE_BOUNDED)), (1, 2, Some(READS_FOLLOW))] {
+            let mut run = TestRun::new();
+            ["a", "b", "c"].into_iter().for_each(|key| _ = run.call(put(key, "1")));
+            run.call(list(got)).request = list(requested);
             assert_eq!(run.violated(), violated);
         }
     }

@@ -86,15 +86,15 @@ mod tests {
 
     #[test]
     fn the_store_must_agree_on_errors_and_revisions() {
-        let changes: [fn(&mut Entry); 3] = [
-            |entry| entry.observed.revision += 1,
-            |entry| entry.observed.compacted -= 1,
-            |entry| entry.command = Command::Request(put("a", "1"), Some(Rejection::KeyNotFound)),
+        let changes: [fn(&mut [Entry]); 3] = [
+            |log| log[1].observed.revision += 1,
+            |log| log[0].observed.compacted -= 1,
+            |log| log[1].command = Command::Request(put("a", "1"), Some(Rejection::KeyNotFound)),
         ];
         for change in changes {
             let mut run = TestRun::new();
             run.call(put("a", "1"));
-            change(&mut run.log[1]);
+            change(&mut run.log);
             assert_eq!(run.violated(), Some(FOLLOWS));
         }
     }
