@@ -42,6 +42,11 @@ impl Op {
         Self::new(id, Task::Sequence(Vec::new()))
     }
 
+    /// The HTTP requests that the operation has sent, without their bodies.
+    pub fn http_requests(&self) -> Vec<axum::http::request::Parts> {
+        self.log.heads().clone()
+    }
+
     /// Runs in the node's process.
     pub(super) async fn execute(self, server: Server) -> OpResponse<OpResult> {
         server.start_tasks();

@@ -5,6 +5,7 @@ mod crash_states;
 mod joining;
 mod plans;
 mod presets;
+mod routes;
 mod scenarios;
 mod seeds;
 mod sweep;

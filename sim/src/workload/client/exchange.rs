@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::{self, header::AUTHORIZATION};
+use axum::http::{self, header::AUTHORIZATION, request::Parts};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use model::api::auth::{Credential, Login};
 use model::api::{Request, Response};
@@ -18,11 +18,19 @@ use crate::workload::server::Server;
 
 /// The calls of an operation, in the order in which they started.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct CallLog(Arc<Mutex<Vec<Call>>>);
+pub(crate) struct CallLog {
+    calls: Arc<Mutex<Vec<Call>>>,
+    heads: Arc<Mutex<Vec<Parts>>>,
+}
 
 impl CallLog {
     pub(crate) fn calls(&self) -> MutexGuard<'_, Vec<Call>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.calls.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The HTTP requests of the calls, without their bodies.
+    pub(crate) fn heads(&self) -> MutexGuard<'_, Vec<Parts>> {
+        self.heads.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -59,7 +67,9 @@ impl Exchange {
         if let Some(key) = &self.idempotency_key {
             request = request.header("idempotency-key", key);
         }
-        let request = request.body(body).expect("a well-formed request");
+        let (head, body) = request.body(body).expect("a well-formed request").into_parts();
+        self.log.heads().push(head.clone());
+        let request = http::Request::from_parts(head, body);
         let response = self.server.router.clone().oneshot(request).await.expect("the router does not fail");
         let is_replayed = response.headers().get("idempotency-replayed").is_some_and(|value| value == "true");
         self.log.calls()[self.index].is_replayed = is_replayed;

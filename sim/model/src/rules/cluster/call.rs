@@ -10,7 +10,7 @@ use crate::state::State;
 use crate::state::cluster::Nodes;
 
 /// The errors with which any request can be turned away.
-pub(super) const ADMISSION_ERRORS: [Rejection; 3] =
+const ADMISSION_ERRORS: [Rejection; 3] =
     [Rejection::Unauthenticated, Rejection::PermissionDenied, Rejection::UnsupportedVersion];
 
 pub(super) struct ClusterCall<'a> {

@@ -10,17 +10,16 @@ mod tests;
 
 use quorate_check::history::Violation;
 
-use self::call::{ADMISSION_ERRORS, ClusterCall};
-use super::{Run, auth};
+use self::call::ClusterCall;
+use super::Run;
 use crate::api::Rejection;
 use crate::api::cluster::{ClusterRequest, ClusterResponse};
-use crate::call::{Call, Outcome};
+use crate::call::Outcome;
 use crate::coverage::{Coverage, Goal};
 use crate::state::mvcc::RESTORE_JUMP;
-use crate::timeline::Step;
 
 const PROGRESS: &str = "a recovered cluster serves its members and its status";
-const ADMITTED: &str = "a request about the cluster needs its role and its machine version, and no more";
+const SUPPORTED: &str = "members and alarms need no machine version after the one that added them";
 
 /// The machine version that added the member registry.
 const REGISTRY_VERSION: u32 = 2;
@@ -57,7 +56,10 @@ pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<(), Violat
     nodes::check(run, &calls)?;
     maintenance::check(&calls, coverage)?;
     for ClusterCall { call, .. } in &calls {
-        check_admission(run, call)?;
+        let version = run.timeline.steps[run.timeline.at_index(call.node_index)].context.version;
+        if call.outcome == Outcome::Rejected(Rejection::UnsupportedVersion) && version >= REGISTRY_VERSION {
+            return Err(call.violates(SUPPORTED, format!("its node had applied version {version}")));
+        }
         if call.is_after_faults && !matches!(call.outcome, Outcome::Ok(_) | Outcome::Rejected(_)) {
             return Err(call.violates(PROGRESS, "all faults have ended"));
         }
@@ -67,27 +69,6 @@ pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<(), Violat
     coverage.add(RESTORED, mvcc.is_restored.into());
     coverage.add(JUMPED, (mvcc.revision >= RESTORE_JUMP).into());
     Ok(())
-}
-
-/// A node may authorize these requests by its own state, so that operators need no quorum.
-fn check_admission(run: &Run<'_>, call: &Call) -> Result<(), Violation> {
-    let (timeline, callers) = (run.timeline, auth::callers(run, call));
-    let steps = &timeline.steps[timeline.at_index(call.node_index)..=timeline.until(call.completed_ns)];
-    let expected = match call.outcome {
-        Outcome::Rejected(Rejection::UnsupportedVersion) if steps[0].context.version < REGISTRY_VERSION => {
-            return Ok(());
-        }
-        Outcome::Rejected(rejection) if ADMISSION_ERRORS.contains(&rejection) => Err(rejection),
-        Outcome::Ok(_) | Outcome::Rejected(_) => Ok(()),
-        _ => return Ok(()),
-    };
-    let authorizes =
-        |step: &Step| callers.iter().any(|it| step.state.authorize(&step.context, it, &call.request) == expected);
-    if steps.iter().any(authorizes) {
-        Ok(())
-    } else {
-        Err(call.violates(ADMITTED, format!("its caller is one of {callers:?}")))
-    }
 }
 
 fn goal_of(call: &ClusterCall<'_>) -> Option<Goal> {

@@ -122,7 +122,7 @@ fn health_reflects_members_and_alarms() {
     assert_eq!(violated(&run, Health, health(true)), None);
     assert_eq!(violated(&run, Health, health(false)), Some(BECOMES_HEALTHY));
     assert_eq!(violated(&run, Health, Outcome::NotApplied), Some(PROGRESS));
-    assert_eq!(violated(&run, Health, Outcome::Rejected(Rejection::PermissionDenied)), Some(ADMITTED));
+    assert_eq!(violated(&run, Health, Outcome::Rejected(Rejection::UnsupportedVersion)), Some(SUPPORTED));
     let mut with_dead_member = run.clone();
     with_dead_member.environment.raft.uptimes.remove("n3");
     assert_eq!(violated(&with_dead_member, Health, health(true)), Some(HEALTH_IS_TRUE));
