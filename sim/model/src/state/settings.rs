@@ -12,7 +12,7 @@ const LIMITS_VERSION: u32 = 2;
 pub(crate) const BUDGET_VERSION: u32 = 4;
 
 /// What a value counts in addition to its own length and its key's.
-const OVERHEAD_BYTES: u64 = 64;
+pub(crate) const OVERHEAD_BYTES: u64 = 64;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Settings {

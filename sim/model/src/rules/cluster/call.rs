@@ -59,10 +59,6 @@ impl<'a> ClusterCall<'a> {
 
     /// Whether the server may report an alarm of this kind that no client has raised.
     pub(super) fn may_raise(&self, state: &State, kind: AlarmKind) -> bool {
-        kind == AlarmKind::NoSpace && (self.run.environment.raft.has_full_disks || has_quota(state))
+        kind == AlarmKind::NoSpace && (self.run.environment.raft.has_full_disks || state.is_over_quota())
     }
-}
-
-pub(super) fn has_quota(state: &State) -> bool {
-    state.settings != Default::default()
 }

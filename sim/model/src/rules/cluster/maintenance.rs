@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_check::history::Violation;
 
-use super::call::{ClusterCall, has_quota};
+use super::call::ClusterCall;
 use crate::api::cluster::{
     Alarm, AlarmKind, CHECKS, ClusterRequest, ClusterResponse, Contents, PrefixUsage, Probe, ProbeResult,
 };
@@ -12,6 +12,7 @@ use crate::api::{ByteString, Rejection};
 use crate::coverage::{Coverage, Goal};
 use crate::state::State;
 use crate::state::cluster::Nodes;
+use crate::state::settings::OVERHEAD_BYTES;
 
 pub(super) const BACKUP_IS_COMPLETE: &str = "a backup has the whole state, and every write that it must have";
 pub(super) const HASHES_AGREE: &str = "hashes of the same revision and compaction are equal";
@@ -21,8 +22,8 @@ pub(super) const STATUS_IS_TRUE: &str = "a status or a diagnosis describes a sta
 
 pub(super) const COMPARED: Goal = ("hashes compared", 1);
 
-/// What the quota counts for a key, besides the key and its value.
-const OVERHEAD_BYTES: u64 = 64;
+/// A cluster that uses this much of its quota is not healthy.
+const DEGRADED_FROM_PERCENT: u64 = 80;
 
 pub(super) fn check(calls: &[ClusterCall<'_>], coverage: &mut Coverage) -> Result<(), Violation> {
     for call in calls {
@@ -73,8 +74,8 @@ fn describes(call: &ClusterCall<'_>, result: Result<&ClusterResponse, Rejection>
                 nodes.keys().eq(members) && all_ran && !has_two_voters(nodes)
             };
             // A restored cluster ignores the alarms of the old one.
-            let has_alarm = !state.cluster.alarms.is_empty() && !mvcc.is_restored;
-            *revision == mvcc.revision && (!is_healthy || (!has_alarm && call.configurations.iter().any(may_work)))
+            let is_at_risk = rejects_writes_soon(state) && !mvcc.is_restored;
+            *revision == mvcc.revision && (!is_healthy || (!is_at_risk && call.configurations.iter().any(may_work)))
         }
         (Usage { prefix, .. }, Ok(ClusterResponse::Usage { revision, prefixes })) => {
             *revision == mvcc.revision && *prefixes == usage(state, prefix)
@@ -128,7 +129,9 @@ fn usage(state: &State, prefix: &ByteString) -> BTreeMap<ByteString, PrefixUsage
 
 fn lists_alarms(call: &ClusterCall<'_>, state: &State, kind: Option<AlarmKind>, listed: &BTreeSet<Alarm>) -> bool {
     let (raised, is_wanted) = (&state.cluster.alarms, |alarm: &Alarm| kind.is_none_or(|kind| alarm.kind == kind));
+    let omits_quota = kind != Some(AlarmKind::Corrupt) && !listed.iter().any(|alarm| alarm.kind == AlarmKind::NoSpace);
     raised.iter().all(|alarm| listed.contains(alarm) || !is_wanted(alarm))
+        && !(state.is_over_quota() && omits_quota)
         && listed.iter().all(|alarm| is_wanted(alarm) && (raised.contains(alarm) || call.may_raise(state, alarm.kind)))
 }
 
@@ -158,6 +161,11 @@ fn reports(call: &ClusterCall<'_>, probe: &Probe, result: &ProbeResult, state: &
     }
 }
 
+fn rejects_writes_soon(state: &State) -> bool {
+    let percent = state.used_bytes().and_then(|used| (100 * used).checked_div(state.settings.limits().quota_bytes));
+    !state.cluster.alarms.is_empty() || percent >= Some(DEGRADED_FROM_PERCENT)
+}
+
 /// Either of them can stop the cluster.
 fn has_two_voters(nodes: &Nodes) -> bool {
     nodes.values().filter(|node| node.is_voter).count() == 2
@@ -173,8 +181,7 @@ fn check_recovery(calls: &[ClusterCall<'_>]) -> Result<(), Violation> {
     };
     let recovered = &call.run.environment.raft.recovered;
     let is_impaired = |nodes: &&Nodes| has_two_voters(nodes) || !nodes.keys().all(|id| recovered.contains(id));
-    let may_be_stopped = |state: &State| !state.cluster.alarms.is_empty() || has_quota(state);
-    match call.configurations.iter().any(is_impaired) || call.states().any(may_be_stopped) {
+    match call.configurations.iter().any(is_impaired) || call.states().any(rejects_writes_soon) {
         true => Ok(()),
         false => Err(call.call.violates(BECOMES_HEALTHY, "all members run, and there is no alarm")),
     }
