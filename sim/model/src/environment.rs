@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::api::Request;
+use crate::api::kv::{History, KvRequest, List};
+use crate::api::lease::LeaseRequest;
 use crate::api::settings::{Limits, Retention};
 
 #[derive(Clone, Debug, Default)]
@@ -25,7 +28,6 @@ pub struct NodeOptions {
     /// The limit for the body of a REST request other than a transaction.
     pub value_bytes_max: u64,
     pub page_items_default: usize,
-    pub page_items_max: usize,
     /// A REST page ends with the item that takes it above this size.
     pub page_bytes_max: usize,
     pub memory_bytes: u64,
@@ -42,13 +44,23 @@ impl Environment {
     }
 }
 
+impl NodeOptions {
+    /// Gives a request for a page without a `limit` the one that this node applies.
+    pub fn fill_in(&self, request: &mut Request) {
+        if let Request::Kv(KvRequest::List(List { limit, .. }) | KvRequest::History(History { limit, .. }))
+        | Request::Lease(LeaseRequest::Page { limit, .. }) = request
+        {
+            limit.get_or_insert(self.page_items_default);
+        }
+    }
+}
+
 impl Default for NodeOptions {
     fn default() -> Self {
         Self {
             request_bytes_max: 1536 << 10,
             value_bytes_max: 1 << 20,
             page_items_default: 100,
-            page_items_max: 1000,
             page_bytes_max: 4 << 20,
             memory_bytes: 16 << 30,
             progress_interval: Duration::from_secs(600),

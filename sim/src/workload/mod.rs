@@ -186,7 +186,7 @@ impl Subject for ServerSubject {
     }
 
     fn check_run(&self, history: &[Operation<Op, OpResult>], log: &RunLog) -> CheckResult {
-        let mut result = self.0.check(&calls_of(history), log::raft(&self.0.plan, &log.cluster), log, None);
+        let mut result = self.0.check(calls_of(history), log::raft(&self.0.plan, &log.cluster), log, None);
         result.reached.insert(MIXED_RUNS, self.0.plan.workload.api.starts_with("mixed").into());
         result
     }
@@ -201,11 +201,12 @@ impl Subject for ServerSubject {
 
 impl Setup {
     /// Judges calls by the model. See [`log::decode`] for `restored`.
-    fn check(&self, calls: &[Call], raft: Raft, log: &RunLog, restored: Option<u64>) -> CheckResult {
+    fn check(&self, mut calls: Vec<Call>, raft: Raft, log: &RunLog, restored: Option<u64>) -> CheckResult {
         let environment = Environment { raft, ..options::environment(self, calls.iter().map(|call| call.node)) };
+        calls.iter_mut().for_each(|call| environment.node(call.node).fill_in(&mut call.request));
         let mut coverage = Coverage::default();
         let checked =
-            log::decode(log, restored).and_then(|log| model::rules::check(&log, calls, &environment, &mut coverage));
+            log::decode(log, restored).and_then(|log| model::rules::check(&log, &calls, &environment, &mut coverage));
         let written = checked.as_ref().cloned().unwrap_or_default();
         CheckResult { violation: checked.err(), reached: coverage.0, written }
     }

@@ -64,7 +64,6 @@ pub(super) fn environment(setup: &Setup, nodes: impl Iterator<Item = u64>) -> En
                 request_bytes_max: options.request_bytes_max as u64,
                 value_bytes_max: limits.value_bytes_max as u64,
                 page_items_default: limits.page_items_default,
-                page_items_max: limits.page_items_max,
                 page_bytes_max: limits.page_bytes_max,
                 memory_bytes: options.budgets.memory_bytes,
                 progress_interval: options.progress_interval,

@@ -63,7 +63,7 @@ pub(super) async fn check(setup: &Arc<Setup>, world: &World, calls: &[Call], log
     // Lets the tasks of the process end.
     SimRuntime::sleep(Duration::from_millis(2)).await;
     let mut result = match served {
-        Ok((calls, raft)) => setup.check(&calls, raft, &recorder.log(), Some(index)),
+        Ok((calls, raft)) => setup.check(calls, raft, &recorder.log(), Some(index)),
         Err(why) => CheckResult { violation: Some(Violation::new(RESTORES, why, [])), ..CheckResult::default() },
     };
     result.violation = result.violation.map(|Violation { property, explanation, .. }| {

@@ -62,10 +62,9 @@ impl Compactions {
             let at = format!("at index {} and {:?}, with {retention:?}", entry.index, entry.time);
             Violation::new(property, format!("{at}, the history begins at revision {compacted}: {what}"), [])
         };
-        if compacted != state.mvcc.compacted {
-            let reason = reason_to_compact(timeline, entry).filter(|_| compacted > state.mvcc.compacted);
+        if compacted > state.mvcc.compacted {
             let before = || violation(KEEPS_HISTORY, format!("it began at {}", state.mvcc.compacted));
-            coverage.count(reason.ok_or_else(before)?);
+            coverage.count(reason_to_compact(timeline, entry).ok_or_else(before)?);
             state.mvcc.compacted = compacted;
         }
         let is_write = |request: &Request| matches!(request, Request::Kv(_) | Request::Lease(_) | Request::Settings(_));
@@ -81,7 +80,9 @@ impl Compactions {
     fn check_age(&mut self, timeline: &Timeline, entry: &Entry) -> Result<(), String> {
         let Some(period) = period(timeline.last().settings.retention) else { return Ok(()) };
         self.marks.push_back((entry.time, revision_at(timeline, entry.time, period / MARKS)));
-        while let Some((time, revision)) = self.marks.pop_front_if(|(time, _)| entry.time - *time >= period) {
+        while let Some((time, revision)) =
+            self.marks.pop_front_if(|(time, _)| entry.time.saturating_sub(*time) >= period)
+        {
             if revision > entry.observed.compacted {
                 return Err(format!("the store was at revision {revision} before {time:?}"));
             }
