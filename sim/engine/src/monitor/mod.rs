@@ -60,8 +60,8 @@ struct Oracles {
     /// The applied ticks, likewise.
     ticks: BTreeMap<u64, (LogId, Duration)>,
     versions: BTreeMap<u64, u32>,
-    /// When the first replica applied each command and tick.
-    applied_ns: BTreeMap<u64, u64>,
+    /// When the first replica applied each command and tick. It may respond long before it confirms the entry.
+    applied_ns: BTreeMap<LogId, u64>,
     cluster: ClusterLog,
     /// The first violation, and when it was reported.
     violation: Option<(Violation, u64)>,
@@ -181,7 +181,6 @@ impl Oracles {
         self.on_quorum.observe_committed(at, index, id.term);
         self.stays.observe_applied(at, index);
         self.versions.entry(index).or_insert(version);
-        self.applied_ns.entry(index).or_insert_with(global_now);
         match command {
             Some(command) => _ = self.commands.entry(index).or_insert(Committed { at: id, time, command, response }),
             None => _ = self.ticks.entry(index).or_insert((id, time)),
@@ -272,7 +271,9 @@ impl RunMonitor {
         let oracles = self.lock();
         let (commands, ticks) = (oracles.commands.values(), oracles.ticks.values());
         let applied = subject::Applied { commands: commands.cloned().collect(), ticks: ticks.copied().collect() };
-        let (versions, applied_ns) = (oracles.versions.clone(), oracles.applied_ns.clone());
+        let ids = applied.commands.iter().map(|command| command.at).chain(applied.ticks.iter().map(|(at, _)| *at));
+        let (versions, applied_ns) =
+            (oracles.versions.clone(), ids.map(|at| (at.index, oracles.applied_ns[&at])).collect());
         RunLog { applied, versions, applied_ns, cluster: oracles.cluster.clone() }
     }
 
@@ -301,6 +302,7 @@ impl RunMonitor {
             self.trace.detail(Event { at: global_now(), node, kind, subject, numbers, payload: &[] });
         }
         let mut oracles = self.lock();
+        oracles.applied_ns.entry(applied.at).or_insert_with(global_now);
         let unconfirmed = &mut oracles.nodes.entry(node).or_default().unconfirmed;
         // A start that rebuilds the store replays the log.
         unconfirmed.retain(|earlier| earlier.at.index < applied.at.index);

@@ -59,6 +59,7 @@ pub(super) fn outcome_of(exchange: &Exchange, problem: &Value) -> Outcome {
             revision: problem["revision"].as_i64().unwrap_or(0),
             succeeded: problem["succeeded"] == true,
         }),
+        (None, 500, "" | "not-applied") if kind == "storage" => Outcome::NotApplied,
         (None, 507, "not-applied") => Outcome::DiskFull,
         (None, 429 | 503 | 504, "not-applied") => Outcome::NotApplied,
         (None, 503 | 504, "unknown") => Outcome::Unknown,
