@@ -3,7 +3,6 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::Router;
-use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use openraft_rt::AsyncRuntime;
 use quorate::Node;
@@ -23,8 +22,8 @@ pub struct Server {
 impl Server {
     pub(super) fn new(node: Node<SimPlatform>, setup: Arc<Setup>) -> Self {
         let (limits, options) = options::of_node(&setup, node.node_id().0);
-        let (router, tasks) = quorate_server::app_with_options(node.clone(), limits, options);
-        Self { node, router, setup, tasks: Arc::new(Mutex::new(Some(tasks.boxed()))) }
+        let (router, tasks) = sim_server::app(node.clone(), limits, options);
+        Self { node, router, setup, tasks: Arc::new(Mutex::new(Some(tasks))) }
     }
 
     /// Starts the background tasks, once. Call it in the node's process.
