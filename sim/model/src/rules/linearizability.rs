@@ -41,7 +41,7 @@ struct AtomicCall<'a> {
 pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<Vec<(usize, u64)>, Violation> {
     let timeline = run.timeline;
     let atomic = run.calls.iter().filter(|call| !matches!(call.request.semantics(), Semantics::Compound { .. }));
-    let atomic = atomic.filter(|call| call.request.is_write() || !auth::is_denied(call));
+    let atomic = atomic.filter(|call| !auth::explains(run, call));
     let calls: Vec<_> = atomic
         .map(|call| AtomicCall { call, timeline, window: timeline.window(call), callers: auth::callers(run, call) })
         .collect();

@@ -40,7 +40,7 @@ pub(super) struct Exchange {
     pub(super) request: Request,
     pub(super) protocol: Protocol,
     pub(super) credential: Credential,
-    idempotency_key: Option<String>,
+    pub(super) idempotency_key: Option<String>,
     log: CallLog,
     index: usize,
 }

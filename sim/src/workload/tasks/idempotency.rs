@@ -1,6 +1,6 @@
 //! Gives REST writes an `Idempotency-Key`, and retries them in later operations, and so at other nodes.
 
-use model::api::kv::KvRequest;
+use model::api::kv::{Condition, Format, KvRequest, Set};
 use model::api::{Request, Semantics};
 use model::call::{Call, Outcome};
 
@@ -72,7 +72,8 @@ pub(super) fn wrap(draw: &mut Draw<'_>, task: Task) -> Task {
         return task;
     }
     if let Some(call) = recall(completed, 50).or_else(|| recall(unknown, 100)) {
-        return auth::with(call.credential, keyed(call.idempotency_key, task));
+        let other = vary(draw, call.request).map_or(task, Task::from);
+        return auth::with(call.credential, keyed(call.idempotency_key, other));
     }
     let key = Some(draw.unique_name());
     match (draw.rng.below(20), task) {
@@ -82,4 +83,17 @@ pub(super) fn wrap(draw: &mut Draw<'_>, task: Task) -> Task {
         (4 | 5, Task::Send(request)) => keyed(key, Task::SendFor(request, draw.rng.skewed(1, 20))),
         (_, task) => keyed(key, task),
     }
+}
+
+/// A request that differs only in its condition, its body or its URL.
+fn vary(draw: &mut Draw<'_>, request: Request) -> Option<KvRequest> {
+    let toggled = |condition: Option<Condition>| condition.is_none().then_some(Condition::IfMatch(Vec::new()));
+    let Request::Kv(request) = request else { return None };
+    Some(match (request, draw.rng.below(4)) {
+        (KvRequest::Remove { key, condition }, _) => KvRequest::Remove { key, condition: toggled(condition) },
+        (KvRequest::Set(set), 0) => KvRequest::Set(Set { condition: toggled(set.condition), ..set }),
+        (KvRequest::Set(set), 1) => KvRequest::Set(Set { key: draw.key(), ..set }),
+        (KvRequest::Set(set), 2) if set.format != Format::Raw => KvRequest::Set(Set { value: draw.value(), ..set }),
+        _ => return None,
+    })
 }

@@ -21,7 +21,7 @@ use crate::api::kv::KvRequest;
 use crate::api::lease::LeaseRequest;
 use crate::api::lock::LockRequest;
 use crate::api::{Rejection, Request, Semantics};
-use crate::call::{Call, Outcome};
+use crate::call::{Call, Outcome, Protocol};
 use crate::coverage::{Coverage, Goal};
 use crate::state::auth::{Caller, Requirement};
 use crate::timeline::Step;
@@ -57,6 +57,9 @@ const EARLY_REJECTIONS: [Rejection; 8] = {
     [EmptyKey, KeyTooLong, TtlTooLarge, NoLeaderKey, TooManyOps, TooLarge, BadHash, UnsupportedVersion]
 };
 
+/// Before this machine version, a node authorizes a renewal before it proposes it.
+const ATOMIC_RENEWAL_VERSION: u32 = 4;
+
 /// The first delay is 250 ms on the node's clock, which may run fast.
 const DELAY_NS_MIN: u64 = 200_000_000;
 const FREE_ATTEMPTS: usize = 3;
@@ -77,15 +80,34 @@ pub(super) fn is_denied(call: &Call) -> bool {
     matches!(call.outcome, Outcome::Rejected(Rejection::Unauthenticated | Rejection::PermissionDenied))
 }
 
+/// Whether a rejection needs no linearization point: a node may deny a read by its own state, and no method of etcd's
+/// API works at machine version 0.
+pub(super) fn explains(run: &Run<'_>, call: &Call) -> bool {
+    let is_unsupported = call.protocol != Protocol::Rest
+        && call.outcome == Outcome::Rejected(Rejection::UnsupportedVersion)
+        && matches!(call.request, Request::Auth(_));
+    (is_denied(call) && !call.request.is_write()) || (is_unsupported && deciding(run, call)[0].context.version == 0)
+}
+
 /// As whom the model executes a call: its [`identities`], or with all permissions where they do not matter or
 /// [`check`] has found them.
 pub(super) fn callers(run: &Run<'_>, call: &Call) -> Vec<Caller> {
+    let callers = identities(run, call);
+    let was_permitted = |Step { state, context, .. }: &Step| {
+        context.version < ATOMIC_RENEWAL_VERSION
+            && callers.iter().any(|caller| state.authorize(context, caller, &call.request).is_ok())
+    };
     let is_authorized = match call.outcome {
         Outcome::Rejected(why) if EARLY_REJECTIONS.contains(&why) => true,
         Outcome::Ok(_) if Requirement::of(&call.request) == Requirement::User => true,
-        _ => call.is_replayed && !is_compound(call),
+        _ if is_denied(call) || is_compound(call) => false,
+        _ if call.is_replayed => true,
+        _ => {
+            matches!(call.request, Request::Lease(LeaseRequest::Renew { .. }))
+                && deciding(run, call).iter().any(was_permitted)
+        }
     };
-    if is_authorized { vec![Caller::Node] } else { identities(run, call) }
+    if is_authorized { vec![Caller::Node] } else { callers }
 }
 
 fn is_compound(call: &Call) -> bool {
@@ -95,7 +117,7 @@ fn is_compound(call: &Call) -> bool {
 /// The steps whose users and roles can have decided a call.
 fn deciding<'a>(run: &Run<'a>, call: &Call) -> &'a [Step] {
     let is_local = match &call.request {
-        Request::Cluster(request) if !request.is_linearizable() => true,
+        Request::Cluster(request) if !request.is_linearizable() || is_denied(call) => true,
         Request::Watch(_) | Request::Lock(LockRequest::Observe { .. }) => true,
         request => Requirement::of(request) == Requirement::User,
     };

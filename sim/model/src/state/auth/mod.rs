@@ -89,11 +89,6 @@ impl Auth {
         self.users.iter().map(|(name, user)| (name.clone(), user.roles.clone())).collect()
     }
 
-    /// The roles of each user.
-    pub fn user_roles(&self) -> BTreeMap<String, BTreeSet<String>> {
-        self.users.iter().map(|(name, user)| (name.clone(), user.roles.clone())).collect()
-    }
-
     /// If the password is correct: the caller that it stands for, and the caller that a token for it stands for.
     pub(crate) fn verify(&self, login: &Login) -> Option<(Caller, Caller)> {
         let user = self.users.get(login.user).filter(|user| user.password == Some(login.password))?;

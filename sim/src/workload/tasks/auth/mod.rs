@@ -128,7 +128,7 @@ pub(super) fn draw(draw: &mut Draw<'_>) -> Option<Task> {
         // A node throttles everybody after 21 failures, so each client guesses only once.
         45..48 if !draw.memory.auth.has_guessed => {
             let guess = |password| AuthRequest::Login(Login { password, ..GUEST.login }).into();
-            Task::Sequence([OTHER, "", OTHER, USUAL].map(guess).into())
+            with(Credential::None, Task::Sequence([OTHER, "", OTHER, USUAL].map(guess).into()))
         }
         // Uses a token beyond the shortest TTL.
         48..51 if draw.has(Feature::Options) => {

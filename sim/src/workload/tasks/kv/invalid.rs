@@ -36,6 +36,8 @@ const MALFORMED: &[RawRequest] = &[
     ("PUT /kv/a/0", &[("content-range", "bytes 0-0/2")], "1", REQUEST),
     ("PUT /kv/a/0", &[("content-encoding", "gzip")], "1", REQUEST),
     ("DELETE /kv/a/0?prefix=a", &[], "", QUERY),
+    ("PUT /kv/a/0", &[("idempotency-key", "\"\"")], "1", REQUEST),
+    ("PUT /kv/a/0", &[("idempotency-key", "a"), ("idempotency-key", "b")], "1", REQUEST),
     ("DELETE /kv", &[], "", QUERY),
     ("DELETE /kv?prefix=a&all=true", &[], "", QUERY),
     ("DELETE /kv?prefix=a", &[("if-match", "*")], "", REQUEST),

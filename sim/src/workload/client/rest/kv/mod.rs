@@ -30,7 +30,9 @@ pub(super) fn supports(request: &KvRequest) -> bool {
 }
 
 pub(super) async fn send(exchange: &Exchange, request: &KvRequest) -> Result<KvResponse, Outcome> {
-    let (head, body) = encode(request, exchange.server.node.cluster_id());
+    // A retry must have the same entity tags, also at a node that does not know its cluster yet.
+    let cluster = if exchange.idempotency_key.is_some() { ClusterId::NONE } else { exchange.server.node.cluster_id() };
+    let (head, body) = encode(request, cluster);
     let reply = fetch(exchange, head, body).await?;
     let json = || reply.json().ok();
     let is_problem = |kind: &str| json().is_some_and(|it| it["type"] == format!("urn:quorate:problem:{kind}"));
