@@ -1,8 +1,10 @@
+use quorate_check::auth::watches::{ENDS_ON_REVOKE, EVENT_IS_AUTHORIZED};
 use quorate_check::etcd::watches::{
     COMPACTED_IS_GONE, DELIVERS_CHANGES, GAPS_ARE_REPORTED, PROGRESS_IS_TRUE, WHOLE_REVISIONS,
 };
 
 use super::stream::{ANSWERS_REQUESTS, MAKES_PROGRESS, STARTS_NOW};
+use crate::api::auth::{AuthRequest, Change, Credential, Login, NewPassword};
 use crate::api::kv::{Delete, Event, KvRequest};
 use crate::api::watch::WatchResponse::{Canceled, Compacted, Created, Position, Progress, Refused, Sent};
 use crate::api::watch::{
@@ -100,4 +102,33 @@ fn a_watch_catches_up_after_the_faults() {
     let mut run = etcd(&history().0, &[from(2), CREATED]);
     run.calls.last_mut().unwrap().is_after_faults = true;
     assert_eq!(run.violated(), Some(MAKES_PROGRESS));
+}
+
+#[test]
+fn a_watch_ends_with_its_permission() {
+    let (mut run, _) = history();
+    let login = Login { user: "root", password: "one" };
+    let administer = |run: &mut TestRun, request| run.call(request).credential = Credential::Password(login);
+    let add = Change::AddUser("root".into(), NewPassword::Hashed(login.password));
+    for change in [add, Change::GrantRole { user: "root".into(), role: "root".into() }] {
+        administer(&mut run, Request::Auth(AuthRequest::Change(change)));
+    }
+    // The watch has no credential, and is created before authentication is enabled.
+    let mut run = etcd(&run, &[from(0), CREATED]);
+    let watch = run.calls.len() - 1;
+    let then = |run: &TestRun, messages: &[WatchResponse]| {
+        let mut run = run.clone();
+        let at_ns = run.step();
+        let received = messages.iter().map(|message| (at_ns, Response::Watch(message.clone())));
+        run.complete(watch, Outcome::Closed).messages.extend(received);
+        run.violated()
+    };
+    let denied = [Canceled { id: 0, why: Some(Rejection::Unauthenticated) }];
+    assert_eq!(then(&run, &denied), Some(ENDS_ON_REVOKE));
+    administer(&mut run, Request::Auth(AuthRequest::Change(Change::Enable(true))));
+    administer(&mut run, put("c", "3"));
+    assert_eq!(then(&run, &denied), None);
+    let events = run.state.mvcc.revisions_from(5).flat_map(|it| it.events.clone()).collect();
+    let leaked = WatchResponse::Events { id: 0, revision: 5, events, is_fragment: false };
+    assert_eq!(then(&run, &[leaked]), Some(EVENT_IS_AUTHORIZED));
 }
