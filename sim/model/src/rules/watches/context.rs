@@ -6,7 +6,7 @@ use crate::api::kv::KvResponse;
 use crate::api::watch::{WatchRequest, WatchStream};
 use crate::api::{KeyRange, Rejection, Response};
 use crate::call::{Call, Protocol};
-use crate::rules::Run;
+use crate::rules::{Run, auth};
 use crate::state::auth::Caller;
 use crate::timeline::Step;
 
@@ -31,8 +31,8 @@ pub(super) struct WatchContext<'a> {
 }
 
 impl<'a> WatchContext<'a> {
-    pub(super) fn new(run: &'a Run<'a>, call: &'a Call, request: &'a WatchRequest, callers: Vec<Caller>) -> Self {
-        Self { run, call, request, first: run.timeline.at_index(call.node_index), callers }
+    pub(super) fn new(run: &'a Run<'a>, call: &'a Call, request: &'a WatchRequest) -> Self {
+        Self { run, call, request, first: run.timeline.at_index(call.node_index), callers: auth::identities(run, call) }
     }
 
     pub(super) fn is_rest(&self) -> bool {
@@ -74,7 +74,7 @@ impl<'a> WatchContext<'a> {
 
     /// The revision of the client's last put through etcd's API at this node, if the node still waits for it.
     pub(super) fn own_revision(&self, at_ns: u64) -> i64 {
-        let calls = self.run.calls;
+        let calls = if self.run.environment.has_clock_steps { &[] } else { self.run.calls };
         let same_operation = calls[calls.partition_point(|it| it.operation < self.call.operation)..].iter();
         let earlier = same_operation.take_while(|it| !std::ptr::eq(*it, self.call));
         let recent = earlier.filter(|it| it.completed_ns <= self.call.sent_ns && at_ns < it.sent_ns + OWN_WRITE_NS);

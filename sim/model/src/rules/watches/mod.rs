@@ -13,7 +13,7 @@ use quorate_check::history::Violation;
 
 use self::context::WatchContext;
 use self::stream::StreamChecker;
-use super::{Run, auth};
+use super::Run;
 use crate::api::watch::{WatchResponse, WatchStream};
 use crate::api::{Rejection, Request, Response};
 use crate::call::{Call, Outcome};
@@ -53,7 +53,7 @@ pub(super) const GOALS: &[Goal] = &[
 pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<(), Violation> {
     for call in run.calls {
         let Request::Watch(request) = &call.request else { continue };
-        let context = WatchContext::new(run, call, request, auth::callers(run, call));
+        let context = WatchContext::new(run, call, request);
         let mut checker = StreamChecker::new(&context, coverage);
         for (at_ns, message) in messages(call) {
             let checked = checker.receive(at_ns, message);
