@@ -136,7 +136,10 @@ struct Write<'a> {
 
 impl<'a> Write<'a> {
     fn of(run: &Run<'a>, call: &'a Call) -> Option<Self> {
-        let is_logged = matches!(call.request, Request::Kv(KvRequest::Put(_)) | Request::Lease(_));
+        let is_logged = match &call.request {
+            Request::Lease(LeaseRequest::KeepAlive { ids }) => !ids.is_empty(),
+            request => matches!(request, Request::Kv(KvRequest::Put(_) | KvRequest::Set(_)) | Request::Lease(_)),
+        };
         let window =
             (is_logged && call.request.is_write() && call.response().is_some()).then(|| run.timeline.window(call))?;
         let steps = &run.timeline.steps[window][1..];

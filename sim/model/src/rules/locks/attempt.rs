@@ -1,12 +1,11 @@
 //! A call that waits for a lock, and the entries that may be its own.
 
-use crate::api::kv::{KeyValue, KvRequest, Put, TxnOp};
+use crate::api::kv::{KeyValue, KvRequest, Put, Range, Txn, TxnOp};
 use crate::api::lock::{Acquire, LockRequest, LockResponse, entry_key, queue_range};
-use crate::api::{Rejection, Request, Response};
+use crate::api::{KeyRange, Rejection, Request, Response};
 use crate::call::Call;
 use crate::rules::{Run, auth, limits};
 use crate::state::State;
-use crate::state::locks::if_created;
 use crate::timeline::Step;
 
 pub(super) const PERMITTED: &str = "a lock is granted or observed only with permission";
@@ -76,7 +75,11 @@ impl<'a> Attempt<'a> {
     pub(super) fn enqueue(self) -> KvRequest {
         let Acquire { name, lease, value, .. } = self.request.clone();
         let key = entry_key(&name, lease);
-        if_created(&key, 0, TxnOp::Put(Put { key: key.clone(), value, lease, ..Put::default() }))
+        let put = TxnOp::Put(Put { key: key.clone(), value, lease, ..Put::default() });
+        // It returns the entry, and for etcd's API also the holder.
+        let reads =
+            [KeyRange::key(key), queue_range(&name)].into_iter().take(if self.request.is_rest() { 1 } else { 2 });
+        KvRequest::Txn(Txn::of([put].into_iter().chain(reads.map(|range| TxnOp::Range(Range::of(range))))))
     }
 }
 

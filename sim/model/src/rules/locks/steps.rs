@@ -6,7 +6,7 @@ use quorate_check::log_order::EXACTLY_ONCE;
 use super::attempt::{Attempt, is_permitted};
 use crate::api::Request;
 use crate::api::auth::Credential;
-use crate::api::kv::{Event, KeyValue, KvRequest};
+use crate::api::kv::{Event, KeyValue, KvRequest, Put};
 use crate::api::lease::LeaseRequest;
 use crate::api::lock::{AcquireMethod, LockRequest};
 use crate::call::{Call, Outcome};
@@ -57,7 +57,9 @@ fn may_cause(attempt: Attempt<'_>, step: usize) -> bool {
     if after.applied_ns < call.sent_ns {
         return false;
     }
-    let may_write = || is_permitted(run, call, before, attempt.enqueue());
+    let may_write = |kv: &KeyValue, lease| {
+        is_permitted(run, call, before, KvRequest::Put(Put { key: kv.key.clone(), lease, ..Put::default() }))
+    };
     match (&after.request, only_event(before, after)) {
         (Some(Request::Lease(LeaseRequest::Renew { id })), _) => manages(attempt, *id),
         // The lease of a retry is not needed if it finds the entry of an earlier attempt.
@@ -67,8 +69,10 @@ fn may_cause(attempt: Attempt<'_>, step: usize) -> bool {
                 && manages(attempt, *id)
                 && !entries.any(|kv| Attempt::all(run).any(|it| it.is_granted_entry(kv)))
         }
-        (_, Some(Event { kv: Some(kv), .. })) => may_put(attempt, before, after, kv) && may_write(),
-        (_, Some(Event { prev_kv: Some(kv), .. })) => may_dequeue(attempt, before, after, kv) && may_write(),
+        (_, Some(Event { kv: Some(kv), .. })) => {
+            may_put(attempt, before, after, kv) && may_write(kv, attempt.request.lease)
+        }
+        (_, Some(Event { prev_kv: Some(kv), .. })) => may_dequeue(attempt, before, after, kv) && may_write(kv, 0),
         _ => false,
     }
 }

@@ -2,11 +2,12 @@ use std::time::Duration;
 
 use quorate_check::log_order::{EXACTLY_ONCE, NO_PHANTOM};
 
-use super::attempt::{HOLDER_IS_FIRST, JUSTIFIED};
+use super::attempt::{HOLDER_IS_FIRST, JUSTIFIED, PERMITTED};
 use super::observers::OBSERVES_ALL;
 use super::outcomes::{ENTRY_IS_OWN, GETS_FREE_LOCK, LEAVES_QUEUE};
 use super::steps::HOLDER_STAYS;
 use super::*;
+use crate::api::auth::{AuthRequest, Change, Credential, Login, NewPassword, ROOT};
 use crate::api::kv::{Delete, Put, TxnOp};
 use crate::api::lease::LeaseRequest;
 use crate::api::lock::{Acquire, AcquireMethod, LeaderKey, LockResponse, entry_key};
@@ -76,6 +77,23 @@ fn a_grant_needs_the_oldest_key() {
 }
 
 #[test]
+fn a_grant_needs_permission_when_it_is_made() {
+    let (mut run, waiter) = contended(AcquireMethod::Campaign);
+    let (user, role) = (ROOT.into(), ROOT.into());
+    for change in [
+        Change::AddUser(ROOT.into(), NewPassword::Hashed("one")),
+        Change::GrantRole { user, role },
+        Change::Enable(true),
+    ] {
+        run.call(Request::Auth(AuthRequest::Change(change)));
+    }
+    let root = Credential::Password(Login { user: ROOT, password: "one" });
+    run.call(Request::Lock(LockRequest::Unlock { key: entry(1).key })).credential = root;
+    run.complete(waiter, ok(LockResponse::Elected { revision: 4, leader: entry(2) }));
+    assert_eq!(run.violated(), Some(PERMITTED));
+}
+
+#[test]
 fn a_waiter_that_leaves_removes_its_key_unless_it_is_first() {
     for (has_left, is_first, violated) in
         [(true, false, None), (true, true, Some(HOLDER_STAYS)), (false, false, Some(NO_PHANTOM))]
@@ -126,7 +144,7 @@ fn a_rejection_has_a_cause() {
         (2, Rejection::NotInQueue, None),
         (1, Rejection::NotInQueue, Some(JUSTIFIED)),
         (2, Rejection::LeaseNotFound, Some(JUSTIFIED)),
-        (2, Rejection::PermissionDenied, Some(JUSTIFIED)),
+        (2, Rejection::NoSpace, Some(JUSTIFIED)),
     ] {
         let (mut run, waiter) = contended(AcquireMethod::Lock);
         unlock(&mut run, unlocked);
