@@ -3,8 +3,10 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate::Work;
-use quorate_kv::KvCommand;
+use quorate_kv::auth::Caller;
+use quorate_kv::{IdempotentCommand, KvCommand};
 use quorate_sim::cost::{ApplyCall, Costs};
 
 /// The replicated work budget of a transaction. Its bytes exceed [`REQUEST_BYTES`], so a read of the current keys
@@ -53,15 +55,22 @@ pub(super) fn costs() -> Costs {
 }
 
 pub(super) fn work_max(call: &ApplyCall<'_>) -> Work {
-    let own = match call.command.map(KvCommand::decode) {
+    let own = match call.command.map(|command| KvCommand::decode(&unwrapped(command))) {
         None => TICK_ROWS,
         Some(Ok(KvCommand::Put(_))) => PART_ROWS,
+        Some(Ok(KvCommand::LeaseRenew { ids })) => PART_ROWS * ids.len() as u64,
         Some(Ok(KvCommand::Txn(txn))) if txn.is_small() => PART_ROWS * txn.size().rows,
         Some(Ok(KvCommand::Txn(_))) => TXN_ROWS,
         Some(_) => 0,
     };
     let deleted_keys = call.deleted.iter().filter(|row| quorate_kv::is_row_of_key(row)).count() as u64;
     rows(COMMAND_ROWS + own + DELETED_KEY_ROWS * deleted_keys.min(SWEPT_KEYS + PACED_KEYS))
+}
+
+/// A command without its caller and its idempotency key.
+fn unwrapped(command: &Bytes) -> Bytes {
+    let command = Caller::of(command).map_or_else(|_| command.clone(), |(_, command)| command);
+    IdempotentCommand::from_command(&command).map_or(command, |idempotent| idempotent.write)
 }
 
 fn rows(rows: u64) -> Work {

@@ -13,9 +13,9 @@ use crate::call::{Call, Outcome, Protocol};
 use crate::coverage::{Coverage, Goal};
 use crate::environment::NodeOptions;
 use crate::log::{Command, Entry};
-use crate::state::State;
 use crate::state::settings::ops_needed;
 use crate::state::work::parts;
+use crate::state::{HISTORY_VERSION, State};
 
 const REJECTS_AT_LIMIT: &str = "a request is refused for a limit exactly if it exceeds it";
 const ENFORCES_QUOTA: &str = "a store refuses to grow exactly at its quota or under an alarm";
@@ -88,6 +88,10 @@ pub(super) fn may_reject(run: &Run<'_>, call: &Call) -> bool {
     let unit_bytes = (node.memory_bytes - (node.memory_bytes / 8 * 3).min(384 << 20)) / 80;
     match rejection {
         Rejection::TooLarge => exceeds_size(request, &node, true),
+        // A node validates a long transaction only after it has tried to start the history.
+        Rejection::UnsupportedVersion if matches!(request, KvRequest::Txn(_)) => {
+            run.timeline.steps[*run.timeline.window(call).start()].context.version < HISTORY_VERSION
+        }
         Rejection::TooManyOps => in_some_state(&|state| ops_needed(&txn) > state.settings.limits().txn_ops_max),
         Rejection::TooMuchWork if call.request.is_write() || call.idempotency_key.is_some() => {
             in_some_state(&|state| may_exceed_budget(state, &txn))
