@@ -198,8 +198,9 @@ impl StateMachine for Recorder {
         Kv.next_deadline(context, state)
     }
 
+    /// The upgrades of a run go beyond the real version.
     fn version(&self) -> u32 {
-        Kv.version()
+        u32::MAX
     }
 
     fn layout(&self) -> Layout {

@@ -6,13 +6,13 @@ use model::api::Response;
 use model::api::cluster::{ClusterRequest, ClusterResponse, member_id};
 use model::call::{Outcome, Protocol};
 use openraft_rt::AsyncRuntime;
-use quorate_sim::platform::SimRuntime;
+use quorate_sim::platform::{SimRuntime, global_now};
 
 use crate::workload::client::Session;
 use crate::workload::options;
 
-/// How often, and at which interval, a client asks whether the cluster has become healthy.
-const HEALTH_ATTEMPTS: usize = 8;
+/// How long, and at which interval, a client asks whether the cluster has become healthy.
+const HEALTHY_WITHIN_NS: u64 = 2_000_000_000;
 const HEALTH_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Debug)]
@@ -67,7 +67,8 @@ impl Flow {
                 }
             }
             Self::AwaitHealth => {
-                for _ in 0..HEALTH_ATTEMPTS {
+                let deadline_ns = global_now() + HEALTHY_WITHIN_NS;
+                while global_now() < deadline_ns {
                     match send(ClusterRequest::Health).await {
                         Some(ClusterResponse::Health { is_healthy: false, .. }) => {
                             SimRuntime::sleep(HEALTH_INTERVAL).await
