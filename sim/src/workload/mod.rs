@@ -187,6 +187,8 @@ impl Subject for ServerSubject {
 
     fn check_run(&self, history: &[Operation<Op, OpResult>], log: &RunLog) -> CheckResult {
         let mut result = self.0.check(calls_of(history), log::raft(&self.0.plan, &log.cluster), log, None);
+        // An operation whose client has crashed goes on after its recorded end.
+        result.written.retain(|(operation, _)| history[*operation].outcome.status != OpStatus::Unknown);
         result.reached.insert(MIXED_RUNS, self.0.plan.workload.api.starts_with("mixed").into());
         result
     }

@@ -18,6 +18,8 @@ use super::{Setup, budgets};
 
 /// The default size limit of a REST page in the simulator. A value has up to 30,000 bytes.
 const PAGE_BYTES_MAX: usize = 50_000;
+/// The default size limit of a request. A simulated node takes commands of 64 KiB, with their wrappers.
+const REQUEST_BYTES_MAX: usize = 62 << 10;
 
 /// The small limit for a value. Only values that are drawn to exceed it do.
 pub(super) fn value_bytes_max(workload: &Workload) -> usize {
@@ -26,7 +28,7 @@ pub(super) fn value_bytes_max(workload: &Workload) -> usize {
 
 /// The small limit for a request, which a transaction with three long values exceeds.
 pub(super) fn request_bytes_max(workload: &Workload) -> usize {
-    2 * workload.padding_bytes + 4_000
+    (2 * workload.padding_bytes + 4_000).min(REQUEST_BYTES_MAX)
 }
 
 /// A quota that a few dozen values reach.
@@ -35,8 +37,8 @@ pub(super) fn draw_quota(workload: &Workload, rng: &mut SplitMix) -> u64 {
 }
 
 pub(super) fn of_node(setup: &Setup, node: u64) -> (Limits, StoreOptions) {
-    let (mut limits, mut options) =
-        (Limits { page_bytes_max: PAGE_BYTES_MAX, ..Limits::default() }, StoreOptions::default());
+    let mut limits = Limits { page_bytes_max: PAGE_BYTES_MAX, ..Limits::default() };
+    let mut options = StoreOptions { request_bytes_max: REQUEST_BYTES_MAX, ..StoreOptions::default() };
     if setup.features.has(Feature::Options) {
         let rng = &mut SplitMix::labelled(setup.plan.seed ^ node, "node options");
         (limits, options) = (draw_limits(&setup.plan.workload, limits, rng), draw_options(setup, rng));
@@ -98,7 +100,7 @@ fn draw_options(setup: &Setup, rng: &mut SplitMix) -> StoreOptions {
     // These settings start the history, and would replace the work budget of bulk data.
     let has_initial = setup.features.has_etcd() && !setup.features.has(Feature::Bulk);
     StoreOptions {
-        request_bytes_max: either(default.request_bytes_max, rng, |_| request_bytes_max(workload)),
+        request_bytes_max: either(REQUEST_BYTES_MAX, rng, |_| request_bytes_max(workload)),
         progress_interval: millis(rng, 20, 400),
         learners_max: rng.below(4) as usize,
         strict_reconfig: rng.chance(500),
