@@ -16,6 +16,8 @@ use quorate_sim::plan::RunPlan;
 const RELEASED_VERSIONS: [u32; 2] = [0, 3];
 /// How many of 1000 plans with upgrades, which are half of all, start on a release.
 const RELEASED_PER_MILLE: u32 = 400;
+/// How many of 1000 plans keep only features that need no history. Independent draws would hardly ever give one.
+const NO_HISTORY_PER_MILLE: u32 = 60;
 
 /// A part of the server that clients use. Plain reads and writes of keys are in every run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -79,7 +81,11 @@ impl Features {
         let mut rng = SplitMix::labelled(plan.seed, "features");
         let enabled = Feature::value_variants().iter().copied().filter(|feature| rng.chance(feature.per_mille()));
         let mut features = Self { enabled: enabled.collect(), ..Self::of_version(plan) };
-        if !features.has(Feature::Rest) && !features.has_etcd() {
+        if rng.chance(NO_HISTORY_PER_MILLE) {
+            use Feature::*;
+            features.enabled.retain(|feature| [Backups, Idempotency, Invalid, Options].contains(feature));
+            features.enabled.insert(Rest);
+        } else if !features.has(Feature::Rest) && !features.has_etcd() {
             features.enabled.insert(Feature::Grpc);
         }
         features

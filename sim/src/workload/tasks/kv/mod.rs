@@ -31,11 +31,13 @@ pub(super) fn draw_history(draw: &mut Draw<'_>) -> Option<Task> {
         (2, _) if memory.deleted > memory.compacted => compact(memory.deleted, draw.chance(200)),
         (2 | 3, _) if draw.chance(200) => compact(draw.one_of(&[-1, 0, 1]), false),
         (2 | 3, _) => compact(revision, draw.chance(200)),
-        (4..9, true) => {
-            let (key, limit, stale) = (draw.key(), draw.page_size(), draw.is_stale());
+        (4..11, true) => {
+            let latest = memory.keys.iter().max_by_key(|(_, kv)| kv.mod_revision).filter(|_| draw.chance(600));
+            let key = latest.map_or_else(|| draw.key(), |(key, _)| key.clone());
+            let (limit, stale) = (draw.page_size(), draw.is_stale());
             pages(KvRequest::History(History { key, limit, before: draw.chance(300).then_some(revision), stale }))
         }
-        (9..14, true) => KvRequest::Get(Get { revision: Some(revision), ..draw.get() }).into(),
+        (11..15, true) => KvRequest::Get(Get { revision: Some(revision), ..draw.get() }).into(),
         (_, true) => pages(KvRequest::List(List { revision: Some(draw.one_of(&[0, revision])), ..draw.list() })),
         (_, false) => {
             let range = Range { revision, ..draw.any_range() };

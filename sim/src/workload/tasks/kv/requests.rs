@@ -134,8 +134,10 @@ impl Draw<'_> {
 
     /// Reads a range in pages, or as a stream.
     pub(super) fn read_range(&mut self, range: Range) -> Task {
-        if self.protocol == Protocol::Grpc && self.chance(250) && (range.is_in_key_order() || self.is_invalid()) {
-            let range = Range { limit: self.one_of(&[0, 0, range.limit]), ..range };
+        if self.protocol == Protocol::Grpc && self.chance(350) && (range.is_in_key_order() || self.is_invalid()) {
+            // Only a long result has several chunks.
+            let keys = self.one_of(&[range.range, KeyRange::prefix("a"), KeyRange::all()]);
+            let range = Range { range: keys, limit: self.one_of(&[0, 0, range.limit]), ..range };
             return KvRequest::RangeStream { range, pause_ms: self.one_of(&[0, 5, 200]) }.into();
         }
         Task::Kv(Flow::Pages(KvRequest::Range(range)))
