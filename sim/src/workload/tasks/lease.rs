@@ -29,7 +29,7 @@ impl Flow {
     pub(super) async fn run(&self, session: &Session) {
         let granted = session.send(Request::Lease(LeaseRequest::Grant { id: 0, ttl_s: 1 })).await;
         let Outcome::Ok(Response::Lease(LeaseResponse::Ttl { id, .. })) = granted else { return };
-        while has_cluster_time(session) {
+        while is_punctual(session) {
             SimRuntime::sleep(POLL_INTERVAL).await;
             let found = session.send(Request::Lease(LeaseRequest::TimeToLive { id, keys: true })).await;
             if !matches!(found, Outcome::Ok(Response::Lease(LeaseResponse::TimeToLive { lease: Some(_), .. }))) {
@@ -124,7 +124,12 @@ pub(super) fn final_tasks(draw: &mut Draw<'_>) -> Vec<Task> {
     Vec::from_iter((draw.has(Feature::Leases) && draw.chance(150)).then_some(Task::Lease(Flow::AwaitExpiry)))
 }
 
-/// Whether leases can expire: cluster time stands still until all members support it.
-pub(super) fn has_cluster_time(session: &Session) -> bool {
-    session.server.node.store().view().membership().membership.feature_level() >= quorate_core::FEATURE_LEVEL
+/// Whether a task can rely on time: it stands still until all members support it, and on a slow cluster a few writes
+/// outlast a short lease.
+pub(super) fn is_punctual(session: &Session) -> bool {
+    let (setup, view) = (&session.server.setup.plan.setup, session.server.node.store().view());
+    view.membership().membership.feature_level() >= quorate_core::FEATURE_LEVEL
+        && setup.latency_us <= 5_000
+        && setup.sync_us_max <= 20_000
+        && setup.sync_stall_per_mille == 0
 }

@@ -6,7 +6,7 @@ use model::api::kv::{Put, TxnOp};
 use model::api::lease::LeaseRequest;
 use model::api::lock::{Acquire, AcquireMethod, LeaderKey, LockRequest, LockResponse, Malformed};
 use model::api::{ByteString, Request, Response};
-use model::call::{Call, Outcome};
+use model::call::{Call, Outcome, Protocol};
 use model::state::locks::if_created;
 use openraft_rt::AsyncRuntime;
 use quorate_sim::platform::SimRuntime;
@@ -21,7 +21,7 @@ const ELECTION: &str = "election/a";
 const RARE_NAMES: [&str; 3] = ["lock/a/b", "lock/\u{e4} %?", ELECTION];
 const WAIT_MS_MAX: u64 = 2_000;
 /// How long a client waits after the faults.
-const PATIENCE: Duration = Duration::from_secs(4);
+const PATIENCE_MS: u64 = 4_500;
 
 const MALFORMED: [Malformed; 16] = [
     ["POST", "/locks/lock/a", r#"{"lease":"1","ttl":1}"#, "invalid-request"],
@@ -49,8 +49,8 @@ pub(crate) enum Flow {
     Wait { request: Acquire, idempotency_key: Option<String>, timeout_ms: u64, linger_ms: u64 },
     /// Acquires a lock, runs a task, and releases the lock.
     Hold(Acquire, Box<Task>),
-    /// Acquires a lock, and lets its lease expire.
-    Vanish(Acquire),
+    /// Runs a task if the cluster [is punctual](lease::is_punctual).
+    IfPunctual(Box<Task>),
     /// Reads a lock until nobody waits for it.
     AwaitNoWaiter(ByteString),
 }
@@ -66,16 +66,13 @@ impl Flow {
                 drop(SimRuntime::timeout(Duration::from_millis(*timeout_ms), waiting).await);
             }
             Self::Hold(request, task) => {
-                let Some(entry) = session.send_for(acquire(request), PATIENCE).await.as_ref().and_then(held) else {
-                    return;
-                };
+                let call = session.send_for(acquire(request), Duration::from_millis(PATIENCE_MS)).await;
+                let Some(entry) = call.as_ref().and_then(held) else { return };
                 task.run(session).await;
                 session.send(Request::Lock(release(request.method, entry))).await;
             }
-            Self::Vanish(request) if lease::has_cluster_time(session) => {
-                session.send_for(acquire(request), PATIENCE).await;
-            }
-            Self::Vanish(_) => {}
+            Self::IfPunctual(task) if lease::is_punctual(session) => task.run(session).await,
+            Self::IfPunctual(_) => {}
             Self::AwaitNoWaiter(name) => {
                 for _ in 0..30 {
                     let status = session.send(Request::Lock(LockRequest::Get { name: name.clone() })).await;
@@ -241,13 +238,16 @@ pub(super) fn final_tasks(draw: &mut Draw<'_>) -> Vec<Task> {
     for (_, name, etcd) in kinds.into_iter().filter(|(feature, ..)| draw.features.has(*feature)) {
         let post = |ttl_s| AcquireMethod::Post { ttl_s, wait_ms: None };
         let [first, second] = [(); 2].map(|()| {
-            let is_rest = draw.features.protocol(draw.rng) == model::call::Protocol::Rest;
+            let is_rest = draw.features.protocol(draw.rng) == Protocol::Rest;
             let method = if is_rest { post(None) } else { etcd };
             let value = if method == AcquireMethod::Lock { ByteString::default() } else { draw.unique_name().into() };
             Acquire { name: name.into(), lease: 0, value, method }
         });
         let hold = |request, task: Task| Task::Lock(Flow::Hold(request, task.into()));
-        let vanish = |request, ttl_s| Task::Lock(Flow::Vanish(Acquire { method: post(Some(ttl_s)), ..request }));
+        let if_punctual = |task: Task| Task::Lock(Flow::IfPunctual(task.into()));
+        let vanish = |request, ttl_s| {
+            if_punctual(Task::SendFor(acquire(&Acquire { method: post(Some(ttl_s)), ..request }), PATIENCE_MS))
+        };
         let pause = || Task::Sleep { ms: 30 };
         match draw.rng.below(10) {
             // The second outlives its own TTL while it waits.
@@ -255,7 +255,7 @@ pub(super) fn final_tasks(draw: &mut Draw<'_>) -> Vec<Task> {
             0 => tasks.extend([vanish(first, 1), Task::Sequence(vec![pause(), hold(second, pause())])]),
             1 if first.value != second.value => {
                 let abandon = vec![Task::SendFor(acquire(&second), 400), Task::Lock(Flow::AwaitNoWaiter(name.into()))];
-                tasks.push(hold(first, Task::Sequence(abandon)));
+                tasks.push(if_punctual(hold(first, Task::Sequence(abandon))));
             }
             _ => tasks.extend([hold(first, pause()), hold(second, pause())]),
         }

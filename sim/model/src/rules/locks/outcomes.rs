@@ -17,8 +17,10 @@ pub(super) const LEAVES_QUEUE: &str = "a client that stops waiting leaves the qu
 pub(super) const GETS_FREE_LOCK: &str =
     "after the faults, a waiter gets a free lock and a candidate wins a vacant election";
 
-/// After the faults, a client that disconnects sooner has planned to.
-const PATIENCE_NS: u64 = 2_000_000_000;
+/// After the faults, a call learns within this time that its entry is first.
+const WAKES_WITHIN_NS: u64 = 2_000_000_000;
+/// After the faults, a queue advances within this time: a holder releases the lock, or its short lease expires.
+const ADVANCES_WITHIN_NS: u64 = 3_500_000_000;
 /// A call that is cancelled within this time of its entry's creation may leave the entry behind.
 const FIRST_MOMENT_NS: u64 = 200_000_000;
 
@@ -154,13 +156,22 @@ fn check_rejection(attempt: Attempt<'_>, rejection: Rejection) -> Result<(), Vio
 /// Checks a call after the faults that has no response.
 fn check_progress(attempt: Attempt<'_>, coverage: &mut Coverage) -> Result<(), Violation> {
     let Attempt { run, call, request } = attempt;
-    let steps = &run.timeline.steps;
-    if call.outcome != Outcome::Closed || call.completed_ns - call.sent_ns >= PATIENCE_NS {
-        let queue = steps[run.timeline.until(call.completed_ns)].state.queue(&request.name, request.is_rest());
-        return Err(call.violates(GETS_FREE_LOCK, format!("the queue was {queue:?}")));
+    // The run has ended before a slow cluster could respond.
+    if call.completed_ns == u64::MAX {
+        return Ok(());
     }
-    let settled = &steps[run.timeline.before(call.completed_ns.saturating_sub(FIRST_MOMENT_NS))];
-    let Some(kv) = left_behind(attempt, settled) else { return Ok(()) };
+    let ago = |ns| &run.timeline.steps[run.timeline.before(call.completed_ns.saturating_sub(ns))];
+    let queue = |ns| ago(ns).state.queue(&request.name, request.is_rest());
+    let is_stuck = |ns| call.completed_ns - call.sent_ns >= ns && queue(ns) == queue(0);
+    let is_free = matches!(queue(0)[..], [kv] if attempt.may_have_written(&ago(0).state, kv));
+    if call.outcome != Outcome::Closed || is_stuck(if is_free { WAKES_WITHIN_NS } else { ADVANCES_WITHIN_NS }) {
+        return Err(call.violates(GETS_FREE_LOCK, format!("the queue was {:?}", queue(0))));
+    }
+    // Only a client that disconnects early leaves its entry enough of the run to go.
+    if call.completed_ns - call.sent_ns >= WAKES_WITHIN_NS {
+        return Ok(());
+    }
+    let Some(kv) = left_behind(attempt, ago(FIRST_MOMENT_NS)) else { return Ok(()) };
     coverage.count(ABANDONED_AFTER_FAULTS);
     if run.timeline.last().mvcc.keys().contains_key(&kv.key) {
         return Err(call.violates(LEAVES_QUEUE, format!("{kv:?} exists at the end of the run")));

@@ -127,7 +127,9 @@ fn may_dequeue(attempt: Attempt<'_>, before: &Step, after: &Step, kv: &KeyValue)
         return false;
     }
     if request.is_rest() {
-        attempt.may_have_written(&before.state, kv) && !Attempt::all(run).any(|it| it.is_granted_entry(kv))
+        // A holder protects a shared entry by writing it. etcd's API does not, so the two cannot safely share a lease.
+        let is_held = Attempt::all(run).any(|it| it.request.is_rest() && it.is_granted_entry(kv));
+        attempt.may_have_written(&before.state, kv) && !is_held
     } else {
         attempt.may_own(&before.state, kv) && before.state.queue(&request.name, false).first() != Some(&kv)
     }
