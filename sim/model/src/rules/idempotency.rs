@@ -13,15 +13,15 @@ use crate::api::{Rejection, Request, Response, Semantics};
 use crate::call::{Call, Outcome};
 use crate::coverage::{Coverage, Goal};
 
-const IDEMPOTENT: &str = "a write with an Idempotency-Key takes effect once";
+pub(super) const IDEMPOTENT: &str = "a write with an Idempotency-Key takes effect once";
 const SAME_RESPONSE: &str = "a repeat gets the first answer";
 const ONE_REQUEST: &str = "an Idempotency-Key is refused for another request, and only then";
 
-const WAS_APPLIED: Goal = ("unknown writes whose repeat got their answer", 1);
-const WAS_LOST: Goal = ("unknown writes whose repeat was applied", 1);
-const REPLAYED_MISS: Goal = ("missed conditions that were replayed", 1);
-const REUSED: Goal = ("other requests refused for their key", 1);
-const SHARED: Goal = ("idempotency keys that two users had", 1);
+const WAS_APPLIED: Goal = ("unknown writes whose repeat got their answer", 200);
+const WAS_LOST: Goal = ("unknown writes whose repeat was applied", 100);
+const REPLAYED_MISS: Goal = ("missed conditions that were replayed", 400);
+const REUSED: Goal = ("other requests refused for their key", 200);
+const SHARED: Goal = ("idempotency keys that two users had", 10);
 pub(super) const GOALS: &[Goal] = &[WAS_APPLIED, WAS_LOST, REPLAYED_MISS, REUSED, SHARED];
 
 /// The machine version that added idempotency keys.
@@ -86,12 +86,11 @@ fn merge(mut attempts: Vec<Attempt>, coverage: &mut Coverage) -> Result<Vec<Call
         attempt.is_unknown()
             && own.any(|(other, it)| it.is_recorded() || (other < index && it.is_unknown() && is_same(it)))
     };
-    Ok(firsts
-        .iter()
-        .enumerate()
-        .filter(|(index, it)| !is_superseded(*index, it))
-        .map(|(_, it)| it.call.clone())
-        .collect())
+    let resolve = |(index, it): (usize, &Attempt)| match is_superseded(index, it) {
+        true => Call { outcome: Outcome::NotApplied, ..it.call.clone() },
+        false => it.call.clone(),
+    };
+    Ok(firsts.iter().enumerate().map(resolve).collect())
 }
 
 /// Finds the attempt whose record a retry has met. If its outcome was unknown, it gets that of the retry.
@@ -177,8 +176,6 @@ impl Attempt {
 
 #[cfg(test)]
 mod tests {
-    use quorate_check::log_order::EXACTLY_ONCE;
-
     use super::*;
     use crate::testing::{TestRun, put};
 
@@ -192,8 +189,8 @@ mod tests {
             (Outcome::Unknown, "1", false, response(2), true, None),
             (response(2), "2", false, reused(), false, None),
             (response(2), "1", true, response(3), false, Some(IDEMPOTENT)),
-            (Outcome::Unknown, "1", true, response(3), false, Some(EXACTLY_ONCE)),
-            (Outcome::Unknown, "1", true, Outcome::Unknown, false, Some(EXACTLY_ONCE)),
+            (Outcome::Unknown, "1", true, response(3), false, Some(IDEMPOTENT)),
+            (Outcome::Unknown, "1", true, Outcome::Unknown, false, Some(IDEMPOTENT)),
             (response(2), "1", false, response(3), true, Some(SAME_RESPONSE)),
             (Outcome::NotApplied, "1", false, response(2), true, Some(SAME_RESPONSE)),
             (response(2), "2", true, response(3), false, Some(ONE_REQUEST)),

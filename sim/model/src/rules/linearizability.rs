@@ -17,7 +17,7 @@ use quorate_check::log_order::{
     DURABILITY, EXACTLY_ONCE, FOLLOWS, NO_PHANTOM, NOT_APPLIED_INVISIBLE, READS_FOLLOW, REAL_TIME,
 };
 
-use super::{Run, auth, kv, limits, locks, settings};
+use super::{Run, auth, idempotency, kv, limits, locks, settings};
 use crate::api::{Request, Response, Semantics};
 use crate::call::{Call, Outcome};
 use crate::coverage::{Coverage, Goal};
@@ -182,6 +182,9 @@ fn without_author(timeline: &Timeline, calls: &[AtomicCall<'_>], step: usize) ->
         .collect();
     let (property, why) = match same.last().map(|call| &call.outcome) {
         None => (NO_PHANTOM, "no client requested it"),
+        Some(_) if same.iter().all(|call| call.idempotency_key.is_some()) => {
+            (idempotency::IDEMPOTENT, "no attempt under its key may have had this effect")
+        }
         Some(Outcome::Ok(_) | Outcome::Unknown) => {
             (EXACTLY_ONCE, "it took effect more often than clients with permission requested it")
         }

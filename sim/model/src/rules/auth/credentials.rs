@@ -11,6 +11,8 @@ use crate::state::auth::{Auth, Caller, Requirement};
 
 /// How far the cluster time may be from what the entries around that moment suggest.
 const TIME_MARGIN: Duration = Duration::from_millis(500);
+/// How long after it got its cluster time an entry may be applied, while its leader serves reads.
+const COMMIT_TIME_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Expiry {
@@ -89,6 +91,7 @@ fn cluster_time(run: &Run<'_>, call: &Call) -> (Duration, Duration) {
     let last = &steps[*window.end()];
     let passed = Duration::from_nanos(call.completed_ns.saturating_sub(last.applied_ns)).mul_f64(1.1);
     let next = steps.get(window.end() + 1).map_or(Duration::ZERO, |next| next.context.time);
+    let next = next.min(last.context.time + passed + COMMIT_TIME_MAX);
     (steps[*window.start()].context.time, next.max(last.context.time + passed) + TIME_MARGIN)
 }
 

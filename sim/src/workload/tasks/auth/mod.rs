@@ -191,8 +191,8 @@ fn as_user(draw: &mut Draw<'_>, login: Login, task: Task) -> Task {
     let tokens: Vec<_> = draw.memory.auth.tokens.iter().filter(|it| it.user == login.user).collect();
     match (draw.rng.below(100), tokens.last()) {
         (0..30, _) => with(Credential::Password(login), task),
-        (30..38, Some(_)) => with(Credential::Token(draw.one_of(&tokens).text.clone()), task),
-        (38..90, Some(last)) if !last.was_rejected => with(Credential::Token(last.text.clone()), task),
+        (30..36, Some(_)) => with(Credential::Token(draw.one_of(&tokens).text.clone()), task),
+        (36..80, Some(last)) if !last.was_rejected => with(Credential::Token(last.text.clone()), task),
         _ => Task::Auth(Flow::LoggedIn(login, task.into())),
     }
 }
