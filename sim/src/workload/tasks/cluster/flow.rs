@@ -30,6 +30,10 @@ pub(crate) enum Flow {
     },
     /// As `etcdctl alarm disarm`.
     DisarmAll,
+    /// Hashes the current revision, and again after this pause.
+    Rehash {
+        ms: u64,
+    },
     AwaitHealth,
 }
 
@@ -66,6 +70,12 @@ impl Flow {
                     send(ClusterRequest::AlarmDisarm(alarm)).await;
                 }
             }
+            Self::Rehash { ms } => {
+                if let Some(ClusterResponse::Hash { hashed, .. }) = send(ClusterRequest::HashKv { revision: 0 }).await {
+                    SimRuntime::sleep(Duration::from_millis(*ms)).await;
+                    send(ClusterRequest::HashKv { revision: hashed }).await;
+                }
+            }
             Self::AwaitHealth => {
                 let deadline_ns = global_now() + HEALTHY_WITHIN_NS;
                 while global_now() < deadline_ns {
@@ -81,6 +91,6 @@ impl Flow {
     }
 
     pub(crate) fn may_write(&self) -> bool {
-        !matches!(self, Self::AwaitHealth)
+        !matches!(self, Self::Rehash { .. } | Self::AwaitHealth)
     }
 }

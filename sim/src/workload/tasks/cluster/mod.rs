@@ -16,16 +16,14 @@ pub(crate) use self::flow::Flow;
 use super::{Draw, Task, auth};
 use crate::workload::features::Feature;
 
-/// Hashes are requested at multiples of this revision, so that clients request the same ones.
-const HASHED_EVERY: i64 = 4;
 /// How long a client waits for a request that copies the whole store.
 const COPY_MS_MAX: u64 = 3_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Memory {
     members: Vec<Member>,
-    /// The newest revision in a hash or a status.
-    revision: i64,
+    /// The revision of the last hash, which the client requests again at another node.
+    hashed: i64,
     suspects_alarm: bool,
 }
 
@@ -40,9 +38,7 @@ impl Memory {
             (_, Outcome::Ok(Response::Cluster(response))) => match response {
                 ClusterResponse::Alarms(alarms) => self.suspects_alarm &= !alarms.is_empty(),
                 ClusterResponse::Members { members, .. } => self.members.clone_from(members),
-                ClusterResponse::Hash { revision, .. } | ClusterResponse::Status { revision, .. } => {
-                    self.revision = *revision;
-                }
+                ClusterResponse::Hash { hashed, .. } => self.hashed = *hashed,
                 _ => {}
             },
             _ => {}
@@ -149,7 +145,7 @@ pub(super) fn draw_maintenance(draw: &mut Draw<'_>) -> Option<Task> {
 }
 
 fn draw_etcd_maintenance(draw: &mut Draw<'_>) -> Task {
-    let seen = draw.memory.cluster.revision;
+    let hashed = draw.memory.cluster.hashed;
     send(match draw.rng.below(40) {
         0..4 => ClusterRequest::AlarmRaise(Alarm { member: draw.member(|_| true), kind: draw.alarm_kind() }),
         4 => ClusterRequest::AlarmDisarm(Alarm { member: draw.member(|_| true), kind: draw.alarm_kind() }),
@@ -165,8 +161,9 @@ fn draw_etcd_maintenance(draw: &mut Draw<'_>) -> Task {
             ClusterRequest::Probe(Probe::Etcd { serializable: draw.chance(500), exclude: draw.maybe(Draw::alarm_kind) })
         }
         21..23 => ClusterRequest::Hash,
-        23..26 => ClusterRequest::HashKv { revision: draw.one_of(&[-1, 0, 1, seen + 5]) },
-        _ => ClusterRequest::HashKv { revision: seen - seen % HASHED_EVERY },
+        23..26 => ClusterRequest::HashKv { revision: draw.one_of(&[-1, 0, 1, hashed + 5]) },
+        26..34 if hashed > 0 => ClusterRequest::HashKv { revision: hashed },
+        _ => return Task::Cluster(Flow::Rehash { ms: draw.rng.skewed(1, 300) }),
     })
 }
 
