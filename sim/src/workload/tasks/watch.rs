@@ -138,7 +138,7 @@ fn compact_revision(call: &Call) -> Option<i64> {
 }
 
 pub(super) fn draw(draw: &mut Draw<'_>) -> Option<Task> {
-    let ms = if draw.chance(40) { DURATION_MS_MAX } else { draw.rng.skewed(5, DURATION_MS_MAX) };
+    let ms = if draw.is_rest() && draw.chance(150) { DURATION_MS_MAX } else { draw.rng.skewed(5, DURATION_MS_MAX) };
     let watch = match draw.rng.below(10) {
         0..2 => Task::Watch(Flow::ListAndWatch { range: draw.range(), is_rest: draw.is_rest(), ms }),
         // The watch must not report the client's own write.

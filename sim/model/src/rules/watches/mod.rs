@@ -19,18 +19,17 @@ use crate::api::{Rejection, Request, Response};
 use crate::call::{Call, Outcome};
 use crate::coverage::{Coverage, Goal};
 
-const EVENTS: Goal = ("watch responses with events", 1);
-const REST_EVENTS: Goal = ("events of REST watches", 1);
-const PROGRESS: Goal = ("responses to progress requests", 1);
-const NOTIFICATIONS: Goal = ("periodic progress notifications", 1);
-const REST_PROGRESS: Goal = ("progress messages of REST watches", 1);
-const FRAGMENTS: Goal = ("fragments of revisions", 1);
-const LARGE_REVISIONS: Goal = ("watch responses with a hundred events of one revision", 1);
-const COMPACTED: Goal = ("watches that ended because of a compaction", 1);
-const CANCELED: Goal = ("watchers that their client canceled", 1);
-const DUPLICATE_IDS: Goal = ("duplicate watch ids", 1);
-const RESUMED_WITHIN: Goal = ("REST watches resumed within a revision", 1);
-const FORBIDDEN: Goal = ("watches that were forbidden", 1);
+const EVENTS: Goal = ("watch responses with events", 5_000);
+const REST_EVENTS: Goal = ("events of REST watches", 6_000);
+const PROGRESS: Goal = ("responses to progress requests", 8_000);
+const NOTIFICATIONS: Goal = ("periodic progress notifications", 600);
+const REST_PROGRESS: Goal = ("progress messages of REST watches", 10);
+const FRAGMENTS: Goal = ("fragments of revisions", 15);
+const COMPACTED: Goal = ("watches that ended because of a compaction", 400);
+const CANCELED: Goal = ("watchers that their client canceled", 170);
+const DUPLICATE_IDS: Goal = ("duplicate watch ids", 50);
+const RESUMED_WITHIN: Goal = ("REST watches resumed within a revision", 50);
+const FORBIDDEN: Goal = ("watches that were forbidden", 70);
 pub(super) const GOALS: &[Goal] = &[
     EVENTS,
     REST_EVENTS,
@@ -38,13 +37,13 @@ pub(super) const GOALS: &[Goal] = &[
     NOTIFICATIONS,
     REST_PROGRESS,
     FRAGMENTS,
-    LARGE_REVISIONS,
     COMPACTED,
     CANCELED,
     DUPLICATE_IDS,
     RESUMED_WITHIN,
     FORBIDDEN,
     stream::CAUGHT_UP,
+    stream::LARGE_REVISIONS,
     stream::OVERTAKEN,
     stream::REVOKED,
     stream::WOKEN,
@@ -83,7 +82,6 @@ fn count(call: &Call, stream: &WatchStream, coverage: &mut Coverage) {
                 (Some(_), _) => REST_EVENTS,
                 (None, []) => NOTIFICATIONS,
                 (None, _) if *is_fragment => FRAGMENTS,
-                (None, _) if events.windows(100).any(|it| it[0].revision == it[99].revision) => LARGE_REVISIONS,
                 (None, _) => EVENTS,
             },
             WatchResponse::Created { .. } if rest.and_then(|it| it.start()).is_some_and(|id| id.events > 0) => {

@@ -7,6 +7,7 @@ use quorate_check::etcd::watches::{DELIVERS_CHANGES, PROGRESS_IS_TRUE, WHOLE_REV
 
 use super::context::{Checked, WatchContext, require};
 use super::watcher::{Watcher, check_gap};
+use crate::api::kv::Event;
 use crate::api::watch::{Create, RestWatch, StreamRequest, Until, WatchResponse, WatchStream};
 use crate::api::{KeyRange, Rejection};
 use crate::call::Outcome;
@@ -17,10 +18,11 @@ pub(super) const ANSWERS_REQUESTS: &str = "a watch stream responds to each reque
 pub(super) const STARTS_NOW: &str = "a watch is created at a current revision, after its client's last write";
 pub(super) const MAKES_PROGRESS: &str = "after the faults, a watch receives its events and progress notifications";
 
-pub(super) const CAUGHT_UP: Goal = ("resuming watchers that caught up", 1);
-pub(super) const OVERTAKEN: Goal = ("watchers that a compaction overtook", 1);
-pub(super) const REVOKED: Goal = ("watches that ended with their right", 1);
-pub(super) const WOKEN: Goal = ("watches that a write woke after the faults", 1);
+pub(super) const CAUGHT_UP: Goal = ("resuming watchers that caught up", 800);
+pub(super) const LARGE_REVISIONS: Goal = ("watch responses from a revision of a hundred keys or more", 10);
+pub(super) const OVERTAKEN: Goal = ("watchers that a compaction overtook", 25);
+pub(super) const REVOKED: Goal = ("watches that ended with their right", 90);
+pub(super) const WOKEN: Goal = ("watches that a write woke after the faults", 150);
 
 /// A stream gets this many watchers whatever the memory limit.
 const WATCHERS_MIN: usize = 2;
@@ -60,7 +62,9 @@ impl<'a> StreamChecker<'a> {
             WatchResponse::Created { id, revision } => self.created(at_ns, id, revision)?,
             WatchResponse::Refused(why) => self.refused(at_ns, why)?,
             WatchResponse::Events { id, revision, ref events, is_fragment } => {
-                let is_rest = self.context.is_rest();
+                let (is_rest, mvcc) = (self.context.is_rest(), &self.context.run.timeline.last().mvcc);
+                let is_large = |it: &Event| mvcc.revisions_from(it.revision).take(1).any(|it| it.events.len() >= 100);
+                self.coverage.add(LARGE_REVISIONS, events.iter().any(is_large).into());
                 let watcher = self.watcher(id)?;
                 if !events.is_empty() || is_fragment || (watcher.is_unfinished && !is_rest) {
                     return watcher.events(at_ns, revision, events, is_fragment);
