@@ -243,6 +243,7 @@ impl<S: Subject> SimClient<S> {
                     self.journal.0.rejected.fetch_add(u64::from(response.disk_full), Ordering::Relaxed);
                     response.outcome
                 }
+                Ok(Err(_)) if !S::has_write_in_flight(&request) => S::NOT_APPLIED,
                 _ if is_write => S::Outcome::default(),
                 _ => S::NOT_APPLIED,
             },

@@ -240,6 +240,12 @@ pub trait Subject: Clone + Send + Sync + 'static {
     /// Whether an operation may change the state.
     fn is_write(op: &Self::Op) -> bool;
 
+    /// Whether an operation waited for the response to a write when its node's process ended. An operation that
+    /// consists of several requests may have been between two of them.
+    fn has_write_in_flight(op: &Self::Op) -> bool {
+        Self::is_write(op)
+    }
+
     /// What a client may conclude from an outcome.
     fn fate(outcome: &Self::Outcome) -> OpStatus;
 

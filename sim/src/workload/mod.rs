@@ -157,6 +157,10 @@ impl Subject for ServerSubject {
         op.task.may_write()
     }
 
+    fn has_write_in_flight(op: &Op) -> bool {
+        op.log.calls().iter().any(|call| call.outcome == model::call::Outcome::Unknown && call.request.is_write())
+    }
+
     fn fate(outcome: &OpResult) -> OpStatus {
         outcome.status
     }
