@@ -2,7 +2,8 @@
 
 use std::fmt::{self, Write as _};
 
-use model::api::Response;
+use model::api::lock::LockRequest;
+use model::api::{Request, Response};
 use model::call::{Call, Outcome};
 use quorate_sim::subject::{OpResponse, OpStatus};
 
@@ -56,11 +57,7 @@ impl Op {
         let completed = || calls.iter().filter(|call| call.completed_ns != u64::MAX);
         let has = |outcome: Outcome| completed().any(|call| call.outcome == outcome);
         let status = match () {
-            () if self.task.may_write()
-                && completed().any(|call| call.outcome == Outcome::Unknown && call.request.is_write()) =>
-            {
-                OpStatus::Unknown
-            }
+            () if completed().any(is_unknown_write) => OpStatus::Unknown,
             () if has(Outcome::Unknown) || has(Outcome::NotApplied) || has(Outcome::DiskFull) => OpStatus::NotApplied,
             () => OpStatus::Done,
         };
@@ -69,6 +66,12 @@ impl Op {
         let outcome = OpResult { status, is_granted, revision: calls.iter().rev().find_map(written_revision), text };
         OpResponse { outcome, disk_full: has(Outcome::DiskFull) }
     }
+}
+
+/// A waiter for a lock whose node stops does not learn what became of its entry, even if nothing went wrong.
+fn is_unknown_write(call: &Call) -> bool {
+    let is_waiter = matches!(call.request, Request::Lock(LockRequest::Acquire(_)));
+    call.outcome == Outcome::Unknown && call.request.is_write() && !is_waiter
 }
 
 fn written_revision(call: &Call) -> Option<u64> {

@@ -83,9 +83,8 @@ impl Flow {
         }
     }
 
-    /// A waiter whose node stops does not learn what became of its entry, even if nothing went wrong.
     pub(super) fn may_write(&self) -> bool {
-        false
+        true
     }
 }
 
