@@ -29,7 +29,7 @@ const MALFORMED: [Malformed; 16] = [
     ["POST", "/locks/lock/a", r#"{"ttl":0}"#, "invalid-request"],
     ["POST", "/locks/lock/a", r#"{"wait":-1}"#, "invalid-request"],
     ["POST", "/locks/lock/a", r#"{"timeout":1}"#, "invalid-request"],
-    ["POST", "/locks/lock/a", "{", "invalid-json"],
+    ["POST", "/locks/lock/a", "{", "invalid-request"],
     ["POST", "/locks/lock/a?wait=1", "", "invalid-query"],
     ["GET", "/locks/lock/%", "", "invalid-key"],
     ["DELETE", "/locks/lock/a", "", "invalid-query"],

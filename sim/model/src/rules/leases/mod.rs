@@ -31,13 +31,13 @@ const TICK_WORK_MIN: usize = 100;
 /// After the faults, a lease is gone this long after its TTL.
 const EXPIRES_WITHIN: Duration = Duration::from_millis(2_500);
 
-const RENEWED: Goal = ("leases granted or renewed", 1);
-const FOUND_EXPIRED: Goal = ("renewals of leases that had ended", 1);
-const BATCHED: Goal = ("streams that renewed several leases", 1);
-const EXPIRED: Goal = ("leases that expired with keys", 1);
-const EXPIRED_TOGETHER: Goal = ("ticks at which several leases expired", 1);
-const PAGED: Goal = ("pages of leases with a next page", 1);
-const AWAITED: Goal = ("leases that expired after the faults", 1);
+const RENEWED: Goal = ("leases granted or renewed", 1_000);
+const FOUND_EXPIRED: Goal = ("renewals of leases that had ended", 10);
+const BATCHED: Goal = ("streams that renewed several leases", 10);
+const EXPIRED: Goal = ("leases that expired with keys", 700);
+const EXPIRED_TOGETHER: Goal = ("ticks at which several leases expired", 200);
+const PAGED: Goal = ("pages of leases with a next page", 10);
+const AWAITED: Goal = ("leases that expired after the faults", 10);
 pub(super) const GOALS: &[Goal] = &[RENEWED, FOUND_EXPIRED, BATCHED, EXPIRED, EXPIRED_TOGETHER, PAGED, AWAITED];
 
 /// The lease that an entry grants; 0 for none.

@@ -12,7 +12,7 @@ use crate::state::locks::read_queue;
 
 pub(super) const OBSERVES_ALL: &str = "an observer sees every holder once and in order";
 
-pub(super) const OBSERVED: Goal = ("observers that saw a change", 1);
+pub(super) const OBSERVED: Goal = ("observers that saw a change", 10);
 
 pub(super) fn check(run: &Run<'_>, call: &Call, name: &ByteString, coverage: &mut Coverage) -> Result<(), Violation> {
     // One tick can have several revisions, so the leaders are taken from the history and not from the steps.

@@ -24,16 +24,16 @@ const ADVANCES_WITHIN_NS: u64 = 3_500_000_000;
 /// A call that is cancelled within this time of its entry's creation may leave the entry behind.
 const FIRST_MOMENT_NS: u64 = 200_000_000;
 
-pub(super) const HELD: Goal = ("locks and elections won", 1);
-pub(super) const WAITED: Goal = ("locks and elections won after waiting", 1);
-pub(super) const ACROSS_APIS: Goal = ("locks won after a client of the other API", 1);
-pub(super) const TAKEN_OVER: Goal = ("locks won with the entry of an earlier attempt", 1);
-pub(super) const TIMED_OUT: Goal = ("waits for a lock that timed out", 1);
-pub(super) const GAVE_UP: Goal = ("clients that gave up waiting", 1);
-pub(super) const LOST: Goal = ("waiters that lost their entry", 1);
-pub(super) const DENIED: Goal = ("locks denied for lack of permission", 1);
-pub(super) const WAITED_AFTER_FAULTS: Goal = ("locks won by waiting after the faults", 1);
-pub(super) const ABANDONED_AFTER_FAULTS: Goal = ("entries abandoned after the faults", 1);
+pub(super) const HELD: Goal = ("locks and elections won", 700);
+pub(super) const WAITED: Goal = ("locks and elections won after waiting", 100);
+pub(super) const ACROSS_APIS: Goal = ("locks won after a client of the other API", 70);
+pub(super) const TAKEN_OVER: Goal = ("locks won with the entry of an earlier attempt", 10);
+pub(super) const TIMED_OUT: Goal = ("waits for a lock that timed out", 100);
+pub(super) const GAVE_UP: Goal = ("clients that gave up waiting", 500);
+pub(super) const LOST: Goal = ("waiters that lost their entry", 80);
+pub(super) const DENIED: Goal = ("locks denied for lack of permission", 50);
+pub(super) const WAITED_AFTER_FAULTS: Goal = ("locks won by waiting after the faults", 100);
+pub(super) const ABANDONED_AFTER_FAULTS: Goal = ("entries abandoned after the faults", 10);
 
 pub(super) fn check(attempt: Attempt<'_>, coverage: &mut Coverage) -> Result<(), Violation> {
     match (attempt.response(), &attempt.call.outcome) {
