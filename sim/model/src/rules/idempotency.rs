@@ -17,10 +17,10 @@ pub(super) const IDEMPOTENT: &str = "a write with an Idempotency-Key takes effec
 const SAME_RESPONSE: &str = "a repeat gets the first answer";
 const ONE_REQUEST: &str = "an Idempotency-Key is refused for another request, and only then";
 
-const WAS_APPLIED: Goal = ("unknown writes whose repeat got their answer", 200);
-const WAS_LOST: Goal = ("unknown writes whose repeat was applied", 100);
-const REPLAYED_MISS: Goal = ("missed conditions that were replayed", 400);
-const REUSED: Goal = ("other requests refused for their key", 200);
+const WAS_APPLIED: Goal = ("unknown writes whose repeat got their answer", 25);
+const WAS_LOST: Goal = ("unknown writes whose repeat was applied", 25);
+const REPLAYED_MISS: Goal = ("missed conditions that were replayed", 20);
+const REUSED: Goal = ("other requests refused for their key", 12);
 const SHARED: Goal = ("idempotency keys that two users had", 10);
 pub(super) const GOALS: &[Goal] = &[WAS_APPLIED, WAS_LOST, REPLAYED_MISS, REUSED, SHARED];
 

@@ -194,6 +194,9 @@ pub(super) fn adapt(plan: &mut RunPlan, features: &Features) {
     if features.first_version.is_some() {
         cluster::add_upgrade(plan);
     }
+    if features.has(Feature::Users) {
+        auth::adapt(&mut plan.workload);
+    }
     if features.has(Feature::Bulk) {
         bulk::adapt(plan);
     }

@@ -28,16 +28,16 @@ use crate::timeline::Step;
 
 const THROTTLED: &str = "a login waits after three wrong passwords";
 
-const CHANGES: Goal = ("changes of rights", 1);
-const BY_TOKEN: Goal = ("requests served for a token", 1);
-const BY_PASSWORD: Goal = ("requests served for a user's password", 1);
-const DENIED_READS: Goal = ("reads that were forbidden", 1);
-const DENIED_TXNS: Goal = ("transactions that were forbidden", 1);
-const DENIED_LEASES: Goal = ("lease requests that were forbidden", 1);
-const DENIED_ADMIN: Goal = ("requests that were forbidden without the role root", 1);
-const REFUSED_TOKENS: Goal = ("tokens that were refused", 1);
-const EXPIRED_TOKENS: Goal = ("tokens that were refused after their TTL", 1);
-const THROTTLED_LOGINS: Goal = ("logins that were throttled", 1);
+const CHANGES: Goal = ("changes of rights", 5_000);
+const BY_TOKEN: Goal = ("requests served for a token", 1_700);
+const BY_PASSWORD: Goal = ("requests served for a user's password", 1_000);
+const DENIED_READS: Goal = ("reads that were forbidden", 130);
+const DENIED_TXNS: Goal = ("transactions that were forbidden", 70);
+const DENIED_LEASES: Goal = ("lease requests that were forbidden", 10);
+const DENIED_ADMIN: Goal = ("requests that were forbidden without the role root", 60);
+const REFUSED_TOKENS: Goal = ("tokens that were refused", 300);
+const EXPIRED_TOKENS: Goal = ("tokens that were refused after their TTL", 30);
+const THROTTLED_LOGINS: Goal = ("logins that were throttled", 25);
 pub(super) const GOALS: &[Goal] = &[
     CHANGES,
     BY_TOKEN,

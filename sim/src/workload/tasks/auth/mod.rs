@@ -9,12 +9,15 @@ use model::api::kv::{KvRequest, Set};
 use model::api::{Rejection, Request, Response};
 use model::call::{Call, Outcome};
 use model::state::auth::Requirement;
+use quorate_sim::plan::Workload;
 
 use self::accounts::{ADMIN, Account, GUEST, WORKERS};
 use super::{Draw, Task};
 use crate::workload::client::Session;
 use crate::workload::features::Feature;
 use crate::workload::passwords::{OTHER, USUAL};
+
+const OPERATIONS_MAX: u32 = 300;
 
 #[derive(Clone, Debug)]
 pub(crate) enum Flow {
@@ -119,6 +122,12 @@ impl Memory {
     }
 }
 
+/// Shortens the bursts of a long workload: with logins and changes, an operation has many requests.
+pub(super) fn adapt(workload: &mut Workload) {
+    let bursts = workload.clients * workload.bursts_ms.len() as u32;
+    workload.burst_ops = workload.burst_ops.min((OPERATIONS_MAX / bursts.max(1)).max(1));
+}
+
 pub(super) fn draw(draw: &mut Draw<'_>) -> Option<Task> {
     if draw.is_invalid() {
         return Some(AuthRequest::Change(accounts::draw_invalid_change(draw)).into());
@@ -161,6 +170,8 @@ pub(super) fn with_credential(draw: &mut Draw<'_>, task: Task) -> Task {
     let task = match (draw.rng.below(1000), task) {
         (_, task @ Task::Auth(_)) => return task,
         (0..850, task) if needs_root(&task) => as_user(draw, ADMIN, task),
+        // Few leases have a key that a worker may not write.
+        (700..950, task @ Task::Send(Request::Lease(_))) => as_user(draw, GUEST.login, task),
         (0..50, task) => as_user(draw, ADMIN, task),
         (950..975, task) => task,
         (975..990, task) => with(draw_forged_token(draw), task),
