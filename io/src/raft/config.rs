@@ -36,14 +36,13 @@ pub fn raft_config(id: NodeId, timing: &Timing, compaction: &CompactionConfig, q
     let lease = timing.election_timeout_max_ms();
     let config = Config {
         cluster_name: "quorate".to_owned(),
-        // openraft waits for a heartbeat response only until the next heartbeat is due, so a longer round trip would
-        // cause constant elections. This value is therefore the response timeout, and the node triggers the heartbeats
-        // in between: see `send_heartbeats`.
+        // openraft uses its heartbeat interval as the timeout of a heartbeat, which a round trip may exceed. This value
+        // is therefore the response timeout, and the node triggers all heartbeats itself: see `send_heartbeats`.
         heartbeat_interval: timing.rpc_timeout_ms(),
+        enable_tick: false,
         election_timeout_min: timing.election_timeout_min_ms(),
         election_timeout_max: lease,
-        // A restored leader would resume its old term. It replicates before its own flush, so after a power loss it
-        // could reuse an id that its followers have committed. Its clock would also restart within that term.
+        // A restarted leader would campaign at once, without a pre-vote, and before its peers have accepted its disk.
         enable_leader_restore: Some(false),
         // Otherwise a partitioned node returns with a high term and deposes a working leader.
         enable_pre_vote: Some(true),
@@ -58,8 +57,9 @@ pub fn raft_config(id: NodeId, timing: &Timing, compaction: &CompactionConfig, q
         // repeatedly. So the node purges the log itself: see `node/disk/compaction.rs`.
         max_in_snapshot_log_to_keep: u64::MAX,
         max_payload_entries: 1024,
-        // openraft's core blocks, and sends no heartbeats, while the state machine or notification channel is full. So
-        // they must never fill: `node/writes/backlog.rs` bounds the apply backlog. Unused capacity takes no memory.
+        // openraft's core takes no requests, heartbeats included, while its state machine or notification channel is
+        // full. So they must never fill: `node/writes/backlog.rs` bounds the apply backlog. Unused capacity takes no
+        // memory.
         state_machine_channel_size: Some(CHANNEL_MAX),
         notification_channel_size: Some(CHANNEL_MAX),
         ..Config::default()
@@ -79,6 +79,7 @@ mod tests {
         assert_eq!(config.enable_pre_vote, Some(true));
         assert_eq!(config.allow_log_reversion, Some(false));
         assert_eq!(config.quorum_loss_probe_interval, Some(2 * timing.election_timeout_max_ms()));
+        assert_eq!((config.enable_relaxed_read, config.enable_local_lease_read), (None, None));
         assert!(!config.enable_elect, "a node with history starts quiet");
         assert!(raft_config(NodeId(7), &timing, &CompactionConfig::default(), false).expect("valid").enable_elect);
         assert_eq!(config.max_in_snapshot_log_to_keep, u64::MAX);

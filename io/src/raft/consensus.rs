@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use openraft::ChangeMembers::{AddVoterIds, Batch, RemoveNodes, RemoveVoters, SetNodes};
+use openraft::errors::ChangeMembershipError::{InProgress, UncommittedLeaderLog};
 use openraft::errors::LinearizableReadError::{self, QuorumNotEnough};
 use openraft::errors::PreconditionFailed::LastMembershipLogIdMismatch;
-use openraft::errors::{ChangeMembershipError, ClientWriteError, Fatal, ForwardReason, ForwardToLeader, RaftError};
+use openraft::errors::{ClientWriteError, Fatal, ForwardReason, ForwardToLeader, RaftError};
 use openraft::impls::OneshotResponder;
 use openraft::metrics::{RaftMetrics, RaftServerMetrics};
 use openraft::raft::{ClientWriteResult, Precondition, TransferLeaderRequest};
@@ -25,7 +26,7 @@ use super::state_machine::StateMachineStore;
 use super::types::{
     SharedMember, Types, TypesOf, log_id_from, log_id_to, membership_from, nodes_to, raft, vote_from, vote_to,
 };
-use crate::platform::{AsyncRuntime, Moment, Platform, WatchReceiver};
+use crate::platform::{AsyncRuntime, Moment, Platform, SenderOf, Watch, WatchOf, WatchReceiver, WatchSender};
 
 /// openraft's handle with our types.
 pub type Raft<P> = openraft::Raft<TypesOf<P>, StateMachineStore<P>>;
@@ -55,7 +56,8 @@ pub(crate) struct PendingProposal<P: Platform>(OneshotReceiverOf<TypesOf<P>, Cli
 /// The outcome of a proposed membership change.
 pub(crate) enum ConfChangeResult {
     Committed(LogId),
-    /// Not applied: the membership changed meanwhile, or the previous change is not committed.
+    /// Not applied: the membership changed meanwhile, or the previous change or the leader's first entry is not
+    /// committed.
     Outdated,
     Retry(Reason),
     Failed(WriteError),
@@ -66,7 +68,14 @@ pub(crate) enum ConfChangeResult {
 pub(crate) struct RaftStopped;
 
 /// A node's Raft instance.
-pub(crate) struct Consensus<P: Platform>(Raft<P>);
+pub(crate) struct Consensus<P: Platform> {
+    raft: Raft<P>,
+    metrics: WatchReceiverOf<TypesOf<P>, RaftMetrics<TypesOf<P>>>,
+    server_metrics: ServerMetricsWatch<P>,
+    soft_states: WatchReceiverOf<TypesOf<P>, SoftState>,
+}
+
+type ServerMetricsWatch<P> = WatchReceiverOf<TypesOf<P>, RaftServerMetrics<TypesOf<P>>>;
 
 impl<P: Platform> Consensus<P> {
     /// Replays the log and starts Raft.
@@ -81,110 +90,113 @@ impl<P: Platform> Consensus<P> {
         store: StateMachineStore<P>,
     ) -> Result<Self, String> {
         let raft = Raft::<P>::new(id, Arc::new(config), network, log, store).await;
-        raft.map(Self).map_err(|error| error.to_string())
+        let raft = raft.map_err(|error| error.to_string())?;
+        let (metrics, server_metrics) = (raft.metrics(), raft.server_metrics());
+        let (sender, soft_states) = WatchOf::<P>::channel(SoftState::new(&*server_metrics.borrow_watched()));
+        drop(P::Runtime::spawn(publish_soft_states::<P>(server_metrics.clone(), sender)));
+        Ok(Self { raft, metrics, server_metrics, soft_states })
     }
 
     /// The raw handle, for peer requests, tests and the simulator.
     pub(crate) fn raft(&self) -> &Raft<P> {
-        &self.0
+        &self.raft
     }
 
     pub(crate) async fn shutdown(&self) {
         // Raft may have stopped already.
-        let _ = self.0.shutdown().await;
+        let _ = self.raft.shutdown().await;
     }
 
     /// Why Raft stopped by itself.
     pub(crate) fn stop_cause(&self) -> String {
-        let state = self.0.metrics().borrow_watched().running_state.clone();
+        let state = self.metrics.borrow_watched().running_state.clone();
         state.err().map_or_else(|| "it panicked".to_owned(), |error| error.to_string())
     }
 
-    /// Watches the leader and the membership.
+    /// Watches the leader and the membership. The watch may lag [`soft_state`](Self::soft_state) by a moment.
     pub(crate) fn watch(&self) -> SoftStateWatch<P> {
-        SoftStateWatch(self.0.server_metrics())
+        SoftStateWatch(self.soft_states.clone())
     }
 
     /// The current leader and membership.
     pub(crate) fn soft_state(&self) -> SoftState {
-        self.watch().current()
+        SoftState::new(&*self.server_metrics.borrow_watched())
     }
 
     /// The leader, as far as this node knows.
     pub(crate) fn leader(&self) -> Option<NodeId> {
-        self.0.server_metrics().borrow_watched().current_leader
+        self.server_metrics.borrow_watched().current_leader
     }
 
     /// The term in which this node leads, as far as it knows.
     pub(crate) fn leader_term(&self) -> Option<u64> {
-        let metrics = self.0.server_metrics();
-        let metrics = metrics.borrow_watched();
+        let metrics = self.server_metrics.borrow_watched();
         (metrics.current_leader == Some(metrics.id)).then_some(metrics.vote.leader_id.term)
     }
 
     /// Whether `vote` is this node's current vote, so that it follows that leader.
     pub(crate) fn has_vote(&self, vote: &Vote) -> bool {
-        self.0.server_metrics().borrow_watched().vote == vote_to(vote)
+        self.server_metrics.borrow_watched().vote == vote_to(vote)
     }
 
     /// The newest known membership.
     pub(crate) fn members(&self) -> MemberConfig {
-        MemberConfig(self.0.server_metrics().borrow_watched().membership_config.clone())
+        MemberConfig(self.server_metrics.borrow_watched().membership_config.clone())
     }
 
     pub(crate) fn progress(&self) -> RaftProgress<P> {
-        RaftProgress(self.0.metrics().borrow_watched().clone())
+        RaftProgress(self.metrics.borrow_watched().clone())
     }
 
     /// Sets the initial membership of a new cluster, on each of its members. No-op if there is a membership.
     pub(crate) async fn initialize(&self, members: &BTreeMap<NodeId, Member>) {
-        if let Err(error) = self.0.initialize(nodes_to(members)).await {
+        if let Err(error) = self.raft.initialize(nodes_to(members)).await {
             tracing::debug!(%error, "consensus is already initialized");
         }
     }
 
     /// Starts an election now.
     pub(crate) async fn campaign(&self) {
-        if let Err(error) = self.0.trigger().elect(true).await {
+        if let Err(error) = self.raft.trigger().elect(true).await {
             tracing::debug!(%error, "no election");
         }
     }
 
     /// Sets whether this node campaigns after an election timeout.
     pub(crate) fn enable_elections(&self, enabled: bool) {
-        self.0.runtime_config().elect(enabled);
+        self.raft.runtime_config().elect(enabled);
     }
 
     /// Campaigns as if the leader of `from` had transferred leadership to this node.
     pub(crate) async fn force_election(&self, from: &Vote, local_id: NodeId) {
         let request = TransferLeaderRequest::new(vote_to(from), local_id, None);
-        if let Err(error) = self.0.handle_transfer_leader(request).await {
+        if let Err(error) = self.raft.handle_transfer_leader(request).await {
             tracing::debug!(%error, "no election");
         }
     }
 
     /// Transfers leadership to a follower.
     pub(crate) async fn transfer_leader(&self, follower: NodeId) -> Result<(), RaftStopped> {
-        self.0.trigger().transfer_leader(follower).await.map_err(|_| RaftStopped)
+        self.raft.trigger().transfer_leader(follower).await.map_err(|_| RaftStopped)
     }
 
     pub(crate) async fn send_heartbeat(&self) -> Result<(), RaftStopped> {
-        self.0.trigger().heartbeat().await.map_err(|_| RaftStopped)
+        self.raft.trigger().heartbeat().await.map_err(|_| RaftStopped)
     }
 
     /// Makes the applied state durable as a snapshot.
     pub(crate) async fn trigger_snapshot(&self) -> Result<(), RaftStopped> {
-        self.0.trigger().snapshot().await.map_err(|_| RaftStopped)
+        self.raft.trigger().snapshot().await.map_err(|_| RaftStopped)
     }
 
     /// Watches the last index of the newest snapshot.
     pub(crate) fn snapshots(&self) -> SnapshotWatch<P> {
-        SnapshotWatch(self.0.metrics())
+        SnapshotWatch(self.metrics.clone())
     }
 
     /// Removes log entries that a snapshot covers.
     pub(crate) async fn purge(&self, up_to: u64) -> Result<(), RaftStopped> {
-        self.0.trigger().purge_log(up_to).await.map_err(|_| RaftStopped)
+        self.raft.trigger().purge_log(up_to).await.map_err(|_| RaftStopped)
     }
 
     /// Prepares a command for [`submit`](Self::submit). It is committed only if this node leads in `term`.
@@ -196,7 +208,7 @@ impl<P: Platform> Consensus<P> {
     pub(crate) async fn submit(&self, batch: Vec<PreparedProposal<P>>) {
         for PreparedProposal { term, command, responder } in batch {
             // If consensus has stopped, the responder is dropped.
-            drop(self.0.write(command).responder(responder).with_leader(CommittedLeaderId { term }).await);
+            drop(self.raft.write(command).responder(responder).with_leader(CommittedLeaderId { term }).await);
         }
     }
 
@@ -215,13 +227,13 @@ impl<P: Platform> Consensus<P> {
     }
 
     fn stop_reason(&self) -> Reason {
-        let state = self.0.metrics().borrow_watched().running_state.clone();
+        let state = self.metrics.borrow_watched().running_state.clone();
         fatal_reason(&state.err().unwrap_or(Fatal::Stopped))
     }
 
     /// Confirms leadership with a quorum, and returns the read index, which covers all earlier commits.
     pub(crate) async fn read_index(&self) -> AttemptResult<LogId> {
-        match self.0.get_read_log_id(ReadPolicy::ReadIndex).await {
+        match self.raft.get_read_log_id(ReadPolicy::ReadIndex).await {
             Ok((index, _)) => AttemptResult::Done(log_id_from(index.log_id())),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => {
                 AttemptResult::Retry(forward_reason(&to))
@@ -245,7 +257,7 @@ impl<P: Platform> Consensus<P> {
         let precondition = [Precondition::LastMembershipLogId { last_membership_log_id: seen }];
         let unknown = |reason| Failed(WriteError::Unknown(reason));
         // `false`: a removed voter is not retained as a learner.
-        let error = match self.0.change_membership_if(changes, false, precondition).await {
+        let error = match self.raft.change_membership_if(changes, false, precondition).await {
             Ok(written) => return Committed(log_id_from(&written.log_id)),
             Err(RaftError::Fatal(fatal)) => return unknown(fatal_reason(&fatal)),
             Err(RaftError::APIError(error)) => error,
@@ -256,7 +268,7 @@ impl<P: Platform> Consensus<P> {
             ClientWriteError::PreconditionFailed(LastMembershipLogIdMismatch { expected, .. }) if expected == seen => {
                 Outdated
             }
-            ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)) => Outdated,
+            ClientWriteError::ChangeMembershipError(InProgress(_) | UncommittedLeaderLog(_)) => Outdated,
             ClientWriteError::ChangeMembershipError(e) => {
                 Failed(WriteError::NotApplied(Reason::Invalid(e.to_string())))
             }
@@ -310,7 +322,7 @@ impl MemberConfig {
 }
 
 /// A snapshot of the leader and the membership.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SoftState {
     local_id: NodeId,
     /// This node's last vote, which names the leader that it follows.
@@ -352,17 +364,29 @@ impl SoftState {
     }
 }
 
+/// Publishes each change of the [`SoftState`], until consensus stops. A follower's server metrics also change with
+/// every append, which must not wake all watchers.
+async fn publish_soft_states<P: Platform>(mut metrics: ServerMetricsWatch<P>, sender: SenderOf<P, SoftState>) {
+    loop {
+        let state = SoftState::new(&*metrics.borrow_and_update());
+        sender.send_if_different(state);
+        if metrics.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
 /// Watches the [`SoftState`].
-pub(crate) struct SoftStateWatch<P: Platform>(WatchReceiverOf<TypesOf<P>, RaftServerMetrics<TypesOf<P>>>);
+pub(crate) struct SoftStateWatch<P: Platform>(WatchReceiverOf<TypesOf<P>, SoftState>);
 
 impl<P: Platform> SoftStateWatch<P> {
     pub(crate) fn current(&self) -> SoftState {
-        SoftState::new(&*self.0.borrow_watched())
+        self.0.borrow_watched().clone()
     }
 
     /// Returns the current state and marks it as seen for [`changed`](Self::changed).
     pub(crate) fn newest(&mut self) -> SoftState {
-        SoftState::new(&*self.0.borrow_and_update())
+        self.0.borrow_and_update().clone()
     }
 
     pub(crate) async fn changed(&mut self) -> Result<(), RaftStopped> {
@@ -370,7 +394,7 @@ impl<P: Platform> SoftStateWatch<P> {
     }
 
     pub(crate) async fn wait_until(&mut self, check: impl Fn(&SoftState) -> bool + Send) -> Result<(), RaftStopped> {
-        self.0.wait_until(move |metrics| check(&SoftState::new(metrics))).await.map(drop).map_err(|_| RaftStopped)
+        self.0.wait_until(check).await.map(drop).map_err(|_| RaftStopped)
     }
 
     /// Waits until consensus has stopped.

@@ -3,6 +3,9 @@
 //! openraft's append timeout is the heartbeat interval, which is too short for a response that waits for a sync. Append
 //! streams use [`append_idle_ms`](crate::transport::TransportConfig::append_idle_ms) instead. Votes, heartbeats and
 //! leadership transfers keep openraft's timeouts.
+//!
+//! openraft cancels no RPC: it polls each call, and each stream that it has closed, to its end. So every call here has
+//! a timeout, and a stream ends after its first error.
 
 use std::io;
 use std::sync::Arc;
@@ -10,6 +13,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_channel::oneshot;
 use futures_util::stream::{empty, unfold};
 use futures_util::{FutureExt, Stream, StreamExt};
 use openraft::StorageError;
@@ -17,8 +21,8 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{ErrorSource, NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{Backoff, RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
-    TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft_rt::{AsyncRuntime, Select2};
 use quorate_core::process::Promises;
@@ -101,7 +105,7 @@ pub(crate) struct RaftClient<P: Platform> {
 
 type RpcError<P> = RPCError<TypesOf<P>>;
 type VoteResult<P> = Result<VoteResponse<TypesOf<P>>, RpcError<P>>;
-type AppendResult<R> = Result<StreamAppendResult<Types<R>>, RPCError<Types<R>>>;
+type AppendRpcResult<R> = Result<AppendResult<Types<R>>, RPCError<Types<R>>>;
 
 impl<P: Platform> RaftClient<P> {
     /// Converts an error. openraft treats every outcome as unknown, so the kind only affects its retry delay.
@@ -134,10 +138,13 @@ impl<P: Platform> RaftClient<P> {
         let request = WireVoteRequest {
             vote: vote_from(&rpc.vote),
             last_log_id: rpc.last_log_id.as_ref().map(log_id_from),
-            leadership_transfer: rpc.leadership_transfer,
+            leadership_transfer: rpc.leadership_transfer_from.is_some(),
         };
-        let request = if pre { Request::PreVote(request) } else { Request::Vote(request) };
-        let Response::Vote(response) = self.call(request, RPCTypes::Vote, option.hard_ttl()).await? else {
+        let (request, action) = match pre {
+            true => (Request::PreVote(request), RPCTypes::PreVote),
+            false => (Request::Vote(request), RPCTypes::Vote),
+        };
+        let Response::Vote(response) = self.call(request, action, option.hard_ttl()).await? else {
             return Err(unexpected());
         };
         if response.granted && !pre {
@@ -166,11 +173,11 @@ fn read_snapshot<R: AsyncRuntime>(e: io::Error) -> StorageError<Types<R>> {
     StorageError::read_snapshot(None, <Types<R> as openraft::RaftTypeConfig>::ErrorSource::from_error(&e))
 }
 
-fn append_result<R: AsyncRuntime>(response: AppendResponse) -> AppendResult<R> {
+fn append_result<R: AsyncRuntime>(response: AppendResponse) -> AppendRpcResult<R> {
     match response {
         AppendResponse::Success(matching) => Ok(Ok(matching.map(log_id_to))),
-        AppendResponse::Conflict(id) => Ok(Err(StreamAppendError::Conflict(log_id_to(id)))),
-        AppendResponse::HigherVote(vote) => Ok(Err(StreamAppendError::HigherVote(vote_to(&vote)))),
+        AppendResponse::Conflict(id) => Ok(Err(AppendError::Conflict { log_id: log_id_to(id), hint: None })),
+        AppendResponse::HigherVote(vote) => Ok(Err(AppendError::HigherVote(vote_to(&vote)))),
         AppendResponse::DiskFull => Err(disk_full()),
     }
 }
@@ -184,6 +191,21 @@ fn too_slow<R: AsyncRuntime>() -> RPCError<Types<R>> {
     RPCError::Network(NetworkError::from_string("the log must purge what this follower needs: it gets a snapshot"))
 }
 
+/// Passes on `results` until `ended` completes. Then drops them, and ends with one error.
+fn until_ended<R: AsyncRuntime>(
+    results: BoxStream<'_, AppendRpcResult<R>>,
+    ended: oneshot::Receiver<()>,
+) -> BoxStream<'_, AppendRpcResult<R>> {
+    let results = unfold(Some((results, ended)), |open| async move {
+        let (mut results, mut ended) = open?;
+        match R::select2(&mut ended, results.next()).await {
+            Select2::First(_) => Some((Err(too_slow()), None)),
+            Select2::Second(result) => Some((result?, Some((results, ended)))),
+        }
+    });
+    results.boxed()
+}
+
 impl<P: Platform> RaftNetworkV2<Types<P::Runtime>> for RaftClient<P> {
     type SnapshotData = SnapshotData;
 
@@ -191,7 +213,7 @@ impl<P: Platform> RaftNetworkV2<Types<P::Runtime>> for RaftClient<P> {
         &mut self,
         rpc: AppendEntriesRequest<Types<P::Runtime>>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types<P::Runtime>>, RpcError<P>> {
+    ) -> AppendRpcResult<P::Runtime> {
         let request = append_from(&rpc);
         let (prev, last, term) = (request.prev, request.last(), request.vote.term);
         let response = self.call(Request::Append(request), RPCTypes::AppendEntries, option.hard_ttl()).await?;
@@ -201,20 +223,14 @@ impl<P: Platform> RaftNetworkV2<Types<P::Runtime>> for RaftClient<P> {
         if let AppendResponse::Success(matching) = response {
             self.record_promise(term, matching);
         }
-        Ok(match response {
-            AppendResponse::Success(matching) if matching == last => AppendEntriesResponse::Success,
-            AppendResponse::Success(matching) => AppendEntriesResponse::PartialSuccess(matching.map(log_id_to)),
-            AppendResponse::Conflict(_) => AppendEntriesResponse::Conflict,
-            AppendResponse::HigherVote(vote) => AppendEntriesResponse::HigherVote(vote_to(&vote)),
-            AppendResponse::DiskFull => return Err(disk_full()),
-        })
+        append_result(response)
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         mut input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, AppendResult<P::Runtime>>, RpcError<P>>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, AppendRpcResult<P::Runtime>>, RpcError<P>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types<P::Runtime>>> + Send + Unpin + 'static,
     {
@@ -225,8 +241,7 @@ impl<P: Platform> RaftNetworkV2<Types<P::Runtime>> for RaftClient<P> {
             let config = self.peers.config();
             let dial = Duration::from_millis(config.connect_ms + config.handshake_ms);
             let idle = Duration::from_millis(config.append_idle_ms);
-            // openraft backs off inside its request stream. Poll it before anything can fail, or an unreachable peer is
-            // retried without a pause.
+            // A leader without a quorum holds its first request back, and must not dial meanwhile.
             let Some(first) = input.next().await else { return Ok(empty().boxed()) };
             // All requests of a stream have the same term.
             let term = first.vote.leader_id.term;
@@ -248,14 +263,7 @@ impl<P: Platform> RaftNetworkV2<Types<P::Runtime>> for RaftClient<P> {
                 }
                 Err(e) => Err(this.error(&e, RPCTypes::AppendEntries, idle)),
             });
-            let results = unfold((results.boxed(), ended), |(mut results, mut ended)| async move {
-                let result = match P::Runtime::select2(&mut ended, results.next()).await {
-                    Select2::First(_) => Err(too_slow()),
-                    Select2::Second(result) => result?,
-                };
-                Some((result, (results, ended)))
-            });
-            Ok(results.boxed())
+            Ok(until_ended::<P::Runtime>(results.boxed(), ended))
         })
     }
 
@@ -409,4 +417,21 @@ enum SnapshotSendError {
     Network(#[from] CallError),
     #[error(transparent)]
     Read(#[from] io::Error),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tokio::TokioRuntime;
+
+    /// openraft reads a closed stream to its end, without a pause.
+    #[test]
+    fn ended_stream_yields_one_error_and_ends() {
+        let (end, ended) = oneshot::channel();
+        let mut results = until_ended::<TokioRuntime>(futures_util::stream::pending().boxed(), ended);
+        assert!(results.next().now_or_never().is_none());
+        drop(end);
+        assert!(matches!(results.next().now_or_never(), Some(Some(Err(_)))));
+        assert!(matches!(results.next().now_or_never(), Some(None)));
+    }
 }

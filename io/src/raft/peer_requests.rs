@@ -6,7 +6,7 @@ use std::future::ready;
 
 use futures_util::stream::{BoxStream, StreamExt};
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderError, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderRequest,
     VoteRequest as RaftVoteRequest,
 };
 use quorate_core::Vote;
@@ -23,10 +23,14 @@ use crate::snapshot::SnapshotData;
 impl<P: Platform> Consensus<P> {
     /// Handles a vote or pre-vote request.
     pub(crate) async fn vote(&self, request: VoteRequest, pre: bool) -> Result<VoteResponse, WriteError> {
+        // openraft overrides a lease only for a transfer by the leader that holds it. The request does not name that
+        // leader, but its term does: a successor campaigns in the next one.
+        let own = self.soft_state().vote;
+        let is_successor = request.leadership_transfer && own.term.checked_add(1) == Some(request.vote.term);
         let request = RaftVoteRequest {
             vote: vote_to(&request.vote),
             last_log_id: request.last_log_id.map(log_id_to),
-            leadership_transfer: request.leadership_transfer,
+            leadership_transfer_from: is_successor.then(|| vote_to(&own)),
         };
         let response = if pre { self.raft().pre_vote(request).await } else { self.raft().vote(request).await };
         let response = response.map_err(stopped_error)?;
@@ -39,13 +43,8 @@ impl<P: Platform> Consensus<P> {
 
     /// Handles an append or a heartbeat.
     pub(crate) async fn append(&self, request: AppendRequest) -> Result<AppendResponse, WriteError> {
-        let (prev, last) = (request.prev, request.last());
         let request = append_to(request).map_err(|why| WriteError::NotApplied(Reason::Invalid(why)))?;
-        let response = self.raft().append_entries(request).await.map_err(stopped_error)?;
-        if response.is_conflict() && prev.is_none() {
-            return Err(stopped_error("conflict before the first entry"));
-        }
-        Ok(append_response(response.into_stream_result(prev.map(log_id_to), last.map(log_id_to))))
+        self.raft().append_entries(request).await.map(append_response).map_err(stopped_error)
     }
 
     /// Handles a stream of appends. An invalid request ends the stream.
@@ -104,10 +103,11 @@ fn append_to<R: AsyncRuntime>(request: AppendRequest) -> Result<AppendEntriesReq
     })
 }
 
-fn append_response<R: AsyncRuntime>(result: StreamAppendResult<Types<R>>) -> AppendResponse {
+fn append_response<R: AsyncRuntime>(result: AppendResult<Types<R>>) -> AppendResponse {
     match result {
         Ok(matching) => AppendResponse::Success(matching.as_ref().map(log_id_from)),
-        Err(StreamAppendError::Conflict(id)) => AppendResponse::Conflict(log_id_from(&id)),
-        Err(StreamAppendError::HigherVote(vote)) => AppendResponse::HigherVote(vote_from(&vote)),
+        // The wire format has no field for the hint, so the leader searches for the last common entry.
+        Err(AppendError::Conflict { log_id, hint: _ }) => AppendResponse::Conflict(log_id_from(&log_id)),
+        Err(AppendError::HigherVote(vote)) => AppendResponse::HigherVote(vote_from(&vote)),
     }
 }

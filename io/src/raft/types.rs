@@ -29,7 +29,7 @@ impl fmt::Debug for ApplyResponse {
     }
 }
 
-/// openraft's node type. Shared, because openraft clones it at every tick and leader change.
+/// openraft's node type. Shared, because openraft clones it with every membership.
 pub type SharedMember = Arc<Member>;
 
 /// openraft's type configuration over a runtime.
@@ -76,7 +76,9 @@ impl<R: AsyncRuntime> openraft::RaftTypeConfig for Types<R> {
     type Term = u64;
     type LeaderId = openraft::impls::leader_id_std::LeaderId<u64, NodeId>;
     type Vote = openraft::Vote<Self::LeaderId>;
-    type Payload = openraft::EntryPayload<Command, NodeId, SharedMember>;
+    type Membership = raft::Membership;
+    type MembershipEdit = openraft::ChangeMembers<NodeId, SharedMember>;
+    type Payload = raft::Payload;
     type Entry = openraft::Entry<CommittedLeaderId<u64>, Self::Payload>;
     type AsyncRuntime = R;
     type Responder<T: OptionalSend + 'static> = openraft::impls::OneshotResponder<Self, T>;
@@ -95,13 +97,13 @@ pub mod raft {
     /// A membership configuration.
     pub type Membership = openraft::Membership<NodeId, SharedMember>;
     /// A membership configuration and the id of its entry.
-    pub type StoredMembership = openraft::StoredMembership<CommittedLeaderId<u64>, NodeId, SharedMember>;
+    pub type StoredMembership = openraft::StoredMembership<CommittedLeaderId<u64>, Membership>;
     /// The payload of an entry.
-    pub type Payload = openraft::EntryPayload<Command, NodeId, SharedMember>;
+    pub type Payload = openraft::EntryPayload<Command, Membership>;
     /// A log entry.
     pub type Entry = openraft::Entry<CommittedLeaderId<u64>, Payload>;
     /// The position and membership that a snapshot covers.
-    pub type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId<u64>, NodeId, SharedMember>;
+    pub type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId<u64>, Membership>;
 }
 
 /// Converts from openraft's type.

@@ -54,8 +54,7 @@ impl<P: Platform> LeaderState<P> {
     }
 
     /// Retries the transfer to `next`, which may still lack an entry, until this node no longer leads. If `next` does
-    /// not take over, consensus sends no more heartbeats (its transfer ends only with another leader), and the cluster
-    /// holds an election.
+    /// not take over, this leader accepts no more writes, and the cluster holds an election, in which it campaigns too.
     pub(crate) async fn transfer_to(&self, next: NodeId, timeout: Duration) {
         let (consensus, own) = (&self.ctx.consensus, self.ctx.node_id());
         tracing::info!("handing leadership over to {}", self.ctx.display_name(next));

@@ -21,10 +21,10 @@ use openraft::vote::leader_id_std::CommittedLeaderId;
 use openraft_rt::OptionalSend;
 use quorate_core::disk::Disk;
 use quorate_core::snapshot::Manifest;
-use quorate_core::{Digest, FEATURE_LEVEL, LogId, NodeId, StateMachine};
+use quorate_core::{Digest, FEATURE_LEVEL, LogId, StateMachine};
 
 use super::log_store::LogStore;
-use super::types::{SharedMember, Types, log_id_from, log_id_to, raft, stored_membership_from, stored_membership_to};
+use super::types::{Types, log_id_from, log_id_to, raft, stored_membership_from, stored_membership_to};
 use crate::jobs::{Jobs, Priority, lock};
 use crate::local_writes::LocalWrites;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform, SenderOf, Watch, WatchOf, WatchSender};
@@ -52,7 +52,7 @@ pub type PressureWatch<P> = <WatchOf<P> as Watch>::Receiver<bool>;
 pub(crate) type AppliedWatch<P> = <WatchOf<P> as Watch>::Receiver<Option<LogId>>;
 
 /// openraft's snapshot type.
-pub type Snapshot = openraft::storage::Snapshot<CommittedLeaderId<u64>, NodeId, SharedMember, SnapshotData>;
+pub type Snapshot = openraft::storage::Snapshot<CommittedLeaderId<u64>, raft::Membership, SnapshotData>;
 
 /// Where a store keeps its base.
 #[derive(Debug)]

@@ -153,6 +153,14 @@ impl openraft_rt::Instant for SimInstant {
     fn now() -> Self {
         Self(local_at(global_now()))
     }
+
+    fn checked_add(&self, duration: Duration) -> Option<Self> {
+        self.0.checked_add(duration.as_nanos().try_into().ok()?).map(Self)
+    }
+
+    fn checked_sub(&self, duration: Duration) -> Option<Self> {
+        self.0.checked_sub(duration.as_nanos().try_into().ok()?).map(Self)
+    }
 }
 
 impl Add<Duration> for SimInstant {
