@@ -24,6 +24,7 @@ impl Nemesis<'_> {
             | FaultEnd::Unclog(_)
             | FaultEnd::UnclogNode(_)
             | FaultEnd::Latency
+            | FaultEnd::LookUps
             | FaultEnd::LinkSpeed(_) => true,
             FaultEnd::Connect(..) | FaultEnd::Strand(..) | FaultEnd::Deliver(_) => true,
             // A disk that has reached a crash point crashes now.
