@@ -32,10 +32,16 @@ const OS_BINDING: &[&str] = &["io/src/tokio"];
 
 /// Where the real clock may be read: the OS binding, and the sweep with its progress line, which is outside any run.
 const CLOCK: &[&str] = &["io/src/tokio", "sim/src/sweep"];
-/// Where `static` is allowed: the OS binding, a run's clock and meter (each run has its own thread), and the allocator
-/// of the simulator's binaries.
-const STATICS: &[&str] =
-    &["io/src/tokio", "sim/engine/src/platform/clock.rs", "sim/engine/src/platform/meter.rs", "sim/src/allocator.rs"];
+/// Where `static` is allowed: the OS binding, a run's clocks, timers and meter (each run has its own thread), and the
+/// allocator of the simulator's binaries.
+const STATICS: &[&str] = &[
+    "io/src/tokio",
+    "sim/engine/src/platform/clock.rs",
+    "sim/engine/src/platform/meter.rs",
+    "sim/engine/src/platform/time.rs",
+    "sim/engine/src/platform/timers.rs",
+    "sim/src/allocator.rs",
+];
 
 /// `max_width` in `rustfmt.toml`.
 const COLUMNS_MAX: usize = 120;

@@ -1,32 +1,19 @@
-//! Time: the run's one global clock, the machines' local clocks, and timers.
+//! The machines' local clocks, and sleeping on them.
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::RefCell;
 use std::fmt;
 use std::future::Future;
 use std::ops::{Add, AddAssign, Sub, SubAssign};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
-use std::task::{Context, Poll, Wake, Waker};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use madsim::task::NodeId;
-use madsim::time::TimeHandle;
 
-/// Nanoseconds since the start of the run; 0 outside of one (destructors that run after it).
-pub fn global_now() -> u64 {
-    with_time(|time| nanos(time.elapsed())).unwrap_or(0)
-}
-
-/// Reads the clock of the run that this thread belongs to, if there is one.
-fn with_time<T>(read: impl Fn(&TimeHandle) -> T) -> Option<T> {
-    let own = CLOCK.try_with(|clock| clock.get().map(&read));
-    own.ok().flatten().or_else(|| TimeHandle::try_current().as_ref().map(read))
-}
+use super::time::{NEVER, global_now, nanos};
+use super::timers::{self, Timer};
 
 thread_local! {
-    /// The clock of this thread's only run. Cached, since getting it from madsim takes longer than most polls.
-    static CLOCK: OnceCell<TimeHandle> = const { OnceCell::new() };
-
     /// The skewed clocks. They are few, so a linear search is cheap.
     static LOCAL: RefCell<Vec<LocalClock>> = const { RefCell::new(Vec::new()) };
 }
@@ -42,10 +29,6 @@ struct LocalClock {
     /// The local time at the reference point.
     since_local: i64,
     drift_ppm: i64,
-    /// The tasks that sleep on this clock. A change wakes them to recompute their deadlines.
-    sleepers: Vec<Weak<TimerWaker>>,
-    /// At this length, dropped sleepers are pruned from the list.
-    sleepers_max: usize,
 }
 
 impl LocalClock {
@@ -67,37 +50,30 @@ impl LocalClock {
         let rate = u128::from((1_000_000 + self.drift_ppm).unsigned_abs());
         self.since_global.saturating_add((ahead.unsigned_abs() * 1_000_000).div_ceil(rate) as u64)
     }
-
-    fn remember(&mut self, sleeper: &Arc<TimerWaker>) {
-        if self.sleepers.len() >= self.sleepers_max {
-            self.sleepers.retain(|sleeper| sleeper.strong_count() > 0);
-            self.sleepers_max = 64.max(2 * self.sleepers.len());
-        }
-        self.sleepers.push(Arc::downgrade(sleeper));
-    }
 }
 
-/// Changes a machine's clock from now on, and wakes the tasks that sleep on it.
+/// Changes a machine's clock from now on, and wakes the sleeping tasks.
 pub(super) fn change_clock(node: NodeId, drift_ppm: Option<i64>, step: Duration) {
     let now = global_now();
-    let sleepers = LOCAL.with_borrow_mut(|clocks| {
+    let has_changed = LOCAL.with_borrow_mut(|clocks| {
         let at = clocks.iter().position(|clock| clock.node == node).unwrap_or_else(|| {
             let since_local = now as i64;
-            let (sleepers, sleepers_max) = (Vec::new(), 64);
-            clocks.push(LocalClock { node, since_global: now, since_local, drift_ppm: 0, sleepers, sleepers_max });
+            clocks.push(LocalClock { node, since_global: now, since_local, drift_ppm: 0 });
             clocks.len() - 1
         });
         let clock = &mut clocks[at];
         let drift_ppm = drift_ppm.map_or(clock.drift_ppm, |ppm| ppm.clamp(-DRIFT_PPM_MAX, DRIFT_PPM_MAX));
         if drift_ppm == clock.drift_ppm && step.is_zero() {
-            return Vec::new();
+            return false;
         }
         clock.since_local = clock.local(now).saturating_add_unsigned(nanos(step));
         clock.since_global = now;
         clock.drift_ppm = drift_ppm;
-        std::mem::take(&mut clock.sleepers)
+        true
     });
-    sleepers.iter().filter_map(Weak::upgrade).for_each(|sleeper| sleeper.notify());
+    if has_changed {
+        timers::wake_all();
+    }
 }
 
 /// Called when the run is over: destructors that run later belong to no machine.
@@ -106,27 +82,15 @@ pub(super) fn forget_clocks() {
 }
 
 /// Passes the clock of the machine that the current task runs on; `None` if that clock is exact.
-fn with_clock<T>(read: impl FnOnce(Option<&mut LocalClock>) -> T) -> T {
-    LOCAL.with_borrow_mut(|clocks| {
+fn with_clock<T>(read: impl FnOnce(Option<&LocalClock>) -> T) -> T {
+    LOCAL.with_borrow(|clocks| {
         // Destructors that run because of a panic belong to no task, and must not panic themselves.
         if clocks.is_empty() || std::thread::panicking() {
             return read(None);
         }
         let node = madsim::plugin::node();
-        read(clocks.iter_mut().find(|clock| clock.node == node))
+        read(clocks.iter().find(|clock| clock.node == node))
     })
-}
-
-/// Binds this thread's time to its current run.
-pub(super) fn bind_clock() {
-    CLOCK.with(|clock| _ = clock.set(TimeHandle::current()));
-}
-
-/// The nanoseconds in a duration, at most `i64::MAX` (292 years).
-pub(crate) fn nanos(duration: Duration) -> u64 {
-    // 64-bit arithmetic, since this is the hottest function.
-    let whole = duration.as_secs().saturating_mul(1_000_000_000);
-    whole.saturating_add(duration.subsec_nanos().into()).min(i64::MAX as u64)
 }
 
 /// The clock of the machine that the current task runs on, at a global time.
@@ -196,98 +160,6 @@ impl SubAssign<Duration> for SimInstant {
     }
 }
 
-/// A timer later than this is not set: no run lasts that long.
-const NEVER: u64 = 30 * 365 * 86_400 * 1_000_000_000;
-
-/// A waker that timers can fire. madsim's timers cannot be cancelled, so they hold this instead of the task's waker. A
-/// cancelled one costs a heap entry until its time, and wakes no task.
-#[derive(Debug, Default)]
-pub(crate) struct TimerWaker(Mutex<TimerState>);
-
-#[derive(Debug, Default)]
-struct TimerState {
-    waker: Option<Waker>,
-    /// The earliest timer that is set and has not fired.
-    at: Option<u64>,
-}
-
-impl TimerWaker {
-    fn lock(&self) -> std::sync::MutexGuard<'_, TimerState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Sets the task to wake.
-    pub(crate) fn set(&self, waker: &Waker) {
-        let mut state = self.lock();
-        match &mut state.waker {
-            Some(old) if old.will_wake(waker) => {}
-            slot => {
-                let old = slot.replace(waker.clone());
-                drop(state);
-                drop(old);
-            }
-        }
-    }
-
-    /// Forgets the waiting task.
-    pub(crate) fn cancel(&self) {
-        let old = self.lock().waker.take();
-        drop(old);
-    }
-
-    /// Wakes the waiting task now.
-    pub(crate) fn notify(&self) {
-        let waker = self.lock().waker.take();
-        if let Some(waker) = waker {
-            waker.wake();
-        }
-    }
-
-    /// Fires at a global time, unless an earlier timer is set: a task that is woken too early finds nothing due, and
-    /// arms the timer again.
-    pub(crate) fn arm(self: &Arc<Self>, at: u64) {
-        with_time(|time| self.arm_by(time, at));
-    }
-
-    fn arm_by(self: &Arc<Self>, time: &TimeHandle, at: u64) {
-        let now = nanos(time.elapsed());
-        if at.saturating_sub(now) > NEVER {
-            return;
-        }
-        {
-            let mut state = self.lock();
-            if state.at.is_some_and(|set| set <= at) {
-                return;
-            }
-            state.at = Some(at);
-        }
-        // madsim's only timer is its sleep, which rounds up to a millisecond unless it is reset.
-        let mut sleep = time.sleep(Duration::ZERO);
-        Pin::new(&mut sleep).reset(time.now_instant() + Duration::from_nanos(at.saturating_sub(now)));
-        let waker = Waker::from(self.clone());
-        if Pin::new(&mut sleep).poll(&mut Context::from_waker(&waker)).is_ready() {
-            self.fire();
-        }
-    }
-
-    fn fire(&self) {
-        let waker = {
-            let mut state = self.lock();
-            state.at = None;
-            state.waker.take()
-        };
-        if let Some(waker) = waker {
-            waker.wake();
-        }
-    }
-}
-
-impl Wake for TimerWaker {
-    fn wake(self: Arc<Self>) {
-        self.fire();
-    }
-}
-
 #[derive(Clone, Copy, Debug)]
 enum SleepDeadline {
     Global(u64),
@@ -299,7 +171,7 @@ enum SleepDeadline {
 #[derive(Debug)]
 pub struct Sleep {
     deadline: SleepDeadline,
-    timer: Option<Arc<TimerWaker>>,
+    timer: Option<Timer>,
 }
 
 impl Sleep {
@@ -331,22 +203,10 @@ impl Future for Sleep {
         if global_now() >= due {
             return Poll::Ready(());
         }
-        let by_local = matches!(self.deadline, SleepDeadline::Local(_)) && self.timer.is_none();
-        let timer = self.timer.get_or_insert_default();
-        if by_local {
-            with_clock(|clock| clock.into_iter().for_each(|clock| clock.remember(timer)));
+        if !self.timer.as_ref().is_some_and(|timer| timer.will_wake(due, cx.waker())) {
+            self.timer = Some(Timer::new(due, cx.waker()));
         }
-        timer.set(cx.waker());
-        timer.arm(due);
         Poll::Pending
-    }
-}
-
-impl Drop for Sleep {
-    fn drop(&mut self) {
-        if let Some(timer) = &self.timer {
-            timer.cancel();
-        }
     }
 }
 
@@ -356,7 +216,7 @@ mod tests {
 
     fn clock(drift_ppm: i64) -> LocalClock {
         let node = madsim::runtime::Runtime::new().create_node().build().id();
-        LocalClock { node, since_global: 7, since_local: 1_000_003, drift_ppm, sleepers: vec![], sleepers_max: 64 }
+        LocalClock { node, since_global: 7, since_local: 1_000_003, drift_ppm }
     }
 
     #[test]

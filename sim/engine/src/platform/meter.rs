@@ -11,7 +11,7 @@ use bytes::Bytes;
 use quorate_check::history::Violation;
 use quorate_core::Work;
 
-use super::clock::{global_now, nanos};
+use super::time::{global_now, nanos};
 use crate::cost::Costs;
 
 thread_local! {

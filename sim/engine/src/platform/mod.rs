@@ -22,6 +22,8 @@ pub(crate) mod meter;
 mod net;
 mod runtime;
 mod threads;
+mod time;
+mod timers;
 
 use std::fmt;
 use std::pin::Pin;
@@ -41,7 +43,7 @@ use threads::OnThread;
 
 pub use channels::{SimMpsc, SimMpscReceiver, SimMpscSender, SimMpscWeakSender, SimMutex, SimMutexGuard};
 pub use channels::{SimOneshot, SimOneshotSender};
-pub use clock::{DRIFT_PPM_MAX, SimInstant, Sleep, global_now};
+pub use clock::{DRIFT_PPM_MAX, SimInstant, Sleep};
 pub use disk::{
     CRASH_POINTS, CorruptBytes, Corruption, CrashPoint, DiskCounters, DiskFailure, DiskProfile, Drive, FileClass,
     OperationKind,
@@ -51,6 +53,7 @@ pub use net::{
     LinkProfile, LookUps, NetCounters, Network, SimListener, SimNet, SimReadHalf, SimWriteHalf, StalledConnections,
 };
 pub use runtime::{Elapsed, SimRng, SimRuntime, Timeout, run};
+pub use time::global_now;
 
 #[doc(hidden)]
 #[deprecated]
@@ -316,8 +319,7 @@ impl Machine {
     }
 
     /// Sets the clock's drift in parts per million, at most [`DRIFT_PPM_MAX`]; negative for a slow clock. New processes
-    /// keep the same clock. It is exact until the first call of this or [`Machine::step_clock`], and that call does not
-    /// wake tasks that are already sleeping: make it before the first boot.
+    /// keep the same clock. It is exact until the first call of this or [`Machine::step_clock`].
     pub fn set_clock_drift(&self, ppm: i64) {
         clock::change_clock(self.process().handle.id(), Some(ppm), Duration::ZERO);
     }

@@ -14,9 +14,11 @@ use openraft_rt::{AsyncRuntime, OptionalSend};
 use quorate::inside::watch::OrderedWatch;
 
 use super::channels::{SimMpsc, SimMutex, SimOneshot};
-use super::clock::{SimInstant, Sleep, bind_clock, forget_clocks};
+use super::clock::{SimInstant, Sleep, forget_clocks};
 use super::meter;
 use super::threads::{self, OnThread};
+use super::time::bind_clock;
+use super::timers::with_timers;
 
 /// Tasks, time, channels and randomness of a simulated run. The associated functions act on the run of the current
 /// thread. A value of this type is its own run, for the conformance suite.
@@ -40,7 +42,7 @@ where
     let body = move || {
         Runtime::with_seed_and_config(seed, madsim::Config::default()).block_on(async move {
             bind_clock();
-            let value = main().await;
+            let value = with_timers(main()).await;
             meter::stop();
             forget_clocks();
             value
@@ -165,7 +167,7 @@ impl AsyncRuntime for SimRuntime {
     where
         F: Future<Output = T>,
     {
-        self.0.block_on(future)
+        self.0.block_on(with_timers(future))
     }
 
     /// Runs inline, when first polled: a separate thread would not be deterministic. In a metered run the result is

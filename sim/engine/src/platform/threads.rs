@@ -8,8 +8,9 @@ use std::task::{Context, Poll, ready};
 use quorate_check::history::Violation;
 use quorate_core::Work;
 
-use super::clock::{Sleep, global_now};
+use super::clock::Sleep;
 use super::meter::{self, MeteredStep, RequestMemory, SimThread};
+use super::time::global_now;
 use crate::cost::{format_work, group_digits};
 use crate::property::{CONSENSUS_POLL_IS_BOUNDED, HOST_POLL_IS_BOUNDED, REQUEST_MEMORY_IS_BOUNDED};
 

@@ -32,8 +32,9 @@ use self::image::FileChange;
 pub use self::points::{CRASH_POINTS, CrashPoint, FileClass, OperationKind};
 pub use self::state::{DiskFailure, Snapshot, Trap, TrapKind};
 use self::state::{DiskState, Inode};
-use super::clock::{Sleep, global_now, nanos};
+use super::clock::Sleep;
 use super::threads;
+use super::time::{global_now, nanos};
 use crate::trace::Trace;
 
 /// How often a worker whose disk is slow checks whether the disk has become faster.

@@ -37,7 +37,8 @@ use quorate::inside::net::{Listener, Net, ReadHalf, WriteHalf};
 
 pub use self::dns::LookUps;
 use self::state::NetState;
-use super::clock::{Sleep, TimerWaker, global_now};
+use super::clock::Sleep;
+use super::time::{TimerWaker, global_now};
 use crate::trace::Trace;
 
 /// The properties of one direction between two machines.

@@ -1,6 +1,7 @@
 //! The simulated runtime.
 
-use std::future::pending;
+use std::future::{pending, poll_fn};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -37,6 +38,24 @@ fn a_sleep_keeps_its_time_when_polled_early_and_moved_between_tasks() {
         SimRuntime::spawn(sleep).await.unwrap();
         let elapsed = start.elapsed();
         assert!(elapsed >= Duration::from_millis(5) && elapsed < Duration::from_millis(6), "{elapsed:?}");
+    });
+}
+
+#[test]
+fn cancelled_timer_wakes_no_task_and_delays_no_other_timer() {
+    run(1, || async {
+        let (start, mut polls) = (SimInstant::now(), 0);
+        let mut cancelled = Some(SimRuntime::sleep(Duration::from_millis(1)));
+        let mut kept = SimRuntime::sleep(Duration::from_millis(5));
+        poll_fn(|cx| {
+            polls += 1;
+            if let Some(mut sleep) = cancelled.take() {
+                assert!(Pin::new(&mut sleep).poll(cx).is_pending());
+            }
+            Pin::new(&mut kept).poll(cx)
+        })
+        .await;
+        assert_eq!((polls, start.elapsed().as_millis()), (2, 5));
     });
 }
 

@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use super::super::clock::{TimerWaker, global_now};
+use super::super::time::{TimerWaker, global_now};
 use super::dns::{BLACKHOLE, NameService};
 use super::{LinkProfile, NetCounters};
 use crate::SplitMix;
