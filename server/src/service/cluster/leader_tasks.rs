@@ -12,11 +12,19 @@ use quorate_kv::auth::AuthCommand;
 
 use crate::service::{MemberTable, Result, Store};
 
+/// The shortest pause between two rounds of maintenance.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// As in etcd.
 const COMPACTION_INTERVAL: Duration = Duration::from_secs(300);
 /// A new leader loses the time that no command has recorded, so each election can extend a token by this much.
 const CLOCK_TICK_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The reserved member slots that a round of maintenance found.
+struct OpenSlots {
+    reserved: usize,
+    /// Why reachable nodes were not admitted.
+    errors: BTreeSet<String>,
+}
 
 impl<P: Platform> Store<P> {
     /// Runs until the node stops.
@@ -27,28 +35,40 @@ impl<P: Platform> Store<P> {
 
     async fn run_maintenance(&self) {
         let (mut logged, mut last_tick) = (BTreeSet::new(), Moment::<P>::now());
+        let mut applied = self.node.applied();
         loop {
             P::Runtime::sleep(POLL_INTERVAL).await;
             if let Ok(view) = self.node.read(Consistency::Stale).await {
                 // Refreshes the hint whether authentication is enabled.
                 drop(self.permissions(&view));
             }
+            let mut pause = CLOCK_TICK_INTERVAL;
             if self.node.leadership().current().is_local {
-                // Failures are retried in the next round.
-                let errors = self.fill_slots().await.unwrap_or_default();
+                let slots = self.fill_slots().await;
+                let is_settled = slots.as_ref().is_ok_and(|slots| slots.reserved == 0);
+                let errors = slots.map(|slots| slots.errors).unwrap_or_default();
                 errors.difference(&logged).for_each(|warning| tracing::warn!("{warning}"));
                 logged = errors;
-                drop(self.count_usage(Consistency::Stale).await);
-                if self.auth_enabled_hint() && last_tick.elapsed() >= CLOCK_TICK_INTERVAL {
-                    last_tick = Instant::now();
-                    drop(self.write(AuthCommand::Nothing(()).into_command()).await);
+                let is_counted = self.count_usage(Consistency::Stale).await.is_ok();
+                if self.auth_enabled_hint() {
+                    if last_tick.elapsed() >= CLOCK_TICK_INTERVAL {
+                        last_tick = Instant::now();
+                        drop(self.write(AuthCommand::Nothing(()).into_command()).await);
+                    }
+                    pause = pause.saturating_sub(last_tick.elapsed() + POLL_INTERVAL);
+                }
+                if !is_settled || !is_counted {
+                    // A failure is retried, and a reserved slot's node may start at any time.
+                    continue;
                 }
             }
+            // All other work follows from an applied entry, even a new leader's.
+            let _ = P::Runtime::timeout(pause, applied.changed()).await;
         }
     }
 
-    /// Returns why reachable nodes were not admitted.
-    async fn fill_slots(&self) -> Result<BTreeSet<String>> {
+    /// Admits the nodes of reserved slots, and removes those whose slots are gone.
+    async fn fill_slots(&self) -> Result<OpenSlots> {
         // Not `Store::view`: a store that gets only REST requests keeps no history.
         let view = self.node.read(Consistency::Stale).await?;
         if self.options.initial.is_some() && !self.load_identity(&view)? {
@@ -71,7 +91,8 @@ impl<P: Platform> Store<P> {
             let error = self.admit_node(slot).await.err()?;
             Some(format!("member {:x} is reserved, and its node cannot be added yet: {error}", slot.id))
         });
-        Ok(join_all(tries).await.into_iter().flatten().collect())
+        let errors = join_all(tries).await;
+        Ok(OpenSlots { reserved: errors.len(), errors: errors.into_iter().flatten().collect() })
     }
 
     async fn run_compactor(&self) {
