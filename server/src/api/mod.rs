@@ -51,5 +51,6 @@ pub(crate) fn router<P: Platform>(store: Store<P>, limits: Limits) -> Router {
     store.register_diagnostics();
     store.register_health();
     let etcd = etcd::routes(store.clone()).method_not_allowed_fallback(rest::method_not_allowed);
-    rest::routes(store, limits).merge(etcd)
+    // Merging inserts each route again, and REST has far fewer.
+    etcd.merge(rest::routes(store, limits))
 }

@@ -1,7 +1,7 @@
 //! Checks that a log stays within its size limit, even if a follower still needs its entries.
 
 use openraft::async_runtime::watch::WatchReceiver;
-use quorate::Node;
+use quorate::{CompactionConfig, Node};
 use quorate_check::history::Violation;
 
 use crate::monitor::RunMonitor;
@@ -29,7 +29,9 @@ impl LogLengthCheck {
             return;
         }
         self.checked_ns = now;
-        if !self.has_reported_slow && !node.cluster().too_slow.is_empty() {
+        // No run fills a log of the default size, and the cluster's status is costly.
+        let may_overflow = bytes_max < CompactionConfig::default().log_bytes_max;
+        if may_overflow && !self.has_reported_slow && !node.cluster().too_slow.is_empty() {
             self.has_reported_slow = true;
             monitor.reached("nodes that knew of a follower that could not keep up");
         }
