@@ -27,6 +27,7 @@ mod daemon;
 mod http;
 mod observability;
 mod service;
+mod sync;
 mod util;
 
 pub use api::etcd::{admit_reserved, etcd, etcd_with_budgets};

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
-use quorate::inside::{Platform, lock};
+use quorate::inside::Platform;
+
+use crate::sync::{Mutex, lock};
 
 /// Waiters also poll: the woken one may be a watch that is not polled, because its client does not read.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -82,25 +84,27 @@ impl Drop for WorkPermit {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
+crate::sync::without_shuttle!(
+    mod tests {
+        use super::*;
 
-    const RUNNING_MAX: usize = 32;
+        const RUNNING_MAX: usize = 32;
 
-    #[test]
-    fn released_permit_goes_to_the_first_remaining_waiter() {
-        let (limiter, cx) = (WorkLimiter::new(RUNNING_MAX), Context::from_waker(Waker::noop()));
-        let mut running = Vec::from_iter((0..RUNNING_MAX).map(|_| limiter.enqueue()));
-        let mut waiting = [(); 3].map(|()| limiter.enqueue());
-        assert!(
-            running.iter().all(|permit| permit.is_held)
-                && waiting.iter_mut().all(|permit| permit.poll_acquire(&cx).is_pending())
-        );
-        let [first, mut second, mut third] = waiting;
-        drop((running.pop(), first));
-        assert_eq!(Vec::from_iter(lock(&limiter.0).waiting.keys()), [&third.ticket], "the others were woken");
-        assert!(second.poll_acquire(&cx).is_ready() && third.poll_acquire(&cx).is_pending());
-        drop((running, second, third));
-        assert_eq!(lock(&limiter.0).running, 0);
+        #[test]
+        fn released_permit_goes_to_the_first_remaining_waiter() {
+            let (limiter, cx) = (WorkLimiter::new(RUNNING_MAX), Context::from_waker(Waker::noop()));
+            let mut running = Vec::from_iter((0..RUNNING_MAX).map(|_| limiter.enqueue()));
+            let mut waiting = [(); 3].map(|()| limiter.enqueue());
+            assert!(
+                running.iter().all(|permit| permit.is_held)
+                    && waiting.iter_mut().all(|permit| permit.poll_acquire(&cx).is_pending())
+            );
+            let [first, mut second, mut third] = waiting;
+            drop((running.pop(), first));
+            assert_eq!(Vec::from_iter(lock(&limiter.0).waiting.keys()), [&third.ticket], "the others were woken");
+            assert!(second.poll_acquire(&cx).is_ready() && third.poll_acquire(&cx).is_pending());
+            drop((running, second, third));
+            assert_eq!(lock(&limiter.0).running, 0);
+        }
     }
-}
+);

@@ -5,15 +5,15 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, Instant};
-use quorate::inside::{Moment, Platform, lock};
+use quorate::inside::{Moment, Platform};
 use quorate_kv::auth::NAME_BYTES_MAX;
 
 use crate::service::ServiceError;
 use crate::service::origin::network_of;
+use crate::sync::{Mutex, lock};
 
 /// How many failures cause no delay: for one name, and for all names at an address.
 const FREE_FAILURES_PER_NAME: u32 = 2;
@@ -174,32 +174,34 @@ impl<P: Platform> Drop for LoginPermit<'_, P> {
 }
 
 #[cfg(test)]
-mod tests {
-    use quorate::inside::tokio::TokioPlatform;
+crate::sync::without_shuttle!(
+    mod tests {
+        use quorate::inside::tokio::TokioPlatform;
 
-    use super::*;
+        use super::*;
 
-    /// The delay before a password for `name` may be hashed from 10.0.0.`host`. The client then disconnects: a failure.
-    async fn guess(throttle: &LoginThrottle<TokioPlatform>, host: u8, name: &str) -> u128 {
-        let started = tokio::time::Instant::now();
-        let mut attempt = throttle.start(Some([10, 0, 0, host].into()), name).await.expect("nobody else waits");
-        attempt.acquire_address().await.expect("nobody else waits");
-        started.elapsed().as_millis()
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn failed_logins_back_off_per_address_and_expire() {
-        let (throttle, mut waits_ms) = (LoginThrottle::new(), Vec::new());
-        for _ in 0..8 {
-            waits_ms.push(guess(&throttle, 1, "root").await);
+        /// The delay before a password for `name` may be hashed from 10.0.0.`host`. The attempt then fails.
+        async fn guess(throttle: &LoginThrottle<TokioPlatform>, host: u8, name: &str) -> u128 {
+            let started = tokio::time::Instant::now();
+            let mut attempt = throttle.start(Some([10, 0, 0, host].into()), name).await.expect("nobody else waits");
+            attempt.acquire_address().await.expect("nobody else waits");
+            started.elapsed().as_millis()
         }
-        assert_eq!(waits_ms, [0, 0, 0, 250, 500, 1000, 2000, 2000]);
-        assert_eq!((guess(&throttle, 2, "root").await, guess(&throttle, 1, "ann").await), (0, 0));
-        for name in 0..=FREE_FAILURES_PER_IP {
-            assert_eq!(guess(&throttle, 3, &name.to_string()).await, 0);
+
+        #[tokio::test(start_paused = true)]
+        async fn failed_logins_back_off_per_address_and_expire() {
+            let (throttle, mut waits_ms) = (LoginThrottle::new(), Vec::new());
+            for _ in 0..8 {
+                waits_ms.push(guess(&throttle, 1, "root").await);
+            }
+            assert_eq!(waits_ms, [0, 0, 0, 250, 500, 1000, 2000, 2000]);
+            assert_eq!((guess(&throttle, 2, "root").await, guess(&throttle, 1, "ann").await), (0, 0));
+            for name in 0..=FREE_FAILURES_PER_IP {
+                assert_eq!(guess(&throttle, 3, &name.to_string()).await, 0);
+            }
+            assert_eq!(guess(&throttle, 3, "one more").await, 250);
+            tokio::time::sleep(FAILURE_TTL + BACKOFF_MAX).await;
+            assert_eq!((guess(&throttle, 1, "root").await, guess(&throttle, 1, "root").await), (0, 0));
         }
-        assert_eq!(guess(&throttle, 3, "one more").await, 250);
-        tokio::time::sleep(FAILURE_TTL + BACKOFF_MAX).await;
-        assert_eq!((guess(&throttle, 1, "root").await, guess(&throttle, 1, "root").await), (0, 0));
     }
-}
+);

@@ -1,7 +1,7 @@
 //! A cache of recent watched events, read once for all watchers. It never waits: slower watchers read the history.
 
 use std::collections::VecDeque;
-use std::sync::{PoisonError, RwLock};
+use std::sync::PoisonError;
 
 use quorate::Work;
 use quorate_kv::Revision;
@@ -10,6 +10,7 @@ use quorate_kv::api::Event;
 use super::batch::{EventBatch, size};
 use super::mailbox::ChangeRun;
 use super::subscription::WatchSpec;
+use crate::sync::RwLock;
 
 pub(super) type CachedEvent = (Revision, Event);
 

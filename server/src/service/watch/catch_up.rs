@@ -5,11 +5,11 @@
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
-use quorate::inside::{Platform, lock};
+use quorate::inside::Platform;
 use quorate::{Consistency, MeteredState, StateRef, View, Work};
 use quorate_kv::Revision;
 
@@ -17,6 +17,7 @@ use super::mailbox::ChangeRun;
 use super::matcher::Matcher;
 use super::subscription::{Subscription, WatchSpec, WatcherKey};
 use crate::service::{Result, Store};
+use crate::sync::{Mutex, lock};
 
 /// How long a scan waits while the state is unreadable.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);

@@ -2,13 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
-use std::sync::{Mutex, MutexGuard};
 use std::task::Waker;
 
-use quorate::inside::lock;
 use quorate_kv::Revision;
 
 use crate::service::memory::Reservation;
+use crate::sync::{Mutex, MutexGuard, lock};
 
 /// The most runs per watcher, and how many the charge for a watcher covers. Without capacity, the last run grows.
 const RUNS_MAX: usize = 4_096;

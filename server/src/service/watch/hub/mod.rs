@@ -4,14 +4,14 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use futures_channel::oneshot;
 use openraft_rt::{AsyncRuntime, Instant, Select3};
-use quorate::inside::{Moment, Platform, lock};
+use quorate::inside::{Moment, Platform};
 use quorate::{Consistency, ReadError, StateRef, View, Work};
 use quorate_kv::auth::AuthStatus;
 
@@ -22,6 +22,7 @@ use super::matcher::Matcher;
 use super::subscription::{Subscription, WatcherKey};
 use crate::service::Store;
 use crate::service::memory::MemoryPool;
+use crate::sync::{AtomicBool, AtomicU64, AtomicUsize, Mutex, MutexGuard, lock};
 
 const CACHE_BYTES_MAX: usize = 16 << 20;
 /// The most views that the task holds while it is behind. Each can pin layers of the store in memory.
@@ -333,4 +334,6 @@ impl Dispatcher {
 }
 
 #[cfg(test)]
-mod tests;
+crate::sync::without_shuttle!(
+    mod tests;
+);

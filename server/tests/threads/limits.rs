@@ -1,0 +1,63 @@
+//! The limits on concurrent work and on logins.
+
+#[path = "../../src/service/limiter.rs"]
+mod limiter;
+#[path = "../../src/service/auth/login_throttle.rs"]
+#[expect(dead_code, reason = "only what threads do with it is tested here")]
+mod login_throttle;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+
+use futures_util::FutureExt;
+
+use self::limiter::WorkLimiter;
+use self::login_throttle::LoginThrottle;
+use crate::platform::ShuttlePlatform;
+use crate::sync::AtomicUsize;
+use crate::{explore_schedules, join, one_of, spawn};
+
+fn enter_and_leave(inside: &AtomicUsize, inside_max: usize) {
+    assert!(inside.fetch_add(1, SeqCst) < inside_max, "more than {inside_max} run at once");
+    inside.fetch_sub(1, SeqCst);
+}
+
+/// Even if a waiter that was woken gives up.
+#[test]
+fn every_waiter_gets_a_work_permit_within_the_limit() {
+    explore_schedules(|| {
+        let running_max = one_of(&[1, 2]);
+        let (limiter, running) = (WorkLimiter::new(running_max), Arc::new(AtomicUsize::new(0)));
+        join([false, true, false, false].map(|gives_up| {
+            let (limiter, running) = (limiter.clone(), running.clone());
+            spawn(async move {
+                let permit = limiter.acquire::<ShuttlePlatform>();
+                if let Some(_permit) = if gives_up { permit.now_or_never() } else { Some(permit.await) } {
+                    enter_and_leave(&running, running_max);
+                }
+            })
+        }));
+        let permits = Vec::from_iter((0..=running_max).map(|_| limiter.acquire::<ShuttlePlatform>().now_or_never()));
+        assert_eq!(permits.iter().flatten().count(), running_max);
+    });
+}
+
+#[test]
+fn an_address_checks_one_password_at_a_time() {
+    explore_schedules(|| {
+        let (throttle, checking) = (Arc::new(LoginThrottle::<ShuttlePlatform>::new()), Arc::new(AtomicUsize::new(0)));
+        let address = Some([10, 0, 0, 1].into());
+        join(["ann", "ann", "bob"].map(|name| {
+            let (throttle, checking) = (throttle.clone(), checking.clone());
+            spawn(async move {
+                let mut attempt = throttle.start(address, name).await.expect("few attempts wait");
+                attempt.acquire_address().await.expect("few attempts wait");
+                enter_and_leave(&checking, 1);
+                if one_of(&[false, true]) {
+                    attempt.succeed();
+                }
+            })
+        }));
+        assert!(throttle.is_free(address, "ann") && throttle.is_free(address, "bob"));
+    });
+}

@@ -1,0 +1,101 @@
+//! The production files under test, and the part of `Store` that they use, on a [stand-in for the node](crate::node).
+
+#[path = "../../src/service/error.rs"]
+mod error;
+#[path = "../../src/service/memory/pool.rs"]
+mod memory;
+#[path = "../../src/service/options.rs"]
+mod options;
+#[path = "../../src/service/origin.rs"]
+pub(crate) mod origin;
+#[path = "../../src/service/watch/mod.rs"]
+pub(crate) mod watch;
+
+mod kv {
+    pub(crate) enum ScanConsumer {
+        Stream,
+    }
+}
+
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+use library::inside::Platform;
+use library::{Consistency, ReadError, StateRef, Work};
+use quorate_kv::Reserve;
+use quorate_kv::api::ResponseHeader;
+use quorate_kv::auth::{Caller, PermissionError, Permissions};
+
+use self::error::Result;
+pub(crate) use self::error::{Error, ServiceError};
+use self::memory::Reserved;
+use self::options::{Budgets, StoreOptions};
+use self::watch::WatchHub;
+use crate::node::{Node, View};
+
+#[derive(Clone)]
+pub(crate) struct Store<P> {
+    node: Arc<Node>,
+    hub: Arc<WatchHub>,
+    options: StoreOptions,
+    caller: Caller,
+    platform: PhantomData<P>,
+}
+
+impl<P: Platform> Store<P> {
+    pub(crate) fn new(view: View, caller: Caller, step_rows: u64, watches_bytes: usize) -> Self {
+        let budgets = Budgets { step: Work { rows: step_rows, bytes: 1 << 20 }, ..Budgets::default() };
+        let (node, hub) = (Arc::new(Node::new(view)), Arc::new(WatchHub::new(watches_bytes)));
+        Self { node, hub, options: StoreOptions { budgets, ..StoreOptions::default() }, caller, platform: PhantomData }
+    }
+
+    pub(crate) fn node(&self) -> &Node {
+        &self.node
+    }
+
+    fn options(&self) -> &StoreOptions {
+        &self.options
+    }
+
+    async fn view(&self, consistency: Consistency) -> Result<View> {
+        Ok(self.node.read(consistency).await?)
+    }
+
+    fn header(&self, revision: u64) -> ResponseHeader {
+        ResponseHeader { revision: revision.cast_signed(), ..ResponseHeader::default() }
+    }
+
+    fn header_of(&self, view: &View) -> Result<ResponseHeader> {
+        Ok(self.header(view.revision()))
+    }
+
+    async fn current_header(&self) -> Result<ResponseHeader> {
+        self.header_of(&self.view(Consistency::Stale).await?)
+    }
+
+    fn permissions(&self, view: &View) -> Result<Permissions> {
+        Ok(view.query(|state| Permissions::of(state, &self.caller))??)
+    }
+
+    async fn check_permission(
+        &self,
+        view: &View,
+        check: impl Fn(Permissions) -> Result<(), PermissionError>,
+    ) -> Result<()> {
+        Ok(check(self.permissions(view)?)?)
+    }
+
+    async fn query<T>(&self, view: &View, read: impl Fn(&dyn StateRef) -> T) -> Result<T, ReadError> {
+        view.query(read)
+    }
+
+    async fn query_reserving<T>(
+        &self,
+        _: kv::ScanConsumer,
+        _: Work,
+        view: &View,
+        read: impl Fn(&dyn StateRef, Reserve<'_>) -> Result<T>,
+    ) -> Result<Reserved<T>> {
+        view.query(|state| read(state, &mut |_| true))?.map(Reserved::from)
+    }
+}
