@@ -18,6 +18,8 @@ pub(super) struct LogLengthCheck {
     checked_ns: u64,
     /// How many consecutive checks have found the log too long.
     too_long: u32,
+    /// The last purged index at the last check.
+    purged: Option<u64>,
     has_reported_slow: bool,
 }
 
@@ -33,10 +35,17 @@ impl LogLengthCheck {
             self.has_reported_slow = true;
             monitor.reached("nodes that knew of a follower that could not keep up");
         }
-        // Clients may write that much more before backpressure applies, and the receiver of a snapshot gets as much
-        // credit as it was sent.
-        let excess = node.log().purge_point(2 * bytes_max + node.store().log_credit_bytes() as usize);
-        let snapshot = node.raft().metrics().borrow_watched().snapshot.as_ref().map(|last| last.index);
+        let (snapshot, purged, is_leader) = {
+            let metrics = node.raft().metrics();
+            let metrics = metrics.borrow_watched();
+            let [snapshot, purged] = [&metrics.snapshot, &metrics.purged].map(|id| id.as_ref().map(|id| id.index));
+            (snapshot, purged, metrics.state.is_leader())
+        };
+        // A leader may have to wait for its streams, and writes may outpace a node's purges, until backpressure applies
+        // at twice the limit. The receiver of a snapshot gets as much credit as it was sent.
+        let has_purged = std::mem::replace(&mut self.purged, purged) != purged;
+        let allowed = if is_leader || has_purged { 2 * bytes_max } else { bytes_max };
+        let excess = node.log().purge_point(allowed + node.store().log_credit_bytes() as usize);
         let is_too_long = excess.is_some() && excess <= snapshot;
         self.too_long = if is_too_long { self.too_long + 1 } else { 0 };
         if self.too_long == CHECKS_MAX {

@@ -3,7 +3,7 @@
 use super::choice::{in_a_burst, some_nodes, two_nodes, weighted};
 use super::{
     Core, FaultSpec, MemberFault, NodeSetup, RunPlan, TimedFault, Victim, Workload, bandwidth, clock, connection, disk,
-    disk_speed, dns, first_node, incident, maintenance, member, mistake, slow_command,
+    disk_speed, dns, first_node, incident, maintenance, member, mistake, short_log, slow_command,
 };
 use crate::SplitMix;
 
@@ -77,6 +77,7 @@ impl RunPlan {
         }
         let plan = first_node::draw(&mut SplitMix::labelled(seed, "first node"), plan);
         let plan = maintenance::draw(&mut SplitMix::labelled(seed, "maintenance"), plan);
+        let plan = short_log::draw(&mut SplitMix::labelled(seed, "short log"), plan);
         slow_command::draw_crowd(&mut SplitMix::labelled(seed, "crowds"), plan)
     }
 

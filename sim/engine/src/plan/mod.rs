@@ -24,6 +24,7 @@ mod incident;
 mod maintenance;
 mod member;
 mod mistake;
+mod short_log;
 mod slow_command;
 mod text;
 
