@@ -158,9 +158,12 @@ pub async fn check_core<S: Subject>(
     for (node, _) in out_of_reach {
         let member = &cluster.members[*node as usize - 1];
         let Some(health) = client.probe(&member.process(), POLL_INTERVAL).await else { continue };
+        // Corruption is a reason only once the store has run into it.
+        let has_found_corruption = !cluster.fault_model.has_intact_store(*node)
+            && member.live().is_none_or(|live| live.node.store().fault().is_some());
         if let Err(why) = health.live
             && cluster.fault_model.is_healthy(*node)
-            && cluster.fault_model.has_intact_store(*node)
+            && !has_found_corruption
             && !member.must_stop()
         {
             let why = format!("n{node} says that it is not alive while no leader reaches it: {why}");
