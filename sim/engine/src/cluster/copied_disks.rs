@@ -40,7 +40,7 @@ enum RejectionReason {
     /// These processes remember more of the node than its disk has.
     Restored { by: Vec<ProcessId> },
     /// This foreign machine has a copy of the disk. `changes` configurations existed when it was copied. A node that
-    /// was not admitted yet serves nothing, and is detected only when it reaches a member.
+    /// was not admitted yet serves nothing, and is detected only when it and its copy reach the same member.
     Copied { foreign: usize, changes: usize, was_admitted: bool },
     /// The node is a clone of the machine with this index.
     Cloned { from: usize },
@@ -53,7 +53,7 @@ impl SimCluster {
     }
 
     /// Whether a process is up and has not exited.
-    fn is_running(&self, index: usize, incarnation: u64) -> bool {
+    pub(super) fn is_running(&self, index: usize, incarnation: u64) -> bool {
         let member = &self.members[index];
         let has_exited = || member.exited.lock().is_ok_and(|exited| exited.is_some());
         member.boots == incarnation && member.live().is_some() && !has_exited()
@@ -171,9 +171,27 @@ impl SimCluster {
         (0..self.members.len()).for_each(|index| self.reset(index));
     }
 
+    /// The deadline of a rejection that is still outstanding. For a node that was not admitted, the time counts from
+    /// the first contact: before that, its requests may go to dead addresses. Without a contact, this is the earliest
+    /// that the deadline can be.
+    pub(crate) fn rejection_due_ns(&self, rejection: &DueRejection) -> u64 {
+        let RejectionReason::Copied { foreign, was_admitted: false, .. } = rejection.kind else {
+            return rejection.due_ns;
+        };
+        let (original, copy) = (self.members[rejection.index].machine.node(), &self.foreign_machines[foreign]);
+        if !self.is_running(rejection.index, rejection.incarnation) || !copy.is_running() {
+            return rejection.due_ns;
+        }
+        let contact = |from, to| self.world.network().first_contact_ns(from, to);
+        let peers = self.members.iter().filter(|peer| peer.live().is_some() && has_cluster(peer.machine.drive()));
+        let peers = peers.map(|peer| peer.machine.node()).filter(|peer| *peer != original);
+        let met_both = peers.filter_map(|peer| Some(contact(original, peer)?.max(contact(copy.node(), peer)?))).min();
+        met_both.unwrap_or_else(global_now) + FOUND_WITHIN_MS * 1_000_000
+    }
+
     /// Checks that the rejection has happened by its deadline.
     pub(crate) fn check_rejection(&mut self, rejection: &DueRejection) {
-        let (index, is_due) = (rejection.index, rejection.due_ns <= global_now());
+        let (index, is_due) = (rejection.index, self.rejection_due_ns(rejection) <= global_now());
         let (runs, number) = (self.is_running(index, rejection.incarnation), self.members[index].machine.node());
         let found = match &rejection.kind {
             RejectionReason::Restored { by } => {
@@ -191,8 +209,11 @@ impl SimCluster {
                 if runs && !copy_runs {
                     self.fault_model.record_copy_ended(number);
                 }
-                let both = (runs && copy_runs && is_due && *was_admitted).then(|| {
-                    format!("n{number} and a copy of its disk both run, after {changes} changes of the membership")
+                let both = (runs && copy_runs && is_due).then(|| {
+                    let which = if *was_admitted { "" } else { ", which waited for admission," };
+                    format!(
+                        "n{number}{which} and a copy of its disk both run, after {changes} changes of the membership"
+                    )
                 });
                 both.or_else(|| {
                     let many = changes > CHANGES_MAX;

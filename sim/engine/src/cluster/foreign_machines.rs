@@ -24,6 +24,14 @@ pub(super) struct ForeignMachine {
 }
 
 impl ForeignMachine {
+    pub(super) fn node(&self) -> u32 {
+        self.machine.node()
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.machine.is_running() && !self.exited.load(Ordering::Relaxed)
+    }
+
     pub(super) fn kill(&self) {
         self.machine.kill();
     }
@@ -143,8 +151,8 @@ impl SimCluster {
 
     /// Switches a foreign machine off permanently. Returns whether its process was still running.
     pub(crate) fn switch_off(&mut self, foreign: usize) -> bool {
-        let ForeignMachine { machine, exited } = &self.foreign_machines[foreign];
-        let was_running = machine.is_running() && !exited.load(Ordering::Relaxed);
+        let machine = &self.foreign_machines[foreign];
+        let was_running = machine.is_running();
         machine.kill();
         was_running
     }

@@ -27,7 +27,7 @@ use crate::fault_model::{DATA_DIR, ExitCause, FaultModel, has_cluster, has_fatal
 use crate::monitor::{ObservedMachine, RunMonitor, WorkMax};
 use crate::operator::MemberRemoval;
 use crate::plan::{Maintenance, RunPlan};
-use crate::platform::{DiskProfile, Drive, LinkProfile, Machine, SimRuntime, SimWake, World, WorldConfig};
+use crate::platform::{DiskProfile, Drive, LinkProfile, Machine, SimRuntime, SimWake, World, WorldConfig, global_now};
 use crate::process::{LiveNode, ProcessHandle};
 use crate::property::{DELETES_OLD_STORES, REPLICAS_AGREE, STOPS_IN_TIME, STORE_COUNTS_ITS_ROWS};
 use crate::trace::Trace;
@@ -39,6 +39,8 @@ use foreign_machines::ForeignMachine;
 
 /// The current store, a partly received one that may still be needed, and the target of a rewrite.
 const STORES_MAX: usize = 3;
+/// How long a deletion may wait behind a snapshot in the queue of the slowest disk.
+const DELETES_WITHIN_NS: u64 = 120_000_000_000;
 
 /// One machine and what runs on it.
 pub struct SimMember {
@@ -499,19 +501,13 @@ impl SimCluster {
 
     /// Compares the logs and states of the processes that are up.
     pub async fn inspect(&self) {
-        for member in &self.members {
+        for (index, member) in self.members.iter().enumerate() {
             let Some(LiveNode { node, .. }) = member.live() else { continue };
             let (number, monitor) = (member.machine.node(), self.monitor.clone());
             if self.fault_model.is_untrusted(number) {
                 continue;
             }
-            let files = member.machine.drive().files();
-            let stores = files.iter().filter(|file| file.extension().is_some_and(|end| end == "db")).count();
-            // Only healthy nodes have been waited for: on another, a deletion may still be queued on the disk.
-            if stores > STORES_MAX && self.fault_model.is_healthy(number) {
-                let text = format!("n{number} has {stores} files of stores");
-                self.monitor.report(Violation::new(DELETES_OLD_STORES, text, []));
-            }
+            self.check_stores(index).await;
             let is_intact = self.fault_model.has_intact_store(number);
             let inspection = member.machine.spawn(async move {
                 if let Some(other) = node.cluster().differ.first() {
@@ -538,6 +534,27 @@ impl SimCluster {
                 // A machine that is paused or killed meanwhile does not respond.
                 let _ = SimRuntime::timeout(Duration::from_millis(200), inspection).await;
             }
+        }
+    }
+
+    /// Checks that a node has deleted its old stores. The run has waited only for healthy nodes, so another may still
+    /// have a deletion in its disk's queue. It gets time for that, unless it stops first.
+    async fn check_stores(&self, index: usize) {
+        let member = &self.members[index];
+        let number = member.machine.node();
+        let is_healthy = self.fault_model.is_healthy(number);
+        let due_ns = global_now() + if is_healthy { 0 } else { DELETES_WITHIN_NS };
+        loop {
+            let files = member.machine.drive().files();
+            let stores = files.iter().filter(|file| file.extension().is_some_and(|end| end == "db")).count();
+            if stores <= STORES_MAX || !(is_healthy || self.is_running(index, member.boots)) {
+                return;
+            }
+            if global_now() >= due_ns {
+                let text = format!("n{number} has {stores} files of stores");
+                return self.monitor.report(Violation::new(DELETES_OLD_STORES, text, []));
+            }
+            SimRuntime::sleep(Duration::from_millis(100)).await;
         }
     }
 

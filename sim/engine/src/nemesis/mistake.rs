@@ -42,7 +42,13 @@ impl Nemesis<'_> {
             FaultEnd::Restore(saved, power) => cluster.restore(&saved, power),
             FaultEnd::Clone(from, to) => cluster.start_clone(from, to),
             FaultEnd::CheckRejection(rejection) => {
-                cluster.check_rejection(&rejection);
+                // A deadline that has moved still holds, unless another fault comes first.
+                let (now, due_ns) = (global_now(), cluster.rejection_due_ns(&rejection));
+                let faults = self.plan.faults.iter().map(|fault| fault.at_ms).filter(|at_ms| *at_ms >= now / MS);
+                match now < due_ns && due_ns < faults.fold(self.plan.heal_ms, u64::min) * MS {
+                    true => self.schedule_at(due_ns, FaultEnd::CheckRejection(rejection)),
+                    false => cluster.check_rejection(&rejection),
+                }
                 None
             }
             FaultEnd::SwitchOff(foreign_machines) => {

@@ -158,6 +158,7 @@ impl Network {
         state.kill(now, node);
         let machine = state.nodes.entry(node).or_default();
         machine.off = false;
+        machine.first_contacts.clear();
         let generation = machine.generation;
         state.changed();
         SimNet { network: self.clone(), node, generation }
@@ -267,6 +268,11 @@ impl Network {
     /// The counters so far.
     pub fn counters(&self) -> NetCounters {
         self.lock().counters.clone()
+    }
+
+    /// When the current process of one machine first connected to another machine, in global nanoseconds.
+    pub(crate) fn first_contact_ns(&self, from: u32, to: u32) -> Option<u64> {
+        self.lock().nodes.get(&from)?.first_contacts.get(&to).copied()
     }
 
     /// How many connections have an end that is still open.

@@ -99,6 +99,8 @@ pub(super) struct NetNode {
     pub(super) off: bool,
     pub(super) listeners: BTreeMap<u16, ListenerState>,
     pub(super) last_port: u16,
+    /// When the current process first connected to each other machine.
+    pub(super) first_contacts: BTreeMap<u32, u64>,
 }
 
 #[derive(Debug, Default)]
@@ -291,6 +293,7 @@ impl NetState {
         let id = self.last_connection;
         listening.backlog.push_back(id);
         listening.acceptor.notify();
+        self.nodes.entry(from).or_default().first_contacts.entry(to).or_insert(now);
         let side = |node| ConnectionEnd { node, reading: true, writing: true, reset_at: None };
         let pipe = |from, to| SimPipe { label: format!("n{from}>n{to}"), ..SimPipe::default() };
         let connection =
