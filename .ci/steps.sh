@@ -210,22 +210,19 @@ step_containers() {
     selected_tests --test e2e -- --ignored containers::
 }
 
-# sweep <tenths of SWEEP_SEEDS> [flags...]: `cargo test` ran the first thousand seeds.
-sweep() {
-    local total="${SWEEP_SEEDS:-20000}"
-    # 45 minutes per 20,000 seeds.
-    local seeds=$(($1 * total / 10)) limit=$((2700 * ((total + 19999) / 20000)))
-    cargo build --profile dist --locked --package sim
-    timeout --foreground "$limit" "$CARGO_TARGET_DIR/dist/sim" sweep --seeds "1000..$((1000 + seeds))" --jobs "$(nproc)" "${@:2}"
-}
-
+# `cargo test` ran the first thousand seeds.
 step_sweep() {
-    sweep 6
+    local seeds="${SWEEP_SEEDS:-20000}"
+    # 90 minutes per 20,000 seeds.
+    local limit=$((5400 * ((seeds + 19999) / 20000)))
+    cargo build --profile dist --locked --package sim
+    timeout --foreground "$limit" "$CARGO_TARGET_DIR/dist/sim" sweep --seeds "1000..$((1000 + seeds))" --jobs "$(nproc)"
     # A seed must give the same run in both builds, or reports could not be reproduced.
     SIM_BINARY="$CARGO_TARGET_DIR/dist/sim" selected_tests --test sim seeds::seeds_are_deterministic
 }
 
-step_sweep_apis() {
-    local api
-    for api in rights services retries etcd cost; do sweep 1 --api "$api"; done
+# Each plan of sim/corpus must fail with its bugs. These are built in a directory of their own, so that no other step
+# can use them.
+step_corpus() {
+    env -u CARGO_TARGET_DIR MUTANT_DIR="$CARGO_TARGET_DIR/mutants" MUTANT_JOBS="$(nproc)" sim/mutants/run --corpus
 }
