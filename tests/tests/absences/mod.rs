@@ -26,7 +26,7 @@ struct Rule {
 }
 
 const EVERYWHERE: &[&str] = &["core", "io", "server", "sim", "tests", "fuzz"];
-const SIMULATED: &[&str] = &["core", "io/src", "sim/check/src", "sim/engine/src", "sim/src"];
+const SIMULATED: &[&str] = &["core", "io/src", "sim/check/src", "sim/engine/src", "sim/model/src", "sim/src"];
 /// The binding to the real operating system, and the tests that run against it.
 const OS_BINDING: &[&str] = &["io/src/tokio"];
 
@@ -219,13 +219,14 @@ fn rules_match_only_within_their_scope() {
 }
 
 /// The packages' sources, each with its known import cycles. Do not add new cycles.
-const PACKAGES: [(&str, &[&str]); 8] = [
+const PACKAGES: [(&str, &[&str]); 9] = [
     ("core/src", &[]),
     ("core/kv/src", &[]),
     ("io/src", &[]),
     ("server/src", &[]),
     ("sim/check/src", &[]),
     ("sim/engine/src", &[]),
+    ("sim/model/src", &[]),
     ("sim/src", &[]),
     ("tests/src", &[]),
 ];
@@ -337,14 +338,30 @@ fn public_simulator_does_not_depend_on_the_server() {
 /// Dependencies between packages are layered. The server contains no test code.
 #[test]
 fn dependencies_point_one_way() {
-    const ALLOWED: [(&str, &[&str]); 9] = [
+    const ALLOWED: [(&str, &[&str]); 11] = [
         ("quorate-core", &[]),
         ("quorate-kv", &["quorate-core"]),
         ("quorate", &["quorate-core", "quorate-kv"]),
         ("quorate-server", &["quorate-core", "quorate-kv", "quorate"]),
         ("quorate-check", &[]),
         ("quorate-sim", &["quorate-core", "quorate", "quorate-check"]),
-        ("sim", &["quorate-core", "quorate-kv", "quorate", "quorate-server", "quorate-check", "quorate-sim", "e2e"]),
+        // The reference model shares no code with production.
+        ("model", &["quorate-check"]),
+        ("sim-server", &["quorate-kv", "quorate", "quorate-server", "quorate-sim"]),
+        (
+            "sim",
+            &[
+                "quorate-core",
+                "quorate-kv",
+                "quorate",
+                "quorate-server",
+                "quorate-check",
+                "quorate-sim",
+                "model",
+                "sim-server",
+                "e2e",
+            ],
+        ),
         ("e2e", &["quorate-core", "quorate-kv", "quorate-check"]),
         ("jobs", &["quorate", "quorate-sim"]),
     ];

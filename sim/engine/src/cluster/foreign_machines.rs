@@ -10,7 +10,7 @@ use quorate_core::bootstrap::InitialCluster;
 use quorate_core::{ClusterId, StateMachine};
 
 use super::SimCluster;
-use crate::monitor::RunMonitor;
+use crate::monitor::{CopiedMachine, RunMonitor};
 use crate::platform::{Machine, SimPlatform, SimRuntime, Snapshot, start};
 
 /// How long a machine runs alone to bootstrap its own cluster.
@@ -103,7 +103,10 @@ impl SimCluster {
         }
         let exited = Arc::new(AtomicBool::new(false));
         let monitor = snapshot.is_none().then(|| self.monitor.clone());
-        let machines = [self.newest_machine(), self.newest_machine()];
+        let mut machines = [self.newest_machine(), self.newest_machine()];
+        if snapshot.is_some() {
+            machines = machines.map(|machine| Arc::new(CopiedMachine { machine, monitor: self.monitor.clone() }) as _);
+        }
         let process = ForeignProcess { own_cluster, config, machines, monitor, exited: exited.clone() };
         drop(machine.boot(move |platform| process.run(platform)));
         self.foreign_machines.push(ForeignMachine { machine, exited });

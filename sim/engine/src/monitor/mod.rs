@@ -23,7 +23,7 @@ use quorate_core::log::recovery::Tail;
 use quorate_core::{LogId, StateRef};
 
 pub use observed::ObservedMachine;
-pub(crate) use observed::{VersionedMachine, WorkMax};
+pub(crate) use observed::{CopiedMachine, VersionedMachine, WorkMax};
 pub(crate) use peer_knowledge::{LogReach, ProcessId};
 pub(crate) use replica_diff::REPLICAS_DIFFER;
 
@@ -301,12 +301,16 @@ impl RunMonitor {
             let (kind, subject, numbers) = ("raft apply", subject.as_str(), [at.term, at.index]);
             self.trace.detail(Event { at: global_now(), node, kind, subject, numbers, payload: &[] });
         }
+        self.record_apply_time(applied.at);
         let mut oracles = self.lock();
-        oracles.applied_ns.entry(applied.at).or_insert_with(global_now);
         let unconfirmed = &mut oracles.nodes.entry(node).or_default().unconfirmed;
         // A start that rebuilds the store replays the log.
         unconfirmed.retain(|earlier| earlier.at.index < applied.at.index);
         unconfirmed.push(applied);
+    }
+
+    fn record_apply_time(&self, entry: LogId) {
+        self.lock().applied_ns.entry(entry).or_insert_with(global_now);
     }
 
     /// Forgets a node's unconfirmed entries, which the node has discarded.

@@ -76,6 +76,38 @@ impl StateMachine for VersionedMachine {
     }
 }
 
+/// The state machine on the copy of a member's disk. It is not checked, but it may lead until it is rejected, and so be
+/// the first to apply an entry.
+pub(crate) struct CopiedMachine {
+    pub(crate) machine: Arc<dyn StateMachine>,
+    pub(crate) monitor: RunMonitor,
+}
+
+#[deny(clippy::missing_trait_methods)]
+impl StateMachine for CopiedMachine {
+    fn apply(&self, context: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
+        self.monitor.record_apply_time(context.log_id);
+        self.machine.apply(context, command, state)
+    }
+
+    fn next_deadline(&self, context: &Context, state: &dyn StateRef) -> Option<Duration> {
+        self.machine.next_deadline(context, state)
+    }
+
+    fn on_deadline(&self, context: &Context, state: &mut dyn StateMut) {
+        self.monitor.record_apply_time(context.log_id);
+        self.machine.on_deadline(context, state);
+    }
+
+    fn version(&self) -> u32 {
+        self.machine.version()
+    }
+
+    fn layout(&self) -> Layout {
+        self.machine.layout()
+    }
+}
+
 /// The whole state is hashed at multiples of this index, on every replica.
 const HASHED_EVERY: u64 = 32;
 
