@@ -58,7 +58,8 @@ fn openapi() -> Value {
     platform::run(0, || async {
         let machine = World::new(WorldConfig::default()).machine("n1");
         let document = machine.boot(|on| async {
-            let node = platform::start(on, NodeConfig::in_memory("n1"), Arc::new(Kv)).await.expect("it has no disk");
+            let config = NodeConfig::in_memory("n1").listen("n1:2380").advertise("n1:2380");
+            let node = platform::start(on, config, Arc::new(Kv)).await.expect("it has no disk");
             let request = Request::get("/openapi.json").body(Body::empty()).expect("it is valid");
             let response = quorate_server::app(node, Limits::default()).oneshot(request).await.expect("it cannot fail");
             response.into_body().collect().await.expect("it is complete").to_bytes()
