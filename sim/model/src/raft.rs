@@ -21,6 +21,8 @@ pub struct Raft {
     pub recovered: BTreeSet<u64>,
     /// Whether a disk can have been full.
     pub has_full_disks: bool,
+    /// Whether a read can take longer than a health check waits, even without faults.
+    pub has_slow_links: bool,
 }
 
 #[derive(Clone, Debug, Default)]

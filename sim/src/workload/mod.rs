@@ -46,7 +46,11 @@ pub const MIXED_RUNS: &str = "runs of the mixed workload";
 
 /// The situations that a sweep of the mixed workload must reach.
 pub fn goals() -> Vec<Goal> {
-    model::rules::goals()
+    let upgrades = [
+        ("upgrades from a release that ended during the faults", 35),
+        ("upgrades from a release that ended after the faults", 12),
+    ];
+    [&model::rules::goals()[..], &upgrades].concat()
 }
 
 /// The server as a [`Subject`], for the runs of one plan.

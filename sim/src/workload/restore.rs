@@ -28,7 +28,7 @@ use super::{Setup, log};
 const RESTORES: &str = "a backup can be restored, and its node serves";
 
 /// The share of the runs with backups that restore one.
-const RESTORED_PER_MILLE: u32 = 500;
+const RESTORED_PER_MILLE: u32 = 700;
 /// The name of the new node.
 const NAME: &str = "restored";
 /// No client of the run has this number.

@@ -8,6 +8,9 @@ use quorate_kv::{Alarm, MemberRegistry, MemberSlot};
 use quorate_sim::plan::{DiskFault, FaultSpec, RunPlan};
 use quorate_sim::subject::ClusterLog;
 
+/// A health check waits 600 ms for a read, which takes two round trips at a follower.
+const FAST_LATENCY_US_MAX: u64 = 75_000;
+
 /// `None` if a node has got a reserved id: none listens at the URLs that clients add.
 pub(super) fn registry(MemberRegistry { edition: _, seats, alarms }: MemberRegistry) -> Option<Cluster> {
     let slot = |MemberSlot { id, peer_urls, is_learner, node, is_taken, not_for: _, seen_at, is_cancelled }| {
@@ -36,6 +39,7 @@ pub(crate) fn raft(plan: &RunPlan, log: &ClusterLog) -> Raft {
         leaders: log.leaders.clone(),
         uptimes: log.uptimes.clone(),
         recovered: log.recovered.iter().map(|id| id.0).collect(),
+        has_slow_links: plan.setup.latency_us > FAST_LATENCY_US_MAX,
         has_full_disks: plan.faults.iter().any(|fault| matches!(fault.kind, FaultSpec::Disk(DiskFault::Full { .. }))),
     }
 }

@@ -20,7 +20,7 @@ pub(super) const HEALTH_IS_TRUE: &str = "a health check reports what its node ca
 pub(super) const BECOMES_HEALTHY: &str = "a recovered cluster whose members all run is healthy";
 pub(super) const STATUS_IS_TRUE: &str = "a status or a diagnosis describes a state of its time";
 
-pub(super) const COMPARED: Goal = ("hashes compared", 1);
+pub(super) const COMPARED: Goal = ("hashes compared", 50);
 
 /// A cluster that uses this much of its quota is not healthy.
 const DEGRADED_FROM_PERCENT: u64 = 80;
@@ -181,7 +181,10 @@ fn check_recovery(calls: &[ClusterCall<'_>]) -> Result<(), Violation> {
     };
     let recovered = &call.run.environment.raft.recovered;
     let is_impaired = |nodes: &&Nodes| has_two_voters(nodes) || !nodes.keys().all(|id| recovered.contains(id));
-    match call.configurations.iter().any(is_impaired) || call.states().any(rejects_writes_soon) {
+    match call.run.environment.raft.has_slow_links
+        || call.configurations.iter().any(is_impaired)
+        || call.states().any(rejects_writes_soon)
+    {
         true => Ok(()),
         false => Err(call.call.violates(BECOMES_HEALTHY, "all members run, and there is no alarm")),
     }

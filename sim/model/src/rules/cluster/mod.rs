@@ -14,7 +14,7 @@ use self::call::ClusterCall;
 use super::Run;
 use crate::api::Rejection;
 use crate::api::cluster::{ClusterRequest, ClusterResponse};
-use crate::call::Outcome;
+use crate::call::{Call, Outcome};
 use crate::coverage::{Coverage, Goal};
 use crate::state::mvcc::RESTORE_JUMP;
 
@@ -23,18 +23,20 @@ const SUPPORTED: &str = "members and alarms need no machine version after the on
 
 /// The machine version that added the member registry.
 const REGISTRY_VERSION: u32 = 2;
+/// A call that starts this long after its operation may be cut off by the end of the run.
+const LATE_START_NS: u64 = 1_000_000_000;
 
-const CHANGED: Goal = ("members added, updated or removed by clients", 1);
-const REMOVED: Goal = ("nodes removed through an API", 1);
-const TRANSFERRED: Goal = ("leaderships transferred through an API", 1);
-const REJECTED: Goal = ("rejected changes of members", 1);
-const ALARMS: Goal = ("alarms raised", 1);
-const BACKUPS: Goal = ("backups compared", 1);
-const RESTORED: Goal = ("backups restored", 1);
-const JUMPED: Goal = ("revisions that jumped after a restore", 1);
-const DEFRAGMENTED: Goal = ("defragmentations", 1);
-const HEALTHY: Goal = ("verdicts that a cluster is healthy", 1);
-const UNHEALTHY: Goal = ("verdicts that a cluster is not healthy", 1);
+const CHANGED: Goal = ("members added, updated or removed by clients", 100);
+const REMOVED: Goal = ("nodes removed through an API", 18);
+const TRANSFERRED: Goal = ("leaderships transferred through an API", 10);
+const REJECTED: Goal = ("rejected changes of members", 200);
+const ALARMS: Goal = ("alarms raised", 30);
+const BACKUPS: Goal = ("backups compared", 150);
+const RESTORED: Goal = ("backups restored", 15);
+const JUMPED: Goal = ("revisions that jumped after a restore", 12);
+const DEFRAGMENTED: Goal = ("defragmentations", 30);
+const HEALTHY: Goal = ("verdicts that a cluster is healthy", 60);
+const UNHEALTHY: Goal = ("verdicts that a cluster is not healthy", 150);
 pub(super) const GOALS: &[Goal] = &[
     CHANGED,
     REMOVED,
@@ -60,7 +62,8 @@ pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<(), Violat
         if call.outcome == Outcome::Rejected(Rejection::UnsupportedVersion) && version >= REGISTRY_VERSION {
             return Err(call.violates(SUPPORTED, format!("its node had applied version {version}")));
         }
-        if call.is_after_faults && !matches!(call.outcome, Outcome::Ok(_) | Outcome::Rejected(_)) {
+        if call.is_after_faults && !matches!(call.outcome, Outcome::Ok(_) | Outcome::Rejected(_)) && had_time(run, call)
+        {
             return Err(call.violates(PROGRESS, "all faults have ended"));
         }
     }
@@ -69,6 +72,12 @@ pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<(), Violat
     coverage.add(RESTORED, mvcc.is_restored.into());
     coverage.add(JUMPED, (mvcc.revision >= RESTORE_JUMP).into());
     Ok(())
+}
+
+/// The run ends a few seconds after its last operations start. On a slow cluster, their first calls use up that time.
+fn had_time(run: &Run<'_>, call: &Call) -> bool {
+    let is_much_earlier = |it: &Call| it.operation == call.operation && it.sent_ns + LATE_START_NS < call.sent_ns;
+    call.completed_ns < u64::MAX || !run.calls.iter().any(is_much_earlier)
 }
 
 fn goal_of(call: &ClusterCall<'_>) -> Option<Goal> {

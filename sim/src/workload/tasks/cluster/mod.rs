@@ -116,7 +116,7 @@ fn draw_etcd_members(draw: &mut Draw<'_>) -> Task {
         12..19 => ClusterRequest::MemberUpdate { id: draw.member(|_| true), urls: draw.peer_urls() },
         19..27 => ClusterRequest::MemberRemove { id: draw.member(|member| member.name.is_empty()) },
         27..30 => ClusterRequest::MemberPromote { id: draw.member(|_| true) },
-        30 => return disruptive(ClusterRequest::MoveLeader { id: draw.member(|_| true) }),
+        30..32 => return disruptive(ClusterRequest::MoveLeader { id: draw.member(|_| true) }),
         _ => ClusterRequest::MemberList { linearizable: draw.chance(600) },
     })
 }
@@ -128,9 +128,9 @@ fn draw_nodes(draw: &mut Draw<'_>) -> Task {
             let addrs = Vec::from_iter((!draw.is_invalid()).then(|| draw.absent_addr()));
             ClusterRequest::NodeAdd { name: "absent".to_owned(), addrs, is_learner: draw.chance(500) }
         }
-        1 => ClusterRequest::Transfer { to: draw.chance(700).then_some(node) },
-        2..4 => ClusterRequest::NodePromote { node },
-        4..6 => ClusterRequest::NodeRemove { node: "absent".to_owned(), force: draw.chance(500) },
+        1..3 => ClusterRequest::Transfer { to: draw.chance(700).then_some(node) },
+        3..5 => ClusterRequest::NodePromote { node },
+        5..7 => ClusterRequest::NodeRemove { node: "absent".to_owned(), force: draw.chance(500) },
         _ => return send(ClusterRequest::NodeList),
     })
 }
@@ -206,7 +206,6 @@ pub(super) fn final_tasks(draw: &mut Draw<'_>) -> Vec<Task> {
     let probes = [ready, Probe::Etcd { serializable: false, exclude: None }].map(ClusterRequest::Probe).map(send);
     let tasks = [
         (Feature::Members, draw.list_members()),
-        (Feature::Backups, send(ClusterRequest::Backup { stale: false })),
         (Feature::Maintenance, Task::Sequence([Task::Cluster(Flow::AwaitHealth)].into_iter().chain(probes).collect())),
     ];
     tasks.into_iter().filter(|(feature, _)| draw.has(*feature)).map(|(_, task)| task).collect()
