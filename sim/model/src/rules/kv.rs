@@ -16,25 +16,25 @@ const ITEM_OVERHEAD_BYTES: usize = 32;
 /// How long a serializable read waits for a write that its node has acknowledged, less a margin for fast clocks.
 const OWN_WRITE_WAIT_NS: u64 = 900_000_000;
 
-const CONDITION_HELD: Goal = ("conditional writes that were carried out", 1);
-const CONDITION_FAILED: Goal = ("conditional writes that missed", 1);
-const NOT_MODIFIED: Goal = ("cached values that were revalidated", 1);
-const TXN_SUCCEEDED: Goal = ("transactions that succeeded", 1);
-const TXN_FAILED: Goal = ("transactions that missed", 1);
-const NESTED_TXNS: Goal = ("nested transactions", 1);
-const READ_ONLY_TXNS: Goal = ("transactions without writes", 1);
-const RANGE_COMPARES: Goal = ("transactions that compared a range", 1);
-const PAST_READS: Goal = ("reads of the past", 1);
-const COMPACTED_READS: Goal = ("reads of a compacted revision", 1);
-const COMPACTIONS: Goal = ("compactions by clients", 1);
-const LATER_PAGES: Goal = ("later pages of listings", 1);
-const FULL_PAGES: Goal = ("pages that ended for their size", 1);
-const KEY_HISTORIES: Goal = ("histories of a key with several changes", 1);
-const CHUNKED_RANGES: Goal = ("ranges that were streamed in several chunks", 1);
-const OWN_WRITES: Goal = ("serializable reads that waited for their client's write", 1);
-const INVALID: Goal = ("invalid requests for keys", 1);
-const TOO_OLD: Goal = ("requests for keys that the cluster's version did not support", 1);
-const WITHOUT_HISTORY: Goal = ("stores that never kept a history", 1);
+const CONDITION_HELD: Goal = ("conditional writes that were carried out", 100);
+const CONDITION_FAILED: Goal = ("conditional writes that missed", 300);
+const NOT_MODIFIED: Goal = ("cached values that were revalidated", 100);
+const TXN_SUCCEEDED: Goal = ("transactions that succeeded", 2_000);
+const TXN_FAILED: Goal = ("transactions that missed", 1_000);
+const NESTED_TXNS: Goal = ("nested transactions", 100);
+const READ_ONLY_TXNS: Goal = ("transactions without writes", 300);
+const RANGE_COMPARES: Goal = ("transactions that compared a range", 200);
+const PAST_READS: Goal = ("reads of the past", 300);
+const COMPACTED_READS: Goal = ("reads of a compacted revision", 300);
+const COMPACTIONS: Goal = ("compactions by clients", 300);
+const LATER_PAGES: Goal = ("later pages of listings", 1_000);
+const FULL_PAGES: Goal = ("pages that ended for their size", 1_000);
+const KEY_HISTORIES: Goal = ("histories of a key with several changes", 100);
+const CHUNKED_RANGES: Goal = ("ranges that were streamed in several chunks", 20);
+const OWN_WRITES: Goal = ("serializable reads that waited for their client's write", 100);
+const INVALID: Goal = ("invalid requests for keys", 70);
+const TOO_OLD: Goal = ("requests for keys that the cluster's version did not support", 800);
+const WITHOUT_HISTORY: Goal = ("stores that never kept a history", 20);
 pub(super) const GOALS: &[Goal] = &[
     CONDITION_HELD,
     CONDITION_FAILED,

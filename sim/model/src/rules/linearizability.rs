@@ -26,7 +26,7 @@ use crate::state::auth::Caller;
 use crate::state::{Context, State};
 use crate::timeline::Timeline;
 
-const UNKNOWN_APPLIED: Goal = ("writes of unknown outcome that took effect", 1);
+const UNKNOWN_APPLIED: Goal = ("writes of unknown outcome that took effect", 200);
 pub(super) const GOALS: &[Goal] = &[UNKNOWN_APPLIED];
 
 /// A call that is not compound.

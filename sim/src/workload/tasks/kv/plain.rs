@@ -8,7 +8,9 @@ use crate::workload::features::Feature;
 use crate::workload::tasks::{Draw, Task, cluster};
 
 pub(crate) fn draw_plain(draw: &mut Draw<'_>) -> Task {
-    match (draw.is_invalid(), draw.chance(draw.workload.read_per_mille), draw.is_rest()) {
+    // There are dozens of invalid requests, so they get a larger share than elsewhere.
+    let is_invalid = draw.has(Feature::Invalid) && draw.chance(120);
+    match (is_invalid, draw.chance(draw.workload.read_per_mille), draw.is_rest()) {
         (true, ..) => invalid::draw(draw).into(),
         (_, true, true) => rest_read(draw),
         // The client gives up, mostly before the response.
