@@ -21,8 +21,8 @@ const KEEPS_HISTORY: &str = "the store compacts by itself only what exceeds its 
 const COMPACTS_IN_TIME: &str = "the store compacts what is older than its retention";
 pub(super) const STAYS_NEAR_LIMIT: &str = "the history stays near its limit under batched writes";
 
-const CUT_FOR_AGE: Goal = ("histories that were cut for their age", 50);
-const CUT_FOR_SIZE: Goal = ("histories that were cut for their size", 50);
+const CUT_FOR_AGE: Goal = ("histories that were cut for their age", 500);
+const CUT_FOR_SIZE: Goal = ("histories that were cut for their size", 250);
 pub(super) const GOALS: &[Goal] = &[CUT_FOR_AGE, CUT_FOR_SIZE];
 
 const MARKS: u32 = 32;

@@ -16,13 +16,13 @@ use crate::state::settings::BUDGET_VERSION;
 const COUNTS_BYTES: &str = "a store counts the bytes that it keeps";
 const LEAVES_NO_ROWS: &str = "a revoked lease leaves no rows";
 
-const COUNTED_AFTER_COMPACTION: Goal = ("sizes compared after a compaction", 1);
-const LARGE_DELETES: Goal = ("revisions that deleted hundreds of keys", 1);
-const PUTS_IN_SWEEP: Goal = ("keys put into the range of a pending delete", 1);
-const DELETES_IN_SWEEP: Goal = ("deletes in the range of a pending delete", 1);
-const LARGE_COMPACTIONS: Goal = ("compactions after a range delete", 1);
-const PACED: Goal = ("batches that removed compacted rows", 1);
-const REVOKED: Goal = ("revoked leases", 1);
+const COUNTED_AFTER_COMPACTION: Goal = ("sizes compared after a compaction", 1_200);
+const LARGE_DELETES: Goal = ("revisions that deleted hundreds of keys", 15);
+const PUTS_IN_SWEEP: Goal = ("keys put into the range of a pending delete", 1_200);
+const DELETES_IN_SWEEP: Goal = ("deletes in the range of a pending delete", 4);
+const LARGE_COMPACTIONS: Goal = ("compactions after a range delete", 25);
+const PACED: Goal = ("batches that removed compacted rows", 150);
+const REVOKED: Goal = ("revoked leases", 600);
 pub(super) const GOALS: &[Goal] =
     &[COUNTED_AFTER_COMPACTION, LARGE_DELETES, PUTS_IN_SWEEP, DELETES_IN_SWEEP, LARGE_COMPACTIONS, PACED, REVOKED];
 
@@ -43,8 +43,8 @@ pub(super) struct Storage {
     had_old_version: bool,
 }
 
-/// A write first removes some compacted values, so the quota sees a smaller backlog than the previous entry left. If the
-/// write is rejected, the backlog is what it leaves. Otherwise it may have been none.
+/// A write first removes some compacted values, so the quota sees a smaller backlog than the previous entry left. If
+/// the write is rejected, the backlog is what it leaves. Otherwise it may have been none.
 pub(super) fn before(state: &mut State, entry: &Entry) {
     match entry.command {
         Command::Request(_, Some(Rejection::NoSpace)) => state.settings.backlog_bytes = backlog_bytes(state, entry),

@@ -184,14 +184,12 @@ fn delete(draw: &mut Draw<'_>) -> Task {
     let delete = |keys| send(KvRequest::Delete(Delete { range: range(keys), prev_kv: false }));
     // A compaction keeps the rows of its own revision, so a put comes first.
     let compact = Task::Settings(settings::Flow::CompactAfter(KvRequest::Put(own_put(draw))));
+    let last = keys.end - BATCH_KEYS..keys.end;
     let mut tasks = vec![delete(keys.clone()), send(KvRequest::Range(list)), compact, load(draw, keys, 0)];
     match draw.rng.below(5) {
         0 | 1 => {}
         2 | 3 => tasks[1..].rotate_right(1),
-        _ => {
-            let few = batches(draw, 1);
-            tasks.splice(1..1, [load(draw, few.clone(), 0), delete(few)]);
-        }
+        _ => drop(tasks.splice(1..1, [load(draw, last.clone(), 0), delete(last)])),
     }
     Task::Sequence(tasks)
 }
