@@ -79,6 +79,10 @@ pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<(), Violat
 
 /// Whether the call was rejected for a limit, and may have exceeded it. A node checks these limits before others.
 pub(super) fn may_reject(run: &Run<'_>, call: &Call) -> bool {
+    // Both errors apply to an invalid request for a lock in a cluster that has no locks yet.
+    if matches!(call.request, Request::Lock(_)) && call.outcome == Outcome::Rejected(Rejection::UnsupportedVersion) {
+        return run.timeline.steps[*run.timeline.window(call).start()].context.version < HISTORY_VERSION;
+    }
     let (Request::Kv(request), Outcome::Rejected(rejection)) = (&call.request, &call.outcome) else { return false };
     let (node, txn) = (run.environment.node(call.node), request.as_txn());
     let in_some_state = |holds: &dyn Fn(&State) -> bool| {
