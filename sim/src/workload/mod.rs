@@ -162,7 +162,7 @@ impl Subject for ServerSubject {
     }
 
     fn has_write_in_flight(op: &Op) -> bool {
-        op.log.calls().iter().any(|call| call.outcome == model::call::Outcome::Unknown && call.request.is_write())
+        op.log.calls().iter().any(op::is_unknown_write)
     }
 
     fn fate(outcome: &OpResult) -> OpStatus {

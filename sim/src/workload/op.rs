@@ -69,7 +69,7 @@ impl Op {
 }
 
 /// A waiter for a lock whose node stops does not learn what became of its entry, even if nothing went wrong.
-fn is_unknown_write(call: &Call) -> bool {
+pub(super) fn is_unknown_write(call: &Call) -> bool {
     let is_waiter = matches!(call.request, Request::Lock(LockRequest::Acquire(_)));
     call.outcome == Outcome::Unknown && call.request.is_write() && !is_waiter
 }

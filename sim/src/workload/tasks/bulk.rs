@@ -191,6 +191,11 @@ fn delete(draw: &mut Draw<'_>) -> Task {
         2 | 3 => tasks[1..].rotate_right(1),
         _ => drop(tasks.splice(1..1, [load(draw, last.clone(), 0), delete(last)])),
     }
+    // Watchers must receive the delete before the compaction, while it is swept or afterwards.
+    if draw.chance(500) {
+        let first = draw.rng.below(DATA.end);
+        tasks.insert(1, watch::herd(draw, vec![range(DATA), range(DATA), range(first..first + 10)], 2));
+    }
     Task::Sequence(tasks)
 }
 
