@@ -43,6 +43,8 @@ fn the_workload_sends_every_route_parameter_and_method() {
     for seed in 0..SEEDS_MAX {
         let (mut plan, drawn) = (scenario::plan(seed, 1), RunPlan::draw(seed));
         (plan.workload, plan.heal_ms) = (drawn.workload, drawn.heal_ms);
+        // Clients transfer the leadership and add nodes only in a run that has faults.
+        plan.workload.crash_per_mille = 1;
         plan.workload.api = format!("mixed rest grpc gateway {}", FEATURES[seed as usize % FEATURES.len()]);
         for request in record(&plan).0.history.iter().flat_map(|operation| operation.op.http_requests()) {
             uses(&document, &request).iter().for_each(|used| _ = missing.remove(used));
