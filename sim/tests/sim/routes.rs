@@ -43,6 +43,8 @@ fn the_workload_sends_every_route_parameter_and_method() {
     for seed in 0..SEEDS_MAX {
         let (mut plan, drawn) = (scenario::plan(seed, 1), RunPlan::draw(seed));
         (plan.workload, plan.heal_ms) = (drawn.workload, drawn.heal_ms);
+        // Clients transfer the leadership and add nodes only in a run that has faults.
+        plan.workload.crash_per_mille = 1;
         plan.workload.api = format!("mixed rest grpc gateway {}", FEATURES[seed as usize % FEATURES.len()]);
         for request in record(&plan).0.history.iter().flat_map(|operation| operation.op.http_requests()) {
             uses(&document, &request).iter().for_each(|used| _ = missing.remove(used));
@@ -58,7 +60,8 @@ fn openapi() -> Value {
     platform::run(0, || async {
         let machine = World::new(WorldConfig::default()).machine("n1");
         let document = machine.boot(|on| async {
-            let node = platform::start(on, NodeConfig::in_memory("n1"), Arc::new(Kv)).await.expect("it has no disk");
+            let config = NodeConfig::in_memory("n1").listen("n1:2380").advertise("n1:2380");
+            let node = platform::start(on, config, Arc::new(Kv)).await.expect("it has no disk");
             let request = Request::get("/openapi.json").body(Body::empty()).expect("it is valid");
             let response = quorate_server::app(node, Limits::default()).oneshot(request).await.expect("it cannot fail");
             response.into_body().collect().await.expect("it is complete").to_bytes()
