@@ -1,4 +1,4 @@
-//! Writes with an `Idempotency-Key`. The simulator sends them to other nodes, under faults: `sim/src/retries`.
+//! Writes with an `Idempotency-Key`. The simulator sends them to other nodes, under faults: `sim/src/workload`.
 
 use quorate_server::dialect::Dialect;
 
