@@ -4,7 +4,7 @@ use quorate::Consistency;
 use quorate::inside::Platform;
 use quorate_kv::{KvCommand, Settings, Usage};
 
-use super::{Error, Idempotency, Result, Store};
+use super::{Idempotency, Result, Store};
 
 /// The sizes of this node's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +44,9 @@ impl<P: Platform> Store<P> {
     /// Sets the quota and the other replicated limits.
     pub(crate) async fn configure(&self, settings: Settings) -> Result<()> {
         self.execute(&KvCommand::SetLimits(settings), Idempotency::NONE).await?;
-        self.count_usage(Consistency::Linearizable).await.map_err(Error::after_write)
+        // If this fails, the leader counts.
+        drop(self.count_usage(Consistency::Linearizable).await);
+        Ok(())
     }
 
     /// Counts what a large store held before its first settings, if still needed. The quota applies from then on.

@@ -30,7 +30,10 @@ struct RetentionBody {
 }
 
 pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>) -> RestResult {
-    let HistoryStatus { revision, oldest: begins, retention } = api.store.history().await?;
+    respond(api.store.history().await?)
+}
+
+fn respond(HistoryStatus { revision, oldest: begins, retention }: HistoryStatus) -> RestResult {
     Ok(json(&HistoryResponse { revision, begins, keep_seconds: retention.seconds, keep_bytes: retention.bytes }))
 }
 
@@ -38,8 +41,10 @@ pub(crate) async fn put<P: Platform>(State(api): State<RestApi<P>>, body: Body) 
     let example = r#"{"keep_seconds": 3600, "keep_bytes": 1073741824}; 0 means no limit"#;
     let change: RetentionBody = api.read_json(body, example).await?;
     let failed = |error| Problem::from(error).for_write();
-    let now = api.store.history().await.map_err(failed)?.retention;
-    let (seconds, bytes) = (change.keep_seconds.unwrap_or(now.seconds), change.keep_bytes.unwrap_or(now.bytes));
-    api.store.set_retention(Retention { seconds, bytes }).await.map_err(failed)?;
-    get(State(api)).await.map_err(Problem::after_write)
+    let before = api.store.history().await.map_err(failed)?;
+    let seconds = change.keep_seconds.unwrap_or(before.retention.seconds);
+    let retention = Retention { seconds, bytes: change.keep_bytes.unwrap_or(before.retention.bytes) };
+    api.store.set_retention(retention).await.map_err(failed)?;
+    // The write is applied, so the client must get a success even if this node can no longer read.
+    respond(api.store.history().await.unwrap_or(HistoryStatus { retention, ..before }))
 }

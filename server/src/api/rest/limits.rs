@@ -26,10 +26,13 @@ struct LimitsBody {
 
 pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>) -> RestResult {
     let usage = api.store.usage().await?;
-    let Settings { quota_bytes, txn_ops_max, work_max, .. } = usage.settings.unwrap_or_default();
+    respond(usage.settings.unwrap_or_default(), usage.used_bytes)
+}
+
+fn respond(Settings { quota_bytes, txn_ops_max, work_max, .. }: Settings, used_bytes: Option<u64>) -> RestResult {
     Ok(response::json(&json!({
         "quota_bytes": quota_bytes,
-        "used_bytes": usage.used_bytes,
+        "used_bytes": used_bytes,
         "txn_ops_max": txn_ops_max,
         "txn_rows_max": work_max.rows,
         "txn_bytes_max": work_max.bytes,
@@ -49,5 +52,6 @@ pub(crate) async fn put<P: Platform>(State(api): State<RestApi<P>>, body: Body) 
     };
     let settings = Settings::new(quota_bytes.unwrap_or(now.quota_bytes), txn_ops_max).with_work_max(work_max);
     api.store.configure(settings).await.map_err(failed)?;
-    get(State(api)).await.map_err(Problem::after_write)
+    // The write is applied, so the client must get a success even if this node can no longer read.
+    get(State(api)).await.or_else(|_| respond(settings, None))
 }

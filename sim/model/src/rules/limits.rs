@@ -92,8 +92,8 @@ pub(super) fn may_reject(run: &Run<'_>, call: &Call) -> bool {
     let unit_bytes = (node.memory_bytes - (node.memory_bytes / 8 * 3).min(384 << 20)) / 80;
     match rejection {
         Rejection::TooLarge => exceeds_size(request, &node, true),
-        // A node validates a long transaction only after it has tried to start the history.
-        Rejection::UnsupportedVersion if matches!(request, KvRequest::Txn(_)) => {
+        // A node may try to start the history before it validates a request.
+        Rejection::UnsupportedVersion if matches!(request, KvRequest::Txn(_)) || request.validate().is_err() => {
             run.timeline.steps[*run.timeline.window(call).start()].context.version < HISTORY_VERSION
         }
         Rejection::TooManyOps => in_some_state(&|state| ops_needed(&txn) > state.settings.limits().txn_ops_max),

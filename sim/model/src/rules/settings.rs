@@ -10,7 +10,7 @@ use quorate_check::log_order::NO_PHANTOM;
 
 use super::{Run, auth};
 use crate::api::kv::KvRequest;
-use crate::api::settings::SettingsRequest;
+use crate::api::settings::{SettingsRequest, SettingsResponse};
 use crate::api::{Rejection, Request, Response};
 use crate::call::{Call, Outcome};
 use crate::coverage::{Coverage, Goal};
@@ -97,7 +97,19 @@ impl Change<'_> {
                     executed.is_ok_and(|(expected, _)| expected == *response)
                 };
                 let written = window.clone().find(|step| self.may_have_written(*step));
-                written.is_some_and(|written| steps[written..=*window.end()].iter().any(shows))
+                // A node that can no longer read responds with what it wrote.
+                let is_unread = |step| {
+                    self.results(step).into_iter().flatten().any(|mut expected| {
+                        if let Response::Settings(SettingsResponse::Limits { used_bytes, .. }) = &mut expected {
+                            *used_bytes = None;
+                        }
+                        expected == *response
+                    })
+                };
+                let may_stop = !self.call.is_after_faults;
+                written.is_some_and(|written| {
+                    steps[written..=*window.end()].iter().any(shows) || (may_stop && (*window.start()..=written).any(is_unread))
+                })
             }
             _ => true,
         }
