@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use openraft::ChangeMembers::{AddVoterIds, Batch, RemoveNodes, RemoveVoters, SetNodes};
+use openraft::ChangeMembers::{self, AddVoterIds, Batch, RemoveNodes, SetNodes};
 use openraft::errors::ChangeMembershipError::{InProgress, UncommittedLeaderLog};
 use openraft::errors::LinearizableReadError::{self, QuorumNotEnough};
 use openraft::errors::PreconditionFailed::LastMembershipLogIdMismatch;
 use openraft::errors::{ClientWriteError, Fatal, ForwardReason, ForwardToLeader, RaftError};
 use openraft::impls::OneshotResponder;
 use openraft::metrics::{RaftMetrics, RaftServerMetrics};
-use openraft::raft::{ClientWriteResult, Precondition, TransferLeaderRequest};
+use openraft::raft::{ClientWriteResponse, ClientWriteResult, Precondition, TransferLeaderRequest};
 use openraft::type_config::alias::{OneshotReceiverOf, WatchReceiverOf, WriteResponderOf};
 use openraft::vote::leader_id_std::CommittedLeaderId;
 use openraft::{Config, ReadPolicy, ServerState};
@@ -24,7 +24,8 @@ use super::log_store::LogStore;
 use super::network::NetworkFactory;
 use super::state_machine::StateMachineStore;
 use super::types::{
-    SharedMember, Types, TypesOf, log_id_from, log_id_to, membership_from, nodes_to, raft, vote_from, vote_to,
+    SharedMember, Types, TypesOf, log_id_from, log_id_to, membership_from, membership_to, nodes_to, raft, vote_from,
+    vote_to,
 };
 use crate::platform::{AsyncRuntime, Moment, Platform, SenderOf, Watch, WatchOf, WatchReceiver, WatchSender};
 
@@ -245,25 +246,65 @@ impl<P: Platform> Consensus<P> {
 
     /// Changes the membership, provided that the one at entry `at` is still the newest.
     pub(crate) async fn change_members(&self, proposal: &Proposal, at: Option<LogId>) -> ConfChangeResult {
-        use ConfChangeResult::{Committed, Failed, Outdated, Retry};
         let changes = match proposal {
             Proposal::Members { set, drop } => Batch(vec![SetNodes(nodes_to(set)), RemoveNodes(drop.clone())]),
             Proposal::Voters { add, remove } => {
-                Batch(vec![AddVoterIds(add.iter().copied().collect()), RemoveVoters(remove.iter().copied().collect())])
+                let goal = |voters: &BTreeSet<NodeId>| {
+                    voters.iter().chain(add).copied().filter(|id| Some(*id) != *remove).collect()
+                };
+                return self.change_voters(goal, at).await;
             }
             Proposal::Finish => AddVoterIds(BTreeSet::new()),
         };
-        let seen = at.map(log_id_to);
-        let precondition = [Precondition::LastMembershipLogId { last_membership_log_id: seen }];
-        let unknown = |reason| Failed(WriteError::Unknown(reason));
+        self.edit_members(changes, at).await
+    }
+
+    /// Changes the voters through joint consensus. openraft would skip the joint configuration if the old and new
+    /// majorities intersect, but replicas take such a step for a forced new cluster: see [`Membership::leads_to`].
+    async fn change_voters(
+        &self,
+        goal: impl FnOnce(&BTreeSet<NodeId>) -> BTreeSet<NodeId>,
+        at: Option<LogId>,
+    ) -> ConfChangeResult {
+        use ConfChangeResult::{Committed, Failed, Outdated, Retry};
+        let current = self.members();
+        let mut joint = current.membership();
+        let Some(voters) = joint.configs.pop().filter(|_| current.log_id() == at) else { return Outdated };
+        let goal = goal(&voters);
+        joint.configs = vec![voters, goal];
+        let joint = match membership_to(&joint) {
+            Ok(joint) => joint,
+            Err(why) => return Failed(WriteError::NotApplied(Reason::Invalid(why))),
+        };
+        let appended = self.raft.append_membership(joint, raft::Payload::Blank, membership_is_at::<P>(at)).await;
+        let joint_at = match self.change_result(appended, at) {
+            Committed(joint_at) => joint_at,
+            other => return other,
+        };
+        match self.edit_members(AddVoterIds(BTreeSet::new()), Some(joint_at)).await {
+            finished @ (Committed(_) | Failed(WriteError::Unknown(_))) => finished,
+            // The joint configuration is committed, so the next leader finishes the change.
+            Outdated | Retry(_) | Failed(_) => Failed(WriteError::Unknown(Reason::LeaderChanged)),
+        }
+    }
+
+    /// Makes a change that needs no new joint configuration.
+    async fn edit_members(&self, changes: ChangeMembers<NodeId, SharedMember>, at: Option<LogId>) -> ConfChangeResult {
         // `false`: a removed voter is not retained as a learner.
-        let error = match self.raft.change_membership_if(changes, false, precondition).await {
+        self.change_result(self.raft.change_membership_if(changes, false, membership_is_at::<P>(at)).await, at)
+    }
+
+    /// The outcome of one membership entry that was proposed after the one at `at`.
+    fn change_result(&self, result: MembershipResult<P>, at: Option<LogId>) -> ConfChangeResult {
+        use ConfChangeResult::{Committed, Failed, Outdated, Retry};
+        let seen = at.map(log_id_to);
+        let unknown = |reason| Failed(WriteError::Unknown(reason));
+        let error = match result {
             Ok(written) => return Committed(log_id_from(&written.log_id)),
             Err(RaftError::Fatal(fatal)) => return unknown(fatal_reason(&fatal)),
             Err(RaftError::APIError(error)) => error,
         };
         match error {
-            // The error may come from either step of joint consensus.
             ClientWriteError::ForwardToLeader(to) if self.members().log_id() == at => Retry(forward_reason(&to)),
             ClientWriteError::PreconditionFailed(LastMembershipLogIdMismatch { expected, .. }) if expected == seen => {
                 Outdated
@@ -277,6 +318,13 @@ impl<P: Platform> Consensus<P> {
             | ClientWriteError::PreconditionFailed(_) => unknown(Reason::LeaderChanged),
         }
     }
+}
+
+type MembershipResult<P> = Result<ClientWriteResponse<TypesOf<P>>, RaftError<TypesOf<P>, ClientWriteError<TypesOf<P>>>>;
+
+/// The precondition that the newest membership is the one at entry `at`.
+fn membership_is_at<P: Platform>(at: Option<LogId>) -> [Precondition<TypesOf<P>>; 1] {
+    [Precondition::LastMembershipLogId { last_membership_log_id: at.map(log_id_to) }]
 }
 
 fn forward_reason<R: AsyncRuntime>(to: &ForwardToLeader<Types<R>>) -> Reason {
