@@ -212,11 +212,6 @@ impl Problem {
         Self::outcome_unknown(format!("{first}; the next one failed: {}", self.0.detail))
     }
 
-    /// For a write that succeeded, when the read for its response failed.
-    pub(crate) fn after_write(self) -> Self {
-        Self::outcome_unknown(format!("the change is made, but could not be read back: {}", self.0.detail))
-    }
-
     #[must_use]
     pub(crate) fn with_outcome(self, outcome: Outcome) -> Self {
         let text = match outcome {

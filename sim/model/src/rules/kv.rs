@@ -133,7 +133,8 @@ fn check_own_write(run: &Run<'_>, write: &Call, read: &Call, coverage: &mut Cove
     let (Some(Response::Kv(written)), Some(Response::Kv(seen))) = (write.response(), read.response()) else {
         return Ok(());
     };
-    let applies = write.operation == read.operation
+    // The node waits for its write by its own clock.
+    let applies = (write.operation == read.operation && !run.environment.has_clock_steps)
         && (write.request.is_write() && read.request.semantics() == Semantics::StaleRead)
         && (write.protocol != Protocol::Rest && read.protocol != Protocol::Rest)
         && (write.completed_ns <= read.sent_ns && read.completed_ns < write.completed_ns + OWN_WRITE_WAIT_NS);

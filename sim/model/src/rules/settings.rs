@@ -108,7 +108,8 @@ impl Change<'_> {
                 };
                 let may_stop = !self.call.is_after_faults;
                 written.is_some_and(|written| {
-                    steps[written..=*window.end()].iter().any(shows) || (may_stop && (*window.start()..=written).any(is_unread))
+                    steps[written..=*window.end()].iter().any(shows)
+                        || (may_stop && (*window.start()..=written).any(is_unread))
                 })
             }
             _ => true,

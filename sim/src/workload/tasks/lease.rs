@@ -82,7 +82,9 @@ pub(super) fn draw(draw: &mut Draw<'_>) -> Option<Task> {
     let request = match draw.rng.below(20) {
         _ if draw.memory.lease.ids.is_empty() && draw.chance(600) => grant(draw),
         0..5 => grant(draw),
-        5..8 if !draw.is_rest() => LeaseRequest::KeepAlive { ids: (0..draw.rng.between(1, 4)).map(|_| id(draw)).collect() },
+        5..8 if !draw.is_rest() => {
+            LeaseRequest::KeepAlive { ids: (0..draw.rng.between(1, 4)).map(|_| id(draw)).collect() }
+        }
         5..11 => LeaseRequest::Renew { id: id(draw) },
         11..14 => LeaseRequest::Revoke { id: id(draw) },
         14..18 => LeaseRequest::TimeToLive { id: id(draw), keys: draw.is_rest() || draw.chance(700) },
