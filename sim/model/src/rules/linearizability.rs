@@ -55,8 +55,12 @@ pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<Vec<(usize
             && !call.window.clone().any(|it| call.observes(it))
     };
     let writes: Vec<_> = (0..calls.len()).filter(|call| needs_step(&calls[*call])).collect();
-    assign(writes.iter().copied(), |call| calls[call].steps().collect(), &mut fits)
-        .map_err(|call| calls[call].unexplained())?;
+    assign(
+        writes.iter().copied(),
+        |call| calls[call].steps().filter(|step| calls[call].has_revision_of(*step)).collect(),
+        &mut fits,
+    )
+    .map_err(|call| calls[call].unexplained())?;
 
     let is_requested = |step: &usize| {
         timeline.steps[*step].request.is_some() && !locks::explains(run, *step) && !settings::explains(run, *step)
@@ -91,8 +95,19 @@ impl AtomicCall<'_> {
         self.window.start() + 1..=*self.window.end()
     }
 
+    /// A write of keys returns the revision after it. With thousands of concurrent writes, that spares most tries.
+    fn has_revision_of(&self, step: usize) -> bool {
+        match self.call.response() {
+            Some(Response::Kv(response)) if self.call.request.is_write() => {
+                response.revision() == self.timeline.steps[step].state.mvcc.revision
+            }
+            _ => true,
+        }
+    }
+
     fn may_cause(&self, step: usize) -> bool {
         self.call.request.is_write()
+            && self.has_revision_of(step)
             && match self.call.outcome {
                 Outcome::Ok(_) => self.steps().contains(&step),
                 Outcome::Unknown | Outcome::Closed => step > *self.window.start(),
@@ -111,12 +126,13 @@ impl AtomicCall<'_> {
         let steps = &self.timeline.steps;
         // A write has the context of its own entry, which is a later one.
         let contexts = steps[step..=*self.window.end().max(&step)].iter().take(2);
-        contexts.into_iter().any(|it| self.leads(&steps[step].state, &it.context, &steps[step].state))
+        self.has_revision_of(step)
+            && contexts.into_iter().any(|it| self.leads(&steps[step].state, &it.context, &steps[step].state))
     }
 
     fn fits(&self, step: usize) -> bool {
-        let (before, step) = (&self.timeline.steps[step - 1], &self.timeline.steps[step]);
-        step.request.is_some() && self.leads(&before.state, &step.context, &step.state)
+        let (before, after) = (&self.timeline.steps[step - 1], &self.timeline.steps[step]);
+        after.request.is_some() && self.has_revision_of(step) && self.leads(&before.state, &after.context, &after.state)
     }
 
     /// Whether the call leads from one state to the other, with its outcome if it has one.
