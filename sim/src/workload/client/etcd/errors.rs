@@ -2,7 +2,7 @@
 
 use model::api::Rejection;
 use model::call::Outcome;
-use quorate_sim::plan::{DiskFault, FaultSpec, RunPlan};
+use quorate_sim::plan::{DiskFault, FaultSpec};
 
 use crate::workload::client::exchange::Exchange;
 
@@ -95,7 +95,7 @@ pub(super) fn outcome_of(exchange: &Exchange, code: u64, text: &str) -> Outcome 
         return Outcome::Rejected(*rejection);
     }
     match (code, text) {
-        (RESOURCE_EXHAUSTED, NO_SPACE) if may_fill_disk(&exchange.server.setup.plan) => Outcome::DiskFull,
+        (RESOURCE_EXHAUSTED, NO_SPACE) if may_have_full_disk(exchange) => Outcome::DiskFull,
         (RESOURCE_EXHAUSTED, NO_SPACE) => Outcome::Rejected(Rejection::NoSpace),
         (RESOURCE_EXHAUSTED, "too many requests") => Outcome::NotApplied,
         (UNAVAILABLE, _) if text.contains("runs an older version") => Outcome::Rejected(Rejection::UnsupportedVersion),
@@ -107,6 +107,8 @@ pub(super) fn outcome_of(exchange: &Exchange, code: u64, text: &str) -> Outcome 
     }
 }
 
-fn may_fill_disk(plan: &RunPlan) -> bool {
-    plan.faults.iter().any(|fault| matches!(fault.kind, FaultSpec::Disk(DiskFault::Full { .. })))
+/// A cluster has recovered only when no node reports a full disk. From then on, the model must justify the error.
+fn may_have_full_disk(exchange: &Exchange) -> bool {
+    let mut faults = exchange.server.setup.plan.faults.iter();
+    faults.any(|it| matches!(it.kind, FaultSpec::Disk(DiskFault::Full { .. }))) && !exchange.call().is_after_faults
 }
