@@ -56,14 +56,15 @@ impl State {
                 let kv = self.queue(name, false).first().copied().cloned().ok_or(Rejection::NoElectionLeader)?;
                 LockResponse::Leader { revision: self.mvcc.revision, kv }
             }
+            // No alarm stops REST's reads of the current keys.
             LockRequest::Get { name } => {
-                run(self, read_queue(name))?;
+                self.authorize_read(caller, &queue_range(name))?;
                 let queue = self.queue(name, true);
                 let holder = queue.first().map(|kv| (LeaderKey::of(name, kv), kv.value.clone()));
                 LockResponse::Status { revision: self.mvcc.revision, holder, waiting: queue.len().saturating_sub(1) }
             }
             LockRequest::Release { name, token } => {
-                run(self, read_queue(name))?;
+                self.authorize_read(caller, &queue_range(name))?;
                 let holder = self.queue(name, true).first().copied().filter(|kv| kv.create_revision == *token);
                 let key = holder.map_or_else(|| entry_key(name, 0), |kv| kv.key.clone());
                 let released = run(self, if_created(&key, *token, TxnOp::Delete(delete(&key))))?;
@@ -79,9 +80,12 @@ pub(crate) fn read_queue(name: &ByteString) -> KvRequest {
 
 /// Runs an operation if the key has this create revision.
 pub fn if_created(key: &ByteString, revision: i64, op: TxnOp) -> KvRequest {
+    KvRequest::Txn(Txn { compare: vec![is_created_at(key, revision)], success: vec![op], failure: Vec::new() })
+}
+
+pub(crate) fn is_created_at(key: &ByteString, revision: i64) -> Compare {
     let (range, operand) = (KeyRange::key(key.clone()), Operand::CreateRevision(revision));
-    let compare = vec![Compare { range, result: CompareResult::Equal, operand }];
-    KvRequest::Txn(Txn { compare, success: vec![op], failure: Vec::new() })
+    Compare { range, result: CompareResult::Equal, operand }
 }
 
 fn delete(key: &ByteString) -> Delete {

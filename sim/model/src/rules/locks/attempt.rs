@@ -6,6 +6,7 @@ use crate::api::{KeyRange, Rejection, Request, Response};
 use crate::call::Call;
 use crate::rules::{Run, auth, limits};
 use crate::state::State;
+use crate::state::locks::is_created_at;
 use crate::timeline::Step;
 
 pub(super) const PERMITTED: &str = "a lock is granted or observed only with permission";
@@ -77,9 +78,14 @@ impl<'a> Attempt<'a> {
         let key = entry_key(&name, lease);
         let put = TxnOp::Put(Put { key: key.clone(), value, lease, ..Put::default() });
         // It returns the entry, and for etcd's API also the holder.
-        let reads =
-            [KeyRange::key(key), queue_range(&name)].into_iter().take(if self.request.is_rest() { 1 } else { 2 });
-        KvRequest::Txn(Txn::of([put].into_iter().chain(reads.map(|range| TxnOp::Range(Range::of(range))))))
+        let reads = [KeyRange::key(key.clone()), queue_range(&name)].into_iter().take(if self.request.is_rest() {
+            1
+        } else {
+            2
+        });
+        let ops: Vec<_> = [put].into_iter().chain(reads.map(|range| TxnOp::Range(Range::of(range)))).collect();
+        // An entry that exists already is written too.
+        KvRequest::Txn(Txn { compare: vec![is_created_at(&key, 0)], success: ops.clone(), failure: ops })
     }
 }
 
@@ -96,5 +102,6 @@ pub(super) fn is_rejected(run: &Run<'_>, call: &Call, parts: &[Request], rejecti
         callers.iter().any(|caller| step.state.execute(&step.context, caller, part).err() == Some(rejection))
     };
     limits::may_reject(run, call)
+        || parts.iter().any(|part| limits::may_reject(run, &Call { request: part.clone(), ..call.clone() }))
         || run.timeline.steps[run.timeline.window(call)].iter().any(|step| parts.iter().any(|it| rejects(step, it)))
 }

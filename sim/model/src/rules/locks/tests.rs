@@ -11,6 +11,7 @@ use crate::api::auth::{AuthRequest, Change, Credential, Login, NewPassword, ROOT
 use crate::api::kv::{Delete, Put, TxnOp};
 use crate::api::lease::LeaseRequest;
 use crate::api::lock::{Acquire, AcquireMethod, LeaderKey, LockResponse, entry_key};
+use crate::api::settings::Limits;
 use crate::api::{ByteString, KeyRange, Response};
 use crate::state::locks::if_created;
 use crate::testing::TestRun;
@@ -149,6 +150,17 @@ fn a_rejection_has_a_cause() {
         let (mut run, waiter) = contended(AcquireMethod::Lock);
         unlock(&mut run, unlocked);
         run.complete(waiter, Outcome::Rejected(rejection));
+        assert_eq!(run.violated(), violated);
+    }
+}
+
+/// The transaction counts 50 rows: 7 parts, 3 reads of its key, 5 for the put, and 32 for a scan that visits 3.
+#[test]
+fn the_work_budget_applies_to_the_transaction_of_a_lock() {
+    for (txn_rows_max, violated) in [(49, None), (50, Some(JUSTIFIED))] {
+        let (mut run, _) = contended(AcquireMethod::Lock);
+        run.call(Request::Settings(Limits { txn_rows_max, ..Limits::default() }.into()));
+        run.call_with(acquire(2, AcquireMethod::Lock), Outcome::Rejected(Rejection::TooMuchWork));
         assert_eq!(run.violated(), violated);
     }
 }
