@@ -10,15 +10,16 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
-use model::api::Request;
 use model::api::auth::{AuthRequest, Credential, ROOT};
+use model::api::{Request, Semantics};
 use model::call::{Call, Outcome, Protocol};
 use openraft_rt::AsyncRuntime;
 use quorate_sim::platform::{SimRuntime, global_now};
 
 pub(super) use self::exchange::CallLog;
-use self::exchange::Exchange;
+use self::exchange::{Exchange, pause};
 pub(super) use self::rest::probe;
+use super::features::Feature;
 use super::server::Server;
 
 /// An operation makes no further call after this time: the simulator waits five seconds for all of it.
@@ -49,7 +50,13 @@ impl Session {
     /// already, nothing is sent, and the outcome is `Closed`.
     pub(super) async fn send(&self, request: Request) -> Outcome {
         let Some(exchange) = self.start(request) else { return Outcome::Closed };
-        exchange.complete(transmit(&exchange).await)
+        let outcome = exchange.complete(transmit(&exchange).await);
+        // A stale read may not wait at all. The work of each poll is metered, so the next call needs another.
+        if self.server.setup.features.has(Feature::Bulk) && matches!(exchange.request.semantics(), Semantics::StaleRead)
+        {
+            pause(0).await;
+        }
+        outcome
     }
 
     /// Like [`send`](Self::send), but disconnects after `timeout`. Also returns what a stream has delivered.
