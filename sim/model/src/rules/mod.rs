@@ -2,6 +2,7 @@
 
 mod auth;
 mod cluster;
+mod errors;
 mod idempotency;
 mod kv;
 mod leases;
@@ -16,13 +17,11 @@ mod watches;
 
 use quorate_check::history::Violation;
 
-use crate::call::{Call, Outcome};
+use crate::call::Call;
 use crate::coverage::{Coverage, Goal};
 pub use crate::environment::Environment;
 use crate::log::Entry;
 use crate::timeline::Timeline;
-
-const DOCUMENTED: &str = "every response and error is a documented one";
 
 /// The goals of all rules.
 pub fn goals() -> Vec<Goal> {
@@ -61,9 +60,7 @@ pub fn check(
     coverage: &mut Coverage,
 ) -> Result<Vec<(usize, u64)>, Violation> {
     let timeline = &replay::replay(log, coverage)?;
-    if let Some(call) = calls.iter().find(|call| matches!(call.outcome, Outcome::Unexpected(_))) {
-        return Err(call.violates(DOCUMENTED, "the client does not know this outcome"));
-    }
+    errors::check(&Run { timeline, calls, environment })?;
     auth::check(&Run { timeline, calls, environment }, coverage)?;
     let calls = &idempotency::merge_attempts(&Run { timeline, calls, environment }, coverage)?;
     let run = Run { timeline, calls, environment };

@@ -61,6 +61,7 @@ pub(super) fn outcome_of(exchange: &Exchange, problem: &Value) -> Outcome {
         }),
         (None, 500, "" | "not-applied") if kind == "storage" => Outcome::NotApplied,
         (None, 507, "not-applied") => Outcome::DiskFull,
+        (None, 507, "") if !exchange.request.is_write() => Outcome::DiskFull,
         (None, 429 | 503 | 504, "not-applied") => Outcome::NotApplied,
         (None, 503 | 504, "unknown") => Outcome::Unknown,
         (None, 429 | 503 | 504, "") if !exchange.request.is_write() => Outcome::NotApplied,
