@@ -5,11 +5,12 @@ use model::raft::{Configuration, Raft};
 use model::state::cluster::{Cluster, Nodes, Slot};
 use quorate_core::Membership;
 use quorate_kv::{Alarm, MemberRegistry, MemberSlot};
-use quorate_sim::plan::{DiskFault, FaultSpec, RunPlan};
+use quorate_sim::plan::{DiskFault, FaultSpec, Mistake, RunPlan};
 use quorate_sim::subject::ClusterLog;
 
 /// A health check waits 600 ms for a read, which takes two round trips at a follower.
 const FAST_LATENCY_US_MAX: u64 = 75_000;
+const NS_PER_MS: u64 = 1_000_000;
 
 /// `None` if a node has got a reserved id: none listens at the URLs that clients add.
 pub(super) fn registry(MemberRegistry { edition: _, seats, alarms }: MemberRegistry) -> Option<Cluster> {
@@ -34,10 +35,17 @@ pub(crate) fn raft(plan: &RunPlan, log: &ClusterLog) -> Raft {
     });
     let mut configurations: Vec<_> = configurations.collect();
     configurations.sort_by_key(|configuration| configuration.index);
+    let mut uptimes = log.uptimes.clone();
+    // The copy of a disk runs under the node's name, and may outlive the original.
+    for fault in &plan.faults {
+        if let FaultSpec::Mistake(Mistake::Copy { node, .. }) = fault.kind {
+            uptimes.entry(format!("n{node}")).or_default().push(fault.at_ms * NS_PER_MS..plan.heal_ms * NS_PER_MS);
+        }
+    }
     Raft {
         configurations,
         leaders: log.leaders.clone(),
-        uptimes: log.uptimes.clone(),
+        uptimes,
         recovered: log.recovered.iter().map(|id| id.0).collect(),
         has_slow_links: plan.setup.latency_us > FAST_LATENCY_US_MAX,
         has_full_disks: plan.faults.iter().any(|fault| matches!(fault.kind, FaultSpec::Disk(DiskFault::Full { .. }))),
