@@ -46,6 +46,8 @@ pub fn goals() -> Vec<Goal> {
 pub struct Run<'a> {
     pub timeline: &'a Timeline,
     pub calls: &'a [Call],
+    /// The calls as they were sent, with the retries that `calls` has merged.
+    pub sent: &'a [Call],
     pub environment: &'a Environment,
 }
 
@@ -60,10 +62,11 @@ pub fn check(
     coverage: &mut Coverage,
 ) -> Result<Vec<(usize, u64)>, Violation> {
     let timeline = &replay::replay(log, coverage)?;
-    errors::check(&Run { timeline, calls, environment })?;
-    auth::check(&Run { timeline, calls, environment }, coverage)?;
-    let calls = &idempotency::merge_attempts(&Run { timeline, calls, environment }, coverage)?;
-    let run = Run { timeline, calls, environment };
+    let run = Run { timeline, calls, sent: calls, environment };
+    errors::check(&run)?;
+    auth::check(&run, coverage)?;
+    let calls = &idempotency::merge_attempts(&run, coverage)?;
+    let run = Run { calls, ..run };
     let parts = calls.iter().flat_map(leases::renewals).chain(calls.iter().filter_map(locks::lease_grant));
     let with_parts: Vec<_> = calls.iter().cloned().chain(parts).collect();
     let written = linearizability::check(&Run { calls: &with_parts, ..run }, coverage)?;

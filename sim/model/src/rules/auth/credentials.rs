@@ -61,7 +61,7 @@ pub(super) fn expiry(run: &Run<'_>, call: &Call) -> Expiry {
         return Expiry::NotYet;
     }
     // The margins are for the drift of the node's clock.
-    let (ttl_ns, uses) = (ttl.as_nanos() as u64, run.calls.iter().filter(|it| it.node == call.node));
+    let (ttl_ns, uses) = (ttl.as_nanos() as u64, run.sent.iter().filter(|it| it.node == call.node));
     let mut uses = uses.filter(|it| it.credential == call.credential || token_of(it) == Some(token));
     let is_prompt = |it: &Call, since_ns: u64| it.completed_ns.saturating_sub(since_ns) < ttl_ns / 10 * 8;
     // One operation reaches one process.

@@ -78,6 +78,22 @@ fn a_token_lives_while_it_is_used() {
 }
 
 #[test]
+fn a_replayed_write_keeps_a_token_alive() {
+    let mut run = with_ann();
+    change(&mut run, Change::GrantRole { user: "ann".into(), role: ROOT.into() });
+    let first = run.calls.len();
+    let outcome = run.call(put("a", "1")).outcome.clone();
+    run.wait(Duration::from_secs(250));
+    run.call_with(put("a", "1"), outcome).is_replayed = true;
+    run.calls[first..].iter_mut().for_each(|call| call.idempotency_key = Some("k".into()));
+    run.wait(Duration::from_secs(250));
+    run.append(crate::log::Command::Nothing);
+    run.call(get("a"));
+    run.calls[first..].iter_mut().for_each(|call| call.credential = Credential::Token("t".into()));
+    assert_eq!(run.violated(), None);
+}
+
+#[test]
 fn the_fourth_guess_waits() {
     for (pause_ms, violated) in [(250, None), (1, Some(THROTTLED))] {
         let mut run = with_ann();
