@@ -11,7 +11,7 @@ use quorate::Work;
 use quorate_kv::{Limits, Retention};
 use quorate_server::{Budgets, InitialSettings, StoreOptions};
 use quorate_sim::SplitMix;
-use quorate_sim::plan::{FaultSpec, Workload};
+use quorate_sim::plan::{DiskFault, FaultSpec, PermanentFault, RunPlan, Workload};
 
 use super::features::Feature;
 use super::{Setup, budgets};
@@ -126,4 +126,10 @@ fn draw_initial(setup: &Setup, rng: &mut SplitMix) -> InitialSettings {
 /// The default for half of the draws.
 fn either<T>(default: T, rng: &mut SplitMix, draw: impl FnOnce(&mut SplitMix) -> T) -> T {
     if rng.chance(500) { draw(rng) } else { default }
+}
+
+/// Whether a disk may be full at some time of a run.
+pub(super) fn has_full_disks(plan: &RunPlan) -> bool {
+    plan.faults.iter().any(|fault| matches!(fault.kind, FaultSpec::Disk(DiskFault::Full { .. })))
+        || plan.core.outsiders.iter().any(|(_, fault)| *fault == PermanentFault::Full)
 }

@@ -5,8 +5,10 @@ use model::raft::{Configuration, Raft};
 use model::state::cluster::{Cluster, Nodes, Slot};
 use quorate_core::Membership;
 use quorate_kv::{Alarm, MemberRegistry, MemberSlot};
-use quorate_sim::plan::{DiskFault, FaultSpec, Mistake, RunPlan};
+use quorate_sim::plan::{FaultSpec, Mistake, RunPlan};
 use quorate_sim::subject::ClusterLog;
+
+use crate::workload::options::has_full_disks;
 
 /// A health check waits 600 ms for a read, which takes two round trips at a follower.
 const FAST_LATENCY_US_MAX: u64 = 75_000;
@@ -48,7 +50,7 @@ pub(crate) fn raft(plan: &RunPlan, log: &ClusterLog) -> Raft {
         uptimes,
         recovered: log.recovered.iter().map(|id| id.0).collect(),
         has_slow_links: plan.setup.latency_us > FAST_LATENCY_US_MAX,
-        has_full_disks: plan.faults.iter().any(|fault| matches!(fault.kind, FaultSpec::Disk(DiskFault::Full { .. }))),
+        has_full_disks: has_full_disks(plan),
     }
 }
 

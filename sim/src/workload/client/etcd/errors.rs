@@ -2,9 +2,9 @@
 
 use model::api::Rejection;
 use model::call::Outcome;
-use quorate_sim::plan::{DiskFault, FaultSpec};
 
 use crate::workload::client::exchange::Exchange;
+use crate::workload::options::has_full_disks;
 
 const UNKNOWN: u64 = 2;
 const INVALID_ARGUMENT: u64 = 3;
@@ -109,6 +109,5 @@ pub(super) fn outcome_of(exchange: &Exchange, code: u64, text: &str) -> Outcome 
 
 /// A cluster has recovered only when no node reports a full disk. From then on, the model must justify the error.
 fn may_have_full_disk(exchange: &Exchange) -> bool {
-    let mut faults = exchange.server.setup.plan.faults.iter();
-    faults.any(|it| matches!(it.kind, FaultSpec::Disk(DiskFault::Full { .. }))) && !exchange.call().is_after_faults
+    has_full_disks(&exchange.server.setup.plan) && !exchange.call().is_after_faults
 }
