@@ -8,6 +8,11 @@ use crate::state::cluster::Nodes;
 
 /// A node can act on an event this long before the simulator observes it.
 const OBSERVED_WITHIN_NS: u64 = 1_000_000;
+/// A health check waits 600 ms for a read, which takes two round trips at a follower.
+const FAST_ROUND_TRIP_NS_MAX: u64 = 150_000_000;
+/// The first request at a follower may have to confirm its credentials and start the history. That takes five reads of
+/// up to three round trips each, and several writes of two.
+const START_ROUND_TRIPS_MAX: u64 = 30;
 
 #[derive(Clone, Debug, Default)]
 pub struct Raft {
@@ -21,8 +26,8 @@ pub struct Raft {
     pub recovered: BTreeSet<u64>,
     /// Whether a disk can have been full.
     pub has_full_disks: bool,
-    /// Whether a read can take longer than a health check waits, even without faults.
-    pub has_slow_links: bool,
+    /// The time of a round trip between two nodes, without faults.
+    pub round_trip_ns: u64,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -47,6 +52,16 @@ impl Raft {
     /// The nodes that were elected in this term or a later one, before the call completed.
     pub(crate) fn leaders_since(&self, term: u64, call: &Call) -> impl Iterator<Item = u64> {
         self.leaders.range(term..).filter(|(_, (_, ns))| *ns <= observed_by(call)).map(|(_, (node, _))| *node)
+    }
+
+    /// Whether a read can take longer than a health check waits, even without faults.
+    pub(crate) fn has_slow_links(&self) -> bool {
+        self.round_trip_ns > FAST_ROUND_TRIP_NS_MAX
+    }
+
+    /// Whether the distance between the nodes explains that a call had not begun its own work before this time.
+    pub(crate) fn may_be_starting(&self, call: &Call, at_ns: u64) -> bool {
+        at_ns < call.sent_ns + START_ROUND_TRIPS_MAX * self.round_trip_ns
     }
 
     /// Whether a node had a process at some time during the call.

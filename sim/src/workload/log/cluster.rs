@@ -10,8 +10,6 @@ use quorate_sim::subject::ClusterLog;
 
 use crate::workload::options::has_full_disks;
 
-/// A health check waits 600 ms for a read, which takes two round trips at a follower.
-const FAST_LATENCY_US_MAX: u64 = 75_000;
 const NS_PER_MS: u64 = 1_000_000;
 
 /// `None` if a node has got a reserved id: none listens at the URLs that clients add.
@@ -49,7 +47,7 @@ pub(crate) fn raft(plan: &RunPlan, log: &ClusterLog) -> Raft {
         leaders: log.leaders.clone(),
         uptimes,
         recovered: log.recovered.iter().map(|id| id.0).collect(),
-        has_slow_links: plan.setup.latency_us > FAST_LATENCY_US_MAX,
+        round_trip_ns: 2_000 * plan.setup.latency_us,
         has_full_disks: has_full_disks(plan),
     }
 }

@@ -181,7 +181,7 @@ fn check_recovery(calls: &[ClusterCall<'_>]) -> Result<(), Violation> {
     };
     let recovered = &call.run.environment.raft.recovered;
     let is_impaired = |nodes: &&Nodes| has_two_voters(nodes) || !nodes.keys().all(|id| recovered.contains(id));
-    match call.run.environment.raft.has_slow_links
+    match call.run.environment.raft.has_slow_links()
         || call.configurations.iter().any(is_impaired)
         || call.states().any(rejects_writes_soon)
     {

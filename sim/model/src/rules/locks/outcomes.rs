@@ -162,8 +162,11 @@ fn check_progress(attempt: Attempt<'_>, coverage: &mut Coverage) -> Result<(), V
     }
     let ago = |ns| &run.timeline.steps[run.timeline.before(call.completed_ns.saturating_sub(ns))];
     let queue = |ns| ago(ns).state.queue(&request.name, request.is_rest());
-    let is_stuck = |ns| call.completed_ns - call.sent_ns >= ns && queue(ns) == queue(0);
-    let is_free = matches!(queue(0)[..], [kv] if attempt.may_have_written(&ago(0).state, kv));
+    let is_own = |kv: &KeyValue| attempt.may_have_written(&ago(0).state, kv);
+    let is_starting =
+        run.environment.raft.may_be_starting(call, call.completed_ns) && !queue(0).into_iter().any(is_own);
+    let is_stuck = |ns| !is_starting && call.completed_ns - call.sent_ns >= ns && queue(ns) == queue(0);
+    let is_free = matches!(queue(0)[..], [kv] if is_own(kv));
     if call.outcome != Outcome::Closed || is_stuck(if is_free { WAKES_WITHIN_NS } else { ADVANCES_WITHIN_NS }) {
         return Err(call.violates(GETS_FREE_LOCK, format!("the queue was {:?}", queue(0))));
     }

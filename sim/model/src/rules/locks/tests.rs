@@ -181,6 +181,18 @@ fn after_the_faults_a_waiter_wins_or_leaves() {
 }
 
 #[test]
+fn only_slow_links_excuse_a_call_without_an_entry() {
+    for (round_trip_ms, violated) in [(10, Some(GETS_FREE_LOCK)), (200, None)] {
+        let mut run = TestRun::new();
+        run.environment.raft.round_trip_ns = round_trip_ms * 1_000_000;
+        let call = run.start(acquire(0, AcquireMethod::Lock));
+        run.wait(Duration::from_secs(4));
+        run.complete(call, Outcome::Closed).is_after_faults = true;
+        assert_eq!(run.violated(), violated);
+    }
+}
+
+#[test]
 fn an_observer_sees_each_leader() {
     // The leaders are the lease 1 until revision 3, the lease 2 at 4, and its new value at 5.
     for (revisions, violated) in [([3, 4, 5], None), ([3, 5, 5], Some(OBSERVES_ALL)), ([3, 4, 4], Some(OBSERVES_ALL))] {

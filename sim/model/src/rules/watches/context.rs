@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use crate::api::kv::KvResponse;
-use crate::api::watch::{WatchRequest, WatchStream};
+use crate::api::watch::{WatchRequest, WatchResponse, WatchStream};
 use crate::api::{KeyRange, Rejection, Response};
 use crate::call::{Call, Protocol};
 use crate::rules::{Run, auth};
@@ -42,6 +42,14 @@ impl<'a> WatchContext<'a> {
     /// Whether watchers and their responses can reach the node's memory limit.
     pub(super) fn has_little_memory(&self) -> bool {
         self.run.environment.node(self.call.node).memory_bytes < AMPLE_MEMORY_BYTES
+    }
+
+    /// Whether slow links have left the watch less than this time between its first response and its end.
+    pub(super) fn has_started_late(&self, needed_ns: u64) -> bool {
+        let call = self.call;
+        let first = call.messages.iter().find(|(_, it)| !matches!(it, Response::Watch(WatchResponse::Sent(_))));
+        let started_ns = first.map_or(call.completed_ns, |(at_ns, _)| *at_ns);
+        self.run.environment.raft.may_be_starting(call, started_ns) && call.completed_ns - started_ns < needed_ns
     }
 
     /// The steps from `first` on that some replica had applied at this time.

@@ -102,6 +102,11 @@ fn a_watch_catches_up_after_the_faults() {
     let mut run = etcd(&history().0, &[from(2), CREATED]);
     run.calls.last_mut().unwrap().is_after_faults = true;
     assert_eq!(run.violated(), Some(MAKES_PROGRESS));
+    // Slow links excuse only a watch that was created too late.
+    run.environment.raft.round_trip_ns = 200_000_000;
+    assert_eq!(run.violated(), None);
+    run.calls.last_mut().unwrap().completed_ns += 2_000_000_000;
+    assert_eq!(run.violated(), Some(MAKES_PROGRESS));
 }
 
 #[test]
