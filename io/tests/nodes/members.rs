@@ -307,8 +307,8 @@ fn joint_configuration_is_completed_after_a_leader_crash() {
         // From the joint configuration on, any node that can be elected has the change in its log.
         let mut metrics = other.raft().server_metrics();
         let joint = metrics.wait_until(|m| m.membership_config.membership().get_joint_config().len() > 1);
-        let change = openraft::ChangeMembers::RemoveVoters(BTreeSet::from([gone]));
-        let change = leader.raft().change_membership(change, false);
+        let gone = gone.to_string();
+        let change = leader.remove_member(&gone, true);
         tokio::select! {
             biased;
             joint = joint => drop(joint.unwrap()),
