@@ -1,6 +1,8 @@
 //! Sends requests to a node's router, without a connection, and records them. The encodings are written from the
 //! manual and etcd's documentation, and share no code with the server.
 
+#![expect(clippy::result_large_err, reason = "an outcome is no larger than the response beside it")]
+
 mod backup;
 mod etcd;
 mod exchange;

@@ -185,7 +185,11 @@ fn draw_for(draw: &mut Draw<'_>, name: ByteString, method: AcquireMethod) -> Tas
 fn new_request(draw: &mut Draw<'_>, name: ByteString, mut method: AcquireMethod) -> Acquire {
     // A client uses one lease for all its locks. The default TTL of the server outlasts a run, so it is rare.
     let has_lease = draw.chance(if draw.is_rest() { 300 } else { 960 });
-    let lease = if has_lease { (0x100 + draw.id.0.cast_signed()) * if draw.id.0 % 2 == 0 { 1 } else { -1 } } else { 0 };
+    let lease = if has_lease {
+        (0x100 + draw.id.0.cast_signed()) * if draw.id.0.is_multiple_of(2) { 1 } else { -1 }
+    } else {
+        0
+    };
     if let AcquireMethod::Post { ttl_s, wait_ms } = &mut method {
         *ttl_s = (!has_lease && draw.chance(960)).then(|| draw.rng.between(1, 3).cast_signed());
         *wait_ms = draw.chance(600).then(|| if draw.chance(250) { 0 } else { draw.rng.skewed(1, WAIT_MS_MAX) });

@@ -70,7 +70,7 @@ fn reject_duplicates(txn: &Txn) -> Result<(), Rejection> {
                 reject_duplicates(nested)?;
             }
             let parts = op.flattened();
-            if parts.iter().any(|part| earlier.iter().any(|other| conflicts(part, *other))) {
+            if parts.iter().any(|part| earlier.iter().any(|other| conflicts(part, other))) {
                 return Err(Rejection::DuplicateKey);
             }
             earlier.extend(parts);
