@@ -174,7 +174,7 @@ fn has_two_voters(nodes: &Nodes) -> bool {
 /// After the faults, a client repeats its request for a while if the verdict is not healthy.
 fn check_recovery(calls: &[ClusterCall<'_>]) -> Result<(), Violation> {
     let last = calls.iter().rfind(|call| call.call.is_after_faults && *call.request == ClusterRequest::Health);
-    let Some((call, Ok(ClusterResponse::Health { is_healthy: false, .. }))) =
+    let Some((call, Ok(ClusterResponse::Health { is_healthy: false, reason, .. }))) =
         last.and_then(|it| Some((it, it.result()?)))
     else {
         return Ok(());
