@@ -10,12 +10,14 @@ use quorate_check::log_order::NO_PHANTOM;
 
 use super::{Run, auth};
 use crate::api::kv::KvRequest;
-use crate::api::settings::{SettingsRequest, SettingsResponse};
+use crate::api::settings::SettingsRequest;
 use crate::api::{Rejection, Request, Response};
 use crate::call::{Call, Outcome};
 use crate::coverage::{Coverage, Goal};
 use crate::matching::assign;
+use crate::state::State;
 use crate::state::auth::Caller;
+use crate::state::settings::Settings;
 use crate::timeline::Step;
 
 const TAKES_EFFECT: &str = "a change of the settings takes effect, or is rejected for a reason";
@@ -96,20 +98,15 @@ impl Change<'_> {
                     let executed = step.state.execute(&step.context, &Caller::Node, &Request::Settings(read));
                     executed.is_ok_and(|(expected, _)| expected == *response)
                 };
-                let written = window.clone().find(|step| self.may_have_written(*step));
-                // A node that can no longer read responds with what it wrote.
-                let is_unread = |step| {
-                    self.results(step).into_iter().flatten().any(|mut expected| {
-                        if let Response::Settings(SettingsResponse::Limits { used_bytes, .. }) = &mut expected {
-                            *used_bytes = None;
-                        }
-                        expected == *response
-                    })
+                // A node that can no longer read responds with what it read before, and what it wrote.
+                let is_unread = |Step { state, context, .. }: &Step| {
+                    let settings = Settings { backlog_bytes: None, ..state.settings.changed(self.request) };
+                    shows(&Step { state: State { settings, ..state.clone() }, context: *context, ..Step::default() })
                 };
                 let may_stop = !self.call.is_after_faults;
-                written.is_some_and(|written| {
+                window.clone().filter(|step| self.may_have_written(*step)).any(|written| {
                     steps[written..=*window.end()].iter().any(shows)
-                        || (may_stop && (*window.start()..=written).any(is_unread))
+                        || (may_stop && steps[*window.start()..=written].iter().any(is_unread))
                 })
             }
             _ => true,
