@@ -64,7 +64,7 @@ fn reject_duplicates(txn: &Txn) -> Result<(), Rejection> {
         _ => false,
     };
     for branch in [&txn.success, &txn.failure] {
-        let mut earlier = Vec::new();
+        let mut earlier: Vec<&TxnOp> = Vec::new();
         for op in branch {
             if let TxnOp::Txn(nested) = op {
                 reject_duplicates(nested)?;
