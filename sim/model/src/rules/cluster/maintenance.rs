@@ -181,7 +181,10 @@ fn check_recovery(calls: &[ClusterCall<'_>]) -> Result<(), Violation> {
     };
     let recovered = &call.run.environment.raft.recovered;
     let is_impaired = |nodes: &&Nodes| has_two_voters(nodes) || !nodes.keys().all(|id| recovered.contains(id));
+    // The leader reports a slow follower for a minute after it last needed a purged entry. The client waits less.
+    let had_slow_follower = reason.contains("cannot keep up with what is written");
     match call.run.environment.raft.has_slow_links()
+        || had_slow_follower
         || call.configurations.iter().any(is_impaired)
         || call.states().any(rejects_writes_soon)
     {
