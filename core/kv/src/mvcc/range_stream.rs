@@ -89,12 +89,14 @@ impl RangeStream {
             return Ok((RangeResponse { header, count: self.sent + found.count, ..found }, None));
         };
         let keys = i64::try_from(found.kvs.len()).unwrap_or(i64::MAX);
-        let rest = RangeRequest {
+        let mut rest = RangeRequest {
             key: [&last.key[..], &[0]].concat().into(),
             limit: (self.rest.limit.max(0) - keys).max(0),
             revision: if self.rest.revision > 0 { self.rest.revision } else { first_revision },
             ..self.rest.clone()
         };
+        // After a key of the maximum length, the next one would be too long.
+        rest.normalize();
         let chunk = RangeResponse { kvs: found.kvs, ..RangeResponse::default() };
         Ok((chunk, Some(Self { rest, sent: self.sent + keys, first_revision: Some(first_revision) })))
     }

@@ -11,7 +11,7 @@ use proptest::prelude::*;
 use prost::Message as _;
 use quorate_core::{Context, LogId, StateMachine, StateMut, StateRef, Value, ValueTail};
 use quorate_kv::api::{Compare, CompareTarget, Operand, PutRequest, RangeRequest, RangeResponse, Request, TxnRequest};
-use quorate_kv::{BOUNDED, Kv, KvCommand, RangeStream, RemainingCount, range, range_page};
+use quorate_kv::{BOUNDED, KEY_BYTES_MAX, Kv, KvCommand, RangeStream, RemainingCount, range, range_page};
 
 use crate::store::{Store, bytes, delete, get, key, put, puts, txn};
 
@@ -103,6 +103,18 @@ impl StateMut for Split {
 fn page(request: &RangeRequest, after: Option<&RangeResponse>) -> RangeRequest {
     let last = after.and_then(|page| page.kvs.last());
     RangeRequest { key: last.map_or(request.key.clone(), |kv| [&kv.key[..], &[0]].concat().into()), ..request.clone() }
+}
+
+#[test]
+fn stream_continues_after_a_key_of_the_maximum_length() {
+    let mut store = Store::new(BOUNDED);
+    store.write([put(&"k".repeat(KEY_BYTES_MAX), 1), put("kl", 1)]);
+    let (state, list) = (Split::of(&store), get("k", "l"));
+    let stream = RangeStream::new(list.clone()).expect("the request is in key order");
+    let (first, rest) = stream.next(&state, 1, &mut |_| true).expect("the first chunk");
+    let (second, rest) = rest.expect("one key is left").next(&state, 1, &mut |_| true).expect("the second chunk");
+    assert!(rest.is_none());
+    assert_eq!([first.kvs, second.kvs].concat(), range(&state, &list).expect("both keys").kvs);
 }
 
 #[test]
