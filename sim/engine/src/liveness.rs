@@ -131,6 +131,7 @@ pub async fn check_core<S: Subject>(
     if plan.core.is_empty() {
         return Ok(());
     }
+    nemesis.finish_stops(cluster);
     let core = match viable_core(cluster, plan) {
         Ok(core) => core,
         Err(why) => {

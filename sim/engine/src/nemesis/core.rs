@@ -9,6 +9,12 @@ use crate::platform::global_now;
 use crate::trace::Event;
 
 impl Nemesis<'_> {
+    /// Restarts the nodes that were asked to stop. A grace period that ends at the healing time may still have a few
+    /// nanoseconds left, and its node would otherwise stay stopped as a member of the core.
+    pub(crate) fn finish_stops(&mut self, cluster: &mut SimCluster) {
+        self.end_where(cluster, |ending| matches!(ending, FaultEnd::StopTimeout(..)));
+    }
+
     /// Heals the members of `core`, and all links except those that an outsider's fault closes. The process and disk
     /// faults of outsiders continue. No new faults start.
     pub fn heal_core(&mut self, cluster: &mut SimCluster, core: &Core) {
@@ -34,16 +40,20 @@ impl Nemesis<'_> {
             FaultEnd::Crash { index, .. } => inside(*index),
             _ => false,
         };
-        while let Some(at) = self.schedule.iter().find(|(_, ending)| is_due(ending)).map(|(at, _)| *at) {
-            if let Some(ending) = self.schedule.remove(&at) {
-                self.end(cluster, ending);
-            }
-        }
+        self.end_where(cluster, is_due);
         let members: Vec<usize> = (0..cluster.members.len()).filter(|index| inside(*index)).collect();
         members.iter().for_each(|index| self.repair(cluster, *index));
         cluster.restart_ended_of(inside);
         members.into_iter().for_each(|index| cluster.boot(index));
         core.outsiders.iter().for_each(|(node, fault)| inject_permanent(cluster, *node, *fault));
+    }
+
+    fn end_where(&mut self, cluster: &mut SimCluster, is_due: impl Fn(&FaultEnd) -> bool) {
+        while let Some(at) = self.schedule.iter().find(|(_, ending)| is_due(ending)).map(|(at, _)| *at) {
+            if let Some(ending) = self.schedule.remove(&at) {
+                self.end(cluster, ending);
+            }
+        }
     }
 }
 
