@@ -260,6 +260,7 @@ paths:
         "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
         "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
         "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
+        "507": {$ref: "problems.yaml#/components/responses/DiskFull"}
 
 components:
   parameters:

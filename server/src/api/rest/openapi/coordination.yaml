@@ -93,6 +93,7 @@ paths:
         "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
         "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
         "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
+        "507": {$ref: "problems.yaml#/components/responses/DiskFull"}
 
   /leases:
     get:
@@ -121,6 +122,7 @@ paths:
         "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
         "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
         "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
+        "507": {$ref: "problems.yaml#/components/responses/DiskFull"}
     post:
       operationId: grantLease
       tags: [coordination]
@@ -172,6 +174,7 @@ paths:
         "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
         "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
         "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
+        "507": {$ref: "problems.yaml#/components/responses/DiskFull"}
     delete:
       operationId: revokeLease
       tags: [coordination]
@@ -245,6 +248,7 @@ paths:
         "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
         "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
         "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
+        "507": {$ref: "problems.yaml#/components/responses/DiskFull"}
     post:
       operationId: acquireLock
       tags: [coordination]

@@ -45,6 +45,7 @@ paths:
         "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
         "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
         "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
+        "507": {$ref: "problems.yaml#/components/responses/DiskFull"}
     delete:
       operationId: deletePrefix
       tags: [keys]
@@ -134,6 +135,7 @@ paths:
         "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
         "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
         "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
+        "507": {$ref: "problems.yaml#/components/responses/DiskFull"}
     put:
       operationId: putKey
       tags: [keys]
@@ -244,6 +246,7 @@ paths:
         "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
         "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
         "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
+        "507": {$ref: "problems.yaml#/components/responses/DiskFull"}
 
 components:
   parameters:
