@@ -158,7 +158,9 @@ async fn watch_metrics(
     loop {
         let leads = {
             let metrics = metrics.borrow_and_update();
-            if !fault_model.is_untrusted(number) {
+            if fault_model.is_untrusted(number) {
+                monitor.untrusted_progress(&metrics);
+            } else {
                 monitor.progress(number, incarnation, &metrics);
             }
             (metrics.state == ServerState::Leader && metrics.current_term > led).then_some(metrics.current_term)

@@ -1,6 +1,6 @@
 //! Records the configurations and the leaders that nodes report, for the subject's checker.
 
-use openraft::{RaftMetrics, ServerState};
+use openraft::RaftMetrics;
 use quorate::inside::raft::types::{Types, log_id_from, membership_from};
 
 use crate::platform::{SimRuntime, global_now};
@@ -18,7 +18,8 @@ pub(super) fn record(log: &mut ClusterLog, metrics: &RaftMetrics<Types<SimRuntim
             configuration.committed_ns.get_or_insert_with(global_now);
         }
     }
-    if metrics.state == ServerState::Leader {
-        log.leaders.entry(metrics.current_term).or_insert_with(|| (metrics.id.0, global_now()));
+    // The copy of a disk reports no metrics: if it leads, only its followers tell.
+    if let Some(leader) = metrics.current_leader {
+        log.leaders.entry(metrics.current_term).or_insert_with(|| (leader.0, global_now()));
     }
 }

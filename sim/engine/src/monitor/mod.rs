@@ -347,6 +347,11 @@ impl RunMonitor {
         });
     }
 
+    /// Records the metrics of a node with an untrusted disk. They are not checked, but its clients can see them.
+    pub(crate) fn untrusted_progress(&self, metrics: &openraft::RaftMetrics<Types<SimRuntime>>) {
+        cluster_log::record(&mut self.lock().cluster, metrics);
+    }
+
     /// Checks a node's changed metrics.
     pub fn progress(&self, node: u32, incarnation: u64, metrics: &openraft::RaftMetrics<Types<SimRuntime>>) {
         let index = |id: &Option<quorate::inside::raft::types::raft::LogId>| id.as_ref().map(|id| id.index);
