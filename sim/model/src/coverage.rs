@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-/// A situation, and how often a thousand seeds of the mixed workload must reach it: about half of what they do.
+/// A situation, and how often a thousand seeds of the mixed workload must reach it: about a third of what they do.
 pub type Goal = (&'static str, u64);
 
 /// How often a run reached each goal.

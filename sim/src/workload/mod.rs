@@ -46,11 +46,13 @@ pub const MIXED_RUNS: &str = "runs of the mixed workload";
 
 /// The situations that a sweep of the mixed workload must reach.
 pub fn goals() -> Vec<Goal> {
-    let upgrades = [
+    let own = [
+        // Fewer than the general minimum, which is for clients that only put: these write fewer bytes.
+        ("nodes that knew of a follower that could not keep up", 15),
         ("upgrades from a release that ended during the faults", 35),
         ("upgrades from a release that ended after the faults", 12),
     ];
-    [&model::rules::goals()[..], &upgrades].concat()
+    [&model::rules::goals()[..], &own].concat()
 }
 
 /// The server as a [`Subject`], for the runs of one plan.
