@@ -116,7 +116,7 @@ fn fails_with(file: &Path, bug: &str) -> bool {
     std::env::current_exe().and_then(replay).is_ok_and(|status| status.code() == Some(1))
 }
 
-/// Tries the following seeds in a copy of the file. A seed that fails without a bug ends the search, and its copy stays.
+/// Tries the following seeds in a copy of the file. One that fails without a bug ends the search, and its copy stays.
 fn repin(file: &Path, args: &CorpusArgs) -> Result<(), CorpusError> {
     let ((text, plan), copy) = (read(file)?, file.with_extension("candidate"));
     let invalid = |error: std::io::Error| CorpusError::Invalid(error.to_string());

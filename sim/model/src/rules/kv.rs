@@ -95,7 +95,10 @@ fn check_messages(run: &Run<'_>, call: &Call, request: &KvRequest) -> Result<(),
         }
     }
     let KvRequest::RangeStream { range, .. } = request else { return Ok(()) };
-    let starts_result = |state: &crate::state::State| matches!(state.range(range), Ok(KvResponse::Range(all)) if all.kvs.iter().take(chunks.len()).eq(chunks.clone()));
+    let starts_result = |state: &crate::state::State| match state.range(range) {
+        Ok(KvResponse::Range(all)) => all.kvs.iter().take(chunks.len()).eq(chunks.clone()),
+        _ => false,
+    };
     match chunks.is_empty() || states.any(starts_result) {
         true => Ok(()),
         false => Err(call.violates(READS_FOLLOW, format!("no result of this range starts with its chunks {chunks:?}"))),

@@ -48,12 +48,12 @@ impl Mvcc {
 
     /// The keys at a revision, compacted or not.
     pub fn keys_at(&self, revision: i64) -> &Keys {
-        static EMPTY: Keys = Keys::new();
+        const EMPTY: &Keys = &Keys::new();
         if revision >= self.revision {
             return &self.keys;
         }
         let count = self.history.partition_point(|it| it.number <= revision);
-        self.history[..count].last().map_or(&EMPTY, |it| &it.keys)
+        self.history[..count].last().map_or(EMPTY, |it| &it.keys)
     }
 
     /// The current keys in a range.
