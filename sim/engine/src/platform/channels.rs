@@ -130,6 +130,10 @@ impl Mpsc for SimMpsc {
         }));
         (SimMpscSender(channel.clone()), SimMpscReceiver(channel))
     }
+
+    fn buffer_size_range() -> std::ops::RangeInclusive<usize> {
+        1..=usize::MAX
+    }
 }
 
 /// A waiting sender's position in the queue, released when the future is dropped. The polling closure must borrow it: a
