@@ -230,7 +230,9 @@ fn needs_root(task: &Task) -> bool {
         Task::Send(request) | Task::SendFor(request, _) => Requirement::of(request) == Requirement::Root,
         Task::Sequence(tasks) | Task::Concurrent(tasks) => tasks.iter().any(needs_root),
         Task::By(_, task) => needs_root(task),
-        Task::Cluster(_) | Task::Kv(super::kv::Flow::Compaction(_)) => true,
+        // The only such flow that writes is a compaction.
+        Task::Kv(flow) => flow.may_write(),
+        Task::Cluster(_) => true,
         _ => false,
     }
 }
