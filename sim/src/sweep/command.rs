@@ -17,7 +17,7 @@ use super::shard::Shard;
 use super::summary::{by_class, stats_text, table};
 use super::{SweepConfig, SweepSummary, run_sweep};
 use crate::replay::describe;
-use crate::workload::{MIXED_RUNS, Preset, goals};
+use crate::workload::{Preset, goals};
 
 /// The exit code for invalid usage, and for a failure of the simulator.
 const USAGE_EXIT: u8 = 2;
@@ -158,7 +158,7 @@ fn merge_files(args: &MergeArgs) -> Result<ExitCode, SweepError> {
         println!("{} seeds between the first and the last did not run: the result is incomplete", merged.missing);
     }
     let failures = record.failures.iter().map(|failure| (failure.seed, failure.property.as_str()));
-    let verdict = verdict(failures, (Preset::Mixed, record.seeds), &record.stats, true);
+    let verdict = verdict(failures, (Preset::of_sweep(&record.stats), record.seeds), &record.stats, true);
     // Seeds that did not run cannot count as clean.
     Ok(if verdict == ExitCode::SUCCESS && merged.missing > 0 { ExitCode::from(3) } else { verdict })
 }
@@ -184,8 +184,7 @@ fn verdict<'a>(
         return ExitCode::SUCCESS;
     }
     // A preset leaves out most features on purpose.
-    let missing =
-        if stats.reached.get(MIXED_RUNS) == Some(&seeds) { missing(seeds, stats, &goals()) } else { Vec::new() };
+    let missing = if api == Preset::Mixed { missing(seeds, stats, &goals()) } else { Vec::new() };
     if !missing.is_empty() {
         println!("clean, but the sweep did not reach enough of these situations:\n{}", missing.join("\n"));
         return ExitCode::from(3);

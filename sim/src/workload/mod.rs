@@ -41,9 +41,6 @@ pub use self::preset::Preset;
 use self::server::Server;
 use self::tasks::{Draw, Memory};
 
-/// Counts the runs that draw their features. Only sweeps of those must reach the [`goals`].
-pub const MIXED_RUNS: &str = "runs of the mixed workload";
-
 /// The situations that a sweep of the mixed workload must reach.
 pub fn goals() -> Vec<Goal> {
     let own = [
@@ -199,7 +196,7 @@ impl Subject for ServerSubject {
         let mut result = self.0.check(calls_of(history), log::raft(&self.0.plan, &log.cluster), log, None);
         // An operation whose client has crashed goes on after its recorded end.
         result.written.retain(|(operation, _)| history[*operation].outcome.status != OpStatus::Unknown);
-        result.reached.insert(MIXED_RUNS, self.0.plan.workload.api.starts_with("mixed").into());
+        result.reached.extend(preset::of(&self.0.plan).map(|preset| (preset.counter(), 1)));
         result
     }
 

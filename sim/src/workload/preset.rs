@@ -2,6 +2,7 @@
 
 use clap::ValueEnum;
 use quorate_sim::plan::{PlanError, RunPlan};
+use quorate_sim::run::Stats;
 
 use super::features::{Feature, Features, name_of};
 use super::tasks;
@@ -40,6 +41,24 @@ impl Preset {
         }
     }
 
+    /// The statistic that counts the preset's runs.
+    pub(super) fn counter(self) -> &'static str {
+        match self {
+            Self::Mixed => "runs of the mixed workload",
+            Self::Rest => "runs of the preset rest",
+            Self::Etcd => "runs of the preset etcd",
+            Self::Services => "runs of the preset services",
+            Self::Retries => "runs of the preset retries",
+            Self::Rights => "runs of the preset rights",
+            Self::Cost => "runs of the preset cost",
+        }
+    }
+
+    /// The preset of the sweep that has these statistics.
+    pub(crate) fn of_sweep(stats: &Stats) -> Self {
+        Self::value_variants().iter().copied().find(|it| stats.reached.contains_key(it.counter())).unwrap_or_default()
+    }
+
     /// The arguments that follow a seed on the command line.
     pub fn flag(self) -> String {
         if self == Self::Mixed { String::new() } else { format!(" --api {}", name_of(&self)) }
@@ -68,12 +87,15 @@ impl Preset {
     }
 }
 
-/// A plan that names no preset has `rest`.
+/// A plan that names no preset has `rest`. The error is the unknown name.
+pub(super) fn of(plan: &RunPlan) -> Result<Preset, &str> {
+    let name = plan.workload.api.split_whitespace().next().unwrap_or("rest");
+    Preset::from_str(name, false).map_err(|_| name)
+}
+
 pub(super) fn features_of(plan: &RunPlan) -> Result<Features, PlanError> {
-    let mut words = plan.workload.api.split_whitespace();
-    let name = words.next().unwrap_or("rest");
-    let preset = Preset::from_str(name, false).map_err(|_| name);
-    preset.and_then(|preset| Features::parse(preset.features(), words)).map_err(|word| PlanError::Field {
+    let words = plan.workload.api.split_whitespace().skip(1);
+    of(plan).and_then(|preset| Features::parse(preset.features(), words)).map_err(|word| PlanError::Field {
         field: "workload.api".to_owned(),
         what: format!(
             "{word:?} is not known: write a preset ({}), then any features ({}) and version=N",

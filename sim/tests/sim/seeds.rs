@@ -11,7 +11,7 @@ use std::process::{Command, Output};
 use quorate_check::history::Violation;
 use quorate_sim::coverage::missing;
 use sim::replay::describe;
-use sim::run::run;
+use sim::run::{record, run};
 use sim::sweep::sweep;
 use sim::workload::{Preset, goals};
 
@@ -103,7 +103,8 @@ fn wrong_usage_is_not_a_violation() {
 
 #[test]
 fn violation_report_has_the_commands_that_reproduce_it() {
-    let mut report = run(&Preset::Mixed.draw(77), 0);
+    // Only a recording keeps the history of a clean run.
+    let (mut report, _) = record(&Preset::Mixed.draw(77));
     report.violation = Some(Violation::new("a planted property", "planted".to_owned(), vec![0]));
     let operation = report.history[0].op.to_string();
     let text = describe(&report);
