@@ -1,4 +1,4 @@
-//! Users and roles, as in etcd. [`permissions`] has what each request requires.
+//! Users and roles, as in etcd. `permissions` has what each request requires.
 
 mod permissions;
 
