@@ -189,6 +189,10 @@ fn first<'a>(attempt: Attempt<'_>, step: &'a Step) -> Option<&'a KeyValue> {
 /// An entry that the call has written, and no other call can have.
 fn left_behind<'a>(attempt: Attempt<'_>, step: &'a Step) -> Option<&'a KeyValue> {
     let Step { state, applied_ns, .. } = step;
+    // An entry that is older than the call belongs to an earlier attempt with the same value.
+    if *applied_ns < attempt.call.sent_ns {
+        return None;
+    }
     let writers = |kv| {
         Attempt::all(attempt.run).filter(move |it| it.call.sent_ns <= *applied_ns && it.may_have_written(state, kv))
     };

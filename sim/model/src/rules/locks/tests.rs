@@ -140,6 +140,17 @@ fn a_timeout_has_a_holder_and_leaves_no_entry() {
 }
 
 #[test]
+fn a_retry_may_time_out_behind_the_entry_of_an_earlier_attempt() {
+    let mut run = TestRun::new();
+    let request = acquire(0, AcquireMethod::Post { ttl_s: Some(60), wait_ms: Some(0) });
+    run.call_with(request.clone(), Outcome::Unknown);
+    run.commit(Request::Lease(LeaseRequest::Grant { id: 1, ttl_s: 60 }));
+    enqueue(&mut run, 1);
+    run.call_with(request, ok(LockResponse::TimedOut { token: entry(1).rev, waited_ms: 0 }));
+    assert_eq!(run.violated(), None);
+}
+
+#[test]
 fn a_rejection_has_a_cause() {
     for (unlocked, rejection, violated) in [
         (2, Rejection::NotInQueue, None),
