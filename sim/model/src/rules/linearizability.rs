@@ -52,7 +52,7 @@ pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<Vec<(usize
         call.is_completed()
             && !limits::may_reject(run, call.call)
             && !kv::is_overtaken(run, call.call)
-            && !call.window.clone().any(|it| call.observes(it))
+            && !call.observes_some_state()
     };
     let writes: Vec<_> = (0..calls.len()).filter(|call| needs_step(&calls[*call])).collect();
     assign(
@@ -113,6 +113,16 @@ impl AtomicCall<'_> {
                 Outcome::Unknown | Outcome::Closed => step > *self.window.start(),
                 _ => false,
             }
+    }
+
+    /// Tries the states with the revision of the response first.
+    fn observes_some_state(&self) -> bool {
+        let is_likely = |step: &usize| match self.call.response() {
+            Some(Response::Kv(response)) => response.revision() == self.timeline.steps[*step].state.mvcc.revision,
+            _ => true,
+        };
+        let (likely, others) = (self.window.clone().filter(is_likely), self.window.clone().filter(|it| !is_likely(it)));
+        likely.chain(others).any(|step| self.observes(step))
     }
 
     /// Whether the call gets its outcome in the state after `step`, and changes nothing.
