@@ -18,6 +18,8 @@ const RELEASED_VERSIONS: [u32; 2] = [0, 3];
 const RELEASED_PER_MILLE: u32 = 400;
 /// How many of 1000 plans keep only features that need no history. Independent draws would hardly ever give one.
 const NO_HISTORY_PER_MILLE: u32 = 60;
+/// The same for plans with a short log. Only plain writes have enough bytes to fill it.
+const SHORT_LOG_NO_HISTORY_PER_MILLE: u32 = 400;
 
 /// A part of the server that clients use. Plain reads and writes of keys are in every run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -81,7 +83,7 @@ impl Features {
         let mut rng = SplitMix::labelled(plan.seed, "features");
         let enabled = Feature::value_variants().iter().copied().filter(|feature| rng.chance(feature.per_mille()));
         let mut features = Self { enabled: enabled.collect(), ..Self::of_version(plan) };
-        if rng.chance(NO_HISTORY_PER_MILLE) {
+        if rng.chance(if plan.setup.log_kib_max > 0 { SHORT_LOG_NO_HISTORY_PER_MILLE } else { NO_HISTORY_PER_MILLE }) {
             use Feature::*;
             features.enabled.retain(|feature| [Backups, Idempotency, Invalid, Options].contains(feature));
             features.enabled.insert(Rest);
