@@ -250,9 +250,3 @@ impl From<ClusterRequest> for super::Request {
         Self::Cluster(request)
     }
 }
-
-impl ClusterResponse {
-    pub(super) fn allows(&self, received: &Self) -> bool {
-        self == received
-    }
-}

@@ -157,9 +157,3 @@ impl LockRequest {
         }
     }
 }
-
-impl LockResponse {
-    pub(super) fn allows(&self, received: &Self) -> bool {
-        self == received
-    }
-}

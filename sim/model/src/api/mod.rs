@@ -72,13 +72,9 @@ impl Response {
     pub fn allows(&self, received: &Self) -> bool {
         match (self, received) {
             (Self::Kv(expected), Self::Kv(received)) => expected.allows(received),
-            (Self::Watch(expected), Self::Watch(received)) => expected.allows(received),
             (Self::Lease(expected), Self::Lease(received)) => expected.allows(received),
-            (Self::Lock(expected), Self::Lock(received)) => expected.allows(received),
             (Self::Auth(expected), Self::Auth(received)) => expected.allows(received),
-            (Self::Settings(expected), Self::Settings(received)) => expected.allows(received),
-            (Self::Cluster(expected), Self::Cluster(received)) => expected.allows(received),
-            _ => false,
+            _ => self == received,
         }
     }
 }

@@ -76,9 +76,3 @@ impl SettingsRequest {
         }
     }
 }
-
-impl SettingsResponse {
-    pub(super) fn allows(&self, received: &Self) -> bool {
-        self == received
-    }
-}

@@ -142,9 +142,3 @@ impl WatchRequest {
         super::Semantics::Compound { is_write: false }
     }
 }
-
-impl WatchResponse {
-    pub(super) fn allows(&self, received: &Self) -> bool {
-        self == received
-    }
-}
