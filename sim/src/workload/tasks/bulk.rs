@@ -13,8 +13,9 @@ use std::ops::Range as Numbers;
 use std::time::Duration;
 
 use model::api::cluster::ClusterRequest;
-use model::api::kv::{Compare, CompareResult, Delete, KvRequest, KvResponse, Operand, Put, Range, Txn, TxnOp};
+use model::api::kv::{Compare, CompareResult, Delete, History, KvRequest, KvResponse, Operand, Put, Range, Txn, TxnOp};
 use model::api::lease::LeaseRequest;
+use model::api::lock::LockRequest;
 use model::api::settings::SettingsRequest;
 use model::api::{ByteString, KeyRange, Request, Response};
 use model::call::Call;
@@ -34,6 +35,8 @@ use crate::workload::features::Feature;
 /// transaction over the latter is known.
 const DATA: Numbers<u64> = 0..500;
 const FIXED: Numbers<u64> = 500..700;
+/// The lock whose queue has all of these keys, and so many pages. Clients only read it.
+pub(super) const LOCK: &str = "x";
 const BATCH_KEYS: u64 = 50;
 const VALUE_BYTES: usize = 40;
 /// The size limit of the history, in runs that have one.
@@ -185,6 +188,7 @@ fn delete(draw: &mut Draw<'_>) -> Task {
     // A compaction keeps the rows of its own revision, so a put comes first.
     let compact = Task::Settings(settings::Flow::CompactAfter(KvRequest::Put(own_put(draw))));
     let last = keys.end - BATCH_KEYS..keys.end;
+    let unswept = History { key: key(keys.end - 1), limit: None, before: None, stale: true };
     let mut tasks = vec![delete(keys.clone()), send(KvRequest::Range(list)), compact, load(draw, keys, 0)];
     match draw.rng.below(5) {
         0 | 1 => {}
@@ -196,6 +200,9 @@ fn delete(draw: &mut Draw<'_>) -> Task {
         let first = draw.rng.below(DATA.end);
         tasks.insert(1, watch::herd(draw, vec![range(DATA), range(DATA), range(first..first + 10)], 2));
     }
+    if draw.has(Feature::History) {
+        tasks.insert(1, send(KvRequest::History(unswept)));
+    }
     Task::Sequence(tasks)
 }
 
@@ -204,6 +211,9 @@ fn lease(draw: &mut Draw<'_>) -> Task {
     let (id, is_revoked) = ((1 << 62 | draw.id.0 << 32 | draw.id.1).cast_signed(), draw.chance(700));
     let (grant, first) = (LeaseRequest::Grant { id, ttl_s: if is_revoked { 600 } else { 1 } }, draw.rng.below(450));
     let mut tasks = vec![Task::Send(Request::Lease(grant)), load(draw, first..first + BATCH_KEYS, id)];
+    if draw.has(Feature::Locks) {
+        tasks.push(Task::Send(Request::Lock(LockRequest::Get { name: LOCK.into() })));
+    }
     if is_revoked {
         let list = KvRequest::Range(Range { limit: 20, ..Range::of(range(DATA)) });
         tasks.extend([Task::Send(Request::Lease(LeaseRequest::Revoke { id })), send(list)]);

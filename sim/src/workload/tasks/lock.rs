@@ -11,7 +11,7 @@ use model::state::locks::if_created;
 use openraft_rt::AsyncRuntime;
 use quorate_sim::platform::SimRuntime;
 
-use super::{Draw, Task, lease};
+use super::{Draw, Task, bulk, lease};
 use crate::workload::client::Session;
 use crate::workload::features::Feature;
 
@@ -132,6 +132,8 @@ impl Memory {
                 self.held = held(call).or(self.held.take());
                 self.unanswered = (!is_answered).then(|| (request.clone(), call.idempotency_key.clone()));
             }
+            // Its keys share their tokens, so a release would not be atomic.
+            (Request::Lock(LockRequest::Get { name }), _) if **name == *bulk::LOCK.as_bytes() => {}
             (_, Some(Response::Lock(LockResponse::Status { holder: Some((entry, _)), .. }))) => {
                 self.seen = Some(entry.clone());
             }

@@ -1,12 +1,19 @@
 //! Requests that the server must reject in any state, and some that it must just accept.
 
-use model::api::kv::{Delete, Get, KvRequest, Malformed, Put, Range, Set, Txn, TxnOp};
+use model::api::kv::{Delete, Format, Get, KvRequest, Malformed, Put, Range, Set, Txn, TxnOp};
 use model::api::{ByteString, KeyRange};
 
 use crate::workload::tasks::Draw;
 
 const QUERY: &str = "invalid-query";
 const REQUEST: &str = "invalid-request";
+/// Documents with escapes. The second has a lone surrogate, so listings show it in base64.
+const ESCAPED: [&str; 2] = [r#""\"\n""#, r#""\ud83d\ude00\ud800""#];
+/// One level more than a document may have.
+const TOO_DEEP: &str = concat!(
+    "[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[",
+    "]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]",
+);
 
 /// The method and target, the headers, the body, and the type of the problem.
 type RawRequest = (&'static str, &'static [(&'static str, &'static str)], &'static str, &'static str);
@@ -26,6 +33,8 @@ const MALFORMED: &[RawRequest] = &[
     ("GET /history/a/0?before=0", &[], "", QUERY),
     ("PUT /kv/a/0", &[], "text", "invalid-json"),
     ("PUT /kv/a/0", &[], "1 2", "invalid-json"),
+    ("PUT /kv/a/0", &[], "\u{feff}1", "invalid-json"),
+    ("PUT /kv/a/0", &[], TOO_DEEP, "invalid-json"),
     ("PUT /kv/a/0?ttl=0", &[], "1", QUERY),
     ("PUT /kv/a/0?ttl=1&lease=1", &[], "1", QUERY),
     ("PUT /kv/a/0?lease=0", &[], "1", QUERY),
@@ -48,6 +57,7 @@ const MALFORMED: &[RawRequest] = &[
     ("POST /txn", &[], r#"{"if": [{"key": "a/0", "op": "<", "exists": true}]}"#, REQUEST),
     ("POST /txn", &[], r#"{"then": [{"put": {"key": "a/0"}}]}"#, REQUEST),
     ("POST /txn", &[], r#"{"then": [{"put": {"key": "a/0", "value_base64": "A"}}]}"#, REQUEST),
+    ("POST /txn", &[], r#"{"then": [{"put": {"key": "a/0", "value": 1, "value_base64": "MQ=="}}]}"#, REQUEST),
     ("POST /txn", &[], r#"{"then": [{"get": {"key": "a/0", "prefix": "a"}}]}"#, REQUEST),
     ("POST /txn", &[], r#"{"then": [{"get": {"prefix": "a", "limit": 0}}]}"#, REQUEST),
     ("POST /txn", &[], r#"{"then": [{"delete": {"prefix": ""}}]}"#, REQUEST),
@@ -64,6 +74,7 @@ pub(super) fn draw(draw: &mut Draw<'_>) -> KvRequest {
     match (draw.is_rest(), draw.rng.below(8)) {
         (true, 0) => KvRequest::Get(Get { key, ..draw.get() }),
         (true, 1) => KvRequest::Set(Set { key, ..draw.set() }),
+        (true, 2) => KvRequest::Set(Set { value: draw.one_of(&ESCAPED).into(), format: Format::Json, ..draw.set() }),
         (true, _) => {
             let (line, headers, body, problem) = draw.one_of(MALFORMED);
             KvRequest::Malformed(Malformed::Rest { line, headers, body, problem })
