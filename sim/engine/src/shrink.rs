@@ -212,7 +212,7 @@ fn durations(plan: &RunPlan) -> Vec<RunPlan> {
 /// Setups with all settings at their defaults, or one of them.
 fn setups(plan: &RunPlan) -> Vec<RunPlan> {
     let usual = NodeSetup::default();
-    let changes: [fn(&mut NodeSetup, &NodeSetup); 23] = [
+    let changes: [fn(&mut NodeSetup, &NodeSetup); 24] = [
         |setup, usual| *setup = usual.clone(),
         |setup, usual| setup.snapshot_every_entries = usual.snapshot_every_entries,
         |setup, usual| setup.keep_entries = usual.keep_entries,
@@ -220,6 +220,7 @@ fn setups(plan: &RunPlan) -> Vec<RunPlan> {
         |setup, usual| setup.segment_kib = usual.segment_kib,
         |setup, usual| setup.cache_bytes = usual.cache_bytes,
         |setup, usual| setup.store_cache_bytes = usual.store_cache_bytes,
+        |setup, usual| setup.dirty_kib_max = usual.dirty_kib_max,
         |setup, usual| setup.latency_us = usual.latency_us,
         |setup, usual| setup.heartbeat_ms = usual.heartbeat_ms,
         |setup, usual| setup.sync_us_max = usual.sync_us_max,

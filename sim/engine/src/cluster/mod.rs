@@ -616,6 +616,9 @@ fn config(plan: &RunPlan, number: u32) -> NodeConfig {
     config.log.options.segment_bytes = plan.setup.segment_kib << 10;
     config.log.cache_bytes = plan.setup.cache_bytes;
     config.store.cache_bytes = plan.setup.store_cache_bytes;
+    if plan.setup.dirty_kib_max > 0 {
+        config.store.dirty_bytes_max = plan.setup.dirty_kib_max << 10;
+    }
     config.store_thresholds = store_thresholds(plan.seed);
     config
 }

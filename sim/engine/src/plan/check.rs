@@ -63,6 +63,9 @@ impl NodeSetup {
             // The log must hold several commands of the maximum size.
             within("setup.log_kib_max", self.log_kib_max, 256..=1 << 20)?;
         }
+        if self.dirty_kib_max > 0 {
+            within("setup.dirty_kib_max", self.dirty_kib_max, 16..=1 << 20)?;
+        }
         // A segment must fit into the 1 MiB that a node reserves for a full disk.
         within("setup.segment_kib", self.segment_kib, 32..=512)?;
         within("setup.cache_bytes", self.cache_bytes as u64, 0..=1 << 30)?;

@@ -28,6 +28,7 @@ impl RunPlan {
         setup.upgrades = SplitMix::labelled(seed, "upgrades").chance(500);
         setup.loses_leader = SplitMix::labelled(seed, "last leader").chance(LOSES_LEADER_PER_MILLE);
         setup.waits_for_ms = draw_wait(&mut SplitMix::labelled(seed, "deadlines"));
+        setup.dirty_kib_max = draw_dirty_limit(&mut SplitMix::labelled(seed, "dirty limit"));
         let mut incident = SplitMix::labelled(seed, "incident");
         let incident = incident::draw(&mut incident, nodes, heal_ms, &mut setup, &mut workload);
         let slow =
@@ -139,6 +140,11 @@ fn draw_absence(rng: &mut SplitMix, nodes: u32, heal_ms: u64, _: &[u64]) -> Vec<
 /// In half of the clusters the state machine has periodic deadlines.
 fn draw_wait(rng: &mut SplitMix) -> u64 {
     if rng.chance(500) { rng.skewed(100, 3_000) } else { 0 }
+}
+
+/// Some stores commit by size, and so delay writes, reject them and stop applying while a commit is slow.
+fn draw_dirty_limit(rng: &mut SplitMix) -> u64 {
+    if rng.chance(150) { rng.skewed(16, 128) } else { 0 }
 }
 
 /// In some clusters the history retention is shorter than the run.

@@ -106,6 +106,9 @@ pub struct NodeSetup {
     pub cache_bytes: usize,
     /// The size of the store's redb cache, in bytes.
     pub store_cache_bytes: usize,
+    /// The store commits when this many KiB are applied but not durable; 0 means 16 MiB, which no run reaches.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub dirty_kib_max: u64,
     /// The minimum one-way latency of a link, in microseconds.
     pub latency_us: u64,
     /// Milliseconds between heartbeats; election timeouts are five to ten times that.
@@ -497,6 +500,7 @@ impl Default for NodeSetup {
             segment_kib: 128,
             cache_bytes: 1 << 20,
             store_cache_bytes: 1 << 20,
+            dirty_kib_max: 0,
             latency_us: 100,
             heartbeat_ms: 50,
             sync_us_max: 1_000,
