@@ -248,10 +248,11 @@ impl Identities {
     }
 
     /// Whether the current generations of these machines are a majority of every configuration in force, also after a
-    /// learner's promotion.
+    /// learner's promotion. A node that has lost its data does not count, even before its machine starts again.
     pub(crate) fn are_a_quorum(&self, machines: &[u32]) -> bool {
         let state = self.lock();
-        let ids: BTreeSet<u64> = machines.iter().filter_map(|machine| state.ids.get(machine).copied()).collect();
+        let ids = machines.iter().filter_map(|machine| state.ids.get(machine).copied());
+        let ids: BTreeSet<u64> = ids.filter(|id| !state.lost.contains(id)).collect();
         let is_majority = |voters: &BTreeSet<u64>| voters.intersection(&ids).count() > voters.len() / 2;
         let within = |voters: &BTreeSet<u64>, members: &BTreeSet<u64>| {
             is_majority(voters) && members.difference(voters).all(|id| is_majority(&state.promoted(voters, *id)))
@@ -399,6 +400,7 @@ mod tests {
         report(&identities, 1, 0, &[&[1, 2, 3]], &[], true);
         assert!(minority(&identities, &[3]) && !minority(&identities, &[2, 3]));
         identities.record_loss(3);
+        assert!(identities.are_a_quorum(&[1, 2]) && !identities.are_a_quorum(&[2, 3]));
         identities.next_generation(3);
         identities.record_id(3, 13).expect("new");
         assert!(minority(&identities, &[3]) && !minority(&identities, &[2]), "3 is lost");
