@@ -7,6 +7,7 @@ use openraft_rt::AsyncRuntime;
 use quorate::inside::Platform;
 use quorate::{Bytes, Consistency, StateRef, Work};
 use quorate_kv::api::ResponseHeader;
+use quorate_kv::auth::Caller;
 use quorate_kv::{KvCommand, KvOutcome, Lease, Reserve};
 use rand::Rng;
 
@@ -49,7 +50,7 @@ impl<P: Platform> Store<P> {
 
     /// Renews leases. Returns the revision and the TTL of each; 0 for an unknown lease.
     pub(crate) async fn renew(&self, ids: Vec<i64>, idempotency: &Idempotency) -> Result<(u64, Vec<i64>)> {
-        if self.auth_enabled_hint() && self.node.machine_version() < quorate_kv::BOUNDED {
+        if *self.caller() != Caller::Anonymous && self.node.machine_version() < quorate_kv::BOUNDED {
             Box::pin(self.check_renewal(ids.clone())).await?;
         }
         let Executed { revision, outcome, .. } = self.execute(&KvCommand::LeaseRenew { ids }, idempotency).await?;
@@ -62,7 +63,7 @@ impl<P: Platform> Store<P> {
         Ok(self.execute(&KvCommand::LeaseRevoke { id }, idempotency).await?.revision)
     }
 
-    /// Older versions of the state machine let any user renew any lease.
+    /// Older versions of the state machine let any user renew any lease. They reject anonymous callers.
     async fn check_renewal(&self, ids: Vec<i64>) -> Result<()> {
         let view = self.view(Consistency::Linearizable).await?;
         let (permissions, ids) = (self.permissions(&view)?, BTreeSet::from_iter(ids));

@@ -1,6 +1,8 @@
 //! A user can neither use another user's leases nor exhaust the idempotency records. `ann` may access the keys below
 //! `k`, and `bob` none.
 
+use quorate::{Context, Layout, NodeConfig, StateMachine, StateMut};
+
 use super::limits::{text, until};
 use super::users::basic;
 use super::*;
@@ -62,6 +64,36 @@ async fn a_renewal_needs_write_permission_on_the_keys_of_the_lease() {
         }
         let status = server.grpc(user, "/etcdserverpb.Lease/LeaseKeepAlive", &[0x08, id]).await;
         assert_eq!(status, if is_permitted { "0" } else { PERMISSION_DENIED }, "{user}, lease {id}");
+    }
+}
+
+/// The last version that does not authorize renewals. Its leases never expire.
+struct Version3;
+
+impl StateMachine for Version3 {
+    fn apply(&self, context: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
+        Kv.apply(context, command, state)
+    }
+
+    fn version(&self) -> u32 {
+        3
+    }
+
+    fn layout(&self) -> Layout {
+        Kv.layout()
+    }
+}
+
+#[tokio::test]
+async fn the_first_request_after_a_start_cannot_renew_a_foreign_lease_at_version_3() {
+    let node = Node::start(NodeConfig::in_memory("n1"), Version3).await.expect("it starts");
+    node.ready().await.expect("it leads");
+    let server = Server::add_users(Server { app: quorate_server::app(node.clone(), LIMITS), node }).await;
+    assert_eq!(server.grpc("root", "/etcdserverpb.Lease/LeaseGrant", &[0x08, 120, 0x10, 1]).await, "0");
+    server.as_user("ann", "PUT", "/kv/k1?lease=1", "1").await.ok();
+    for (user, status) in [("bob", 403), ("ann", 200)] {
+        let started = Server { app: quorate_server::app(server.node.clone(), LIMITS), node: server.node.clone() };
+        assert_eq!(started.as_user(user, "POST", "/leases/1/renew", "").await.status, status, "{user}");
     }
 }
 

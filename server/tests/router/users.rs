@@ -21,7 +21,10 @@ impl Server {
     /// Authentication is enabled. `ann` may read and write below `k`, `bob` has no role, and every password is
     /// `secret`.
     pub(super) async fn with_users() -> Self {
-        let server = Self::start().await;
+        Self::add_users(Self::start().await).await
+    }
+
+    pub(super) async fn add_users(server: Self) -> Self {
         for name in ["root", "ann", "bob"] {
             let user = json!({ "name": name, "password_hash": cheap_hash() });
             assert_eq!(server.post("/auth/users", user.to_string()).await.status, 201);

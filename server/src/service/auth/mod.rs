@@ -146,7 +146,7 @@ impl<P: Platform> Store<P> {
         view.query(|state| AuthStatus::read(state).is_required).unwrap_or(false)
     }
 
-    /// Whether authentication was enabled at the last check.
+    /// Whether authentication was enabled at the last check. It may be stale, so no permission may depend on it.
     pub(super) fn auth_enabled_hint(&self) -> bool {
         self.auth.is_enabled.load(Ordering::Relaxed)
     }
