@@ -140,7 +140,12 @@ impl Error {
 
     /// Converts the error of a step that follows a write: the request may have been applied.
     pub(crate) fn after_write(self) -> Self {
-        if let Self::NotApplied(reason) = self { Self::Unknown(reason) } else { self }
+        match self {
+            Self::NotApplied(reason) => Self::Unknown(reason),
+            // Authentication was enabled meanwhile, and no leader had confirmed the caller's credentials.
+            Self::NotReady(_) => Self::Unknown(Reason::NoLeader),
+            other => other,
+        }
     }
 
     pub(crate) fn unexpected_response() -> Self {
