@@ -13,6 +13,8 @@ use quorate_kv::{Kv, Limits};
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
+use crate::limits::{leader_and_learner, until};
+
 /// `q`, and the keys `q/1` to `q/3`.
 const NAME: &str = "cQ==";
 const KEYS: [&str; 3] = ["cS8x", "cS8y", "cS8z"];
@@ -83,6 +85,21 @@ async fn lock_passes_to_the_next_remaining_waiter() {
     gateway.until_queued("2", &mut late).await;
     gateway.post("lease/revoke", json!({ "ID": 1 })).await;
     assert_eq!(late.await["message"], "mutex: session is expired");
+}
+
+/// Kubernetes relies on this to leave a node that is partitioned.
+#[tokio::test]
+async fn a_watch_that_requires_a_leader_ends_when_the_quorum_is_lost() {
+    let (first, second) = leader_and_learner().await;
+    until("it is promoted", async || first.node.promote_member("n2").await.is_ok()).await;
+    let create = json!({ "create_request": { "key": NAME } }).to_string();
+    let request = Request::post("/v3/watch").header("hasleader", "true").body(Body::from(create));
+    let mut watch = first.app.clone().oneshot(request.expect("a request")).await.expect("a response");
+    assert_eq!(next(&mut watch).await["result"]["created"], true);
+
+    second.node.stop().await.expect("it stops");
+    let last = tokio::time::timeout(Duration::from_secs(60), next(&mut watch)).await.expect("the watch ends");
+    assert_eq!(last["error"]["message"], "etcdserver: no leader", "{last}");
 }
 
 #[tokio::test]

@@ -211,8 +211,8 @@ async fn plain_readyz_fails_while_the_corrupt_alarm_is_raised() {
     }
 }
 
-#[tokio::test]
-async fn plain_readyz_fails_at_a_learner_until_it_is_promoted() {
+/// The leader n1, which is about to admit the learner n2.
+pub(super) async fn leader_and_learner() -> (Server, Server) {
     let start = async |name: &str, initial_state| {
         let mut config = NodeConfig::in_memory(name).listen("127.0.0.1:0");
         config.initial_state = initial_state;
@@ -224,7 +224,12 @@ async fn plain_readyz_fails_at_a_learner_until_it_is_promoted() {
     tokio::spawn(quorate_server::admit_reserved(leader.node.clone()));
     let member = json!({ "peerURLs": [format!("http://{}", learner.node.peer_addr())], "isLearner": true });
     assert_eq!(leader.gateway("cluster/member/add", member).await, 200);
+    (leader, learner)
+}
 
+#[tokio::test]
+async fn plain_readyz_fails_at_a_learner_until_it_is_promoted() {
+    let (leader, learner) = leader_and_learner().await;
     until("all other checks pass", async || learner.get("/readyz?exclude=non_learner").await.status == 200).await;
     let problem = learner.get("/readyz").await.problem(503, "not-ready");
     assert!(problem["detail"].as_str().is_some_and(|detail| detail.contains("non_learner")), "{problem}");
