@@ -15,7 +15,7 @@ use crate::environment::NodeOptions;
 use crate::log::{Command, Entry};
 use crate::state::settings::ops_needed;
 use crate::state::work::parts;
-use crate::state::{HISTORY_VERSION, State};
+use crate::state::{HISTORY_VERSION, KEY_BYTES_MAX, State};
 
 const REJECTS_AT_LIMIT: &str = "a request is refused for a limit exactly if it exceeds it";
 const ENFORCES_QUOTA: &str = "a store refuses to grow exactly at its quota or under an alarm";
@@ -161,6 +161,10 @@ fn exceeds_size(request: &KvRequest, node: &NodeOptions, with_overhead: bool) ->
         // Only the limit for values applies to a plain document.
         KvRequest::Set(Set { format: Format::Json | Format::RawJson, lease: 0, ttl_s: 0, .. }) => false,
         KvRequest::Remove { .. } => false,
+        // A key that cannot exist is proposed as an empty range, with two bounds.
+        KvRequest::Delete(delete) if with_overhead && delete.range.key.len() > KEY_BYTES_MAX => {
+            bytes + KEY_BYTES_MAX as u64 > node.request_bytes_max
+        }
         // REST limits the body of any transaction, and each of its values.
         KvRequest::Txn(_) if with_overhead => {
             bytes > node.request_bytes_max || longest_value(&txn) > node.value_bytes_max
