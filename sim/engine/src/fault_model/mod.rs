@@ -302,6 +302,11 @@ impl FaultModel {
         self.lock().machine(node).has_started = false;
     }
 
+    /// Records that a node's clock jumps, or with `false` that its process is asked to stop.
+    pub(crate) fn set_clock_step(&self, node: u32, has_step: bool) {
+        self.lock().machine(node).has_clock_step = has_step;
+    }
+
     /// Records that a node has started.
     ///
     /// # Errors
@@ -381,6 +386,12 @@ impl FaultModel {
                     ledger.count("nodes that stopped because their store was damaged");
                 }
                 explained.then_some(ExitCause::StoreCorrupt)
+            }
+            // A stop waits only so long for the disk, and a jump of the clock ends that wait.
+            StopError::Storage(why)
+                if why == "the disk does not respond" && self.lock().machine(node).has_clock_step =>
+            {
+                Some(ExitCause::DiskFailed)
             }
             StopError::Storage(_) => self.explain_disk_failure(drive, reserve_is_spent(drive)),
             StopError::Bootstrap(_) => self.explain_non_member(node),

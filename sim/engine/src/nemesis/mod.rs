@@ -366,7 +366,9 @@ fn inject(cluster: &mut SimCluster, fault: &TimedFault) -> Option<FaultEnd> {
             Some(FaultEnd::Connect(*a, *b))
         }
         FaultSpec::ClockStep(victim, ms) => {
-            cluster.members[index(victim)].machine.step_clock(Duration::from_millis(*ms));
+            let machine = &cluster.members[index(victim)].machine;
+            cluster.fault_model.set_clock_step(machine.node(), true);
+            machine.step_clock(Duration::from_millis(*ms));
             None
         }
         FaultSpec::ClockDrift(victim, ppm) => {
