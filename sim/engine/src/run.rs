@@ -233,6 +233,8 @@ async fn execute<S: Subject>(
         let processes: Vec<_> = cluster.healthy().map(SimMember::process).collect();
         last.perform_final_ops(&processes).await;
     }
+    let has_late_failure =
+        cluster.healthy().any(|it| it.live().is_some_and(|live| live.node.store().fault().is_some()));
     last.disconnect();
     cluster.inspect().await;
     if converged.is_ok() {
@@ -255,6 +257,7 @@ async fn execute<S: Subject>(
     let mut log = monitor.run_log();
     let uptimes = |member: &SimMember| (format!("n{}", member.machine.node()), member.machine.uptimes());
     (log.cluster.uptimes, log.cluster.recovered) = (cluster.members.iter().map(uptimes).collect(), recovered);
+    log.cluster.has_late_failure = has_late_failure;
     let result = subject.check_run(&history, &log);
     if let Some(violation) = result.violation {
         monitor.report(violation);

@@ -115,6 +115,8 @@ pub struct ClusterLog {
     pub uptimes: BTreeMap<String, Vec<Range<u64>>>,
     /// The healthy nodes that ran during the [final operations](Subject::final_ops).
     pub recovered: BTreeSet<NodeId>,
+    /// Whether a node failed during the final operations, because one of them read data that a fault had corrupted.
+    pub has_late_failure: bool,
 }
 
 /// A Raft configuration.

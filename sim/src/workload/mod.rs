@@ -213,6 +213,7 @@ impl Setup {
     fn check(&self, mut calls: Vec<Call>, raft: Raft, log: &RunLog, restored: Option<u64>) -> CheckResult {
         let environment = Environment { raft, ..options::environment(self, calls.iter().map(|call| call.node)) };
         calls.iter_mut().for_each(|call| environment.node(call.node).fill_in(&mut call.request));
+        calls.iter_mut().for_each(|call| call.is_after_faults &= !log.cluster.has_late_failure);
         let mut coverage = Coverage::default();
         let checked =
             log::decode(log, restored).and_then(|log| model::rules::check(&log, &calls, &environment, &mut coverage));
