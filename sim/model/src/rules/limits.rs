@@ -160,6 +160,10 @@ fn exceeds_size(request: &KvRequest, node: &NodeOptions, with_overhead: bool) ->
         KvRequest::Set(set) if set.value.len() as u64 > node.value_bytes_max => true,
         // Only the limit for values applies to a plain document.
         KvRequest::Set(Set { format: Format::Json | Format::RawJson, lease: 0, ttl_s: 0, .. }) => false,
+        // The condition does not repeat the key.
+        KvRequest::Set(Set { key, condition: Some(_), .. }) if !with_overhead => {
+            bytes - key.len() as u64 > node.request_bytes_max
+        }
         KvRequest::Remove { .. } => false,
         // A key that cannot exist is proposed as an empty range, with two bounds.
         KvRequest::Delete(delete) if with_overhead && delete.range.key.len() > KEY_BYTES_MAX => {
