@@ -70,7 +70,12 @@ fn is_justified(call: &ClusterCall<'_>, result: Result<&ClusterResponse, Rejecti
         }
         (NodeRemove { node, .. }, Ok(ClusterResponse::Node(id))) => format!("{id:016x}") == *node,
         (NodePromote { node } | NodeRemove { node, .. } | Transfer { to: Some(node) }, Err(MemberNotFound)) => {
-            ever(&|nodes| !exists(nodes, node))
+            // A name stands for the member that had it when the call began, even if a successor has it too.
+            let has_left = |(place, nodes): (usize, &Nodes)| {
+                let later = &call.configurations[place..];
+                nodes.keys().any(|id| names(nodes, id, node) && later.iter().any(|it| !it.contains_key(id)))
+            };
+            ever(&|nodes| !exists(nodes, node)) || call.configurations.iter().copied().enumerate().any(has_left)
         }
         // The other rejections depend on what the leader is doing, and on which nodes it reaches.
         (NodePromote { node } | NodeRemove { node, force: false }, Err(WouldLoseQuorum))
