@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate::Work;
+use quorate_kv::api::{Request, TxnRequest};
 use quorate_kv::auth::Caller;
 use quorate_kv::{IdempotentCommand, KvCommand};
 use quorate_sim::cost::{ApplyCall, Costs};
@@ -59,12 +60,18 @@ pub(super) fn work_max(call: &ApplyCall<'_>) -> Work {
         None => TICK_ROWS,
         Some(Ok(KvCommand::Put(_))) => PART_ROWS,
         Some(Ok(KvCommand::LeaseRenew { ids })) => PART_ROWS * ids.len() as u64,
-        Some(Ok(KvCommand::Txn(txn))) if txn.is_small() => PART_ROWS * txn.size().rows,
+        Some(Ok(KvCommand::Txn(txn))) if txn.is_small() && !returns_range(&txn) => PART_ROWS * txn.size().rows,
         Some(Ok(KvCommand::Txn(_))) => TXN_ROWS,
         Some(_) => 0,
     };
     let deleted_keys = call.deleted.iter().filter(|row| quorate_kv::is_row_of_key(row)).count() as u64;
     rows(COMMAND_ROWS + own + DELETED_KEY_ROWS * deleted_keys.min(SWEPT_KEYS + PACED_KEYS))
+}
+
+/// Whether a delete returns the previous values of a range. Only the size limit of a response bounds those.
+fn returns_range(txn: &TxnRequest) -> bool {
+    let mut requests = txn.success.iter().chain(&txn.failure).map(|op| &op.request);
+    requests.any(|it| matches!(it, Some(Request::DeleteRange(it)) if it.prev_kv && !it.range_end.is_empty()))
 }
 
 /// A command without its caller and its idempotency key.
