@@ -111,7 +111,9 @@ impl<'a> StreamChecker<'a> {
                 // The write that it waits for may have failed, or come before the watch.
                 let revision = context.revision_at(call.completed_ns.saturating_sub(DELIVERY_NS));
                 let is_idle = |watcher: &Watcher<'_>| watcher.due().is_none_or(|due| due.revision > revision);
-                let is_waiting = context.request.until == Until::Event && self.watchers.values().any(is_idle);
+                // REST has no progress request, so only an event shows that a watch has caught up.
+                let needs_event = context.request.until == Until::Event || context.is_rest();
+                let is_waiting = needs_event && self.watchers.values().any(is_idle);
                 require(is_waiting && call.outcome == Outcome::Closed, MAKES_PROGRESS, || {
                     format!("its last response is {:?}", call.messages.last())
                 })
