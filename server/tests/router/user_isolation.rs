@@ -98,6 +98,16 @@ async fn the_first_request_after_a_start_cannot_renew_a_foreign_lease_at_version
 }
 
 #[tokio::test]
+async fn a_node_that_stops_before_its_first_request_serves_no_anonymous_caller() {
+    let Server { node, .. } = Server::with_users().await;
+    let stopped = Server { app: quorate_server::app(node.clone(), LIMITS), node };
+    stopped.node.stop().await.expect("it stops");
+    for uri in ["/cluster/nodes", "/cluster/slow", "/metrics"] {
+        assert_eq!(stopped.get(uri).await.status, 503, "{uri}");
+    }
+}
+
+#[tokio::test]
 async fn lease_list_hides_leases_with_unreadable_keys() {
     let server = Server::with_leases().await;
     let list = async |user| server.grpc(user, "/etcdserverpb.Lease/LeaseLeases", &[]).await;

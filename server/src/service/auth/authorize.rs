@@ -6,7 +6,7 @@ use std::time::Duration;
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Platform;
 use quorate::{Consistency, View};
-use quorate_kv::auth::PermissionError;
+use quorate_kv::auth::{AuthStatus, PermissionError};
 
 use super::CallerContext;
 use super::authenticate::Credentials;
@@ -86,7 +86,7 @@ impl<P: Platform> Store<P> {
         let local = match self.node.read(Consistency::Stale).await {
             Ok(view) => check(&view),
             // A stopping or removed node has no readable state, but still reports on its cluster.
-            Err(error) => return if auth_enabled { Err(error.into()) } else { Ok(()) },
+            Err(error) => return if auth_enabled || self.was_protected(authz) { Err(error.into()) } else { Ok(()) },
         };
         if local.is_ok() && authz != Authz::Root(RootCheck::Node) {
             return Ok(());
@@ -95,6 +95,13 @@ impl<P: Platform> Store<P> {
         let is_left_to_service =
             !newest.is_confirmed && matches!(authz, Authz::Permission | Authz::Root(RootCheck::Service));
         if is_left_to_service { Ok(()) } else { check(&newest.view) }
+    }
+
+    /// Whether the last state of a node that serves no reads required authentication. If even that is unknown, only
+    /// the routes of root count as protected.
+    fn was_protected(&self, authz: Authz) -> bool {
+        let view = self.node.store().view();
+        AuthStatus::read(&view).is_required || (view.check().is_err() && matches!(authz, Authz::Root(_)))
     }
 
     /// Fails until this node has set root's password.
