@@ -185,3 +185,10 @@ impl From<MemberError> for Error {
         }
     }
 }
+
+#[test]
+fn no_retryable_error_after_a_write_says_that_it_was_not_applied() {
+    for error in [Error::NotApplied(Reason::Timeout), Error::NotReady(String::new())] {
+        assert!(matches!(error.after_write(), Error::Unknown(_)));
+    }
+}
