@@ -233,8 +233,10 @@ async fn execute<S: Subject>(
         let processes: Vec<_> = cluster.healthy().map(SimMember::process).collect();
         last.perform_final_ops(&processes).await;
     }
-    let has_late_failure =
-        cluster.healthy().any(|it| it.live().is_some_and(|live| live.node.store().fault().is_some()));
+    let has_late_failure = cluster
+        .healthy()
+        .filter(|it| !cluster.fault_model.has_intact_store(it.machine.node()))
+        .any(|it| it.live().is_some_and(|live| live.node.store().fault().is_some()));
     last.disconnect();
     cluster.inspect().await;
     if converged.is_ok() {
@@ -279,6 +281,7 @@ async fn execute<S: Subject>(
     }
     stats.reached = reached(&monitor.stats(), &journal, plan.nodes);
     stats.reached.insert("runs with a quiet second", u64::from(plan.quiet_ms() >= 1_000));
+    stats.reached.insert("runs in which a node found corruption after the recovery", has_late_failure.into());
     stats.reached.insert("runs in memory", u64::from(plan.setup.memory));
     stats.reached.insert("runs of maintenance", u64::from(plan.maintenance().is_some()));
     let by_a_part = cluster

@@ -42,6 +42,8 @@ const SWEPT_KEYS: u64 = BUDGET.rows / 32;
 const PACED_KEYS: u64 = BUDGET.rows / 4;
 /// A transaction reads its ranges to count, to validate and to respond, and compaction keeps pace with its puts.
 const TXN_ROWS: u64 = 5 * BUDGET.rows;
+/// No store has more keys. A delete that returns them reads a row for each.
+const KEYS_MAX: u64 = 1_000;
 /// A tick removes an eighth of the budget from the history, with two or three rows for each.
 const TICK_ROWS: u64 = BUDGET.rows / 2;
 
@@ -60,7 +62,9 @@ pub(super) fn work_max(call: &ApplyCall<'_>) -> Work {
         None => TICK_ROWS,
         Some(Ok(KvCommand::Put(_))) => PART_ROWS,
         Some(Ok(KvCommand::LeaseRenew { ids })) => PART_ROWS * ids.len() as u64,
-        Some(Ok(KvCommand::Txn(txn))) if txn.is_small() && !returns_range(&txn) => PART_ROWS * txn.size().rows,
+        Some(Ok(KvCommand::Txn(txn))) if txn.is_small() => {
+            PART_ROWS * txn.size().rows + u64::from(returns_range(&txn)) * KEYS_MAX
+        }
         Some(Ok(KvCommand::Txn(_))) => TXN_ROWS,
         Some(_) => 0,
     };

@@ -435,7 +435,7 @@ impl SimCluster {
         let member = &self.members[index];
         let live = member.live().filter(|_| self.fault_model.may_kill(&self.drives(), member.machine.node()))?;
         let incarnation = live.incarnation;
-        self.fault_model.set_clock_step(member.machine.node(), false);
+        self.fault_model.record_stop_request(member.machine.node());
         let (monitor, stopped) = (self.monitor.clone(), Arc::new(AtomicBool::new(false)));
         self.members[index].stopped = stopped.clone();
         drop(self.members[index].machine.spawn(async move {

@@ -47,6 +47,8 @@ use regions::{FileRegion, corrupt_region, identity_files, sealed, store_files};
 
 /// The data directory of every node.
 pub const DATA_DIR: &str = "/data";
+/// A stop waits 5 s for the disk. A shorter jump of the clock does not explain that it times out.
+const STOP_STEP_MS_MIN: u64 = 4_000;
 
 /// Why a process exited on its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -302,9 +304,14 @@ impl FaultModel {
         self.lock().machine(node).has_started = false;
     }
 
-    /// Records that a node's clock jumps, or with `false` that its process is asked to stop.
-    pub(crate) fn set_clock_step(&self, node: u32, has_step: bool) {
-        self.lock().machine(node).has_clock_step = has_step;
+    /// Records that a node's process is asked to stop.
+    pub(crate) fn record_stop_request(&self, node: u32) {
+        self.lock().machine(node).clock_steps_ms = 0;
+    }
+
+    /// Records that a node's clock jumps.
+    pub(crate) fn record_clock_step(&self, node: u32, ms: u64) {
+        self.lock().machine(node).clock_steps_ms += ms;
     }
 
     /// Records that a node has started.
@@ -389,8 +396,10 @@ impl FaultModel {
             }
             // A stop waits only so long for the disk, and a jump of the clock ends that wait.
             StopError::Storage(why)
-                if why == "the disk does not respond" && self.lock().machine(node).has_clock_step =>
+                if why == "the disk does not respond"
+                    && self.lock().machine(node).clock_steps_ms >= STOP_STEP_MS_MIN =>
             {
+                self.lock().count("stops that a clock step made time out");
                 Some(ExitCause::DiskFailed)
             }
             StopError::Storage(_) => self.explain_disk_failure(drive, reserve_is_spent(drive)),

@@ -367,7 +367,7 @@ fn inject(cluster: &mut SimCluster, fault: &TimedFault) -> Option<FaultEnd> {
         }
         FaultSpec::ClockStep(victim, ms) => {
             let machine = &cluster.members[index(victim)].machine;
-            cluster.fault_model.set_clock_step(machine.node(), true);
+            cluster.fault_model.record_clock_step(machine.node(), *ms);
             machine.step_clock(Duration::from_millis(*ms));
             None
         }

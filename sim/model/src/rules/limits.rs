@@ -7,7 +7,7 @@ use quorate_check::history::Violation;
 use quorate_check::log_order::FOLLOWS;
 
 use super::Run;
-use crate::api::kv::{Format, KvRequest, KvResponse, Operand, Set, Txn, TxnOp};
+use crate::api::kv::{Delete, Format, KvRequest, KvResponse, Operand, Set, Txn, TxnOp};
 use crate::api::{KeyRange, Rejection, Request, Response};
 use crate::call::{Call, Outcome, Protocol};
 use crate::coverage::{Coverage, Goal};
@@ -166,7 +166,9 @@ fn exceeds_size(request: &KvRequest, node: &NodeOptions, with_overhead: bool) ->
         }
         KvRequest::Remove { .. } => false,
         // A key that cannot exist is proposed as an empty range, with two bounds.
-        KvRequest::Delete(delete) if with_overhead && delete.range.key.len() > KEY_BYTES_MAX => {
+        KvRequest::Delete(Delete { range, .. })
+            if with_overhead && range.is_single_key() && range.key.len() > KEY_BYTES_MAX =>
+        {
             bytes + KEY_BYTES_MAX as u64 > node.request_bytes_max
         }
         // REST limits the body of any transaction, and each of its values.
@@ -208,7 +210,7 @@ fn is_large(response: &KvResponse) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::kv::{Delete, Range};
+    use crate::api::kv::Range;
     use crate::api::settings::Limits;
     use crate::testing::{TestRun, put};
 

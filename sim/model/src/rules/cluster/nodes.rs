@@ -70,7 +70,7 @@ fn is_justified(call: &ClusterCall<'_>, result: Result<&ClusterResponse, Rejecti
         }
         (NodeRemove { node, .. }, Ok(ClusterResponse::Node(id))) => format!("{id:016x}") == *node,
         (NodePromote { node } | NodeRemove { node, .. } | Transfer { to: Some(node) }, Err(MemberNotFound)) => {
-            // A name stands for the member that had it when the call began, even if a successor has it too.
+            // A node resolves a name once. That member may leave, although a successor has the same name.
             let has_left = |(place, nodes): (usize, &Nodes)| {
                 let later = &call.configurations[place..];
                 nodes.keys().any(|id| names(nodes, id, node) && later.iter().any(|it| !it.contains_key(id)))

@@ -111,8 +111,9 @@ impl<'a> StreamChecker<'a> {
                 // The write that it waits for may have failed, or come before the watch.
                 let revision = context.revision_at(call.completed_ns.saturating_sub(DELIVERY_NS));
                 let is_idle = |watcher: &Watcher<'_>| watcher.due().is_none_or(|due| due.revision > revision);
-                // REST has no progress request, so only an event shows that a watch has caught up.
-                let needs_event = context.request.until == Until::Event || context.is_rest();
+                // REST has no progress request, so a watch of an empty history cannot show that it has caught up.
+                let is_empty = context.run.timeline.last().mvcc.revisions_from(0).all(|it| it.number > revision);
+                let needs_event = context.request.until == Until::Event || (context.is_rest() && is_empty);
                 let is_waiting = needs_event && self.watchers.values().any(is_idle);
                 require(is_waiting && call.outcome == Outcome::Closed, MAKES_PROGRESS, || {
                     format!("its last response is {:?}", call.messages.last())
