@@ -1,9 +1,9 @@
 //! A user can neither use another user's leases nor exhaust the idempotency records. `ann` may access the keys below
 //! `k`, and `bob` none.
 
-use quorate::{Context, Layout, NodeConfig, StateMachine, StateMut};
+use quorate::{Consistency, Context, Layout, NodeConfig, StateMachine, StateMut};
 
-use super::limits::{text, until};
+use super::limits::{leader_and_learner, text, until};
 use super::users::basic;
 use super::*;
 
@@ -98,12 +98,14 @@ async fn the_first_request_after_a_start_cannot_renew_a_foreign_lease_at_version
 }
 
 #[tokio::test]
-async fn a_node_that_stops_before_its_first_request_serves_no_anonymous_caller() {
-    let Server { node, .. } = Server::with_users().await;
-    let stopped = Server { app: quorate_server::app(node.clone(), LIMITS), node };
-    stopped.node.stop().await.expect("it stops");
+async fn a_node_that_is_removed_before_its_first_request_serves_no_anonymous_caller() {
+    let (leader, removed) = leader_and_learner().await;
+    let leader = Server::add_users(leader).await;
+    until("it has the users", async || removed.node.read(Consistency::Linearizable).await.is_ok()).await;
+    until("it is removed", async || leader.node.remove_member("n2", false).await.is_ok()).await;
+    until("it serves no reads", async || removed.node.read(Consistency::Stale).await.is_err()).await;
     for uri in ["/cluster/nodes", "/cluster/slow", "/metrics"] {
-        assert_eq!(stopped.get(uri).await.status, 503, "{uri}");
+        assert_eq!(removed.get(uri).await.status, 503, "{uri}");
     }
 }
 
