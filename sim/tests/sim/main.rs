@@ -1,5 +1,6 @@
 //! The server in the simulator. `../quiet.rs` is a separate binary, because it counts the allocations of its process.
 
+mod backpressure;
 mod core;
 mod crash_states;
 mod joining;

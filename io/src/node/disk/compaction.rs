@@ -16,8 +16,6 @@ use crate::raft::streams::AppendStreams;
 
 /// How often the log is purged.
 const PURGE_INTERVAL: Duration = Duration::from_millis(100);
-/// How long to wait for a triggered snapshot to relieve the store's memory pressure.
-const PRESSURE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The log uses at most `1 / VOLUME_DIVISOR` of its volume.
 const VOLUME_DIVISOR: u64 = 4;
 /// A follower keeps up if it lags by less than `1 / LAG_DIVISOR` of the maximum log size.
@@ -76,8 +74,8 @@ impl<P: Platform> LogCompactor<P> {
             requested = up_to;
             self.update_slow_followers(bytes_max);
             if has_pressure {
-                let relieved = pressure.wait_until(|high| !*high);
-                let _ = P::Runtime::timeout(PRESSURE_TIMEOUT, relieved).await;
+                // The pressure outlasts a snapshot if the writes during its commit need another one.
+                let _ = P::Runtime::timeout(PURGE_INTERVAL, pressure.wait_until(|high| !*high)).await;
             }
         }
     }
