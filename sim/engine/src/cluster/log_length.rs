@@ -1,16 +1,19 @@
 //! Checks that a log stays within its size limit, even if a follower still needs its entries.
 
 use openraft::async_runtime::watch::WatchReceiver;
+use openraft::metrics::SerdeInstant;
 use quorate::{CompactionConfig, Node};
 use quorate_check::history::Violation;
 
 use crate::monitor::RunMonitor;
-use crate::platform::{SimPlatform, global_now};
+use crate::platform::{SimInstant, SimPlatform, global_now};
 use crate::property::LOGS_ARE_CUT;
 
 const CHECK_INTERVAL_NS: u64 = 100_000_000;
 /// A log must be too long in this many consecutive checks, since it takes a moment to end its readers.
 const CHECKS_MAX: u32 = 20;
+/// A leader may suspend its streams if no quorum has responded for this long: the shortest leader lease.
+const QUORUM_LOST_AFTER_NS: u64 = 500_000_000;
 
 /// The log size check of one process.
 #[derive(Default)]
@@ -20,6 +23,8 @@ pub(super) struct LogLengthCheck {
     too_long: u32,
     /// The last purged index at the last check.
     purged: Option<u64>,
+    /// The newest heartbeat that a quorum has acknowledged, and when a check first saw it.
+    quorum_acked: (Option<SimInstant>, u64),
     has_reported_slow: bool,
 }
 
@@ -41,8 +46,16 @@ impl LogLengthCheck {
             let metrics = node.raft().metrics();
             let metrics = metrics.borrow_watched();
             let [snapshot, purged] = [&metrics.snapshot, &metrics.purged].map(|id| id.as_ref().map(|id| id.index));
+            let acked = metrics.last_quorum_acked.map(SerdeInstant::into_inner);
+            if acked != self.quorum_acked.0 {
+                self.quorum_acked = (acked, now);
+            }
             (snapshot, purged, metrics.state.is_leader())
         };
+        // A suspended stream keeps its entries and cannot be ended. Backpressure bounds the log meanwhile.
+        if is_leader && now > self.quorum_acked.1 + QUORUM_LOST_AFTER_NS {
+            return;
+        }
         // A leader may have to wait for its streams, and writes may outpace a node's purges, until backpressure applies
         // at twice the limit. The receiver of a snapshot gets as much credit as it was sent.
         let has_purged = std::mem::replace(&mut self.purged, purged) != purged;
