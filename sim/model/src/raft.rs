@@ -8,8 +8,9 @@ use crate::state::cluster::Nodes;
 
 /// A node can act on an event this long before the simulator observes it.
 const OBSERVED_WITHIN_NS: u64 = 1_000_000;
-/// A health check waits 600 ms for a read, which takes two round trips at a follower.
-const FAST_ROUND_TRIP_NS_MAX: u64 = 150_000_000;
+/// A health check waits 600 ms for a read. At a follower that takes up to six round trips: three for the read in
+/// progress, and three for its own.
+const FAST_ROUND_TRIP_NS_MAX: u64 = 90_000_000;
 /// The first request at a follower may have to confirm its credentials and start the history. That takes five reads of
 /// up to three round trips each, and several writes of two.
 const START_ROUND_TRIPS_MAX: u64 = 30;
