@@ -97,10 +97,13 @@ impl AtomicCall<'_> {
 
     /// A write of keys returns the revision after it. With thousands of concurrent writes, that spares most tries.
     fn has_revision_of(&self, step: usize) -> bool {
+        !self.call.request.is_write() || self.returns_revision_of(step)
+    }
+
+    /// `true` also for a response without a revision.
+    fn returns_revision_of(&self, step: usize) -> bool {
         match self.call.response() {
-            Some(Response::Kv(response)) if self.call.request.is_write() => {
-                response.revision() == self.timeline.steps[step].state.mvcc.revision
-            }
+            Some(Response::Kv(response)) => response.revision() == self.timeline.steps[step].state.mvcc.revision,
             _ => true,
         }
     }
@@ -117,10 +120,7 @@ impl AtomicCall<'_> {
 
     /// Tries the states with the revision of the response first.
     fn observes_some_state(&self) -> bool {
-        let is_likely = |step: &usize| match self.call.response() {
-            Some(Response::Kv(response)) => response.revision() == self.timeline.steps[*step].state.mvcc.revision,
-            _ => true,
-        };
+        let is_likely = |step: &usize| self.returns_revision_of(*step);
         let (likely, others) = (self.window.clone().filter(is_likely), self.window.clone().filter(|it| !is_likely(it)));
         likely.chain(others).any(|step| self.observes(step))
     }
