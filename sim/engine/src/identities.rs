@@ -267,6 +267,11 @@ impl Identities {
         state.committed().zip(id).is_some_and(|(config, id)| config.voters.iter().all(|half| half.contains(id)))
     }
 
+    /// Whether a member is the only voter of a configuration that may be in force.
+    pub(crate) fn is_last_voter(&self, id: u64) -> bool {
+        self.lock().configs.values().flat_map(|config| &config.voters).any(|voters| voters.iter().eq([&id]))
+    }
+
     /// Whether there is a committed configuration, and a machine's node is not a member of the newest one.
     pub(crate) fn has_left(&self, machine: u32) -> bool {
         let state = self.lock();
@@ -447,5 +452,8 @@ mod tests {
         identities.set_leaving(None);
         assert!(identities.has_left(1) && identities.is_non_member(1) && identities.current_member(1).is_none());
         assert!(identities.are_a_quorum(&[2, 3]) && !identities.are_a_quorum(&[1, 2]));
+        assert!(!identities.is_last_voter(3));
+        report(&identities, 3, 5, &[&[3]], &[2], false);
+        assert!(identities.is_last_voter(3) && !identities.is_last_voter(2));
     }
 }

@@ -25,6 +25,8 @@ pub(crate) struct NodeSnapshot {
     id: u64,
     /// An upper bound on the node's progress when the snapshot was taken.
     position: LogReach,
+    /// On such a disk the node is a cluster of its own, which serves before it hears from a peer.
+    was_last_voter: bool,
 }
 
 /// A node that its peers must reject, or a node and its copy, of which they must reject one.
@@ -93,6 +95,7 @@ impl SimCluster {
             generation,
             id: node.node_id().0,
             position,
+            was_last_voter: self.fault_model.identities().is_last_voter(node.node_id().0),
         })
     }
 
@@ -105,7 +108,7 @@ impl SimCluster {
             self.monitor.reached("snapshots that nobody would have missed anything in");
             return None;
         }
-        if !self.may_copy(index) || !self.crash(index, power) {
+        if saved.was_last_voter || !self.may_copy(index) || !self.crash(index, power) {
             return None;
         }
         self.members[index].machine.drive().exchange(&saved.snapshot);

@@ -2,6 +2,7 @@
 //!
 //! 6. A restored disk counts as lost until its member is removed or replaced. A disk is restored only while a running
 //!    process remembers newer state of the node, and no other fault occurs until the node must have been rejected.
+//!    It is never restored to a state in which the node was the only voter.
 //! 7. Of a node and its copy at most one stays. The reports of both are untrusted until that is decided. Neither stays
 //!    if each was rejected by a peer that had met the other one first.
 //! 8. An uninitialized clone of another machine restarts with an empty disk once it is rejected. A node that had

@@ -219,7 +219,7 @@ impl FaultModel {
     /// Whether a member may be removed, and a machine lose its data: the others must have a quorum without them and
     /// without the corrupt members.
     pub fn may_remove(&self, drives: &[Drive], id: u64, loses: Option<u32>) -> bool {
-        if self.identities.is_leaving() {
+        if self.identities.is_leaving() || self.identities.is_last_voter(id) {
             return false;
         }
         self.identities.set_leaving(Some(id));
