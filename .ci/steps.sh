@@ -37,25 +37,6 @@ step_upgrade() {
     upgrade_from "$latest_release"
 }
 
-# finds_planted_bug <arguments of cargo test...>: with the feature `bug`, the example project's simulated test must
-# fail, name the property, and write the plan and the timeline of a shrunk run. Without it, that plan must pass.
-finds_planted_bug() {
-    local output plan
-    if output="$(cargo test --locked --test simulated --features bug "$@" 2>&1)"; then
-        echo "FAILED: the planted bug was not found" && exit 1
-    fi
-    if ! grep "seed .* violates: " <<<"$output" || ! [[ "$output" =~ SIM_PLAN=([^ ]+) ]]; then
-        printf '%s\nFAILED: the failure does not name the property and the plan\n' "$output" && exit 1
-    fi
-    plan="${BASH_REMATCH[1]}"
-    ls -l "$plan" "${plan%.plan}.html"
-    SIM_PLAN="$plan" cargo test --locked --test simulated "$@"
-}
-
-step_example() {
-    finds_planted_bug --workspace
-}
-
 # Runs a real Kubernetes control plane on three nodes.
 step_kubernetes() {
     need_conda kubernetes-server=1.34.3 kubernetes-client=1.34
@@ -92,6 +73,8 @@ step_doc() {
 
 # Checks the dependencies against deny.toml.
 step_deny() {
+    # The example project has its own lock file, which otherwise only a slow group reads.
+    cargo update --workspace --locked --quiet --manifest-path tests/outside/Cargo.toml
     if from_conda cargo-deny=0.19.0; then PATH="$conda:$PATH"; else from_crates cargo-deny 0.19.0; fi
     cargo-deny --locked check licenses bans sources \
         --deny unmatched-skip --deny unnecessary-skip --deny license-not-encountered --deny license-exception-not-encountered
@@ -144,6 +127,25 @@ step_semver() {
 
 step_old_upgrade() {
     upgrade_from "$oldest_release"
+}
+
+# finds_planted_bug <arguments of cargo test...>: with the feature `bug`, the example project's simulated test must
+# fail, name the property, and write the plan and the timeline of a shrunk run. Without it, that plan must pass.
+finds_planted_bug() {
+    local output plan
+    if output="$(cargo test --locked --test simulated --features bug "$@" 2>&1)"; then
+        echo "FAILED: the planted bug was not found" && exit 1
+    fi
+    if ! grep "seed .* violates: " <<<"$output" || ! [[ "$output" =~ SIM_PLAN=([^ ]+) ]]; then
+        printf '%s\nFAILED: the failure does not name the property and the plan\n' "$output" && exit 1
+    fi
+    plan="${BASH_REMATCH[1]}"
+    ls -l "$plan" "${plan%.plan}.html"
+    SIM_PLAN="$plan" cargo test --locked --test simulated "$@"
+}
+
+step_example() {
+    finds_planted_bug --workspace
 }
 
 # Builds the example project as a user would: outside this repository, with its own lock file and configuration.
