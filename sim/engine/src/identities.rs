@@ -247,6 +247,18 @@ impl Identities {
         (!in_force.is_empty()).then(|| in_force.iter().all(|(voters, members)| within(voters, members)))
     }
 
+    /// Like [`Self::are_a_minority`], but after the node of `joiner`, one of these machines, has become a voter. It
+    /// need not be a member yet.
+    pub(crate) fn stay_a_minority(&self, machines: &BTreeSet<u32>, joiner: u32) -> bool {
+        let state = self.lock();
+        let owner = |id: &u64| state.owners.get(id).map(|generation| machine_of(*generation));
+        let is_bad = |id: &&u64| state.lost.contains(id) || owner(id).is_some_and(|it| machines.contains(&it));
+        Self::voters_in_force(&state).iter().all(|(voters, _)| {
+            let others = voters.iter().filter(|id| owner(id) != Some(joiner));
+            others.clone().filter(is_bad).count() < others.count() / 2
+        })
+    }
+
     /// Whether the current generations of these machines are a majority of every configuration in force, also after a
     /// learner's promotion. A node that has lost its data does not count, even before its machine starts again.
     pub(crate) fn are_a_quorum(&self, machines: &[u32]) -> bool {
@@ -417,6 +429,16 @@ mod tests {
         report(&identities, 1, 6, &[&[1, 2, 13]], &[], true);
         assert!(minority(&identities, &[2]) && identities.is_voter(3) && !identities.is_non_member(3));
         assert!(identities.was_member(3) && !identities.is_member(3) && identities.member_at(3) == Some(13));
+    }
+
+    #[test]
+    fn joiner_counts_as_a_voter_unless_it_replaces_one() {
+        let identities = of(3);
+        report(&identities, 1, 0, &[&[1, 2, 3]], &[], true);
+        let tolerates = |joiner| identities.stay_a_minority(&BTreeSet::from([joiner]), joiner);
+        assert!(tolerates(4));
+        identities.record_loss(3);
+        assert!(minority(&identities, &[4]) && !tolerates(4) && tolerates(3));
     }
 
     #[test]

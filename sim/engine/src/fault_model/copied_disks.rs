@@ -30,6 +30,8 @@ impl FaultModel {
             && self.is_healthy(node)
             && !self.identities.is_leaving()
             && self.tolerates(drives, node)
+            // The copy of a node that waits for admission can become a voter, and is switched off later.
+            && self.identities.stay_a_minority(&self.faulty_with(drives, node), node)
     }
 
     /// From now on, the node's reports about itself are ignored.

@@ -270,6 +270,12 @@ impl FaultModel {
 
     /// Whether rule 1 would still hold if this node were corrupt, too; 0 is no node.
     fn tolerates(&self, drives: &[Drive], node: u32) -> bool {
+        // Without a configuration there are no voters.
+        self.identities.are_a_minority(&self.faulty_with(drives, node)).unwrap_or(false)
+    }
+
+    /// The nodes that rule 1 counts as faulty, and this one.
+    fn faulty_with(&self, drives: &[Drive], node: u32) -> BTreeSet<u32> {
         let mut ledger = self.lock();
         for (number, drive) in (1..).zip(drives) {
             if ledger.machine(number).has_started {
@@ -278,9 +284,7 @@ impl FaultModel {
         }
         let faulty =
             ledger.machines.iter().filter(|(_, machine)| machine.has_corrupt_store || machine.may_be_excluded());
-        let faulty: BTreeSet<u32> = faulty.map(|(number, _)| *number).chain([node]).collect();
-        // Without a configuration there are no voters.
-        self.identities.are_a_minority(&faulty).unwrap_or(false)
+        faulty.map(|(number, _)| *number).chain([node]).collect()
     }
 
     /// Whether a node's log, identity or bootstrap record is corrupt, or its disk was restored or copied. Nothing is
