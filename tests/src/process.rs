@@ -6,7 +6,7 @@ use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::thread;
 use std::time::Duration;
 
-use rustix::process::{Pid, kill_process};
+use rustix::process::{Pid, WaitId, WaitIdOptions, kill_process, waitid};
 
 pub use rustix::process::Signal;
 
@@ -44,11 +44,21 @@ impl Process {
         self.child.try_wait().expect("it is our child")
     }
 
-    /// Sends a signal, unless the process has exited.
+    /// Sends a signal, unless the process has exited. For SIGSTOP, returns when all threads have stopped.
     pub fn signal(&mut self, signal: Signal) {
-        if self.exit_status().is_none() {
-            // Only this code reaps the child, so its pid cannot have been reused.
-            kill_process(self.pid(), signal).expect("it is our child");
+        if self.exit_status().is_some() {
+            return;
+        }
+        // Only this code reaps the child, so its pid cannot have been reused.
+        kill_process(self.pid(), signal).expect("it is our child");
+        if signal == Signal::STOP {
+            // One thread receives the signal. Until it is scheduled, the others go on serving requests.
+            let options =
+                WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+            eventually("the process stops", DEADLINE, || {
+                let status = waitid(WaitId::Pid(self.pid()), options).expect("it is our child");
+                status.ok_or_else(|| "it is still running".to_owned())
+            });
         }
     }
 
