@@ -47,7 +47,9 @@ impl LogLengthCheck {
             let metrics = metrics.borrow_watched();
             let [snapshot, purged] = [&metrics.snapshot, &metrics.purged].map(|id| id.as_ref().map(|id| id.index));
             let acked = metrics.last_quorum_acked.map(SerdeInstant::into_inner);
-            if acked != self.quorum_acked.0 {
+            // The only voter is a quorum without any acknowledgement.
+            let is_quorum = metrics.membership_config.membership().voter_ids().eq([metrics.id]);
+            if is_quorum || acked != self.quorum_acked.0 {
                 self.quorum_acked = (acked, now);
             }
             (snapshot, purged, metrics.state.is_leader())
