@@ -200,16 +200,22 @@ async def _(noise):
     await noise.repeat(1, Rpc("KV/Put", put("fan", VALUE)), pause_s=0.01)
 
 
+async def put_largest_values(noise):
+    """Until the deadline, and until one is accepted: an overloaded node may refuse all before the deadline."""
+    while noise.is_on() or not noise.outcomes[OK]:
+        await noise.repeat(1, LARGEST_PUT, pause_s=0.1)
+
+
 @case("Watch: fan-out of 1.5 MiB to 500 watchers")
 async def _(noise):
     await watch_streams(noise, scaled(500), lambda _: [watch("blob", prev_kv=True)])
-    await noise.repeat(1, LARGEST_PUT, pause_s=0.1)
+    await put_largest_values(noise)
 
 
 @case("Watch: 1,000 streams that are not read")
 async def _(noise):
     await watch_streams(noise, scaled(1000), lambda _: [watch("blob", prev_kv=True), *resume_all(_)], read=False, confirm=False)
-    await noise.repeat(1, LARGEST_PUT, pause_s=0.1)
+    await put_largest_values(noise)
 
 
 @case("GET /watch: 200 resume before the load, half are not read", expects="open")
@@ -257,6 +263,8 @@ async def contend(noise, take_turn):
             await take_turn(connection, lease)
 
     connections = [await noise.connect() for _ in range(8)]
+    # In the queue, the first turn may not end before the deadline.
+    await take_turn(connections[0], FIRST_LEASE)
     await noise.until_deadline(*(client(connections[n % 8], FIRST_LEASE + n) for n in range(scaled(1000))))
 
 
