@@ -19,12 +19,8 @@ build_release() {
     unpack_release "$1"
     # Reuse the dependencies that have not changed since the release.
     rm -rf "$target" && mkdir -p "$target/debug/deps"
-    (
-        # Take cargo's lock: clippy may be writing to the directory.
-        flock 9
-        cp -a "$built/.fingerprint" "$built/build" "$target/debug"
-        find "$built/deps" -regex '.*\.\(rlib\|rmeta\|so\|d\)' ! -name 'libquorate*' ! -name 'libsim-*' -exec cp -at "$target/debug/deps" {} +
-    ) 9>>"$built/.cargo-lock"
+    cp -a "$built/.fingerprint" "$built/build" "$target/debug"
+    find "$built/deps" -regex '.*\.\(rlib\|rmeta\|so\|d\)' ! -name 'libquorate*' ! -name 'libsim-*' -exec cp -at "$target/debug/deps" {} +
     # Cargo reuses a dependency only if its profile is the same: keep these in step with Cargo.toml.
     flags+=('--config=profile.dev.package."*".'{codegen-units=1,debug-assertions=false})
     for package in quorate quorate-core quorate-kv quorate-server; do

@@ -33,10 +33,6 @@ step_test() {
     timeout 3600 cargo test --workspace --locked --no-fail-fast
 }
 
-step_upgrade() {
-    upgrade_from "$latest_release"
-}
-
 # Runs a real Kubernetes control plane on three nodes.
 step_kubernetes() {
     need_conda kubernetes-server=1.34.3 kubernetes-client=1.34
@@ -52,10 +48,6 @@ with_tools() {
 
 step_clients() {
     with_tools tests/clients/run etcdctl metrics differential
-}
-
-step_openapi() {
-    with_tools tests/openapi/run
 }
 
 step_fmt() {
@@ -125,8 +117,16 @@ step_semver() {
     compare_api "$latest_release"
 }
 
+step_upgrade() {
+    upgrade_from "$latest_release"
+}
+
 step_old_upgrade() {
     upgrade_from "$oldest_release"
+}
+
+step_openapi() {
+    with_tools tests/openapi/run
 }
 
 # finds_planted_bug <arguments of cargo test...>: with the feature `bug`, the example project's simulated test must
