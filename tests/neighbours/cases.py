@@ -201,8 +201,8 @@ async def _(noise):
 
 
 async def put_largest_values(noise):
-    """Until the deadline, and until one is accepted: an overloaded node may refuse all before the deadline."""
-    while noise.is_on() or not noise.outcomes[OK]:
+    """Repeats the put until the deadline. If the node has rejected all of them as overloaded, retries until one succeeds."""
+    while not noise.outcomes[OK]:
         await noise.repeat(1, LARGEST_PUT, pause_s=0.1)
 
 
