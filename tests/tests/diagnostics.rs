@@ -42,16 +42,6 @@ fn wait_slow(node: &Node, request: &str, part: &str) -> Value {
     })
 }
 
-/// Sends SIGSTOP and waits for it to take effect, which takes a while on a busy machine.
-fn freeze(node: &mut Node) {
-    node.process().signal(Signal::STOP);
-    let path = format!("/proc/{}/status", node.process().id());
-    eventually("it is stopped", DEADLINE, || {
-        let status = std::fs::read_to_string(&path).expect("it is a process");
-        if status.contains("(stopped)") { Ok(()) } else { Err(status) }
-    });
-}
-
 /// Three nodes, and their indexes with the leader first.
 fn three_nodes(test: &str) -> (Cluster, [usize; 3]) {
     let mut cluster = Cluster::new(test, 3);
@@ -136,7 +126,7 @@ fn slow_request_reports_its_longest_phase() {
     assert_eq!(http::Response::read(&mut BufReader::new(&socket)).expect("the node responds").status, 200);
     wait_slow(&cluster.nodes[second], "PUT /kv/late", "body");
 
-    [second, third].into_iter().for_each(|index| freeze(&mut cluster.nodes[index]));
+    [second, third].into_iter().for_each(|index| cluster.nodes[index].process().signal(Signal::STOP));
     let put = grpc.start_call("KV/Put", &field(1, b"left"));
     grpc.finish(put);
     socket.write_all(&http::request("GET", "/kv/a", None)).expect("it reads");
@@ -153,7 +143,7 @@ fn slow_request_reports_its_longest_phase() {
         text.contains("KV/Put, key left\n") && text.contains("client gave up") && !text.contains("Watch"),
         "{text}"
     );
-    freeze(&mut cluster.nodes[leader]);
+    cluster.nodes[leader].process().signal(Signal::STOP);
     cluster.put((leader + 1) % 3, "elected", "1");
     let other = &cluster.nodes[(leader + 2) % 3];
     assert_eq!(wait_slow(other, "PUT /kv/elected", "leader")["node"], cluster.nodes[(leader + 1) % 3].name);
