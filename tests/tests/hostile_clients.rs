@@ -22,12 +22,15 @@ fn document(bytes: usize) -> Vec<u8> {
 }
 
 #[track_caller]
-fn assert_live(port: u16) {
-    let response = Client::new(port, PROBE).get("/livez").expect("the probe does not time out");
+fn assert_live(port: u16, timeout: Duration) {
+    let response = Client::new(port, timeout).get("/livez").expect("the probe does not time out");
     assert_eq!((response.status, response.text()), (200, "ok"));
 }
 
 /// Many clients send `bytes` to a node that holds large values, and then stall. Returns the node's extra memory in MiB.
+///
+/// The probes share the CPU with these requests and with other tests. They must only not wait for the 30 s after which
+/// a stalled client is disconnected.
 fn memory_cost_mib(test: &str, clients: usize, bytes: &[u8]) -> u64 {
     let mut cluster = Cluster::started(test, 1);
     let port = cluster.nodes[0].api_port;
@@ -43,13 +46,13 @@ fn memory_cost_mib(test: &str, clients: usize, bytes: &[u8]) -> u64 {
         let _ = client.write_all(bytes);
         sockets.push(client);
         if number % 10 == 0 {
-            assert_live(port);
+            assert_live(port, TIMEOUT);
         }
     }
     let mut peak = before;
     // Wait until the node has read the requests.
     for _ in 0..30 {
-        assert_live(port);
+        assert_live(port, TIMEOUT);
         cluster.put(0, "small", "1");
         assert_eq!(good.get("/kv/small").expect("a response").status, 200);
         pause(Duration::from_secs(1));
@@ -92,7 +95,7 @@ fn probe_succeeds_when_idle_connections_reach_the_limit() {
     let sockets: Vec<TcpStream> = (0..700).map_while(|_| http::connect(http::localhost(port), TIMEOUT).ok()).collect();
     assert!(sockets.len() > 530, "{} connections", sockets.len());
     for _ in 0..20 {
-        assert_live(port);
+        assert_live(port, PROBE);
     }
     cluster.put(0, "a", "1");
 }
@@ -139,7 +142,7 @@ fn unread_backup_stream_is_disconnected() {
         "a slow client was disconnected too early: {:?}",
         started.elapsed()
     );
-    assert_live(port);
+    assert_live(port, PROBE);
 }
 
 #[test]
