@@ -58,9 +58,11 @@ step_clippy() {
     cargo clippy --workspace --all-targets --locked -- -D warnings
 }
 
+# Only the published crates: to document the others, cargo would check the server and the simulator once more.
 step_doc() {
     # The variable replaces the flags in .cargo/config.toml, so the flag that the simulator needs is repeated here.
-    RUSTDOCFLAGS="-D warnings --cfg madsim" cargo doc --workspace --no-deps --locked
+    RUSTDOCFLAGS="-D warnings --cfg madsim" cargo doc --workspace --no-deps --locked \
+        --exclude={e2e,jobs,model,sim,sim-server}
 }
 
 # Checks the dependencies against deny.toml.
