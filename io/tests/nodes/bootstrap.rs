@@ -6,8 +6,8 @@ use std::time::Duration;
 use openraft_rt::AsyncRuntime;
 use quorate::inside::tokio::TokioRuntime;
 use quorate::{Consistency, InitialState, Node, StartError, Storage, exit_code};
+use quorate_core::ClusterId;
 use quorate_core::bootstrap::{Announcement, Bootstrap, Decision, PROMISE_FILE_NAME};
-use quorate_core::{ClusterId, NodeId};
 
 use crate::common::{self, Dir, Pairs, TestNode, addrs, config, run, until, with};
 
@@ -16,15 +16,10 @@ async fn start(n: usize, addrs: &[String], dir: &Dir, grace_ms: u64) -> TestNode
     Node::start(config, Pairs).await.unwrap()
 }
 
-fn voters(node: &TestNode) -> BTreeSet<NodeId> {
-    node.cluster().nodes.iter().filter(|member| member.voter).map(|member| member.id).collect()
-}
-
 async fn wait_for_voters(nodes: &[TestNode]) {
-    let all: BTreeSet<_> = nodes.iter().map(Node::node_id).collect();
-    let cluster = || nodes.iter().map(|node| node.cluster().cluster_id).collect::<BTreeSet<_>>();
-    until("the voters", async || nodes.iter().all(|node| node.health().ready.is_ok() && voters(node) == all)).await;
-    assert!(cluster().len() == 1 && !cluster().contains(&ClusterId::NONE));
+    common::wait_for_voters(&nodes.iter().collect::<Vec<_>>()).await;
+    let clusters: BTreeSet<_> = nodes.iter().map(|node| node.cluster().cluster_id).collect();
+    assert!(clusters.len() == 1 && !clusters.contains(&ClusterId::NONE));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Nodes on real disks and sockets, in this process.
 
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,7 +11,7 @@ use openraft_rt::AsyncRuntime;
 use quorate::inside::tokio::TokioRuntime;
 use quorate::{Node, NodeConfig, StartError};
 use quorate_core::bootstrap::InitialCluster;
-use quorate_core::{Context, LogId, StateMachine, StateMut};
+use quorate_core::{Context, LogId, NodeId, StateMachine, StateMut};
 
 pub use crate::ports::addrs;
 
@@ -78,6 +79,24 @@ pub async fn until(what: &str, mut done: impl AsyncFnMut() -> bool) {
         TokioRuntime::sleep(Duration::from_millis(50)).await;
     }
     panic!("never: {what}");
+}
+
+pub fn voters(node: &TestNode) -> BTreeSet<NodeId> {
+    node.cluster().nodes.iter().filter(|member| member.voter).map(|member| member.id).collect()
+}
+
+pub fn is_joint(node: &TestNode) -> bool {
+    node.membership().is_joint()
+}
+
+/// Waits until every node is ready, and sees exactly these nodes as voters. A new voter is already listed during the
+/// joint configuration, which also needs a quorum of the old voters.
+pub async fn wait_for_voters(nodes: &[&TestNode]) {
+    let expected: BTreeSet<_> = nodes.iter().map(|node| node.node_id()).collect();
+    until("the voters", async || {
+        nodes.iter().all(|node| voters(node) == expected && node.health().ready.is_ok() && !is_joint(node))
+    })
+    .await;
 }
 
 pub async fn write_all(node: &TestNode, tag: u8) {

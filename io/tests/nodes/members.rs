@@ -17,7 +17,7 @@ use quorate::{
 use quorate_core::bootstrap::InitialCluster;
 use quorate_core::{Context, NodeId, StateMachine, StateMut};
 
-use crate::common::{Dir, TestNode, addrs, run, until, with};
+use crate::common::{Dir, TestNode, addrs, is_joint, run, until, voters, wait_for_voters, with};
 
 /// Every command is an eight-byte key; its value counts how often it was applied.
 struct Keys;
@@ -52,29 +52,12 @@ async fn start(config: NodeConfig) -> TestNode {
     Node::start(config, Keys).await.unwrap()
 }
 
-fn voters(node: &TestNode) -> BTreeSet<NodeId> {
-    node.cluster().nodes.iter().filter(|member| member.voter).map(|member| member.id).collect()
-}
-
 fn names(node: &TestNode) -> BTreeSet<String> {
     node.cluster().nodes.into_iter().map(|member| member.member.name).collect()
 }
 
 fn ids(nodes: &[&TestNode]) -> BTreeSet<NodeId> {
     nodes.iter().map(|node| node.node_id()).collect()
-}
-
-/// Waits until every node is ready, and sees exactly these nodes as voters.
-async fn wait_for_voters(nodes: &[&TestNode]) {
-    let expected = ids(nodes);
-    until("the voters", async || {
-        nodes.iter().all(|node| voters(node) == expected && node.health().ready.is_ok() && !is_joint(node))
-    })
-    .await;
-}
-
-fn is_joint(node: &TestNode) -> bool {
-    node.raft().metrics().borrow_watched().membership_config.membership().get_joint_config().len() > 1
 }
 
 async fn assert_removed(node: &TestNode) {
