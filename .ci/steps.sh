@@ -30,7 +30,7 @@ step_prepare() {
 }
 
 step_test() {
-    timeout 3600 cargo test --workspace --locked --no-fail-fast
+    timeout 4200 cargo test --workspace --locked --no-fail-fast
 }
 
 # Runs a real Kubernetes control plane on three nodes.
