@@ -29,8 +29,8 @@ fn assert_live(port: u16, timeout: Duration) {
 
 /// Many clients send `bytes` to a node that holds large values, and then stall. Returns the node's extra memory in MiB.
 ///
-/// The probes share the CPU with these requests and with other tests. They must only not wait for the 30 s after which
-/// a stalled client is disconnected.
+/// The probes share the CPU with these requests and with other tests, so they get a longer timeout. It still expires
+/// before the stalled clients are disconnected, after 30 s.
 fn memory_cost_mib(test: &str, clients: usize, bytes: &[u8]) -> u64 {
     let mut cluster = Cluster::started(test, 1);
     let port = cluster.nodes[0].api_port;
