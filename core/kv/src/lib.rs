@@ -139,3 +139,5 @@ const QUOTAS: u32 = 2;
 pub const BOUNDED: u32 = 4;
 /// The machine version that gave all puts, and all deletes of a key, one encoding.
 pub const UNIFIED: u32 = 5;
+/// The machine version that added what a migration from etcd needs.
+pub const MIGRATION: u32 = 6;

@@ -20,7 +20,7 @@ use crate::mvcc::retention::limit_history;
 use crate::mvcc::state::HistoryState;
 use crate::mvcc::{layout, sweep};
 use crate::rows::{RevisionCounter, revision};
-use crate::{BOUNDED, HISTORY, IdempotentCommand, KvCommand, KvResponse, UNIFIED, auth, idempotency};
+use crate::{BOUNDED, HISTORY, IdempotentCommand, KvCommand, KvResponse, MIGRATION, auth, idempotency};
 
 /// The key-value state machine. It applies an encoded [`KvCommand`] and returns an encoded [`KvResponse`].
 #[derive(Clone, Copy, Debug, Default)]
@@ -37,7 +37,7 @@ impl StateMachine for Kv {
     }
 
     fn version(&self) -> u32 {
-        UNIFIED
+        MIGRATION
     }
 
     fn layout(&self) -> Layout {
