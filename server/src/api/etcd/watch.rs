@@ -122,7 +122,10 @@ impl<P: Platform> WatchSession<P> {
 
     async fn send_update(&mut self) -> Result<(), Status> {
         match self.watch.next().await? {
-            Some(WatchUpdate::Events { id, header, events, is_fragment }) => {
+            Some(WatchUpdate::Events { id, header, mut events, is_fragment }) => {
+                if let Some(compacted) = self.watch.compacted_start(id) {
+                    drop_prev_kvs(&mut events.value, compacted);
+                }
                 self.idle_ticks.entry(id).and_modify(|ticks| *ticks = 0);
                 let empty = WatchResponse { fragment: is_fragment, ..response(id, header) };
                 let response = events.map(|events| WatchResponse { events, ..empty });
@@ -235,6 +238,15 @@ fn response(watch_id: i64, header: ResponseHeader) -> WatchResponse {
 
 fn canceled(watch_id: i64, header: ResponseHeader) -> WatchResponse {
     WatchResponse { canceled: true, ..response(watch_id, header) }
+}
+
+/// etcd reads a previous value at the revision before its event, so it has none for the compacted revision.
+///
+/// This applies only to a watcher that was created after the compaction. An older one may just not have been served
+/// yet, and Kubernetes lists all its objects again if an event lacks its previous value.
+fn drop_prev_kvs(events: &mut [Event], compacted: u64) {
+    let is_compacted = |event: &Event| event.kv.as_ref().is_some_and(|kv| kv.mod_revision.unsigned_abs() == compacted);
+    events.iter_mut().take_while(|event| is_compacted(event)).for_each(|event| event.prev_kv = None);
 }
 
 /// Formats a status as Go does. The Go client compares this text to decide whether to log in again.

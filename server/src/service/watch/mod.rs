@@ -179,12 +179,14 @@ impl<P: Platform> WatchStream<P> {
             },
             false => Ok(Some(Vec::new())),
         };
+        let starts_compacted = resumes && from == view.query(|state| quorate_kv::compacted(state))?;
         // As in etcd, a rejected watcher consumes no id.
         let id = id.unwrap_or_else(|| self.new_id());
         self.last.serial += 1;
         self.bytes += memory.bytes();
         let (key, hub) = (self.last, &self.store.hub);
-        let subscription = Arc::new(Subscription { key, watcher: spec, mailbox: self.mailbox.clone(), memory });
+        let mailbox = self.mailbox.clone();
+        let subscription = Arc::new(Subscription { key, watcher: spec, starts_compacted, mailbox, memory });
         self.mailbox.open(key.serial, id, matches!(history, Ok(None)));
         match &history {
             Ok(Some(runs)) => self.mailbox.deliver(key.serial, runs.iter().copied(), revision, true),
@@ -238,6 +240,11 @@ impl<P: Platform> WatchStream<P> {
     /// Whether a watcher has this id.
     pub(crate) fn has(&self, id: i64) -> bool {
         self.watchers.contains_key(&id) || self.canceled.contains_key(&id)
+    }
+
+    /// The watcher's start revision, if that was the compacted revision when the watcher was added.
+    pub(crate) fn compacted_start(&self, id: i64) -> Option<u64> {
+        self.watchers.get(&id).filter(|it| it.starts_compacted).map(|it| it.watcher.next)
     }
 
     /// Ids are never reused: a client may be about to cancel a watcher that has already ended.

@@ -76,6 +76,8 @@ pub(super) struct WatcherKey {
 pub(super) struct Subscription {
     pub(super) key: WatcherKey,
     pub(super) watcher: WatchSpec,
+    /// Whether the start revision was the compacted revision when the watcher was added.
+    pub(super) starts_compacted: bool,
     pub(super) mailbox: Arc<Mailbox>,
     pub(super) memory: Reservation,
 }

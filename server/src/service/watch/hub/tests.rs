@@ -35,7 +35,8 @@ impl Fixture {
         let watcher = WatchSpec { range, next: from, filter: EventFilter::ALL_EVENTS, takes_fragments: true };
         let (mailbox, memory) = (self.mailbox.clone(), self.store.hub.watchers_memory.empty());
         mailbox.open(serial, 0, false);
-        let subscription = Subscription { key: WatcherKey { client: 1, serial }, watcher, mailbox, memory };
+        let key = WatcherKey { client: 1, serial };
+        let subscription = Subscription { key, watcher, starts_compacted: false, mailbox, memory };
         self.dispatcher.matcher.add(Arc::new(subscription), from..=u64::MAX);
     }
 

@@ -194,7 +194,8 @@ impl<'a> StreamChecker<'a> {
             format!("the client may not read {:?}", create.range)
         })?;
         self.ids.insert(id);
-        self.watchers.insert(id, Watcher::new(context, create, start.map_or(0, |start| start.events), created));
+        let skipped = start.map_or(0, |start| start.events);
+        self.watchers.insert(id, Watcher::new(context, create, skipped, created, at_ns));
         Ok(())
     }
 

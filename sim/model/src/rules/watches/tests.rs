@@ -84,6 +84,28 @@ fn a_compacted_start_is_reported() {
 }
 
 #[test]
+fn previous_values_are_missing_only_after_an_earlier_compaction() {
+    let (run, all) = history();
+    let without_prev = Vec::from_iter(all[2..].iter().map(|event| Event { prev_kv: None, ..event.clone() }));
+    let compact = || KvRequest::Compact { revision: 4, physical: false }.into();
+    let mut compacted = run.clone();
+    compacted.call(compact());
+    let mut overtaken = etcd(&run, &[from(4), CREATED]);
+    let call = overtaken.calls.len() - 1;
+    overtaken.call(compact());
+
+    for (received, if_compacted, if_overtaken) in
+        [(&all[2..], Some(DELIVERS_CHANGES), None), (&without_prev[..], None, Some(DELIVERS_CHANGES))]
+    {
+        assert_eq!(etcd(&compacted, &[from(4), CREATED, events(received, false)]).violated(), if_compacted);
+        let mut run = overtaken.clone();
+        let message = (run.step(), Response::Watch(events(received, false)));
+        run.complete(call, Outcome::Closed).messages.push(message);
+        assert_eq!(run.violated(), if_overtaken);
+    }
+}
+
+#[test]
 fn a_rest_watch_resumes_within_a_revision() {
     let (run, all) = history();
     let id = |events| EventId { revision: 4, events };

@@ -25,13 +25,21 @@ pub(super) struct Watcher<'a> {
     pub(super) is_unfinished: bool,
     /// The events that it has yet to receive, the last one first.
     pending: Vec<&'a Event>,
+    /// Whether its events at the start revision have previous values. `None` while both are possible.
+    starts_with_prev_kv: Option<bool>,
     /// The revisions of its progress notifications.
     pub(super) progress: Vec<i64>,
 }
 
 impl<'a> Watcher<'a> {
-    /// The watcher has `skipped` events of its start revision already.
-    pub(super) fn new(context: &'a WatchContext<'a>, create: Create, skipped: usize, created: usize) -> Self {
+    /// The watcher has `skipped` events of its start revision already. Its creation was confirmed at `at_ns`.
+    pub(super) fn new(
+        context: &'a WatchContext<'a>,
+        create: Create,
+        skipped: usize,
+        created: usize,
+        at_ns: u64,
+    ) -> Self {
         let timeline = context.run.timeline;
         let now = timeline.steps[created].state.mvcc.revision;
         let next = if create.start_revision == 0 { now + 1 } else { create.start_revision };
@@ -42,7 +50,25 @@ impl<'a> Watcher<'a> {
         let unseen = wanted.enumerate().filter(|(number, event)| *number >= skipped || event.revision > next);
         let mut pending: Vec<_> = unseen.map(|(_, event)| event).collect();
         pending.reverse();
-        Self { context, create, created, next, is_unfinished: false, pending, progress: Vec::new() }
+        // In etcd's API, previous values are missing only if the start revision was compacted before the creation.
+        let is_compacted = |step: &Step| !context.is_rest() && step.state.mvcc.compacted == next;
+        let starts_with_prev_kv = match is_compacted(&timeline.steps[created]) {
+            true => Some(false),
+            false => {
+                let mut possible = context.steps(created, at_ns).iter().take_while(|it| it.state.mvcc.revision == now);
+                (!possible.any(is_compacted)).then_some(true)
+            }
+        };
+        Self {
+            context,
+            create,
+            created,
+            next,
+            is_unfinished: false,
+            pending,
+            starts_with_prev_kv,
+            progress: Vec::new(),
+        }
     }
 
     /// The event that it must receive next.
@@ -113,8 +139,12 @@ impl<'a> Watcher<'a> {
         require(revision <= applied, PROGRESS_IS_TRUE, || format!("no replica is beyond revision {applied}"))
     }
 
-    fn is_same(&self, due: &Event, received: &Event) -> bool {
-        let prev_kv = due.prev_kv.as_ref().filter(|_| self.create.prev_kv);
+    fn is_same(&mut self, due: &Event, received: &Event) -> bool {
+        let mut prev_kv = due.prev_kv.as_ref().filter(|_| self.create.prev_kv);
+        if prev_kv.is_some() && due.revision == self.create.start_revision {
+            let is_sent = *self.starts_with_prev_kv.get_or_insert(received.prev_kv.is_some());
+            prev_kv = prev_kv.filter(|_| is_sent);
+        }
         (&due.key, due.revision, &due.kv, prev_kv)
             == (&received.key, received.revision, &received.kv, received.prev_kv.as_ref())
     }
