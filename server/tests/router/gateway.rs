@@ -152,6 +152,54 @@ async fn watch_outlives_its_request_body_and_reports_compaction() {
     assert_eq!(next(&mut late).await["result"]["compact_revision"], "3");
 }
 
+/// The revision of each of the next events, and whether it has a previous value.
+async fn previous_values(watch: &mut Response, count: usize) -> Vec<(String, bool)> {
+    let mut found = Vec::new();
+    while found.len() < count {
+        let response = tokio::time::timeout(Duration::from_secs(60), next(watch)).await.expect("a response");
+        for event in response["result"]["events"].as_array().expect("events") {
+            let revision = event["kv"]["mod_revision"].as_str().expect("a revision");
+            found.push((revision.to_owned(), event.get("prev_kv").is_some()));
+        }
+    }
+    found
+}
+
+#[tokio::test]
+async fn only_a_watcher_created_after_a_compaction_lacks_previous_values_at_that_revision() {
+    let gateway = Gateway::start().await;
+    let open = async |start: u8| {
+        let create = json!({ "key": KEYS[0], "range_end": KEYS[2], "start_revision": start, "prev_kv": true });
+        let mut watch = gateway.send("POST", "/v3/watch", json!({ "create_request": create })).await;
+        assert_eq!(next(&mut watch).await["result"]["created"], true);
+        watch
+    };
+    let put = |key: &str| json!({ "request_put": { "key": key } });
+    gateway.post("kv/txn", json!({ "success": [put(KEYS[0]), put(KEYS[1])] })).await;
+    let (live, future) = (open(0).await, open(3).await);
+    let delete = json!({ "request_delete_range": { "key": KEYS[1] } });
+    gateway.post("kv/txn", json!({ "success": [put(KEYS[0]), delete] })).await;
+    let resumed = open(3).await;
+    gateway.post("kv/compaction", json!({ "revision": 3, "physical": true })).await;
+    let late = open(3).await;
+    gateway.post("kv/put", json!({ "key": KEYS[0] })).await;
+
+    // No client has read an event before the compaction.
+    for (mut watch, has_previous) in [(live, true), (future, true), (resumed, true), (late, false)] {
+        let expected = [("3", has_previous), ("3", has_previous), ("4", true)].map(|(at, has)| (at.to_owned(), has));
+        assert_eq!(previous_values(&mut watch, 3).await, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_missing_key_is_reported_before_a_missing_lease_only_in_a_transaction() {
+    let gateway = Gateway::start().await;
+    let put = json!({ "key": NAME, "lease": 9, "ignore_value": true });
+    let txn = json!({ "success": [{ "request_put": put }] });
+    assert_eq!(gateway.post("kv/txn", txn).await["message"], "etcdserver: key not found");
+    assert_eq!(gateway.post("kv/put", put).await["message"], "etcdserver: requested lease not found");
+}
+
 #[tokio::test]
 async fn quota_and_txn_limits_apply_to_every_api() {
     let gateway = Gateway::start().await;

@@ -85,7 +85,7 @@ class Comparison:
             answers = Both(*(stream.answers() for stream in streams))
             if any(answers):
                 self._count_watched(answers.etcd)
-                self.exemptions.align_watched(answers, self.journal.compacted)
+                self.exemptions.align_watched(answers)
                 said.quorate[f"stream {number}"], said.etcd[f"stream {number}"] = answers
         if step["do"] == "Watch" and self._may_be_behind(step, said.etcd):
             self.journal.wait_for_old_watchers()

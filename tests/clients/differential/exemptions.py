@@ -8,7 +8,6 @@
 import itertools
 import math
 
-from journal import revision_of
 from script import in_span, rpc
 
 INVALID_ARGUMENT, RESOURCE_EXHAUSTED, INTERNAL = 3, 8, 13
@@ -63,16 +62,12 @@ class Exemptions:
         self.expects_refusal = len(request.create_request.key) > KEY_BYTES_MAX
         return self.expects_refusal
 
-    def align_watched(self, answers, compacted):
+    def align_watched(self, answers):
         """Like `align`, for the responses on a watch stream."""
         if self.expects_refusal and all("refusals" in one for one in answers):
             self.expects_refusal = False
             self.counts["on purpose: a watcher of a key above 4096 bytes is refused"] += 1
             answers.etcd["refusals"][0]["cancel_reason"] = answers.quorate["refusals"][0].get("cancel_reason")
-        for ours in answers.quorate.values():
-            for event in (event for answer in ours for event in answer.get("events", [])):
-                if revision_of(event) == compacted and event.pop("prev_kv", None):
-                    self.counts["on purpose: previous values in events at the compacted revision"] += 1
 
     def _align_order(self, answers, field, name):
         lists = [answer.get(field, []) for answer in answers]
@@ -121,8 +116,6 @@ def _reason_for_other_fault(txn, ours, theirs):
             if isinstance(read, rpc.RangeRequest) and read.revision and isinstance(put, rpc.PutRequest):
                 if put.lease if theirs == NO_LEASE else put.ignore_value or put.ignore_lease:
                     return "as 3.6: a bad read before a bad put gives the error of the read"
-    if (ours, theirs) == (NO_LEASE, NO_KEY) and any(put.lease and put.ignore_value for put in _parts(txn, rpc.PutRequest)):
-        return "on purpose: a put in a transaction that finds neither its key nor its lease names the lease"
     return None
 
 

@@ -22,7 +22,7 @@ use crate::mvcc::write::WriteTxn;
 use crate::mvcc::{history, sweep};
 use crate::quota::Quota;
 use crate::rows::{RECORD, RevisionCounter, revision};
-use crate::{BOUNDED, KeyRange, KvError, KvOutcome, KvResult, QUOTAS, Reserve, lease};
+use crate::{BOUNDED, KeyRange, KvError, KvOutcome, KvResult, MIGRATION, QUOTAS, Reserve, lease};
 
 /// The most bytes that a writing transaction's ranges may read: building the response blocks every replica.
 const READ_BYTES_MAX: usize = 16 << 20;
@@ -161,6 +161,8 @@ fn read_ranges(
 fn check(state: &dyn StateMut, version: u32, current: u64, plan: &TxnPlan<'_>, read: &mut usize) -> KvResult<()> {
     plan.steps.iter().try_for_each(|step| match step {
         TxnStep::Nested(inner) => check(state, version, current, inner, read),
+        // etcd checks the key before the lease here, and the lease first in a single put.
+        TxnStep::Op(Request::Put(put)) if version >= MIGRATION && lacks_key(state, put) => Err(KvError::KeyNotFound),
         TxnStep::Op(Request::Range(range)) => {
             if version >= QUOTAS {
                 check_negative(state, range.revision)?;
@@ -179,11 +181,12 @@ pub(crate) fn check_put(state: &dyn StateMut, put: &PutRequest, grants_lease: bo
     if put.lease != 0 && !grants_lease && lease::lease(state, put.lease).is_none() {
         return Err(KvError::LeaseNotFound);
     }
-    let keeps = put.ignore_value || put.ignore_lease;
-    if keeps && history::current(state, &put.key).is_none() {
-        return Err(KvError::KeyNotFound);
-    }
-    Ok(())
+    if lacks_key(state, put) { Err(KvError::KeyNotFound) } else { Ok(()) }
+}
+
+/// Whether the put keeps the value or the lease of a key that does not exist.
+fn lacks_key(state: &dyn StateMut, put: &PutRequest) -> bool {
+    (put.ignore_value || put.ignore_lease) && history::current(state, &put.key).is_none()
 }
 
 /// Only in a transaction is a negative revision checked against the last compaction. Elsewhere it is the current one.

@@ -26,8 +26,8 @@ use quorate_kv::api::{
 };
 use quorate_kv::{
     BOUNDED, CachedResponse, Condition, Document, IdempotentCommand, IdempotentResponse, KeyRange, Kv, KvCommand,
-    KvError, KvOutcome, KvResponse, PutCommand, SKIPPED_BY_NEW_CLUSTER, UNIFIED, attached, events, events_in, lease,
-    range, revision,
+    KvError, KvOutcome, KvResponse, MIGRATION, PutCommand, SKIPPED_BY_NEW_CLUSTER, UNIFIED, attached, events,
+    events_in, lease, range, revision,
 };
 
 use self::model::Model;
@@ -199,6 +199,7 @@ impl Fixture {
                 let version = version.max(command.version());
                 prop_assert_eq!(KvCommand::decode(&command.encode()), Ok(command.clone()));
                 let response = Kv.apply(&context.as_version(version), &command.encode_for(version), &mut self.state);
+                self.model.version = version;
                 let expected = self.model.apply(command, self.time);
                 prop_assert_eq!(KvResponse::decode_for(command, &response), Ok(expected), "{:?}", command);
             }
@@ -317,6 +318,11 @@ proptest! {
         upgrade in 0..20_usize,
     ) {
         run_with_upgrade(&[before, steps].concat(), upgrade, UNIFIED)?;
+    }
+
+    #[test]
+    fn version_6_matches_the_model_for_any_upgrade_point(steps in steps(), upgrade in 0..20_usize) {
+        run_with_upgrade(&steps, upgrade, MIGRATION)?;
     }
 }
 

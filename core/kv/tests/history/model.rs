@@ -10,12 +10,14 @@ use quorate_kv::api::{
     PutResponse, RangeRequest, RangeResponse, Request, RequestOp, Response, ResponseHeader, SortOrder, SortTarget,
     TxnRequest, TxnResponse,
 };
-use quorate_kv::{Condition, KeyRange, KvCommand, KvError, KvOutcome, KvResponse, PutCommand, TTL_S_MIN};
+use quorate_kv::{Condition, KeyRange, KvCommand, KvError, KvOutcome, KvResponse, MIGRATION, PutCommand, TTL_S_MIN};
 
 type Keys = BTreeMap<Bytes, KeyValue>;
 
 #[derive(Clone, Debug, Default)]
 pub struct Model {
+    /// The machine version of the next command.
+    pub version: u32,
     pub revision: i64,
     /// The first revision that can be read; `None` as long as there is no history.
     pub compacted: Option<i64>,
@@ -231,11 +233,15 @@ impl Model {
         for op in flat(&path) {
             match op.request.as_ref().expect("it was checked") {
                 Request::Range(range) => drop(self.range(None, range)?),
-                Request::Put(put) if put.lease != 0 && !self.leases.contains_key(&put.lease) => {
-                    return Err(KvError::LeaseNotFound);
-                }
-                Request::Put(put) if (put.ignore_value || put.ignore_lease) && !before.contains_key(&put.key) => {
-                    return Err(KvError::KeyNotFound);
+                Request::Put(put) => {
+                    let lacks_lease = put.lease != 0 && !self.leases.contains_key(&put.lease);
+                    let lacks_key = (put.ignore_value || put.ignore_lease) && !before.contains_key(&put.key);
+                    if lacks_key && (self.version >= MIGRATION || !lacks_lease) {
+                        return Err(KvError::KeyNotFound);
+                    }
+                    if lacks_lease {
+                        return Err(KvError::LeaseNotFound);
+                    }
                 }
                 _ => {}
             }

@@ -8,6 +8,15 @@ use crate::api::{ByteString, Rejection};
 use crate::state::State;
 use crate::state::mvcc::Keys;
 
+/// The checks of a transaction that depend on the machine version.
+#[derive(Clone, Copy)]
+pub(super) struct TxnChecks {
+    /// A negative revision counts as compacted after any compaction, as in etcd's transactions.
+    pub(super) is_strict: bool,
+    /// A put that lacks both its key and its lease reports the key, as in etcd's transactions.
+    pub(super) is_key_first: bool,
+}
+
 impl State {
     /// The keys at a revision; 0 or less is the current one.
     pub(super) fn readable(&self, revision: i64) -> Result<&Keys, Rejection> {
@@ -65,25 +74,32 @@ impl State {
         KvResponse::Delete { revision: self.mvcc.revision, deleted, prev_kvs }
     }
 
-    /// With `is_strict`, a negative revision counts as compacted after any compaction, as in etcd's transactions.
-    pub(super) fn txn(&mut self, txn: &Txn, is_strict: bool) -> Result<KvResponse, Rejection> {
-        let (succeeded, responses) = self.run_branch(&self.clone(), txn, is_strict)?;
+    pub(super) fn txn(&mut self, txn: &Txn, checks: TxnChecks) -> Result<KvResponse, Rejection> {
+        let (succeeded, responses) = self.run_branch(&self.clone(), txn, checks)?;
         Ok(KvResponse::Txn { revision: self.mvcc.revision, succeeded, responses })
     }
 
     /// Comparisons, nested ones too, and revisions refer to the state `before` the transaction. Each operation sees the
     /// changes of the earlier ones.
-    fn run_branch(&mut self, before: &Self, txn: &Txn, is_strict: bool) -> Result<(bool, Vec<KvResponse>), Rejection> {
+    fn run_branch(
+        &mut self,
+        before: &Self,
+        txn: &Txn,
+        checks: TxnChecks,
+    ) -> Result<(bool, Vec<KvResponse>), Rejection> {
         let succeeded = txn.compare.iter().all(|compare| before.holds(compare));
         let responses = if succeeded { &txn.success } else { &txn.failure }.iter().map(|op| match op {
-            TxnOp::Range(range) if is_strict && range.revision < before.mvcc.last_compaction().min(0) => {
+            TxnOp::Range(range) if checks.is_strict && range.revision < before.mvcc.last_compaction().min(0) => {
                 Err(Rejection::Compacted)
             }
             TxnOp::Range(range) => before.readable(range.revision).and_then(|_| self.range(range)),
+            TxnOp::Put(put) if checks.is_key_first && put.ignore_value && !self.mvcc.keys().contains_key(&put.key) => {
+                Err(Rejection::KeyNotFound)
+            }
             TxnOp::Put(put) => self.put(put),
             TxnOp::Delete(delete) => Ok(self.delete(delete)),
             TxnOp::Txn(nested) => {
-                let (succeeded, responses) = self.run_branch(before, nested, is_strict)?;
+                let (succeeded, responses) = self.run_branch(before, nested, checks)?;
                 Ok(KvResponse::Txn { revision: 0, succeeded, responses })
             }
         });

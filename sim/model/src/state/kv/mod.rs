@@ -4,6 +4,7 @@ mod etcd;
 mod rest;
 mod validate;
 
+use self::etcd::TxnChecks;
 pub use self::validate::KEY_BYTES_MAX;
 use super::cluster::Cluster;
 use super::mvcc::RESTORE_JUMP;
@@ -15,6 +16,8 @@ use crate::api::kv::{Format, KvRequest, KvResponse, Set};
 pub(crate) const HISTORY_VERSION: u32 = 1;
 /// The first version with any value or a lease in a REST put, and with etcd's rules for revisions below 2.
 const RAW_VALUES_VERSION: u32 = 2;
+/// The machine version from which a transaction reports a put's missing key before its missing lease.
+const KEY_FIRST_VERSION: u32 = 6;
 
 impl State {
     pub(super) fn execute_kv(&mut self, context: &Context, request: &KvRequest) -> Result<KvResponse, Rejection> {
@@ -29,7 +32,10 @@ impl State {
             KvRequest::Range(range) | KvRequest::RangeStream { range, .. } => self.range(range),
             KvRequest::Put(put) => self.put(put),
             KvRequest::Delete(delete) => Ok(self.delete(delete)),
-            KvRequest::Txn(txn) => self.txn(txn, context.version >= RAW_VALUES_VERSION || txn.only_reads()),
+            KvRequest::Txn(txn) => {
+                let is_strict = context.version >= RAW_VALUES_VERSION || txn.only_reads();
+                self.txn(txn, TxnChecks { is_strict, is_key_first: context.version >= KEY_FIRST_VERSION })
+            }
             KvRequest::Compact { revision, physical: _ } => self.compact(context, *revision),
             KvRequest::Get(get) => self.get(get),
             KvRequest::Set(set) => self.set(context, set),
