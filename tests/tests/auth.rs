@@ -20,7 +20,8 @@ fn file(cluster: &Cluster, name: &str) -> PathBuf {
 
 fn start(cluster: &mut Cluster, index: usize, password: &str, flags: &[&str]) {
     let path = file(cluster, &format!("password-{index}"));
-    fs::write(&path, format!("{password}\r\n")).expect("it can be written");
+    // As an editor on Windows saves it.
+    fs::write(&path, format!("\u{feff}{password}\r\n")).expect("it can be written");
     let mut command = cluster.command(index);
     command.arg("--root-password-file").arg(path).arg("--audit-log").arg(file(cluster, &format!("audit-{index}")));
     command.args(flags);

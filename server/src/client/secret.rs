@@ -83,13 +83,13 @@ async fn blocking(read: impl FnOnce() -> io::Result<Secret> + Send + 'static) ->
     tokio::task::spawn_blocking(read).await?
 }
 
-/// Spaces are part of a password. The line ending is not.
+/// Spaces are part of a password. A byte order mark and the line ending are not.
 fn first_line(from: impl BufRead) -> io::Result<Secret> {
     let mut line = String::new();
     if from.take(BYTES_MAX).read_line(&mut line)? as u64 == BYTES_MAX {
         return Err(io::Error::other("its first line has 16 KiB or more; is this the right file?"));
     }
-    match line.trim_end_matches(['\n', '\r']) {
+    match line.trim_start_matches('\u{feff}').trim_end_matches(['\n', '\r']) {
         "" => Err(io::Error::other("it is empty")),
         line => Ok(Secret(line.to_owned())),
     }
@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn secret_is_the_first_line_and_redacted_in_debug() {
-        for text in [" a b ", " a b \n", " a b \r\nnotes\n"] {
+        for text in [" a b ", " a b \n", " a b \r\nnotes\n", "\u{feff} a b \r\n"] {
             let secret = first_line(text.as_bytes()).expect("a line");
             assert_eq!((secret.text(), format!("{secret:?}").as_str()), (" a b ", "Secret"));
         }

@@ -96,6 +96,22 @@ fn every_command_authenticates_and_explains_failures() {
 }
 
 #[test]
+fn byte_order_mark_is_not_part_of_a_password_or_token() {
+    let (_cluster, [anonymous, root, alice]) = with_users("cli-byte-order-mark");
+    let mark = |text: &str, file: &str| anonymous.ok(&format!(r"printf '\357\273\277%s\r\n' '{text}' > {file}"));
+    mark("wonder:land", "password");
+    anonymous.ok("quorate put shop/a 1 --user alice --password-file password");
+    anonymous.ok("quorate put shop/a 2 --user alice --password-file - < password");
+    mark(&alice.ok("quorate auth login"), "token");
+    anonymous.ok("quorate put shop/a 3 --token-file token");
+    mark("second", "password");
+    root.ok("quorate user passwd alice --new-password-file password");
+    alice.ok("QUORATE_PASSWORD=second quorate put shop/a 4");
+    mark("", "password");
+    root.fails("quorate user passwd alice --new-password-file password", 2, "empty");
+}
+
+#[test]
 fn long_command_survives_logout_but_not_permission_loss() {
     let (_cluster, [_, root, alice]) = with_users("cli-permissions");
     let first = alice.ok("quorate put shop/a 1 --if-absent -o raw");
