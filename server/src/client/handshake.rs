@@ -48,6 +48,12 @@ pub(super) fn explain(error: &Tls, credentials: &ClientCredentials) -> String {
         (Tls::AlertReceived(Alert::CertificateUnknown), Some(own)) => {
             format!("it rejects the certificate {own}, or its CA; the log of the node has the cause")
         }
+        // A server without a usable signature scheme sends this instead of its certificate.
+        (Tls::AlertReceived(Alert::HandshakeFailure), _) => {
+            "it has ended the handshake (HandshakeFailure); its log has the cause, which may be a missing client \
+             certificate, no common cipher suite, or an unsupported key (P-521) in its own certificate"
+                .to_owned()
+        }
         (Tls::AlertReceived(alert), Some(own)) if is_cert_rejected(error) => {
             format!("it rejects the certificate {own} ({alert:?}); check it with `quorate tls show {own}`")
         }
@@ -66,12 +72,8 @@ fn explain_server_cert(bad: &Bad, credentials: &ClientCredentials) -> String {
             "its certificate is signed by a CA that this system does not know; add --cacert or --tls-dir".to_owned()
         }
         (Bad::NotValidForNameContext { expected, presented }, _) => {
-            // The names are untrusted, and formatted as `DnsName("n1")` or `IpAddress(::1)`.
-            let bare = |name: &String| {
-                let inner = name.split_once('(').map_or(name.as_str(), |(_, inner)| inner);
-                inner.trim_matches(['"', ')']).escape_debug().to_string()
-            };
-            let names = presented.iter().map(bare).collect::<Vec<_>>().join(", ");
+            // The names are untrusted.
+            let names = presented.join(", ").escape_debug().to_string();
             format!(
                 "its certificate is not for {}, but for {}; use such a name in the address, or give the node a \
                  certificate with this one",

@@ -1,48 +1,34 @@
-//! Verifies the remote certificate against the trust anchors of a CA bundle.
+//! Verifies a certificate chain against the trust anchors of a CA bundle, by the rules of Go's `crypto/x509`.
 //!
-//! rustls uses only the name, the key and the name constraints of a trust anchor. This module adds the checks of Go's
-//! `crypto/x509`: an anchor signs for others only if it is a CA, is valid at the time of the handshake, and allows the
-//! usage and the length of the chain. Any other certificate in the file is *pinned*: it authenticates only itself.
+//! webpki builds the path, and checks its signatures and name constraints. It uses only the name, the key and the name
+//! constraints of a trust anchor, and ignores key usages. This module adds the rest: an issuer must be a CA, be valid
+//! at the time of the handshake, and allow the usage and the length of the chain. A certificate that is itself in the
+//! bundle is *pinned*, and needs no issuer.
 
+use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, TrustAnchor, UnixTime};
-use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, ExtendedKeyPurpose, OtherError, RootCertStore,
-    SignatureScheme,
-};
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
+use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, TrustAnchor, UnixTime};
+use rustls::{CertificateError, DistinguishedName, ExtendedKeyPurpose, OtherError};
+use webpki::{EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeIdIter, VerifiedPath};
 use x509_parser::certificate::X509Certificate;
-use x509_parser::prelude::FromDer;
 use x509_parser::x509::X509Version;
 
-use super::certificate::Certificate;
+use super::certificate::{Certificate, date};
 use super::error::TlsError;
-use super::pem;
+use super::leaf::{NormalizedLeaf, OriginalSignature};
+use super::{algorithms, pem, profile};
 
-type Signature = DigitallySignedStruct;
-type SignatureResult = Result<HandshakeSignatureValid, Error>;
-
-/// The trust anchors of a CA bundle. Also the verifier of server certificates.
+/// The trust anchors of a CA bundle.
 #[derive(Debug)]
 pub(super) struct Anchors {
     pub(super) path: PathBuf,
+    pub(super) subjects: Vec<DistinguishedName>,
+    pub(super) algorithms: WebPkiSupportedAlgorithms,
     anchors: Vec<Anchor>,
-    subjects: Vec<DistinguishedName>,
-    provider: Arc<CryptoProvider>,
-}
-
-/// The verifier of client certificates.
-#[derive(Debug)]
-pub(super) struct ClientVerifier {
-    pub(super) anchors: Arc<Anchors>,
-    pub(super) is_required: bool,
 }
 
 /// The end of a connection that presents a certificate.
@@ -68,125 +54,108 @@ impl Anchors {
         if anchors.is_empty() {
             return Err(TlsError::of(path, "has no valid X.509 certificate: copy the CA's certificate again"));
         }
-        let subjects = store_of(&anchors).subjects();
-        Ok(Self { path: path.to_owned(), anchors, subjects, provider })
+        let subjects = anchors.iter().map(|anchor| DistinguishedName::in_sequence(&anchor.root.subject)).collect();
+        Ok(Self { path: path.to_owned(), subjects, algorithms: provider.signature_verification_algorithms, anchors })
     }
 
     pub(super) fn certificates(&self) -> Vec<Certificate> {
         self.anchors.iter().map(|anchor| anchor.certificate.clone()).collect()
     }
 
-    /// Checks everything but the host name. If the anchor is at fault, the error is [`CertificateError::Other`] with a
-    /// [`TlsError`], whose text continues "the certificate".
-    pub(super) fn verify(&self, chain: CertChain<'_>) -> Result<(), Error> {
-        let is_pinned = |anchor: &&Anchor| !anchor.certificate.is_ca && anchor.der[..] == chain.leaf[..];
-        if let Some(pinned) = self.anchors.iter().find(is_pinned) {
-            return verify_pinned(&pinned.certificate, chain);
+    /// Checks everything but the host name, and returns the leaf. An error for which rustls has no variant is
+    /// [`CertificateError::Other`] with a [`TlsError`], whose text continues "the certificate".
+    pub(super) fn verify(&self, chain: CertChain<'_>) -> Result<Certificate, CertificateError> {
+        let parsed = profile::parse(chain.leaf).map_err(rejected)?;
+        let certificate = check_leaf(&parsed, chain)?;
+        for intermediate in chain.intermediates {
+            profile::parse(intermediate).map_err(|why| rejected(format!("has an intermediate CA that {why}")))?;
         }
-        let (signers, others): (Vec<&Anchor>, Vec<&Anchor>) = self.anchors.iter().partition(|anchor| {
-            anchor.check_may_sign(chain).is_ok() && chain.intermediates.len() <= anchor.intermediates_max
-        });
-        let Err(mut error) = self.verify_path(store_of(signers), chain) else { return Ok(()) };
-        if others.is_empty() {
-            return Err(error);
+        if !self.anchors.iter().any(|anchor| anchor.der[..] == chain.leaf[..]) {
+            profile::check_policies(&parsed).map_err(rejected)?;
+            self.verify_path(&parsed, chain)?;
         }
-        // Only a correctly signed chain reaches the loop, which costs one verification per anchor.
-        self.verify_path(store_of(&self.anchors), chain)?;
-        for anchor in others.into_iter().filter(|anchor| self.verify_path(store_of([*anchor]), chain).is_ok()) {
-            let Err(why) = anchor.check_may_sign(chain).and_then(|()| self.check_length(anchor, chain)) else {
-                return Ok(());
-            };
-            let text = format!("is signed by {} in {}, which {why}", anchor.certificate.subject, self.path.display());
-            error = CertificateError::Other(OtherError(Arc::new(TlsError(text)))).into();
-        }
-        Err(error)
+        Ok(certificate)
     }
 
-    /// rustls does not return the path that it found, so this passes it only as many intermediates as the anchor
-    /// allows.
-    fn check_length(&self, anchor: &Anchor, chain: CertChain<'_>) -> Result<(), String> {
-        let max = anchor.intermediates_max;
-        let allowed: Vec<_> =
-            chain.intermediates.iter().filter(|der| der[..] != anchor.der[..]).take(max).cloned().collect();
-        let shortened = CertChain { leaf: chain.leaf, intermediates: &allowed, role: chain.role, now: chain.now };
-        self.verify_path(store_of([anchor]), shortened)
-            .map_err(|_| format!("allows at most {max} intermediate CAs (pathlen): use a shorter chain"))
+    fn verify_path(&self, parsed: &X509Certificate<'_>, chain: CertChain<'_>) -> Result<(), CertificateError> {
+        let leaf = NormalizedLeaf::new(chain.leaf).ok_or(CertificateError::BadEncoding)?;
+        let end_entity = EndEntityCert::try_from(&leaf.der).map_err(path_error)?;
+        let algorithms: Vec<_> =
+            self.algorithms.all.iter().map(|&algorithm| OriginalSignature { leaf: &leaf, algorithm }).collect();
+        let algorithms: Vec<&dyn SignatureVerificationAlgorithm> = algorithms.iter().map(|it| it as _).collect();
+        let roots: Vec<_> = self.anchors.iter().map(|anchor| anchor.root.clone()).collect();
+
+        // webpki calls this for each correctly signed path, until one passes.
+        let first_fault = OnceCell::new();
+        let check = |path: &VerifiedPath<'_>| {
+            let found = roots.iter().zip(&self.anchors).find(|(root, _)| std::ptr::eq(*root, path.anchor()));
+            let (_, anchor) = found.ok_or(webpki::Error::UnknownIssuer)?;
+            self.check_issuers(parsed, path, anchor, chain).map_err(|why| {
+                first_fault.get_or_init(|| why);
+                webpki::Error::UnknownIssuer
+            })
+        };
+        let CertChain { intermediates, now, .. } = chain;
+        let found = end_entity.verify_for_usage(&algorithms, &roots, intermediates, now, AnyUsage, None, Some(&check));
+        let Err(error) = found else { return Ok(()) };
+        let why = first_fault.get().cloned().or_else(|| self.unsupported_issuer(&error, chain));
+        Err(why.map_or_else(|| path_error(error), rejected))
     }
 
-    fn verify_path(&self, roots: RootCertStore, chain: CertChain<'_>) -> Result<(), Error> {
-        let CertChain { leaf, intermediates, role, now } = chain;
-        match role {
-            TlsRole::Server => {
-                let algorithms = self.provider.signature_verification_algorithms.all;
-                let leaf = ParsedCertificate::try_from(leaf)?;
-                verify_server_cert_signed_by_trust_anchor(&leaf, &roots, intermediates, now, algorithms)
-            }
-            TlsRole::Client => {
-                // Building fails only if there are no roots.
-                let built = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), self.provider.clone()).build();
-                let verifier = built.map_err(|_| CertificateError::UnknownIssuer)?;
-                verifier.verify_client_cert(leaf, intermediates, now).map(drop)
-            }
-        }
-    }
-}
-
-impl ServerCertVerifier for Anchors {
-    fn verify_server_cert(
+    fn check_issuers(
         &self,
-        leaf: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        self.verify(CertChain { leaf, intermediates, role: TlsRole::Server, now })?;
-        verify_server_name(&ParsedCertificate::try_from(leaf)?, name)?;
-        Ok(ServerCertVerified::assertion())
+        leaf: &X509Certificate<'_>,
+        path: &VerifiedPath<'_>,
+        anchor: &Anchor,
+        chain: CertChain<'_>,
+    ) -> Result<(), String> {
+        for (below, intermediate) in path.intermediate_certificates().enumerate() {
+            let der = intermediate.der();
+            let issuer = profile::parse(&der)?;
+            check_issuer(&issuer, below, chain)
+                .and_then(|()| profile::check_policies(&issuer))
+                .map_err(|why| format!("is signed by the intermediate CA {}, which {why}", issuer.subject()))?;
+        }
+        let check_anchor = || {
+            let issuer = profile::parse(&anchor.der)?;
+            if is_same_entity(leaf, &issuer) {
+                return Err("is another issue of the same certificate: add this one to the file".to_owned());
+            }
+            check_issuer(&issuer, path.intermediate_certificates().count(), chain)
+        };
+        check_anchor().map_err(|why| self.blame(anchor, &why))
     }
 
-    fn verify_tls12_signature(&self, message: &[u8], leaf: &CertificateDer<'_>, signed: &Signature) -> SignatureResult {
-        verify_tls12_signature(message, leaf, signed, &self.provider.signature_verification_algorithms)
+    /// Explains a signature that has failed because of its issuer's key. Only names are compared here.
+    fn unsupported_issuer(&self, error: &webpki::Error, chain: CertChain<'_>) -> Option<String> {
+        use webpki::Error::{
+            InvalidSignatureForPublicKey, UnsupportedSignatureAlgorithmContext,
+            UnsupportedSignatureAlgorithmForPublicKeyContext,
+        };
+        if !matches!(
+            error,
+            InvalidSignatureForPublicKey
+                | UnsupportedSignatureAlgorithmContext(_)
+                | UnsupportedSignatureAlgorithmForPublicKeyContext(_)
+        ) {
+            return None;
+        }
+        let presented = std::iter::once(&chain.leaf[..]).chain(chain.intermediates.iter().map(|der| &der[..]));
+        let issuers: Vec<_> =
+            presented.filter_map(|der| Some(profile::parse(der).ok()?.issuer().as_raw().to_vec())).collect();
+        let fault_of = |der: &[u8]| {
+            let candidate = profile::parse(der).ok()?;
+            let is_issuer = issuers.iter().any(|issuer| issuer == candidate.subject().as_raw());
+            algorithms::check_key(&candidate).err().filter(|_| is_issuer)
+        };
+        let of_anchor = self.anchors.iter().find_map(|anchor| Some(self.blame(anchor, &fault_of(&anchor.der)?)));
+        of_anchor.or_else(|| {
+            chain.intermediates.iter().find_map(|der| Some(format!("has an intermediate CA that {}", fault_of(der)?)))
+        })
     }
 
-    fn verify_tls13_signature(&self, message: &[u8], leaf: &CertificateDer<'_>, signed: &Signature) -> SignatureResult {
-        verify_tls13_signature(message, leaf, signed, &self.provider.signature_verification_algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
-    }
-}
-
-impl ClientCertVerifier for ClientVerifier {
-    fn client_auth_mandatory(&self) -> bool {
-        self.is_required
-    }
-
-    fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &self.anchors.subjects
-    }
-
-    fn verify_client_cert(
-        &self,
-        leaf: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<ClientCertVerified, Error> {
-        self.anchors.verify(CertChain { leaf, intermediates, role: TlsRole::Client, now })?;
-        Ok(ClientCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(&self, message: &[u8], leaf: &CertificateDer<'_>, signed: &Signature) -> SignatureResult {
-        self.anchors.verify_tls12_signature(message, leaf, signed)
-    }
-
-    fn verify_tls13_signature(&self, message: &[u8], leaf: &CertificateDer<'_>, signed: &Signature) -> SignatureResult {
-        self.anchors.verify_tls13_signature(message, leaf, signed)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.anchors.supported_verify_schemes()
+    fn blame(&self, anchor: &Anchor, why: &str) -> String {
+        format!("is signed by {} in {}, which {why}", anchor.certificate.subject, self.path.display())
     }
 }
 
@@ -195,48 +164,12 @@ struct Anchor {
     der: CertificateDer<'static>,
     certificate: Certificate,
     root: TrustAnchor<'static>,
-    /// Whether the anchor has `CA:TRUE`, or is self-issued and predates X.509 version 3, which introduced that flag.
-    is_authority: bool,
-    /// Whether the anchor has the key usage `keyCertSign`, or no key usages.
-    signs_certificates: bool,
-    /// Whether the anchor has `anyExtendedKeyUsage`.
-    has_any_usage: bool,
-    intermediates_max: usize,
 }
 
 impl Anchor {
     fn parse(der: CertificateDer<'static>) -> Option<Self> {
-        let certificate = Certificate::parse(&der).ok()?;
-        let (_, parsed) = X509Certificate::from_der(&der).ok()?;
-        let path_length = parsed.basic_constraints().ok()?.and_then(|found| found.value.path_len_constraint);
-        let key_usage = parsed.key_usage().ok()?.map(|found| *found.value);
-        let mut store = RootCertStore::empty();
-        store.add(der.clone()).ok()?;
-        Some(Self {
-            der: der.clone(),
-            root: store.roots.pop()?,
-            is_authority: certificate.is_ca
-                || (parsed.version() != X509Version::V3 && parsed.subject() == parsed.issuer()),
-            signs_certificates: key_usage.is_none_or(|usage| usage.flags == 0 || usage.key_cert_sign()),
-            has_any_usage: parsed.extended_key_usage().ok()?.is_some_and(|found| found.value.any),
-            intermediates_max: path_length.map_or(usize::MAX, |length| length as usize),
-            certificate,
-        })
-    }
-
-    /// The error continues a sentence about the anchor.
-    fn check_may_sign(&self, chain: CertChain<'_>) -> Result<(), String> {
-        if !self.is_authority {
-            return Err("is not a CA (it lacks CA:TRUE): use a certificate that a CA has signed".to_owned());
-        }
-        if !self.signs_certificates {
-            return Err("lacks the key usage keyCertSign: issue the CA again with it".to_owned());
-        }
-        if !self.has_any_usage && !chain.role.is_allowed_by(&self.certificate) {
-            return Err(format!("does not allow the usage {}: issue the CA again with it", chain.role.usage()));
-        }
-        let in_time = self.certificate.check_time_at(unix_seconds(chain.now));
-        in_time.map_err(|why| format!("{why}: replace the CA, or correct this machine's clock"))
+        let root = webpki::anchor_from_trusted_cert(&der).ok()?.to_owned();
+        Some(Self { certificate: Certificate::parse(&der).ok()?, root, der })
     }
 }
 
@@ -256,30 +189,108 @@ impl TlsRole {
     }
 }
 
-/// The issuer of a pinned certificate does not matter.
-fn verify_pinned(certificate: &Certificate, chain: CertChain<'_>) -> Result<(), Error> {
-    // Rejects version 1 and unknown critical extensions.
-    ParsedCertificate::try_from(chain.leaf)?;
+/// Leaves extended key usages to [`check_leaf`] and [`check_issuer`], which also know `anyExtendedKeyUsage`.
+struct AnyUsage;
+
+impl ExtendedKeyUsageValidator for AnyUsage {
+    fn validate(&self, _: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
+        Ok(())
+    }
+}
+
+/// The checks that do not depend on the issuer.
+fn check_leaf(parsed: &X509Certificate<'_>, chain: CertChain<'_>) -> Result<Certificate, CertificateError> {
+    profile::check_critical(parsed).and_then(|()| algorithms::check_key(parsed)).map_err(rejected)?;
+    let certificate = Certificate::from_parsed(parsed).ok_or(CertificateError::BadEncoding)?;
     let at = |seconds: i64| UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(seconds).unwrap_or(0)));
     let (time, not_before, not_after) = (chain.now, at(certificate.not_before), at(certificate.not_after));
     if time < not_before {
-        return Err(CertificateError::NotValidYetContext { time, not_before }.into());
+        return Err(CertificateError::NotValidYetContext { time, not_before });
     }
     if time > not_after {
-        return Err(CertificateError::ExpiredContext { time, not_after }.into());
+        return Err(CertificateError::ExpiredContext { time, not_after });
     }
-    if !chain.role.is_allowed_by(certificate) {
+    if !chain.role.is_allowed_by(&certificate) {
         let required = match chain.role {
             TlsRole::Server => ExtendedKeyPurpose::ServerAuth,
             TlsRole::Client => ExtendedKeyPurpose::ClientAuth,
         };
-        return Err(CertificateError::InvalidPurposeContext { required, presented: Vec::new() }.into());
+        return Err(CertificateError::InvalidPurposeContext { required, presented: Vec::new() });
     }
-    Ok(())
+    Ok(certificate)
 }
 
-fn store_of<'a>(anchors: impl IntoIterator<Item = &'a Anchor>) -> RootCertStore {
-    anchors.into_iter().map(|anchor| anchor.root.clone()).collect()
+/// Checks that a certificate may sign, with `below` intermediate CAs between it and the leaf. The error continues a
+/// sentence about the issuer.
+fn check_issuer(issuer: &X509Certificate<'_>, below: usize, chain: CertChain<'_>) -> Result<(), String> {
+    let certificate = Certificate::from_parsed(issuer).ok_or(profile::MALFORMED)?;
+    // Version 3 introduced `CA:TRUE`. Go lets any older certificate in the bundle sign, even a pinned client's.
+    let is_old_root = issuer.version() != X509Version::V3 && issuer.subject() == issuer.issuer();
+    if !certificate.is_ca && !is_old_root {
+        return Err("is not a CA (it lacks CA:TRUE): use a certificate that a CA has signed".to_owned());
+    }
+    let key_usage = issuer.key_usage().map_err(|_| profile::MALFORMED)?;
+    if key_usage.is_some_and(|usage| usage.value.flags != 0 && !usage.value.key_cert_sign()) {
+        return Err("lacks the key usage keyCertSign: issue the CA again with it".to_owned());
+    }
+    if !chain.role.is_allowed_by(&certificate) {
+        return Err(format!("does not allow the usage {}: issue the CA again with it", chain.role.usage()));
+    }
+    let in_time = certificate.check_time_at(unix_seconds(chain.now));
+    in_time.map_err(|why| format!("{why}: replace the CA, or correct this machine's clock"))?;
+    let constraints = issuer.basic_constraints().map_err(|_| profile::MALFORMED)?;
+    if let Some(max) = constraints.and_then(|found| found.value.path_len_constraint).filter(|max| below > *max as usize)
+    {
+        return Err(format!("allows at most {max} intermediate CAs (pathlen): use a shorter chain"));
+    }
+    profile::check_critical(issuer)
+}
+
+/// Go treats a path with two such certificates as a loop.
+fn is_same_entity(one: &X509Certificate<'_>, other: &X509Certificate<'_>) -> bool {
+    let names = |it: &X509Certificate<'_>| Certificate::from_parsed(it).map(|certificate| certificate.names);
+    one.subject().as_raw() == other.subject().as_raw()
+        && one.public_key().raw == other.public_key().raw
+        && names(one) == names(other)
+}
+
+/// The leaf has passed [`check_leaf`], so an error about dates or basic constraints is about an intermediate CA.
+fn path_error(error: webpki::Error) -> CertificateError {
+    use webpki::Error as Path;
+    let intermediate = |why: &str| format!("has an intermediate CA that {why}");
+    rejected(match error {
+        Path::UnknownIssuer => return CertificateError::UnknownIssuer,
+        Path::InvalidSignatureForPublicKey | Path::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
+            return CertificateError::BadSignature;
+        }
+        Path::UnsupportedSignatureAlgorithmContext(context) => {
+            algorithms::unsupported_signature(&context.signature_algorithm_id)
+        }
+        Path::CertExpired { not_after, .. } => {
+            intermediate(&format!("expired on {}: replace that CA", date(unix_seconds(not_after))))
+        }
+        Path::CertNotValidYet { not_before, .. } => {
+            intermediate(&format!("is not valid before {}: compare the clocks", date(unix_seconds(not_before))))
+        }
+        Path::EndEntityUsedAsCa | Path::UnsupportedCertVersion => {
+            intermediate("is not a CA (it lacks CA:TRUE): use a certificate that a CA has signed")
+        }
+        Path::PathLenConstraintViolated => intermediate("allows fewer CAs below it (pathlen): use a shorter chain"),
+        Path::MaximumPathDepthExceeded => "has more than 6 intermediate CAs: use a shorter chain".to_owned(),
+        Path::UnsupportedCriticalExtension => {
+            "has an unsupported critical extension in its chain: issue that certificate again without it".to_owned()
+        }
+        Path::NameConstraintViolation => {
+            "does not meet the name constraints of its CA: use permitted names, and constrain only DNS names and IP \
+             addresses"
+                .to_owned()
+        }
+        other => format!("has a malformed chain ({other:?}): issue it again"),
+    })
+}
+
+fn rejected(why: String) -> CertificateError {
+    CertificateError::Other(OtherError(Arc::new(TlsError(why))))
 }
 
 fn unix_seconds(time: UnixTime) -> i64 {

@@ -9,7 +9,7 @@ use x509_parser::prelude::FromDer;
 use x509_parser::time::ASN1Time;
 
 use super::error::TlsError;
-use super::pem;
+use super::{pem, profile};
 
 /// The claims of a certificate. They are unverified: only a handshake authenticates them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,9 +28,9 @@ pub struct Certificate {
     pub not_after: i64,
     /// Whether this is a CA certificate.
     pub is_ca: bool,
-    /// Whether it has the usage `serverAuth`, or no list of usages.
+    /// Whether it has the usage `serverAuth` or `anyExtendedKeyUsage`, or no list of usages.
     pub for_servers: bool,
-    /// Whether it has the usage `clientAuth`, or no list of usages.
+    /// Whether it has the usage `clientAuth` or `anyExtendedKeyUsage`, or no list of usages.
     pub for_clients: bool,
     /// The serial number, in hexadecimal.
     pub serial: String,
@@ -42,21 +42,23 @@ impl Certificate {
     /// # Errors
     /// The bytes are not a valid X.509 certificate.
     pub fn parse(der: &[u8]) -> Result<Self, TlsError> {
-        let invalid = || TlsError("not a valid X.509 certificate".to_owned());
-        let (_, parsed) = X509Certificate::from_der(der).map_err(|_| invalid())?;
-        let usages = parsed.extended_key_usage().map_err(|_| invalid())?;
-        let names = parsed.subject_alternative_name().map_err(|_| invalid())?;
-        let common_name = parsed.subject().iter_common_name().last().and_then(|name| name.as_str().ok());
-        Ok(Self {
-            common_name: common_name.map(str::to_owned),
+        let parsed = X509Certificate::from_der(der).ok().and_then(|(_, parsed)| Self::from_parsed(&parsed));
+        parsed.ok_or_else(|| TlsError("not a valid X.509 certificate".to_owned()))
+    }
+
+    pub(super) fn from_parsed(parsed: &X509Certificate<'_>) -> Option<Self> {
+        let usages = parsed.extended_key_usage().ok()?.map(|usages| usages.value).filter(|usages| !usages.any);
+        let names = parsed.subject_alternative_name().ok()?;
+        Some(Self {
+            common_name: parsed.subject().iter_common_name().last().and_then(profile::text_of),
             subject: parsed.subject().to_string(),
             issuer: parsed.issuer().to_string(),
             names: names.iter().flat_map(|names| &names.value.general_names).filter_map(host_in).collect(),
             not_before: parsed.validity().not_before.timestamp(),
             not_after: parsed.validity().not_after.timestamp(),
             is_ca: parsed.is_ca(),
-            for_servers: usages.as_ref().is_none_or(|usages| usages.value.server_auth),
-            for_clients: usages.as_ref().is_none_or(|usages| usages.value.client_auth),
+            for_servers: usages.is_none_or(|usages| usages.server_auth),
+            for_clients: usages.is_none_or(|usages| usages.client_auth),
             serial: parsed.raw_serial_as_string(),
         })
     }
@@ -128,7 +130,8 @@ pub(crate) fn host_of(addr: &str) -> &str {
 
 fn host_in(name: &GeneralName<'_>) -> Option<String> {
     match name {
-        GeneralName::DNSName(name) => Some((*name).to_owned()),
+        // An address counts only as an IP name.
+        GeneralName::DNSName(name) if name.parse::<IpAddr>().is_err() => Some((*name).to_owned()),
         GeneralName::IPAddress(bytes) => {
             let v4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
             v4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from)).ok().map(|ip| ip.to_string())

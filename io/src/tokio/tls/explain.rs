@@ -8,13 +8,18 @@ use rustls::{AlertDescription, CertificateError, Error};
 
 use super::certificate::{Certificate, date};
 use super::error::TlsError;
+use super::profile::MALFORMED;
 
 /// Describes why a connection failed, given the local certificate and CA bundle.
 pub(super) fn failure(error: &io::Error, own: Option<(&Path, &Certificate)>, trusted: Option<&Path>) -> String {
     let Some(error) = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) else { return error.to_string() };
     match error {
         Error::InvalidCertificate(error) => format!("its certificate {}", certificate_error(error, trusted)),
-        Error::NoCertificatesPresented => "it presented no certificate, and one is required".to_owned(),
+        Error::NoCertificatesPresented => {
+            "it presented no certificate, and one is required; a client may withhold one of another CA, or one with an \
+             unsupported key (P-521): issue it again with P-256 or P-384"
+                .to_owned()
+        }
         Error::AlertReceived(alert) => alert_text(*alert, own),
         Error::InvalidMessage(_) => "it does not speak TLS: use TLS at both ends, or at neither".to_owned(),
         Error::PeerIncompatible(why) => {
@@ -41,8 +46,8 @@ pub(super) fn certificate_error(error: &CertificateError, trusted: Option<&Path>
             )
         }
         CertificateError::NotValidForNameContext { expected, presented } => {
-            let names: Vec<&str> = presented.iter().map(|name| bare(name)).collect();
-            let names = if names.is_empty() { "no host (a CN does not count)".to_owned() } else { names.join(", ") };
+            let names = presented.join(", ").escape_debug().to_string();
+            let names = if names.is_empty() { "no host (a CN does not count)" } else { &names };
             format!(
                 "is not valid for {}, but for {names}: use a name that it has, or issue one with this name",
                 expected.to_str()
@@ -52,19 +57,9 @@ pub(super) fn certificate_error(error: &CertificateError, trusted: Option<&Path>
             format!("lacks the usage for {required}: a server needs serverAuth, a client clientAuth, and a peer both")
         }
         CertificateError::Other(other) if other.0.is::<TlsError>() => other.to_string(),
-        // rustls does not export the type of these errors.
-        CertificateError::Other(other) => match format!("{:?}", other.0).as_str() {
-            "CaUsedAsEndEntity" => "is that of a CA: use one that the CA has signed".to_owned(),
-            "UnsupportedCertVersion" => "is of X.509 version 1: issue one of version 3, with extensions".to_owned(),
-            other => format!("is not valid: {other}"),
-        },
+        CertificateError::BadEncoding => MALFORMED.to_owned(),
         other => format!("is not valid: {other}"),
     }
-}
-
-/// Extracts `n1` from `DnsName("n1")`.
-fn bare(name: &str) -> &str {
-    name.split_once('(').map_or(name, |(_, inner)| inner.trim_end_matches(')').trim_matches('"'))
 }
 
 /// Describes a received alert. An alert is only a code, so the details come from the local certificate.

@@ -3,16 +3,16 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use rustls::CertificateError;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::UnixTime;
 use rustls::sign::CertifiedKey;
-use rustls::{CertificateError, InconsistentKeys};
 
+use super::algorithms::{self, SUPPORTED_KEYS};
 use super::anchors::{Anchors, CertChain, TlsRole};
 use super::certificate::Certificate;
 use super::error::TlsError;
-use super::explain;
-use super::pem;
+use super::{explain, pem, profile};
 use crate::security::TlsFiles;
 
 /// The TLS material in use.
@@ -67,18 +67,18 @@ impl TlsIdentity {
         let ((path, cert), (key_path, key)) = (cert, key);
         let chain = pem::certificates(path, cert)?;
         let certificate = Certificate::parse(&chain[0]).map_err(|error| TlsError::of(path, error))?;
-        let key = CertifiedKey::from_der(chain, pem::key(key_path, key)?, &provider());
-        let key = key.map_err(|error| match error {
-            rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
-                let why = format!("the key does not match the first certificate in {}", path.display());
-                TlsError::of(key_path, format_args!("{why}: use the key that it was made with"))
-            }
-            rustls::Error::InvalidCertificate(error) => invalid(path, explain::certificate_error(&error, None)),
-            _ => TlsError::of(
-                key_path,
-                "the key cannot be used: make one of ECDSA P-256 or P-384, Ed25519, or RSA with 2048 to 4096 bits",
-            ),
+        let parsed = profile::parse(&chain[0]).map_err(|why| invalid(path, why))?;
+        algorithms::check_own_key(&parsed).map_err(|why| invalid(path, why))?;
+        let key = provider().key_provider.load_private_key(pem::key(key_path, key)?).map_err(|_| {
+            let needs = "an EC key must include its public key, and an RSA key needs an exponent of at least 65537";
+            TlsError::of(key_path, format_args!("the key cannot be used ({needs}): make one of {SUPPORTED_KEYS}"))
         })?;
+        // `CertifiedKey::keys_match` cannot parse X.509 version 1.
+        if key.public_key().is_none_or(|public| public[..] != *parsed.public_key().raw) {
+            let why = format!("the key does not match the first certificate in {}", path.display());
+            return Err(TlsError::of(key_path, format_args!("{why}: use the key that it was made with")));
+        }
+        let key = CertifiedKey::new(chain, key);
         if let Err(why) = certificate.check_time() {
             return Err(invalid(path, format!("{why}: renew it, or correct this machine's clock")));
         }
@@ -96,16 +96,12 @@ impl TlsIdentity {
     pub(super) fn verify(&self, trust: &Anchors) -> Result<(), TlsError> {
         let role = if self.certificate.for_servers { TlsRole::Server } else { TlsRole::Client };
         let (leaf, intermediates) = (&self.key.cert[0], &self.key.cert[1..]);
-        let why = match trust.verify(CertChain { leaf, intermediates, role, now: UnixTime::now() }) {
-            Ok(()) => return Ok(()),
-            Err(rustls::Error::InvalidCertificate(error)) => {
-                let why = explain::certificate_error(&error, Some(&trust.path));
-                let is_untrusted = matches!(error, CertificateError::UnknownIssuer | CertificateError::BadSignature);
-                if is_untrusted { format!("(issuer {}) {why}", self.certificate.issuer) } else { why }
-            }
-            Err(other) => format!("cannot be verified: {other}"),
+        let Err(error) = trust.verify(CertChain { leaf, intermediates, role, now: UnixTime::now() }) else {
+            return Ok(());
         };
-        Err(invalid(&self.path, why))
+        let why = explain::certificate_error(&error, Some(&trust.path));
+        let is_untrusted = matches!(error, CertificateError::UnknownIssuer | CertificateError::BadSignature);
+        Err(invalid(&self.path, if is_untrusted { format!("(issuer {}) {why}", self.certificate.issuer) } else { why }))
     }
 }
 

@@ -3,17 +3,21 @@
 //! Each connection takes the current configuration, so changed files affect only new connections. Sessions are never
 //! resumed: every connection presents a certificate, which is checked against the current CAs and time.
 
+mod algorithms;
 mod anchors;
 mod certificate;
 mod client;
 mod error;
 mod explain;
+mod leaf;
 mod material;
 mod peer;
 mod pem;
 mod policy;
+mod profile;
 mod reload;
 mod server;
+mod verifier;
 
 pub use certificate::{Certificate, date};
 pub use client::{ClientTls, server_name};
@@ -24,4 +28,4 @@ pub use server::{ClientCerts, ServerTls};
 
 pub(super) use certificate::host_of;
 pub(super) use peer::PeerTls;
-pub(super) use pem::read_file;
+pub(super) use pem::{BYTE_ORDER_MARK, read_file};

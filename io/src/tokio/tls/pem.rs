@@ -11,6 +11,9 @@ use super::error::TlsError;
 
 /// Many times the size of the public CA bundle.
 const FILE_BYTES_MAX: u64 = 4 << 20;
+/// Some editors begin a UTF-8 file with this.
+pub(crate) const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+const HAS_BYTE_ORDER_MARK: &str = "begins with a byte order mark, which PEM does not allow: save it without one";
 
 /// Reads a whole file, up to the size limit.
 pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, TlsError> {
@@ -33,6 +36,7 @@ pub(super) fn certificates(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateD
         return Ok(found);
     }
     let why = match has(bytes, "PRIVATE KEY-----") {
+        _ if bytes.starts_with(BYTE_ORDER_MARK) => HAS_BYTE_ORDER_MARK,
         true => "has a key, and no certificate: are the two files swapped?",
         false => {
             "has no certificate in PEM format (\"-----BEGIN CERTIFICATE-----\"); \
@@ -42,22 +46,34 @@ pub(super) fn certificates(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateD
     Err(TlsError::of(path, why))
 }
 
-/// Parses the first private key.
+/// Parses the first private key. As in Go, the content determines the format, not the label.
 pub(super) fn key(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, TlsError> {
     if has(bytes, "BEGIN ENCRYPTED PRIVATE KEY") || has(bytes, "Proc-Type: 4,ENCRYPTED") {
         let why = "the key is encrypted: decrypt it with `openssl pkey`, into a file of mode 0600";
         return Err(TlsError::of(path, why));
     }
-    PrivateKeyDer::from_pem_slice(bytes).map_err(|error| match error {
+    let no_key = || {
+        TlsError::of(path, "has no private key in PEM format (PKCS#8, PKCS#1 or SEC1); convert it with `openssl pkey`")
+    };
+    let lines: Vec<_> = bytes.split(|byte| *byte == b'\n').map(without_key_type).collect();
+    let key = PrivateKeyDer::from_pem_slice(&lines.join(&b'\n')).map_err(|error| match error {
+        pem::Error::NoItemsFound if bytes.starts_with(BYTE_ORDER_MARK) => TlsError::of(path, HAS_BYTE_ORDER_MARK),
         pem::Error::NoItemsFound if has(bytes, "BEGIN CERTIFICATE") => {
             TlsError::of(path, "has a certificate, and no key: are the two files swapped?")
         }
-        pem::Error::NoItemsFound => TlsError::of(
-            path,
-            "has no private key in PEM format (PKCS#8, PKCS#1 or SEC1); convert it with `openssl pkey`",
-        ),
+        pem::Error::NoItemsFound => no_key(),
         _ => invalid_pem(path),
-    })
+    })?;
+    PrivateKeyDer::try_from(key.secret_der().to_vec()).map_err(|_| no_key())
+}
+
+/// Turns `-----BEGIN ED25519 PRIVATE KEY-----` into `-----BEGIN PRIVATE KEY-----`.
+fn without_key_type(line: &[u8]) -> &[u8] {
+    match line.trim_ascii_end().strip_suffix(b" PRIVATE KEY-----") {
+        Some(start) if start.starts_with(b"-----BEGIN") => b"-----BEGIN PRIVATE KEY-----",
+        Some(start) if start.starts_with(b"-----END") => b"-----END PRIVATE KEY-----",
+        _ => line,
+    }
 }
 
 fn invalid_pem(path: &Path) -> TlsError {

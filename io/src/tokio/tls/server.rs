@@ -7,11 +7,11 @@ use rustls::ServerConfig;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
 
-use super::anchors::ClientVerifier;
 use super::error::TlsError;
 use super::material::{CertUsage, TlsMaterial, TlsStatus};
 use super::policy::TlsPolicy;
 use super::reload::{TlsPaths, TlsReloader};
+use super::verifier::ClientVerifier;
 use crate::security::TlsFiles;
 
 /// Whether a listener requests client certificates.

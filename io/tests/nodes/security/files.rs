@@ -15,8 +15,8 @@ use rustls::time_provider::TimeProvider;
 use rustls::version::{TLS12, TLS13};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use super::fails_with;
 use super::pki::{Ca, bundle};
+use super::{cluster, fails_with, stop};
 use crate::common::{Dir, Pairs, run, until};
 use crate::logged;
 
@@ -36,7 +36,7 @@ fn start_explains_invalid_tls_and_token_files() {
             (it.not_before, it.not_after) = (date_time_ymd(from, 1, 2), date_time_ymd(to, 3, 4))
         })
     };
-    let cases: [(TlsFiles, &[&str]); 14] = [
+    let cases: [(TlsFiles, &[&str]); 15] = [
         (dated(2001, 2002), &[".crt: the certificate expired on 2002-03-04 00:00:00 UTC", "renew"]),
         (dated(3001, 3002), &["is not valid before 3001-01-02"]),
         (with_key(ca.node("n1").key), &[".key: the key does not match", "ours.0.crt"]),
@@ -48,6 +48,7 @@ fn start_explains_invalid_tls_and_token_files() {
             with_cert(file("junk", "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n")),
             &["junk: not a valid"],
         ),
+        (with_cert(file("marked", &format!("\u{feff}{}", fs::read_to_string(&good.cert).unwrap()))), &["byte order"]),
         (with_cert(dir.0.join("absent")), &["absent: cannot be read"]),
         (other.node("n1").trust(&ca.path), &["CN=theirs", "another CA", "ours.pem"]),
         (ca.client("n1"), &["lacks the usage serverAuth"]),
@@ -85,29 +86,49 @@ fn a_certificate_is_valid_for_its_hosts_only() {
     }
 }
 
+/// Reports the test as not run if there is no OpenSSL 3.
+pub fn has_openssl() -> bool {
+    let found = Command::new("openssl").arg("version").output().is_ok_and(|it| it.stdout.starts_with(b"OpenSSL 3"));
+    if !found {
+        assert!(!std::env::var("CI").is_ok_and(|ci| ci == "true"), "with CI=true this test needs OpenSSL 3");
+        // The test harness would capture and hide the output of `eprintln!`.
+        std::io::Write::write_all(&mut std::io::stderr(), b"\nNOT RUN: there is no OpenSSL 3\n").unwrap();
+    }
+    found
+}
+
+pub fn openssl(dir: &Path, args: &str) {
+    let output = Command::new("openssl").args(args.split(' ')).current_dir(dir).output().unwrap();
+    assert!(output.status.success(), "openssl {args}: {}", String::from_utf8_lossy(&output.stderr));
+}
+
 #[test]
 fn keys_in_the_older_formats_of_openssl_are_read() {
     let dir = Dir::new("tls-formats");
-    let openssl = |args: &str| Command::new("openssl").args(args.split(' ')).current_dir(&dir.0).output();
+    if !has_openssl() {
+        return;
+    }
     for (make, label) in
         [("genrsa -traditional -out key 2048", "RSA"), ("ecparam -name prime256v1 -genkey -out key", "EC")]
     {
-        if !openssl(make).is_ok_and(|output| output.status.success()) {
-            assert!(!std::env::var("CI").is_ok_and(|ci| ci == "true"), "with CI=true this test needs OpenSSL 3");
-            // The test harness would capture and hide the output of `eprintln!`.
-            return std::io::Write::write_all(&mut std::io::stderr(), b"\nNOT RUN: there is no OpenSSL 3\n").unwrap();
-        }
+        openssl(&dir.0, make);
         assert!(fs::read_to_string(dir.0.join("key")).unwrap().contains(&format!("BEGIN {label} PRIVATE KEY")));
-        assert!(
-            openssl("req -x509 -key key -subj /CN=old -addext subjectAltName=DNS:a -out cert")
-                .unwrap()
-                .status
-                .success()
-        );
-        let files = TlsFiles::new(dir.0.join("cert"), dir.0.join("key"));
+        openssl(&dir.0, "req -x509 -key key -subj /CN=old -addext subjectAltName=DNS:a -out cert");
+        let files = TlsFiles::new(dir.0.join("cert"), dir.0.join("key")).trust(dir.0.join("cert"));
         assert_eq!(check(&files).unwrap().names, ["a"]);
-        fails_with(check(&files.trust(dir.0.join("cert"))), &["is that of a CA"]);
     }
+}
+
+#[test]
+fn a_byte_order_mark_is_not_part_of_a_peer_token() {
+    let dir = Dir::new("token-mark");
+    let from_file = |text: &str| {
+        fs::write(dir.0.join("token"), text).unwrap();
+        PeerToken::from_file(dir.0.join("token")).unwrap()
+    };
+    let tokens = [from_file("\u{feff}0123456789abcdef\r\n"), from_file("0123456789abcdef")];
+    let configs = NodeConfig::local_cluster(2).unwrap().into_iter().zip(tokens);
+    run(async { stop(cluster(configs.map(|(config, token)| config.peer_token(token))).await).await });
 }
 
 /// The server's and the client's result of one handshake.
@@ -164,7 +185,7 @@ fn listener_follows_its_client_certificate_mode() {
 }
 
 /// How a listener and a client that both trust `trusted` verify `own`. Their own certificates are from `ca`.
-async fn verify_both_ways(ca: &Ca, trusted: &Path, own: &TlsFiles) -> [Result<(), String>; 2] {
+pub async fn verify_both_ways(ca: &Ca, trusted: &Path, own: &TlsFiles) -> [Result<(), String>; 2] {
     let listener = ServerTls::load(&ca.node("listener").trust(trusted), ClientCerts::Required, &[]).unwrap();
     let as_client = ClientTls::load(Some(&ca.path), Some((&own.cert, &own.key)), &[]).unwrap();
     let as_server = ServerTls::load(own, ClientCerts::None, &[]).unwrap();

@@ -1,6 +1,7 @@
 //! TLS and token authentication between peers.
 
 mod authentication;
+mod certificates;
 mod changes;
 mod files;
 mod mismatches;

@@ -4,9 +4,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use quorate::TlsFiles;
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, SigningKey};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use x509_parser::asn1_rs::{Any, FromDer};
 
 pub struct Ca {
     issuer: CertifiedIssuer<'static, KeyPair>,
@@ -73,6 +77,52 @@ impl Ca {
         fs::write(path("key"), key.serialize_pem()).unwrap();
         TlsFiles::new(path("crt"), path("key")).trust(&self.path)
     }
+
+    /// Changes the encoded fields of a certificate in ways that rcgen cannot, and signs it with this CA's key.
+    pub fn sign_again(&self, files: TlsFiles, change: impl FnOnce(&mut Vec<Vec<u8>>)) -> TlsFiles {
+        let mut parts = children(&CertificateDer::from_pem_file(&files.cert).unwrap());
+        let mut fields = children(&parts[0]);
+        change(&mut fields);
+        parts[0] = encode(SEQUENCE, &fields.concat());
+        parts[2] = encode(BIT_STRING, &[vec![0], self.issuer.key().sign(&parts[0]).unwrap()].concat());
+        write_certificate(&files.cert, &encode(SEQUENCE, &parts.concat()));
+        files
+    }
+}
+
+/// For [`Ca::sign_again`]: removes the version and the extensions.
+pub fn to_version_1(fields: &mut Vec<Vec<u8>>) {
+    fields.retain(|field| !matches!(field[0], 0xa0 | 0xa3));
+}
+
+/// Replaces an existing file.
+pub fn write_certificate(to: &Path, der: &[u8]) {
+    let text = BASE64_STANDARD.encode(der);
+    // ext4 flushes a file that is overwritten, which is slow.
+    fs::remove_file(to).unwrap();
+    fs::write(to, format!("-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n")).unwrap();
+}
+
+const BIT_STRING: u8 = 0x03;
+const SEQUENCE: u8 = 0x30;
+
+/// The encoded elements of a DER sequence.
+fn children(sequence: &[u8]) -> Vec<Vec<u8>> {
+    let (mut bytes, mut found) = (Any::from_der(sequence).unwrap().1.data, Vec::new());
+    while let Ok((rest, _)) = Any::from_der(bytes) {
+        found.push(bytes[..bytes.len() - rest.len()].to_vec());
+        bytes = rest;
+    }
+    found
+}
+
+fn encode(tag: u8, content: &[u8]) -> Vec<u8> {
+    let header = match u16::try_from(content.len()).unwrap().to_be_bytes() {
+        [0, low @ ..0x80] => vec![tag, low],
+        [0, low] => vec![tag, 0x81, low],
+        [high, low] => vec![tag, 0x82, high, low],
+    };
+    [&header, content].concat()
 }
 
 /// Concatenates PEM files into `to`, which may be one of them.
