@@ -4,7 +4,7 @@ use std::fs::{DirBuilder, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 
-use quorate::inside::tls::ServerTls;
+use quorate::inside::tls::{Certificate, ServerTls};
 use quorate::{StartError, TlsFiles};
 
 use crate::config::ServerConfig;
@@ -15,15 +15,32 @@ const ALPN: [&[u8]; 2] = [b"h2", b"http/1.1"];
 /// `None` if the node has no certificate for clients.
 pub(super) fn load(config: &ServerConfig) -> Result<Option<AcceptorTls>, StartError> {
     let Some(tls) = &config.security.clients else { return Ok(None) };
-    if tls.is_self_signed && !tls.files.cert.exists() {
-        self_sign(&tls.files, config.own_hosts()).map_err(|error| {
-            let file = tls.files.cert.display();
+    let files = if tls.is_self_signed { beside_etcds(&tls.files) } else { tls.files.clone() };
+    if tls.is_self_signed && !files.cert.exists() {
+        self_sign(&files, config.own_hosts()).map_err(|error| {
+            let file = files.cert.display();
             StartError::Config(format!("--auto-tls cannot make {file}: {error}; check --data-dir, or give --cert-file"))
         })?;
     }
-    let files = ServerTls::load_with(&tls.files, tls.certificates, &ALPN, tls.policy.clone());
+    let files = ServerTls::load_with(&files, tls.certificates, &ALPN, tls.policy.clone());
     let files = files.map_err(|error| StartError::Config(format!("TLS for clients: {error}")))?;
     Ok(Some(AcceptorTls { files, allowed_hosts: tls.allowed_hosts.as_slice().into(), cn_is_user: tls.cn_is_user }))
+}
+
+/// The files for `--auto-tls`. Those that etcd has generated have a P-521 key, which is not supported. They are kept
+/// for a return to etcd.
+fn beside_etcds(files: &TlsFiles) -> TlsFiles {
+    let mut own = files.clone();
+    if Certificate::read(&files.cert).is_ok_and(|found| found[0].subject == "O=etcd") {
+        own.cert.set_file_name("quorate-cert.pem");
+        own.key.set_file_name("quorate-key.pem");
+        let (theirs, ours) = (files.cert.display(), own.cert.display());
+        tracing::warn!(
+            "--auto-tls: etcd's {theirs} has an unsupported key (P-521), so this node uses {ours}; give that to \
+             clients that verify the certificate"
+        );
+    }
+    own
 }
 
 /// Generates a self-signed certificate. The certificate is written last, so it never exists without its key.

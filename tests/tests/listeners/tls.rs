@@ -244,4 +244,15 @@ fn etcds_flags_restrict_as_in_etcd() {
     let (_node, port) = start("b", "--auto-tls --tls-min-version=TLS1.3");
     assert_eq!(curl(dir, port, "/livez", "--cacert b.etcd/fixtures/client/cert.pem"), Ok("ok".to_owned()));
     assert!(curl(dir, port, "/livez", "--insecure --tls-max 1.2").is_err());
+
+    // The certificate that etcd has generated is recognized by its subject, and left alone.
+    let (fixtures, mut params) = (dir.join("c.etcd/fixtures/client"), rcgen::CertificateParams::default());
+    params.distinguished_name = rcgen::DistinguishedName::new();
+    params.distinguished_name.push(rcgen::DnType::OrganizationName, "etcd");
+    let etcds = params.self_signed(&rcgen::KeyPair::generate().expect("a key")).expect("a certificate").pem();
+    fs::create_dir_all(&fixtures).expect("the directory is writable");
+    fs::write(fixtures.join("cert.pem"), &etcds).expect("the directory is writable");
+    let (_node, port) = start("c", "--auto-tls");
+    assert_eq!(curl(dir, port, "/livez", "--cacert c.etcd/fixtures/client/quorate-cert.pem"), Ok("ok".to_owned()));
+    assert_eq!(fs::read_to_string(fixtures.join("cert.pem")).expect("the file is kept"), etcds);
 }
