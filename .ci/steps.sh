@@ -194,6 +194,10 @@ step_etcd_e2e() {
     dist_clients e2e
 }
 
+step_kubernetes_storage() {
+    with_tools tests/kubernetes/storage/run
+}
+
 step_load() {
     dist_clients load
     TLS="off on" LOADS="put range" CLIENTS=64 dist_clients load
