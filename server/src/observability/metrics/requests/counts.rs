@@ -9,7 +9,7 @@ use std::time::Duration;
 use prometheus_client::metrics::counter::ConstCounter;
 use quorate::inside::Histogram;
 
-use super::names::{GRPC_CODES, HTTP_METHODS, KEY, OTHER, ROUTES, SERVICES, grpc_type, pattern};
+use super::names::{GRPC_CODES, HTTP_METHODS, KEY, OTHER, ROUTES, SERVICES, grpc_type, pattern, waits_for_clients};
 use crate::observability::metrics::page::{Labels, MetricsPage, SecondsHistogram};
 
 /// An exclusive bound for HTTP status codes.
@@ -183,7 +183,9 @@ impl ActiveSeries<'_> {
     }
 
     fn latency(&self) -> impl Iterator<Item = (Labels, SecondsHistogram)> {
-        self.0.iter().map(|(name, counts)| (name.labels(), SecondsHistogram(counts.latency.timings())))
+        let waits = |name: &SeriesName| matches!(name, SeriesName::Grpc { method, .. } if waits_for_clients(method));
+        let timed = self.0.iter().filter(move |(name, _)| !waits(name));
+        timed.map(|(name, counts)| (name.labels(), SecondsHistogram(counts.latency.timings())))
     }
 
     fn sum(&self, counter: fn(&SeriesCounts) -> &AtomicU64) -> u64 {

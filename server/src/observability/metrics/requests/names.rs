@@ -83,9 +83,15 @@ pub(super) const GRPC_CODES: [&str; 17] = [
 pub(super) fn grpc_type(service: &str, method: &str) -> &'static str {
     match (service, method) {
         ("etcdserverpb.Watch", _) | (_, "LeaseKeepAlive") => "bidi_stream",
-        (_, "Snapshot" | "Observe" | "Watch") => "server_stream",
+        (_, "RangeStream" | "Snapshot" | "Observe" | "Watch") => "server_stream",
         _ => "unary",
     }
+}
+
+/// Whether a unary method waits for other clients. Its duration says nothing about the node, and would trigger etcd's
+/// alert `etcdGRPCRequestsSlow`.
+pub(super) fn waits_for_clients(method: &str) -> bool {
+    matches!(method, "Lock" | "Campaign")
 }
 
 /// Reduces a path to the pattern of its route, without keys, names and the gateway's version.
