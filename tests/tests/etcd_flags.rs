@@ -124,6 +124,39 @@ fn new_member_waits_to_be_added_and_exits_with_0_on_removal() {
     wait_log(&b, "the member has been permanently removed from the cluster");
 }
 
+/// Bitnami's start script runs a member that has data until it logs one of these two lines.
+#[test]
+fn restarted_member_logs_either_a_peer_connection_or_its_removal() {
+    const CONNECTED: &str = "established TCP streaming connection with remote peer";
+    const REMOVED: &str = "the member has been permanently removed from the cluster";
+    let directory = TestDir::new("etcd-restart");
+    let (names, [clients, peers]) = (["a", "b", "c"], [(); 2].map(|()| [(); 3].map(|()| free_port())));
+    let initial = [0, 1, 2].map(|at| format!("{}={}", names[at], urls(&peers[at..=at]))).join(",");
+    let start = |at: usize, log: &str| {
+        let mut command = etcd(&directory, names[at], &clients[at..=at], &peers[at..=at]);
+        command.args(["--initial-cluster", &initial]);
+        Process::start(command, &directory.path().join(log))
+    };
+    let mut nodes = [start(0, "a.log"), start(1, "b.log"), start(2, "c.log")];
+    nodes.iter().for_each(|node| wait_log(node, READY));
+    nodes[2].kill();
+    let mut member = start(2, "member.log");
+    wait_log(&member, CONNECTED);
+    member.kill();
+    eventually("c is removed", DEADLINE, || {
+        let mut command = quorate();
+        command.args(["member", "remove", "c", "--api", &urls(&clients[..1])]);
+        let done = output(command);
+        if done.status.success() { Ok(()) } else { Err(format!("{done:?}")) }
+    });
+    // The first start learns of the removal from a peer, and the second may know of it already.
+    for log in ["removed.log", "removed-again.log"] {
+        let mut removed = start(2, log);
+        assert_eq!(removed.wait().code(), Some(0), "{}", removed.log());
+        assert!(removed.log().contains(REMOVED) && !removed.log().contains(CONNECTED), "{}", removed.log());
+    }
+}
+
 #[test]
 fn no_dialect_starts_on_the_data_of_another_system() {
     for (file, named) in [("member/snap/db", "etcd (member/)"), ("raft.db", "raft.db"), ("0-0.wal", "*.wal")] {

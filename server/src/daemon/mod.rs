@@ -100,7 +100,10 @@ pub fn serve(config: &ServerConfig) -> Pin<Box<dyn Future<Output = Result<(), Se
     Box::pin(async move {
         match run(config).await {
             // etcd exits with 0 in this case, so that its units do not restart it.
-            Err(ServeError::Node(why @ StopError::Removed(_))) if config.etcd.is_some() => {
+            Err(
+                ServeError::Node(why @ StopError::Removed(_))
+                | ServeError::Start { error: StartError::Consensus(why @ StopError::Removed(_)), .. },
+            ) if config.etcd.is_some() => {
                 tracing::warn!(%why, "the member has been permanently removed from the cluster");
                 Ok(())
             }

@@ -1,9 +1,10 @@
 //! Readiness notification for systemd, and for scripts that read etcd's log.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate::inside::Platform;
-use quorate::{ClusterId, Consistency, InitialState, Node};
+use quorate::{ClusterId, Consistency, InitialState, Node, NodeStatus};
 use tokio::time::{Instant, sleep};
 
 use super::systemd::{Systemd, status};
@@ -35,6 +36,22 @@ pub(super) async fn notify_as_etcd<P: Platform>(store: Store<P>, urls: Vec<Url>)
         && systemd.notify("READY=1").await
     {
         tracing::info!("successfully notified init daemon");
+    }
+    log_peer_connections(store.node()).await;
+}
+
+/// Logs etcd's line for each peer that becomes reachable. Bitnami's start script takes it as proof that the node is
+/// still a member, so it must not be logged before the node is ready.
+async fn log_peer_connections<P: Platform>(node: &Node<P>) {
+    let mut connected = BTreeSet::new();
+    loop {
+        let mut peers = node.cluster().nodes;
+        peers.retain(|peer| peer.id != node.node_id() && peer.status != NodeStatus::Unreachable);
+        for peer in peers.iter().filter(|peer| !connected.contains(&peer.id)) {
+            tracing::info!(peer = peer.member.name, "established TCP streaming connection with remote peer");
+        }
+        connected = peers.iter().map(|peer| peer.id).collect();
+        sleep(POLL_INTERVAL).await;
     }
 }
 
