@@ -345,7 +345,7 @@ repeated(
         *(Rest(f"GET /cluster/{name}") for name in "health nodes history limits slow clients log-level".split()),
         *(Rest(f"GET /{name}") for name in "healthz livez livez/serializable_read readyz readyz/linearizable_read health".split()),
         *(Rest(f"GET /{name}") for name in ["", "version", "openapi.json", "ui", "ui/", "ui/app.js"]),
-        Rest("OPTIONS /"),
+        *(Rest(f"OPTIONS /{name}") for name in ["", "health", "version", "livez", "readyz"]),
         Rest("PUT /cluster/history", {"keep_seconds": 3600}),
         Rest("PUT /cluster/log-level", {"level": "info"}),
     ],

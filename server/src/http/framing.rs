@@ -21,6 +21,9 @@ enum Syntax {
     Whole,
     Grpc {
         length: u32,
+        is_compressed: bool,
+        /// The last four bytes so far, in little-endian order. gzip ends with the size of the decompressed data.
+        tail: u32,
     },
     /// One object after another.
     Json(Nesting),
@@ -30,7 +33,7 @@ impl MessageFraming {
     /// `announced` is the length of the body, or 0.
     pub(super) fn new(call: CallInfo, announced: usize) -> Self {
         let (syntax, longest) = match call.api {
-            ApiKind::Grpc => (Syntax::Grpc { length: 0 }, 0),
+            ApiKind::Grpc => (Syntax::Grpc { length: 0, is_compressed: false, tail: 0 }, 0),
             ApiKind::Gateway if call.is_duplex => (Syntax::Json(Nesting::default()), 0),
             ApiKind::Gateway | ApiKind::Rest => (Syntax::Whole, announced),
         };
@@ -38,8 +41,8 @@ impl MessageFraming {
     }
 
     pub(super) fn feed(&mut self, mut bytes: &[u8]) {
-        while let Some(first) = bytes.first() {
-            let (taken, ends) = self.step(*first, bytes.len());
+        while !bytes.is_empty() {
+            let (taken, ends) = self.step(bytes);
             bytes = &bytes[taken..];
             self.partial_bytes += taken;
             self.longest = self.longest.max(self.partial_bytes);
@@ -49,7 +52,8 @@ impl MessageFraming {
         }
     }
 
-    /// The longest message that has arrived or is announced. A reader's buffer does not shrink.
+    /// The longest message that has arrived or is announced, together with its decompressed form. A reader's buffer
+    /// does not shrink.
     pub(super) fn longest(&self) -> usize {
         self.longest
     }
@@ -58,18 +62,30 @@ impl MessageFraming {
         self.partial_bytes == 0 || matches!(&self.syntax, Syntax::Json(nesting) if nesting.is_outside())
     }
 
-    /// How many of the `available` bytes to consume, and whether they end a message.
-    fn step(&mut self, first: u8, available: usize) -> (usize, bool) {
+    /// How many of `bytes`, which is not empty, to consume, and whether they end a message.
+    fn step(&mut self, bytes: &[u8]) -> (usize, bool) {
+        let (first, available) = (bytes[0], bytes.len());
         match &mut self.syntax {
             Syntax::Whole => (available, false),
-            Syntax::Grpc { length } if self.partial_bytes < PREFIX_BYTES => {
-                *length = if self.partial_bytes == 0 { 0 } else { *length << 8 | u32::from(first) };
+            Syntax::Grpc { length, is_compressed, .. } if self.partial_bytes < PREFIX_BYTES => {
+                match self.partial_bytes {
+                    0 => (*length, *is_compressed) = (0, first != 0),
+                    _ => *length = *length << 8 | u32::from(first),
+                }
                 self.longest = self.longest.max((*length as usize).saturating_add(PREFIX_BYTES));
                 (1, self.partial_bytes + 1 == PREFIX_BYTES && *length == 0)
             }
-            Syntax::Grpc { length } => {
+            Syntax::Grpc { length, is_compressed, tail } => {
                 let missing = *length as usize - (self.partial_bytes - PREFIX_BYTES);
-                (missing.min(available), missing <= available)
+                let (taken, ends) = (missing.min(available), missing <= available);
+                if *is_compressed {
+                    let last = &bytes[taken.saturating_sub(4)..taken];
+                    *tail = last.iter().fold(*tail, |tail, byte| tail >> 8 | u32::from(*byte) << 24);
+                }
+                if *is_compressed && ends {
+                    self.longest = self.longest.max((self.partial_bytes + taken).saturating_add(*tail as usize));
+                }
+                (taken, ends)
             }
             Syntax::Json(nesting) => (1, nesting.ends_with(first)),
         }
@@ -85,6 +101,7 @@ mod tests {
         for (api, body, longest, is_between) in [
             (ApiKind::Grpc, &b"\0\0\0\0\x03abc\0\0\0\0\0\0\0\0\0\x01a"[..], 8, true),
             (ApiKind::Grpc, b"\0\0\0\0\x01a\0\0\x10\0\0", (1 << 20) + 5, false),
+            (ApiKind::Grpc, b"\x01\0\0\0\x06ab\x02\0\x10\0\0\0\0\0\x04zzzz", 11 + (1 << 20) + 2, true),
             (ApiKind::Gateway, b"{\"a\":[{}]}\n{}{} ", 10, true),
             (ApiKind::Gateway, br#"{}{"a":"\"} }"#, 11, false),
             (ApiKind::Rest, b"{}{}", 4, false),

@@ -5,6 +5,7 @@ mod coordination;
 mod diagnostics;
 mod dialects;
 mod gateway;
+mod grpc;
 mod idempotency;
 mod keys;
 mod limits;
@@ -13,6 +14,7 @@ mod openapi;
 mod permissions;
 mod preconditions;
 mod status;
+mod stream_auth;
 mod ui;
 mod user_isolation;
 mod users;
@@ -440,7 +442,7 @@ async fn unknown_paths_and_methods_return_404_and_405() {
         ("PUT", "/kv", &["GET", "HEAD", "DELETE"]),
         ("DELETE", "/cluster/nodes", &["GET", "HEAD", "POST"]),
         ("POST", "/healthz", &["GET", "HEAD"]),
-        ("POST", "/version", &["GET", "HEAD"]),
+        ("POST", "/version", &["GET", "HEAD", "OPTIONS"]),
         ("GET", "/v3/kv/range", &["POST"]),
     ] {
         let response = server.send(method, path, "").await;

@@ -42,7 +42,7 @@ impl Server {
         self.send_with(method, uri, &[("authorization", authorization)], body).await
     }
 
-    async fn bearer(&self, name: &str, password: &str) -> String {
+    pub(super) async fn bearer(&self, name: &str, password: &str) -> String {
         let response = self.post("/auth/login", json!({ "name": name, "password": password }).to_string()).await;
         format!("Bearer {}", response.ok().json()["token"].as_str().expect("a token"))
     }
@@ -53,10 +53,24 @@ impl Server {
     }
 }
 
-async fn next(body: &mut Body) -> Option<String> {
+pub(super) async fn next(body: &mut Body) -> Option<String> {
     let frame =
         tokio::time::timeout(std::time::Duration::from_secs(60), body.frame()).await.expect("a frame arrives")?;
     Some(String::from_utf8_lossy(frame.expect("it is whole").data_ref()?).into_owned())
+}
+
+#[tokio::test]
+async fn etcds_api_enables_auth_although_root_has_no_password() {
+    let server = Server::start().await;
+    let post = async |path: &str, body: &'static str| {
+        let request = Request::post(format!("/v3/auth/{path}")).body(Body::from(body)).expect("a request");
+        server.app.clone().oneshot(request).await.expect("a response").status()
+    };
+    assert_eq!(post("user/add", r#"{"name": "root", "options": {"no_password": true}}"#).await, 200);
+    assert_eq!(post("user/grant", r#"{"user": "root", "role": "root"}"#).await, 200);
+    assert_eq!(post("enable", "").await, 200);
+    assert_eq!(post("authenticate", r#"{"name": "root", "password": ""}"#).await, 400);
+    assert_eq!(server.get("/kv/a").await.status, 401);
 }
 
 #[tokio::test]

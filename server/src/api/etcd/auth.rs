@@ -13,7 +13,7 @@ use super::messages::{
     UserChangePasswordRequest, UserGrantRoleRequest, UserNames, UserRevokeRoleRequest,
 };
 use super::routes::{ADMIN, GrpcRoutes};
-use crate::service::{Authz, Error, NewPassword, Store};
+use crate::service::{Authz, Error, NewPassword, RootLockout, Store};
 
 pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
     let routes = routes
@@ -29,10 +29,10 @@ pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
             Ok(AuthenticateResponse { header: Some(store.current_header().await?), token })
         })
         .unary("AuthEnable", &["auth/enable"], ADMIN, |store, Empty {}| async move {
-            Ok(header_only(store.set_auth_enabled(true).await?.0))
+            Ok(header_only(store.set_auth_enabled(true, RootLockout::Warn).await?.0))
         })
         .unary("AuthDisable", &["auth/disable"], ADMIN, |store, Empty {}| async move {
-            Ok(header_only(store.set_auth_enabled(false).await?.0))
+            Ok(header_only(store.set_auth_enabled(false, RootLockout::Warn).await?.0))
         });
     add_roles(add_users(routes))
 }

@@ -2,20 +2,20 @@
 //! line.
 
 use std::convert::Infallible;
-use std::future::ready;
 use std::sync::Arc;
 
 use axum::body::{Body, BodyDataStream, HttpBody};
 use axum::extract::Request;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use futures_channel::oneshot;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate::Bytes;
 use quorate_kv::json::{Objects, Value};
 use tonic::{Code, Status};
 
-use super::method::{CallHead, EncodedRequest, GrpcMethod, MessageStream, MethodHandler, UnaryResponse, WireFormat};
+use super::method::{
+    CallHead, EncodedRequest, GrpcMethod, MessageStream, MethodHandler, STREAMED_BYTES_MAX, UnaryResponse, WireFormat,
+};
 
 pub(super) async fn serve(method: Arc<GrpcMethod>, request: Request) -> Response {
     handle(&method, request).await.unwrap_or_else(|status| error_response(&status))
@@ -51,16 +51,16 @@ async fn handle(method: &GrpcMethod, request: Request) -> Result<Response, Statu
             }
         }
         MethodHandler::Streaming(call) => {
-            let (sender, receiver) = oneshot::channel::<MessageStream<EncodedRequest>>();
-            let deferred = stream::once(receiver).filter_map(|receiver| ready(receiver.ok())).flatten();
-            let responses = call(head, deferred.boxed()).await?;
+            let accepted = call(head).await?;
+            if accepted.is_denied {
+                requests.bytes_max = STREAMED_BYTES_MAX;
+            }
             // Read the first request now, so that a failure sets the HTTP status.
             let first = requests.first().await?;
             let others = stream::try_unfold(requests, |mut requests| async move {
                 Ok(requests.next().await?.map(|request| (request, requests)))
             });
-            drop(sender.send(stream::iter([Ok(first)]).chain(others).boxed()));
-            Ok(json(StatusCode::OK, lines(responses)))
+            Ok(json(StatusCode::OK, lines((accepted.serve)(stream::iter([Ok(first)]).chain(others).boxed()))))
         }
     }
 }

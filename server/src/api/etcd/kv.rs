@@ -31,7 +31,7 @@ pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
                 store.check_not_learner().await?;
             }
             match format {
-                WireFormat::Protobuf => store.range_chunked(request).await,
+                WireFormat::Protobuf | WireFormat::GzipProtobuf => store.range_chunked(request).await,
                 WireFormat::Json | WireFormat::JsonLine => store.range(request).await.map(RangeOutput::Whole),
             }
         })

@@ -9,9 +9,11 @@ use prost::Message;
 use quorate::Bytes;
 use quorate::inside::Platform;
 use quorate_kv::api::TxnRequest;
+use quorate_kv::auth::PermissionError;
 use quorate_kv::json::{self, Json};
 use tonic::Status;
 
+use super::gzip;
 use crate::service::memory::{PoolPressure, Reserved};
 use crate::service::origin::ClientOrigin;
 use crate::service::{Credentials, EncodedResponse, Error, ServiceError, json_structure_bytes};
@@ -19,6 +21,8 @@ use crate::service::{Credentials, EncodedResponse, Error, ServiceError, json_str
 /// The memory for one comparison or operation of a transaction, including its copy and its response.
 const TXN_PART_BYTES: usize = 768;
 const STREAMED_STRUCTURE_BYTES: usize = 64 << 10;
+/// Every valid request of a streaming method fits: it has at most two keys.
+pub(super) const STREAMED_BYTES_MAX: usize = 16 << 10;
 
 /// One undecoded request.
 pub(super) enum EncodedRequest {
@@ -58,6 +62,8 @@ impl EncodedRequest {
 pub(super) enum WireFormat {
     /// With gRPC's frame header: the compression flag and the length.
     Protobuf,
+    /// The same, but a message may be compressed.
+    GzipProtobuf,
     Json,
     /// One line of a gateway stream.
     JsonLine,
@@ -70,21 +76,21 @@ impl WireFormat {
     ) -> Result<EncodedResponse, Status> {
         let append = move |response: &_, out| self.append(response, out);
         let payload = EncodedResponse::encode::<P, _>(response, Message::encoded_len, append).await?;
-        if self == Self::Protobuf && u32::try_from(payload.bytes.len()).is_err() {
-            Err(too_large())
-        } else {
-            Ok(payload)
-        }
+        if self.is_protobuf() && u32::try_from(payload.bytes.len()).is_err() { Err(too_large()) } else { Ok(payload) }
+    }
+
+    fn is_protobuf(self) -> bool {
+        matches!(self, Self::Protobuf | Self::GzipProtobuf)
     }
 
     fn append(self, response: &(impl Message + Json), mut out: Vec<u8>) -> Vec<u8> {
-        if self == Self::Protobuf {
+        if self.is_protobuf() {
             let len = response.encoded_len();
             out.reserve(5 + len);
             out.push(0);
             out.extend(u32::try_from(len).unwrap_or(u32::MAX).to_be_bytes());
             response.encode_raw(&mut out);
-            return out;
+            return if self == Self::GzipProtobuf { gzip::compress(out) } else { out };
         }
         let (before, after) = if self == Self::JsonLine { ("{\"result\":", "}\n") } else { ("", "") };
         let mut text = String::from_utf8(out).unwrap_or_default() + before;
@@ -123,8 +129,12 @@ impl UnaryResponse {
 pub(super) struct CallMetadata {
     /// Whether the call must fail while no leader is known (`hasleader`).
     pub(super) needs_leader: bool,
+    /// Whether the caller is etcd's Go client, which alone sends `client-api-version`.
+    pub(super) is_go_client: bool,
     /// Whether the caller is the Go client of etcd 3.4 or 3.5.
     is_old_client: bool,
+    /// Why the caller was not authenticated, if the method reports that in its responses.
+    pub(super) denial: Option<PermissionError>,
 }
 
 /// What is known about a call before its body is read.
@@ -145,9 +155,13 @@ impl CallHead {
 impl CallMetadata {
     fn of(Parts { headers, .. }: &Parts) -> Self {
         let has_leader = headers.get("hasleader").or_else(|| headers.get("grpc-metadata-hasleader"));
-        let is_old_client =
-            headers.get("client-api-version").is_some_and(|version| version == "3.4" || version == "3.5");
-        Self { needs_leader: has_leader.is_some_and(|value| value == "true"), is_old_client }
+        let version = headers.get("client-api-version");
+        Self {
+            needs_leader: has_leader.is_some_and(|value| value == "true"),
+            is_go_client: version.is_some(),
+            is_old_client: version.is_some_and(|version| version == "3.4" || version == "3.5"),
+            denial: None,
+        }
     }
 
     /// Converts an error to the status that this client expects.
@@ -163,12 +177,19 @@ impl CallMetadata {
 pub(super) type MessageStream<T> = BoxStream<'static, Result<T, Status>>;
 /// Reads the single request of a call. Nothing is read until the future is polled.
 pub(super) type RequestFuture = BoxFuture<'static, Result<EncodedRequest, Status>>;
-type HandlerFn<Q, A> = Box<dyn Fn(CallHead, Q) -> BoxFuture<'static, Result<A, Status>> + Send + Sync>;
+type CallFuture<A> = BoxFuture<'static, Result<A, Status>>;
 
 /// A call is authorized before any of its requests is read.
 pub(super) enum MethodHandler {
-    Unary(HandlerFn<RequestFuture, UnaryResponse>),
-    Streaming(HandlerFn<MessageStream<EncodedRequest>, MessageStream<Bytes>>),
+    Unary(Box<dyn Fn(CallHead, RequestFuture) -> CallFuture<UnaryResponse> + Send + Sync>),
+    Streaming(Box<dyn Fn(CallHead) -> CallFuture<AcceptedStream> + Send + Sync>),
+}
+
+/// A streaming call whose requests may be read now.
+pub(super) struct AcceptedStream {
+    /// Whether the caller is not authenticated, so that [`STREAMED_BYTES_MAX`] limits its requests.
+    pub(super) is_denied: bool,
+    pub(super) serve: Box<dyn FnOnce(MessageStream<EncodedRequest>) -> MessageStream<Bytes> + Send>,
 }
 
 pub(super) struct GrpcMethod {

@@ -12,6 +12,7 @@ mod election;
 #[cfg(test)]
 mod fuzz;
 pub(crate) mod gateway;
+mod gzip;
 mod health;
 mod kv;
 mod lease;
@@ -75,7 +76,13 @@ pub(crate) fn routes<P: Platform>(store: Store<P>) -> Router {
         [kv::add, watch::add, lease::add, cluster::add, maintenance::add, election::add, auth::add, health::add];
     let router = services.into_iter().fold(GrpcRoutes::new(store.clone()), |routes, add| add(routes)).finish();
     // Without `with_state`, axum would rebuild each handler's route for every request.
-    router.route("/health", get(health::get::<P>).with_state(store)).route("/version", get(version)).with_state(())
+    let health = get(health::get::<P>).options(options).with_state(store);
+    router.route("/health", health).route("/version", get(version).options(options)).with_state(())
+}
+
+/// HAProxy's `option httpchk /health` sends `OPTIONS`, to which etcd responds with 200 without checking anything.
+async fn options() -> StatusCode {
+    StatusCode::OK
 }
 
 /// Clients such as kubeadm request the version before they use the other APIs.

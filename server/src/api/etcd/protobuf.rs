@@ -11,13 +11,18 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::Response;
 use bytes::{Buf, Bytes};
-use futures_util::{StreamExt, TryStreamExt};
+use futures_util::{Stream, StreamExt, TryStreamExt};
 use hyper::body::Frame;
 use tonic::codec::{BufferSettings, DecodeBuf, Decoder};
+use tonic::metadata::MetadataValue;
 use tonic::{Code, Status, Streaming};
 
-use super::method::{CallHead, EncodedRequest, GrpcMethod, MessageStream, MethodHandler, UnaryResponse, WireFormat};
+use super::gzip;
+use super::method::{
+    CallHead, EncodedRequest, GrpcMethod, MessageStream, MethodHandler, STREAMED_BYTES_MAX, UnaryResponse, WireFormat,
+};
 
+const ENCODING: &str = "grpc-encoding";
 /// Ready responses are batched up to about this size.
 const BATCH_BYTES: usize = 32 << 10;
 /// Larger than what a watch reads at once. A smaller message that waited behind others would escape memory accounting.
@@ -35,14 +40,12 @@ pub(super) async fn unknown(request: Request) -> Response {
 }
 
 async fn call(method: &GrpcMethod, request: Request) -> Result<Response, Status> {
-    if request.headers().get("grpc-encoding").is_some_and(|encoding| encoding != "identity") {
-        return Err(Status::unimplemented("grpc: requests cannot be compressed"));
-    }
     let (head, body) = request.into_parts();
-    let head = CallHead::of(&head, WireFormat::Protobuf);
-    let mut requests = Streaming::new_request(RawDecoder, body, None, Some(method.bytes_max)).map_err(to_go_status);
-    Ok(match &method.handler {
+    let format = format_of(&head.headers)?;
+    let head = CallHead::of(&head, format);
+    let mut response = match &method.handler {
         MethodHandler::Unary(call) => {
+            let mut requests = read(body, format, method.bytes_max);
             let request = async move {
                 match (requests.try_next().await?, requests.try_next().await?) {
                     (Some(request), None) => Ok(request),
@@ -58,8 +61,44 @@ async fn call(method: &GrpcMethod, request: Request) -> Result<Response, Status>
                 }
             }
         }
-        MethodHandler::Streaming(call) => respond(None, Some(call(head, requests.boxed()).await?)),
-    })
+        MethodHandler::Streaming(call) => {
+            let accepted = call(head).await?;
+            // One chunk of the body can hold many compressed requests, which are decompressed without a pause.
+            let is_limited = accepted.is_denied || format == WireFormat::GzipProtobuf;
+            let bytes_max = if is_limited { method.bytes_max.min(STREAMED_BYTES_MAX) } else { method.bytes_max };
+            respond(None, Some((accepted.serve)(read(body, format, bytes_max).boxed())))
+        }
+    };
+    if format == WireFormat::GzipProtobuf {
+        response.headers_mut().insert(ENCODING, HeaderValue::from_static("gzip"));
+    }
+    Ok(response)
+}
+
+/// As in gRPC-Go, a call's responses have the encoding of its requests.
+fn format_of(headers: &HeaderMap) -> Result<WireFormat, Status> {
+    match headers.get(ENCODING).map(HeaderValue::as_bytes) {
+        None | Some(b"identity") => Ok(WireFormat::Protobuf),
+        Some(b"gzip") => Ok(WireFormat::GzipProtobuf),
+        Some(_) => {
+            let mut status = Status::unimplemented("grpc: this grpc-encoding is not supported; use gzip, or none");
+            status.metadata_mut().insert("grpc-accept-encoding", MetadataValue::from_static("gzip"));
+            Err(status)
+        }
+    }
+}
+
+fn read(
+    body: Body,
+    format: WireFormat,
+    bytes_max: usize,
+) -> impl Stream<Item = Result<EncodedRequest, Status>> + Send + Unpin {
+    match format {
+        WireFormat::GzipProtobuf => {
+            gzip::requests(body, bytes_max).map_ok(EncodedRequest::Protobuf).boxed().left_stream()
+        }
+        _ => Streaming::new_request(RawDecoder, body, None, Some(bytes_max)).map_err(to_go_status).right_stream(),
+    }
 }
 
 fn respond(unbatched: Option<Bytes>, messages: Option<MessageStream<Bytes>>) -> Response {

@@ -14,8 +14,8 @@ use quorate_kv::json::{self, Json};
 use tonic::Status;
 
 use super::method::{
-    CallHead, CallMetadata, EncodedRequest, GrpcMethod, MessageStream, MethodHandler, RequestFuture, UnaryResponse,
-    WireFormat,
+    AcceptedStream, CallHead, CallMetadata, EncodedRequest, GrpcMethod, MessageStream, MethodHandler, RequestFuture,
+    UnaryResponse, WireFormat,
 };
 use super::status::{no_leader, panicked};
 use super::{gateway, protobuf};
@@ -41,6 +41,10 @@ const LEARNER_METHODS: [&str; 7] = [
     "grpc.health.v1.Health/Check",
     "grpc.health.v1.Health/Watch",
 ];
+
+/// The method whose stream opens for any caller. As in etcd, it rejects the single requests of a caller that is not
+/// authenticated: clients authenticate again only after such a response.
+const WATCH_METHOD: &str = "etcdserverpb.Watch/Watch";
 
 /// A request or a response.
 pub(super) trait ApiMessage: Message + Json + Default + 'static {}
@@ -117,9 +121,9 @@ impl<P: Platform> GrpcRoutes<P> {
     ) -> Self {
         let (interceptor, is_txn) = (self.interceptor(name, authz), name == "Txn");
         let call = move |head: CallHead, request: RequestFuture| {
-            let (interceptor, metadata, format) = (interceptor.clone(), head.metadata, head.format);
+            let (interceptor, format) = (interceptor.clone(), head.format);
             let responded = async move {
-                let store = interceptor.authorize(head).await?;
+                let (store, metadata) = interceptor.authorize(head).await?;
                 let encoded = request.await?;
                 let Reserved { value: request, memory } =
                     store.decode(encoded.decoded_bytes(is_txn), || encoded.decode::<Q>()).await?;
@@ -166,19 +170,22 @@ impl<P: Platform> GrpcRoutes<P> {
         handler: impl Fn(Store<P>, CallMetadata, MessageStream<Q>) -> S + Copy + Send + Sync + 'static,
     ) -> Self {
         let interceptor = self.interceptor(name, authz);
-        let call = move |head: CallHead, requests: MessageStream<EncodedRequest>| {
-            let (interceptor, requests) =
-                (interceptor.clone(), requests.map(|request| request?.decode_small()).boxed());
-            let responses = async move {
-                let (metadata, format, store) = (head.metadata, head.format, interceptor.authorize(head).await?);
+        let call = move |head: CallHead| {
+            let (interceptor, format) = (interceptor.clone(), head.format);
+            let accepted = async move {
+                let (store, metadata) = interceptor.authorize(head).await?;
                 if interceptor.is_audited() {
                     store.start_audit(&interceptor.name, "").finish(None);
                 }
                 let encode = move |response: A| async move { Ok(format.encode::<P>(response.reserved()).await?.bytes) };
-                let responses = AssertUnwindSafe(handler(store, metadata, requests).and_then(encode)).catch_unwind();
-                Ok(responses.map(|response| response.unwrap_or_else(|_| Err(panicked()))).boxed())
+                let serve = move |requests: MessageStream<EncodedRequest>| {
+                    let requests = requests.map(|request| request?.decode_small()).boxed();
+                    let responses = AssertUnwindSafe(handler(store, metadata, requests).and_then(encode));
+                    responses.catch_unwind().map(|response| response.unwrap_or_else(|_| Err(panicked()))).boxed()
+                };
+                Ok(AcceptedStream { is_denied: metadata.denial.is_some(), serve: Box::new(serve) })
             };
-            responses.boxed()
+            accepted.boxed()
         };
         self.add(name, paths, authz, MethodHandler::Streaming(Box::new(call)))
     }
@@ -222,8 +229,8 @@ struct Interceptor<P: Platform> {
 }
 
 impl<P: Platform> Interceptor<P> {
-    async fn authorize(&self, CallHead { metadata, credentials, origin, .. }: CallHead) -> Result<Store<P>, Status> {
-        let node = self.store.node();
+    async fn authorize(&self, head: CallHead) -> Result<(Store<P>, CallMetadata), Status> {
+        let (CallHead { mut metadata, credentials, origin, .. }, node) = (head, self.store.node());
         if metadata.needs_leader && !node.has_leader() {
             let _timer = self.store.timer(RequestPhase::Leader);
             let has_leader = async {
@@ -233,11 +240,17 @@ impl<P: Platform> Interceptor<P> {
             };
             P::Runtime::timeout(LEADER_TIMEOUT, has_leader).await.map_err(|_| no_leader())?;
         }
-        let store = self.store.authorize(self.authz, &self.name, credentials, origin).await?;
+        let store = match self.store.authorize(self.authz, &self.name, credentials, origin).await {
+            Err(Error::Permission(why)) if self.name == WATCH_METHOD => {
+                metadata.denial = Some(why);
+                return Ok((self.store.anonymous(), metadata));
+            }
+            store => store?,
+        };
         if !self.allows_learner {
             store.check_not_learner().await.map_err(|error| metadata.status(error))?;
         }
-        Ok(store)
+        Ok((store, metadata))
     }
 
     /// `Auth` requests contain passwords. The service audits those changes itself.

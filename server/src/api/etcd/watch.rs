@@ -1,4 +1,8 @@
 //! etcd's `Watch` service. One stream multiplexes many watchers, and sends their responses in order.
+//!
+//! etcd authorizes a watcher only when it is created, so its clients expect a denial only then. A running watcher that
+//! is denied therefore ends its stream with `UNAVAILABLE`. The client resumes on a new stream, for which the Go client
+//! authenticates again. If the denial persists, the create request is rejected with a reason that clients act on.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -6,9 +10,10 @@ use std::time::Duration;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use openraft_rt::{AsyncRuntime, Instant, Select3};
 use prost::Message;
-use quorate::Bytes;
 use quorate::inside::{Moment, Platform};
+use quorate::{Bytes, Consistency};
 use quorate_kv::api::{Event, ResponseHeader};
+use quorate_kv::auth::PermissionError;
 use quorate_kv::{KeyRange, KvError};
 use tonic::Status;
 
@@ -46,7 +51,7 @@ struct WatchSession<P: Platform> {
     idle_ticks: BTreeMap<i64, u32>,
     /// Watchers that accept fragments.
     fragmented: BTreeSet<i64>,
-    needs_leader: bool,
+    metadata: CallMetadata,
     /// When to check for idle watchers next.
     next_tick: Moment<P>,
     tick: Duration,
@@ -60,7 +65,7 @@ fn serve<P: Platform>(
     let tick = (store.options().progress_interval / PROGRESS_TICKS).max(TICK_MIN);
     let session = WatchSession {
         watch: WatchStream::new(store),
-        needs_leader: metadata.needs_leader,
+        metadata,
         // A client that has closed its send side still receives events.
         requests: requests.chain(stream::pending()).boxed(),
         ready: VecDeque::new(),
@@ -94,7 +99,7 @@ impl<P: Platform> WatchSession<P> {
     /// Handles the next request, tick or wakeup.
     async fn wait(&mut self) -> Result<(), Status> {
         let timer = P::Runtime::sleep_until(self.next_tick);
-        match P::Runtime::select3(self.requests.try_next(), timer, self.watch.wait(self.needs_leader)).await {
+        match P::Runtime::select3(self.requests.try_next(), timer, self.watch.wait(self.metadata.needs_leader)).await {
             Select3::First(request) => match request?.and_then(|request| request.kind) {
                 Some(WatchKind::Create(create)) => self.create(create).await?,
                 Some(WatchKind::Cancel(cancel)) => self.cancel(cancel.watch_id),
@@ -139,6 +144,12 @@ impl<P: Platform> WatchSession<P> {
                 let header = ResponseHeader { revision: 0, ..self.watch.header() };
                 self.send(WatchResponse { compact_revision: oldest.cast_signed(), ..canceled(id, header) });
             }
+            // The Go client ignores the reason of a cancellation, and closes the watcher's channel without an error.
+            Some(WatchUpdate::Canceled { why: Error::Permission(why), .. })
+                if why != PermissionError::NotPermitted || self.metadata.is_go_client =>
+            {
+                return Err(must_resume(why));
+            }
             Some(WatchUpdate::Canceled { id, why }) => {
                 self.forget(id);
                 self.send(WatchResponse { cancel_reason: cancel_reason_of(why), ..canceled(id, self.watch.header()) });
@@ -160,9 +171,10 @@ impl<P: Platform> WatchSession<P> {
 
     async fn create(&mut self, create: WatchCreate) -> Result<(), Status> {
         let key = if create.key.is_empty() { Bytes::from_static(b"\0") } else { create.key };
-        let range = KeyRange::new(&key, &create.range_end);
+        let (range, denial) = (KeyRange::new(&key, &create.range_end), self.denial());
         let error = match &range {
             _ if create.start_revision < 0 => Some(format!("etcdserver: {}", KvError::Compacted)),
+            _ if denial.is_some() => denial.map(|why| cancel_reason_of(why.into())),
             KeyRange::Between(first, end) if first >= end => Some("mvcc: watcher range is empty".to_owned()),
             _ if create.watch_id != 0 && self.watch.has(create.watch_id) => {
                 Some("mvcc: duplicate watch ID provided on the WatchStream".to_owned())
@@ -177,6 +189,10 @@ impl<P: Platform> WatchSession<P> {
         let next = create.start_revision.unsigned_abs();
         let watcher = WatchSpec { range, next, filter, takes_fragments: create.fragment };
         let (id, header) = match self.watch.add(Some(create.watch_id).filter(|id| *id != 0), watcher).await {
+            // The other watchers are about to end. A client that resumes them also retries this request.
+            Err(Error::Permission(why)) if why != PermissionError::NotPermitted && !self.watch.is_empty() => {
+                return Err(must_resume(why));
+            }
             Err(
                 why @ (Error::Permission(_)
                 | Error::Kv(KvError::KeyTooLong)
@@ -194,9 +210,19 @@ impl<P: Platform> WatchSession<P> {
         Ok(())
     }
 
+    /// Why the credentials with which the stream was opened were rejected, unless it needs none any more.
+    fn denial(&self) -> Option<PermissionError> {
+        self.metadata.denial.filter(|_| self.watch.store().requires_authentication())
+    }
+
     /// Rejects a create request. The stream stays open.
     async fn reject(&mut self, cancel_reason: String) -> Result<(), Status> {
-        let header = self.watch.current_header().await?;
+        let store = self.watch.store();
+        let header = match self.denial() {
+            // A caller that is not authenticated must not start the history.
+            Some(_) => store.header_of(&store.node().read(Consistency::Stale).await.map_err(Error::from)?)?,
+            None => store.current_header().await?,
+        };
         self.send(WatchResponse { created: true, cancel_reason, ..canceled(NO_WATCHER, header) });
         Ok(())
     }
@@ -249,7 +275,12 @@ fn drop_prev_kvs(events: &mut [Event], compacted: u64) {
     events.iter_mut().take_while(|event| is_compacted(event)).for_each(|event| event.prev_kv = None);
 }
 
-/// Formats a status as Go does. The Go client compares this text to decide whether to log in again.
+/// Ends a stream so that its client resumes the watchers on a new one.
+fn must_resume(why: PermissionError) -> Status {
+    Status::unavailable(format!("etcdserver: {why}; authenticate again, and resume the watch on a new stream"))
+}
+
+/// Formats a status as Go does. jetcd compares this text to decide whether to authenticate again.
 fn cancel_reason_of(why: Error) -> String {
     let status = Status::from(why);
     format!("rpc error: code = {:?} desc = {}", status.code(), status.message())

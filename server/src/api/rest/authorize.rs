@@ -40,7 +40,7 @@ impl<P: Platform> Handler<(), ()> for AuthHandler<P> {
     type Future = BoxResponse;
 
     fn call(self, request: Request, (): ()) -> BoxResponse {
-        let is_write = !matches!(*request.method(), Method::GET | Method::HEAD);
+        let is_write = !matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS);
         let error = move |problem: Problem| if is_write { problem.for_write() } else { problem }.into_response();
         Box::pin(async move { self.0.handle(request, is_write).await.unwrap_or_else(error) })
     }

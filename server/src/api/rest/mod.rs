@@ -105,8 +105,8 @@ pub(super) fn routes<P: Platform>(store: Store<P>, limits: Limits) -> Router {
 }
 
 fn public_routes<P: Platform>(api: &RestApi<P>) -> Router {
-    let live = get(api.auth(Authz::Public, health::live::<P>));
-    let ready = get(api.auth(Authz::Public, health::ready::<P>));
+    let live = api.auth(Authz::Public, health::live::<P>);
+    let ready = api.auth(Authz::Public, health::ready::<P>);
     Router::new()
         // Load balancers send OPTIONS / by default.
         .route("/", get(index).options(index))
@@ -115,10 +115,11 @@ fn public_routes<P: Platform>(api: &RestApi<P>) -> Router {
         .route("/ui/{file}", get(ui::file))
         .route("/openapi.json", get(openapi::get))
         .route("/healthz", get(api.auth(Authz::Public, health::alive::<P>)))
-        .route("/livez", live.clone())
-        .route("/livez/{check}", live)
-        .route("/readyz", ready.clone())
-        .route("/readyz/{check}", ready)
+        // HAProxy's `option httpchk PATH` sends OPTIONS too, which etcd accepts.
+        .route("/livez", get(live.clone()).options(live.clone()))
+        .route("/livez/{check}", get(live))
+        .route("/readyz", get(ready.clone()).options(ready.clone()))
+        .route("/readyz/{check}", get(ready))
 }
 
 fn cluster_routes<P: Platform>(api: &RestApi<P>) -> Router {

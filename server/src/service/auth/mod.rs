@@ -32,7 +32,7 @@ pub(crate) use self::audit::{AuditEvent, Auditor};
 pub(crate) use self::authenticate::Credentials;
 pub(crate) use self::authorize::{Authz, RootCheck};
 pub(crate) use self::password::NewPassword;
-pub(crate) use self::users::RootPassword;
+pub(crate) use self::users::{RootLockout, RootPassword};
 
 use self::login_throttle::LoginThrottle;
 use self::password::PasswordPool;
@@ -83,6 +83,11 @@ impl<P: Platform> Store<P> {
     /// The same store, for the node's own operations.
     pub(super) fn as_node(&self) -> Self {
         self.with_context(CallerContext { caller: Some(Arc::new(Caller::Node)), ..CallerContext::default() })
+    }
+
+    /// The same store, for a caller without credentials.
+    pub(crate) fn anonymous(&self) -> Self {
+        self.with_context(CallerContext::default())
     }
 
     fn with_context(&self, context: CallerContext) -> Self {

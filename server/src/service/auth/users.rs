@@ -29,6 +29,14 @@ pub(crate) struct RootPassword {
     pub(crate) resets: bool,
 }
 
+/// What happens if authentication is enabled although root has no password, and the caller no certificate for root.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RootLockout {
+    Reject,
+    /// As in etcd. Cilium enables authentication over plain HTTP, and then restarts the node with certificates.
+    Warn,
+}
+
 impl<P: Platform> Store<P> {
     /// Whether authentication is enabled. This is public.
     pub(crate) async fn auth_status(&self) -> Result<(ResponseHeader, AuthStatus)> {
@@ -78,18 +86,29 @@ impl<P: Platform> Store<P> {
         Ok((self.header_of(&view)?, view.query(read)??))
     }
 
-    /// Enables or disables authentication. Enabling fails if root could not authenticate afterwards.
-    pub(crate) async fn set_auth_enabled(&self, is_required: bool) -> Result<(ResponseHeader, AuthStatus)> {
+    /// Enables or disables authentication.
+    pub(crate) async fn set_auth_enabled(
+        &self,
+        is_required: bool,
+        lockout: RootLockout,
+    ) -> Result<(ResponseHeader, AuthStatus)> {
         let read = |state: &dyn StateRef| Ok((AuthStatus::read(state), User::read(state, ROOT)));
         let (header, (login, root)) = self.read_checked(Permissions::root, read).await?;
         if login.is_required == is_required {
             return Ok((header, login));
         }
         let has_certificate = self.context.origin.certificate_name.as_deref() == Some(ROOT);
-        if is_required && !has_certificate && root.is_some_and(|root| root.password_hash.is_empty()) {
+        let may_lock_out = is_required && !has_certificate && root.is_some_and(|root| root.password_hash.is_empty());
+        if may_lock_out && lockout == RootLockout::Reject {
             return Err(ServiceError::RootCannotLogIn.into());
         }
         let edited = self.commit_edit(AuthCommand::Require(is_required)).await?;
+        if may_lock_out {
+            tracing::warn!(
+                "authentication is enabled, and root has no password: it needs a client certificate with the common \
+                 name root. To give it a password, restart a node with --root-password-file and --reset-root-password"
+            );
+        }
         Ok((self.header(edited.revision), edited.login))
     }
 

@@ -157,9 +157,13 @@ impl<P: Platform> WatchStream<P> {
         }
     }
 
-    /// The response header for this node's current revision.
-    pub(crate) async fn current_header(&self) -> Result<ResponseHeader> {
-        self.store.current_header().await
+    pub(crate) fn store(&self) -> &Store<P> {
+        &self.store
+    }
+
+    /// Whether no watcher is running.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.watchers.is_empty()
     }
 
     /// Adds a watcher, by default with a new id. Returns its id, and a revision after which it sees every event.

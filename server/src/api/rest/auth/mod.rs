@@ -19,7 +19,7 @@ use super::body::read_body;
 use super::query::QueryParams;
 use super::response::json;
 use crate::api::problem::Problem;
-use crate::service::{Authz, RootCheck};
+use crate::service::{Authz, RootCheck, RootLockout};
 use crate::util::percent;
 
 /// These bodies have at most a name and a password, and the login body is read before authentication.
@@ -69,7 +69,7 @@ async fn status<P: Platform>(State(api): State<RestApi<P>>) -> RestResult {
 
 async fn set_enabled<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult {
     let AuthEnableBody { enabled } = parse(request, r#"{"enabled": true}"#).await?;
-    Ok(status_response(api.store.set_auth_enabled(enabled).await.map_err(write_problem)?.1))
+    Ok(status_response(api.store.set_auth_enabled(enabled, RootLockout::Reject).await.map_err(write_problem)?.1))
 }
 
 async fn login<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult {

@@ -112,6 +112,12 @@ paths:
           description: Checks to leave out.
           schema: {type: array, items: {$ref: "#/components/schemas/Check"}}
       responses: *okHealth
+    options:
+      operationId: probeLiveByOptions
+      tags: [node]
+      summary: The same, for load balancers
+      parameters: *checks
+      responses: *okHealth
 
   /livez/{check}:
     get:
@@ -137,7 +143,7 @@ paths:
       summary: Readiness probe
       description: Runs all named checks that are not excluded.
       parameters: *checks
-      responses:
+      responses: &okReady
         "200": *ok
         "400": {$ref: "problems.yaml#/components/responses/BadRequest"}
         "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
@@ -146,6 +152,12 @@ paths:
         "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
         "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
         "503": {$ref: "problems.yaml#/components/responses/NodeUnavailable"}
+    options:
+      operationId: probeReadyByOptions
+      tags: [node]
+      summary: The same, for load balancers
+      parameters: *checks
+      responses: *okReady
 
   /readyz/{check}:
     get:

@@ -7,6 +7,7 @@ use quorate_check::etcd::watches::{DELIVERS_CHANGES, PROGRESS_IS_TRUE, WHOLE_REV
 
 use super::context::{Checked, WatchContext, require};
 use super::watcher::{Watcher, check_gap};
+use crate::api::auth::Credential;
 use crate::api::kv::Event;
 use crate::api::watch::{Create, RestWatch, StreamRequest, Until, WatchResponse, WatchStream};
 use crate::api::{KeyRange, Rejection};
@@ -75,7 +76,10 @@ impl<'a> StreamChecker<'a> {
             WatchResponse::Progress { revision } => self.progress(at_ns, revision)?,
             WatchResponse::Position(id) => self.watcher(0)?.position(id)?,
             WatchResponse::Compacted { id, compact_revision } => self.compacted(at_ns, id, compact_revision)?,
-            WatchResponse::Canceled { id, why: Some(why) } => self.canceled(at_ns, id, why)?,
+            WatchResponse::Canceled { id, why: Some(why) } => {
+                require(why != Rejection::Unauthenticated, ENDS_ON_REVOKE, || "the whole stream must end".into())?;
+                self.canceled(at_ns, id, why)?;
+            }
             WatchResponse::Canceled { id, why: None } => {
                 let request = self.answer();
                 require(request == Some(StreamRequest::Cancel { id }), ANSWERS_REQUESTS, || next_is(&request))?;
@@ -95,6 +99,11 @@ impl<'a> StreamChecker<'a> {
             Outcome::Rejected(Rejection::Compacted) if context.is_rest() => Ok(()),
             Outcome::Rejected(why) if context.is_rest() && !self.watchers.is_empty() => {
                 self.canceled(call.completed_ns, 0, why)
+            }
+            // Invalid credentials end an etcd stream only if it has watchers, which its client then resumes.
+            Outcome::Rejected(why @ Rejection::Unauthenticated) if !self.watchers.is_empty() => {
+                let ids = Vec::from_iter(self.watchers.keys().copied());
+                ids.into_iter().try_for_each(|id| self.canceled(call.completed_ns, id, why))
             }
             Outcome::Rejected(why) => {
                 require(self.may_reject(why), ANSWERS_REQUESTS, || "no state rejects it so".into())
@@ -201,7 +210,7 @@ impl<'a> StreamChecker<'a> {
 
     fn refused(&mut self, at_ns: u64, why: Rejection) -> Checked {
         let (context, (create, error)) = (self.context, self.answer_create()?);
-        let is_justified = match error {
+        let is_justified = match error.filter(|it| *it == Rejection::Compacted || why != Rejection::Unauthenticated) {
             Some(error) => why == error,
             None if why == Rejection::TooManyWatchers => self.ids.len() >= WATCHERS_MIN && context.has_little_memory(),
             None => context.authorizes(context.steps(context.first, at_ns), &create.range, Err(why)),
@@ -252,8 +261,11 @@ impl<'a> StreamChecker<'a> {
             return is_unsupported;
         }
         let WatchStream::Rest(watch) = &context.request.stream else {
-            // A missing permission refuses only its watcher.
-            return why != Rejection::PermissionDenied && context.authorizes(steps, &KeyRange::all(), Err(why));
+            // A wrong password fails before the stream opens. Any other denial refuses only its watcher.
+            let has_password = matches!(context.call.credential, Credential::Password(_));
+            return has_password
+                && why == Rejection::Unauthenticated
+                && context.authorizes(steps, &KeyRange::all(), Err(why));
         };
         let revision = context.run.timeline.steps[*context.creation(at_ns).start()].state.mvcc.revision;
         let future = watch.start().filter(|start| start.revision > revision).map(|_| Rejection::FutureRevision);

@@ -143,19 +143,23 @@ fn a_watch_ends_with_its_permission() {
     // The watch has no credential, and is created before authentication is enabled.
     let mut run = etcd(&run, &[from(0), CREATED]);
     let watch = run.calls.len() - 1;
-    let then = |run: &TestRun, messages: &[WatchResponse]| {
+    let then = |run: &TestRun, messages: &[WatchResponse], outcome| {
         let mut run = run.clone();
         let at_ns = run.step();
         let received = messages.iter().map(|message| (at_ns, Response::Watch(message.clone())));
-        run.complete(watch, Outcome::Closed).messages.extend(received);
+        run.complete(watch, outcome).messages.extend(received);
         run.violated()
     };
-    let denied = [Canceled { id: 0, why: Some(Rejection::Unauthenticated) }];
-    assert_eq!(then(&run, &denied), Some(ENDS_ON_REVOKE));
+    let denied = || Outcome::Rejected(Rejection::Unauthenticated);
+    assert!(then(&run, &[], denied()).is_some());
     administer(&mut run, Request::Auth(AuthRequest::Change(Change::Enable(true))));
     administer(&mut run, put("c", "3"));
-    assert_eq!(then(&run, &denied), None);
+    assert_eq!(then(&run, &[], denied()), None);
+    let canceled = Canceled { id: 0, why: Some(Rejection::Unauthenticated) };
+    assert_eq!(then(&run, &[canceled], Outcome::Closed), Some(ENDS_ON_REVOKE));
+    let refused = Refused(Rejection::Unauthenticated);
+    assert_eq!(etcd(&run, &[from(0), refused]).violated(), None);
     let events = run.state.mvcc.revisions_from(5).flat_map(|it| it.events.clone()).collect();
     let leaked = WatchResponse::Events { id: 0, revision: 5, events, is_fragment: false };
-    assert_eq!(then(&run, &[leaked]), Some(EVENT_IS_AUTHORIZED));
+    assert_eq!(then(&run, &[leaked], Outcome::Closed), Some(EVENT_IS_AUTHORIZED));
 }

@@ -53,6 +53,8 @@ const REJECTIONS: &[(u64, &str, Rejection)] = &[
     (INVALID_ARGUMENT, "user name is empty", Rejection::Unauthenticated),
     (INVALID_ARGUMENT, "authentication failed, invalid user ID or password", Rejection::Unauthenticated),
     (UNAUTHENTICATED, "invalid auth token", Rejection::Unauthenticated),
+    (UNAVAILABLE, "user name is empty; authenticate again", Rejection::Unauthenticated),
+    (UNAVAILABLE, "invalid auth token; authenticate again", Rejection::Unauthenticated),
     (PERMISSION_DENIED, "permission denied", Rejection::PermissionDenied),
     (FAILED_PRECONDITION, "authentication is not enabled", Rejection::AuthNotEnabled),
     (INVALID_ARGUMENT, "invalid auth management", Rejection::InvalidAuthChange),
