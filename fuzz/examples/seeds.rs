@@ -307,12 +307,20 @@ fn etcd_requests() {
     write("etcd_request", "deep", Vec::from_iter(deep));
 }
 
+/// The target builds valid files itself, so its inputs are only choices.
+fn etcd_files() {
+    for step in [0u8, 1, 3, 7, 11, 29] {
+        write("etcd_files", &format!("step-{step}"), (1..200u8).map(|at| at.wrapping_mul(step)).collect::<Vec<_>>());
+    }
+}
+
 fn main() {
     messages();
     frames();
     snapshots();
     commands();
     etcd_requests();
+    etcd_files();
     logs();
     store_files();
 }

@@ -6,6 +6,7 @@
 mod codec;
 mod disk;
 mod etcd;
+mod etcd_files;
 mod input;
 mod json;
 mod kv;
@@ -15,6 +16,7 @@ mod store_file;
 
 pub use codec::{frame, message};
 pub use etcd::etcd_request;
+pub use etcd_files::etcd_files;
 pub use json::etcd_json;
 pub use kv::kv_command;
 pub use log::log_recovery;
@@ -25,7 +27,7 @@ pub use store_file::store_file;
 pub type Target = fn(&[u8]);
 
 /// Every target, by the name of its folder in `corpus/`.
-pub const TARGETS: [(&str, Target); 8] = [
+pub const TARGETS: [(&str, Target); 9] = [
     ("frame", frame),
     ("message", message),
     ("log_recovery", log_recovery),
@@ -34,4 +36,5 @@ pub const TARGETS: [(&str, Target); 8] = [
     ("kv_command", kv_command),
     ("etcd_request", etcd_request),
     ("etcd_json", etcd_json),
+    ("etcd_files", etcd_files),
 ];

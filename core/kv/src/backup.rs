@@ -8,7 +8,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use quorate_core::{StateMut, StateRef};
 
-const BACKUP: &[u8] = b"mbackup";
+pub(crate) const BACKUP: &[u8] = b"mbackup";
 
 /// A backup that a node has sent completely.
 #[derive(Clone, PartialEq, Eq, prost::Message)]

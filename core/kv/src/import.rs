@@ -75,6 +75,13 @@ impl Import {
         rows
     }
 
+    /// As [`store`](Self::store), but the cluster that restores the state continues at its revision.
+    pub fn store_without_jump(&self) -> BTreeMap<Bytes, Bytes> {
+        let mut rows = self.store();
+        state::bind_to_next_cluster(&mut rows);
+        rows
+    }
+
     /// The rows of a key. If the key has a lease, the state also needs the rows of that lease.
     ///
     /// # Errors

@@ -37,6 +37,7 @@
 //! | `quota` | the space quota and alarms |
 //! | [`auth`] | users, roles and permissions |
 //! | `idempotency` | cached responses for [retried requests](IdempotentCommand) |
+//! | `etcd`, `cutover` | etcd's snapshots and data directories; the end of a migration from them |
 //!
 //! # Rows
 //!
@@ -51,8 +52,11 @@ pub mod auth;
 mod backup;
 mod command;
 mod compat;
+mod cutover;
 mod document;
 mod error;
+#[doc(hidden)]
+pub mod etcd;
 mod idempotency;
 mod import;
 #[doc(hidden)]
@@ -72,6 +76,7 @@ mod txn;
 
 pub use self::backup::LastBackup;
 pub use self::command::{Condition, KvCommand, KvOutcome, KvResponse, Malformed, PutCommand};
+pub use self::cutover::{Cutover, public_cluster_id};
 pub use self::document::{DEPTH_MAX, Document, NotJson};
 pub use self::error::{KvError, KvResult};
 pub use self::idempotency::{CachedResponse, IdempotentCommand, IdempotentResponse};

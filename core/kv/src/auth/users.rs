@@ -95,7 +95,7 @@ impl AuthStatus {
         state.get(AUTH_STATUS).map_or_else(Self::default, |stored| Self::decode(stored).unwrap_or(closed))
     }
 
-    pub(super) fn write(self, state: &mut dyn StateMut) {
+    pub(crate) fn write(self, state: &mut dyn StateMut) {
         state.put(Bytes::from_static(AUTH_STATUS), self.encode_to_vec().into());
     }
 }
@@ -116,7 +116,7 @@ impl User {
         self.roles.iter().any(|own| own == role)
     }
 
-    pub(super) fn write(&self, state: &mut dyn StateMut, name: &str) {
+    pub(crate) fn write(&self, state: &mut dyn StateMut, name: &str) {
         state.put(row(USER, name.as_bytes()).into(), self.encode_to_vec().into());
     }
 
@@ -142,7 +142,7 @@ impl Role {
         all(state, ROLE)
     }
 
-    pub(super) fn write(&self, state: &mut dyn StateMut, name: &str) {
+    pub(crate) fn write(&self, state: &mut dyn StateMut, name: &str) {
         state.put(row(ROLE, name.as_bytes()).into(), self.encode_to_vec().into());
     }
 

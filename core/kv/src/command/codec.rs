@@ -46,6 +46,7 @@ impl KvCommand {
             Self::RecordBackup(backup) => proto::Kind::RecordBackup(backup),
             Self::AddUsage { bytes } => proto::Kind::AddUsage(bytes),
             Self::SetVolumeSize { bytes } => proto::Kind::SetVolumeSize(bytes),
+            Self::CompleteCutover => proto::Kind::CompleteCutover(()),
         };
         proto::Command { kind: Some(kind) }.encode_to_vec().into()
     }
@@ -97,6 +98,7 @@ impl KvCommand {
             proto::Kind::RecordBackup(backup) => Self::RecordBackup(backup),
             proto::Kind::AddUsage(bytes) => Self::AddUsage { bytes },
             proto::Kind::SetVolumeSize(bytes) => Self::SetVolumeSize { bytes },
+            proto::Kind::CompleteCutover(()) => Self::CompleteCutover,
         };
         if command.version() > version { Err(UNKNOWN_PARTS) } else { Ok(command) }
     }

@@ -76,6 +76,8 @@ pub enum KvCommand {
         /// The size of the volume.
         bytes: u64,
     },
+    /// Completes a pending [`Cutover`](crate::Cutover).
+    CompleteCutover,
 }
 
 /// A put: etcd's request, and the options that the REST API adds to it.
@@ -153,6 +155,7 @@ impl KvCommand {
             Self::Delete { .. } => 0,
             Self::SetLimits(settings) if settings.work_max != Settings::WORK_MAX => BOUNDED,
             Self::AddUsage { .. } | Self::SetVolumeSize { .. } => BOUNDED,
+            Self::CompleteCutover => crate::MIGRATION,
             Self::SetLimits(_) | Self::SetMembers(_) | Self::RecordBackup(_) => QUOTAS,
             _ => HISTORY,
         }

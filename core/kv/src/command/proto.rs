@@ -11,7 +11,7 @@ use crate::api::{KeyValue, PutRequest, TxnRequest, TxnResponse};
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Command {
-    #[prost(oneof = "Kind", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19")]
+    #[prost(oneof = "Kind", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 40")]
     pub(crate) kind: Option<Kind>,
 }
 
@@ -48,6 +48,8 @@ pub(crate) enum Kind {
     Put(Put),
     #[prost(message, tag = "19")]
     Delete(Delete),
+    #[prost(message, tag = "40")]
+    CompleteCutover(()),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

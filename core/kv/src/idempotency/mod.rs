@@ -13,7 +13,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use quorate_core::{StateMut, StateRef};
 
-pub(crate) use self::records::BOUNDS;
+pub(crate) use self::records::{BOUNDS, ROWS};
 use self::records::{Bounds, Records};
 use crate::api::TxnResponse;
 use crate::{KvError, KvOutcome, KvResponse, Malformed};

@@ -23,6 +23,8 @@ const RECORD: u8 = b'i';
 const ORDER: u8 = b'j';
 const USER_USAGE: u8 = b'o';
 const TOTALS: &[u8] = b"mreceipts";
+/// The prefixes of all these rows.
+pub(crate) const ROWS: [&[u8]; 4] = [&[RECORD], &[ORDER], &[USER_USAGE], TOTALS];
 const HAS_USER: u64 = 1 << 63;
 
 /// The most records that one write evicts. Together they weigh more than the largest record that it can add.

@@ -76,8 +76,24 @@ fn end(state: &mut dyn StateMut, id: i64, step: Work) -> usize {
 pub(crate) fn next_deadline(state: &(impl StateRef + ?Sized)) -> Option<Duration> {
     match time_in(state, NEXT) {
         Some(next) => (next != NEVER).then_some(next),
-        None => deadlines(state, 1).first().map(|(time, _)| *time),
+        None => first_deadline(state),
     }
+}
+
+/// As [`next_deadline`], even while expiry is [suspended](suspend). It may pass over many deleted rows.
+pub(crate) fn first_deadline(state: &(impl StateRef + ?Sized)) -> Option<Duration> {
+    deadlines(state, 1).first().map(|(time, _)| *time)
+}
+
+/// Lets no lease expire, until [`resume`] or the next grant.
+pub(crate) fn suspend(state: &mut dyn StateMut) {
+    put_time(state, NEXT, NEVER);
+}
+
+/// Recomputes the lower bound of all deadlines.
+pub(crate) fn resume(state: &mut dyn StateMut) {
+    let next = first_deadline(state).unwrap_or(NEVER);
+    put_time(state, NEXT, next);
 }
 
 /// The first deadlines, each with its lease.
@@ -140,7 +156,6 @@ pub(crate) fn expire(state: &mut dyn StateMut, context: &Context, step: Work) {
         put_time(state, LAST_DEADLINE, last);
     }
     if next.is_some() {
-        let next = deadlines(state, 1).first().map_or(NEVER, |(time, _)| *time);
-        put_time(state, NEXT, next);
+        resume(state);
     }
 }

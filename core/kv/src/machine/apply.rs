@@ -9,7 +9,7 @@ use crate::mvcc::state::{self, HistoryState, RetentionDue};
 use crate::mvcc::write::{self, WriteTxn};
 use crate::mvcc::{history, retention, sweep};
 use crate::rows::RevisionCounter;
-use crate::{Condition, KvCommand, KvOutcome, KvResult, PutCommand, QUOTAS, stats, txn};
+use crate::{Condition, KvCommand, KvOutcome, KvResult, PutCommand, QUOTAS, cutover, stats, txn};
 
 /// `current` and `history` are what the state contains.
 pub(super) fn apply(
@@ -78,6 +78,7 @@ pub(super) fn apply(
         KvCommand::RecordBackup(backup) => backup.write(state),
         KvCommand::AddUsage { bytes } => stats::add_uncounted(state, current, history, bytes),
         KvCommand::SetVolumeSize { bytes } => retention::set_volume_size(state, current, history, bytes),
+        KvCommand::CompleteCutover => cutover::complete(state),
     }
     Ok(KvOutcome::Empty)
 }

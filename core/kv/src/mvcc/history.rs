@@ -70,7 +70,7 @@ impl HistoryEntry {
     }
 
     /// The row shares the value that was replaced.
-    fn encode(&self) -> Value {
+    pub(crate) fn encode(&self) -> Value {
         let (kind, before_len) = match &self.before {
             Previous::Nothing => (0, 0),
             Previous::Deleted(tombstone) => (1, tombstone.encoded_len()),

@@ -23,6 +23,8 @@ use crate::rows::{RevisionCounter, nanos};
 
 const RETENTION: &[u8] = b"mretention";
 const VOLUME: &[u8] = b"mvolume";
+/// The rows that configure the retention.
+pub(crate) const SETTINGS: [&[u8]; 2] = [RETENTION, VOLUME];
 const OUTGROWN: &[u8] = b"moutgrown";
 /// The default size limit is max(volume / 8, [`BYTES_MIN`]), but at most max(quota / 4, 1 GiB).
 const PART_OF_VOLUME: u64 = 8;

@@ -1,7 +1,7 @@
 //! The state of the history: its compacted revision, and the cluster that owns it.
 //!
 //! ```text
-//! 'm' "cluster"     the cluster's id, u64
+//! 'm' "cluster"     the cluster's id, u64; or, from machine version 6 on, 0 u64 | 1 u8: see `bind_to_next_cluster`
 //! 'm' "early"       the revision of a compaction at 0 or 1, which removes nothing, u8
 //! 'm' "compacted"   the compacted revision, u64 | the first revision that may still have rows, u64 |
 //!                   RetentionDue, 3 x u64 | the Quota, if there is one
@@ -20,6 +20,7 @@ use crate::{KvError, KvResult};
 const HISTORY_STATE: &[u8] = b"mcompacted";
 const EARLY: &[u8] = b"mearly";
 const CLUSTER: &[u8] = b"mcluster";
+const NEXT_CLUSTER: &[u8] = &[0, 0, 0, 0, 0, 0, 0, 0, 1];
 
 /// The revision bump when a store moves to another cluster: more than any cluster writes between a backup and its loss.
 pub const SKIPPED_BY_NEW_CLUSTER: u64 = 1_000_000_000;
@@ -70,8 +71,9 @@ impl HistoryState {
     ///
     /// Without a cluster id, a store that `is_restored` is foreign: its history may have started after the backup.
     pub(crate) fn claim(mut self, state: &mut dyn StateMut, id: u64, is_restored: bool) {
-        let before = cluster(state);
-        if before.map_or(is_restored, |before| before != id) {
+        let stored = state.get(CLUSTER);
+        let before = stored.clone().and_then(|mut stored| stored.try_get_u64_le().ok());
+        if before.map_or(is_restored, |before| before != id) && stored.as_deref() != Some(NEXT_CLUSTER) {
             let current = RevisionCounter::read(state).unwrap_or_default();
             let revision = current.revision + SKIPPED_BY_NEW_CLUSTER;
             RevisionCounter { revision, ..current }.write(state);
@@ -80,7 +82,7 @@ impl HistoryState {
             self.write(state);
         }
         if before != Some(id) {
-            state.put(Bytes::from_static(CLUSTER), Bytes::copy_from_slice(&id.to_le_bytes()));
+            bind(state, id);
         }
     }
 
@@ -120,6 +122,16 @@ pub(crate) fn compact_early(state: &mut dyn StateMut, revision: i64) -> bool {
 /// The cluster whose history the store keeps.
 pub fn cluster(state: &(impl StateRef + ?Sized)) -> Option<u64> {
     state.get(CLUSTER)?.try_get_u64_le().ok()
+}
+
+/// Makes the history belong to this cluster.
+pub(crate) fn bind(state: &mut dyn StateMut, cluster: u64) {
+    state.put(Bytes::from_static(CLUSTER), Bytes::copy_from_slice(&cluster.to_le_bytes()));
+}
+
+/// Lets the next cluster [claim](HistoryState::claim) the history without a bump of the revision.
+pub(crate) fn bind_to_next_cluster(state: &mut dyn StateMut) {
+    state.put(Bytes::from_static(CLUSTER), Bytes::from_static(NEXT_CLUSTER));
 }
 
 /// Whether the store keeps a history; see [`KvCommand::starts_history`](crate::KvCommand::starts_history).

@@ -3,6 +3,7 @@
 mod budget;
 mod compaction;
 mod deletes;
+mod etcd;
 mod golden;
 mod leases;
 mod lists;

@@ -1,0 +1,225 @@
+//! etcd's files in a data directory, from before a migration until after its cutover.
+//!
+//! ```text
+//!            member/snap/db   `migrating`       Quorate's files
+//! etcd       etcd's           none              none
+//! migrating  etcd's           the WAL's end     derived from member/. If etcd runs again, they are discarded
+//! sealed     a marker         none              the only current data. etcd's database is member/snap/db.migrated
+//! ```
+//!
+//! etcd cannot open the marker, so it fails to start. A node that was never migrated has a marker, too: programs such
+//! as k0s take the file as the sign that a member has joined.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use quorate_core::disk::{Disk, File, OpenMode, read_file, replace_file};
+
+use super::MemberData;
+use super::wal::{Wal, WalFile, WalPosition, sequence_of};
+use crate::etcd::bolt::BoltReader;
+use crate::etcd::error::{EtcdError, EtcdResult, corrupt};
+use crate::etcd::schema;
+
+const MIGRATING: &str = "migrating";
+const DATABASE: &str = "db";
+const MIGRATED_DATABASE: &str = "db.migrated";
+/// Every marker starts with this.
+const MARKER: &str = "This is not an etcd database. Quorate keeps its data in the directory above member/.\n";
+/// Follows it in a sealed directory.
+const MIGRATED: &str = "The data was migrated from etcd, and has changed since. etcd's files here are outdated.\n";
+/// bbolt takes a short file for a new database, or maps more than the file has.
+const MARKER_BYTES: usize = 16 << 10;
+
+/// etcd's files in a data directory. The caller must hold [their locks](Self::locked_files).
+#[derive(Clone, Debug)]
+pub struct EtcdDirectory<D> {
+    disk: D,
+    dir: PathBuf,
+    wal_dir: PathBuf,
+}
+
+/// What a starting node does with etcd's files.
+#[derive(Debug)]
+pub enum EtcdSetup {
+    /// There are none, or they are sealed.
+    Nothing,
+    /// They are beside the data of a node that was not migrated from them.
+    Unrelated,
+    /// They are sealed, and the node has lost its data. It must not bootstrap a cluster.
+    Wiped,
+    /// A migration starts or continues.
+    Migrate(Box<MemberData>),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Database {
+    Missing,
+    Marker,
+    MigratedMarker,
+    Etcd,
+}
+
+impl<D: Disk> EtcdDirectory<D> {
+    /// `wal_dir` is the value of etcd's `--wal-dir`.
+    pub fn new(disk: D, dir: &Path, wal_dir: Option<&Path>) -> Self {
+        let wal_dir = wal_dir.map_or_else(|| dir.join("member/wal"), Path::to_owned);
+        Self { disk, dir: dir.to_owned(), wal_dir }
+    }
+
+    /// The files that a running etcd has locked: its database, and its WAL files. `None` without etcd's database.
+    ///
+    /// # Errors
+    /// The directory cannot be read.
+    pub fn locked_files(&self) -> io::Result<Option<(PathBuf, Vec<PathBuf>)>> {
+        if self.database()? != Database::Etcd {
+            return Ok(None);
+        }
+        Ok(Some((self.snap(DATABASE), self.wal_names()?.iter().map(|name| self.wal_dir.join(name)).collect())))
+    }
+
+    /// Decides what to do, and records the start of a migration. `may_migrate` is the operator's consent, which a
+    /// directory from `etcdutl snapshot restore` does not need. `discard` removes the node's own data.
+    ///
+    /// # Errors
+    /// See [`EtcdError`]. etcd's files are unchanged.
+    pub fn prepare(
+        &self,
+        may_migrate: bool,
+        has_own_data: bool,
+        discard: &dyn Fn() -> io::Result<()>,
+    ) -> EtcdResult<EtcdSetup> {
+        let (database, started) =
+            (self.database()?, missing_is_none(read_file(&self.disk, &self.dir.join(MIGRATING)))?);
+        if database != Database::Etcd {
+            return self.prepare_without_database(database, started.is_some(), has_own_data);
+        }
+        let refuse = |why: &str| Err(EtcdError::Unsupported(why.to_owned()));
+        let data = self.read();
+        let may_migrate = may_migrate || data.as_ref().is_ok_and(|data| data.restored.is_some());
+        match (has_own_data && started.is_none(), may_migrate) {
+            (true, false) => return Ok(EtcdSetup::Unrelated),
+            (true, true) => {
+                return refuse(
+                    "it has both Quorate's data and etcd's (member/). To continue with Quorate's, move member/ away. \
+                     To continue with etcd's, move everything else away",
+                );
+            }
+            (false, false) if started.is_none() => {
+                return refuse(
+                    "it has etcd's data (member/). To convert it in place, stop etcd on all members, and start \
+                     Quorate with etcd's flags and --migrate-from-etcd",
+                );
+            }
+            (false, _) => {}
+        }
+        let data = data?;
+        let WalPosition { term, index } = data.position();
+        let position = format!("etcd's WAL: {:016x}, term {term}, index {index}\n", data.fingerprint());
+        if started.as_deref() != Some(position.as_bytes()) {
+            if !may_migrate {
+                return refuse("etcd has run on it since its migration. To convert it again, add --migrate-from-etcd");
+            }
+            // etcd has had a quorum since, so the earlier migration had no cutover, and its data has no write.
+            discard()?;
+        }
+        // Also if it is unchanged: an earlier process may not have synced it.
+        replace_file(&self.disk, &self.dir.join(MIGRATING), position.as_bytes())?;
+        Ok(EtcdSetup::Migrate(Box::new(data)))
+    }
+
+    fn prepare_without_database(&self, database: Database, was_started: bool, has_data: bool) -> EtcdResult<EtcdSetup> {
+        let is_sealed = database == Database::MigratedMarker || self.exists(&self.snap(MIGRATED_DATABASE))?;
+        if was_started || (is_sealed && database == Database::Missing) {
+            self.seal()?;
+        } else if !is_sealed && !has_data && !self.wal_names()?.is_empty() {
+            return Err(corrupt("it has etcd's WAL, but no member/snap/db; start etcd on it, or move member/ away"));
+        }
+        Ok(if (is_sealed || was_started) && !has_data { EtcdSetup::Wiped } else { EtcdSetup::Nothing })
+    }
+
+    /// Makes etcd unable to start, durably. It can be repeated after a crash.
+    ///
+    /// # Errors
+    /// A disk error. The directory then counts as not sealed.
+    pub fn seal(&self) -> io::Result<()> {
+        self.disk.create_dir_all(&self.snap_dir())?;
+        if self.database()? == Database::Etcd {
+            self.disk.rename(&self.snap(DATABASE), &self.snap(MIGRATED_DATABASE))?;
+        }
+        self.write_marker(MIGRATED)?;
+        missing_is_none(self.disk.remove(&self.dir.join(MIGRATING)))?;
+        self.disk.sync_dir(&self.dir)
+    }
+
+    /// Writes the marker of a node that was not migrated, unless the file exists.
+    ///
+    /// # Errors
+    /// A disk error.
+    pub fn mark(&self) -> io::Result<()> {
+        if self.database()? != Database::Missing {
+            return Ok(());
+        }
+        self.disk.create_dir_all(&self.snap_dir())?;
+        self.write_marker("")
+    }
+
+    fn write_marker(&self, suffix: &str) -> io::Result<()> {
+        let mut marker = [MARKER, suffix].concat().into_bytes();
+        marker.resize(MARKER_BYTES, b'\n');
+        replace_file(&self.disk, &self.snap(DATABASE), &marker)
+    }
+
+    fn read(&self) -> EtcdResult<MemberData> {
+        let open = |path: &Path| Ok::<Arc<dyn File>, io::Error>(Arc::new(self.disk.open(path, OpenMode::Read)?));
+        let file = open(&self.snap(DATABASE))?;
+        let db = BoltReader::open(file.clone(), file.len()?)?;
+        let [term, index] = [schema::TERM, schema::CONSISTENT_INDEX].map(|key| schema::number(&db, schema::META, key));
+        let files =
+            self.wal_names()?.into_iter().map(|name| Ok(WalFile { file: open(&self.wal_dir.join(&name))?, name }));
+        let wal = Wal::read(files.collect::<io::Result<_>>()?, WalPosition { term: term?, index: index? })?;
+        MemberData::new(db, wal, &|name| {
+            missing_is_none(read_file(&self.disk, &self.snap(name)))?
+                .ok_or_else(|| corrupt(format_args!("member/snap/{name} is missing")))
+        })
+    }
+
+    fn database(&self) -> io::Result<Database> {
+        let Some(file) = missing_is_none(self.disk.open(&self.snap(DATABASE), OpenMode::Read))? else {
+            return Ok(Database::Missing);
+        };
+        let mut start = [0; MARKER.len() + MIGRATED.len()];
+        file.read_at(0, &mut start)?;
+        Ok(match start.strip_prefix(MARKER.as_bytes()) {
+            Some(rest) if rest == MIGRATED.as_bytes() => Database::MigratedMarker,
+            Some(_) => Database::Marker,
+            None => Database::Etcd,
+        })
+    }
+
+    fn wal_names(&self) -> io::Result<Vec<String>> {
+        let names = missing_is_none(self.disk.list(&self.wal_dir))?.unwrap_or_default();
+        Ok(names.into_iter().filter(|name| sequence_of(name).is_some()).collect())
+    }
+
+    fn exists(&self, path: &Path) -> io::Result<bool> {
+        Ok(missing_is_none(self.disk.open(path, OpenMode::Read))?.is_some())
+    }
+
+    fn snap_dir(&self) -> PathBuf {
+        self.dir.join("member/snap")
+    }
+
+    fn snap(&self, name: &str) -> PathBuf {
+        self.snap_dir().join(name)
+    }
+}
+
+/// A node reports a data directory that is not a directory when it starts.
+fn missing_is_none<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(None),
+        result => result.map(Some),
+    }
+}

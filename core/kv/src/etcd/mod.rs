@@ -1,0 +1,28 @@
+//! etcd's files: reads its snapshots and data directories, and writes its snapshots. For the server, not public API.
+//!
+//! ```text
+//! snapshot, member/snap/db ─► bolt ─► convert ─┐
+//! member/wal ─► member::wal ─► member::replay ─┴─► staging ─► a backup, which a node restores
+//!
+//! a view of the state ─► export ─► bolt ─► snapshot
+//! ```
+//!
+//! etcd orders its records by revision, and this store orders them by key. So each direction sorts, on disk if
+//! necessary. Only keys and positions are sorted; a value is read once, when it is written out.
+
+mod bolt;
+mod convert;
+mod error;
+mod export;
+mod extras;
+mod member;
+mod schema;
+mod snapshot;
+mod staging;
+
+pub use self::convert::{Revisions, Summary};
+pub use self::error::{EtcdError, EtcdResult};
+pub use self::export::SnapshotWriter;
+pub use self::member::{EtcdDirectory, EtcdMember, EtcdSetup, MemberData, WalPosition};
+pub use self::snapshot::{EtcdSnapshot, SnapshotHash, is_etcd_snapshot};
+pub use self::staging::{BackupParts, Scratch, StagedState, StateBuilder};

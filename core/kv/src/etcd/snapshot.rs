@@ -1,0 +1,95 @@
+//! An etcd snapshot: a bbolt file, followed by its SHA-256. A copy of `member/snap/db` has no hash.
+
+use std::sync::Arc;
+
+use quorate_core::disk::File;
+use sha2::{Digest, Sha256};
+
+use super::bolt::{self, BoltReader};
+use super::convert::{Conversion, Revisions, Summary};
+use super::error::{EtcdResult, corrupt};
+use super::staging::{Scratch, StagedState};
+
+const HASH_BYTES: usize = 32;
+/// The length of a database is a multiple of this, which tells whether a hash follows.
+const BLOCK_BYTES: u64 = 512;
+const READ_BYTES: usize = 1 << 20;
+
+/// Whether a file that starts with these bytes, at least 20, is an etcd snapshot or database.
+pub fn is_etcd_snapshot(start: &[u8]) -> bool {
+    bolt::has_magic(start)
+}
+
+/// Checks the hash at the end of a snapshot, as its bytes pass.
+#[derive(Default)]
+pub struct SnapshotHash {
+    hash: Sha256,
+    /// The last bytes, which may be the hash.
+    tail: Vec<u8>,
+    len: u64,
+}
+
+impl SnapshotHash {
+    /// Adds the next bytes.
+    pub fn push(&mut self, bytes: &[u8]) {
+        self.len += bytes.len() as u64;
+        let (passed, last) = bytes.split_at(bytes.len().saturating_sub(HASH_BYTES));
+        let leaving = (self.tail.len() + last.len()).saturating_sub(HASH_BYTES);
+        self.hash.update(self.tail.drain(..leaving));
+        self.hash.update(passed);
+        self.tail.extend_from_slice(last);
+    }
+
+    /// Returns whether the file has a hash.
+    ///
+    /// # Errors
+    /// The file is incomplete, or does not match its hash.
+    pub fn finish(&self) -> EtcdResult<bool> {
+        match (self.len % BLOCK_BYTES) as usize {
+            0 => Ok(false),
+            HASH_BYTES if *self.hash.clone().finalize() == *self.tail => Ok(true),
+            HASH_BYTES => Err(corrupt("the file is corrupt or incomplete: it does not match the SHA-256 at its end")),
+            _ => Err(corrupt(format_args!("the file is incomplete: no etcd snapshot has {} bytes", self.len))),
+        }
+    }
+}
+
+/// A snapshot whose hash was checked.
+#[derive(Debug)]
+pub struct EtcdSnapshot {
+    db: BoltReader,
+    has_hash: bool,
+}
+
+impl EtcdSnapshot {
+    /// Reads the whole file once.
+    ///
+    /// # Errors
+    /// The file cannot be read, or is not a complete snapshot.
+    pub fn open(file: Arc<dyn File>) -> EtcdResult<Self> {
+        let (len, mut hash, mut buffer) = (file.len()?, SnapshotHash::default(), vec![0; READ_BYTES]);
+        while let read @ 1.. = file.read_at(hash.len, &mut buffer)? {
+            hash.push(&buffer[..read]);
+        }
+        let has_hash = hash.finish()?;
+        Ok(Self { db: BoltReader::open(file, len)?, has_hash })
+    }
+
+    /// Without a hash, the file is a copy of a member's database. It may lack writes that were only in the WAL.
+    pub fn has_hash(&self) -> bool {
+        self.has_hash
+    }
+
+    /// Converts the snapshot. The users' token secrets are derived from `secret`, which must be random.
+    ///
+    /// # Errors
+    /// See [`EtcdError`](super::EtcdError).
+    pub fn convert(
+        &self,
+        revisions: Revisions,
+        secret: [u8; 32],
+        scratch: &Scratch,
+    ) -> EtcdResult<(StagedState, Summary)> {
+        Conversion::run(&self.db, revisions, secret, scratch)
+    }
+}

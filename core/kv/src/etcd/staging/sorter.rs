@@ -1,0 +1,105 @@
+//! External merge sort of pairs, by key. Pairs with equal keys keep their order.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::scratch::{Scratch, Spool, SpoolReader};
+use crate::etcd::error::EtcdResult;
+
+/// Collects pairs, and writes them to a spool in sorted runs.
+pub(crate) struct ExternalSorter {
+    spool: Spool,
+    runs: Vec<SpoolReader>,
+    /// The keys and values of the open run.
+    data: Vec<u8>,
+    pairs: Vec<PairAt>,
+    run_bytes: usize,
+}
+
+/// The position of a pair in the open run.
+struct PairAt {
+    key: Range<usize>,
+    end: usize,
+}
+
+impl ExternalSorter {
+    pub(crate) fn new(scratch: &Scratch) -> Self {
+        let (runs, data, pairs) = Default::default();
+        Self { spool: Spool::new(scratch), runs, data, pairs, run_bytes: scratch.memory_bytes }
+    }
+
+    /// Adds a pair. The key and the value are each the concatenation of their parts.
+    pub(crate) fn push(&mut self, key: &[&[u8]], value: &[&[u8]]) -> EtcdResult<()> {
+        let start = self.data.len();
+        key.iter().for_each(|part| self.data.extend_from_slice(part));
+        let key = start..self.data.len();
+        value.iter().for_each(|part| self.data.extend_from_slice(part));
+        self.pairs.push(PairAt { key, end: self.data.len() });
+        if self.data.len() + size_of_val(&self.pairs[..]) >= self.run_bytes { self.write_run() } else { Ok(()) }
+    }
+
+    pub(crate) fn finish(mut self) -> EtcdResult<SortedRuns> {
+        self.write_run()?;
+        Ok(SortedRuns { spool: Arc::new(self.spool), runs: self.runs })
+    }
+
+    fn write_run(&mut self) -> EtcdResult<()> {
+        let (data, start) = (&self.data, self.spool.len());
+        self.pairs.sort_by(|one, other| data[one.key.clone()].cmp(&data[other.key.clone()]));
+        for PairAt { key, end } in self.pairs.drain(..) {
+            self.spool.push(&data[key.clone()], &data[key.end..end])?;
+        }
+        self.runs.push(SpoolReader::new(start, self.spool.len()));
+        self.data.clear();
+        Ok(())
+    }
+}
+
+/// All pairs of a sorter.
+pub(crate) struct SortedRuns {
+    spool: Arc<Spool>,
+    runs: Vec<SpoolReader>,
+}
+
+impl SortedRuns {
+    /// Starts a pass over the pairs.
+    pub(crate) fn merge(&self) -> EtcdResult<MergedRuns> {
+        let mut merged = MergedRuns { spool: self.spool.clone(), runs: self.runs.clone(), next: BinaryHeap::new() };
+        (0..merged.runs.len()).try_for_each(|run| merged.read_key(run))?;
+        Ok(merged)
+    }
+}
+
+/// The pairs in key order.
+pub(crate) struct MergedRuns {
+    spool: Arc<Spool>,
+    runs: Vec<SpoolReader>,
+    /// The next key of each run. The value, which may be large, stays in the spool.
+    next: BinaryHeap<Reverse<NextKey>>,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct NextKey {
+    key: Bytes,
+    run: usize,
+    value_len: usize,
+}
+
+impl MergedRuns {
+    pub(crate) fn next_pair(&mut self) -> EtcdResult<Option<(Bytes, Bytes)>> {
+        let Some(Reverse(NextKey { key, run, value_len })) = self.next.pop() else { return Ok(None) };
+        let value = self.runs[run].take(&self.spool, value_len)?;
+        self.read_key(run)?;
+        Ok(Some((key, value)))
+    }
+
+    fn read_key(&mut self, run: usize) -> EtcdResult<()> {
+        let next = self.runs[run].next_key(&self.spool)?;
+        self.next.extend(next.map(|(key, value_len)| Reverse(NextKey { key, run, value_len })));
+        Ok(())
+    }
+}
