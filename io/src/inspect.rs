@@ -9,12 +9,12 @@ use quorate_core::bootstrap::{self, BootstrapRecord, Claim, PROMISE_FILE_NAME, P
 use quorate_core::disk::{Disk, File, OpenMode, read_file};
 use quorate_core::identity::{self, IdentityError};
 use quorate_core::log::LogCorruption;
-use quorate_core::log::format::{BatchKind, LogIdentity, parse_segment_name, segment_name};
+use quorate_core::log::format::{BatchKind, LogIdentity, parse_segment_name, parse_spare_name, segment_name};
 use quorate_core::log::record::{Base, Record};
 use quorate_core::log::recovery::{CorruptionKind, Found, FoundBatch, Recovered, SegmentFacts, Tail, recover};
 use quorate_core::{LogId, Membership};
 
-use crate::node::{RESTORE_MARKER, RealDisk};
+use crate::node::{RESTORE_MARKER, RESTORED_BACKUP, RealDisk};
 use crate::raft::log_store::scan_dir;
 use crate::store::{StoreError, open};
 
@@ -42,7 +42,15 @@ pub fn inspect(dir: &Path, records: bool) -> io::Result<Inspection> {
 /// # Errors
 /// The directory cannot be read.
 pub fn has_data(dir: &Path) -> io::Result<bool> {
-    match RealDisk.list(dir) {
+    has_data_on(&RealDisk, dir)
+}
+
+/// [`has_data`] on any disk.
+///
+/// # Errors
+/// As for [`has_data`].
+pub fn has_data_on<D: Disk>(disk: &D, dir: &Path) -> io::Result<bool> {
+    match disk.list(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         names => Ok(names?.iter().any(|name| is_data(name))),
     }
@@ -50,7 +58,26 @@ pub fn has_data(dir: &Path) -> io::Result<bool> {
 
 fn is_data(name: &str) -> bool {
     let files = [identity::FILE_NAME, bootstrap::FILE_NAME, bootstrap::FORMER_FILE_NAME, RESTORE_MARKER];
-    files.contains(&name) || parse_segment_name(name).is_some()
+    files.contains(&name) || name == bootstrap::RESTORED_FILE_NAME || parse_segment_name(name).is_some()
+}
+
+/// Durably removes a node's data from a directory, and leaves the files of other programs. It can be repeated after a
+/// crash. No node may be running there.
+///
+/// # Errors
+/// A disk error.
+pub fn discard_data_on<D: Disk>(disk: &D, dir: &Path) -> io::Result<()> {
+    let others = [PROMISE_FILE_NAME, admission::FILE_NAME, RESTORED_BACKUP];
+    for name in disk.list(dir)? {
+        let path = dir.join(&name);
+        if name == "store" {
+            disk.list(&path)?.iter().try_for_each(|name| disk.remove(&path.join(name)))?;
+            disk.sync_dir(&path)?;
+        } else if is_data(&name) || others.contains(&&*name) || parse_spare_name(&name).is_some() {
+            disk.remove(&path)?;
+        }
+    }
+    disk.sync_dir(dir)
 }
 
 /// [`inspect`] on any disk.

@@ -153,9 +153,12 @@ pub use view::View;
 #[doc(hidden)]
 #[allow(missing_docs, reason = "each item is documented at its definition")]
 pub mod inside {
-    pub use crate::inspect::{has_data, inspect_on};
+    pub use crate::inspect::{discard_data_on, has_data, has_data_on, inspect_on};
     pub use crate::jobs::{Jobs, JobsStopped, lock};
-    pub use crate::node::{FanoutError, SlowForwarded, Stopwatch, WriteTimes, read_bootstrap, restore_on};
+    pub use crate::node::{
+        BackupPieces, FanoutError, InitialData, SlowForwarded, Stopwatch, WriteTimes, read_bootstrap, restore_copy_on,
+        restore_on,
+    };
     pub use crate::platform::{Moment, Platform, RowMeter};
     pub use crate::timings::Histogram;
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{Announcement, Ballot, BootstrapError, BootstrapRecord, InitialCluster, Promise};
+use super::{Announcement, Ballot, BootstrapError, BootstrapRecord, DataCopy, InitialCluster, Promise};
 use crate::types::{ClusterId, NodeId};
 
 /// The next step of an uninitialized node.
@@ -59,6 +59,8 @@ pub struct Bootstrap {
     bootstrapped: Option<BootstrapRecord>,
     /// A listed peer, and its cluster, which was bootstrapped without this node.
     join_peer: Option<(String, ClusterId)>,
+    /// The copies of the initial data by name, including this node's. Empty if this node has none.
+    copies: BTreeMap<String, DataCopy>,
 }
 
 impl Bootstrap {
@@ -74,14 +76,32 @@ impl Bootstrap {
         saved: Option<Promise>,
         grace: Duration,
     ) -> Result<Self, BootstrapError> {
+        Self::with_copy(list, own, saved, grace, None)
+    }
+
+    /// As [`Bootstrap::new`], for a node that may have a copy of the cluster's initial data.
+    ///
+    /// # Errors
+    /// As [`Bootstrap::new`].
+    pub fn with_copy(
+        list: InitialCluster,
+        own: Announcement,
+        saved: Option<Promise>,
+        grace: Duration,
+        copy: Option<DataCopy>,
+    ) -> Result<Self, BootstrapError> {
         if !list.members.contains_key(&own.name) {
             return Err(BootstrapError::NotListed(own.name));
         }
-        let hash = list.hash();
+        let hash = copy.map_or(list.hash(), |copy| super::hash(&[list.hash(), copy.id].map(u64::to_le_bytes).concat()));
         let fresh = Promise::new(own.node_id, hash);
         let is_same_cluster = |saved: &Promise| {
-            [hash, list.former_hash()].contains(&saved.list)
-                || saved.record.as_ref().is_some_and(|record| record.differs_only_in_own_address(&list))
+            let is_moved = |record: &BootstrapRecord| {
+                record.differs_only_in_own_address(&list) && record.source().is_some() == copy.is_some()
+            };
+            saved.list == hash
+                || (saved.list == list.former_hash() && copy.is_none())
+                || saved.record.as_ref().is_some_and(is_moved)
         };
         let saved = match saved {
             Some(saved) if is_same_cluster(&saved) => Promise { list: hash, ..saved },
@@ -94,6 +114,7 @@ impl Bootstrap {
         };
         let own = Announcement { list: hash, entries: list.entries(), cluster: 0, ..own };
         let mut bootstrap = Self {
+            copies: copy.map(|copy| (own.name.clone(), copy)).into_iter().collect(),
             list,
             own,
             saved: Promise::default(),
@@ -134,6 +155,18 @@ impl Bootstrap {
         self.present.remove(listed);
     }
 
+    /// Records the copy that came with the announcement from the address of `listed`. Call it before
+    /// [`Bootstrap::handle_announcement`].
+    pub fn handle_copy(&mut self, listed: &str, copy: DataCopy) {
+        if self.has_copy() {
+            self.copies.insert(listed.to_owned(), copy);
+        }
+    }
+
+    fn has_copy(&self) -> bool {
+        !self.copies.is_empty()
+    }
+
     /// Handles the announcement from the address of `listed`. Another peer may overrule an error: handle all
     /// announcements first, and report an error only if [`Bootstrap::decide`] still returns [`Decision::Ask`].
     ///
@@ -148,6 +181,9 @@ impl Bootstrap {
             return Ok(());
         }
         if announcement.list != self.own.list {
+            if (&announcement.token, &announcement.entries) == (&self.own.token, &self.own.entries) {
+                return Err(BootstrapError::OtherData(listed.to_owned()));
+            }
             let difference = self.difference(&announcement);
             return Err(BootstrapError::OtherList { peer: listed.to_owned(), difference });
         }
@@ -190,6 +226,9 @@ impl Bootstrap {
             return Ok(());
         }
         let (peer, cluster) = (listed.to_owned(), ClusterId(announcement.cluster));
+        if self.has_copy() {
+            return Err(BootstrapError::DataNotNeeded { peer, cluster });
+        }
         let same_token = announcement.record.as_ref().is_none_or(|r| r.token == self.list.token);
         // Do not join a cluster just because an unexpected node responds at a listed address.
         if announcement.name != listed || !same_token {
@@ -234,8 +273,8 @@ impl Bootstrap {
                 node.is_some_and(|node| node.node_id == member.node_id && node.accepted == Some(*ballot))
             });
             // An in-memory node can forget its acceptance, so all listed nodes must accept.
-            let in_memory = initial_members.iter().any(|member| member.in_memory);
-            votes.count() >= if in_memory { listed } else { acceptances_needed(listed, initial_members.len()) }
+            let needs_all = self.has_copy() || initial_members.iter().any(|member| member.in_memory);
+            votes.count() >= if needs_all { listed } else { acceptances_needed(listed, initial_members.len()) }
         };
         let mut chosen = accepted.filter(enough).map(|(_, record)| record);
         chosen.find(|record| record.contains(self.own.node_id))
@@ -285,7 +324,8 @@ impl Bootstrap {
     /// How many listed nodes must promise.
     fn quorum(&self) -> usize {
         let listed = self.list.members.len();
-        if self.reachable().any(|announcement| announcement.in_memory) { listed } else { promises_needed(listed) }
+        let needs_all = self.has_copy() || self.reachable().any(|announcement| announcement.in_memory);
+        if needs_all { listed } else { promises_needed(listed) }
     }
 
     /// Whether this node should start a ballot.
@@ -311,7 +351,12 @@ impl Bootstrap {
         let is_all = promised.len() == listed || promised.len() == here && self.now >= self.grace_end;
         // A reachable peer that has not promised may be unable to reach this node and learn of the ballot.
         let is_late = self.now >= self.grace_end.saturating_add(self.grace);
-        (is_all || is_late).then(|| BootstrapRecord::new(&self.list, promised.into_iter()))
+        // Of equal copies, the first by name.
+        let position = |node: &&&Announcement| self.copies.get(&node.name).map(|copy| (copy.term, copy.index));
+        let source =
+            promised.iter().rev().max_by_key(position).filter(|_| self.has_copy()).map_or(0, |node| node.node_id);
+        (is_all || is_late)
+            .then(|| BootstrapRecord { source, ..BootstrapRecord::new(&self.list, promised.into_iter()) })
     }
 }
 

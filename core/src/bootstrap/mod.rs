@@ -55,9 +55,11 @@
 //! by name becomes the greatest, and all promise it. An adopted record is bootstrapped when enough of its initial
 //! members are up. A new record contains only nodes that have just promised.
 //!
-//! An in-memory node forgets its promises on restart. If one is present, all listed nodes must promise and accept.
+//! An in-memory node forgets its promises on restart. If one is present, all listed nodes must promise and accept. So
+//! must they if the cluster starts with existing data: see [`DataCopy`].
 
 mod claim;
+mod copy;
 mod decide;
 mod force;
 mod record;
@@ -70,6 +72,7 @@ use crate::process::Promises;
 use crate::types::{ClusterId, LogId};
 
 pub use claim::{Claim, Doubt};
+pub use copy::{CopyAnnouncement, DataCopy, RESTORED_FILE_NAME, RestoredCopy};
 pub use decide::{Bootstrap, Decision};
 pub use force::{Forcing, forcing};
 pub use record::{Ballot, BootstrapRecord, PROMISE_FILE_NAME, Promise, RecordFileError};
@@ -254,6 +257,25 @@ pub enum BootstrapError {
         peer: String,
         /// How the peer's list or token differs from this node's.
         difference: String,
+    },
+    /// A peer has other initial data than this node, or only one of them has any.
+    #[error(
+        "peer {0:?} starts with other data than this node: only one of them was restored or migrated, or they have \
+         different snapshots, or the data of different clusters. Restore the same snapshot on every member, or \
+         migrate all members of one cluster"
+    )]
+    OtherData(String),
+    /// This node has initial data, but a listed peer already belongs to a cluster.
+    #[error(
+        "peer {peer:?} already belongs to cluster {cluster}, and this node has restored or migrated data for a new \
+         one. It takes no part in that cluster. To join it, move this data directory away and start with an empty \
+         one; to replace it, stop all members and restore each of them"
+    )]
+    DataNotNeeded {
+        /// The name of the peer.
+        peer: String,
+        /// The peer's cluster.
+        cluster: ClusterId,
     },
     /// The address of another listed name is this node's own.
     #[error(

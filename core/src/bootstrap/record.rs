@@ -64,6 +64,9 @@ pub struct BootstrapRecord {
     /// Set while the node cannot rule out that it replaces a lost member of another cluster.
     #[prost(message, optional, tag = "7")]
     pub doubt: Option<Doubt>,
+    /// The member that has the cluster's [initial data](super::DataCopy); 0 if the cluster starts empty.
+    #[prost(uint64, tag = "8")]
+    pub(super) source: u64,
 }
 
 /// The durable Paxos state of a node during bootstrap: see [the module](super).
@@ -141,6 +144,11 @@ impl BootstrapRecord {
             (member.machine_version, member.feature_level) = (machine_version, feature_level);
         }
         self
+    }
+
+    /// The member that installs the cluster's [initial data](super::DataCopy); `None` if the cluster starts empty.
+    pub fn source(&self) -> Option<NodeId> {
+        (self.source != 0).then_some(NodeId(self.source))
     }
 
     /// The token that the cluster was bootstrapped with.

@@ -3,8 +3,7 @@
 //! A backup is a snapshot as one byte sequence ([`quorate_core::snapshot::PartReader`]). It contains every write that
 //! was acknowledged before the backup began. Without a quorum, one node's local state can still be backed up.
 //!
-//! A restore bootstraps a single-node cluster that others can join. It has a new node id and cluster id. The state gets
-//! a log id in term 0, so that every entry of the new cluster is newer.
+//! A restore bootstraps a single-node cluster that others can join. It has a new node id and cluster id.
 //!
 //! ```text
 //! marker ──► bootstrap record ──► store with the state ──► log and identity ──► no marker
@@ -12,30 +11,36 @@
 //!
 //! A directory with the marker belongs to no node: startup rejects it, and the next restore starts over. Opening the
 //! empty log resets it to the store, as after any snapshot installation.
+//!
+//! A backup can also be restored on every initial member. The directory then gets only the backup and a record of the
+//! list, and the nodes bootstrap with it as their [initial data](super::initial_data).
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
-use quorate_core::bootstrap::{BootstrapRecord, FILE_NAME};
-use quorate_core::disk::{Disk, File, OpenMode};
-use quorate_core::snapshot::{Manifest, Part, PartReader, SnapshotError};
+use quorate_core::bootstrap::{BootstrapError, BootstrapRecord, FILE_NAME, RESTORED_FILE_NAME, RestoredCopy};
+use quorate_core::disk::{Disk, File, OpenMode, replace_file};
+use quorate_core::snapshot::{BackupVerifier, Manifest, SnapshotError};
 use quorate_core::wire::Reason;
-use quorate_core::{ClusterId, FEATURE_LEVEL, Layout, LogId, NodeId, StoredMembership};
+use quorate_core::{ClusterId, Layout, LogId, NodeId};
 
 use crate::error::{Consistency, ReadError};
 use crate::jobs::Jobs;
 use crate::node::context::run_io;
+use crate::node::import::{ImportError, import_backup};
+use crate::node::initial_data::RESTORED_BACKUP;
 use crate::node::start::directory::{RESTORE_MARKER, fresh_identity, lock_dir, open_reserve, store_directory};
 use crate::node::{Node, NodeConfig, StartError, Storage, exit_code};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Watch, WatchOf};
 use crate::raft::log_store::{self, LogDir};
 use crate::reserve::replace_file_reserved;
 use crate::snapshot::{ChunkReader, ReceivedSnapshot, SnapshotParts, SnapshotReceiver};
-use crate::store::{StoreDirectory, StoreError};
+use crate::store::StoreError;
 
 /// How long a backup waits for its state to become durable.
 const DURABLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -157,13 +162,75 @@ pub async fn restore_on<P: Platform>(
     backup: impl Stream<Item = io::Result<Bytes>>,
 ) -> Result<Restored, RestoreError> {
     let config = &config.clone().with_defaults()?;
+    in_empty_dir(platform, config, async |dir, jobs| restore_into(platform, config, layout, dir, jobs, backup).await)
+        .await
+}
+
+/// Restores a backup on one of the nodes of `config`'s initial cluster. Once all of them have a backup with this `id`
+/// and run, they bootstrap one cluster with it.
+///
+/// # Errors
+/// See [`RestoreError`].
+pub async fn restore_copy_on<P: Platform>(
+    platform: &P,
+    config: &NodeConfig,
+    id: u64,
+    backup: impl Stream<Item = io::Result<Bytes>>,
+) -> Result<(), RestoreError> {
+    let config = &config.clone().with_defaults()?;
+    if !config.initial_cluster.members.contains_key(&config.name) {
+        return Err(StartError::from(BootstrapError::NotListed(config.name.clone())).into());
+    }
+    let record = RestoredCopy::new(id, &config.initial_cluster).to_file();
+    in_empty_dir(platform, config, async |dir, jobs| {
+        write_backup(dir, jobs, backup).await?;
+        Ok(run_io(jobs, &dir.join(RESTORED_FILE_NAME), move |disk, path| replace_file(disk, path, &record)).await?)
+    })
+    .await
+}
+
+/// Verifies a backup, and writes it to the data directory.
+async fn write_backup<D: Disk>(
+    dir: &Path,
+    jobs: &Jobs<D>,
+    backup: impl Stream<Item = io::Result<Bytes>>,
+) -> Result<(), RestoreError> {
+    let (path, corrupt) = (&dir.join(RESTORED_BACKUP), |error| RestoreError::Backup { dir: dir.to_owned(), error });
+    let file = Arc::new(run_io(jobs, path, |disk, path| disk.open(path, OpenMode::CreateNew)).await?);
+    let (mut backup, mut verifier, mut len) = (pin!(backup), BackupVerifier::default(), 0);
+    while let Some(bytes) = backup.next().await {
+        let bytes = bytes.map_err(|error| RestoreError::Read { dir: dir.to_owned(), error })?;
+        verifier.push(&bytes).map_err(corrupt)?;
+        let (file, offset) = (file.clone(), len);
+        len += bytes.len() as u64;
+        run_io(jobs, path, move |_, _| file.write_at(offset, &bytes)).await?;
+    }
+    verifier.finish().map_err(corrupt)?;
+    Ok(run_io(jobs, path, move |_, _| file.sync()).await?)
+}
+
+/// Runs `fill` in the locked data directory, under the marker.
+async fn in_empty_dir<P: Platform, T>(
+    platform: &P,
+    config: &NodeConfig,
+    fill: impl AsyncFnOnce(&Path, &Jobs<P::Disk>) -> Result<T, RestoreError>,
+) -> Result<T, RestoreError> {
     let Storage::Dir(dir) = &config.storage else {
         return Err(StartError::Config("a backup is restored into a data directory, not into memory".to_owned()).into());
     };
     config.check_reserve()?;
     let jobs = Jobs::start(platform.disk(), "store");
     let guard = DirLockGuard::<P> { lock: Some(lock_dir::<P>(&jobs, dir).await?), jobs: jobs.clone() };
-    let restored = restore_into(platform, config, layout, dir, &jobs, backup).await;
+    let restored = async {
+        if !run_io(&jobs, dir, prepare_dir).await? {
+            return Err(RestoreError::NotEmpty(dir.to_owned()));
+        }
+        let restored = fill(dir, &jobs).await?;
+        run_io(&jobs, dir, |disk, dir| disk.remove(&dir.join(RESTORE_MARKER)).and_then(|()| disk.sync_dir(dir)))
+            .await?;
+        Ok(restored)
+    };
+    let restored = restored.await;
     jobs.finish().await;
     drop(guard);
     restored
@@ -190,9 +257,6 @@ async fn restore_into<P: Platform>(
     jobs: &Jobs<P::Disk>,
     backup: impl Stream<Item = io::Result<Bytes>>,
 ) -> Result<Restored, RestoreError> {
-    if !run_io(jobs, dir, prepare_dir).await? {
-        return Err(RestoreError::NotEmpty(dir.to_owned()));
-    }
     let reserve = open_reserve::<P>(jobs, dir, config).await?;
     let fresh = fresh_identity::<P>();
     let record =
@@ -204,14 +268,20 @@ async fn restore_into<P: Platform>(
         disk.create_dir_all(&store)
     });
     persisted.await?;
-    let pairs = import_backup::<P>(&store_dir, layout, dir, &record, backup).await?;
+    let stage = |manifest| SnapshotReceiver::<P>::into_file(store_dir.clone(), 1, manifest, layout);
+    let (received, pairs) = import_backup(&record, backup, stage).await.map_err(|error| match error {
+        ImportError::Read(error) => RestoreError::Read { dir: dir.to_owned(), error },
+        ImportError::Corrupt(error) => RestoreError::Backup { dir: dir.to_owned(), error },
+        ImportError::Store(error) => RestoreError::Dir(error.into()),
+    })?;
+    let ReceivedSnapshot::File(built) = received else { return Err(StartError::from(StoreError::Stopped).into()) };
+    store_dir.run(move |disk, dir| built.install(disk, dir).map(drop)).await.map_err(StartError::from)?;
     // Creating the log assigns the directory to the new identity.
     let readers = Jobs::start(platform.disk(), "log reads");
     let (durable, _) = WatchOf::<P>::channel(None::<LogId>);
     let log_dir = LogDir { disk: platform.disk(), jobs: &readers, path: dir, reserve: &reserve };
     let log = log_store::open::<P>(log_dir, config.log, fresh, None, durable).await.map_err(StartError::from)?;
     log.store.close().await.map_err(|error| StartError::Io { path: dir.to_owned(), error })?;
-    run_io(jobs, dir, |disk, dir| disk.remove(&dir.join(RESTORE_MARKER)).and_then(|()| disk.sync_dir(dir))).await?;
     Ok(Restored { cluster_id: record.cluster_id(), node_id: fresh.node_id, pairs })
 }
 
@@ -237,59 +307,4 @@ fn prepare_dir<D: Disk>(disk: &D, dir: &Path) -> io::Result<bool> {
         }
     }
     Ok(true)
-}
-
-/// Imports a backup into a new store, as the state of the cluster that `record` bootstraps. Returns the pair count.
-async fn import_backup<P: Platform>(
-    store_dir: &StoreDirectory<P::Disk>,
-    layout: Option<Layout>,
-    dir: &Path,
-    record: &BootstrapRecord,
-    backup: impl Stream<Item = io::Result<Bytes>>,
-) -> Result<u64, RestoreError> {
-    let corrupt = |error| RestoreError::Backup { dir: dir.to_owned(), error };
-    let failed = |error: StoreError| match error {
-        StoreError::Snapshot(error) => corrupt(error),
-        error => RestoreError::Dir(error.into()),
-    };
-    let mut backup = pin!(backup);
-    let mut reader = PartReader::default();
-    let (mut receiver, mut received, mut pairs) = (None, None, 0);
-    while let Some(bytes) = backup.next().await {
-        reader.push(&bytes.map_err(|error| RestoreError::Read { dir: dir.to_owned(), error })?);
-        while let Some(part) = reader.next_part().map_err(corrupt)? {
-            match (part, receiver.take()) {
-                (Part::Manifest(manifest), _) => {
-                    let manifest = restored_manifest(&manifest, record);
-                    receiver = Some(SnapshotReceiver::<P>::into_file(store_dir.clone(), 1, manifest, layout));
-                }
-                (Part::Chunk(chunk), Some(mut active)) => {
-                    pairs += active.write_chunk(chunk).await.map_err(failed)?;
-                    receiver = Some(active);
-                }
-                (Part::Trailer(trailer), Some(mut active)) => {
-                    received = Some(active.complete(trailer).await.map_err(failed)?);
-                }
-                // The reader returns the manifest first, and nothing after the trailer.
-                (Part::Chunk(_) | Part::Trailer(_), None) => {}
-            }
-        }
-    }
-    reader.finish().map_err(corrupt)?;
-    let Some(ReceivedSnapshot::File(built)) = received else {
-        return Err(failed(StoreError::Stopped));
-    };
-    store_dir.run(move |disk, dir| built.install(disk, dir).map(drop)).await.map_err(failed)?;
-    Ok(pairs)
-}
-
-/// The manifest for the new cluster: the bootstrap membership, and an applied entry that precedes all new entries.
-fn restored_manifest(manifest: &Manifest, record: &BootstrapRecord) -> Manifest {
-    // Index 0 is the first entry of every cluster.
-    let applied = Some(LogId::new(0, manifest.applied.map_or(1, |id| id.index.max(1))));
-    // The cluster continues with at least the state machine version that produced this state.
-    let made_by = &manifest.membership.membership;
-    let record = record.clone().with_versions(made_by.machine_version(), made_by.feature_level().max(FEATURE_LEVEL));
-    let membership = StoredMembership { log_id: applied, membership: record.membership() };
-    Manifest { applied, membership, digest: manifest.digest }
 }

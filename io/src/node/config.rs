@@ -9,6 +9,7 @@ use quorate_core::bootstrap::{DEFAULT_TOKEN, InitialCluster};
 use quorate_core::config::Timing;
 
 use super::StartError;
+use super::initial_data::InitialData;
 use super::on_tokio::BoundListener;
 use crate::raft::config::CompactionConfig;
 use crate::raft::log_store::LogConfig;
@@ -153,6 +154,9 @@ pub struct NodeConfig {
     /// The store's thresholds. The simulator lowers them.
     #[doc(hidden)]
     pub store_thresholds: Thresholds,
+    /// This node's copy of the data that its cluster starts with. It replaces the settings for bootstrap and joining.
+    #[doc(hidden)]
+    pub initial_data: Option<InitialData>,
     /// An invalid argument to a builder method, returned as an error at startup.
     builder_error: Option<String>,
     /// A listener that is already bound.
@@ -198,6 +202,7 @@ impl NodeConfig {
             transport: TransportConfig::default(),
             feature_level: FEATURE_LEVEL,
             store_thresholds: Thresholds::default(),
+            initial_data: None,
             builder_error: None,
             listener: None,
         }
@@ -268,6 +273,10 @@ impl NodeConfig {
     pub(crate) fn with_defaults(mut self) -> Result<Self, StartError> {
         if let Some(error) = self.builder_error {
             return Err(StartError::Config(error));
+        }
+        if let Some(data) = &self.initial_data {
+            (self.initial_cluster, self.initial_state) = (data.list.clone(), InitialState::New);
+            (self.begins_alone, self.join) = (false, Vec::new());
         }
         for time in [&mut self.request_timeout, &mut self.bootstrap_grace] {
             *time = (*time).min(TIME_MAX);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_core::bootstrap::Announcement;
+use quorate_core::bootstrap::{Announcement, CopyAnnouncement, DataCopy};
 use quorate_core::disk::Disk;
 use quorate_core::wire::{LeaderHint, MemberAction, MemberRequest, Reason, RejectCode, Request, Response, WriteError};
 use quorate_core::{ClusterId, LogId, Member, NodeId};
@@ -90,8 +90,21 @@ impl<P: Platform> NodeContext<P> {
 
     /// Sends this node's encoded announcement to a peer, and returns the peer's.
     pub(crate) async fn ping(&self, to: &PeerTarget, own: Bytes, timeout: Duration) -> Result<Announcement, PingError> {
+        Ok(self.ping_with_copy(to, own, timeout).await?.0)
+    }
+
+    /// As [`ping`](Self::ping). Also returns the peer's copy of the initial data.
+    pub(crate) async fn ping_with_copy(
+        &self,
+        to: &PeerTarget,
+        own: Bytes,
+        timeout: Duration,
+    ) -> Result<(Announcement, Option<DataCopy>), PingError> {
         match self.transport.call(to, &Request::Bootstrap(own), timeout).await? {
-            Response::Bootstrap(bytes) => Announcement::decode(bytes).map_err(|e| PingError::Malformed(e.to_string())),
+            Response::Bootstrap(bytes) => {
+                let both = Announcement::decode(&*bytes).and_then(|it| Ok((it, CopyAnnouncement::decode(bytes)?.copy)));
+                both.map_err(|e| PingError::Malformed(e.to_string()))
+            }
             _ => Err(PingError::Malformed(UNEXPECTED_RESPONSE.to_owned())),
         }
     }

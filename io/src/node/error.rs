@@ -89,6 +89,9 @@ pub enum StartError {
          emptied first", .0.display()
     )]
     HalfRestored(PathBuf),
+    /// The data that the cluster starts with cannot be read.
+    #[error("the data that the cluster starts with cannot be used: {0}")]
+    InitialData(String),
     /// A new cluster was to be forced, but the directory has no cluster's data.
     #[error(
         "force a new cluster: {} has no data of a cluster. The setting is for a member that survived the loss of a \
@@ -124,6 +127,7 @@ impl StartError {
             Self::Store(StoreError::Damaged { .. } | StoreError::UnknownVersion { .. })
             | Self::StateLost { .. }
             | Self::MixedUp(_)
+            | Self::InitialData(_)
             | Self::HalfRestored(_) => exit_code::DAMAGED,
             Self::Log(OpenError::Io { .. }) | Self::Store(StoreError::Io { .. }) | Self::Io { .. } => {
                 exit_code::DISK_FAILED

@@ -22,6 +22,8 @@ mod disk;
 mod disk_monitor;
 mod error;
 mod fanout;
+mod import;
+mod initial_data;
 mod inner;
 mod leadership;
 mod lifecycle;
@@ -48,13 +50,15 @@ use bytes::Bytes;
 use quorate_core::wire::FanoutQuery;
 use quorate_core::{ClusterId, NodeId, StateMachine};
 
-pub use backup::{RestoreError, Restored, restore_on};
+pub use backup::{RestoreError, Restored, restore_copy_on, restore_on};
 #[doc(hidden)]
 pub use cluster::bootstrap::read_bootstrap;
 pub use config::{InitialState, NodeConfig, Storage};
 pub use defragment::DefragmentError;
 pub use error::{StartError, StopError, exit_code};
 pub use fanout::FanoutError;
+pub(crate) use initial_data::RESTORED_BACKUP;
+pub use initial_data::{BackupPieces, InitialData};
 pub use leadership::Fence;
 pub use members::{MemberError, NewMember};
 pub use metrics::{Metrics, PeerMetrics};

@@ -148,6 +148,12 @@ impl<P: Platform> Node<P> {
         }
     }
 
+    /// Whether this node rejects writes because most nodes of its list are in another cluster.
+    #[doc(hidden)]
+    pub fn is_in_wrong_cluster(&self) -> bool {
+        self.inner.cluster.is_in_wrong_cluster.load(std::sync::atomic::Ordering::Relaxed)
+    }
+
     /// The latest membership in this node's log. A [view's](crate::View::membership) may be older.
     #[doc(hidden)]
     pub fn membership(&self) -> Membership {

@@ -11,7 +11,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_core::admission::{Admission, FILE_NAME};
-use quorate_core::bootstrap::{BootstrapError, BootstrapRecord, PROMISE_FILE_NAME, Promise};
+use quorate_core::bootstrap::{
+    BootstrapError, BootstrapRecord, PROMISE_FILE_NAME, Promise, RESTORED_FILE_NAME, RestoredCopy,
+};
 use quorate_core::log::format::LogIdentity;
 use quorate_core::wire::{MemberAction, MemberDone, MemberErrorKind, Reason, Request, Response, WriteError};
 use quorate_core::{ClusterId, LogId};
@@ -41,18 +43,25 @@ pub(crate) struct ClusterRecords {
     pub(crate) promise: Option<Promise>,
     /// Present if the node was admitted.
     pub(crate) admission: Option<Admission>,
+    /// Present from the restore of a backup on every initial member until the node has the cluster's state.
+    pub(crate) restored: Option<RestoredCopy>,
 }
 
 impl ClusterRecords {
-    /// Reads the records, and rewrites them unchanged: see [`read_record`].
+    /// Reads the records, and rewrites them unchanged: see [`read_record`]. `names` lists the directory.
     pub(crate) async fn read<P: Platform>(
         jobs: &Jobs<P::Disk>,
         dir: &Path,
+        names: &[String],
         reserve: &Reserve<P::Disk>,
     ) -> Result<Self, StartError> {
         let bootstrap = read_bootstrap::<P>(jobs, dir, reserve).await?;
         let admission = read_record::<P, _>(jobs, dir.join(FILE_NAME), reserve, Admission::from_file).await?;
-        let mut records = Self { bootstrap, promise: None, admission };
+        let mut records = Self { bootstrap, promise: None, admission, restored: None };
+        if names.iter().any(|name| name == RESTORED_FILE_NAME) {
+            let path = dir.join(RESTORED_FILE_NAME);
+            records.restored = read_record::<P, _>(jobs, path, reserve, RestoredCopy::from_file).await?;
+        }
         if records.cluster() == ClusterId::NONE {
             let path = dir.join(PROMISE_FILE_NAME);
             records.promise = read_record::<P, _>(jobs, path, reserve, Promise::from_file).await?;

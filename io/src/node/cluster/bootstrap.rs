@@ -10,8 +10,8 @@ use futures_util::future::join_all;
 use prost::Message;
 use quorate_core::ClusterId;
 use quorate_core::bootstrap::{
-    Announcement, Bootstrap, BootstrapError, BootstrapRecord, Decision, DigestAt, FILE_NAME, FORMER_FILE_NAME,
-    LeaderAnnouncement, PROMISE_FILE_NAME, RecordFileError,
+    Announcement, Bootstrap, BootstrapError, BootstrapRecord, CopyAnnouncement, Decision, DigestAt, FILE_NAME,
+    FORMER_FILE_NAME, LeaderAnnouncement, PROMISE_FILE_NAME, RecordFileError,
 };
 use quorate_core::disk::Disk;
 use quorate_core::wire::RejectCode;
@@ -108,10 +108,13 @@ impl<P: Platform> ClusterFormation<P> {
         let too_slow = self.compaction.slow_followers.all().into_iter().map(|id| id.0).collect();
         // Concatenated protobuf messages decode as one message.
         bytes.extend(LeaderAnnouncement { too_slow }.encode_to_vec());
+        bytes
+            .extend(CopyAnnouncement { copy: self.ctx.config.initial_data.as_ref().map(|it| it.copy) }.encode_to_vec());
         bytes.into()
     }
 
-    /// Bootstraps the cluster. Returns on success, on failure, or when the node stops.
+    /// Bootstraps the cluster. Returns on success, on failure, or when the node stops. The source of the initial data
+    /// does not enter the cluster yet: it has to install that data first.
     pub(crate) async fn bootstrap(self: &Arc<Self>, mut bootstrap: Bootstrap) {
         if self.try_rejoin(&mut bootstrap).await {
             return;
@@ -142,6 +145,7 @@ impl<P: Platform> ClusterFormation<P> {
                 Decision::Found(record) => {
                     let record = self.with_doubt(record);
                     match self.ctx.persist(FILE_NAME, record.to_file()).await {
+                        Ok(()) if record.source() == Some(self.ctx.node_id()) => return,
                         Ok(()) => {
                             self.warn_absent_members(&record);
                             self.enter_cluster(&record).await;
@@ -167,7 +171,9 @@ impl<P: Platform> ClusterFormation<P> {
     pub(crate) async fn enter_cluster(self: &Arc<Self>, record: &BootstrapRecord) {
         let cluster = record.cluster_id();
         // Before accepting any vote request: a node that has voted can no longer be initialized.
-        self.ctx.consensus.initialize(&record.membership().members).await;
+        if record.source().is_none() {
+            self.ctx.consensus.initialize(&record.membership().members).await;
+        }
         self.ctx.identity.set_cluster(cluster);
         {
             let mut announcement = lock(&self.announcement);
@@ -195,10 +201,11 @@ impl<P: Platform> ClusterFormation<P> {
     }
 
     /// All initial members have the same log. The lowest id campaigns as soon as the others can vote. Otherwise all
-    /// would wait for an election timeout, and some would campaign simultaneously.
-    async fn start_first_election(&self, record: &BootstrapRecord) {
+    /// would wait for an election timeout, and some would campaign simultaneously. With initial data, only its
+    /// source can campaign.
+    pub(crate) async fn start_first_election(&self, record: &BootstrapRecord) {
         let initial_members = record.membership().members;
-        if initial_members.keys().next() != Some(&self.ctx.node_id()) {
+        if record.source().or(initial_members.keys().next().copied()) != Some(self.ctx.node_id()) {
             return;
         }
         let own = &self.own_announcement();
@@ -226,11 +233,14 @@ impl<P: Platform> ClusterFormation<P> {
         let own = &Bytes::from(bootstrap.announcement().encode_to_vec());
         let peers: Vec<_> = bootstrap.peers().map(|(name, addrs)| (name.clone(), addrs.clone())).collect();
         let calls = peers.iter().map(|(_, addrs)| async move {
-            self.ctx.ping(&PeerTarget { node: None, addrs: addrs.clone() }, own.clone(), RPC_TIMEOUT).await
+            self.ctx.ping_with_copy(&PeerTarget { node: None, addrs: addrs.clone() }, own.clone(), RPC_TIMEOUT).await
         });
         let mut rejected = Ok(());
         for ((name, addrs), response) in peers.iter().zip(join_all(calls).await) {
-            let (level, why) = match response {
+            if let Ok((_, Some(copy))) = response {
+                bootstrap.handle_copy(name, copy);
+            }
+            let (level, why) = match response.map(|(announcement, _)| announcement) {
                 Ok(announcement) if announcement.waits && announcement.cluster == 0 => {
                     let why = "it was started to join a cluster (join, or an initial state of existing), not to \
                                bootstrap one";

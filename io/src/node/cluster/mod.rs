@@ -25,6 +25,8 @@ pub(crate) struct ClusterFormation<P: Platform> {
     rejoin: Mutex<RejoinState>,
     /// Whether the node is uninitialized, is not bootstrapping, and has not been admitted yet.
     awaits_admission: AtomicBool,
+    /// Whether most nodes of this node's list were in another cluster at the last probe. It then accepts no writes.
+    pub(crate) is_in_wrong_cluster: AtomicBool,
     ctx: Arc<NodeContext<P>>,
     life: Arc<Lifecycle<P>>,
     tracker: Arc<PeerTracker<P>>,
@@ -45,6 +47,7 @@ impl<P: Platform> ClusterFormation<P> {
             announcement: Mutex::new(announcement),
             rejoin: Mutex::default(),
             awaits_admission: AtomicBool::new(false),
+            is_in_wrong_cluster: AtomicBool::new(false),
             ctx: ctx.clone(),
             life: life.clone(),
             tracker: tracker.clone(),

@@ -1,11 +1,12 @@
 //! Split-brain detection: checks that the configured peers belong to this node's cluster. A list copied from another
 //! cluster, a backup restored on every node, or `--join` on a node with its own data each leaves several working
-//! clusters where the operator intends one. So foreign nodes are logged, and a node is not ready while they outnumber
-//! the members of its own cluster: its data is then not what clients want.
+//! clusters where the operator intends one. So foreign nodes are logged, and a node is not ready and rejects writes
+//! while they outnumber the members of its own cluster: its data is then not what clients want.
 //!
 //! Machines cloned from an image of a single-node cluster are each a cluster of one, with the same id. No node can know
 //! which one clients want, so every node whose configuration names another is not ready.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -37,6 +38,7 @@ impl<P: Platform> PeerProber<P> {
             // Probe as soon as there is a cluster, so that readiness reflects the result.
             if self.ctx.identity.cluster() != ClusterId::NONE {
                 self.probe_listed_peers().await;
+                self.cluster.is_in_wrong_cluster.store(self.check_majority_cluster().is_err(), Ordering::Relaxed);
                 let is_settled = self.tracker.foreign_peers().is_empty();
                 pause = if is_settled { PROBE_INTERVAL_MAX.min(pause * 2) } else { PROBE_INTERVAL };
             }

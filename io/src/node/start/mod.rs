@@ -2,6 +2,7 @@
 
 pub(crate) mod directory;
 mod force;
+mod install;
 mod open;
 mod rebuild;
 
@@ -9,19 +10,20 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_channel::oneshot;
-use quorate_core::StateMachine;
 use quorate_core::bootstrap::{Announcement, Bootstrap, BootstrapRecord};
 use quorate_core::wire::FRAME_BYTES_MAX;
+use quorate_core::{ClusterId, StateMachine};
 use rand::Rng;
 
 use super::cluster::rejoin::claimed_error;
 use super::context::NodeContext;
+use super::initial_data::InitialData;
 use super::inner::NodeInner;
 use super::lifecycle::stop_cause;
 use super::peer_handler::PeerHandler;
 use super::stop::close_storage;
-use super::{InitialState, Node, NodeConfig, NodeOwner, StartError, Storage};
-use crate::jobs::lock;
+use super::{InitialState, Node, NodeConfig, NodeOwner, StartError, StopError, Storage};
+use crate::jobs::{Jobs, lock};
 use crate::platform::{AsyncRuntime, Platform, Select2};
 use crate::raft::config::raft_config;
 use crate::raft::consensus::Consensus;
@@ -100,7 +102,7 @@ async fn run_startup<P: Platform>(
     machine: Arc<dyn StateMachine>,
     resources: &mut StartupResources<P>,
 ) -> Result<Node<P>, StartError> {
-    let config = config.with_defaults()?;
+    let mut config = config.with_defaults()?;
     config.check_addresses()?;
     let bytes_max = FRAME_BYTES_MAX - COMMAND_OVERHEAD_BYTES;
     if config.command_bytes_max > bytes_max {
@@ -114,11 +116,12 @@ async fn run_startup<P: Platform>(
         return Err(StartError::Config(why.to_owned()));
     }
     let run = P::Runtime::thread_rng().next_u64().max(1);
-    // At most three attempts: one more to rebuild a corrupt store, and one more to force a new cluster.
-    let (mut has_rebuilt, mut is_forced) = (false, false);
+    // Each of these takes one more attempt, once: a rebuild of a corrupt store, forcing a new cluster, the bootstrap that
+    // makes this node the source of the initial data, and the installation of that data.
+    let (mut has_rebuilt, mut is_forced, mut has_installed) = (false, false, false);
     loop {
         *resources = StartupResources::new();
-        let opened = match &config.storage {
+        let mut opened = match &config.storage {
             Storage::Dir(dir) => {
                 open_dir(&platform, dir, &config, machine.clone(), run, &mut resources.handles).await?
             }
@@ -126,6 +129,20 @@ async fn run_startup<P: Platform>(
         };
         let (log, store) = (opened.log.clone(), opened.store.clone());
         resources.data = Some((log.clone(), store.clone()));
+        if let Some((dir, record)) = config.storage.dir().zip(opened.records.restored.as_ref()) {
+            config.initial_data = Some(InitialData::restored(platform.disk(), dir, record));
+            config = config.with_defaults()?;
+        }
+        if let Some(record) = install::pending(&opened).filter(|_| !has_installed) {
+            let reader = Jobs::start(platform.disk(), "initial data");
+            resources.handles.jobs.push(reader.clone());
+            install::install(&config, &opened, record, reader).await?;
+            resources.release().await;
+            has_installed = true;
+            continue;
+        }
+        // This node has not taken part in consensus yet, so it need not be quiet.
+        opened.has_history &= !has_installed;
         // Before it forces a new cluster, the node runs as a member of the old one and probes the other members.
         let probes_first = !is_forced && force::is_pending(&config, &opened.records);
         let (node, plan) = match assemble(platform.clone(), config.clone(), opened, probes_first).await {
@@ -144,7 +161,10 @@ async fn run_startup<P: Platform>(
             }
         };
         (resources.data, resources.node) = (None, Some(node.clone()));
-        node.launch(plan).await?;
+        if node.launch(plan).await? == Launched::MustInstall {
+            node.stop().await.map_err(StartError::Consensus)?;
+            continue;
+        }
         if !probes_first || node.should_skip_force().await? {
             return Ok(node);
         }
@@ -157,6 +177,14 @@ async fn run_startup<P: Platform>(
 struct LaunchPlan {
     quiet: Option<Duration>,
     mode: StartMode,
+    has_restored_backup: bool,
+}
+
+#[derive(PartialEq, Eq)]
+enum Launched {
+    Running,
+    /// The node has become the source of its cluster's initial data.
+    MustInstall,
 }
 
 /// How a node enters a cluster.
@@ -187,7 +215,7 @@ async fn assemble<P: Platform>(
     }
     // Checked before anything runs, so that a misconfiguration is returned as an error.
     let mode = start_mode(&config, &opened)?;
-    let is_admitted = opened.records.admission.is_some();
+    let (is_admitted, has_restored_backup) = (opened.records.admission.is_some(), opened.records.restored.is_some());
     let quiet = opened.has_history.then(|| config.timing.quiet_after_restart());
     let raft_config = raft_config(opened.identity.node_id, &config.timing, &config.compaction, quiet.is_some())
         .map_err(StartError::Config)?;
@@ -222,11 +250,11 @@ async fn assemble<P: Platform>(
         server: Mutex::new(None),
     };
     let inner = NodeInner::new(ctx, announcement, streams, opened.local_writes, quiet.is_none() && !is_admitted);
-    Ok((Node { inner: Arc::new(inner), _owner: None }, LaunchPlan { quiet, mode }))
+    Ok((Node { inner: Arc::new(inner), _owner: None }, LaunchPlan { quiet, mode, has_restored_backup }))
 }
 
 impl<P: Platform> Node<P> {
-    async fn launch(&self, plan: LaunchPlan) -> Result<(), StartError> {
+    async fn launch(&self, plan: LaunchPlan) -> Result<Launched, StartError> {
         match &plan.mode {
             StartMode::Bootstrapped(record) => self.inner.cluster.enter_cluster(record).await,
             // Must precede listening, after which a leader can admit this node.
@@ -240,14 +268,31 @@ impl<P: Platform> Node<P> {
             return Err(error);
         }
         self.inner.start_tasks(plan.quiet);
+        if plan.has_restored_backup {
+            self.inner.run(|node| async move { install::remove_restored(&node.ctx).await });
+        }
         match plan.mode {
+            // Only the bootstrap tells whether this node can go on, so the start waits for it.
+            StartMode::Bootstrap(bootstrap) if self.inner.ctx.config.initial_data.is_some() => {
+                self.inner.cluster.bootstrap(*bootstrap).await;
+                self.inner.life.failure().map_or(Ok(()), |error| Err(StartError::Consensus(error)))?;
+                if self.inner.life.is_stopping() {
+                    return Err(StartError::Consensus(StopError::Stopped));
+                }
+                if self.cluster_id() == ClusterId::NONE {
+                    return Ok(Launched::MustInstall);
+                }
+            }
+            StartMode::Bootstrapped(record) if record.source().is_some() && plan.quiet.is_none() => {
+                self.inner.run(|node| async move { node.cluster.start_first_election(&record).await })
+            }
             StartMode::Bootstrap(bootstrap) => {
                 self.inner.run(|node| async move { node.cluster.bootstrap(*bootstrap).await })
             }
             StartMode::Wait(addrs) => self.inner.run(|node| async move { node.cluster.join(addrs, None).await }),
             StartMode::Bootstrapped(_) | StartMode::Admitted => {}
         }
-        Ok(())
+        Ok(Launched::Running)
     }
 }
 
@@ -296,6 +341,7 @@ fn start_mode<P: Platform>(config: &NodeConfig, opened: &OpenedStorage<P>) -> Re
         return Err(claimed_error(claim).into());
     }
     let announcement = own_announcement(config, opened);
-    let bootstrap = Bootstrap::new(config.initial_cluster.clone(), announcement, persisted, config.bootstrap_grace)?;
+    let (list, copy) = (config.initial_cluster.clone(), config.initial_data.as_ref().map(|data| data.copy));
+    let bootstrap = Bootstrap::with_copy(list, announcement, persisted, config.bootstrap_grace, copy)?;
     Ok(StartMode::Bootstrap(Box::new(bootstrap)))
 }

@@ -39,11 +39,12 @@ pub(crate) async fn open_dir<P: Platform>(
     handles.jobs.push(jobs.clone());
     let locked = lock_dir::<P>(&jobs, dir).await?;
     *lock(&handles.lock) = Some(locked);
-    if run_io(&jobs, dir, |disk, dir| disk.list(dir)).await?.iter().any(|name| name == RESTORE_MARKER) {
+    let names = run_io(&jobs, dir, |disk, dir| disk.list(dir)).await?;
+    if names.iter().any(|name| name == RESTORE_MARKER) {
         return Err(StartError::HalfRestored(dir.to_owned()));
     }
     let reserve = open_reserve::<P>(&jobs, dir, config).await?;
-    let records = ClusterRecords::read::<P>(&jobs, dir, &reserve).await?;
+    let records = ClusterRecords::read::<P>(&jobs, dir, &names, &reserve).await?;
     force::check(config, dir, &records)?;
     let store_dir = store_directory(&jobs, dir, &reserve, config);
     let readers = Jobs::start(disk, "log reads");

@@ -67,7 +67,7 @@ impl<P: Platform> WritePath<P> {
             let (bytes, bytes_max) = (bytes as u64, bytes_max as u64);
             return Err(WriteError::NotApplied(Reason::TooLarge { bytes, bytes_max }));
         }
-        self.requests.unavailable_reason().map_or(Ok(()), |reason| Err(WriteError::NotApplied(reason)))
+        self.requests.read_only_reason().map_or(Ok(()), |reason| Err(WriteError::NotApplied(reason)))
     }
 
     /// Waits for a permit, and then for the [delay](commit_delay).

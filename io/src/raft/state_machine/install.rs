@@ -44,6 +44,11 @@ impl<P: Platform> StateMachineStore<P> {
         Some((self.inner.disk.as_ref()?.store_dir.clone(), self.inner.next_generation.fetch_add(1, Ordering::Relaxed)))
     }
 
+    /// Installs the data that the cluster starts with. The store must be reopened before consensus uses it.
+    pub(crate) async fn install_initial(&self, received: ReceivedSnapshot) -> Result<()> {
+        self.install(received.manifest().clone().into(), SnapshotData(SnapshotSource::Received(received))).await
+    }
+
     /// Advances the durable state to `position`, using the snapshot unless those entries are already applied.
     pub(super) async fn install(&self, position: ApplyState, data: SnapshotData) -> Result<()> {
         self.check()?;

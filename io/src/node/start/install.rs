@@ -1,0 +1,80 @@
+//! Installs the [initial data](crate::node::initial_data) on the member that is its source, before consensus starts.
+//!
+//! The installation is that of a snapshot, so it is atomic. The next opening of the empty log resets it to the store.
+
+use std::io;
+use std::path::Path;
+
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, maybe_done};
+use futures_util::{FutureExt, Stream, stream};
+use quorate_core::bootstrap::{BootstrapRecord, RESTORED_FILE_NAME};
+use quorate_core::disk::Disk;
+
+use super::directory::OpenedStorage;
+use crate::jobs::Jobs;
+use crate::node::context::NodeContext;
+use crate::node::import::{ImportError, import_backup};
+use crate::node::initial_data::{BackupPieces, RESTORED_BACKUP};
+use crate::node::{NodeConfig, StartError};
+use crate::platform::{Platform, WatchReceiver};
+
+/// The record of the cluster whose data this node still has to install.
+pub(super) fn pending<P: Platform>(opened: &OpenedStorage<P>) -> Option<&BootstrapRecord> {
+    let record = opened.records.bootstrap.as_ref().filter(|record| record.source() == Some(opened.identity.node_id));
+    record.filter(|_| opened.store.durable().is_none() && opened.log.last_index().is_none())
+}
+
+/// `reader` is a worker of its own: the store's worker writes one piece while the next is read.
+pub(super) async fn install<P: Platform>(
+    config: &NodeConfig,
+    opened: &OpenedStorage<P>,
+    record: &BootstrapRecord,
+    reader: Jobs<P::Disk>,
+) -> Result<(), StartError> {
+    let failed = |why: &dyn std::fmt::Display| StartError::InitialData(why.to_string());
+    let Some(data) = config.initial_data.clone() else {
+        return Err(failed(&"it is no longer in the data directory; put it back, or start over on all members"));
+    };
+    tracing::info!("this node has the data that the cluster starts with: installing it");
+    let (cluster, membership) = (record.cluster_id(), record.membership());
+    let pieces = reader.run(move |_| data.read(cluster, &membership)).await.map_err(|error| failed(&error))?;
+    let pieces = read_ahead(reader, pieces.map_err(|error| failed(&error))?);
+    let imported = import_backup(record, pieces, |manifest| opened.store.stage(manifest)).await;
+    let (received, _) = imported.map_err(|error| match error {
+        ImportError::Read(error) => failed(&error),
+        ImportError::Corrupt(error) => failed(&error),
+        ImportError::Store(error) => error.into(),
+    })?;
+    Ok(opened.store.install_initial(received).await?)
+}
+
+fn read_ahead<D: Disk>(reader: Jobs<D>, pieces: BackupPieces) -> impl Stream<Item = io::Result<Bytes>> {
+    let read = move |mut pieces: BackupPieces| -> BoxFuture<'static, _> {
+        let reader = reader.clone();
+        let mut next = Box::pin(maybe_done(async move { reader.run(move |_| (pieces.next(), pieces)).await }));
+        // The first poll queues the job.
+        let _ = next.as_mut().now_or_never();
+        Box::pin(async move {
+            next.as_mut().await;
+            next.as_mut().take_output().and_then(Result::ok)
+        })
+    };
+    // If the worker has stopped, the backup lacks its trailer.
+    stream::unfold(read(pieces), move |next| {
+        let read = read.clone();
+        async move { next.await.and_then(|(piece, pieces)| Some((piece?, read(pieces)))) }
+    })
+}
+
+/// Removes a restored backup once this node has the cluster's state. A crash may leave it until the next start.
+pub(super) async fn remove_restored<P: Platform>(ctx: &NodeContext<P>) {
+    let (Some(dir), Some(jobs)) = (ctx.config.storage.dir().map(Path::to_owned), &ctx.dir.jobs) else { return };
+    if ctx.store.applied_watch().wait_until(Option::is_some).await.is_ok() {
+        jobs.post(move |disk| {
+            // The record goes last, since it is what makes a start remove the backup.
+            let _ = disk.remove(&dir.join(RESTORED_BACKUP));
+            let _ = disk.sync_dir(&dir).and_then(|()| disk.remove(&dir.join(RESTORED_FILE_NAME)));
+        });
+    }
+}
