@@ -25,6 +25,7 @@ mod compat;
 mod config;
 mod daemon;
 mod http;
+mod migration;
 mod observability;
 mod service;
 mod sync;
@@ -32,11 +33,12 @@ mod util;
 
 pub use api::etcd::{admit_reserved, etcd};
 pub use api::rest::dialect;
-pub use api::{app, app_with_options, problem};
+pub use api::{app, app_with_options, app_with_seal, problem};
 pub use cli::commands::admin::ready;
-pub use cli::commands::backup::{BackupError, back_up, restore_from};
+pub use cli::commands::backup::{BackupError, back_up};
 pub use cli::commands::bench::{Bench, BenchError};
 pub use cli::commands::request::Request;
+pub use cli::commands::restore::restore_from;
 pub use cli::common::AdminError;
 pub use cli::run::main;
 pub use cli::{Command, warn_of_unknown_variables};
@@ -48,6 +50,10 @@ pub use compat::*;
 pub use config::{ConfigError, LogFormat, LogLevel, ServerConfig};
 pub use daemon::signals::{interrupted, interrupted_again};
 pub use daemon::{ServeError, serve};
+#[doc(hidden)]
+pub use migration::Migration;
 pub use observability::logging;
+#[doc(hidden)]
+pub use service::EtcdSeal;
 pub use service::{Budgets, InitialSettings, StoreOptions};
 pub use util::address::{Address, AddressError};

@@ -17,7 +17,7 @@ use quorate_kv::Limits;
 
 pub(crate) use self::rest::with_metrics;
 use crate::observability::metrics::MetricsExporter;
-use crate::service::{Store, StoreOptions};
+use crate::service::{EtcdSeal, Store, StoreOptions};
 
 /// The REST API, etcd's API and the web UI over `node`, whose state machine is [`quorate_kv::Kv`]. The router has no
 /// socket of its own and can be nested in another router:
@@ -46,7 +46,19 @@ pub fn app_with_options<P: Platform>(
     limits: Limits,
     options: StoreOptions,
 ) -> (Router, impl Future<Output = ()> + Send + 'static) {
+    app_with_seal(node, limits, options, None)
+}
+
+/// Like [`app_with_options`], for a node that may have been [migrated](crate::Migration) from etcd.
+#[doc(hidden)]
+pub fn app_with_seal<P: Platform>(
+    node: Node<P>,
+    limits: Limits,
+    options: StoreOptions,
+    seal: Option<EtcdSeal>,
+) -> (Router, impl Future<Output = ()> + Send + 'static) {
     let store = Store::with_options(node, options);
+    seal.into_iter().for_each(|seal| store.set_etcd_seal(seal));
     let router = with_metrics(router(store.clone(), limits), &MetricsExporter::new(store.clone(), None));
     (router, store.run_leader_tasks())
 }
@@ -55,6 +67,7 @@ pub fn app_with_options<P: Platform>(
 pub(crate) fn router<P: Platform>(store: Store<P>, limits: Limits) -> Router {
     store.register_diagnostics();
     store.register_health();
+    store.register_cutover();
     let etcd = etcd::routes(store.clone()).method_not_allowed_fallback(rest::method_not_allowed);
     // Merging inserts each route again, and REST has far fewer.
     etcd.merge(rest::routes(store, limits))

@@ -12,7 +12,8 @@ use std::path::PathBuf;
 
 use clap::{CommandFactory, Parser, Subcommand};
 
-use self::commands::backup_rotation::BackupRotation;
+use self::commands::backup::{BackupFormat, BackupSource};
+use self::commands::backup_rotation::BackupJob;
 use self::commands::bench::Bench;
 use self::commands::request::{AdminCmd, Request};
 use self::common::{ApiFlag, PASSWORD_VARIABLE};
@@ -20,7 +21,7 @@ use crate::client::Endpoints;
 use crate::config::flags::environment;
 use crate::config::flags::node::{DialectName, NodeArgs};
 use crate::config::flags::parser::{normalize_flag, normalize_flags, parse};
-use crate::config::{ConfigError, ServerConfig, dialect};
+use crate::config::{ConfigError, RestoreOptions, ServerConfig, dialect};
 
 /// The subcommands.
 #[derive(Debug, Subcommand)]
@@ -35,6 +36,9 @@ enum CliCommand {
         /// Back up one node's local state, for a cluster without a quorum; the newest writes may be missing
         #[arg(long)]
         stale: bool,
+        /// The file format; etcdutl can restore that of etcd, too
+        #[arg(long, default_value = "quorate")]
+        format: BackupFormat,
         /// Treat FILE as a directory: write a timestamped backup there, then remove all but the newest N
         #[arg(long, value_name = "N")]
         keep: Option<NonZeroUsize>,
@@ -59,12 +63,14 @@ enum CliCommand {
     /// Benchmark a running cluster
     #[command(after_help = "Examples:\n  quorate bench --clients 64 --reads 50")]
     Bench(Bench),
-    /// Create a node's data directory from a backup, as the only member of a new cluster that others may join. Takes
+    /// Create a node's data directory from a backup or an etcd snapshot, for a new cluster. Takes
     /// the same flags and variables as the node
     #[command(after_help = "Examples:\n  quorate restore monday.backup --name n1 --data-dir /var/lib/quorate")]
     Restore {
-        /// A file that `quorate backup` or `quorate import` wrote
+        /// A file that `quorate backup`, `quorate import` or `etcdctl snapshot save` wrote
         file: PathBuf,
+        #[command(flatten)]
+        options: RestoreOptions,
         #[command(flatten)]
         node: Box<NodeArgs>,
     },
@@ -147,8 +153,10 @@ impl Command {
         if let Some(dialect) = dialect_of(&args) {
             return match (subcommand, args.get(2)) {
                 (Some("restore"), Some(file)) if !file.as_encoded_bytes().starts_with(b"-") => {
-                    let flags = [&args[..1], &args[3..]].concat();
-                    Ok(Self::Restore { file: file.into(), config: Box::new(dialect::config(dialect, &flags)?) })
+                    let mut flags = [&args[..1], &args[3..]].concat();
+                    let restore = RestoreOptions::take_from(&mut flags);
+                    let config = Box::new(ServerConfig { restore, ..dialect::config(dialect, &flags)? });
+                    Ok(Self::Restore { file: file.into(), config })
                 }
                 (Some("restore"), _) => {
                     Err(ConfigError::Usage("name the file first: quorate restore FILE --dialect …".to_owned()))
@@ -161,13 +169,18 @@ impl Command {
         Ok(match cli.subcommand {
             Some(CliCommand::Inspect { dir, records }) => Self::Inspect { dir, records },
             Some(CliCommand::Operation(operation)) => admin(operation),
-            Some(CliCommand::Backup { file: dir, stale, keep: Some(keep), api }) => {
-                admin(AdminCmd::BackupRotation(BackupRotation { dir, keep, api: api.into(), stale }))
+            Some(CliCommand::Backup { file, stale, format: BackupFormat::Quorate, keep: None, api }) => {
+                Self::Backup { file, api: api.into(), stale }
             }
-            Some(CliCommand::Backup { file, stale, keep: None, api }) => Self::Backup { file, api: api.into(), stale },
+            Some(CliCommand::Backup { file: path, stale, format, keep, api }) => {
+                let source = BackupSource { api: api.into(), stale, format };
+                admin(AdminCmd::Backup(BackupJob { path, keep, source }))
+            }
             Some(CliCommand::Ready { api }) => Self::Ready { api: api.into() },
             Some(CliCommand::Bench(bench)) => Self::Bench(bench),
-            Some(CliCommand::Restore { file, node }) => Self::Restore { file, config: Box::new(node.config()?) },
+            Some(CliCommand::Restore { file, options, node }) => {
+                Self::Restore { file, config: Box::new(ServerConfig { restore: options, ..node.config()? }) }
+            }
             None => Self::Serve(Box::new(cli.node.config()?)),
         })
     }

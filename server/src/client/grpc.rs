@@ -69,6 +69,17 @@ impl GrpcChannel {
         with_timeout(client.streaming(requests, path, ProstCodec::<_, A>::default())).await
     }
 
+    /// Sends one request, and receives a stream.
+    pub(crate) async fn server_stream<A: Proto>(
+        &self,
+        path: &'static str,
+        meta: HeaderMap,
+        body: impl Proto,
+    ) -> RpcResult<Streaming<A>> {
+        let (mut client, path) = (self.client(), PathAndQuery::from_static(path));
+        with_timeout(client.server_streaming(with_metadata(meta, body), path, ProstCodec::<_, A>::default())).await
+    }
+
     fn client(
         &self,
     ) -> Grpc<impl Service<http::Request<Body>, Response = HttpResponse, Error = hyper::Error, Future: Send> + use<>>

@@ -4,6 +4,7 @@ pub(crate) mod dialect;
 mod dialect_settings;
 mod etcd;
 pub(crate) mod flags;
+mod restore;
 mod security;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +19,9 @@ use quorate_core::config::Timing;
 pub(crate) use self::dialect_settings::DialectListener;
 pub use self::dialect_settings::{Dialect, FlagNames};
 pub(crate) use self::etcd::{ETCD_VERSION, EtcdConfig, REQUEST_BYTES_MAX};
+pub(crate) use self::restore::RestoreOptions;
 pub(crate) use self::security::{ListenerTls, Security};
+use crate::migration::Migration;
 use crate::service::{RootPassword, StoreOptions, memory};
 use crate::util::address::Address;
 use crate::util::url::Url;
@@ -99,6 +102,8 @@ pub struct ServerConfig {
     pub(crate) initial_cluster_token: String,
     pub(crate) join: Vec<Address>,
     pub(crate) force_new_cluster: bool,
+    pub(crate) migration: Migration,
+    pub(crate) restore: RestoreOptions,
     /// The data directory that an in-memory node does not use.
     pub(crate) unused_dir: Option<PathBuf>,
     pub(crate) reserve_bytes: u64,

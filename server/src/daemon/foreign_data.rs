@@ -1,4 +1,6 @@
 //! Detects the data directories of other systems. An empty store next to their files would look like total data loss.
+//!
+//! etcd's are [migrated](crate::migration).
 
 use std::fs;
 use std::path::Path;
@@ -6,8 +8,6 @@ use std::path::Path;
 use quorate::inside::has_data;
 use quorate::{StartError, Storage};
 
-const IMPORT_ADVICE: &str = "start etcd on it again, copy its keys with `quorate import FILE --from URL`, and let \
-                      `quorate restore FILE` make a new data directory";
 const REWRITE_ADVICE: &str =
     "start with an empty directory, and write the keys again through the API (`quorate import` reads only etcd's data)";
 
@@ -17,17 +17,15 @@ pub(super) fn check(storage: &Storage) -> Result<(), StartError> {
     if has_data(dir).unwrap_or(true) {
         return Ok(());
     }
-    let (system, advice) = if dir.join("member").is_dir() {
-        ("etcd (member/)", IMPORT_ADVICE)
-    } else if dir.join("raft.db").exists() {
-        ("hashicorp/raft, as hraftd and raftstarter write it (raft.db)", REWRITE_ADVICE)
-    } else if has_wal(dir) || has_wal(&dir.join("wal")) {
-        ("etcd's Raft library, as raftexample writes it (*.wal)", REWRITE_ADVICE)
+    let system = if dir.join("raft.db").exists() {
+        "hashicorp/raft, as hraftd and raftstarter write it (raft.db)"
+    } else if !dir.join("member").is_dir() && (has_wal(dir) || has_wal(&dir.join("wal"))) {
+        "etcd's Raft library, as raftexample writes it (*.wal)"
     } else {
         return Ok(());
     };
     Err(StartError::Config(format!(
-        "{} has the data of {system}, which Quorate cannot run on. Nothing was changed. To migrate, {advice}",
+        "{} has the data of {system}, which Quorate cannot run on. Nothing was changed. To migrate, {REWRITE_ADVICE}",
         dir.display()
     )))
 }

@@ -7,6 +7,8 @@ use std::time::SystemTime;
 
 use quorate::Storage;
 use quorate::inside::tls::{self, Certificate, TlsStatus};
+use quorate::inside::tokio::RealDisk;
+use quorate_kv::etcd::Scratch;
 
 use crate::config::{Security, ServerConfig};
 use crate::http::AcceptorTls;
@@ -44,6 +46,11 @@ impl HostInfo for LocalHost {
             total_bytes: system.f_blocks.saturating_mul(system.f_frsize),
             data_bytes: disk_usage(dir, DEPTH_MAX),
         })
+    }
+
+    fn scratch(&self) -> Scratch {
+        let dir = if let Storage::Dir(dir) = &self.storage { dir.clone() } else { std::env::temp_dir() };
+        Scratch::in_directory(RealDisk, dir, rand::random())
     }
 
     fn certificates(&self) -> Vec<CertValidity> {

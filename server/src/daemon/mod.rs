@@ -1,6 +1,7 @@
 //! The server process: binds the listeners, starts the node, reports readiness, and shuts down gracefully on a signal.
 
 mod catch_up;
+mod etcd_files;
 mod foreign_data;
 mod host;
 mod listener_kind;
@@ -17,7 +18,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::inside::tokio::TokioPlatform;
+use quorate::inside::tokio::{RealDisk, TokioPlatform};
 use quorate::{Node, StartError, StopError};
 use quorate_kv::Limits;
 use tokio::task::JoinSet;
@@ -124,6 +125,7 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
     let settings = config.flag_names();
     let start_error = |error| ServeError::Start { error, settings };
     foreign_data::check(&config.storage).map_err(start_error)?;
+    let etcd_locks = etcd_files::lock(config).await.map_err(start_error)?;
     let tls = tls::load(config).map_err(start_error)?;
     let audit = config.audit_log.as_deref().map(AuditLog::open).transpose();
     let audit = audit.map_err(StartError::Config).map_err(start_error)?;
@@ -132,7 +134,15 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
     log_startup(config);
     let mut servers = Servers::start(&http, listeners);
     let machine = Arc::new(CountingKv::default());
-    let starting = Node::start(config.node_config(&servers.api_addresses()), machine.clone());
+    let (mut node_config, mut seal) = (config.node_config(&servers.api_addresses()), None);
+    let starting = async {
+        if etcd_locks.is_some() {
+            seal = config.migration.prepare::<TokioPlatform>(&RealDisk, &mut node_config).await?;
+        }
+        let node = Node::start(node_config, machine.clone()).await?;
+        etcd_files::write_marker(config).await;
+        Ok(node)
+    };
     let started = tokio::select! {
         biased;
         node = starting => Some(node),
@@ -157,6 +167,7 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
     };
     let store = Store::with_options(node.clone(), options);
     store.set_observer(request_log);
+    seal.into_iter().for_each(|seal| store.set_etcd_seal(seal));
     store.set_host(LocalHost::new(config, tls));
     audit.iter().for_each(|audit| store.set_auditor(audit.auditor()));
     let source = store.clone();

@@ -1,6 +1,7 @@
 //! Facts that only a real process has: wall-clock time, disk space and certificates. A store without a host omits them.
 
 use quorate::inside::Platform;
+use quorate_kv::etcd::Scratch;
 use serde::{Deserialize, Serialize};
 
 use super::Store;
@@ -12,6 +13,9 @@ pub(crate) trait HostInfo: Send + Sync {
 
     /// `None` without a data directory, or if the system does not report it. Blocks on disk I/O.
     fn disk_space(&self) -> Option<VolumeSpace>;
+
+    /// Space for temporary files.
+    fn scratch(&self) -> Scratch;
 
     /// Empty without TLS. Blocks on disk I/O.
     fn certificates(&self) -> Vec<CertValidity>;

@@ -113,6 +113,7 @@ impl<P: Platform> Store<P> {
             return Ok(false);
         }
         let table = MemberTable::of(view)?;
+        self.observe_cutover(view)?;
         self.is_etcd_learner.store(table.is_etcd_learner(own), Ordering::Release);
         if self.public_id.swap(table.public_id(own), Ordering::AcqRel) == 0 {
             self.warn_if_flags_differ(view)?;

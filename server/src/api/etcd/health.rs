@@ -64,6 +64,9 @@ async fn check<P: Platform>(store: &Store<P>, query: &str) -> Result<(), String>
     if consistency == Consistency::Linearizable && !store.node().has_leader() {
         return Err("RAFT NO LEADER".to_owned());
     }
+    if store.node().is_in_wrong_cluster() {
+        return Err("WRONG CLUSTER: other nodes of this node's list are in another cluster".to_owned());
+    }
     let view = store.node().read(consistency).await.map_err(|error| format!("RANGE ERROR:{error}"))?;
     let alarms = store.alarms(&view).map_err(|error| format!("ALARM ERROR:{error}"))?;
     let raised = alarms.into_iter().find(|alarm| !has("exclude", alarm.name()));

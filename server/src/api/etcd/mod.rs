@@ -62,7 +62,9 @@ const STORAGE_VERSION: &str = "3.6.0";
 /// # }
 /// ```
 pub fn etcd<P: Platform>(node: Node<P>) -> Router {
-    routes(Store::new(node))
+    let store = Store::new(node);
+    store.register_cutover();
+    routes(store)
 }
 
 /// While `node` is the leader, admits the nodes for which etcd's `MemberAdd` has reserved an id. Runs until `node`

@@ -10,19 +10,33 @@ use quorate::inside::Platform;
 use super::api::{RestApi, RestResult};
 use super::query::QueryParams;
 use super::store::query;
+use crate::api::problem::Problem;
 
 /// The backup has every write acknowledged before the request; with `consistency=stale`, this node's state. An error
 /// closes the connection and leaves the client with an incomplete backup.
 pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
-    let consistency = QueryParams::parse(&uri, &["consistency"])?.consistency()?;
+    let params = QueryParams::parse(&uri, &["consistency", "format"])?;
+    let (consistency, is_etcd) = (params.consistency()?, is_etcd_format(&params)?);
     if consistency == Consistency::Stale {
         query(&api.store.node().read(consistency).await?, |_| ())?;
     }
-    let (mut parts, recorder) = api.store.backup(consistency).await?;
-    let bytes = recorder.record_after(std::iter::from_fn(move || parts.next_bytes().transpose()));
-    let headers = [
-        (header::CONTENT_TYPE, "application/octet-stream"),
-        (header::CONTENT_DISPOSITION, "attachment; filename=\"quorate.backup\""),
-    ];
-    Ok((headers, Body::from_stream(bytes)).into_response())
+    let (body, disposition) = if is_etcd {
+        let (pieces, recorder) = api.store.etcd_snapshot(api.store.node().read(consistency).await?).await?;
+        let bytes = recorder.record_after(pieces.map(|piece| piece.map(|piece| piece.bytes)));
+        (Body::from_stream(bytes), "attachment; filename=\"snapshot.db\"")
+    } else {
+        let (mut parts, recorder) = api.store.backup(consistency).await?;
+        let bytes = recorder.record_after(std::iter::from_fn(move || parts.next_bytes().transpose()));
+        (Body::from_stream(bytes), "attachment; filename=\"quorate.backup\"")
+    };
+    let headers = [(header::CONTENT_TYPE, "application/octet-stream"), (header::CONTENT_DISPOSITION, disposition)];
+    Ok((headers, body).into_response())
+}
+
+fn is_etcd_format(params: &QueryParams) -> RestResult<bool> {
+    match params.get("format") {
+        None | Some(b"quorate") => Ok(false),
+        Some(b"etcd") => Ok(true),
+        Some(_) => Err(Problem::invalid_query("format must be quorate (the default) or etcd")),
+    }
 }

@@ -32,11 +32,6 @@ impl AtomicFile {
         Ok(new)
     }
 
-    /// An unlinked file in the directory of `beside`. It disappears however the process ends.
-    pub(super) fn scratch(beside: &Path) -> io::Result<File> {
-        Self::temp_for(beside)?.file.try_clone()
-    }
-
     pub(super) fn commit(self) -> io::Result<()> {
         self.file.sync_all()?;
         fs::rename(&self.partial, &self.name)?;

@@ -6,8 +6,7 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use super::backup::{BackupResult, file_error, save};
-use crate::client::Endpoints;
+use super::backup::{BackupResult, BackupSource, file_error};
 use crate::util::units::date;
 
 /// The file name pattern, with 0 for each digit. Names sort by time. No other file is ever removed.
@@ -16,30 +15,31 @@ const NAME: &str = "quorate-0000-00-00T000000Z.backup";
 const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
 
 #[derive(Clone, Debug)]
-pub(crate) struct BackupRotation {
-    pub(crate) dir: PathBuf,
-    pub(crate) keep: NonZeroUsize,
-    pub(crate) api: Endpoints,
-    pub(crate) stale: bool,
+pub(crate) struct BackupJob {
+    /// A directory with `keep`, and otherwise a file.
+    pub(crate) path: PathBuf,
+    pub(crate) keep: Option<NonZeroUsize>,
+    pub(crate) source: BackupSource,
 }
 
-impl BackupRotation {
+impl BackupJob {
     /// Adds a backup, and removes old ones only when it is complete and durable. Returns the text to print.
     pub(crate) async fn run(&self) -> BackupResult<String> {
-        let failed = file_error(&self.dir);
-        if !self.dir.is_dir() {
+        let Some(keep) = self.keep else { return self.source.save(&self.path).await };
+        let failed = file_error(&self.path);
+        if !self.path.is_dir() {
             let why = "with --keep this must be a directory; create it, or mount its volume";
             return Err(failed(io::Error::other(why)).into());
         }
         // Partial files go first, because they may have filled the disk.
-        remove_abandoned(&self.dir).map_err(failed)?;
-        if self.dir.join(name_now()).exists() {
+        remove_abandoned(&self.path).map_err(failed)?;
+        if self.path.join(name_now()).exists() {
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
         let name = name_now();
-        let mut output = save(&self.api, &self.dir.join(&name), self.stale).await?;
-        for old in expired(names_in(&self.dir).map_err(failed)?, &name, self.keep) {
-            let path = self.dir.join(old);
+        let mut output = self.source.save(&self.path.join(&name)).await?;
+        for old in expired(names_in(&self.path).map_err(failed)?, &name, keep) {
+            let path = self.path.join(old);
             let explain = |error| format!("{name} is complete, but this old backup cannot be removed: {error}");
             remove(&path).map_err(explain).map_err(io::Error::other).map_err(file_error(&path))?;
             output += &format!("removed {}\n", path.display());

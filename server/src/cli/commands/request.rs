@@ -7,7 +7,7 @@ use clap::Subcommand;
 
 use super::admin::{LeaderCmd, MemberCmd};
 use super::auth::RbacCmd;
-use super::backup_rotation::BackupRotation;
+use super::backup_rotation::BackupJob;
 use super::diagnostics::DiagnosticsCmd;
 use super::import::ImportCmd;
 use super::kv::KvCmd;
@@ -52,9 +52,9 @@ pub(crate) enum AdminCmd {
     Rbac(RbacCmd),
     /// Write the keys and leases of a running etcd to a new file for `quorate restore`
     Import(ImportCmd),
-    /// `quorate backup --keep`
+    /// `quorate backup` with `--keep` or `--format`
     #[command(skip)]
-    BackupRotation(BackupRotation),
+    Backup(BackupJob),
     /// Verify all checksums of a backup without restoring it, and print a summary
     Verify(Verify),
     /// Print a shell completion script
@@ -99,7 +99,7 @@ impl Request {
             AdminCmd::Member(command) => return command.run(console).await,
             AdminCmd::Leader(command) => command.run().await?,
             AdminCmd::Import(command) => command.run().await?,
-            AdminCmd::BackupRotation(command) => command.run().await?,
+            AdminCmd::Backup(command) => command.run().await?,
             AdminCmd::Diagnostics(command) => return command.run(console).await,
             AdminCmd::Tls(command) => return command.run(console),
             AdminCmd::Rbac(command) => return command.run(console).await,

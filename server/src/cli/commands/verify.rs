@@ -1,22 +1,20 @@
-//! `quorate verify`: checks a backup without restoring it.
+//! `quorate verify`: checks a backup or an etcd snapshot without restoring it.
 
-use std::fs::File;
-use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use quorate::exit_code::DAMAGED;
 use quorate_core::snapshot::{ChunkVerifier, Manifest, Part, PartReader, SnapshotError, TRAILER_BYTES, Trailer};
 use quorate_core::{StateMachine, state_keys};
+use quorate_kv::etcd::{EtcdError, EtcdResult, Revisions, Summary};
 use quorate_kv::{Contents, Kv};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-use super::etcd_files;
+use super::backup_file::{BackupFile, blocking, scratch_in};
 use super::kv::item::one_line;
-use crate::cli::common::{AdminError, CmdResult, Console, OutputFormat, ProgressLine, bytes_progress, code, table};
+use crate::cli::common::{AdminError, CmdResult, Console, OutputFormat, ProgressLine, code, eprint_line, table};
 
-const CHUNK_BYTES: usize = 1 << 20;
 const HASH_BYTES: usize = 32;
 
 #[derive(Clone, Debug, Args)]
@@ -28,7 +26,7 @@ Exit codes:
   1  the file cannot be read
   3  it is corrupt or incomplete, or a newer version wrote it")]
 pub(crate) struct Verify {
-    /// The backup; - is standard input
+    /// The backup or etcd snapshot; - is standard input
     file: PathBuf,
     /// Output format: text, JSON, or only the revision
     #[arg(short, long, env = "QUORATE_OUTPUT", value_name = "FORMAT", default_value = "text")]
@@ -43,17 +41,24 @@ struct BackupCheck {
     manifest: Manifest,
     contents: Contents,
     bytes: u64,
-    /// The hash of all bytes before `tail`. `etcdctl snapshot save` appends such a hash.
+    /// The hash of all bytes before `tail`. `etcdctl snapshot save` at an older node appends such a hash.
     hash: Sha256,
     tail: Vec<u8>,
 }
 
 impl Verify {
     pub(super) async fn run(self, console: &mut Console) -> CmdResult {
-        let BackupCheck { manifest, contents, bytes, .. } = self.check().await?;
-        let Contents { revision, keys, leases, changes, .. } = contents;
-        let members: Vec<_> = manifest.membership.membership.members.into_values().map(|member| member.name).collect();
-        let rows = [
+        let path = self.file.clone();
+        let checked = ProgressLine::during(blocking(move || check(&path)), || "checking the file".to_owned()).await;
+        let (found, bytes, is_etcd) = checked.map_err(|error| match error {
+            EtcdError::Corrupt(why) | EtcdError::Unsupported(why) => {
+                AdminError::new(format!("{}: the backup cannot be restored: {why}", self.file.display()))
+                    .with_code(DAMAGED)
+            }
+            error => AdminError::new(format!("{}: {error}", self.file.display())),
+        })?;
+        let Summary { revision, keys, leases, changes, members, users, roles, is_auth_enabled, .. } = found;
+        let mut rows = vec![
             ("revision", revision.to_string()),
             ("keys", keys.to_string()),
             ("leases", leases.to_string()),
@@ -61,11 +66,18 @@ impl Verify {
             ("members", one_line(members.join(", ").as_bytes())),
             ("bytes", bytes.to_string()),
         ];
-        let rows = rows.map(|(name, value)| [format!("  {name}"), value]);
-        let json = json!({
+        let mut json = json!({
             "revision": revision, "keys": keys, "leases": leases, "changes": changes, "members": members,
             "bytes": bytes
         });
+        if is_etcd {
+            let authentication = if is_auth_enabled { "enabled" } else { "disabled" };
+            rows.extend([("users", users.to_string()), ("roles", roles.to_string())]);
+            rows.extend([("authentication", authentication.to_owned()), ("format", "etcd".to_owned())]);
+            (json["users"], json["roles"]) = (users.into(), roles.into());
+            (json["authentication"], json["format"]) = (is_auth_enabled.into(), "etcd".into());
+        }
+        let rows: Vec<_> = rows.into_iter().map(|(name, value)| [format!("  {name}"), value]).collect();
         console.write(match self.output {
             OutputFormat::Text => format!("{}: the backup is intact\n{}", self.file.display(), table(&[], &rows)),
             OutputFormat::Json => format!("{json}\n"),
@@ -73,31 +85,25 @@ impl Verify {
         })?;
         Ok(code::OK)
     }
+}
 
-    async fn check(&self) -> CmdResult<BackupCheck> {
-        let failed = |why: &dyn std::fmt::Display| AdminError::new(format!("{}: {why}", self.file.display()));
-        let corrupt = |why: String| failed(&format!("the backup cannot be restored: {why}")).with_code(DAMAGED);
-        if let Some(advice) = etcd_files::advice(&self.file) {
-            return Err(failed(&advice));
-        }
-        let path = if self.file == Path::new("-") { Path::new("/dev/stdin") } else { &self.file };
-        let mut file = File::open(path).map_err(|error| failed(&error))?;
-        let all = file.metadata().map_or(0, |metadata| metadata.len());
-        let (mut check, mut progress, mut buf) = (BackupCheck::default(), ProgressLine::new(), vec![0; CHUNK_BYTES]);
-        loop {
-            match file.read(&mut buf) {
-                Ok(0) => break,
-                Ok(len) => check.push(&buf[..len]).map_err(|error| corrupt(error.to_string()))?,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(failed(&error)),
-            }
-            progress.show(|| format!("checked {}", bytes_progress(check.bytes, all)));
-            // Lets a signal cancel the command.
-            tokio::task::yield_now().await;
-        }
-        check.finish().map_err(corrupt)?;
-        Ok(check)
+/// Returns the contents, the length, and whether the file is an etcd snapshot. That is converted with its history, so
+/// that whatever a migration would reject is found.
+fn check(path: &Path) -> EtcdResult<(Summary, u64, bool)> {
+    let file = BackupFile::open(path)?;
+    if file.is_etcd_snapshot() {
+        let converted = file.convert(Revisions::Keep, &scratch_in(&std::env::temp_dir()))?;
+        converted.warnings().iter().for_each(|warning| eprint_line(&format!("warning: {warning}")));
+        return Ok((converted.summary, converted.bytes, true));
     }
+    let mut check = BackupCheck::default();
+    for piece in file.into_pieces() {
+        check.push(&piece?).map_err(|error| EtcdError::Corrupt(error.to_string()))?;
+    }
+    check.finish().map_err(EtcdError::Corrupt)?;
+    let Contents { revision, keys, leases, changes, .. } = check.contents;
+    let members = check.manifest.membership.membership.members.into_values().map(|member| member.name).collect();
+    Ok((Summary { revision, keys, leases, changes, members, ..Summary::default() }, check.bytes, false))
 }
 
 impl BackupCheck {

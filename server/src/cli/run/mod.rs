@@ -11,7 +11,8 @@ use quorate::exit_code;
 
 use self::command::{fail, print, run_and_print};
 use super::commands::admin::ready;
-use super::commands::backup::{BackupError, restore_from, save};
+use super::commands::backup::{BackupError, BackupFormat, BackupSource};
+use super::commands::restore::restore_from;
 use super::common::{AdminError, Console, code};
 use crate::cli::Command;
 use crate::config::ConfigError;
@@ -23,7 +24,9 @@ pub fn main() -> ExitCode {
         Ok(Command::Serve(config)) => node::serve(&config),
         Ok(Command::Inspect { dir, records }) => inspect(&dir, records),
         Ok(Command::Admin(request)) => command::run(request.on_signal(), request.run_on(&mut Console::stdout())),
-        Ok(Command::Backup { file, api, stale }) => run_and_print(save(&api, &file, stale)),
+        Ok(Command::Backup { file, api, stale }) => {
+            run_and_print(BackupSource { api, stale, format: BackupFormat::Quorate }.save(&file))
+        }
         Ok(Command::Ready { api }) => run_and_print(ready(&api)),
         Ok(Command::Bench(bench)) => run_and_print(bench.measure()),
         Ok(Command::Restore { file, config }) => run_and_print(restore_from(&file, &config).map_err(with_code)),

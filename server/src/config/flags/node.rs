@@ -94,6 +94,10 @@ pub(crate) struct CommonArgs {
     #[arg(long, env = "QUORATE_DIALECT")]
     dialect: Option<DialectName>,
 
+    /// Convert the data directory of a stopped etcd member in place; without etcd's data it has no effect
+    #[arg(long, env = "QUORATE_MIGRATE_FROM_ETCD")]
+    migrate_from_etcd: bool,
+
     /// Address at which the REST API listens [default: 127.0.0.1:8080; with --dialect: none]
     #[arg(long, env = "QUORATE_API_ADDR", value_name = "ADDR")]
     api_addr: Option<Url>,
@@ -230,6 +234,8 @@ impl CommonArgs {
             initial_cluster_token: self.initial_cluster_token,
             join: node.join,
             force_new_cluster: node.force_new_cluster,
+            migration: crate::Migration { is_enabled: self.migrate_from_etcd, wal_dir: None },
+            restore: Default::default(),
             unused_dir: None,
             reserve_bytes: self.reserve_mib << 20,
             memory_limit_bytes: self.memory_limit_mib.map(|mib| mib << 20),

@@ -132,6 +132,9 @@ impl<P: Platform> Store<P> {
 
     /// Commits a command as the caller. It is signed only if authentication is enabled: older versions reject that.
     pub(super) async fn write(&self, command: Bytes) -> Result<Written> {
+        if !self.is_cut_over() && *self.caller() != Caller::Node {
+            self.boxed_cutover().await?;
+        }
         let mut signs = self.auth_enabled_hint();
         loop {
             let proposal = if signs { self.caller().sign(command.clone()) } else { command.clone() };

@@ -1,4 +1,6 @@
 //! Password hashing with argon2id. It precedes the proposal, so no log, snapshot or peer sees a password.
+//!
+//! A user who was migrated from etcd has a bcrypt hash, until the password changes.
 
 use argon2::password_hash::phc::PasswordHash;
 use argon2::password_hash::{PasswordHasher, PasswordVerifier};
@@ -51,6 +53,7 @@ impl PasswordPool {
     pub(super) async fn verify<P: Platform>(&self, password: &str, stored: &str) -> Result<bool> {
         let (password, stored) = (password.to_owned(), stored.to_owned());
         self.run::<P, _>(move || match PasswordHash::new(&stored) {
+            _ if stored.starts_with("$2") => bcrypt::verify(&password, &stored).unwrap_or(false),
             Ok(stored) => Argon2::default().verify_password(password.as_bytes(), &stored).is_ok(),
             Err(_) => {
                 std::hint::black_box(hash(&password, &[0; SALT_BYTES]));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::{Stream, StreamExt, stream};
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Platform;
-use quorate::{Consistency, SnapshotParts};
+use quorate::{Consistency, SnapshotParts, View};
 use quorate_kv::{KvCommand, LastBackup};
 
 use crate::service::{Idempotency, Result, Store};
@@ -23,15 +23,21 @@ pub(crate) struct BackupRecorder<P: Platform> {
 impl<P: Platform> Store<P> {
     /// See [`Node::backup`](quorate::Node::backup).
     pub(crate) async fn backup(&self, consistency: Consistency) -> Result<(SnapshotParts, BackupRecorder<P>)> {
-        let mut backup = None;
-        if let Some(host) = self.host() {
-            let revision = self.node.read(consistency).await?.query(|state| quorate_kv::revision(state))?;
-            backup = Some(LastBackup { time_s: host.now_s(), revision, node: self.node.name().to_owned() });
-        }
+        let recorder = match self.host() {
+            Some(_) => self.backup_recorder(&self.node.read(consistency).await?)?,
+            None => BackupRecorder { store: self.as_node(), backup: None },
+        };
         let parts = self.node.backup(consistency).await?;
         // Checked afterwards, so that the permissions are no older than the backup.
         self.read_as_root(Consistency::Stale).await?;
-        Ok((parts, BackupRecorder { store: self.as_node(), backup }))
+        Ok((parts, recorder))
+    }
+
+    /// The recorder of a backup that has all writes of `view`.
+    pub(super) fn backup_recorder(&self, view: &View) -> Result<BackupRecorder<P>> {
+        let (revision, node) = (view.query(|state| quorate_kv::revision(state))?, self.node.name().to_owned());
+        let backup = self.host().map(|host| LastBackup { time_s: host.now_s(), revision, node });
+        Ok(BackupRecorder { store: self.as_node(), backup })
     }
 }
 

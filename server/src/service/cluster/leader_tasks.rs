@@ -1,5 +1,6 @@
 //! The leader's background tasks: admitting the nodes of reserved member slots, auto-compaction by revision, counting
-//! the store's usage for its first quota, and advancing the cluster time so that tokens expire.
+//! the store's usage for its first quota, and advancing the cluster time so that tokens expire. Every node also follows
+//! the cutover of a migration.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -36,9 +37,11 @@ impl<P: Platform> Store<P> {
         let mut applied = self.node.applied();
         loop {
             P::Runtime::sleep(POLL_INTERVAL).await;
+            let mut is_migrated = true;
             if let Ok(view) = self.node.read(Consistency::Stale).await {
                 // Refreshes the hint whether authentication is enabled.
                 drop(self.permissions(&view));
+                is_migrated = self.advance_cutover(view).await;
             }
             let mut pause = CLOCK_TICK_INTERVAL;
             if self.node.leadership().current().is_local {
@@ -59,6 +62,9 @@ impl<P: Platform> Store<P> {
                     // A failure is retried, and a reserved slot's node may start at any time.
                     continue;
                 }
+            }
+            if !is_migrated {
+                continue;
             }
             // All other work follows from an applied entry, even a new leader's.
             let _ = P::Runtime::timeout(pause, applied.changed()).await;

@@ -246,7 +246,12 @@ paths:
       operationId: getBackup
       tags: [cluster]
       summary: Download a backup
-      parameters: [{$ref: "common.yaml#/components/parameters/Consistency"}]
+      parameters:
+        - {$ref: "common.yaml#/components/parameters/Consistency"}
+        - name: format
+          in: query
+          description: With `etcd`, the file is a snapshot that `etcdutl` can restore, too.
+          schema: {type: string, enum: [quorate, etcd], default: quorate}
       responses:
         "200":
           description: A file for `quorate restore`. Incomplete if the connection breaks.

@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use quorate_kv::NotImported;
+use quorate_kv::etcd::EtcdError;
 
 use crate::cli::common::{AdminError, code};
 use crate::util::address::Address;
@@ -13,7 +14,7 @@ use crate::util::address::Address;
 pub(crate) enum ImportError {
     #[error("{}: {}", .0.display(), .1)]
     File(PathBuf, io::Error),
-    #[error("cannot write a temporary file: {0}; an import needs space for twice the size of all keys and values")]
+    #[error("cannot write a temporary file: {0}; an import needs space for twice the size of etcd's database")]
     Scratch(io::Error),
     #[error("cannot connect to {0}: {1}; set --from to the client address of a running etcd")]
     Connect(Address, io::Error),
@@ -40,6 +41,17 @@ pub(crate) enum ImportError {
     Inconsistent(&'static str),
     #[error("{0}; change that in the source, and try again")]
     NotImported(#[from] NotImported),
+    #[error("the source's data cannot be imported: {0}")]
+    Data(EtcdError),
+}
+
+impl From<EtcdError> for ImportError {
+    fn from(error: EtcdError) -> Self {
+        match error {
+            EtcdError::Io(error) | EtcdError::Scratch(error) => Self::Scratch(error),
+            error => Self::Data(error),
+        }
+    }
 }
 
 impl From<ImportError> for AdminError {

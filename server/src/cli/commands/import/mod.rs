@@ -1,15 +1,16 @@
-//! `quorate import`: migration from etcd. Creates a backup from the keys and leases of a running etcd.
+//! `quorate import`: migration from etcd. Creates a backup from a running etcd.
 //!
 //! ```text
-//! source ──pages at one revision, then leases──► rows of the state ──► sorter ──► backup
+//! source ─┬─ its snapshot ─────────────────────────┬─► staged state ─► backup
+//!         └─ pages at one revision, then leases ───┘
 //! ```
 //!
-//! The rows of a backup are sorted, and lease attachments come first, so all input is read before any output.
+//! Only the snapshot has password hashes and the history. Pages are for a user who is not root, and for a server
+//! without etcd's snapshots.
 
 mod error;
 mod pages;
 mod report;
-mod sorter;
 mod source;
 #[cfg(test)]
 mod tests;
@@ -20,26 +21,21 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use futures_util::future::try_join_all;
-use quorate_core::bootstrap::BootstrapRecord;
-use quorate_core::snapshot::{ChunkWriter, Manifest};
-use quorate_core::{FEATURE_LEVEL, NodeId, StateMachine, StoredMembership, state_keys};
 use quorate_kv::api::ResponseHeader;
-use quorate_kv::{Import, Kv, TTL_S_MIN};
+use quorate_kv::etcd::{Revisions, Scratch, StagedState, StateBuilder};
+use quorate_kv::{Import, TTL_S_MIN};
 
 use self::error::ImportError;
 use self::pages::RangePager;
 use self::report::ImportReport;
-use self::sorter::ExternalSorter;
 use self::source::EtcdSource;
 use super::atomic_file::AtomicFile;
-use super::etcd_files;
+use super::backup_file::{Converted, blocking, scratch_in};
 use crate::cli::common::{ProgressLine, UserNameParser, eprint_line};
 use crate::client::{CertFiles, ClientAuth, ClientCredentials, Endpoint, PasswordSource};
 use crate::util::url::Url;
 use crate::util::{terminal, units};
 
-/// The size of a run that is sorted in memory.
-const RUN_BYTES: usize = 16 << 20;
 /// Each lease needs a separate request.
 const LEASE_CONCURRENCY: usize = 32;
 
@@ -50,9 +46,12 @@ const LEASE_CONCURRENCY: usize = 32;
 pub(crate) struct ImportCmd {
     /// The file to create; - is standard output
     file: PathBuf,
-    /// Client address of one etcd member. It is only read; users and roles are not imported
+    /// Client address of one etcd member. It is only read
     #[arg(long, value_name = "ADDR", value_parser = source_address)]
     from: Url,
+    /// Continue the revisions and the history after the restore; safe only if no client writes to etcd afterwards
+    #[arg(long)]
+    keep_revisions: bool,
     // These flags have no variables: credentials for a Quorate cluster must not be sent to another system.
     /// CA certificates that verify etcd's certificate [default: the system's]
     #[arg(long, value_name = "FILE")]
@@ -63,7 +62,7 @@ pub(crate) struct ImportCmd {
     /// Private key of --cert
     #[arg(long, alias = "key-file", value_name = "FILE", requires = "cert")]
     key: Option<PathBuf>,
-    /// Authenticate as this etcd user, who needs permission to read all keys
+    /// Authenticate as this etcd user, who needs the role root for users, roles and the history
     #[arg(long, value_name = "NAME", value_parser = UserNameParser)]
     user: Option<String>,
     /// File whose first line is the password of --user [default: prompt]
@@ -78,22 +77,36 @@ impl ImportCmd {
             if io::stdout().is_terminal() {
                 return Err(ImportError::File(self.file, io::Error::other(terminal::BINARY_TO_TERMINAL)));
             }
-            let report = self.write(&mut io::stdout(), &std::env::temp_dir().join("quorate-import")).await?;
+            let report = self.write(&mut io::stdout(), &std::env::temp_dir()).await?;
             eprint_line(&report.summary());
             return Ok(String::new());
         }
         let mut new = AtomicFile::create(&self.file).map_err(ImportError::file(&self.file))?;
-        let report = self.write(&mut new.file, &self.file).await?;
+        let dir = self.file.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let report = self.write(&mut new.file, dir).await?;
         new.commit().map_err(ImportError::file(&self.file))?;
         Ok(format!("{}: {}\n", self.file.display(), report.summary()))
     }
 
-    async fn write(&self, to: &mut impl Write, scratch: &Path) -> Result<ImportReport, ImportError> {
-        let mut rows =
-            ExternalSorter::new(AtomicFile::scratch(scratch).map_err(ImportError::file(scratch))?, RUN_BYTES);
-        let source = self.source().await?;
-        let report = read(&source, source.current_header().await?, &mut rows).await?;
-        write_backup(rows, to).await.map_err(ImportError::file(&self.file))?;
+    async fn write(&self, to: &mut impl Write, scratch_dir: &Path) -> Result<ImportReport, ImportError> {
+        let revisions = if self.keep_revisions { Revisions::Keep } else { Revisions::Jump };
+        let (source, scratch) = (self.source().await?, scratch_in(scratch_dir));
+        // After this linearizable read, the member's snapshot has every acknowledged write.
+        let at = source.current_header().await?;
+        let (state, mut report) = match source.snapshot(&scratch).await? {
+            Ok(file) => {
+                let converting = blocking(move || Converted::new(file.into(), revisions, &scratch));
+                let Converted { state, summary, .. } =
+                    ProgressLine::during(converting, || "sorting".to_owned()).await?;
+                (state, ImportReport { contents: summary, has_history: self.keep_revisions, ..ImportReport::default() })
+            }
+            Err(why) => {
+                let (state, report) = read(&source, at, revisions, &scratch).await?;
+                (state, ImportReport { no_snapshot: Some(why), ..report })
+            }
+        };
+        report.last_revision = source.current_header().await?.revision.cast_unsigned();
+        write_backup(state, to).await.map_err(ImportError::file(&self.file))?;
         report.warnings().iter().for_each(|warning| eprint_line(&format!("warning: {warning}")));
         Ok(report)
     }
@@ -112,34 +125,40 @@ impl ImportCmd {
 fn source_address(text: &str) -> Result<Url, String> {
     text.parse::<Url>().map_err(|error| match text.contains(',') {
         true => "name only one member: each has all keys".to_owned(),
-        false => etcd_files::advice(Path::new(text)).unwrap_or_else(|| error.to_string()),
+        false if Path::new(text).exists() => "name a running etcd; `quorate restore` takes its snapshots".to_owned(),
+        false => error.to_string(),
     })
 }
 
-/// Converts the source's state at the revision of `at` into rows.
-async fn read(source: &EtcdSource, at: ResponseHeader, rows: &mut ExternalSorter) -> Result<ImportReport, ImportError> {
-    let import = Import::new(at.cluster_id, at.revision)?;
-    rows.extend(import.store()).map_err(ImportError::Scratch)?;
-    let mut report = ImportReport { revision: at.revision, ..ImportReport::default() };
+/// Converts the source's state at the revision of `at`, page by page.
+async fn read(
+    source: &EtcdSource,
+    at: ResponseHeader,
+    revisions: Revisions,
+    scratch: &Scratch,
+) -> Result<(StagedState, ImportReport), ImportError> {
+    let (import, mut rows) = (Import::new(at.cluster_id, at.revision)?, StateBuilder::new(scratch));
+    rows.extend(if revisions == Revisions::Keep { import.store_without_jump() } else { import.store() })?;
+    let mut report = ImportReport::default();
+    report.contents.revision = at.revision.cast_unsigned();
     let (mut pages, mut progress, mut in_use) = (RangePager::at(at.revision), ProgressLine::new(), BTreeSet::new());
     while let Some(page) = pages.next(source).await? {
         for kv in &page {
-            rows.extend(import.key(kv)?).map_err(ImportError::Scratch)?;
+            rows.extend(import.key(kv)?)?;
             in_use.extend((kv.lease != 0).then_some(kv.lease));
             report.count(kv);
         }
-        progress.show(|| format!("read {} of {} keys", report.keys, pages.keys()));
+        progress.show(|| format!("read {} of {} keys", report.contents.keys, pages.keys()));
     }
-    read_leases(source, &in_use, rows, &mut report).await?;
-    report.last_revision = source.current_header().await?.revision;
-    Ok(report)
+    read_leases(source, &in_use, &mut rows, &mut report).await?;
+    Ok((blocking(move || rows.finish()).await?, report))
 }
 
 /// Leases have no history, so this reads the current leases and those that the keys refer to.
 async fn read_leases(
     source: &EtcdSource,
     in_use: &BTreeSet<i64>,
-    rows: &mut ExternalSorter,
+    rows: &mut StateBuilder,
     report: &mut ImportReport,
 ) -> Result<(), ImportError> {
     let ids: Vec<_> = source.leases().await?.union(in_use).copied().collect();
@@ -149,35 +168,23 @@ async fn read_leases(
         for (id, ttl_s) in some.iter().zip(ttls) {
             // A lease that has since ended deleted its keys. The minimum TTL has that effect in the new cluster.
             let Some(ttl_s) = ttl_s.or(in_use.contains(id).then_some(TTL_S_MIN)) else { continue };
-            rows.extend(Import::lease(*id, ttl_s)?).map_err(ImportError::Scratch)?;
-            report.leases += 1;
+            rows.extend(Import::lease(*id, ttl_s)?)?;
+            report.contents.leases += 1;
         }
-        progress.show(|| format!("read {} of {} leases", report.leases, ids.len()));
+        progress.show(|| format!("read {} of {} leases", report.contents.leases, ids.len()));
     }
     Ok(())
 }
 
-async fn write_backup(rows: ExternalSorter, to: &mut impl Write) -> io::Result<()> {
-    to.write_all(&manifest().encode())?;
-    let (mut rows, mut chunks) = (rows.sorted()?, ChunkWriter::default());
+async fn write_backup(state: StagedState, to: &mut impl Write) -> io::Result<()> {
     let (mut progress, mut bytes) = (ProgressLine::new(), 0);
-    while let Some((key, value)) = rows.next_row()? {
-        bytes += (key.len() + value.len()) as u64;
-        chunks.push(&state_keys::stored(&key), &value).map_err(io::Error::other)?;
-        while chunks.is_full() {
-            to.write_all(&chunks.finish_chunk().unwrap_or_default())?;
-            progress.show(|| format!("wrote {}", units::bytes(bytes)));
-            // Lets a signal cancel the command.
-            tokio::task::yield_now().await;
-        }
+    for part in state.into_backup() {
+        let part = part?;
+        to.write_all(&part)?;
+        bytes += part.len() as u64;
+        progress.show(|| format!("wrote {}", units::bytes(bytes)));
+        // Lets a signal cancel the command.
+        tokio::task::yield_now().await;
     }
-    to.write_all(&chunks.finish_chunk().unwrap_or_default())?;
-    to.write_all(&chunks.trailer().encode())?;
     to.flush()
-}
-
-/// A restore replaces the member, and only reads from it the state machine version that the rows need.
-fn manifest() -> Manifest {
-    let record = BootstrapRecord::single_node("", "import", NodeId(1), &[]).with_versions(Kv.version(), FEATURE_LEVEL);
-    Manifest { membership: StoredMembership { log_id: None, membership: record.membership() }, ..Manifest::default() }
 }

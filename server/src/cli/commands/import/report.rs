@@ -1,7 +1,9 @@
 //! The summary and the warnings of an import.
 
 use quorate_kv::api::KeyValue;
+use quorate_kv::etcd::Summary;
 
+use crate::cli::commands::backup_file::large_values_warning;
 use crate::cli::common::pluralize;
 
 /// etcd's default request size limit.
@@ -9,48 +11,60 @@ const REQUEST_BYTES_MAX: usize = 1536 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct ImportReport {
-    pub(super) revision: i64,
+    pub(super) contents: Summary,
     /// The source's revision when the import ended.
-    pub(super) last_revision: i64,
-    pub(super) keys: u64,
-    /// Keys too large for any request to write again.
-    pub(super) large_keys: u64,
-    pub(super) leases: u64,
+    pub(super) last_revision: u64,
+    pub(super) has_history: bool,
+    /// Why the source sent no snapshot, so that only keys and leases were read.
+    pub(super) no_snapshot: Option<&'static str>,
 }
 
 impl ImportReport {
     pub(super) fn count(&mut self, kv: &KeyValue) {
-        self.keys += 1;
-        self.large_keys += u64::from(kv.key.len() + kv.value.len() > REQUEST_BYTES_MAX);
+        self.contents.keys += 1;
+        self.contents.large_keys += u64::from(kv.key.len() + kv.value.len() > REQUEST_BYTES_MAX);
     }
 
     pub(super) fn summary(&self) -> String {
+        let Summary { keys, leases, revision, users, roles, is_auth_enabled, .. } = self.contents;
+        let history = if self.has_history { "" } else { "the history (old values and deleted keys), " };
+        let (carried, auth) = match self.no_snapshot {
+            Some(_) => (String::new(), "users and roles, "),
+            None => {
+                let status = if is_auth_enabled { "enabled" } else { "disabled" };
+                (
+                    format!(
+                        "{} and {}; authentication is {status}\n",
+                        pluralize(users, "user"),
+                        pluralize(roles, "role")
+                    ),
+                    "",
+                )
+            }
+        };
         format!(
-            "{} and {} at revision {}\n\
-             not carried: the history (old values and deleted keys), users and roles, members, alarms\n\
-             next: run `quorate restore` with this file on one node",
-            pluralize(self.keys, "key"),
-            pluralize(self.leases, "lease"),
-            self.revision
+            "{} and {} at revision {revision}\n{carried}\
+             not carried: {history}{auth}members, alarms\n\
+             next: run `quorate restore` with this file",
+            pluralize(keys, "key"),
+            pluralize(leases, "lease"),
         )
     }
 
     pub(super) fn warnings(&self) -> Vec<String> {
-        let Self { revision, last_revision, large_keys, .. } = *self;
-        let mut warnings = Vec::new();
-        if last_revision != revision {
-            warnings.push(format!(
+        let (revision, last_revision) = (self.contents.revision, self.last_revision);
+        let written = (last_revision > revision).then(|| {
+            format!(
                 "the source was written to meanwhile: it is at revision {last_revision}, and the file has no change \
                  after {revision}. Unless only leases have expired, stop its clients and import again"
-            ));
-        }
-        if large_keys > 0 {
-            warnings.push(format!(
-                "the file has {} of more than 1.5 MiB: clients can read such a value, but a request that writes it is \
-                 too large",
-                pluralize(large_keys, "value")
-            ));
-        }
-        warnings
+            )
+        });
+        let open = self.no_snapshot.map(|why| {
+            format!(
+                "AUTHENTICATION IS DISABLED in this file, and it has no users and roles: {why}. Every client can read \
+                 and write a cluster that is restored from it, unless its nodes start with --root-password-file"
+            )
+        });
+        written.into_iter().chain(large_values_warning(self.contents.large_keys)).chain(open).collect()
     }
 }

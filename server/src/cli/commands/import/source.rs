@@ -1,21 +1,28 @@
-//! A gRPC client for the source etcd: authentication, ranges and leases.
+//! A gRPC client for the source etcd: authentication, its snapshot, ranges and leases.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use axum::http::{HeaderMap, HeaderValue};
 use prost::Message;
+use quorate_core::disk::File;
 use quorate_kv::api::{RangeRequest, RangeResponse, ResponseHeader};
+use quorate_kv::etcd::{Scratch, SnapshotHash, is_etcd_snapshot};
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 
 use super::error::ImportError;
-use crate::api::etcd::messages::{LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse};
+use crate::api::etcd::messages::{
+    LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, SnapshotResponse,
+};
+use crate::cli::common::ProgressLine;
 use crate::client::{ClientError, Endpoint, GrpcChannel, Proto, Secret};
 use crate::util::address::Address;
+use crate::util::units;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
 /// Retries let an import survive an election in the source.
 const RETRIES: u32 = 4;
@@ -52,6 +59,38 @@ impl EtcdSource {
         let response =
             self.range(RangeRequest { key: "\0".into(), count_only: true, ..RangeRequest::default() }).await?;
         response.header.ok_or(ImportError::Inconsistent("a response has no revision"))
+    }
+
+    /// Downloads the member's snapshot to a temporary file. The inner error says why the source provides none.
+    pub(super) async fn snapshot(&self, scratch: &Scratch) -> Result<Result<Box<dyn File>, &'static str>, ImportError> {
+        let (file, mut hash, mut len) = (scratch.file().map_err(ImportError::Scratch)?, SnapshotHash::default(), 0);
+        let (metadata, mut progress) = (self.metadata.lock().await.clone(), ProgressLine::new());
+        let mut opened = self.channel.server_stream("/etcdserverpb.Maintenance/Snapshot", metadata, ()).await;
+        loop {
+            let silent = |_| Err(Status::deadline_exceeded("its snapshot has stalled"));
+            let message = match &mut opened {
+                Ok(stream) => timeout(SILENCE_TIMEOUT, stream.message()).await.unwrap_or_else(silent),
+                Err(status) => Err(status.clone()),
+            };
+            let blob = match message {
+                Ok(Some(SnapshotResponse { blob, .. })) if len > 0 || is_etcd_snapshot(&blob) => blob,
+                Ok(None) if len > 0 && hash.finish()? => return Ok(Ok(file)),
+                Ok(_) if len > 0 => return Err(ImportError::Inconsistent("its snapshot ends too early")),
+                Ok(_) => return Ok(Err("the source's snapshot is not in etcd's format")),
+                Err(status) if len == 0 && status.message().ends_with("permission denied") => {
+                    return Ok(Err("only a user with the role root can read them"));
+                }
+                // Emulations of etcd use either form.
+                Err(status) if status.code() == Code::Unimplemented || status.message().ends_with("not supported") => {
+                    return Ok(Err("the source provides no snapshot"));
+                }
+                Err(status) => return Err(self.explain(&status)),
+            };
+            file.write_at(len, &blob).map_err(ImportError::Scratch)?;
+            hash.push(&blob);
+            len += blob.len() as u64;
+            progress.show(|| format!("received {}", units::bytes(len)));
+        }
     }
 
     pub(super) async fn range(&self, request: RangeRequest) -> Result<RangeResponse, ImportError> {

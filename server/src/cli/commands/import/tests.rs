@@ -9,7 +9,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use quorate::{Consistency, Node, NodeConfig};
 use quorate_kv::api::{KeyValue, PutRequest, RangeRequest, Request, RequestOp, TxnRequest};
-use quorate_kv::{KEY_BYTES_MAX, KvCommand, KvResponse, SKIPPED_BY_NEW_CLUSTER};
+use quorate_kv::{KEY_BYTES_MAX, Kv, KvCommand, KvResponse, SKIPPED_BY_NEW_CLUSTER};
 use tokio::net::TcpListener;
 use tower::ServiceExt;
 
@@ -30,9 +30,9 @@ impl Dir {
         self.0.join(name).display().to_string()
     }
 
-    /// A sorter with many short runs.
-    fn sorter(&self) -> ExternalSorter {
-        ExternalSorter::new(AtomicFile::scratch(&self.0.join("backup")).expect("a file"), 1_000)
+    /// Reads page by page, and sorts in many short runs.
+    async fn read(&self, from: &ServedNode, at: ResponseHeader) -> Result<(StagedState, ImportReport), ImportError> {
+        read(&from.client, at, Revisions::Jump, &scratch_in(&self.0).with_memory(1_000)).await
     }
 
     async fn import(&self, from: &str) -> Result<String, String> {
@@ -133,7 +133,10 @@ async fn import_preserves_keys_and_leases_and_revisions_increase() {
     old.put(vec![0xff; KEY_BYTES_MAX], vec![0xfe; 600_000], 7).await;
     old.put("empty", "", 0).await;
     let output = dir.import(&old.address).await.expect("it is imported");
-    assert!(output.contains("102 keys and 3 leases at revision 153\nnot carried: the history"), "{output}");
+    assert!(
+        output.contains("102 keys and 3 leases at revision 153\n0 users and 0 roles; authentication is disabled"),
+        "{output}"
+    );
     let output = dir.restore().await.expect("it is a backup");
     assert!(output.starts_with("restored 102 keys"), "{output}");
 
@@ -157,13 +160,14 @@ async fn later_writes_are_omitted_with_a_warning_and_revoked_leases_expire() {
     old.put("a", "before", 0).await;
     old.put("lock", "", 7).await;
     let at = old.current_header().await;
-    assert!(read(&old.client, at, &mut dir.sorter()).await.expect("it is read").warnings().is_empty());
     old.put("a", "after", 0).await;
     old.apply(KvCommand::LeaseRevoke { id: 7 }).await;
 
-    let mut rows = dir.sorter();
-    let report = read(&old.client, at, &mut rows).await.expect("it is read");
-    assert_eq!((report.keys, report.leases), (2, 1));
+    let (rows, report) = dir.read(&old, at).await.expect("it is read");
+    assert_eq!((report.contents.keys, report.contents.leases), (2, 1));
+    assert!(report.warnings().is_empty());
+    let report = ImportReport { last_revision: 5, no_snapshot: Some("it has none"), ..report };
+    assert!(report.warnings()[1].starts_with("AUTHENTICATION IS DISABLED"), "{report:?}");
     assert!(report.warnings()[0].contains("at revision 5, and the file has no change after 3"), "{report:?}");
     write_backup(rows, &mut fs::File::create(dir.path("backup")).expect("a file")).await.expect("it is written");
     dir.restore().await.expect("it is a backup");
@@ -177,7 +181,7 @@ async fn later_writes_are_omitted_with_a_warning_and_revoked_leases_expire() {
     assert_eq!(new.keys_at(0).await, old.keys_at(at.revision).await[..1]);
 
     old.apply(KvCommand::Compact { revision: 5 }).await;
-    assert!(matches!(read(&old.client, at, &mut dir.sorter()).await, Err(ImportError::Compacted)));
+    assert!(matches!(dir.read(&old, at).await, Err(ImportError::Compacted)));
 }
 
 #[tokio::test]
@@ -203,20 +207,10 @@ async fn invalid_source_gives_one_line_error_and_leaves_no_file() {
 }
 
 #[tokio::test]
-async fn etcd_snapshot_file_is_recognized_in_the_error() {
+async fn truncated_etcd_snapshot_is_rejected_and_is_no_source() {
     let dir = Dir::new();
     fs::write(dir.path("backup"), [&[0; 16][..], &[0xed, 0xda, 0x0c, 0xed]].concat()).expect("a file");
-    for result in [dir.restore().await, dir.import(&dir.path("backup")).await] {
-        assert!(result.is_err_and(|line| line.contains("a snapshot of etcd itself")));
-    }
+    assert!(dir.restore().await.is_err_and(|line| line.contains("no etcd snapshot has 20 bytes")));
+    assert!(dir.import(&dir.path("backup")).await.is_err_and(|line| line.contains("`quorate restore` takes")));
     assert!(!dir.0.join("data").exists());
-}
-
-#[test]
-fn external_sort_merges_many_runs_in_order() {
-    let row = |n: usize| (Bytes::from(format!("{n:03}")), Bytes::from(vec![n as u8; n * n % 10_000]));
-    let mut rows = Dir::new().sorter();
-    (0..500).try_for_each(|n| rows.extend([row(n * 137 % 500)])).expect("they are written");
-    let mut sorted = rows.sorted().expect("they are written");
-    assert!(std::iter::from_fn(|| sorted.next_row().expect("it is read")).eq((0..500).map(row)));
 }

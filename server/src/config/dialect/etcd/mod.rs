@@ -47,6 +47,7 @@ pub(crate) fn config(args: &[OsString], env: impl Iterator<Item = (OsString, OsS
     if flags.get("heartbeat-interval").or(flags.get("election-timeout")).is_some() {
         config.timing = timing(&flags)?;
     }
+    config.migration.wal_dir = flags.get("wal-dir").map(Into::into);
     set_clients(&flags, &mut config)?;
     tls::set_clients(&mut flags, &mut config, is_self_signed)?;
     tls::set_peers(&mut flags, &mut config)?;

@@ -1,0 +1,144 @@
+//! A backup as the input of a command: a file or a pipe, in Quorate's format or in etcd's.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate::inside::BackupPieces;
+use quorate::inside::tokio::RealDisk;
+use quorate_core::disk::{self, Disk, OpenMode};
+use quorate_kv::etcd::{EtcdResult, EtcdSnapshot, Revisions, Scratch, StagedState, Summary, is_etcd_snapshot};
+use sha2::{Digest, Sha256};
+
+use crate::cli::common::pluralize;
+
+const PIECE_BYTES: usize = 1 << 20;
+
+/// An open backup. All methods block.
+pub(super) struct BackupFile {
+    file: File,
+    /// The first piece, which tells the format.
+    start: Bytes,
+    /// The same file for reads at any position; `None` for a pipe.
+    seekable: Option<Arc<dyn disk::File>>,
+}
+
+/// A converted etcd snapshot.
+pub(super) struct Converted {
+    pub(super) state: StagedState,
+    pub(super) summary: Summary,
+    pub(super) has_hash: bool,
+    pub(super) bytes: u64,
+}
+
+/// Temporary files in `dir`.
+pub(super) fn scratch_in(dir: &Path) -> Scratch {
+    Scratch::in_directory(RealDisk, dir.to_owned(), rand::random())
+}
+
+/// Runs blocking work on a thread, so that a signal can end the command.
+pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
+}
+
+impl BackupFile {
+    /// `-` is standard input.
+    pub(super) fn open(path: &Path) -> io::Result<Self> {
+        if path.join("member/snap/db").exists() {
+            let why =
+                "this is a data directory of etcd; start a node on it with --migrate-from-etcd, or name a snapshot";
+            return Err(io::Error::other(why));
+        }
+        let path = if path == Path::new("-") { Path::new("/dev/stdin") } else { path };
+        let file = File::open(path)?;
+        let seekable = file.metadata()?.is_file().then(|| RealDisk.open(path, OpenMode::Read)).transpose()?;
+        let start = read_piece(&file)?;
+        Ok(Self { file, start, seekable: seekable.map(|file| Arc::new(file) as _) })
+    }
+
+    pub(super) fn is_etcd_snapshot(&self) -> bool {
+        is_etcd_snapshot(&self.start)
+    }
+
+    /// 0 for a pipe.
+    pub(super) fn len(&self) -> u64 {
+        self.seekable.as_ref().and_then(|file| file.len().ok()).unwrap_or(0)
+    }
+
+    pub(super) fn into_pieces(self) -> BackupPieces {
+        if let Some(file) = self.seekable {
+            return pieces_of(file);
+        }
+        let rest = std::iter::repeat_with(move || read_piece(&self.file));
+        Box::new(std::iter::once(Ok(self.start)).chain(rest).take_while(|piece| !is_end(piece)))
+    }
+
+    /// Identifies the content.
+    pub(super) fn id(&mut self, scratch: &Scratch) -> io::Result<u64> {
+        let mut hash = Sha256::new();
+        pieces_of(self.seekable(scratch)?).try_for_each(|piece| piece.map(|piece| hash.update(piece)))?;
+        Ok(u64::from_le_bytes(*hash.finalize().first_chunk().expect("a SHA-256 has 32 bytes")))
+    }
+
+    pub(super) fn convert(mut self, revisions: Revisions, scratch: &Scratch) -> EtcdResult<Converted> {
+        Converted::new(self.seekable(scratch)?, revisions, scratch)
+    }
+
+    /// Copies a pipe to a temporary file.
+    fn seekable(&mut self, scratch: &Scratch) -> io::Result<Arc<dyn disk::File>> {
+        if let Some(file) = &self.seekable {
+            return Ok(file.clone());
+        }
+        let (copy, mut piece, mut len) = (scratch.file()?, self.start.clone(), 0);
+        while !piece.is_empty() {
+            copy.write_at(len, &piece)?;
+            len += piece.len() as u64;
+            piece = read_piece(&self.file)?;
+        }
+        Ok(self.seekable.insert(copy.into()).clone())
+    }
+}
+
+impl Converted {
+    pub(super) fn new(file: Arc<dyn disk::File>, revisions: Revisions, scratch: &Scratch) -> EtcdResult<Self> {
+        let (bytes, snapshot) = (file.len()?, EtcdSnapshot::open(file)?);
+        let (state, summary) = snapshot.convert(revisions, rand::random(), scratch)?;
+        Ok(Self { state, summary, has_hash: snapshot.has_hash(), bytes })
+    }
+
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let unverified = "the file has no SHA-256 at its end, so corrupt values cannot be detected. If it is a copy of \
+                          member/snap/db, it lacks the writes that were only in etcd's WAL";
+        let unverified = (!self.has_hash).then(|| unverified.to_owned());
+        unverified.into_iter().chain(large_values_warning(self.summary.large_keys)).collect()
+    }
+}
+
+pub(super) fn large_values_warning(count: u64) -> Option<String> {
+    (count > 0).then(|| {
+        format!(
+            "the store has {} of more than 1.5 MiB: clients can read such a value, but writing it needs a greater \
+             --max-request-bytes",
+            pluralize(count, "value")
+        )
+    })
+}
+
+fn pieces_of(file: Arc<dyn disk::File>) -> BackupPieces {
+    let pieces = (0..).step_by(PIECE_BYTES).map(move |offset| {
+        let mut piece = vec![0; PIECE_BYTES];
+        file.read_at(offset, &mut piece).map(|len| Bytes::from(piece).slice(..len))
+    });
+    Box::new(pieces.take_while(|piece| !is_end(piece)))
+}
+
+fn read_piece(file: &File) -> io::Result<Bytes> {
+    let mut piece = Vec::with_capacity(PIECE_BYTES);
+    file.take(PIECE_BYTES as u64).read_to_end(&mut piece).map(|_| piece.into())
+}
+
+fn is_end(piece: &io::Result<Bytes>) -> bool {
+    piece.as_ref().is_ok_and(Bytes::is_empty)
+}

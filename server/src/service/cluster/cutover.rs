@@ -1,0 +1,164 @@
+//! The [cutover](Cutover) of a cluster that was migrated from etcd: the point after which etcd's files are outdated.
+//!
+//! A majority of the voters seals those files before the store changes, so etcd can never get a quorum again. The other
+//! members seal theirs when they apply the cutover.
+
+use std::io;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use openraft_rt::AsyncRuntime;
+use quorate::inside::Platform;
+use quorate::{Consistency, View};
+use quorate_kv::{Cutover, KvCommand};
+
+use super::fanout::FanoutTopic;
+use crate::service::limiter::WorkLimiter;
+use crate::service::{Error, Idempotency, Result, Store};
+
+/// A query whose effect is the seal. The response is an error message, if any.
+const SEAL: FanoutTopic = FanoutTopic { name: "seal", needs_root: false };
+/// How long a write waits for the cutover, and the pause between two attempts.
+const CUTOVER_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Durably makes etcd unable to start on a node's data directory. It can be repeated.
+pub type EtcdSeal = Arc<dyn Fn() -> BoxFuture<'static, io::Result<()>> + Send + Sync>;
+
+/// What a node knows about its cluster's migration.
+pub(crate) struct CutoverState {
+    /// Whether no cutover is pending. Most clusters never had one.
+    is_complete: AtomicBool,
+    seal: OnceLock<EtcdSeal>,
+    is_sealed: AtomicBool,
+    /// The cluster id for etcd's clients; 0 until this node has a state.
+    public_cluster_id: AtomicU64,
+    attempts: WorkLimiter,
+}
+
+impl CutoverState {
+    pub(crate) fn new() -> Self {
+        let (is_complete, seal, is_sealed, public_cluster_id) = Default::default();
+        Self { is_complete, seal, is_sealed, public_cluster_id, attempts: WorkLimiter::new(1) }
+    }
+}
+
+impl<P: Platform> Store<P> {
+    /// Call it before the router is built: until then a node does not report that it has sealed its files.
+    pub(crate) fn set_etcd_seal(&self, seal: EtcdSeal) {
+        self.cutover.seal.get_or_init(|| seal);
+    }
+
+    pub(crate) fn register_cutover(&self) {
+        self.register_query(SEAL, |store, (): ()| async move { store.seal().await.err().map(|why| why.to_string()) });
+    }
+
+    /// The id of the cluster in etcd's API.
+    pub(crate) fn public_cluster_id(&self) -> u64 {
+        match self.cutover.public_cluster_id.load(Ordering::Acquire) {
+            0 => self.node.cluster_id().0,
+            id => id,
+        }
+    }
+
+    /// Reads the state of the migration, until it is known to be complete. Returns the pending cutover.
+    pub(crate) fn observe_cutover(&self, view: &View) -> Result<Option<Cutover>> {
+        if self.is_cut_over() || view.applied().is_none() {
+            return Ok(None);
+        }
+        let cluster = self.node.cluster_id().0;
+        let (pending, id) =
+            view.query(|state| (Cutover::read(state), quorate_kv::public_cluster_id(state, cluster)))?;
+        self.cutover.public_cluster_id.store(if id == cluster { 0 } else { id }, Ordering::Release);
+        self.cutover.is_complete.fetch_or(pending.is_none(), Ordering::AcqRel);
+        Ok(pending)
+    }
+
+    pub(crate) fn is_cut_over(&self) -> bool {
+        self.cutover.is_complete.load(Ordering::Acquire)
+    }
+
+    /// Completes the cutover if it is pending. This precedes every write of a client, and is itself a write.
+    pub(crate) fn boxed_cutover(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(self.ensure_cutover())
+    }
+
+    async fn ensure_cutover(&self) -> Result<()> {
+        let mut view = self.node.read(Consistency::Stale).await?;
+        if view.applied().is_none() {
+            view = self.read_timed(Consistency::Linearizable).await?;
+        }
+        if self.observe_cutover(&view)?.is_none() {
+            return Ok(());
+        }
+        // A request without valid credentials must not end the way back.
+        self.check_permission(&view, |_| Ok(())).await?;
+        drop(view);
+        let mut why = "another request is completing it".to_owned();
+        let completed = P::Runtime::timeout(CUTOVER_TIMEOUT, self.as_node().complete_cutover(&mut why)).await;
+        let late = || Error::NotReady(format!("the migration from etcd is not complete: {why}"));
+        completed.map_err(|_| late())?.map_err(Error::before_write)
+    }
+
+    /// `why` has the reason for the last failed attempt.
+    async fn complete_cutover(self, why: &mut String) -> Result<()> {
+        let _permit = self.cutover.attempts.acquire::<P>().await;
+        while !self.is_cut_over() {
+            if let Err(error) = self.seal_majority().await {
+                *why = error;
+                P::Runtime::sleep(RETRY_INTERVAL).await;
+                continue;
+            }
+            self.propose(&KvCommand::CompleteCutover, Idempotency::NONE).await?;
+            self.cutover.is_complete.store(true, Ordering::Release);
+            tracing::info!("the migration from etcd is complete: the store now accepts writes");
+        }
+        Ok(())
+    }
+
+    async fn seal_majority(&self) -> Result<(), String> {
+        let (mut sealed, mut failures) = (Vec::new(), Vec::new());
+        for response in self.fan_out::<Option<String>>(SEAL, ()).await {
+            match response.result.unwrap_or_else(|error| Some(error.to_string())) {
+                None => sealed.push(response.id),
+                Some(why) => failures.push(format!("{}: {why}", response.name)),
+            }
+        }
+        let voters = self.node.membership().configs;
+        let has_majority = voters.iter().all(|all| 2 * sealed.iter().filter(|id| all.contains(id)).count() > all.len());
+        if has_majority && !voters.is_empty() {
+            return Ok(());
+        }
+        Err(format!("most voters have not sealed etcd's files ({})", failures.join("; ")))
+    }
+
+    /// A step of every node's maintenance. Returns whether the migration needs no further step.
+    pub(super) async fn advance_cutover(&self, view: View) -> bool {
+        let (pending, now) = (self.observe_cutover(&view), view.now());
+        drop(view);
+        let result = match pending {
+            Ok(Some(Cutover { due: Some(due), .. })) if due <= now && self.node.leadership().current().is_local => {
+                self.boxed_cutover().await.map_err(|error| error.to_string())
+            }
+            Ok(Some(_)) => Ok(()),
+            _ if self.is_cut_over() => self.seal().await.map_err(|error| format!("cannot seal etcd's files: {error}")),
+            _ => return true,
+        };
+        result.inspect_err(|why| tracing::warn!("{why}")).is_ok() && self.is_cut_over() && self.is_sealed()
+    }
+
+    fn is_sealed(&self) -> bool {
+        self.cutover.seal.get().is_none() || self.cutover.is_sealed.load(Ordering::Acquire)
+    }
+
+    async fn seal(&self) -> io::Result<()> {
+        let Some(seal) = self.cutover.seal.get().filter(|_| !self.is_sealed()) else { return Ok(()) };
+        seal().await?;
+        if !self.cutover.is_sealed.swap(true, Ordering::AcqRel) {
+            tracing::info!("sealed etcd's files in member/: etcd no longer starts on them");
+        }
+        Ok(())
+    }
+}
