@@ -5,12 +5,17 @@ use axum::Router;
 use futures_util::future::BoxFuture;
 use quorate::Node;
 use quorate_kv::Limits;
-use quorate_server::StoreOptions;
+use quorate_server::{EtcdSeal, StoreOptions};
 use quorate_sim::platform::SimPlatform;
 
 /// The production router of a node, and its background tasks.
 #[inline(never)]
-pub fn app(node: Node<SimPlatform>, limits: Limits, options: StoreOptions) -> (Router, BoxFuture<'static, ()>) {
-    let (router, tasks) = quorate_server::app_with_options(node, limits, options);
+pub fn app(
+    node: Node<SimPlatform>,
+    limits: Limits,
+    options: StoreOptions,
+    seal: Option<EtcdSeal>,
+) -> (Router, BoxFuture<'static, ()>) {
+    let (router, tasks) = quorate_server::app_with_seal(node, limits, options, seal);
     (router, Box::pin(tasks))
 }

@@ -16,6 +16,7 @@ use quorate::{Node, NodeConfig, RestoreError};
 use quorate_check::history::Violation;
 use quorate_core::{Context, Layout, StateMachine, StateMut, StateRef};
 use quorate_kv::Kv;
+use quorate_kv::etcd::is_etcd_snapshot;
 use quorate_sim::SplitMix;
 use quorate_sim::platform::{Machine, SimPlatform, SimRuntime, World, global_now, start};
 use quorate_sim::subject::{CheckResult, Committed, OpStatus, RunLog};
@@ -27,8 +28,8 @@ use super::{Setup, log};
 
 const RESTORES: &str = "a backup can be restored, and its node serves";
 
-/// The share of the runs with backups that restore one.
-const RESTORED_PER_MILLE: u32 = 700;
+/// The share of the runs with backups in Quorate's format that restore one.
+const RESTORED_PER_MILLE: u32 = 950;
 /// The name of the new node.
 const NAME: &str = "restored";
 /// No client of the run has this number.
@@ -74,7 +75,8 @@ pub(super) async fn check(setup: &Arc<Setup>, world: &World, calls: &[Call], log
 
 fn backup_of(call: &Call) -> Option<(&Call, u64, &ByteString)> {
     let Response::Cluster(ClusterResponse::Backup { index, file, .. }) = call.response()? else { return None };
-    Some((call, *index, file))
+    // A conversion gives every lease its full TTL, so the new log would not continue the old one.
+    (!is_etcd_snapshot(file)).then_some((call, *index, file))
 }
 
 /// In half of the runs the power fails during a first attempt, or just after it.

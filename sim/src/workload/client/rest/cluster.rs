@@ -26,11 +26,11 @@ const REJECTIONS: [(u16, &str, &str, Rejection); 9] = [
 ];
 
 pub(super) fn supports(request: &ClusterRequest) -> bool {
-    encode(request).is_some()
+    encode(request, 0).is_some()
 }
 
 pub(super) async fn send(exchange: &Exchange, request: &ClusterRequest) -> Result<ClusterResponse, Outcome> {
-    let reply = match encode(request).expect("the protocol supports it") {
+    let reply = match encode(request, exchange.call().node_index).expect("the protocol supports it") {
         (head, None) => fetch(exchange, head, Body::empty()).await?,
         (head, Some(json)) => {
             fetch(exchange, head.header("content-type", "application/json"), json.to_string().into()).await?
@@ -46,7 +46,8 @@ pub(super) async fn send(exchange: &Exchange, request: &ClusterRequest) -> Resul
     response.ok_or_else(|| reply.unexpected())
 }
 
-fn encode(request: &ClusterRequest) -> Option<(Builder, Option<Value>)> {
+/// `variant` selects among equivalent forms.
+fn encode(request: &ClusterRequest, variant: u64) -> Option<(Builder, Option<Value>)> {
     let url = |path: &str| Url(path.to_owned());
     let read = |path, stale: &bool| url(path).with("consistency", stale.then_some("stale"));
     let get = match request {
@@ -72,7 +73,9 @@ fn encode(request: &ClusterRequest) -> Option<(Builder, Option<Value>)> {
         ClusterRequest::NodeList => url("/cluster/nodes"),
         ClusterRequest::Health => url("/cluster/health"),
         ClusterRequest::Metrics => url("/metrics"),
-        ClusterRequest::Backup { stale } => read("/cluster/snapshot", stale),
+        ClusterRequest::Backup { stale } => {
+            read("/cluster/snapshot", stale).with("format", variant.is_multiple_of(4).then_some("etcd"))
+        }
         ClusterRequest::Usage { prefix, stale } => read("/cluster/usage", stale).with("prefix", Some(encoded(prefix))),
         ClusterRequest::LastWriter { key, stale } => read("/cluster/writers", stale).with("key", Some(encoded(key))),
         ClusterRequest::Writers { revisions, stale } => {

@@ -136,7 +136,8 @@ fn draw_nodes(draw: &mut Draw<'_>) -> Task {
 }
 
 pub(super) fn draw_backup(draw: &mut Draw<'_>) -> Option<Task> {
-    let stale = !draw.is_rest() || draw.chance(300);
+    // Only REST has a linearizable backup, and only REST has one in Quorate's format.
+    let stale = draw.chance(if draw.is_rest() { 300 } else { 500 });
     Some(Task::SendFor(ClusterRequest::Backup { stale }.into(), COPY_MS_MAX))
 }
 
