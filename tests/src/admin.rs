@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::{DEADLINE, Node, NodesResponse, eventually, output, quorate};
+use crate::{DEADLINE, Node, NodesResponse, eventually, http, output, quorate};
 
 /// Runs `quorate` with `args` against the node's API. Returns the exit code, stdout and stderr.
 pub fn run_cli(node: &Node, args: &str) -> (i32, String, String) {
@@ -38,13 +38,16 @@ pub fn start_node(node: &mut Node, flags: &[&str]) {
     });
 }
 
-/// Waits until the node reports exactly these members, all as voters.
+/// Waits until the node reports exactly these members, all as voters. A new voter is already listed during the joint
+/// configuration, which also needs a quorum of the old voters, so this waits for its end.
 pub fn wait_voters(node: &Node, names: &[&str]) -> NodesResponse {
     eventually(&format!("{} says that {names:?} vote", node.name), DEADLINE, || {
         let nodes = node.nodes()?;
         let mut seen: Vec<_> = nodes.nodes.iter().map(|node| (node.name.as_str(), node.voter)).collect();
         seen.sort_unstable();
-        match seen.into_iter().eq(names.iter().map(|name| (*name, true))) {
+        let health = http::get(node.api_port, "/cluster/health")?;
+        let is_joint = health.text().contains("A change of the voters is in progress");
+        match !is_joint && seen.into_iter().eq(names.iter().map(|name| (*name, true))) {
             true => Ok(nodes),
             false => Err(format!("{nodes:?}")),
         }

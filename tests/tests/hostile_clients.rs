@@ -28,10 +28,8 @@ fn assert_live(port: u16, timeout: Duration) {
 }
 
 /// Many clients send `bytes` to a node that holds large values, and then stall. Returns the node's extra memory in MiB.
-///
-/// The probes share the CPU with these requests and with other tests, so they get a longer timeout. It still expires
-/// before the stalled clients are disconnected, after 30 s.
-fn memory_cost_mib(test: &str, clients: usize, bytes: &[u8]) -> u64 {
+/// Meanwhile it must respond to probes within `probe`.
+fn memory_cost_mib(test: &str, clients: usize, probe: Duration, bytes: &[u8]) -> u64 {
     let mut cluster = Cluster::started(test, 1);
     let port = cluster.nodes[0].api_port;
     let mut good = Client::new(port, TIMEOUT);
@@ -46,13 +44,13 @@ fn memory_cost_mib(test: &str, clients: usize, bytes: &[u8]) -> u64 {
         let _ = client.write_all(bytes);
         sockets.push(client);
         if number % 10 == 0 {
-            assert_live(port, TIMEOUT);
+            assert_live(port, probe);
         }
     }
     let mut peak = before;
     // Wait until the node has read the requests.
     for _ in 0..30 {
-        assert_live(port, TIMEOUT);
+        assert_live(port, probe);
         cluster.put(0, "small", "1");
         assert_eq!(good.get("/kv/small").expect("a response").status, 200);
         pause(Duration::from_secs(1));
@@ -69,20 +67,22 @@ fn memory_cost_mib(test: &str, clients: usize, bytes: &[u8]) -> u64 {
 #[test]
 fn tiny_chunks_do_not_amplify_memory_use() {
     let head = b"PUT /kv/x HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n".as_slice();
-    let cost = memory_cost_mib("hostile-chunks", 20, &[head, &b"1\r\n1\r\n".repeat(400_000)].concat());
+    let cost = memory_cost_mib("hostile-chunks", 20, PROBE, &[head, &b"1\r\n1\r\n".repeat(400_000)].concat());
     assert!(cost < 50, "{cost} MiB");
 }
 
 #[test]
 fn stalled_uploads_share_a_memory_budget() {
     let head = format!("PUT /kv/x HTTP/1.1\r\nHost: localhost\r\nContent-Length: {MIB}\r\n\r\n").into_bytes();
-    let cost = memory_cost_mib("hostile-uploads", 250, &[head, vec![b'1'; MIB - 1]].concat());
+    let cost = memory_cost_mib("hostile-uploads", 250, PROBE, &[head, vec![b'1'; MIB - 1]].concat());
     assert!(cost < 130, "{cost} MiB");
 }
 
 #[test]
 fn unread_listings_share_a_memory_budget() {
-    let cost = memory_cost_mib("hostile-listings", 200, b"GET /kv?prefix=big/ HTTP/1.1\r\nHost: localhost\r\n\r\n");
+    // The probes share the CPU with the listings. The timeout still expires before those are disconnected, after 30 s.
+    let cost =
+        memory_cost_mib("hostile-listings", 200, TIMEOUT, b"GET /kv?prefix=big/ HTTP/1.1\r\nHost: localhost\r\n\r\n");
     assert!(cost < 130, "{cost} MiB");
 }
 
