@@ -159,7 +159,12 @@ fn restarted_member_logs_either_a_peer_connection_or_its_removal() {
 
 #[test]
 fn no_dialect_starts_on_the_data_of_another_system() {
-    for (file, named) in [("member/snap/db", "etcd (member/)"), ("raft.db", "raft.db"), ("0-0.wal", "*.wal")] {
+    let rewrite = "write the keys again";
+    for (file, named, advice) in [
+        ("member/snap/db", "(member/)", "--migrate-from-etcd"),
+        ("raft.db", "raft.db", rewrite),
+        ("0-0.wal", "*.wal", rewrite),
+    ] {
         let directory = TestDir::new("foreign-data");
         let data = directory.path().join("raftexample-1");
         fs::create_dir_all(data.join(file).parent().expect("it has one")).expect("the directory is writable");
@@ -176,7 +181,7 @@ fn no_dialect_starts_on_the_data_of_another_system() {
             let ended = output(command);
             let error = String::from_utf8_lossy(&ended.stderr);
             assert_eq!((ended.status.code(), error.lines().count()), (Some(1), 1), "{line}: {error}");
-            assert!(error.contains(named) && error.contains("quorate import"), "{line}: {error}");
+            assert!(error.contains(named) && error.contains(advice), "{line}: {error}");
             assert_eq!(fs::read_dir(&data).expect("it is there").count(), 1, "{line}");
         }
     }

@@ -44,6 +44,8 @@ fn a_node_that_was_restored_beside_its_old_cluster_is_not_ready() {
         let named = others.iter().all(|port| response.text().contains(port));
         if response.status == 503 && named { Ok(()) } else { Err(response.text().to_owned()) }
     });
+    assert_eq!(http::get(port, "/health").expect("a response").status, 503);
+    assert_eq!(http::Client::new(port, DEADLINE).send("PUT", "/kv/price", Some(b"3")).expect("a response").status, 503);
     // The two others are a majority.
     cluster.nodes[1].wait_ready();
     cluster.nodes[2].wait_ready();

@@ -268,8 +268,9 @@ pub enum BootstrapError {
     /// This node has initial data, but a listed peer already belongs to a cluster.
     #[error(
         "peer {peer:?} already belongs to cluster {cluster}, and this node has restored or migrated data for a new \
-         one. It takes no part in that cluster. To join it, move this data directory away and start with an empty \
-         one; to replace it, stop all members and restore each of them"
+         one. It takes no part in that cluster. To replace the cluster, stop all members and restore each of them. \
+         After a rollback to etcd, start etcd on all members, wait until they are healthy, and migrate again. Only if \
+         the cluster has the data that is needed, move this data directory away and join with an empty one"
     )]
     DataNotNeeded {
         /// The name of the peer.

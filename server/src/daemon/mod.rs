@@ -125,20 +125,21 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
     let settings = config.flag_names();
     let start_error = |error| ServeError::Start { error, settings };
     foreign_data::check(&config.storage).map_err(start_error)?;
-    let etcd_locks = etcd_files::lock(config).await.map_err(start_error)?;
     let tls = tls::load(config).map_err(start_error)?;
     let audit = config.audit_log.as_deref().map(AuditLog::open).transpose();
     let audit = audit.map_err(StartError::Config).map_err(start_error)?;
+    let (etcd_locks, mut node_config) = (etcd_files::lock(config).await.map_err(start_error)?, config.node_config(&[]));
+    let seal = match etcd_locks {
+        Some(_) => config.migration.prepare::<TokioPlatform>(&RealDisk, &mut node_config).await.map_err(start_error)?,
+        None => None,
+    };
     let listeners = bind_all(config, tls.as_ref()).await?;
     let mut signals = ShutdownSignals::listen().map_err(ServeError::Signals)?;
     log_startup(config);
     let mut servers = Servers::start(&http, listeners);
     let machine = Arc::new(CountingKv::default());
-    let (mut node_config, mut seal) = (config.node_config(&servers.api_addresses()), None);
+    node_config.api_addrs = config.node_config(&servers.api_addresses()).api_addrs;
     let starting = async {
-        if etcd_locks.is_some() {
-            seal = config.migration.prepare::<TokioPlatform>(&RealDisk, &mut node_config).await?;
-        }
         let node = Node::start(node_config, machine.clone()).await?;
         etcd_files::write_marker(config).await;
         Ok(node)
