@@ -191,6 +191,11 @@ step_slow_clients() {
     dist_clients tokens distributions
 }
 
+step_migration() {
+    dist_clients migration
+    tests/kubernetes/migrate "$quorate" "$cache" "${MIGRATION_MEGABYTES:-100}"
+}
+
 step_etcd_e2e() {
     dist_clients e2e
 }
