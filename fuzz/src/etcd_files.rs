@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use quorate_core::{ClusterId, Context, LogId, Membership, StateMachine};
 use quorate_kv::api::{PutRequest, RangeRequest};
-use quorate_kv::etcd::{EtcdDirectory, EtcdSetup, EtcdSnapshot, Revisions, Scratch, StagedState};
+use quorate_kv::etcd::{EtcdDirectory, EtcdSetup, EtcdSnapshot, OwnData, Revisions, Scratch, StagedState};
 use quorate_kv::{Kv, KvCommand};
 
 use self::fixture::{Rows, WalBuilder, database, rows_of};
@@ -63,7 +63,7 @@ pub fn etcd_files(data: &[u8]) {
         files[0].1[at] = input.u8();
     }
     let directory = EtcdDirectory::new(MemoryDisk::default().with(files), Path::new("/data"), None);
-    if let Ok(EtcdSetup::Migrate(member)) = directory.prepare(true, false, &|| Ok(()))
+    if let Ok(EtcdSetup::Migrate(member)) = directory.prepare(true, OwnData::None, &|| Ok(()))
         && let Ok((staged, ..)) = member.convert(ClusterId(1), &Membership::default(), [0; 32], &scratch)
     {
         check(staged);

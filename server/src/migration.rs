@@ -15,8 +15,10 @@ use std::{fmt, io};
 use openraft_rt::AsyncRuntime;
 use quorate::inside::{BackupPieces, InitialData, Jobs, Platform, discard_data_on, has_data_on};
 use quorate::{InitialCluster, InitialState, NodeConfig, StartError, Storage};
-use quorate_core::bootstrap::{DEFAULT_TOKEN, DataCopy};
-use quorate_kv::etcd::{EtcdDirectory, EtcdError, EtcdMember, EtcdSetup, MemberData, Scratch, WalPosition};
+use quorate_core::admission;
+use quorate_core::bootstrap::{self, DEFAULT_TOKEN, DataCopy};
+use quorate_core::disk::Disk;
+use quorate_kv::etcd::{EtcdDirectory, EtcdError, EtcdMember, EtcdSetup, MemberData, OwnData, Scratch, WalPosition};
 use rand::Rng;
 
 use crate::service::EtcdSeal;
@@ -47,7 +49,7 @@ impl Migration {
         let (jobs, is_enabled) = (Jobs::start(disk, "migration"), self.is_enabled);
         let (job_files, job_dir) = (files.clone(), dir.clone());
         let setup = jobs.run(move |disk| {
-            job_files.prepare(is_enabled, has_data_on(disk, &job_dir)?, &|| discard_data_on(disk, &job_dir))
+            job_files.prepare(is_enabled, own_data(disk, &job_dir)?, &|| discard_data_on(disk, &job_dir))
         });
         let setup = setup.await.unwrap_or_else(|stopped| Err(io::Error::other(stopped).into()));
         let data = match setup.map_err(|error| start_error(&dir, error))? {
@@ -72,6 +74,14 @@ impl Migration {
             Box::pin(async move { jobs.run(move |_| files.seal()).await.map_err(io::Error::other)? })
         })))
     }
+}
+
+fn own_data(disk: &impl Disk, dir: &Path) -> io::Result<OwnData> {
+    if !has_data_on(disk, dir)? {
+        return Ok(OwnData::None);
+    }
+    let is_record = |name: &String| [bootstrap::FILE_NAME, admission::FILE_NAME].contains(&name.as_str());
+    Ok(if disk.list(dir)?.iter().any(is_record) { OwnData::Member } else { OwnData::Unjoined })
 }
 
 /// etcd's members replace the configured list, which etcd ignores after its first start.

@@ -140,6 +140,8 @@ def in_place_after_a_crash(here, etcd):
     # A member loses Quorate's files, and keeps etcd's.
     for path in set(glob.glob(f"{nodes[0].dir}/*")) - {f"{nodes[0].dir}/member"}:
         shutil.rmtree(path) if os.path.isdir(path) else os.remove(path)
+    until(lambda log=nodes[0].start(MIGRATE).log: "log recovered" in log(), "it has an identity")
+    nodes[0].stop()
     nodes[0].start(MIGRATE)
     start_all(nodes[1:], QUORATE)
     assert "has lost its data" in nodes[0].log()
@@ -167,10 +169,10 @@ def in_place_with_changed_members(here, etcd):
             until(lambda: first.call("cluster/member/promote", ID=ids[-1]), "member promote")
     until(lambda: first.call("cluster/member/remove", ID=ids[0]), "member remove")
     until(lambda: with_client_urls(first) and first.put("a"), "all have started")
-    lease = first.call("lease/grant", TTL=15)["ID"]
+    lease = first.call("lease/grant", TTL=30)["ID"]
     add_users(first)
     revision, members = first.put("leased", lease=lease), with_client_urls(first)
-    kill_all(nodes)
+    [node.stop() for node in reversed(nodes)]
     first.start(MIGRATE).fails_with("--wal-dir")
     first.start(MIGRATE, f"--wal-dir={here}/wal")
     [node.start(MIGRATE, *flags) for node in nodes[2:]]

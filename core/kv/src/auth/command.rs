@@ -7,8 +7,8 @@ use prost::Message as _;
 use quorate_core::StateMut;
 
 use super::permissions::{PermissionError, Permissions};
-use super::users::{Access, AuthStatus, Permission, ROOT, Role, User};
-use crate::{KeyRange, Malformed};
+use super::users::{AuthStatus, Permission, ROOT, Role, User};
+use crate::Malformed;
 
 /// The maximum length of a user or role name.
 pub const NAME_BYTES_MAX: usize = 255;
@@ -287,8 +287,7 @@ impl AuthCommand {
             }
             Self::GrantPermission(RolePermission { role: name, permission }) => {
                 let permission = permission.ok_or(AuthAdminError::NoPermission)?;
-                let is_empty = matches!(permission.key_range(), KeyRange::Between(first, end) if first >= end);
-                if permission.key.is_empty() || is_empty || Access::try_from(permission.access).is_err() {
+                if !permission.is_valid() {
                     return Err(AuthAdminError::BadPermission);
                 }
                 let mut role = role(state, &name)?;

@@ -156,6 +156,12 @@ impl Permission {
     pub fn key_range(&self) -> KeyRange {
         KeyRange::new(&self.key, &self.range_end)
     }
+
+    /// Whether it has a key, a range that is not empty, and a known access.
+    pub(crate) fn is_valid(&self) -> bool {
+        let is_empty = matches!(self.key_range(), KeyRange::Between(first, end) if first >= end);
+        !self.key.is_empty() && !is_empty && Access::try_from(self.access).is_ok()
+    }
 }
 
 fn all<T: Message + Default>(state: &(impl StateRef + ?Sized), kind: u8) -> Vec<(String, T)> {

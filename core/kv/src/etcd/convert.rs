@@ -16,7 +16,7 @@ use super::extras::{self, Header};
 use super::schema::{self, LeaseProto, RevisionKey, RoleProto, UserProto};
 use super::staging::{Extent, ExternalSorter, Scratch, StagedState, StateBuilder};
 use crate::api::KeyValue;
-use crate::auth::{Access, AuthStatus, Role, User};
+use crate::auth::{Access, AuthStatus, Permission, Role, User};
 use crate::import::Import;
 use crate::mvcc::history::{HistoryEntry, Previous, TOMBSTONE, change_row};
 use crate::mvcc::record::{Record, Revision, SkipLinks, Tombstone};
@@ -211,16 +211,15 @@ impl<'a> Conversion<'a> {
         }
     }
 
-    /// As when etcd restarts, a lease has its full TTL again, unless it has a checkpoint.
+    /// A lease has its full TTL again. A checkpoint of its remaining TTL may predate a renewal.
     fn add_leases(&mut self, now: Duration) -> EtcdResult<()> {
         self.db.each(schema::LEASE, &mut |entry| {
-            let LeaseProto { id, ttl_s, remaining_s } = schema::decode("a lease", entry.value)?;
+            let LeaseProto { id, ttl_s } = schema::decode("a lease", entry.value)?;
             if id == 0 || ttl_s > crate::TTL_S_MAX || entry.key[..] != id.to_be_bytes() {
                 return Err(NotImported::Lease(id).into());
             }
             let ttl_s = ttl_s.max(crate::TTL_S_MIN);
-            let remaining_s = if (1..ttl_s).contains(&remaining_s) { remaining_s } else { ttl_s };
-            let (expires, mut rows) = (now + Duration::from_secs(remaining_s.unsigned_abs()), BTreeMap::new());
+            let (expires, mut rows) = (now + Duration::from_secs(ttl_s.unsigned_abs()), BTreeMap::new());
             lease::write(&mut rows, id, lease::Lease { ttl_s, expires }, Some(expires));
             rows.put(lease::deadline_row(expires, id), Bytes::new());
             self.summary.leases += 1;
@@ -250,7 +249,8 @@ impl<'a> Conversion<'a> {
     fn add_roles(&mut self) -> EtcdResult<()> {
         self.db.each(schema::ROLES, &mut |entry| {
             let RoleProto { name, mut permissions } = schema::decode("a role", entry.value)?;
-            permissions.retain(|permission| Access::try_from(permission.access).is_ok());
+            // Older versions of etcd accept an invalid permission, such as one with an empty key. It grants nothing.
+            permissions.retain(Permission::is_valid);
             permissions.sort_by(|one, other| (&one.key, &one.range_end).cmp(&(&other.key, &other.range_end)));
             // etcd can have several permissions for one range, and grants their union.
             permissions.dedup_by(|next, kept| {

@@ -301,7 +301,7 @@ impl EntryList {
     /// Without checkpoints etcd would never reset a remaining TTL, so none is written.
     fn add_leases(&mut self, state: &dyn StateRef) {
         each_lease(state, 0, &mut |id| {
-            let lease = LeaseProto { id, ttl_s: lease(state, id).map_or(0, |lease| lease.ttl_s), remaining_s: 0 };
+            let lease = LeaseProto { id, ttl_s: lease(state, id).map_or(0, |lease| lease.ttl_s) };
             self.add_inline(schema::LEASE, id.to_be_bytes(), lease.encode_to_vec())
         });
     }

@@ -23,6 +23,6 @@ mod staging;
 pub use self::convert::{Revisions, Summary};
 pub use self::error::{EtcdError, EtcdResult};
 pub use self::export::SnapshotWriter;
-pub use self::member::{EtcdDirectory, EtcdMember, EtcdSetup, MemberData, WalPosition};
+pub use self::member::{EtcdDirectory, EtcdMember, EtcdSetup, MemberData, OwnData, WalPosition};
 pub use self::snapshot::{EtcdSnapshot, SnapshotHash, is_etcd_snapshot};
 pub use self::staging::{BackupParts, Scratch, StagedState, StateBuilder};

@@ -73,9 +73,6 @@ pub(super) struct LeaseProto {
     pub(super) id: i64,
     #[prost(int64, tag = "2")]
     pub(super) ttl_s: i64,
-    /// 0 without a checkpoint.
-    #[prost(int64, tag = "3")]
-    pub(super) remaining_s: i64,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -142,7 +142,9 @@ pub(crate) async fn add<P: Platform>(State(api): State<RestApi<P>>, body: Body) 
 pub(crate) async fn remove<P: Platform>(State(api): State<RestApi<P>>, who: NamePath, uri: Uri) -> RestResult {
     let force = QueryParams::parse(&uri, &["force"]).and_then(|query| query.flag("force"));
     let force = force.map_err(Problem::for_write)?;
-    changed(api.store.node().remove_member(&name(who)?, force).await)
+    let name = name(who)?;
+    api.store.boxed_cutover().await.map_err(|error| Problem::from(error).for_write())?;
+    changed(api.store.node().remove_member(&name, force).await)
 }
 
 pub(crate) async fn promote<P: Platform>(State(api): State<RestApi<P>>, who: NamePath) -> RestResult {

@@ -46,7 +46,7 @@ pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send 
 impl BackupFile {
     /// `-` is standard input.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
-        if path.join("member/snap/db").exists() {
+        if path.join("member/snap/db").exists() && !quorate::inside::has_data(path)? {
             let why =
                 "this is a data directory of etcd; start a node on it with --migrate-from-etcd, or name a snapshot";
             return Err(io::Error::other(why));

@@ -3,6 +3,7 @@
 //! A majority of the voters seals those files before the store changes, so etcd can never get a quorum again. The other
 //! members seal theirs when they apply the cutover.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -11,8 +12,8 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Platform;
-use quorate::{Consistency, View};
-use quorate_kv::{Cutover, KvCommand};
+use quorate::{Consistency, NodeId, View};
+use quorate_kv::{Cutover, KvCommand, MemberRegistry};
 
 use super::fanout::FanoutTopic;
 use crate::service::limiter::WorkLimiter;
@@ -80,12 +81,16 @@ impl<P: Platform> Store<P> {
         self.cutover.is_complete.load(Ordering::Acquire)
     }
 
-    /// Completes the cutover if it is pending. This precedes every write of a client, and is itself a write.
+    /// Completes the cutover if it is pending. This precedes every write of a client, and is itself a write. It also
+    /// precedes the removal of a member, which could otherwise leave too few of etcd's voters to seal.
     pub(crate) fn boxed_cutover(&self) -> BoxFuture<'_, Result<()>> {
         Box::pin(self.ensure_cutover())
     }
 
     async fn ensure_cutover(&self) -> Result<()> {
+        if self.is_cut_over() {
+            return Ok(());
+        }
         let mut view = self.node.read(Consistency::Stale).await?;
         if view.applied().is_none() {
             view = self.read_timed(Consistency::Linearizable).await?;
@@ -119,6 +124,13 @@ impl<P: Platform> Store<P> {
     }
 
     async fn seal_majority(&self) -> Result<(), String> {
+        // Without a quorum no write can follow, and a sealed node would have lost its way back for nothing.
+        let view = self.node.read(Consistency::Linearizable).await.map_err(|error| error.to_string())?;
+        let slots = view.query(|state| MemberRegistry::read(state)).map_err(|error| error.to_string())?.seats;
+        let mut quorums = view.membership().configs.clone();
+        drop(view);
+        // Nodes may have joined since. The voters of etcd are those that have its member ids.
+        quorums.push(slots.iter().filter(|it| it.is_taken && !it.is_learner).map(|it| NodeId(it.node)).collect());
         let (mut sealed, mut failures) = (Vec::new(), Vec::new());
         for response in self.fan_out::<Option<String>>(SEAL, ()).await {
             match response.result.unwrap_or_else(|error| Some(error.to_string())) {
@@ -126,9 +138,8 @@ impl<P: Platform> Store<P> {
                 Some(why) => failures.push(format!("{}: {why}", response.name)),
             }
         }
-        let voters = self.node.membership().configs;
-        let has_majority = voters.iter().all(|all| 2 * sealed.iter().filter(|id| all.contains(id)).count() > all.len());
-        if has_majority && !voters.is_empty() {
+        let sealed_of = |voters: &BTreeSet<NodeId>| sealed.iter().filter(|id| voters.contains(id)).count();
+        if quorums.iter().all(|voters| voters.is_empty() || 2 * sealed_of(voters) > voters.len()) {
             return Ok(());
         }
         Err(format!("most voters have not sealed etcd's files ({})", failures.join("; ")))

@@ -53,6 +53,17 @@ pub enum EtcdSetup {
     Migrate(Box<MemberData>),
 }
 
+/// What the data directory has of Quorate's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OwnData {
+    /// Nothing.
+    None,
+    /// The files of a node that belongs to no cluster yet.
+    Unjoined,
+    /// The files of a member.
+    Member,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Database {
     Missing,
@@ -87,18 +98,24 @@ impl<D: Disk> EtcdDirectory<D> {
     pub fn prepare(
         &self,
         may_migrate: bool,
-        has_own_data: bool,
+        own: OwnData,
         discard: &dyn Fn() -> io::Result<()>,
     ) -> EtcdResult<EtcdSetup> {
         let (database, started) =
             (self.database()?, missing_is_none(read_file(&self.disk, &self.dir.join(MIGRATING)))?);
         if database != Database::Etcd {
-            return self.prepare_without_database(database, started.is_some(), has_own_data);
+            return self.prepare_without_database(database, started.is_some(), own);
         }
         let refuse = |why: &str| Err(EtcdError::Unsupported(why.to_owned()));
+        if self.exists(&self.snap(MIGRATED_DATABASE))? {
+            return refuse(
+                "member/snap has both db and db.migrated, the database from before a migration. If etcd has created \
+                 db since, and failed to start, remove db. If etcd runs on db, remove db.migrated",
+            );
+        }
         let data = self.read();
         let may_migrate = may_migrate || data.as_ref().is_ok_and(|data| data.restored.is_some());
-        match (has_own_data && started.is_none(), may_migrate) {
+        match (own != OwnData::None && started.is_none(), may_migrate) {
             (true, false) => return Ok(EtcdSetup::Unrelated),
             (true, true) => {
                 return refuse(
@@ -129,14 +146,14 @@ impl<D: Disk> EtcdDirectory<D> {
         Ok(EtcdSetup::Migrate(Box::new(data)))
     }
 
-    fn prepare_without_database(&self, database: Database, was_started: bool, has_data: bool) -> EtcdResult<EtcdSetup> {
+    fn prepare_without_database(&self, database: Database, was_started: bool, own: OwnData) -> EtcdResult<EtcdSetup> {
         let is_sealed = database == Database::MigratedMarker || self.exists(&self.snap(MIGRATED_DATABASE))?;
         if was_started || (is_sealed && database == Database::Missing) {
             self.seal()?;
-        } else if !is_sealed && !has_data && !self.wal_names()?.is_empty() {
+        } else if !is_sealed && own == OwnData::None && !self.wal_names()?.is_empty() {
             return Err(corrupt("it has etcd's WAL, but no member/snap/db; start etcd on it, or move member/ away"));
         }
-        Ok(if (is_sealed || was_started) && !has_data { EtcdSetup::Wiped } else { EtcdSetup::Nothing })
+        Ok(if (is_sealed || was_started) && own != OwnData::Member { EtcdSetup::Wiped } else { EtcdSetup::Nothing })
     }
 
     /// Makes etcd unable to start, durably. It can be repeated after a crash.

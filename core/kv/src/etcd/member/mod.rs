@@ -15,7 +15,7 @@ use prost::Message as _;
 use quorate_core::{ClusterId, Membership};
 use sha2::{Digest, Sha256};
 
-pub use self::directory::{EtcdDirectory, EtcdSetup};
+pub use self::directory::{EtcdDirectory, EtcdSetup, OwnData};
 pub use self::membership::EtcdMember;
 pub(super) use self::membership::stored_members;
 use self::wal::Wal;

@@ -11,7 +11,7 @@ use quorate_core::bootstrap::BootstrapRecord;
 use quorate_core::disk::{Disk, read_file};
 use quorate_core::{ClusterId, NodeId};
 use quorate_kv::auth::{Access, Permission};
-use quorate_kv::etcd::{EtcdDirectory, EtcdResult, EtcdSetup, MemberData, WalPosition, is_etcd_snapshot};
+use quorate_kv::etcd::{EtcdDirectory, EtcdResult, EtcdSetup, MemberData, OwnData, WalPosition, is_etcd_snapshot};
 use quorate_kv::{Cutover, KvCommand, MIGRATION, MemberRegistry, leases, public_cluster_id, value_len};
 
 use super::fixture::{self, CLUSTER_ID, Rows, WalBuilder, database, nested, number, put_entry, rows_of};
@@ -36,7 +36,7 @@ fn directory(disk: &MemoryDisk) -> EtcdDirectory<MemoryDisk> {
 }
 
 fn read(files: Files) -> EtcdResult<Box<MemberData>> {
-    match directory(&MemoryDisk::default().with(files)).prepare(true, false, &|| Ok(()))? {
+    match directory(&MemoryDisk::default().with(files)).prepare(true, OwnData::None, &|| Ok(()))? {
         EtcdSetup::Migrate(data) => Ok(data),
         other => panic!("{other:?}"),
     }
@@ -196,34 +196,44 @@ fn the_directory_decides_what_a_start_does() {
     let disk = MemoryDisk::default().with(wal().entry(2, 4, &[]).with_database(empty_database(3)));
     let start = |has_flag, has_own_data| {
         let is_discarded = Cell::new(false);
-        let discard = || Ok(is_discarded.set(true));
+        let discard = || {
+            is_discarded.set(true);
+            Ok(())
+        };
         match directory(&disk).prepare(has_flag, has_own_data, &discard) {
             Ok(EtcdSetup::Migrate(_)) => format!("migrate, discard {}", is_discarded.get()),
             Ok(other) => format!("{other:?}"),
             Err(error) => error.to_string(),
         }
     };
-    assert!(start(false, false).contains("--migrate-from-etcd"));
-    assert_eq!(start(false, true), "Unrelated");
-    assert!(start(true, true).contains("both"));
-    assert_eq!([start(true, false), start(false, true)], ["migrate, discard true", "migrate, discard false"]);
+    assert!(start(false, OwnData::None).contains("--migrate-from-etcd"));
+    assert_eq!(start(false, OwnData::Member), "Unrelated");
+    assert!(start(true, OwnData::Member).contains("both"));
+    assert_eq!(
+        [start(true, OwnData::None), start(false, OwnData::Member)],
+        ["migrate, discard true", "migrate, discard false"]
+    );
     // After a rollback.
     disk.clone().with(wal().entry(3, 4, &[]).with_database(empty_database(3)));
-    assert!(start(false, true).contains("etcd has run on it"));
-    assert_eq!(start(true, true), "migrate, discard true");
+    assert!(start(false, OwnData::Member).contains("etcd has run on it"));
+    assert_eq!(start(true, OwnData::Member), "migrate, discard true");
 
     let (database, migrated) = (Path::new("/data/member/snap/db"), Path::new("/data/member/snap/db.migrated"));
     // A seal that a crash has interrupted is completed.
     disk.rename(database, migrated).unwrap();
-    assert_eq!(start(true, true), "Nothing");
+    disk.clone().with(vec![("member/snap/db".to_owned(), empty_database(0))]);
+    assert!(start(true, OwnData::Member).contains("both db and db.migrated"), "etcd was started in between");
+    disk.remove(database).unwrap();
+    assert_eq!(start(true, OwnData::Member), "Nothing");
     assert_eq!([database, migrated].map(|path| is_etcd_snapshot(&read_file(&disk, path).unwrap())), [false, true]);
     disk.remove(migrated).unwrap();
     directory(&disk).mark().unwrap();
-    assert_eq!([start(true, true), start(true, false)], ["Nothing", "Wiped"]);
+    assert_eq!([start(true, OwnData::Member), start(true, OwnData::None)], ["Nothing", "Wiped"]);
+    assert_eq!(start(true, OwnData::Unjoined), "Wiped", "a wiped node stays so until it is admitted");
 
     let never_migrated = directory(&MemoryDisk::default());
     never_migrated.mark().unwrap();
-    assert!(matches!(never_migrated.prepare(true, false, &|| Ok(())), Ok(EtcdSetup::Nothing)));
+    assert!(matches!(never_migrated.prepare(true, OwnData::None, &|| Ok(())), Ok(EtcdSetup::Nothing)));
 }
 
 #[test]
@@ -233,7 +243,7 @@ fn restored_directories_need_no_flag_and_differ_by_their_snapshot() {
         store.write([put("a", len)]);
         let disk =
             MemoryDisk::default().with(wal().snapshot(1, 3, &[1, 2, 3]).with_database(database(&store.state.rows, 3)));
-        let Ok(EtcdSetup::Migrate(data)) = directory(&disk).prepare(false, false, &|| Ok(())) else {
+        let Ok(EtcdSetup::Migrate(data)) = directory(&disk).prepare(false, OwnData::None, &|| Ok(())) else {
             panic!("refused")
         };
         data.fingerprint()

@@ -129,6 +129,16 @@ fn users_settings_and_idempotency_records_survive() {
 }
 
 #[test]
+fn a_permission_that_grants_nothing_in_etcd_is_dropped() {
+    let mut store = sample();
+    let valid = Role::read(&store.state.rows, "app").expect("it exists");
+    let mut role = valid.clone();
+    role.permissions.insert(0, Permission { access: Access::ReadWrite.into(), key: "".into(), range_end: "\0".into() });
+    store.state.rows.insert("rapp".into(), prost::Message::encode_to_vec(&role).into());
+    assert_eq!(Role::read(&round_trip(&store, Revisions::Keep).state.rows, "app"), Some(valid));
+}
+
+#[test]
 fn a_delete_that_is_not_swept_yet_is_in_the_snapshot() {
     let mut store = Store::new(MIGRATION);
     store.write(puts(0..200, 10));

@@ -104,6 +104,7 @@ impl<P: Platform> Store<P> {
         let (node, mut others) = self.set_members(cancel).await?;
         others.retain(|other| other.id != id);
         let Some(node) = node else { return Ok(others) };
+        self.boxed_cutover().await?;
         let has_voters = others.iter().any(|other| other.node.is_some() && !other.is_learner);
         match self.node.remove_member(&node.to_string(), !self.options.strict_reconfig).await {
             Ok(_) if node == self.node.node_id() => {}
