@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! each voter reads the end of its WAL ─► bootstrap, which needs all voters ─► the one with the greatest end converts
-//!     its copy ─► the others get a snapshot ─► the first write: a majority seals etcd's files (service/cluster/cutover)
+//!     its copy ─► the others get a snapshot ─► the first write: a majority seals member/ (service/cluster/cutover)
 //! ```
 //!
 //! [`quorate_kv::etcd`] reads the files. This module runs on any platform; the daemon holds etcd's file locks.

@@ -93,7 +93,8 @@ def watch(number):
                 count("relists" if number in watched else "lists")
                 watched[number], version = versions(listed["items"]), int(listed["metadata"]["resourceVersion"])
                 continue
-            connection.request("GET", f"{MAPS}?watch=1&allowWatchBookmarks=true&resourceVersion={version}", None, HEADERS)
+            path = f"{MAPS}?watch=1&allowWatchBookmarks=true&resourceVersion={version}"
+            connection.request("GET", path, None, HEADERS)
             for line in connection.getresponse():
                 event, known = json.loads(line), watched[number]
                 if event.get("type", "ERROR") == "ERROR":
@@ -138,7 +139,8 @@ def main():
     watchers_stop.set()
     write_times.sort()
     pause = max(later - earlier for earlier, later in zip(write_times, write_times[1:]))
-    print(json.dumps({"writes": len(write_times), "longest pause": round(pause, 1), **counts, "first violations": violations}))
+    summary = {"writes": len(write_times), "longest pause": round(pause, 1)}
+    print(json.dumps({**summary, **counts, "first violations": violations}))
     sys.exit(bool(violations))
 
 

@@ -1,4 +1,5 @@
 """Members of etcd or of Quorate with the same flags, and a client of their JSON gateway."""
+
 import base64
 import json
 import random
@@ -65,12 +66,23 @@ class Node:
     def identity(self):
         """The flags that `etcdutl snapshot restore` takes, too."""
         listed = ",".join(f"{node.name}={node.peer}" for node in self.cluster)
-        return [f"--name={self.name}", f"--data-dir={self.dir}", f"--initial-cluster={listed}", f"--initial-advertise-peer-urls={self.peer}"]
+        return [
+            f"--name={self.name}",
+            f"--data-dir={self.dir}",
+            f"--initial-cluster={listed}",
+            f"--initial-advertise-peer-urls={self.peer}",
+        ]
 
     def start(self, program, *flags):
-        urls = [f"--listen-client-urls={self.url}", f"--advertise-client-urls={self.url}", f"--listen-peer-urls={self.peer}"]
+        urls = [
+            f"--listen-client-urls={self.url}",
+            f"--advertise-client-urls={self.url}",
+            f"--listen-peer-urls={self.peer}",
+        ]
         with open(f"{self.dir}.log", "wb") as log:
-            self.process = subprocess.Popen([*program, *self.identity(), *urls, *flags], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.process = subprocess.Popen(
+                [*program, *self.identity(), *urls, *flags], stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
         STARTED.append(self.process)
         self.token = None
         return self
@@ -84,7 +96,8 @@ class Node:
             return log.read()
 
     def fails_with(self, text):
-        assert self.process.wait(90) != 0 and text in self.log(), f"{self.name} does not fail with {text!r}: {self.log()[-600:]}"
+        status, log = self.process.wait(90), self.log()
+        assert status != 0 and text in log, f"{self.name} does not fail with {text!r}: {log[-600:]}"
 
     def is_healthy(self):
         try:
@@ -100,7 +113,9 @@ class Node:
 
     def open(self, path, body):
         headers = {"Authorization": self.token} if self.token else {}
-        return HTTP.open(urllib.request.Request(f"{self.url}/v3/{path}", json.dumps(body).encode(), headers), timeout=30)
+        return HTTP.open(
+            urllib.request.Request(f"{self.url}/v3/{path}", json.dumps(body).encode(), headers), timeout=30
+        )
 
     def call(self, path, **body):
         try:

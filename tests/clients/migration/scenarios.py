@@ -2,6 +2,7 @@
 
 ETCD_35 and ETCD_34 are folders with etcd and its tools. SEEDS is the number of generated stores for each version.
 """
+
 import glob
 import itertools
 import os
@@ -38,7 +39,16 @@ VERSIONS = {"3.5": Etcd(ETCD35, "etcdutl"), "3.4": Etcd(ETCD34, "etcdctl")}
 
 
 def restore(file, node, *flags, fails=False):
-    return run(BINARY, "restore", file, "--dialect=etcd", *node.identity(), f"--listen-peer-urls={node.peer}", *flags, fails=fails)
+    return run(
+        BINARY,
+        "restore",
+        file,
+        "--dialect=etcd",
+        *node.identity(),
+        f"--listen-peer-urls={node.peer}",
+        *flags,
+        fails=fails,
+    )
 
 
 def start_all(nodes, program, *flags):
@@ -76,7 +86,17 @@ def round_trip(here, etcd, seed):
     # etcd can also change the file: this splits and merges its pages.
     compacted = fill(second, seed + 2000, steps=60)
     second.call("maintenance/defragment")
-    run(BINARY, "import", f"{here}/backup", "--from", second.url, "--user=root", "--password-file=/dev/stdin", "--keep-revisions", input=b"root's")
+    run(
+        BINARY,
+        "import",
+        f"{here}/backup",
+        "--from",
+        second.url,
+        "--user=root",
+        "--password-file=/dev/stdin",
+        "--keep-revisions",
+        input=b"root's",
+    )
     restore(f"{here}/backup", last)
     assert_same(contents(second, compacted), contents(last.start(QUORATE).ready().login("root", "root's"), compacted))
 
@@ -92,7 +112,13 @@ def assert_denied(action, text):
 
 def in_place_after_a_crash(here, etcd):
     """etcd commits its database rarely, and is killed under load. So acknowledged writes are only in its WAL."""
-    nodes = start_all(cluster(here, 3), etcd.program, "--snapshot-count=150", "--backend-batch-interval=1h", "--backend-batch-limit=1000000")
+    nodes = start_all(
+        cluster(here, 3),
+        etcd.program,
+        "--snapshot-count=150",
+        "--backend-batch-interval=1h",
+        "--backend-batch-limit=1000000",
+    )
     compacted = fill(nodes[0], 7)
     expected, headers = contents(nodes[0], compacted), [node.range(count_only=True)["header"] for node in nodes]
     members, acknowledged = nodes[0].call("cluster/member/list")["members"], {}
@@ -116,8 +142,12 @@ def in_place_after_a_crash(here, etcd):
     nodes[0].start(QUORATE).fails_with("--migrate-from-etcd")
     for node, before in zip(start_all(nodes, MIGRATE), headers):
         response = node.range()
-        assert [response["header"][id] for id in ["cluster_id", "member_id"]] == [before[id] for id in ["cluster_id", "member_id"]]
-        assert acknowledged.items() <= {kv["key"]: kv["mod_revision"] for kv in response["kvs"]}.items(), "a write is lost"
+        assert [response["header"][id] for id in ["cluster_id", "member_id"]] == [
+            before[id] for id in ["cluster_id", "member_id"]
+        ]
+        assert acknowledged.items() <= {kv["key"]: kv["mod_revision"] for kv in response["kvs"]}.items(), (
+            "a write is lost"
+        )
     assert not any("applied 0 later entries" in node.log() for node in nodes), "the database had every write"
     assert sorted(members, key=str) == sorted(until(lambda: with_client_urls(nodes[1]), "members"), key=str)
     found = contents(nodes[2], compacted)
@@ -140,7 +170,7 @@ def in_place_after_a_crash(here, etcd):
     # A member loses Quorate's files, and keeps etcd's.
     for path in set(glob.glob(f"{nodes[0].dir}/*")) - {f"{nodes[0].dir}/member"}:
         shutil.rmtree(path) if os.path.isdir(path) else os.remove(path)
-    until(lambda log=nodes[0].start(MIGRATE).log: "log recovered" in log(), "it has an identity")
+    until(lambda log=nodes[0].start(MIGRATE).log: "serving the API" in log(), "it has an identity")
     nodes[0].stop()
     nodes[0].start(MIGRATE)
     start_all(nodes[1:], QUORATE)
@@ -160,9 +190,17 @@ def in_place_with_changed_members(here, etcd):
     nodes = cluster(here, 4)
     for size, node in enumerate(nodes, 1):
         node.cluster = nodes[:size]
-    first, flags, ids = nodes[0].start(etcd.program, f"--wal-dir={here}/wal").ready(), ["--initial-cluster-state=existing"], []
+    first, flags, ids = (
+        nodes[0].start(etcd.program, f"--wal-dir={here}/wal").ready(),
+        ["--initial-cluster-state=existing"],
+        [],
+    )
     for node in nodes[1:]:
-        ids.append(until(lambda: first.call("cluster/member/add", peerURLs=[node.peer], isLearner=True), "member add")["member"]["ID"])
+        ids.append(
+            until(lambda: first.call("cluster/member/add", peerURLs=[node.peer], isLearner=True), "member add")[
+                "member"
+            ]["ID"]
+        )
         node.start(etcd.program, *flags)
         until(lambda: node.call("maintenance/status"), "it runs")
         if node is not nodes[3]:
@@ -179,7 +217,9 @@ def in_place_with_changed_members(here, etcd):
     first.ready().login("root", "root's")
     assert sorted(members, key=str) == sorted(until(lambda: with_client_urls(first), "the learner joins"), key=str)
     assert first.events(revision + 1, revision + 1)[0]["type"] == "DELETE"
-    until(lambda: all("sealed etcd's files" in node.log() for node in [first, *nodes[2:]]), "the expiry seals all members")
+    until(
+        lambda: all("sealed etcd's files" in node.log() for node in [first, *nodes[2:]]), "the expiry seals all members"
+    )
 
 
 def on_every_member(here, etcd, tool):
@@ -217,7 +257,10 @@ def on_every_member_without_the_flag(here, etcd):
         restore(f"{here}/s.db", node)
     [node.start(QUORATE) for node in nodes]
     for node in nodes:
-        until(lambda: node.log().count("names a node of another cluster") == 2 and not node.is_healthy(), "it notices the others")
+        until(
+            lambda: node.log().count("names a node of another cluster") == 2 and not node.is_healthy(),
+            "it notices the others",
+        )
         assert_denied(lambda: node.put("owner"), "another cluster")
     kill_all(nodes[1:])
     [shutil.rmtree(node.dir) for node in nodes[1:]]
@@ -232,9 +275,15 @@ def damaged_snapshots(here, etcd):
     assert "intact" in run(BINARY, "verify", "-", input=whole)
     assert "no SHA-256" in run(BINARY, "verify", "-", input=whole[:-32])
     flipped = lambda at: whole[:at] + bytes([whole[at] ^ 1]) + whole[at + 1 :]
-    cases = [whole[:-1], whole[:8192], whole[:20_000], whole + b"x"] + [flipped(rng.randrange(len(whole))) for _ in range(5)]
+    cases = [whole[:-1], whole[:8192], whole[:20_000], whole + b"x"] + [
+        flipped(rng.randrange(len(whole))) for _ in range(5)
+    ]
     # Without the hash, every page claims to be as long as possible.
-    cases.append(b"".join(whole[at : at + 12] + b"\xff" * 4 + whole[at + 16 : at + 4096] for at in range(0, len(whole) - 32, 4096)))
+    cases.append(
+        b"".join(
+            whole[at : at + 12] + b"\xff" * 4 + whole[at + 16 : at + 4096] for at in range(0, len(whole) - 32, 4096)
+        )
+    )
     for number, case in enumerate(cases):
         with open(f"{here}/damaged.db", "wb") as file:
             file.write(case)

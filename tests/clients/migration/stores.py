@@ -1,4 +1,5 @@
 """Generated stores, and all that a client can see of one."""
+
 import hashlib
 import json
 import random
@@ -30,7 +31,9 @@ def fill(node, seed, steps=120):
         elif kind < 17:
             node.call("kv/deleterange", key=key(), **({"range_end": key()} if kind == 16 else {}))
         elif kind < 19 or not leases:
-            leases.append(node.call("lease/grant", TTL=rng.randrange(5000, 9000), ID=rng.choice([0, -rng.getrandbits(62)]))["ID"])
+            leases.append(
+                node.call("lease/grant", TTL=rng.randrange(5000, 9000), ID=rng.choice([0, -rng.getrandbits(62)]))["ID"]
+            )
         else:
             node.call("lease/revoke", ID=leases.pop(rng.randrange(len(leases))))
     node.put("last", str(seed))
@@ -43,7 +46,11 @@ def add_users(node):
         for kind, key, end in permissions:
             node.call("auth/role/grant", name=role, perm={"permType": kind, "key": b64(key), "range_end": b64(end)})
     for name, role in [("root", "root"), ("ann", "app"), ("robot", "app")]:
-        node.call("auth/user/add", name=name, **({"options": {"no_password": True}} if name == "robot" else {"password": f"{name}'s"}))
+        node.call(
+            "auth/user/add",
+            name=name,
+            **({"options": {"no_password": True}} if name == "robot" else {"password": f"{name}'s"}),
+        )
         node.call("auth/user/grant", user=name, role=role)
     node.call("auth/enable")
     node.login("root", "root's")

@@ -13,6 +13,7 @@ use sha2::{Digest, Sha256};
 use super::bolt::{BoltEntry, BoltReader};
 use super::error::{EtcdError, EtcdResult, corrupt};
 use super::extras::{self, Header};
+use super::member_record::stored_members;
 use super::schema::{self, LeaseProto, RevisionKey, RoleProto, UserProto};
 use super::staging::{Extent, ExternalSorter, Scratch, StagedState, StateBuilder};
 use crate::api::KeyValue;
@@ -99,7 +100,7 @@ impl<'a> Conversion<'a> {
             revision: compacted.unwrap_or(0).max(1),
             applied_index: schema::number(db, schema::META, schema::CONSISTENT_INDEX)?,
             is_auth_enabled: auth.is_required,
-            members: super::member::stored_members(db)?.into_values().map(|member| member.name).collect(),
+            members: stored_members(db)?.into_values().map(|member| member.name).collect(),
             ..Summary::default()
         };
         let history_from = if revisions == Revisions::Keep { compacted.unwrap_or(0) } else { u64::MAX };

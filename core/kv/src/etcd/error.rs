@@ -5,6 +5,10 @@ use std::io;
 
 use crate::NotImported;
 
+/// The way out of most refusals of a data directory. etcd then applies its WAL, and its database needs no replay.
+pub(super) const RESTART_ETCD: &str = "stop Quorate on all members and start etcd again; stop its clients, write one \
+                                       key, wait a second, stop etcd, and start Quorate again";
+
 /// Why etcd's data cannot be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum EtcdError {

@@ -116,8 +116,8 @@ async fn run_startup<P: Platform>(
         return Err(StartError::Config(why.to_owned()));
     }
     let run = P::Runtime::thread_rng().next_u64().max(1);
-    // Each of these takes one more attempt, once: a rebuild of a corrupt store, forcing a new cluster, the bootstrap that
-    // makes this node the source of the initial data, and the installation of that data.
+    // Each of these takes one more attempt, once: a rebuild of a corrupt store, forcing a new cluster, the bootstrap
+    // that makes this node the source of the initial data, and the installation of that data.
     let (mut has_rebuilt, mut is_forced, mut has_installed) = (false, false, false);
     loop {
         *resources = StartupResources::new();

@@ -7,32 +7,18 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message;
-use serde_json::Value as Json;
 
-use super::RESTART_ETCD;
 use super::wal::{ConfState, SnapshotRecord, Wal};
 use crate::etcd::bolt::BoltReader;
-use crate::etcd::error::{EtcdError, EtcdResult, corrupt};
-use crate::etcd::schema::{self, decode};
+use crate::etcd::error::{EtcdError, EtcdResult, RESTART_ETCD, corrupt};
+use crate::etcd::member_record::{EtcdMember, parse, stored_members};
+use crate::etcd::schema::decode;
 
 /// The term of the entries that create a cluster. The first leader has the next.
 const BOOTSTRAP_TERM: u64 = 1;
 const ADD_VOTER: i32 = 0;
 const REMOVE: i32 = 1;
 const ADD_LEARNER: i32 = 3;
-
-/// A member of an etcd cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct EtcdMember {
-    /// The member id.
-    pub id: u64,
-    /// Empty if the member has never started.
-    pub name: String,
-    /// The URLs at which its peers reach it.
-    pub peer_urls: Vec<String>,
-    /// Whether it has no vote.
-    pub is_learner: bool,
-}
 
 #[derive(Message)]
 struct ConfChangeProto {
@@ -56,13 +42,6 @@ struct SnapWrapper {
 struct SnapMetadata {
     #[prost(message, optional, tag = "1")]
     conf_state: Option<ConfState>,
-}
-
-/// The bucket `members`.
-pub(crate) fn stored_members(db: &BoltReader) -> EtcdResult<BTreeMap<u64, EtcdMember>> {
-    let mut members = BTreeMap::new();
-    db.each(schema::MEMBERS, &mut |entry| parse(&entry.value).map(|member| _ = members.insert(member.id, member)))?;
-    Ok(members)
 }
 
 pub(super) fn at_end_of(
@@ -107,17 +86,4 @@ fn conf_state(snapshot: &SnapshotRecord, snap_file: &dyn Fn(&str) -> EtcdResult<
     let data = decode::<SnapWrapper>(&name, snap_file(&name)?.into())?.inner;
     let metadata: SnapMetadata = decode(&name, decode::<SnapWrapper>(&name, data)?.inner)?;
     metadata.conf_state.ok_or_else(|| corrupt(format_args!("{name} lists no members")))
-}
-
-fn parse(json: &[u8]) -> EtcdResult<EtcdMember> {
-    let member = serde_json::from_slice::<Json>(json).ok().and_then(|json| {
-        let urls = json["peerURLs"].as_array().into_iter().flatten();
-        Some(EtcdMember {
-            id: json["id"].as_u64()?,
-            name: json["name"].as_str().unwrap_or_default().to_owned(),
-            peer_urls: urls.filter_map(Json::as_str).map(str::to_owned).collect(),
-            is_learner: false,
-        })
-    });
-    member.ok_or_else(|| corrupt("the record of a member is corrupt"))
 }

@@ -16,21 +16,16 @@ use quorate_core::{ClusterId, Membership};
 use sha2::{Digest, Sha256};
 
 pub use self::directory::{EtcdDirectory, EtcdSetup, OwnData};
-pub use self::membership::EtcdMember;
-pub(super) use self::membership::stored_members;
 use self::wal::Wal;
 pub use self::wal::WalPosition;
 use super::bolt::BoltReader;
 use super::convert::{Conversion, Revisions, Summary};
 use super::error::{EtcdError, EtcdResult};
+use super::member_record::EtcdMember;
 use super::schema;
 use super::staging::{Scratch, StagedState};
 use crate::mvcc::state::{self, HistoryState};
 use crate::{Alarm, MemberRegistry, MemberSlot, cutover};
-
-/// The way out of most refusals. etcd then applies its WAL, and its database needs no replay.
-const RESTART_ETCD: &str = "stop Quorate on all members and start etcd again; stop its clients, write one key, wait \
-                            a second, stop etcd, and start Quorate again";
 
 /// The database and the WAL of one member.
 #[derive(Debug)]

@@ -6,11 +6,10 @@ use bytes::Bytes;
 use prost::Message;
 use quorate_core::{Context, LogId, StateMachine, Work};
 
-use super::RESTART_ETCD;
 use super::wal::Wal;
 use crate::api::{Request, TxnRequest};
 use crate::auth::{AuthStatus, Caller, PermissionError, Proof};
-use crate::etcd::error::{EtcdError, EtcdResult};
+use crate::etcd::error::{EtcdError, EtcdResult, RESTART_ETCD};
 use crate::etcd::schema::{decode, fields};
 use crate::etcd::staging::StagedState;
 use crate::mvcc::state::HistoryState;

@@ -13,8 +13,7 @@ use bytes::Bytes;
 use prost::Message;
 use quorate_core::disk::File;
 
-use super::RESTART_ETCD;
-use crate::etcd::error::{EtcdError, EtcdResult, corrupt};
+use crate::etcd::error::{EtcdError, EtcdResult, RESTART_ETCD, corrupt};
 use crate::etcd::schema::decode;
 
 const METADATA: i64 = 1;

@@ -70,10 +70,14 @@ proptest! {
     }
 
     #[test]
-    fn a_corrupt_database_is_rejected_or_converted(changes in prop::collection::vec((0..15usize, 0..200usize, 1..=255u8), 1..4)) {
+    fn a_corrupt_database_is_rejected_or_converted(
+        changes in prop::collection::vec((0..15usize, 0..200usize, 1..=255u8), 1..4),
+    ) {
         let mut file = file_of(&sample());
         file.truncate(file.len() - 32);
-        changes.into_iter().for_each(|(page, at, bits)| file.iter_mut().skip(page * 4096 + at).take(1).for_each(|it| *it ^= bits));
+        for (page, at, bits) in changes {
+            file.iter_mut().skip(page * 4096 + at).take(1).for_each(|it| *it ^= bits);
+        }
         let converted = convert(file, Revisions::Keep);
         prop_assert!(matches!(converted, Ok(_) | Err(EtcdError::Corrupt(_) | EtcdError::Unsupported(_))));
     }

@@ -64,7 +64,7 @@ const FLAGS: &[(FlagSupport, &str)] = &[
          peer-cert-file peer-key-file peer-trusted-ca-file peer-client-cert-auth=false
          peer-client-cert-file peer-client-key-file cipher-suites tls-min-version tls-max-version",
     ),
-    (Ignored("the log is in the data directory"), "wal-dir"),
+    (Ignored("the log is in the data directory; only a migration reads etcd's WAL from there"), "wal-dir"),
     (Ignored("every write is synced"), "unsafe-no-fsync=false"),
     (
         Ignored("it tunes etcd's storage, and Quorate has its own"),
