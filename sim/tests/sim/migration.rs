@@ -42,6 +42,11 @@ fn a_migration_loses_no_write_and_seals_before_the_first_new_one() {
 }
 
 #[test]
+fn a_lease_of_etcd_expires_although_nobody_writes() {
+    (0..seeds(4)).for_each(|seed| run(seed, move || expire(seed)));
+}
+
+#[test]
 fn a_backup_on_every_member_forms_one_cluster() {
     (0..seeds(20)).for_each(|seed| run(seed, move || restore(seed)));
 }
@@ -83,6 +88,18 @@ async fn migrate(seed: u64) {
     assert_eq!(wiped.await.expect("nothing kills it"), (true, true, InitialState::Existing), "seed {seed}");
 }
 
+async fn expire(seed: u64) {
+    let mut cluster = Cluster::new(seed, 3);
+    Etcd { has_lease: true, ..Etcd::new(3) }.run(&mut cluster).await;
+    cluster.start_with_faults().await;
+    let has_lease = async || cluster.until_ok(0, "lease/leases", json!({})).await["leases"].is_array();
+    assert!(has_lease().await && cluster.sealed() == 0, "seed {seed}: the lease has its full TTL");
+    while has_lease().await {
+        cluster.wait("the lease does not expire").await;
+    }
+    assert!(cluster.sealed() >= 2, "seed {seed}: etcd can still get a quorum");
+}
+
 async fn restore(seed: u64) {
     let (mut cluster, mut keys) = (Cluster::new(seed, 3), vec!["a".to_owned(), "b".to_owned()]);
     let odd = cluster.rng.below(3) as usize;
@@ -110,12 +127,14 @@ struct Etcd {
     /// The key that each entry of the last leader puts, after those that bootstrap the cluster.
     keys: Vec<String>,
     term: u64,
+    has_lease: bool,
 }
 
 impl Etcd {
     fn new(members: usize) -> Self {
         let list: Vec<_> = (0..members).map(|index| (name(index), format!("http://{}", addr(index)))).collect();
-        Self { wals: (1..=members as u64).map(|id| WalBuilder::new(id, &list)).collect(), keys: Vec::new(), term: 1 }
+        let wals = (1..=members as u64).map(|id| WalBuilder::new(id, &list)).collect();
+        Self { wals, keys: Vec::new(), term: 1, has_lease: false }
     }
 
     /// Runs for two terms. The first leader's last entries are lost. The second leader's reach only some members, and
@@ -144,7 +163,8 @@ impl Etcd {
                 wal.entry(self.term, index_of(entry), &put_entry(key, key));
             }
             let applied = rng.between(0, len as u64) as usize;
-            let files = wal.with_database(database(&state_of(&self.keys[..applied]), index_of(applied) - 1));
+            let state = state_of(&self.keys[..applied], self.has_lease);
+            let files = wal.with_database(database(&state, index_of(applied) - 1));
             let written = cluster.machines[member].boot(|platform| async move {
                 on_disk(platform.disk(), move |disk| {
                     ["snap", "wal"]
@@ -160,12 +180,12 @@ impl Etcd {
 }
 
 /// A store in which each key was put in a revision of its own, from revision 2 on.
-fn state_of(keys: &[String]) -> Rows {
+fn state_of(keys: &[String], has_lease: bool) -> Rows {
     let (mut state, context) = (Rows::new(), Context::new(LogId::new(1, 1)).as_version(Kv.version()));
     let put = |key: &String| PutRequest { key: key.clone().into(), value: key.clone().into(), ..PutRequest::default() };
-    for command in
-        [KvCommand::Init { cluster: 1 }].into_iter().chain(keys.iter().map(|key| KvCommand::Put(put(key).into())))
-    {
+    let puts = keys.iter().map(|key| KvCommand::Put(put(key).into()));
+    let lease = has_lease.then_some(KvCommand::LeaseGrant { id: 1, ttl_s: 20 });
+    for command in [KvCommand::Init { cluster: 1 }].into_iter().chain(puts).chain(lease) {
         Kv.apply(&context, &command.encode(), &mut state);
     }
     state
@@ -205,7 +225,7 @@ impl Cluster {
         let mut config = self.config(index).bootstrap((0..self.machines.len()).map(|index| (name(index), addr(index))));
         config.initial_state = InitialState::New;
         let (mut rows, id) = (StateBuilder::new(&Scratch::in_memory()), keys.len() as u64);
-        rows.extend(state_of(keys)).expect("it is in memory");
+        rows.extend(state_of(keys, false)).expect("it is in memory");
         let backup = stream::iter(rows.finish().expect("it is in memory").into_backup());
         self.machines[index].wipe();
         let restored =

@@ -207,7 +207,7 @@ def in_place_with_changed_members(here, etcd):
             until(lambda: first.call("cluster/member/promote", ID=ids[-1]), "member promote")
     until(lambda: first.call("cluster/member/remove", ID=ids[0]), "member remove")
     until(lambda: with_client_urls(first) and first.put("a"), "all have started")
-    lease = first.call("lease/grant", TTL=30)["ID"]
+    lease = first.call("lease/grant", TTL=20)["ID"]
     add_users(first)
     revision, members = first.put("leased", lease=lease), with_client_urls(first)
     [node.stop() for node in reversed(nodes)]

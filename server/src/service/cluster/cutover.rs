@@ -147,10 +147,10 @@ impl<P: Platform> Store<P> {
 
     /// A step of every node's maintenance. Returns whether the migration needs no further step.
     pub(super) async fn advance_cutover(&self, view: View) -> bool {
-        let (pending, now) = (self.observe_cutover(&view), view.now());
+        let pending = self.observe_cutover(&view);
         drop(view);
         let result = match pending {
-            Ok(Some(Cutover { due: Some(due), .. })) if due <= now && self.node.leadership().current().is_local => {
+            Ok(Some(Cutover { due: Some(due), .. })) if self.leads_at(due).await => {
                 self.boxed_cutover().await.map_err(|error| error.to_string())
             }
             Ok(Some(_)) => Ok(()),
@@ -158,6 +158,12 @@ impl<P: Platform> Store<P> {
             _ => return true,
         };
         result.inspect_err(|why| tracing::warn!("{why}")).is_ok() && self.is_cut_over() && self.is_sealed()
+    }
+
+    /// Whether this node leads, and the cluster time has reached `time`. A stale read has only the last entry's time.
+    async fn leads_at(&self, time: Duration) -> bool {
+        self.node.leadership().current().is_local
+            && self.node.read(Consistency::Linearizable).await.is_ok_and(|view| time <= view.now())
     }
 
     fn is_sealed(&self) -> bool {
