@@ -35,6 +35,7 @@
 //! | `txn` | transactions and their work budget |
 //! | `lease` | leases and their expiry |
 //! | `quota` | the space quota and alarms |
+//! | `flags` | how the members' flags change the limits |
 //! | [`auth`] | users, roles and permissions |
 //! | `idempotency` | cached responses for [retried requests](IdempotentCommand) |
 //! | `etcd`, `cutover` | etcd's snapshots and data directories; the end of a migration from them |
@@ -57,6 +58,7 @@ mod document;
 mod error;
 #[doc(hidden)]
 pub mod etcd;
+mod flags;
 mod idempotency;
 mod import;
 #[doc(hidden)]
@@ -79,6 +81,7 @@ pub use self::command::{Condition, KvCommand, KvOutcome, KvResponse, Malformed, 
 pub use self::cutover::{Cutover, public_cluster_id};
 pub use self::document::{DEPTH_MAX, Document, NotJson};
 pub use self::error::{KvError, KvResult};
+pub use self::flags::MemberFlags;
 pub use self::idempotency::{CachedResponse, IdempotentCommand, IdempotentResponse};
 pub use self::import::{Import, NotImported};
 pub use self::key_range::KeyRange;

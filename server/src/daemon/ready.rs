@@ -23,6 +23,8 @@ pub(super) async fn notify_as_etcd<P: Platform>(store: Store<P>, urls: Vec<Url>)
     while store.node().health().ready.is_err() || store.view(Consistency::Linearizable).await.is_err() {
         sleep(STARTUP_POLL_INTERVAL).await;
     }
+    // A changed limit holds when the node reports that it is ready. After a failure, a background task retries.
+    drop(store.report_flags().await);
     tracing::info!("published local member to cluster through raft");
     tracing::info!(version = ETCD_VERSION, "enabled capabilities for version");
     tracing::info!("ready to serve client requests");

@@ -10,7 +10,7 @@ use quorate::inside::Platform;
 use quorate::{Consistency, Reason, View};
 use quorate_kv::{KvCommand, Retention, Settings};
 
-use super::{Error, Idempotency, InitialSettings, MemberTable, RequestPhase, Result, ServiceError, Store};
+use super::{Error, Idempotency, MemberTable, RequestPhase, Result, ServiceError, Store};
 
 /// How long a stale read waits for a write that this node has acknowledged.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -115,9 +115,7 @@ impl<P: Platform> Store<P> {
         let table = MemberTable::of(view)?;
         self.observe_cutover(view)?;
         self.is_etcd_learner.store(table.is_etcd_learner(own), Ordering::Release);
-        if self.public_id.swap(table.public_id(own), Ordering::AcqRel) == 0 {
-            self.warn_if_flags_differ(view)?;
-        }
+        self.public_id.store(table.public_id(own), Ordering::Release);
         Ok(true)
     }
 
@@ -141,28 +139,6 @@ impl<P: Platform> Store<P> {
             commands.push(configure);
         }
         Ok(commands)
-    }
-
-    /// In etcd, a restart with different flags changes these settings.
-    fn warn_if_flags_differ(&self, view: &View) -> Result<()> {
-        if let (Some(first), (Some(settings), retention)) = (self.options.initial, stored_settings(view)?)
-            && (settings, retention) != (first.settings().with_work_max(settings.work_max), first.retention)
-        {
-            tracing::warn!(
-                quota_bytes = settings.quota_bytes,
-                txn_ops_max = settings.txn_ops_max,
-                keep_seconds = retention.seconds,
-                "this node's flags differ from these settings of the cluster: flags only set the initial values. \
-                 Change them with PUT /cluster/limits and PUT /cluster/history"
-            );
-        }
-        Ok(())
-    }
-}
-
-impl InitialSettings {
-    fn settings(self) -> Settings {
-        Settings::new(self.quota_bytes, self.txn_ops_max)
     }
 }
 

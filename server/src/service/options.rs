@@ -25,7 +25,8 @@ pub struct StoreOptions {
     pub compaction_interval: Duration,
     /// A token expires at a node once it is this old and has not been used there for this long.
     pub token_ttl: Duration,
-    /// The settings for a cluster that has none yet.
+    /// What the flags ask for: the settings for a cluster that has none yet, and a change if they differ from the
+    /// member's last start.
     pub initial: Option<InitialSettings>,
     pub budgets: Budgets,
 }

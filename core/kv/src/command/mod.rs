@@ -61,6 +61,9 @@ pub enum KvCommand {
     SetRetention(Retention),
     /// Sets the quota and the transaction limits.
     SetLimits(Settings),
+    /// Records the flags with which a member has started. Those that have changed since its last start change the
+    /// limits. No alarm rejects it.
+    RecordFlags(crate::MemberFlags),
     /// Replaces the member registry with its next edition.
     SetMembers(MemberRegistry),
     /// Records a completed backup. No alarm rejects it.
@@ -153,6 +156,7 @@ impl KvCommand {
         match self {
             Self::Put(put) => legacy::put_version(put),
             Self::Delete { .. } => 0,
+            Self::RecordFlags(_) => crate::MIGRATION,
             Self::SetLimits(settings) if settings.work_max != Settings::WORK_MAX => BOUNDED,
             Self::AddUsage { .. } | Self::SetVolumeSize { .. } => BOUNDED,
             Self::CompleteCutover => crate::MIGRATION,

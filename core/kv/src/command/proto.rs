@@ -11,7 +11,7 @@ use crate::api::{KeyValue, PutRequest, TxnRequest, TxnResponse};
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Command {
-    #[prost(oneof = "Kind", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 40")]
+    #[prost(oneof = "Kind", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 30, 40")]
     pub(crate) kind: Option<Kind>,
 }
 
@@ -34,6 +34,8 @@ pub(crate) enum Kind {
     SetRetention(Pair),
     #[prost(message, tag = "11")]
     SetLimits(Limits),
+    #[prost(message, tag = "30")]
+    RecordFlags(crate::MemberFlags),
     #[prost(message, tag = "12")]
     SetMembers(crate::MemberRegistry),
     #[prost(message, tag = "13")]

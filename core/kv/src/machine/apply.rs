@@ -9,7 +9,9 @@ use crate::mvcc::state::{self, HistoryState, RetentionDue};
 use crate::mvcc::write::{self, WriteTxn};
 use crate::mvcc::{history, retention, sweep};
 use crate::rows::RevisionCounter;
-use crate::{Condition, KvCommand, KvOutcome, KvResult, PutCommand, QUOTAS, cutover, stats, txn};
+use crate::{
+    Condition, KvCommand, KvOutcome, KvResult, MemberFlags, PutCommand, QUOTAS, Retention, cutover, stats, txn,
+};
 
 /// `current` and `history` are what the state contains.
 pub(super) fn apply(
@@ -71,6 +73,7 @@ pub(super) fn apply(
             }
             stats::set_limits(state, version, history, settings);
         }
+        KvCommand::RecordFlags(flags) => record_flags(flags, version, history, state),
         KvCommand::SetMembers(registry) => {
             registry.write(state, &mut history.quota)?;
             history.write(state);
@@ -108,6 +111,18 @@ fn put(
     let (create_revision, version) = if with_version { (record.create_revision, record.version) } else { (0, 0) };
     let prev_kv = previous.filter(|_| request.prev_kv).map(|previous| previous.into_kv(request.key));
     Ok(KvOutcome::Put { create_revision, version, prev_kv })
+}
+
+fn record_flags(flags: MemberFlags, version: u32, mut history: HistoryState, state: &mut dyn StateMut) {
+    let before = (history.quota.settings.unwrap_or_default(), Retention::read(state));
+    let (settings, retention) = flags.record(state, before.0, before.1);
+    if retention != before.1 {
+        retention.write(state);
+    }
+    if (settings, retention) != before {
+        history.due = RetentionDue::NOW;
+        stats::set_limits(state, version, history, settings);
+    }
 }
 
 /// The outcome of a write whose precondition fails.

@@ -4,6 +4,7 @@ mod budget;
 mod compaction;
 mod deletes;
 mod etcd;
+mod flags;
 mod golden;
 mod leases;
 mod lists;

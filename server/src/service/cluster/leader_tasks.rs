@@ -1,6 +1,6 @@
 //! The leader's background tasks: admitting the nodes of reserved member slots, auto-compaction by revision, counting
 //! the store's usage for its first quota, and advancing the cluster time so that tokens expire. Every node also follows
-//! the cutover of a migration.
+//! the cutover of a migration, and reports its flags.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -29,7 +29,13 @@ impl<P: Platform> Store<P> {
     /// Runs until the node stops.
     pub(crate) async fn run_leader_tasks(self) {
         let store = self.as_node();
-        P::Runtime::select3(store.node.stopped(), store.run_maintenance(), store.run_compactor()).await;
+        P::Runtime::select4(
+            store.node.stopped(),
+            store.run_maintenance(),
+            store.run_compactor(),
+            store.run_flag_report(),
+        )
+        .await;
     }
 
     async fn run_maintenance(&self) {

@@ -48,6 +48,8 @@ pub(super) fn decode(command: &Bytes, response: &Bytes) -> Option<Vec<Command>> 
         KvCommand::SetRetention(Retention { seconds, bytes }) => {
             requested(Request::Settings(settings::Retention { keep_seconds: seconds, keep_bytes: bytes }.into()))
         }
+        // All nodes of a run have the same flags, so the model's limits must stay as they are.
+        KvCommand::RecordFlags(_) => vec![Command::Nothing],
         KvCommand::SetMembers(registry) => vec![Command::SetMembers(cluster::registry(registry)?)],
         KvCommand::RecordBackup(_) | KvCommand::AddUsage { .. } => vec![Command::Nothing],
         _ => return None,
