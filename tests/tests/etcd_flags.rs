@@ -1,9 +1,11 @@
 //! The binary as a drop-in replacement for etcd: its name, its flags and its readiness notifications.
 
 use std::fs;
+use std::io::{BufReader, Read, Write};
 use std::net::TcpStream;
-use std::os::unix::net::UnixDatagram;
+use std::os::unix::net::{UnixDatagram, UnixStream};
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -155,6 +157,115 @@ fn restarted_member_logs_either_a_peer_connection_or_its_removal() {
         assert_eq!(removed.wait().code(), Some(0), "{}", removed.log());
         assert!(removed.log().contains(REMOVED) && !removed.log().contains(CONNECTED), "{}", removed.log());
     }
+}
+
+#[test]
+fn changed_flag_changes_a_limit_and_unchanged_flag_does_not() {
+    let directory = TestDir::new("etcd-limits");
+    let [client_a, peer_a, client_b, peer_b] = std::array::from_fn(|_| free_port());
+    let starts = std::cell::Cell::new(0);
+    let start = |name: &str, flags: &str| {
+        let (client, peer) = if name == "a" { (client_a, peer_a) } else { (client_b, peer_b) };
+        let mut command = etcd(&directory, name, &[client], &[peer]);
+        command.arg(format!("--initial-cluster=a={},b={}", urls(&[peer_a]), urls(&[peer_b]))).args(flags.split(' '));
+        Process::start(command, &directory.path().join(format!("{}.log", starts.replace(starts.get() + 1))))
+    };
+    let restart = |node: &mut Process, name, flags| {
+        node.kill();
+        *node = start(name, flags);
+        wait_log(node, READY);
+    };
+    let limits = || {
+        let get = |path| eventually(path, DEADLINE, || http::get(client_a, path).and_then(json_if_ok));
+        let (limits, history) = (get("/cluster/limits"), get("/cluster/history"));
+        [&limits["quota_bytes"], &limits["txn_ops_max"], &history["keep_seconds"]].map(|it| it.as_u64().expect("set"))
+    };
+    let send = |path: &str, body: &str| {
+        eventually(path, DEADLINE, || {
+            let response = http::Client::new(client_a, DEADLINE).send("PUT", path, Some(body.as_bytes()));
+            response
+                .ok()
+                .map(|it| it.status)
+                .filter(|status| ![503, 504].contains(status))
+                .ok_or("no leader".to_owned())
+        })
+    };
+    let (old, raised) = ("--quota-backend-bytes=1000", "--quota-backend-bytes=9000 --auto-compaction-retention=1");
+    let (mut a, mut b) = (start("a", old), start("b", old));
+    [&a, &b].into_iter().for_each(|node| wait_log(node, READY));
+    send("/kv/large", &format!("\"{}\"", "x".repeat(1000)));
+    assert_eq!((send("/kv/more", "1"), send("/cluster/limits", r#"{"txn_ops_max": 7}"#)), (507, 200));
+
+    restart(&mut b, "b", raised);
+    assert_eq!(limits(), [9000, 7, 3600]);
+    assert!(send("/kv/more", "1") < 300);
+    wait_log(&b, "this node's flags have changed the cluster's limits");
+    restart(&mut a, "a", old);
+    assert_eq!(limits(), [9000, 7, 3600]);
+    wait_log(&a, "this node's flags differ");
+    assert_eq!(send("/cluster/limits", r#"{"quota_bytes": 5000}"#), 200);
+    restart(&mut b, "b", raised);
+    assert_eq!(limits(), [5000, 7, 3600]);
+}
+
+fn json_if_ok(response: http::Response) -> Result<Value, String> {
+    if response.status == 200 { Ok(response.json()) } else { Err(response.text().to_owned()) }
+}
+
+/// Sends a GET to a Unix socket.
+fn request_at(socket: &Path, path: &str, host: &str) -> UnixStream {
+    let mut stream = UnixStream::connect(socket).expect("it listens");
+    stream.set_read_timeout(Some(DEADLINE)).expect("it is not zero");
+    stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: {host}\r\n\r\n").as_bytes()).expect("it reads");
+    stream
+}
+
+#[test]
+fn unix_sockets_serve_clients_and_replace_only_stale_sockets() {
+    let directory = TestDir::new("etcd-unix");
+    // The path of a socket must be short.
+    let short = std::env::temp_dir().join(format!("quorate-unix-{}", std::process::id()));
+    std::os::unix::fs::symlink(directory.path(), &short).expect("the path is free");
+    let (api, metrics) = (short.join("etcd.sock:0"), short.join("metrics"));
+    let command = |name| {
+        let mut command = etcd(&directory, name, &[], &[0]);
+        command.args([
+            "--listen-client-urls=unix://etcd.sock:0",
+            &format!("--listen-metrics-urls=unix://{}", metrics.display()),
+        ]);
+        command
+    };
+    let refusal = |name| {
+        let ended = output(command(name));
+        assert_eq!(ended.status.code(), Some(1));
+        String::from_utf8_lossy(&ended.stderr).into_owned()
+    };
+    let get =
+        |socket, path, host| http::Response::read(&mut BufReader::new(request_at(socket, path, host))).expect(path);
+
+    fs::write(&api, "data").expect("the directory is writable");
+    assert!(refusal("a").contains("unix://etcd.sock:0: this file is not a socket"));
+    fs::remove_file(&api).expect("it was left alone");
+    let mut killed = Process::start(command("a"), &directory.path().join("killed.log"));
+    wait_log(&killed, READY);
+    assert!(refusal("b").contains("stop the process that listens there"));
+    assert_eq!(get(&api, "/readyz", "localhost").status, 200);
+    killed.kill();
+    assert!(api.exists());
+
+    let mut node = Process::start(command("a"), &directory.path().join("a.log"));
+    wait_log(&node, READY);
+    assert_eq!(get(&api, "/cluster/nodes", "etcd.sock:0").json()["nodes"][0]["api_addrs"][0], "unix://etcd.sock:0");
+    assert_eq!(get(&api, "/cluster/nodes", "rebound.example").status, 403);
+    assert_eq!([get(&metrics, "/metrics", "localhost").status, get(&metrics, "/kv/a", "localhost").status], [200, 404]);
+    let mut watch = request_at(&api, "/watch", "localhost");
+    let mut status = [0; 12];
+    watch.read_exact(&mut status).expect("it responds");
+    assert_eq!(&status, b"HTTP/1.1 200");
+    node.signal(Signal::TERM);
+    assert_eq!(node.wait().code(), Some(0));
+    assert!(!api.exists() && !metrics.exists());
+    fs::remove_file(short).expect("it was created");
 }
 
 #[test]

@@ -24,6 +24,7 @@ pub(crate) use self::security::{ListenerTls, Security};
 use crate::migration::Migration;
 use crate::service::{RootPassword, StoreOptions, memory};
 use crate::util::address::Address;
+use crate::util::socket_url::SocketUrl;
 use crate::util::url::Url;
 
 /// An upper bound on how much longer a command is than its request.
@@ -154,7 +155,8 @@ impl ServerConfig {
         let own = own.chain(self.metrics_listen.iter().map(|url| &url.address));
         let own = own.chain(self.etcd.iter().flat_map(|etcd| &etcd.http_listen));
         let listed = self.etcd.iter().flat_map(|etcd| etcd.hosts.iter().cloned());
-        own.map(|address| address.host().to_owned()).chain(listed).collect()
+        let sockets = self.etcd.iter().flat_map(EtcdConfig::sockets).filter_map(SocketUrl::host);
+        own.map(Address::host).chain(sockets).map(str::to_owned).chain(listed).collect()
     }
 
     /// The least severe level that is logged.
@@ -180,10 +182,13 @@ impl ServerConfig {
         let has_tls = |index: usize| self.api_listen.get(index).map(|listen| self.security.has_tls_at(listen));
         let bound = |(index, address): (usize, &Address)| Url { address: address.clone(), is_tls: has_tls(index) };
         let explicit = |url: &Url| Url { address: url.address.clone(), is_tls: url.is_tls.or(has_tls(0)) };
-        let api: Vec<_> = match self.api_advertise.is_empty() {
-            true => api_bound.iter().enumerate().map(bound).collect(),
-            false => self.api_advertise.iter().map(explicit).collect(),
+        let etcd = self.etcd.as_ref();
+        let is_default = self.api_advertise.is_empty() && etcd.is_none_or(|etcd| etcd.advertised_sockets.is_empty());
+        let (api, sockets): (Vec<_>, _) = match is_default {
+            true => (api_bound.iter().enumerate().map(bound).collect(), etcd.map(|etcd| &etcd.api_sockets)),
+            false => (self.api_advertise.iter().map(explicit).collect(), etcd.map(|etcd| &etcd.advertised_sockets)),
         };
+        let sockets = sockets.into_iter().flatten().map(SocketUrl::to_string);
         let mut members = BTreeMap::<_, Vec<_>>::new();
         for (name, address) in &self.initial_cluster {
             members.entry(name.clone()).or_default().push(address.to_string());
@@ -191,7 +196,7 @@ impl ServerConfig {
         let mut config = NodeConfig::in_memory(&self.name).listen(texts(&self.peer_listen).join(","));
         config.storage = self.storage.clone();
         config.peer_addrs = texts(&self.peer_advertise);
-        config.api_addrs = api.into_iter().map(advertised).collect();
+        config.api_addrs = api.into_iter().map(advertised).chain(sockets).collect();
         config.peer_tls.clone_from(&self.security.peer_tls);
         config.peer_token.clone_from(&self.security.peer_token);
         config.peer_mode = self.security.peer_mode.unwrap_or_default();

@@ -11,6 +11,7 @@ use crate::api::rest::response::uncached;
 use crate::config::{Dialect, FlagNames, ServerConfig};
 use crate::service::origin::MetricsListener;
 use crate::util::address::Address;
+use crate::util::socket_url::SocketUrl;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ListenerKind {
@@ -32,6 +33,14 @@ impl ListenerKind {
         let all =
             api.chain(http).chain(dialect).map(|(address, kind)| (address, kind, config.security.has_tls_at(address)));
         all.chain(config.metrics_listen.iter().map(|url| (&url.address, Self::Metrics, url.is_https()))).collect()
+    }
+
+    /// Every Unix socket, with its kind.
+    pub(super) fn sockets(config: &ServerConfig) -> Vec<(&SocketUrl, Self)> {
+        let lists = config.etcd.iter().flat_map(|etcd| {
+            [(&etcd.api_sockets, Self::Api), (&etcd.http_sockets, Self::Http), (&etcd.metrics_sockets, Self::Metrics)]
+        });
+        lists.flat_map(|(urls, kind)| urls.iter().map(move |url| (url, kind))).collect()
     }
 
     /// The name in log lines.

@@ -1,9 +1,10 @@
 //! The client listeners and their server tasks. They serve from before the node starts until all clients are drained.
 
+use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
 use axum::Router;
-use tokio::net::TcpListener;
+use quorate::StartError;
 use tokio::sync::{SetOnce, watch};
 use tokio::task::JoinSet;
 
@@ -11,8 +12,9 @@ use super::ServeError;
 use super::listener_kind::ListenerKind;
 use super::startup_router::{RouterCell, startup_router};
 use crate::config::ServerConfig;
-use crate::http::{AcceptorTls, HttpServer};
+use crate::http::{AcceptorTls, HttpServer, Listener};
 use crate::util::address::Address;
+use crate::util::socket_url::SocketUrl;
 use crate::util::url::Url;
 
 /// The listeners, and the background tasks that stop with them.
@@ -26,28 +28,54 @@ pub(super) struct Servers {
 /// A bound client address and what is served there. The server task owns the socket.
 #[derive(Debug)]
 pub(super) struct ClientListener {
-    /// Has the assigned port if port 0 was configured.
-    address: Address,
+    endpoint: Endpoint,
     kind: ListenerKind,
     tls: Option<AcceptorTls>,
     router: RouterCell,
 }
 
-type BoundSockets = Vec<(TcpListener, ClientListener)>;
+#[derive(Debug)]
+enum Endpoint {
+    /// Has the assigned port if port 0 was configured.
+    Tcp(Address),
+    Unix(SocketUrl),
+}
+
+type BoundSockets = Vec<(Listener, ClientListener)>;
 
 /// Binds every client address.
 pub(super) async fn bind_all(config: &ServerConfig, tls: Option<&AcceptorTls>) -> Result<BoundSockets, ServeError> {
     let mut sockets = Vec::new();
+    let mut add = |socket, endpoint, kind, has_tls: bool| {
+        let (tls, router) = (tls.filter(|_| has_tls).cloned(), RouterCell::new(SetOnce::new()));
+        sockets.push((socket, ClientListener { endpoint, kind, tls, router }));
+    };
     for (address, kind, has_tls) in ListenerKind::all(config) {
         let failed = |error| ServeError::Bind { address: address.clone(), error, setting: kind.setting(config) };
         let socket = quorate::inside::tokio::listen(&address.to_string()).await.map_err(failed)?;
         let bound = socket.local_addr().map_err(failed)?;
         // Keep the configured host: a name may resolve to another address on other hosts.
         let address = if address.port() == 0 { Address::from_socket(bound) } else { address.clone() };
-        let (tls, router) = (tls.filter(|_| has_tls).cloned(), RouterCell::new(SetOnce::new()));
-        sockets.push((socket, ClientListener { address, kind, tls, router }));
+        add(Listener::Tcp(socket), Endpoint::Tcp(address), kind, has_tls);
+    }
+    for (url, kind) in ListenerKind::sockets(config) {
+        let socket = Listener::bind_unix(&url.path).await.map_err(|error| {
+            let why = format!("cannot listen at {url}: {error}; {}, or set {}", advice(&error), kind.setting(config));
+            ServeError::Start { error: StartError::Config(why), settings: config.flag_names() }
+        })?;
+        add(socket, Endpoint::Unix(url.clone()), kind, url.is_tls);
     }
     Ok(sockets)
+}
+
+/// The remedy for a failure to bind a Unix socket.
+fn advice(error: &io::Error) -> &'static str {
+    match error.kind() {
+        ErrorKind::AddrInUse => "stop the process that listens there",
+        ErrorKind::AlreadyExists => "remove it",
+        ErrorKind::InvalidInput => "start in a directory from which the path is at most 107 bytes long",
+        _ => "create its directory and let this user write there",
+    }
 }
 
 impl Servers {
@@ -65,24 +93,32 @@ impl Servers {
         servers
     }
 
-    /// The bound addresses of the REST API.
+    /// The bound TCP addresses of the REST API.
     pub(super) fn api_addresses(&self) -> Vec<Address> {
-        self.all.iter().filter(|server| server.kind == ListenerKind::Api).map(|server| server.address.clone()).collect()
+        self.api_urls().into_iter().map(|url| url.address).collect()
     }
 
     /// The same addresses with their schemes.
     pub(super) fn api_urls(&self) -> Vec<Url> {
-        let api = self.all.iter().filter(|server| server.kind == ListenerKind::Api);
-        api.map(|server| Url { address: server.address.clone(), is_tls: Some(server.tls.is_some()) }).collect()
+        let urls = self.all.iter().filter_map(|server| match (&server.endpoint, server.kind) {
+            (Endpoint::Tcp(address), ListenerKind::Api) => {
+                Some(Url { address: address.clone(), is_tls: Some(server.tls.is_some()) })
+            }
+            _ => None,
+        });
+        urls.collect()
     }
 
     /// Installs the router for each listener, once the node has started.
     pub(super) fn open(&self, app_for: impl Fn(ListenerKind) -> Router) {
-        for ClientListener { address, kind, tls, router } in &self.all {
+        for ClientListener { endpoint, kind, tls, router } in &self.all {
             let scheme = if tls.is_some() { "https" } else { "http" };
             let app = app_for(*kind);
-            let ui = matches!(kind, ListenerKind::Api | ListenerKind::Http)
-                .then(|| format!("{scheme}://{}/ui", address.dialled()));
+            let has_ui = matches!(kind, ListenerKind::Api | ListenerKind::Http);
+            let (address, ui) = match endpoint {
+                Endpoint::Tcp(at) => (at.to_string(), has_ui.then(|| format!("{scheme}://{}/ui", at.dialled()))),
+                Endpoint::Unix(url) => (url.to_string(), None),
+            };
             tracing::info!(%address, dialect = kind.name(), tls = tls.is_some(), ui, "serving the API");
             router.set(Some(app)).expect("a node starts once");
         }

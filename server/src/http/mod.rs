@@ -24,6 +24,7 @@ mod framing;
 mod handshake;
 mod hosts;
 mod http2;
+mod listener;
 mod malformed;
 mod memory_budget;
 mod metered;
@@ -34,8 +35,6 @@ mod socket;
 mod tests;
 
 use std::future::poll_fn;
-use std::io::{self, ErrorKind};
-use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,7 +46,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -57,6 +56,8 @@ use self::connection_limit::{ConnectionLimit, ConnectionPermit};
 pub(crate) use self::handshake::AcceptorTls;
 use self::handshake::HandshakeLimiter;
 pub(crate) use self::hosts::{AuthRequired, HostPolicy};
+pub(crate) use self::listener::Listener;
+use self::listener::next_or_close;
 use self::malformed::BUFFER_BYTES_MAX;
 use self::memory_budget::GlobalBudget;
 use self::socket::ClientSocket;
@@ -72,8 +73,6 @@ const CONNECTION_BYTES: usize = 48 << 10;
 const RESERVED_FDS: u64 = 512;
 /// The interval between checks of all connections. [`ConnState`] counts these checks as seconds.
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
-/// The delay after a failed accept. The usual cause is a lack of file descriptors or memory.
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How long a stopping server keeps accepting from a backlog that does not run empty.
 const BACKLOG_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long requests in flight may take during shutdown.
@@ -124,28 +123,27 @@ impl HttpServer {
     /// the router that `routes` returns at that time.
     pub(crate) async fn serve(
         self: Arc<Self>,
-        listener: TcpListener,
+        listener: Listener,
         tls: Option<AcceptorTls>,
         is_monitoring: bool,
         routes: impl Fn() -> Router + Clone + Send + Sync + 'static,
         stopping: impl Future<Output = ()>,
     ) {
-        let is_loopback = listener.local_addr().map_or(true, |address| address.ip().to_canonical().is_loopback());
         let files = tls.as_ref().map(|tls| tls.files.clone());
-        let hosts = Arc::new(self.hosts.for_listener(is_loopback, files, is_monitoring));
+        let hosts = Arc::new(self.hosts.for_listener(listener.is_local(), files, is_monitoring));
         let (number, mut tasks, mut stopping) = (self.limit.next_id(), JoinSet::new(), pin!(stopping));
         loop {
             let (stream, address) = tokio::select! {
                 biased;
                 () = &mut stopping => break,
-                accepted = accept(&listener) => accepted,
+                accepted = listener.accept() => accepted,
             };
             // An accepted connection is always served.
             let permit = self.limit.acquire(number, address).await;
             tasks.spawn(self.clone().serve_connection(stream, permit, tls.clone(), hosts.clone(), routes.clone()));
             while tasks.try_join_next().is_some() {}
         }
-        let (start, mut listener) = (Instant::now(), listener.into_std().ok());
+        let (start, mut listener) = (Instant::now(), Some(listener));
         while start.elapsed() < BACKLOG_DRAIN_TIMEOUT
             && let Some((stream, address)) = next_or_close(&mut listener)
         {
@@ -201,47 +199,6 @@ impl HttpServer {
 /// The connection limit for a process that may open `files` files.
 fn connections_for_fds(files: u64) -> u64 {
     files.saturating_sub(RESERVED_FDS).max(files / 4).clamp(1, CONNECTIONS_MAX)
-}
-
-async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
-    loop {
-        let error = match listener.accept().await {
-            Ok((stream, address)) => {
-                // An error only costs latency. If the connection is already gone, its first read fails, too.
-                let _ = stream.set_nodelay(true);
-                return (stream, address);
-            }
-            Err(error) => error,
-        };
-        if !is_client_error(&error) {
-            tracing::error!(%error, "cannot accept a client's connection; trying again in a second");
-            sleep(ACCEPT_RETRY_DELAY).await;
-        }
-    }
-}
-
-/// Whether an accept failed because the client had already closed the connection.
-fn is_client_error(error: &io::Error) -> bool {
-    use ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset};
-    matches!(error.kind(), ConnectionAborted | ConnectionRefused | ConnectionReset)
-}
-
-/// The next connection in the backlog. If there is none, closes the listener immediately, so that almost no client that
-/// considers itself connected is cut off.
-fn next_or_close(listener: &mut Option<std::net::TcpListener>) -> Option<(TcpStream, SocketAddr)> {
-    loop {
-        let served = |(stream, address): (std::net::TcpStream, _)| {
-            stream.set_nonblocking(true)?;
-            stream.set_nodelay(true)?;
-            Ok((TcpStream::from_std(stream)?, address))
-        };
-        match listener.as_ref()?.accept().and_then(served) {
-            Ok(accepted) => return Some(accepted),
-            Err(error) if is_client_error(&error) => {}
-            // The backlog is empty, or the file descriptors are exhausted.
-            Err(_) => *listener = None,
-        }
-    }
 }
 
 async fn serve_http1(

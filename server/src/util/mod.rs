@@ -3,6 +3,7 @@
 pub(crate) mod address;
 pub(crate) mod comma_list;
 pub(crate) mod percent;
+pub(crate) mod socket_url;
 pub(crate) mod terminal;
 pub(crate) mod units;
 pub(crate) mod url;

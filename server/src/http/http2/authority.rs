@@ -1,5 +1,6 @@
 //! Replaces an invalid `:authority` before `h2` rejects it. etcd's Go client 3.4 sends `http://host:port` with its
-//! `Maintenance` calls, and 3.5.0 sends `#initially=[…]` with all calls.
+//! `Maintenance` calls, and 3.5.0 sends `#initially=[…]` with all calls. At a Unix socket, gRPC clients send the
+//! socket's path, plain or percent-encoded.
 //!
 //! The value is overwritten in place in the HPACK block (RFC 7541). It does not grow, so the server's header table
 //! evicts nothing that the client's still has. A connection whose first request is valid is not inspected again.
@@ -15,9 +16,9 @@ const HEADERS: u8 = 1;
 const PADDED_OR_PRIORITY: u8 = 0x28;
 /// The index of `:authority` in the static table.
 const AUTHORITY: usize = 1;
-/// The prefixes of the invalid values, and the letter `X`: plain and Huffman-coded.
-const PLAIN: ([&[u8]; 2], u8) = ([b"http://", b"#i"], b'X');
-const HUFFMAN: ([&[u8]; 2], u8) = ([b"\x9d\x29\xae\xe3\x0c", b"\xff\xa3"], 0xfc);
+/// `#i` and `X`, plain and Huffman-coded.
+const PLAIN: (&[u8], u8) = (b"#i", b'X');
+const HUFFMAN: (&[u8], u8) = (b"\xff\xa3", 0xfc);
 
 /// Sits between the socket and `h2`.
 #[derive(Debug)]
@@ -94,9 +95,31 @@ fn rewrite(block: &mut [u8]) -> Option<()> {
         let value = block.get_mut(at..at + len)?;
         if name == AUTHORITY {
             let (wrong, letter) = if is_huffman { HUFFMAN } else { PLAIN };
-            return wrong.iter().any(|begins| value.starts_with(begins)).then(|| value.fill(letter));
+            return (value.starts_with(wrong) || has_path(value, is_huffman)).then(|| value.fill(letter));
         }
         at += len;
+    }
+}
+
+/// Whether the value has `/` or `%`. A Huffman-coded value is searched up to its first code of more than 8 bits:
+/// letters, digits, `-`, `.`, `_` and `:` are all shorter.
+fn has_path(value: &[u8], is_huffman: bool) -> bool {
+    if !is_huffman {
+        return value.iter().any(|byte| b"/%".contains(byte));
+    }
+    let mut bit = 0;
+    loop {
+        // The padding consists of ones.
+        let pair = [bit / 8, bit / 8 + 1].map(|at| value.get(at).copied().unwrap_or(u8::MAX));
+        // The code is canonical (RFC 7541, appendix B), so the next 8 bits determine its length.
+        bit += match (u16::from_be_bytes(pair) << (bit % 8)) >> 8 {
+            0x54..0x58 | 0x60..0x64 => return true,
+            0x00..0x50 => 5,
+            0x50..0x54 | 0x58..0x60 | 0x64..0xb8 => 6,
+            0xb8..0xf8 => 7,
+            0xf8..0xfe => 8,
+            _ => return false,
+        };
     }
 }
 
@@ -120,6 +143,8 @@ fn integer(block: &[u8], at: &mut usize, bits: u32) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const HUFFMAN_HOST: &[u8] = b"\x8c\xf1\xe3\xc2\xe5\xf2\x3a\x6b\xa0\xab\x90\xf4\xff";
 
     /// A preface, and twice a request whose body looks like its head.
     fn connection(authority: &[u8]) -> Vec<u8> {
@@ -145,6 +170,12 @@ mod tests {
             (&b"\x03a:1"[..], &b"\x03a:1"[..]),
             (b"\x0ahttp://a:1", b"\x0aXXXXXXXXXX"),
             (b"\x86\x9d\x29\xae\xe3\x0c\x0f", b"\x86\xfc\xfc\xfc\xfc\xfc\xfc"),
+            (b"\x06/run/a", b"\x06XXXXXX"),
+            (b"\x07run%2Fa", b"\x07XXXXXXX"),
+            // `a/a`, `a%2F`, and the example `www.example.com` of RFC 7541.
+            (b"\x82\x1b\x03", b"\x82\xfc\xfc"),
+            (b"\x83\x1a\xa2\xc3", b"\x83\xfc\xfc\xfc"),
+            (HUFFMAN_HOST, HUFFMAN_HOST),
             (b"\x83\xff\xa3\x7f", b"\x83\xfc\xfc\xfc"),
         ] {
             for cut in 1..150 {
@@ -159,7 +190,8 @@ mod tests {
         for (at, byte) in (0..whole.len()).flat_map(|at| (0..=u8::MAX).map(move |byte| (at, byte))) {
             let mut sent = whole.clone();
             sent[at] = byte;
-            assert!(rewritten(&sent, 7).0.iter().zip(&sent).all(|(seen, sent)| seen == sent || *seen == b'X'));
+            let is_letter = |byte: &u8| [PLAIN.1, HUFFMAN.1].contains(byte);
+            assert!(rewritten(&sent, 7).0.iter().zip(&sent).all(|(seen, sent)| seen == sent || is_letter(seen)));
         }
     }
 }

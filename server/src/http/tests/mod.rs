@@ -6,12 +6,17 @@ mod origins;
 mod pressure;
 mod rest;
 mod streams;
+mod unix;
+
+use std::io;
+use std::net::SocketAddr;
 
 use axum::body::{Body, Bytes};
 use axum::extract::Request;
 use axum::routing::{get, post, put};
 use futures_util::{StreamExt, stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -73,7 +78,9 @@ async fn serving_with(capacity: usize, router: Router) -> TestServer {
         crate::observability::request_log::RequestLog::new("n1", Duration::ZERO),
     );
     let (stop, stopping) = oneshot::channel();
-    let serving = clients.clone().serve(listener, None, false, move || router.clone(), async { drop(stopping.await) });
+    let serving = clients
+        .clone()
+        .serve(Listener::Tcp(listener), None, false, move || router.clone(), async { drop(stopping.await) });
     let mut watch = JoinSet::new();
     watch.spawn(clients.clone().run_ticker());
     TestServer { address: at, http: clients, stop, serving: tokio::spawn(serving), _ticker: watch }

@@ -1,94 +1,175 @@
 //! `--config-file`: the flags as keys in YAML or JSON.
+//!
+//! As in etcd, the case of a key does not matter, and an unknown key is no error.
 
 use std::fs::File;
-use std::io::{self, Read};
-
-use yaml_rust2::{Yaml, YamlLoader};
+use std::io::Read;
 
 use super::flags::EtcdFlag;
-use super::values::FlagValues;
+use super::values::{CLIENT_URLS, FlagValues, PEER_URLS};
+use super::yaml::{self, Node};
+use crate::config::flags::go;
 
 /// A larger file was specified by mistake.
 const BYTES_MAX: u64 = 1 << 20;
 
-pub(super) fn read(flags: &mut FlagValues, path: &str) -> Result<(), String> {
-    let text = File::open(path).and_then(|file| io::read_to_string(file.take(BYTES_MAX + 1)));
-    let text = text.map_err(|error| format!("{error}; name a text file that this user may read"))?;
-    if text.len() as u64 > BYTES_MAX {
-        return Err("this is longer than 1 MiB; name etcd's configuration file".to_owned());
-    }
-    let documents = YamlLoader::load_from_str(text.trim_start_matches('\u{feff}'));
-    let documents = documents.map_err(|error| format!("this is not YAML: {error}"))?;
-    documents.first().map_or(Ok(()), |keys| read_section(flags, None, keys))
+const CLIENT_SECTION: &str = "client-transport-security";
+const PEER_SECTION: &str = "peer-transport-security";
+const SECTIONS: [&str; 4] = [CLIENT_SECTION, PEER_SECTION, "socket-options", "discovery-config"];
+
+/// The keys of the two TLS sections, and their flags for clients and for peers.
+const TLS_KEYS: [(&str, [&str; 2]); 11] = [
+    ("cert-file", ["cert-file", "peer-cert-file"]),
+    ("key-file", ["key-file", "peer-key-file"]),
+    ("client-cert-file", ["client-cert-file", "peer-client-cert-file"]),
+    ("client-key-file", ["client-key-file", "peer-client-key-file"]),
+    ("client-cert-auth", ["client-cert-auth", "peer-client-cert-auth"]),
+    ("trusted-ca-file", ["trusted-ca-file", "peer-trusted-ca-file"]),
+    ("auto-tls", ["auto-tls", "peer-auto-tls"]),
+    ("allowed-cn", ["client-cert-allowed-cn", "peer-cert-allowed-cn"]),
+    ("allowed-hostname", ["client-cert-allowed-hostname", "peer-cert-allowed-hostname"]),
+    ("skip-client-san-verification", ["", "peer-skip-client-san-verification"]),
+    // etcd has these flags, but no key for them.
+    ("", ["client-crl-file", "peer-crl-file"]),
+];
+/// The flags that restrict which clients may connect, or who they are.
+const CLIENT_CHECKS: [&str; 3] = ["trusted-ca-file", "client-cert-auth", "client-cert-allowed-hostname"];
+
+/// A key that sets a flag.
+struct Entry {
+    flag: EtcdFlag,
+    path: String,
+    text: String,
 }
 
-fn read_section(flags: &mut FlagValues, section: Option<&str>, keys: &Yaml) -> Result<(), String> {
-    if keys.is_null() {
-        return Ok(());
+pub(super) fn read(flags: &mut FlagValues, path: &str) -> Result<(), String> {
+    let mut bytes = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes));
+    if read.map_err(|error| format!("{error}; name a text file that this user may read"))? as u64 > BYTES_MAX {
+        return Err("this is longer than 1 MiB; name etcd's configuration file".to_owned());
     }
-    let no_keys = || format!("{} must have lines of the form key: value", section.unwrap_or("the file"));
-    for (key, value) in keys.as_hash().ok_or_else(no_keys)? {
-        let key = scalar(key).ok_or_else(no_keys)?.escape_debug().to_string();
+    let mut misplaced = Vec::new();
+    read_section(flags, None, &yaml::load(&bytes)?, &mut misplaced)?;
+    read_misplaced(flags, misplaced)
+}
+
+/// Collects in `misplaced` the TLS flags that are written where etcd does not read them.
+fn read_section(
+    flags: &mut FlagValues,
+    section: Option<&str>,
+    keys: &Node,
+    misplaced: &mut Vec<Entry>,
+) -> Result<(), String> {
+    let keys = match keys {
+        Node::Null => return Ok(()),
+        Node::Map(keys) => keys,
+        _ => return Err(format!("{} must have lines of the form key: value", section.unwrap_or("the file"))),
+    };
+    for (written, value) in keys.iter().filter(|(_, value)| **value != Node::Null) {
+        let key = written.to_ascii_lowercase();
         if section.is_none() && SECTIONS.contains(&key.as_str()) {
-            read_section(flags, Some(&key), value)?;
+            read_section(flags, Some(&key), value, misplaced)?;
             continue;
         }
-        let path = section.map_or_else(|| key.clone(), |section| format!("{section}.{key}"));
-        let source = format!("{path} in --config-file");
-        match (EtcdFlag::named(&flag_name(section, &key)), text(value)) {
-            (Some(flag), Some(text)) if flag.is_switch() => flags.set(flag, source, switch(&text)),
-            // Go reads a duration in a file as nanoseconds.
-            (Some(flag), Some(text)) if flag.name == "watch-progress-notify-interval" && value.as_i64().is_some() => {
-                flags.set(flag, source, &format!("{text}ns"));
-            }
-            (Some(flag), Some(text)) => flags.set(flag, source, &text),
-            (Some(_), None) => return Err(format!("{path} must have a value, or a list of values")),
+        let written = written.escape_debug();
+        let path = section.map_or_else(|| written.to_string(), |section| format!("{section}.{written}"));
+        let proper = flag_of(section, &key);
+        let Some(flag) = proper.or_else(|| EtcdFlag::named(&key).filter(|flag| is_tls(*flag))) else {
             // Templates list the keys of many releases and leave them empty.
-            (None, Some(text)) if text.is_empty() => {}
-            (None, _) => flags.unknown.push(source),
+            if text(value).is_none_or(|text| !text.is_empty()) {
+                flags.ignore(source(&path), "etcd has no such key here: is it misspelt, or wrongly indented?");
+            }
+            continue;
+        };
+        let text = text(value).ok_or_else(|| format!("{path} must have a value, or a list of values"))?;
+        let text = as_argument(flag, text);
+        match proper {
+            Some(_) => flags.set(flag, source(&path), &text),
+            None => misplaced.extend((!text.is_empty()).then_some(Entry { flag, path, text })),
         }
     }
     Ok(())
 }
 
-const SECTIONS: [&str; 4] =
-    ["client-transport-security", "peer-transport-security", "socket-options", "discovery-config"];
-
-fn flag_name(section: Option<&str>, key: &str) -> String {
-    let prefix = match (section, key.starts_with("allowed-")) {
-        (Some("client-transport-security"), true) => "client-cert-",
-        (Some("peer-transport-security"), true) => "peer-cert-",
-        (Some("peer-transport-security"), false) => "peer-",
-        (Some("socket-options"), _) => "socket-",
-        (Some("discovery-config"), _) => "discovery-",
-        _ => "",
-    };
-    format!("{prefix}{key}")
+/// etcd ignores a TLS flag that is written as a key. Earlier releases of Quorate used it, so it still counts if TLS
+/// would otherwise have no certificate. A check of clients that the file asks for is never dropped silently.
+fn read_misplaced(flags: &mut FlagValues, misplaced: Vec<Entry>) -> Result<(), String> {
+    let (clients, peers) = (flags.may_have_tls(&CLIENT_URLS), flags.may_have_tls(&PEER_URLS));
+    let clients_lack_cert = clients && flags.get("cert-file").is_none() && !flags.is_changed("auto-tls");
+    let peers_lack_cert = peers && flags.get("peer-cert-file").is_none();
+    for Entry { flag, path, text } in misplaced {
+        let (section, lacks_cert) = match flag.name.starts_with("peer-") {
+            true => (PEER_SECTION, peers_lack_cert),
+            false => (CLIENT_SECTION, clients_lack_cert),
+        };
+        let is_check = clients && CLIENT_CHECKS.contains(&flag.name) && go::boolean(&text) != Ok(false);
+        if lacks_cert && flags.get(flag.name).is_none() {
+            flags.set(flag, source(&path), &text);
+        } else if is_check && !flags.is_changed(flag.name) {
+            return Err(format!(
+                "etcd ignores {path}, so it would not check clients; set it in {section}, or remove it"
+            ));
+        } else {
+            flags.ignore(source(&path), &format!("etcd has no such key here; see the keys of {section}"));
+        }
+    }
+    Ok(())
 }
 
-/// The value in command-line form.
-fn text(value: &Yaml) -> Option<String> {
+fn source(path: &str) -> String {
+    format!("{path} in --config-file")
+}
+
+/// The flag that etcd sets from this key.
+fn flag_of(section: Option<&str>, key: &str) -> Option<EtcdFlag> {
+    let tls = |side: usize| EtcdFlag::named(TLS_KEYS.iter().find(|(name, _)| *name == key && !key.is_empty())?.1[side]);
+    match section {
+        // etcd 3.6 has the one exception.
+        None => EtcdFlag::named(key).filter(|flag| !is_tls(*flag) || flag.name == "peer-skip-client-san-verification"),
+        Some(CLIENT_SECTION) => tls(0),
+        Some(PEER_SECTION) => tls(1),
+        Some("socket-options") => EtcdFlag::named(&format!("socket-{key}")),
+        Some(_) => EtcdFlag::named(&format!("discovery-{key}")),
+    }
+}
+
+fn is_tls(flag: EtcdFlag) -> bool {
+    TLS_KEYS.iter().any(|(_, names)| names.contains(&flag.name))
+}
+
+/// A scalar, or a list of them with commas.
+fn text(value: &Node) -> Option<String> {
+    let scalar = |node: &Node| match node {
+        Node::Scalar(text) => Some(text.clone()),
+        Node::Null => Some(String::new()),
+        Node::List(_) | Node::Map(_) => None,
+    };
     match value {
-        Yaml::Array(items) => Some(items.iter().map(scalar).collect::<Option<Vec<_>>>()?.join(",")),
+        Node::List(items) => Some(items.iter().map(scalar).collect::<Option<Vec<_>>>()?.join(",")),
         value => scalar(value),
     }
 }
 
-fn scalar(value: &Yaml) -> Option<String> {
-    match value {
-        Yaml::String(text) | Yaml::Real(text) => Some(text.clone()),
-        Yaml::Integer(number) => Some(number.to_string()),
-        Yaml::Boolean(is_on) => Some(is_on.to_string()),
-        Yaml::Null => Some(String::new()),
-        _ => None,
+/// The value in command-line form. The flag's default shows its type.
+fn as_argument(flag: EtcdFlag, text: String) -> String {
+    if flag.is_switch() {
+        // etcd reads YAML 1.1, which has more words for true and false.
+        return match text.to_ascii_lowercase().as_str() {
+            "y" | "yes" | "on" => "true".to_owned(),
+            "n" | "no" | "off" => "false".to_owned(),
+            _ => text,
+        };
+    }
+    match whole_number(&text) {
+        Some(number) if flag.default.parse::<u64>().is_ok() && flag.name != "auto-compaction-retention" => number,
+        // Go reads a duration in a file as nanoseconds.
+        Some(number) if flag.default != "0" && go::duration(flag.default).is_ok() => format!("{number}ns"),
+        _ => text,
     }
 }
 
-/// etcd reads YAML 1.1, which has more words for true and false.
-fn switch(text: &str) -> &str {
-    match text.to_ascii_lowercase().as_str() {
-        "y" | "yes" | "on" => "true",
-        "n" | "no" | "off" => "false",
-        _ => text,
-    }
+/// Helm and other tools write a large number with an exponent.
+fn whole_number(text: &str) -> Option<String> {
+    let float = || text.replace('_', "").parse::<f64>().ok().filter(|number| number.fract() == 0.0);
+    go::integer::<i128>(text).ok().map(|number| number.to_string()).or_else(|| Some(format!("{:.0}", float()?)))
 }

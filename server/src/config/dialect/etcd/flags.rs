@@ -14,7 +14,7 @@ pub(super) enum FlagSupport {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EtcdFlag {
     pub(super) name: &'static str,
-    /// For an ignored flag, set only if the flag is a switch.
+    /// For an ignored flag, set only if the flag is a switch, or if its default is not worth a log line.
     pub(super) default: &'static str,
     pub(super) support: FlagSupport,
 }
@@ -56,7 +56,7 @@ const FLAGS: &[(FlagSupport, &str)] = &[
          listen-peer-urls=http://localhost:2380 initial-advertise-peer-urls
          initial-cluster initial-cluster-state=new initial-cluster-token=etcd-cluster force-new-cluster=false
          heartbeat-interval=100 election-timeout=1000 strict-reconfig-check=true max-learners=1
-         quota-backend-bytes=0 max-txn-ops=128 auth-token-ttl=300 max-request-bytes=1572864
+         quota-backend-bytes=0 max-txn-ops=128 auth-token=simple auth-token-ttl=300 max-request-bytes=1572864
          watch-progress-notify-interval=10m
          auto-compaction-mode=periodic auto-compaction-retention=0 enable-grpc-gateway=true host-whitelist=*
          log-level=info log-format=json log-outputs=default debug=false warning-unary-request-duration=300ms
@@ -106,14 +106,23 @@ const FLAGS: &[(FlagSupport, &str)] = &[
         Ignored("etcd ignores it, too"),
         "cluster-active-size=false cluster-remove-delay=false cluster-sync-interval=false config=false force=false
          max-result-buffer=false max-retry-attempts=false peer-heartbeat-interval=false peer-election-timeout=false
-         retry-interval=false snapshot=false v=false vv=false",
+         retry-interval=false snapshot=false v=false vv=false test.coverprofile=false test.outputdir=false",
     ),
     // etcd's own sample configurations set these.
+    (
+        Ignored("it tunes discovery or the v2 proxy, which are off"),
+        "discovery-srv-name discovery-fallback=proxy discovery-proxy discovery-dial-timeout=2s
+         discovery-request-timeout=5s discovery-keepalive-time=2s discovery-keepalive-timeout=6s
+         discovery-insecure-transport=true discovery-insecure-skip-tls-verify=false
+         discovery-cert discovery-key discovery-cacert discovery-user discovery-password
+         proxy-failure-wait=5000 proxy-refresh-interval=30000 proxy-dial-timeout=1000 proxy-write-timeout=5000
+         proxy-read-timeout=0",
+    ),
     (Ignored("Quorate has no v2 API; let clients use v3"), "enable-v2=false"),
     (Ignored("the certificate of --auto-tls does not expire"), "self-signed-cert-validity"),
     (Ignored("Quorate's gateway is not a client of its own node"), "client-cert-file client-key-file"),
     (Ignored("Quorate has its own rules for the names of peers"), "peer-skip-client-san-verification=false"),
-    (Ignored("Quorate has its own tokens, and hashes with argon2id"), "auth-token bcrypt-cost"),
+    (Ignored("Quorate hashes passwords with argon2id"), "bcrypt-cost"),
     (
         Rejected("Quorate reads no lists of revoked certificates; replace the CA, which needs no restart"),
         "client-crl-file peer-crl-file",
@@ -125,14 +134,8 @@ const FLAGS: &[(FlagSupport, &str)] = &[
     (Rejected("peers always check each other; make their certificates with `quorate tls init`"), "peer-auto-tls=false"),
     (
         Rejected("Quorate has no discovery; list the members in --initial-cluster"),
-        "discovery discovery-srv discovery-srv-name discovery-fallback=proxy discovery-proxy discovery-endpoints
-         discovery-token discovery-dial-timeout=2s discovery-request-timeout=5s discovery-keepalive-time=2s
-         discovery-keepalive-timeout=6s discovery-insecure-transport=true discovery-insecure-skip-tls-verify=false
-         discovery-cert discovery-key discovery-cacert discovery-user discovery-password",
+        "discovery discovery-srv discovery-endpoints discovery-token",
     ),
-    (
-        Rejected("Quorate has no v2 API and no v2 proxy; let clients use v3"),
-        "enable-v2v3 proxy=off proxy-failure-wait=5000 proxy-refresh-interval=30000
-         proxy-dial-timeout=1000 proxy-write-timeout=5000 proxy-read-timeout=0",
-    ),
+    (Rejected("Quorate has no v2 API and no v2 proxy; let clients use v3"), "enable-v2v3 proxy=off"),
+    (Rejected("Quorate has no list of the names of clients; enable authentication"), "client-cert-allowed-cn"),
 ];

@@ -6,12 +6,13 @@ use quorate::{InitialState, Storage};
 use quorate_core::admission;
 use quorate_core::bootstrap::{self, DEFAULT_TOKEN};
 
-use super::values::FlagValues;
+use super::values::{FlagValues, NO_PEER_SOCKETS};
 use crate::config::dialect::resolve_data_dir;
 use crate::config::flags::go;
 use crate::config::flags::node::{NodeSettings, parse_state};
 use crate::config::{ConfigResult, NAME_RULE, is_name};
 use crate::util::address::Address;
+use crate::util::socket_url::SocketUrl;
 use crate::util::url::Url;
 
 pub(super) fn settings(flags: &mut FlagValues) -> ConfigResult<NodeSettings> {
@@ -61,6 +62,9 @@ fn initial_cluster(flags: &FlagValues) -> ConfigResult<Vec<(String, Address)>> {
         let bad = |why: &str| flags.invalid("initial-cluster", &format!("{entry:?}: {why}"));
         let named = entry.split_once('=').filter(|(name, _)| is_name(name.trim()));
         let (name, url) = named.ok_or_else(|| bad("write name=http://host:port"))?;
+        if SocketUrl::matches(url) {
+            return Err(bad(NO_PEER_SOCKETS));
+        }
         let url = url.parse::<Url>().map_err(|error| bad(&error.to_string()))?.address.dialled();
         if list.iter().any(|(_, listed)| *listed == url) {
             return Err(bad("the URL is in the list twice; remove one of them"));
@@ -73,7 +77,7 @@ fn initial_cluster(flags: &FlagValues) -> ConfigResult<Vec<(String, Address)>> {
 
 /// Test fixtures start a single node on port 0. No other host can know that port.
 fn peer_listen_addrs(flags: &FlagValues) -> ConfigResult<Vec<Address>> {
-    match flags.addresses("listen-peer-urls")?.as_slice() {
+    match flags.peer_addresses("listen-peer-urls")?.as_slice() {
         [only] if only.port() == 0 => Ok(vec![only.dialled()]),
         urls if urls.iter().any(|url| url.port() == 0) => {
             Err(flags.invalid("listen-peer-urls", "in a list, write ports other than 0"))
@@ -89,7 +93,7 @@ fn peer_advertise_addrs(
     listen: &[Address],
     bootstraps: bool,
 ) -> ConfigResult<Vec<Address>> {
-    let explicit: Vec<_> = flags.addresses("initial-advertise-peer-urls")?.iter().map(Address::dialled).collect();
+    let explicit: Vec<_> = flags.peer_addresses("initial-advertise-peer-urls")?.iter().map(Address::dialled).collect();
     match (explicit.is_empty(), listed.is_empty()) {
         (true, true) => Ok(listen.iter().map(reachable).collect()),
         (true, false) => Ok(listed),

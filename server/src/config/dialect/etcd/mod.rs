@@ -3,6 +3,7 @@
 //! clap does not parse these flags: it stops at the first unknown one, and a migration should see all errors at once.
 
 mod argv;
+mod clients;
 mod file;
 mod flags;
 mod help;
@@ -12,6 +13,7 @@ mod store;
 mod tests;
 mod tls;
 mod values;
+mod yaml;
 
 use std::ffi::OsString;
 
@@ -20,25 +22,23 @@ use quorate_core::config::Timing;
 
 use self::values::FlagValues;
 use crate::config::flags::node::{CommonArgs, invalid_flag};
-use crate::config::flags::security::check_distinct;
 use crate::config::flags::{go, parser};
-use crate::config::{ConfigResult, EtcdConfig, LogFormat, LogLevel, LogOutput, ServerConfig};
-use crate::util::url::Url;
+use crate::config::{ConfigResult, LogFormat, LogLevel, LogOutput, ServerConfig};
 
 /// Builds the configuration from the arguments, without the binary's name, and the environment.
 pub(crate) fn config(args: &[OsString], env: impl Iterator<Item = (OsString, OsString)>) -> ConfigResult<ServerConfig> {
     let (mut flags, own) = (FlagValues::default(), native_flags());
     argv::read_env(&mut flags, env)?;
     let native_args = argv::read_flags(&mut flags, args, &own)?;
-    flags.check()?;
     if let Some(path) = flags.get("config-file").map(str::to_owned) {
         let source = flags.source("config-file");
         flags.discard_for_config_file();
         file::read(&mut flags, &path).map_err(|why| invalid_flag(&source, &path, &why))?;
-        flags.check()?;
     }
+    flags.check()?;
     let mut common: CommonArgs = parser::parse(own, native_args, None)?;
     let settings = member::settings(&mut flags)?;
+    tls::discard_unused(&mut flags, &common.security);
     let is_self_signed = tls::set_files(&flags, &settings.storage, &mut common.security)?;
     let mut config = common.base_config(settings)?;
     if let Some(token) = member::token(&flags, config.initial_cluster_state) {
@@ -48,7 +48,7 @@ pub(crate) fn config(args: &[OsString], env: impl Iterator<Item = (OsString, OsS
         config.timing = timing(&flags)?;
     }
     config.migration.wal_dir = flags.get("wal-dir").map(Into::into);
-    set_clients(&flags, &mut config)?;
+    clients::set_listeners(&flags, &mut config)?;
     tls::set_clients(&mut flags, &mut config, is_self_signed)?;
     tls::set_peers(&mut flags, &mut config)?;
     set_log(&flags, &mut config)?;
@@ -75,34 +75,8 @@ fn timing(flags: &FlagValues) -> ConfigResult<Timing> {
         .map_err(|error| flags.invalid("election-timeout", &format!("{error}; change it or --heartbeat-interval")))
 }
 
-fn set_clients(flags: &FlagValues, config: &mut ServerConfig) -> ConfigResult<()> {
-    let (all, http) = (flags.urls("listen-client-urls")?, flags.urls("listen-client-http-urls")?);
-    check_distinct(all.iter().chain(&http))?;
-    let mut listen_at = |name, urls: Vec<Url>| {
-        urls.into_iter().map(|url| config.security.listen_at(&flags.source(name), url)).collect::<Result<Vec<_>, _>>()
-    };
-    let (mut urls, http_listen) = (listen_at("listen-client-urls", all)?, listen_at("listen-client-http-urls", http)?);
-    urls.dedup();
-    let metrics = flags.urls("listen-metrics-urls")?;
-    listen_at("listen-metrics-urls", metrics.iter().filter(|url| url.is_https()).cloned().collect())?;
-    config.metrics_listen.extend(metrics);
-    config.api_listen.retain(|own| !urls.contains(own));
-    config.api_listen.splice(..0, urls);
-    if flags.get("advertise-client-urls").is_some() {
-        config.api_advertise = flags.urls("advertise-client-urls")?;
-        // For port 0, the assigned port is advertised instead.
-        config.api_advertise.retain(|url| url.address.port() != 0);
-    }
-    config.etcd = Some(EtcdConfig {
-        http_listen,
-        has_gateway: flags.parsed("enable-grpc-gateway", go::boolean)?,
-        hosts: flags.list("host-whitelist").filter(|host| *host != "*").map(str::to_owned).collect(),
-    });
-    Ok(())
-}
-
 fn set_log(flags: &FlagValues, config: &mut ServerConfig) -> ConfigResult<()> {
-    config.log_level = match flags.get("log-level") {
+    config.log_level = match flags.get("log-level").map(str::to_ascii_lowercase).as_deref() {
         _ if flags.parsed("debug", go::boolean)? => LogLevel::Debug,
         None => config.log_level,
         Some("dpanic" | "panic" | "fatal") => LogLevel::Error,

@@ -212,17 +212,21 @@ fn invalid_flags_give_one_line_errors() {
         ("ETCD_LISTEN_PEER_URLS=https://a:1", "ETCD_LISTEN_PEER_URLS with https:// needs --peer-cert-file"),
         ("--listen-metrics-urls https://a:1", "--listen-metrics-urls https://a:1 needs --cert-file"),
         ("--auto-tls --listen-client-urls http://a:1,https://a:1", "two ports"),
-        ("--client-cert-auth", "--trusted-ca-file"),
+        ("--client-cert-auth --listen-client-urls https://a:1", "--trusted-ca-file"),
         ("--auto-tls --client-cert-allowed-hostname a", "--trusted-ca-file"),
         ("--tls-min-version TLS1.1", "TLS1.2 or TLS1.3"),
         ("--tls-min-version TLS1.3 --tls-max-version TLS1.2", "below"),
         ("--cipher-suites AES", "TLS_ECDHE"),
-        ("--config-file f --peer-auto-tls", "rejected: --peer-auto-tls"),
+        ("--auth-token jwt,ttl=1d", "for ttl, write a time"),
         ("--force-new-cluster false", "\"false\" without ="),
         ("--force-new-cluster=no", "true or false"),
         ("--name", "--name needs a value"),
         ("grpc-proxy start", "no grpc-proxy"),
-        ("--listen-client-urls unix://a:1", "unix://"),
+        ("--listen-client-urls unix://", "socket file"),
+        ("--listen-client-urls unixs://a", "unixs:// needs --cert-file"),
+        ("--listen-client-urls unix://a --listen-metrics-urls unix://a", "two files"),
+        ("--listen-peer-urls unix://a:1", "--listen-peer-urls \"unix://a:1\": peers connect over TCP"),
+        ("--initial-cluster default=unix://a:1", "peers connect over TCP"),
         ("--listen-peer-urls ,", "no URL"),
         ("--initial-cluster a=http://a:1", "not in the list"),
         ("--initial-cluster default=http://a:1,b=http://a:1", "twice"),
@@ -240,8 +244,8 @@ fn config_file_overrides_all_flags() {
     let text = "name: 'a' # comment\ndata-dir:\nlog-outputs: [stderr, stdout]\nstrict-reconfig-check: no\n\
                 proxy: 'off'\nexperimental-watch-progress-notify-interval: 5000000000\nmax-wals: 5\n\
                 peer-transport-security:\n  cert-file:\n  auto-tls: false\n";
-    let config = with_file("alone", text, "--data-dir d ETCD_LOG_LEVEL=debug").expect("valid");
-    assert_eq!(ignored(&config), ["max-wals in --config-file", "--data-dir", "ETCD_LOG_LEVEL"]);
+    let config = with_file("alone", text, "--data-dir d ETCD_LOG_LEVEL=debug --peer-auto-tls").expect("valid");
+    assert_eq!(ignored(&config), ["max-wals in --config-file", "--data-dir", "ETCD_LOG_LEVEL", "--peer-auto-tls"]);
     assert_eq!((config.storage, config.log_level), (Storage::Dir("a.etcd".into()), LogLevel::Info));
     assert_eq!((config.log_outputs.len(), config.options.strict_reconfig), (2, false));
     assert_eq!(config.options.progress_interval, Duration::from_secs(5));
@@ -250,11 +254,87 @@ fn config_file_overrides_all_flags() {
 }
 
 #[test]
+fn config_file_has_numbers_as_tools_write_them() {
+    let load = |text: &str| with_file("numbers", text, "").expect(text);
+    for number in ["8589934592", "8.589934592e+09", "8589934592.0", "'8589934592'", "0x2_0000_0000", "0100000000000"] {
+        let initial = load(&format!("quota-backend-bytes: {number}")).options.initial;
+        assert_eq!(initial.map(|initial| initial.quota_bytes), Some(8 << 30), "{number}");
+    }
+    let config = load("warning-unary-request-duration: 2e9\nname: 1e3\nauto-compaction-retention: '010'");
+    assert_eq!((config.slow_threshold, config.name.as_str()), (Duration::from_secs(2), "1e3"));
+    assert_eq!(config.options.initial.map(|initial| initial.retention.seconds), Some(36_000));
+}
+
+#[test]
+fn config_file_keys_ignore_case_and_may_be_unknown() {
+    let text = "NAME: a\nnme: b\nfoo: {b: 1}\nempty: ''\nproxy-dial-timeout: 1000\n\
+                Peer-Transport-Security: {peer-client-cert-auth: false, name: c}";
+    let config = with_file("keys", text, "").expect("valid");
+    let expected = ["peer-transport-security.name", "foo", "nme", "peer-transport-security.peer-client-cert-auth"];
+    assert_eq!(ignored(&config), expected.map(|path| format!("{path} in --config-file")));
+    assert_eq!(config.name, "a");
+}
+
+#[test]
+fn tls_flag_as_a_key_is_never_dropped_where_it_would_check_clients() {
+    let load = |text: String| with_file("misplaced", &text, "");
+    let (https, flat) = ("listen-client-urls: https://a:1\n", "cert-file: c\nkey-file: k\ntrusted-ca-file: a\n");
+    let section = |more: &str| format!("client-transport-security: {{cert-file: d, key-file: k, {more}}}");
+    let clients = |text| load(text).expect("valid").security.clients.map(|tls| (tls.files.cert, tls.certificates));
+    assert_eq!(clients(format!("{flat}peer-auto-tls: true")), None);
+    assert_eq!(clients(format!("{https}{flat}")), Some(("c".into(), ClientCerts::Required)));
+    assert_eq!(
+        clients(format!("{https}{flat}{}", section("trusted-ca-file: b"))),
+        Some(("d".into(), ClientCerts::Required))
+    );
+    assert_rejected(load(format!("{https}{flat}{}", section(""))), "etcd ignores trusted-ca-file");
+}
+
+#[test]
+fn tls_flags_without_certificate_and_https_are_ignored() {
+    let config = parse("--client-cert-auth --trusted-ca-file a --peer-trusted-ca-file a").expect("valid");
+    assert_eq!(ignored(&config), ["--trusted-ca-file", "--client-cert-auth", "--peer-trusted-ca-file"]);
+}
+
+#[test]
+fn jwt_has_its_own_ttl() {
+    for (token, seconds) in [("simple", 2), ("", 2), ("jwt,sign-method=HS256,ttl=1h", 3600), ("jwt,priv-key=k", 300)] {
+        let options = parse(&format!("--auth-token={token} --auth-token-ttl 2")).expect(token).options;
+        assert_eq!(options.token_ttl, Duration::from_secs(seconds), "{token}");
+    }
+}
+
+#[test]
+fn extreme_store_flags_are_accepted() {
+    let line = "--auto-compaction-mode revision --auto-compaction-retention 5m --max-txn-ops 99999999999 \
+                --watch-progress-notify-interval -1s";
+    let config = parse(line).expect("valid");
+    assert_eq!((ignored(&config), config.options.revision_retention), (vec!["--auto-compaction-retention"], None));
+    assert_eq!(config.options.initial.map(|initial| initial.txn_ops_max), Some(u32::MAX));
+    assert_eq!(config.options.progress_interval, StoreOptions::default().progress_interval);
+}
+
+#[test]
+fn unix_sockets_are_advertised_like_other_urls() {
+    for (line, advertised) in [
+        ("--listen-client-urls unix://localhost:1", &["unix://localhost:1"][..]),
+        ("--listen-client-urls unix:///a,http://b:1 --listen-metrics-urls unix://m", &["b:1", "unix:///a"]),
+        ("--listen-client-urls unix:///a,http://b:1 --advertise-client-urls http://c:1", &["c:1"]),
+        ("--listen-client-urls unix:///a,http://b:1 --advertise-client-urls unixs://c:1", &["unixs://c:1"]),
+    ] {
+        assert_eq!(node(line).api_addrs, advertised, "{line}");
+    }
+    let config = parse("--listen-client-urls unixs://a,unix://b --cert-file c --key-file k --trusted-ca-file a");
+    assert_eq!(ignored(&config.expect("valid")), ["the check of certificates at unix://b"]);
+}
+
+#[test]
 fn invalid_config_file_gives_one_line_error() {
     for (text, part) in [
-        ("client-transport-security:\n  cert-file: c", "--cert-file needs --key-file"),
+        ("listen-client-urls: https://a:1\nclient-transport-security:\n  cert-file: c", "--cert-file needs --key-file"),
         ("peer-transport-security: {allowed-cn: [a]}", "rejected: peer-transport-security.allowed-cn"),
-        ("nme: a\nfoo: {b: 1}", "unknown: nme in --config-file, foo in"),
+        ("client-transport-security: {allowed-cn: [a]}", "rejected: client-transport-security.allowed-cn"),
+        ("max-txn-ops: 1.5", "max-txn-ops in --config-file \"1.5\""),
         ("ETCD_NAME=a", "key: value"),
         ("name: {a: b}", "name must have a value"),
         ("name: [", "not YAML"),

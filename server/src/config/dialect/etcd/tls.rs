@@ -5,11 +5,27 @@ use std::path::{Path, PathBuf};
 use quorate::inside::tls::{ClientCerts, TlsPolicy};
 use quorate::{PeerMode, Storage};
 
-use super::values::FlagValues;
+use super::values::{CLIENT_URLS, FlagValues, PEER_URLS};
 use crate::config::flags::go;
 use crate::config::flags::security::SecurityArgs;
 use crate::config::{ConfigResult, IgnoredSetting, ServerConfig};
 use crate::util::url::Url;
+
+/// Templates set some TLS flags whether or not they enable TLS.
+pub(super) fn discard_unused(flags: &mut FlagValues, own: &SecurityArgs) {
+    let has_pair = |cert, key| flags.get(cert).and(flags.get(key)).is_some() || own.tls_dir.is_some();
+    let clients = has_pair("cert-file", "key-file") || own.cert_file.is_some() || own.key_file.is_some();
+    let peers =
+        has_pair("peer-cert-file", "peer-key-file") || own.peer_cert_file.is_some() || own.peer_key_file.is_some();
+    if !clients && !flags.is_changed("auto-tls") && !flags.may_have_tls(&CLIENT_URLS) {
+        let names = ["cert-file", "key-file", "trusted-ca-file", "client-cert-auth", "client-cert-allowed-hostname"];
+        names.iter().for_each(|name| flags.discard(name, "clients connect without TLS"));
+    }
+    if !peers && !flags.may_have_tls(&PEER_URLS) {
+        let names = ["cert-file", "key-file", "trusted-ca-file", "client-cert-file", "client-key-file"];
+        names.iter().for_each(|name| flags.discard(&format!("peer-{name}"), "peers connect without TLS"));
+    }
+}
 
 /// Maps etcd's file flags to the native ones. Returns whether the node generates a self-signed certificate.
 pub(super) fn set_files(flags: &FlagValues, storage: &Storage, own: &mut SecurityArgs) -> ConfigResult<bool> {
@@ -45,7 +61,8 @@ pub(super) fn set_clients(flags: &mut FlagValues, config: &mut ServerConfig, sel
     let security = &mut config.security;
     let http_listen = config.etcd.iter().flat_map(|etcd| &etcd.http_listen);
     let is_used = config.api_listen.iter().chain(http_listen).any(|address| security.has_tls_at(address))
-        || config.metrics_listen.iter().any(Url::is_https);
+        || config.metrics_listen.iter().any(Url::is_https)
+        || config.etcd.iter().flat_map(|etcd| etcd.sockets()).any(|url| url.is_tls);
     let allowed_hosts: Vec<_> = flags.list("client-cert-allowed-hostname").map(str::to_owned).collect();
     if !allowed_hosts.is_empty() && security.clients.as_ref().is_none_or(|tls| tls.files.trusted_ca.is_none()) {
         return Err(flags.invalid("client-cert-allowed-hostname", "this needs --cert-file and --trusted-ca-file"));
@@ -60,7 +77,10 @@ pub(super) fn set_clients(flags: &mut FlagValues, config: &mut ServerConfig, sel
         security.clients = None;
         flags.ignore("TLS for clients", "no URL for clients begins with https://, so clients connect without TLS");
     } else if tls.certificates == ClientCerts::Required {
-        let open = security.plain.iter().map(|address| format!("the check of certificates at http://{address}"));
+        let sockets = config.etcd.iter().flat_map(|etcd| etcd.api_sockets.iter().chain(&etcd.http_sockets));
+        let sockets = sockets.filter(|url| !url.is_tls).map(ToString::to_string);
+        let open = security.plain.iter().map(|address| format!("http://{address}")).chain(sockets);
+        let open = open.map(|url| format!("the check of certificates at {url}"));
         flags.ignored.extend(open.map(|check| IgnoredSetting::new(check, "that URL has no TLS")));
     }
     Ok(())

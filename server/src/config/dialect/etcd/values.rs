@@ -1,6 +1,6 @@
 //! The values of etcd's flags, from the command line, the environment or a configuration file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use super::flags::{EtcdFlag, FlagSupport};
@@ -8,9 +8,16 @@ use crate::config::flags::go;
 use crate::config::flags::node::invalid_flag;
 use crate::config::{ConfigError, ConfigResult, IgnoredSetting};
 use crate::util::address::{Address, AddressError};
+use crate::util::socket_url::SocketUrl;
 use crate::util::url::Url;
 
 pub(super) const HELP: &str = "quorate --dialect etcd --help lists every flag";
+pub(super) const NO_PEER_SOCKETS: &str =
+    "peers connect over TCP, not over Unix sockets; write http://host:port. A single node can use http://localhost:0";
+
+/// The flags whose URLs decide whether clients, or peers, have TLS.
+pub(super) const CLIENT_URLS: [&str; 3] = ["listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"];
+pub(super) const PEER_URLS: [&str; 2] = ["listen-peer-urls", "initial-advertise-peer-urls"];
 
 #[derive(Debug, Default)]
 pub(super) struct FlagValues {
@@ -51,6 +58,13 @@ impl FlagValues {
         self.ignored.push(IgnoredSetting::new(setting, why));
     }
 
+    /// Removes a value that has no effect.
+    pub(super) fn discard(&mut self, name: &str, why: &str) {
+        if let Some(value) = self.values.remove(name).filter(|value| !value.is_default()) {
+            self.ignore(value.source, why);
+        }
+    }
+
     /// Reports all unknown and rejected flags in one error. It omits their values, which may be secrets.
     pub(super) fn check(&self) -> ConfigResult<()> {
         let mut rejected = BTreeMap::<_, Vec<_>>::new();
@@ -74,6 +88,8 @@ impl FlagValues {
     /// All settings that have no effect.
     pub(super) fn into_ignored(self) -> Vec<IgnoredSetting> {
         let ignored = self.values.into_values().filter_map(|value| match value.flag.support {
+            // Sample files list the defaults of features that are off.
+            FlagSupport::Ignored(_) if !value.flag.is_switch() && value.is_default() => None,
             FlagSupport::Ignored(why) => Some(IgnoredSetting::new(value.source, why)),
             _ => None,
         });
@@ -83,6 +99,11 @@ impl FlagValues {
     /// The value, if set.
     pub(super) fn get(&self, name: &str) -> Option<&str> {
         self.values.get(name).map(|value| value.text.as_str())
+    }
+
+    /// Whether the flag has another value than its default.
+    pub(super) fn is_changed(&self, name: &str) -> bool {
+        self.values.get(name).is_some_and(|value| !value.is_default())
     }
 
     /// The value, or the default.
@@ -98,11 +119,18 @@ impl FlagValues {
         self.text(name).split(',').map(str::trim).filter(|item| !item.is_empty())
     }
 
-    /// Sorted and deduplicated, as in etcd. Empty only if the default is empty.
+    /// Whether one of these flags has a URL with TLS, or one without a scheme, which has TLS if there is a certificate.
+    pub(super) fn may_have_tls(&self, names: &[&str]) -> bool {
+        let mut urls = names.iter().flat_map(|name| self.list(name)).map(str::to_ascii_lowercase);
+        urls.any(|url| !url.starts_with("http:/") && !url.starts_with("unix:/"))
+    }
+
+    /// The URLs other than those of [`Self::sockets`]: sorted and deduplicated, as in etcd.
     pub(super) fn urls(&self, name: &str) -> ConfigResult<Vec<Url>> {
-        let urls: Result<Vec<Url>, AddressError> = self.list(name).map(str::parse).collect();
+        let urls: Result<Vec<Url>, AddressError> =
+            self.list(name).filter(|url| !SocketUrl::matches(url)).map(str::parse).collect();
         let mut urls = urls.map_err(|error| self.invalid(name, &error.to_string()))?;
-        if urls.is_empty() && self.get(name).is_some() {
+        if self.list(name).next().is_none() && self.get(name).is_some() {
             return Err(self.invalid(name, "the list has no URL; write http://host:port"));
         }
         urls.sort();
@@ -110,8 +138,18 @@ impl FlagValues {
         Ok(urls)
     }
 
-    /// [`Self::urls`] without their schemes.
-    pub(super) fn addresses(&self, name: &str) -> ConfigResult<Vec<Address>> {
+    /// The URLs of Unix sockets, sorted and deduplicated.
+    pub(super) fn sockets(&self, name: &str) -> ConfigResult<Vec<SocketUrl>> {
+        let urls: Result<BTreeSet<_>, _> =
+            self.list(name).filter(|url| SocketUrl::matches(url)).map(str::parse).collect();
+        urls.map(Vec::from_iter).map_err(|why| self.invalid(name, why))
+    }
+
+    /// The peer URLs without their schemes. Empty only if the default is empty.
+    pub(super) fn peer_addresses(&self, name: &str) -> ConfigResult<Vec<Address>> {
+        if self.list(name).any(SocketUrl::matches) {
+            return Err(self.invalid(name, NO_PEER_SOCKETS));
+        }
         let mut addresses: Vec<_> = self.urls(name)?.into_iter().map(|url| url.address).collect();
         addresses.dedup();
         Ok(addresses)
