@@ -187,7 +187,7 @@ dist_clients() { # <folders of tests/clients...>
 
 step_slow_clients() {
     OPERATIONS=50000 dist_clients etcd3 aetcd etcd3gw etcd-client etcdctl-check programs kubeadm import differential \
-        certificates
+        certificates configuration
     dist_clients tokens distributions
 }
 
