@@ -136,7 +136,7 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
     let listeners = bind_all(config, tls.as_ref()).await?;
     let mut signals = ShutdownSignals::listen().map_err(ServeError::Signals)?;
     log_startup(config);
-    let mut servers = Servers::start(&http, listeners);
+    let mut servers = Servers::start(&http, listeners, config.migration.is_enabled && seal.is_some());
     let machine = Arc::new(CountingKv::default());
     node_config.api_addrs = config.node_config(&servers.api_addresses()).api_addrs;
     let starting = async {

@@ -80,14 +80,24 @@ fn advice(error: &io::Error) -> &'static str {
 
 impl Servers {
     /// Serves clients at these sockets.
-    pub(super) fn start(http: &Arc<HttpServer>, sockets: BoundSockets) -> Self {
+    ///
+    /// A node that `is_migrating` accepts no connection to its API until it has started. Otherwise gRPC clients would
+    /// send it a share of their requests, while the other members still run etcd and could serve them.
+    pub(super) fn start(http: &Arc<HttpServer>, sockets: BoundSockets, is_migrating: bool) -> Self {
         let mut servers = Self { all: Vec::new(), tasks: JoinSet::new(), stop: watch::Sender::new(false) };
         for (socket, listener) in sockets {
             let (router, tls) = (listener.router.clone(), listener.tls.clone());
             let starting = startup_router(router.clone(), !matches!(listener.kind, ListenerKind::Dialect(_)));
             let routes = move || router.get().and_then(Option::as_ref).unwrap_or(&starting).clone();
             let is_monitoring = listener.kind == ListenerKind::Metrics;
-            servers.tasks.spawn(http.clone().serve(socket, tls, is_monitoring, routes, servers.stopping()));
+            let awaited = (is_migrating && listener.kind == ListenerKind::Api).then(|| listener.router.clone());
+            let serving = http.clone().serve(socket, tls, is_monitoring, routes, servers.stopping());
+            servers.tasks.spawn(async move {
+                if let Some(router) = awaited {
+                    router.wait().await;
+                }
+                serving.await;
+            });
             servers.all.push(listener);
         }
         servers

@@ -71,7 +71,7 @@ pub(super) fn export(
     state: &dyn StateRef,
     time: Duration,
     members: Vec<String>,
-    each: &mut dyn FnMut(&[u8], &[u8]) -> EtcdResult<()>,
+    each: &mut impl FnMut(&[u8], &[u8]) -> EtcdResult<()>,
 ) -> EtcdResult<()> {
     let limits = crate::usage(state).settings.map(|settings| KvCommand::SetLimits(settings).encode());
     let (revision, auth_revision) = (crate::revision(state).max(1), AuthStatus::read(state).revision);
