@@ -2,6 +2,7 @@
 
 use std::io::{Read, Write};
 
+use axum::http::Version;
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
@@ -24,7 +25,8 @@ pub(super) struct GrpcResponse {
 /// Sends the frames in small chunks.
 pub(super) async fn call(server: &Server, method: &str, encoding: Option<&str>, frames: Vec<u8>) -> GrpcResponse {
     let chunks = Vec::from_iter(frames.chunks(3).map(|chunk| Ok::<_, std::io::Error>(chunk.to_vec())));
-    let request = Request::post(format!("/{method}")).header("content-type", "application/grpc");
+    let request =
+        Request::post(format!("/{method}")).version(Version::HTTP_2).header("content-type", "application/grpc");
     let request = encoding.into_iter().fold(request, |request, encoding| request.header("grpc-encoding", encoding));
     let request = request.body(Body::from_stream(stream::iter(chunks))).expect("a request");
     let (head, body) = server.app.clone().oneshot(request).await.expect("a response").into_parts();
@@ -108,6 +110,17 @@ async fn malformed_or_oversized_gzip_is_rejected() {
     let unknown = call(&server, PUT, Some("zstd"), frame(1, &small)).await;
     assert!(unknown.code == "12" && unknown.metadata["grpc-accept-encoding"] == "gzip");
     assert_eq!(server.get("/kv/k").await.status, 404);
+}
+
+#[tokio::test]
+async fn gzip_is_rejected_where_its_size_would_not_be_charged() {
+    let server = Server::start().await;
+    for (version, kind) in [(Version::HTTP_11, "application/grpc"), (Version::HTTP_2, "text/plain")] {
+        let request = Request::post(format!("/{PUT}")).version(version).header("content-type", kind);
+        let request = request.header("grpc-encoding", "gzip").body(Body::from(frame(1, &gzip(&put(10)))));
+        let response = server.app.clone().oneshot(request.expect("a request")).await.expect("a response");
+        assert_eq!(response.headers()["grpc-status"], "12", "{version:?} {kind}");
+    }
 }
 
 /// etcd's alert `etcdGRPCRequestsSlow` reads the histograms of all unary methods.

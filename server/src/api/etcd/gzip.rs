@@ -48,6 +48,8 @@ struct FrameReader {
 
 impl FrameReader {
     async fn next(&mut self) -> Result<Option<Bytes>, Status> {
+        // A few bytes can decompress to a request that has no response, so nothing else makes the task yield.
+        tokio::task::coop::consume_budget().await;
         let truncated = || Status::internal("grpc: the request ends within a message");
         if !self.fill(PREFIX_BYTES).await? {
             return if self.buffer.is_empty() { Ok(None) } else { Err(truncated()) };

@@ -8,7 +8,8 @@ use std::task::{Context, Poll};
 
 use axum::body::{Body, HttpBody};
 use axum::extract::Request;
-use axum::http::{HeaderMap, HeaderValue, header};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, Version, header};
 use axum::response::Response;
 use bytes::{Buf, Bytes};
 use futures_util::{Stream, StreamExt, TryStreamExt};
@@ -23,6 +24,7 @@ use super::method::{
 };
 
 const ENCODING: &str = "grpc-encoding";
+const GRPC: &[u8] = b"application/grpc";
 /// Ready responses are batched up to about this size.
 const BATCH_BYTES: usize = 32 << 10;
 /// Larger than what a watch reads at once. A smaller message that waited behind others would escape memory accounting.
@@ -41,7 +43,7 @@ pub(super) async fn unknown(request: Request) -> Response {
 
 async fn call(method: &GrpcMethod, request: Request) -> Result<Response, Status> {
     let (head, body) = request.into_parts();
-    let format = format_of(&head.headers)?;
+    let format = format_of(&head)?;
     let head = CallHead::of(&head, format);
     let mut response = match &method.handler {
         MethodHandler::Unary(call) => {
@@ -76,10 +78,14 @@ async fn call(method: &GrpcMethod, request: Request) -> Result<Response, Status>
 }
 
 /// As in gRPC-Go, a call's responses have the encoding of its requests.
-fn format_of(headers: &HeaderMap) -> Result<WireFormat, Status> {
-    match headers.get(ENCODING).map(HeaderValue::as_bytes) {
+fn format_of(head: &Parts) -> Result<WireFormat, Status> {
+    let value = |name: &str| head.headers.get(name).map(HeaderValue::as_bytes);
+    // The HTTP layer charges the decompressed size only for such calls.
+    let is_grpc = || head.version == Version::HTTP_2 && value("content-type").is_some_and(|it| it.starts_with(GRPC));
+    match value(ENCODING) {
         None | Some(b"identity") => Ok(WireFormat::Protobuf),
-        Some(b"gzip") => Ok(WireFormat::GzipProtobuf),
+        Some(b"gzip") if is_grpc() => Ok(WireFormat::GzipProtobuf),
+        Some(b"gzip") => Err(Status::unimplemented("grpc: gzip needs HTTP/2 and the content type application/grpc")),
         Some(_) => {
             let mut status = Status::unimplemented("grpc: this grpc-encoding is not supported; use gzip, or none");
             status.metadata_mut().insert("grpc-accept-encoding", MetadataValue::from_static("gzip"));

@@ -3,6 +3,7 @@
 //! A frame waiting in `h2` takes hundreds of bytes, however short it is. So data that the handler has not read yet is
 //! collected in one buffer, which is charged to the memory budget.
 
+use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll, Waker, ready};
@@ -42,7 +43,7 @@ pub(super) struct BodyCollectors {
 
 struct RecvState {
     body: RecvStream,
-    collected: Vec<u8>,
+    collected: VecDeque<u8>,
     charge: Option<Charge>,
     failure: Option<BoxError>,
     /// The stream's task, and whether its handler waits for the next chunk.
@@ -54,7 +55,7 @@ struct RecvState {
 
 impl RecvBody {
     pub(super) fn new(body: RecvStream, length: Option<u64>, call: CallInfo, budget: Arc<MemoryBudget>) -> Self {
-        let (collected, task) = (Vec::new(), Waker::noop().clone());
+        let (collected, task) = (VecDeque::new(), Waker::noop().clone());
         let state = RecvState { body, collected, charge: None, failure: None, task, is_awaited: false, call, budget };
         Self { state: Arc::new(Mutex::new(state)), missing: length }
     }
@@ -119,7 +120,7 @@ impl RecvState {
             }
         }
         if self.failure.is_none() {
-            return self.collected.extend_from_slice(chunk);
+            return self.collected.extend(chunk);
         }
         // The connection's other streams need its window. If this fails, the stream is gone.
         let _ = self.body.flow_control().release_capacity(std::mem::take(&mut self.collected).len() + chunk.len());
@@ -129,9 +130,13 @@ impl RecvState {
         if let Some(failure) = self.failure.take() {
             return Poll::Ready(Some(Err(failure)));
         }
+        if self.call.is_duplex && self.collected.len() > SMALL_BYTES {
+            // The handler may stop after any message, if the client reads no responses. The rest must stay charged.
+            return Poll::Ready(Some(Ok(self.collected.drain(..SMALL_BYTES).collect())));
+        }
         if !self.collected.is_empty() {
             self.charge = None;
-            return Poll::Ready(Some(Ok(std::mem::take(&mut self.collected).into())));
+            return Poll::Ready(Some(Ok(Vec::from(std::mem::take(&mut self.collected)).into())));
         }
         let polled = self.body.poll_data(cx);
         self.is_awaited = polled.is_pending();

@@ -127,6 +127,26 @@ async fn keep_alives_are_buffered_while_request_budget_is_exhausted() {
 }
 
 #[tokio::test]
+async fn requests_of_a_stalled_stream_stay_charged() {
+    const REQUESTS: &[u8] = &[0; 60_000];
+    let (may_read, has_read) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
+    let (gate, done) = (may_read.clone(), has_read.clone());
+    let stalling = post(async move |mut body: Body| {
+        gate.notified().await;
+        let _first = http_body_util::BodyExt::frame(&mut body).await;
+        done.notify_one();
+        std::future::pending::<()>().await;
+    });
+    let server = serving_with(1, Router::new().route("/etcdserverpb.Watch/Watch", stalling)).await;
+    let _open = call(&connect(&server).await, "etcdserverpb.Watch/Watch", REQUESTS, false).await;
+    let held = || server.http.limit.budget.used.bytes(BudgetKind::Requests);
+    wait_until(60, "the requests are collected", || held() >= REQUESTS.len()).await;
+    may_read.notify_one();
+    has_read.notified().await;
+    assert!(held() >= REQUESTS.len(), "{} bytes", held());
+}
+
+#[tokio::test]
 async fn unread_tiny_frames_are_charged_by_payload_size() {
     // More than `h2` buffers.
     const FRAMES: usize = 20_000;
