@@ -269,6 +269,20 @@ fn unix_sockets_serve_clients_and_replace_only_stale_sockets() {
 }
 
 #[test]
+fn a_migration_of_the_wrong_directory_bootstraps_nothing() {
+    let directory = TestDir::new("wrong-directory");
+    fs::create_dir_all(directory.path().join("etcd/member/snap")).expect("the directory is writable");
+    fs::write(directory.path().join("etcd/member/snap/db"), "theirs").expect("the directory is writable");
+    for (data, advice) in [("typo", "correct the data directory"), ("etcd/member", "name the directory above it")] {
+        let mut command = quorate();
+        command.current_dir(directory.path()).args(["--dialect=etcd", "--migrate-from-etcd", "--data-dir", data]);
+        let ended = output(command);
+        let error = String::from_utf8_lossy(&ended.stderr);
+        assert!(ended.status.code() == Some(1) && error.contains(advice), "{data}: {error}");
+    }
+}
+
+#[test]
 fn no_dialect_starts_on_the_data_of_another_system() {
     let rewrite = "write the keys again";
     for (file, named, advice) in [

@@ -5,10 +5,11 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use quorate::inside::has_data;
 use quorate::inside::tokio::RealDisk;
-use quorate::{StartError, Storage};
+use quorate::{InitialState, StartError, Storage};
 use quorate_kv::etcd::EtcdDirectory;
-use rustix::fs::{FlockOperation, fcntl_lock};
+use rustix::fs::{Access, FlockOperation, fcntl_lock};
 use rustix::io::Errno;
 
 use crate::config::ServerConfig;
@@ -26,7 +27,7 @@ pub(super) struct EtcdLocks {
 pub(super) async fn lock(config: &ServerConfig) -> Result<Option<EtcdLocks>, StartError> {
     let Storage::Dir(dir) = &config.storage else { return Ok(None) };
     if !dir.join("member").is_dir() {
-        return Ok(None);
+        return check_no_migration(config, dir).map(|()| None);
     }
     for attempt in 0..LOCK_ATTEMPTS {
         match try_lock(config, dir) {
@@ -43,9 +44,26 @@ pub(super) async fn lock(config: &ServerConfig) -> Result<Option<EtcdLocks>, Sta
     Err(StartError::Config(format!("etcd or another node is running on {}; stop it first", dir.display())))
 }
 
+/// With a wrong directory, a migration would silently bootstrap an empty cluster.
+fn check_no_migration(config: &ServerConfig, dir: &Path) -> Result<(), StartError> {
+    let may_bootstrap = config.initial_cluster_state == InitialState::New && config.join.is_empty();
+    if config.migration.is_enabled && may_bootstrap && !has_data(dir).unwrap_or(true) {
+        return Err(StartError::Config(format!(
+            "--migrate-from-etcd is set, but {} has no data of etcd (member/); correct the data directory, or omit the \
+             flag to bootstrap an empty cluster",
+            dir.display()
+        )));
+    }
+    Ok(())
+}
+
 fn try_lock(config: &ServerConfig, dir: &Path) -> io::Result<Vec<File>> {
     let files = EtcdDirectory::new(RealDisk, dir, config.migration.wal_dir.as_deref()).locked_files()?;
     let Some((database, wal)) = files else { return Ok(Vec::new()) };
+    if config.migration.is_enabled {
+        // The seal is written there, and no write can succeed without it.
+        rustix::fs::access(dir.join("member/snap"), Access::WRITE_OK)?;
+    }
     let mut files = vec![File::open(database)?];
     files[0].try_lock().map_err(|error| match error {
         TryLockError::WouldBlock => io::ErrorKind::WouldBlock.into(),

@@ -17,6 +17,10 @@ pub(super) fn check(storage: &Storage) -> Result<(), StartError> {
     if has_data(dir).unwrap_or(true) {
         return Ok(());
     }
+    if dir.join("snap/db").is_file() && dir.ends_with("member") {
+        let why = "is a part of etcd's data directory; name the directory above it";
+        return Err(StartError::Config(format!("{} {why}", dir.display())));
+    }
     let system = if dir.join("raft.db").exists() {
         "hashicorp/raft, as hraftd and raftstarter write it (raft.db)"
     } else if !dir.join("member").is_dir() && (has_wal(dir) || has_wal(&dir.join("wal"))) {

@@ -99,6 +99,9 @@ def round_trip(here, etcd, seed):
     )
     restore(f"{here}/backup", last)
     assert_same(contents(second, compacted), contents(last.start(QUORATE).ready().login("root", "root's"), compacted))
+    last.call("auth/user/changepw", name="ann", password="new")
+    assert "were set in Quorate: ann\n" in run(BINARY, "verify", etcd.save(last, f"{here}/last.db", root))
+    assert "marker" in run(BINARY, "verify", f"{last.dir}/member/snap/db", fails=True)
 
 
 def assert_denied(action, text):

@@ -60,6 +60,8 @@ pub struct Summary {
     pub leases: u64,
     /// The number of users.
     pub users: u64,
+    /// The users whose passwords were set in Quorate, so that etcd cannot verify them.
+    pub argon2_users: Vec<String>,
     /// The number of roles.
     pub roles: u64,
     /// Whether authentication is enabled.
@@ -240,6 +242,9 @@ impl<'a> Conversion<'a> {
                 secret: Sha256::new().chain_update(secret).chain_update(&name).finalize().to_vec().into(),
                 secret_revision: auth.revision,
             };
+            if user.password_hash.starts_with("$argon2") {
+                self.summary.argon2_users.push(name.clone());
+            }
             let mut rows = BTreeMap::new();
             user.write(&mut rows, &name);
             self.summary.users += 1;

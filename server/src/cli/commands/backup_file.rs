@@ -9,7 +9,9 @@ use bytes::Bytes;
 use quorate::inside::BackupPieces;
 use quorate::inside::tokio::RealDisk;
 use quorate_core::disk::{self, Disk, OpenMode};
-use quorate_kv::etcd::{EtcdResult, EtcdSnapshot, Revisions, Scratch, StagedState, Summary, is_etcd_snapshot};
+use quorate_kv::etcd::{
+    EtcdResult, EtcdSnapshot, Revisions, Scratch, StagedState, Summary, is_etcd_snapshot, is_marker,
+};
 use sha2::{Digest, Sha256};
 
 use crate::cli::common::pluralize;
@@ -55,6 +57,10 @@ impl BackupFile {
         let file = File::open(path)?;
         let seekable = file.metadata()?.is_file().then(|| RealDisk.open(path, OpenMode::Read)).transpose()?;
         let start = read_piece(&file)?;
+        if is_marker(&start) {
+            let why = "this is Quorate's marker member/snap/db, which has no data; use `etcdctl snapshot save`";
+            return Err(io::Error::other(why));
+        }
         Ok(Self { file, start, seekable: seekable.map(|file| Arc::new(file) as _) })
     }
 

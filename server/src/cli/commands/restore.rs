@@ -91,8 +91,8 @@ fn open(path: &Path, options: RestoreOptions, scratch: &Scratch) -> Result<Resto
     let id = id.map(|id| id ^ u64::from(options.keep_revisions));
     if !file.is_etcd_snapshot() {
         if options.keep_revisions {
-            let why = "--keep-revisions needs an etcd snapshot; make one with `quorate backup --format etcd`, or give \
-                       the flag to `quorate import`";
+            let why = "--keep-revisions needs an etcd snapshot, as from `quorate backup --format etcd`. For a file of \
+                       `quorate import`, omit the flag here: it has its effect if the import was given it";
             return Err(io::Error::other(why).into());
         }
         return Ok(RestoreInput { bytes: file.len(), pieces: file.into_pieces(), id, summary: None });

@@ -94,6 +94,12 @@ fn check(path: &Path) -> EtcdResult<(Summary, u64, bool)> {
     if file.is_etcd_snapshot() {
         let converted = file.convert(Revisions::Keep, &scratch_in(&std::env::temp_dir()))?;
         converted.warnings().iter().for_each(|warning| eprint_line(&format!("warning: {warning}")));
+        if !converted.summary.argon2_users.is_empty() {
+            eprint_line(&format!(
+                "warning: etcd cannot verify the passwords of these users, which were set in Quorate: {}",
+                converted.summary.argon2_users.join(", ")
+            ));
+        }
         return Ok((converted.summary, converted.bytes, true));
     }
     let mut check = BackupCheck::default();

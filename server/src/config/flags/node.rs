@@ -94,7 +94,7 @@ pub(crate) struct CommonArgs {
     #[arg(long, env = "QUORATE_DIALECT")]
     dialect: Option<DialectName>,
 
-    /// Convert the data directory of a stopped etcd member in place; without etcd's data it has no effect
+    /// Convert the data directory of a stopped etcd member in place, instead of bootstrapping a cluster
     #[arg(long, env = "QUORATE_MIGRATE_FROM_ETCD")]
     migrate_from_etcd: bool,
 

@@ -112,6 +112,9 @@ impl<P: Platform> Store<P> {
         let _permit = self.cutover.attempts.acquire::<P>().await;
         while !self.is_cut_over() {
             if let Err(error) = self.seal_majority().await {
+                if *why != error {
+                    tracing::warn!("writes wait for the end of the migration from etcd: {error}");
+                }
                 *why = error;
                 P::Runtime::sleep(RETRY_INTERVAL).await;
                 continue;

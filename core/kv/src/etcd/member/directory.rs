@@ -32,6 +32,11 @@ const MIGRATED: &str = "The data was migrated from etcd, and has changed since. 
 /// bbolt takes a short file for a new database, or maps more than the file has.
 const MARKER_BYTES: usize = 16 << 10;
 
+/// Whether a file that starts with these bytes is the marker in the place of etcd's database.
+pub fn is_marker(start: &[u8]) -> bool {
+    start.starts_with(MARKER.as_bytes())
+}
+
 /// etcd's files in a data directory. The caller must hold [their locks](Self::locked_files).
 #[derive(Clone, Debug)]
 pub struct EtcdDirectory<D> {

@@ -15,7 +15,7 @@ use prost::Message as _;
 use quorate_core::{ClusterId, Membership};
 use sha2::{Digest, Sha256};
 
-pub use self::directory::{EtcdDirectory, EtcdSetup, OwnData};
+pub use self::directory::{EtcdDirectory, EtcdSetup, OwnData, is_marker};
 use self::wal::Wal;
 pub use self::wal::WalPosition;
 use super::bolt::BoltReader;
