@@ -95,10 +95,12 @@ fn a_backup_is_checked_without_a_restore() {
 fn slow_restore_reports_progress() {
     let cluster = Cluster::started("cli-progress", 1);
     let sh = Shell::of(&cluster);
-    sh.ok("quorate backup b");
-    let slowly = "(head -c 9 b; for _ in $(seq 250); do test -s progress && break; sleep 0.1; done; tail -c +10 b)";
+    // The restore begins after the first MiB, which tells the format.
+    sh.ok("for key in a b; do head -c 700000 /dev/urandom | quorate put $key --bytes; done; quorate backup b");
+    let pause = "for _ in $(seq 250); do grep -qs restored progress && break; sleep 0.1; done";
+    let slowly = format!("(head -c 1100000 b; {pause}; tail -c +1100001 b)");
     sh.ok(&format!("{slowly} | quorate restore /dev/stdin --data-dir new 2> progress"));
-    assert!(sh.ok("cat progress").starts_with("restored 0"));
+    assert!(sh.ok("cat progress").contains("restored 1"));
 }
 
 #[test]
