@@ -77,7 +77,8 @@ fn rest_routes(document: &Value) -> impl Iterator<Item = String> {
     let mut routes = Vec::new();
     for (path, item) in document["paths"].as_object().expect("there are paths") {
         let operations = item.as_object().expect("a path item").iter().filter(|(_, it)| it["operationId"].is_string());
-        for (method, operation) in operations {
+        // `OPTIONS` is an alias of `GET` on the probes, with the same handlers.
+        for (method, operation) in operations.filter(|(method, _)| *method != "options") {
             let route = format!("{} {path}", method.to_uppercase());
             for parameter in [item, operation].into_iter().filter_map(|it| it["parameters"].as_array()).flatten() {
                 let referenced = parameter["$ref"].as_str().and_then(|to| document.pointer(&to[1..]));

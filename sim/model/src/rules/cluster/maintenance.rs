@@ -22,6 +22,8 @@ pub(super) const STATUS_IS_TRUE: &str = "a status or a diagnosis describes a sta
 
 pub(super) const COMPARED: Goal = ("hashes compared", 50);
 
+/// It follows the header of the first page of an etcd snapshot.
+const BBOLT_MAGIC: &[u8] = &0xED0C_DAED_u32.to_le_bytes();
 /// A cluster that uses this much of its quota is not healthy.
 const DEGRADED_FROM_PERCENT: u64 = 80;
 
@@ -53,7 +55,11 @@ fn describes(call: &ClusterCall<'_>, result: Result<&ClusterResponse, Rejection>
     use ClusterRequest::*;
     let mvcc = &state.mvcc;
     match (call.request, result) {
-        (Backup { .. }, Ok(ClusterResponse::Backup { contents: received, .. })) => *received == contents(state),
+        (Backup { .. }, Ok(ClusterResponse::Backup { contents: received, file, .. })) => {
+            // In etcd's format, a store that was never written has revision 1.
+            let revision = mvcc.revision.max(i64::from(file.get(16..20) == Some(BBOLT_MAGIC)));
+            *received == Contents { revision, ..contents(state) }
+        }
         (AlarmList { kind }, Ok(ClusterResponse::Alarms(listed))) => lists_alarms(call, state, *kind, listed),
         (Status, Ok(ClusterResponse::Status { revision, alarms, .. })) => {
             *revision == mvcc.revision && lists_alarms(call, state, None, alarms)
