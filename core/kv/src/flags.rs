@@ -24,7 +24,7 @@ use quorate_core::{StateMut, StateRef};
 
 use crate::{Retention, Settings};
 
-const FLAGS: &[u8] = b"mflags";
+pub(crate) const FLAGS: &[u8] = b"mflags";
 /// Removed members stay recorded, until there are more records than this.
 const RECORDS_MAX: usize = 128;
 

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! "header"   a Header, as protobuf
-//! '/' row    a row of the state: the retention, an idempotency record, or the record of the last backup
+//! '/' row    a row of the state: the retention, the members' flags, an idempotency record, or the record of the last
+//!            backup
 //! ```
 //!
 //! etcd keeps the bucket when it runs on the snapshot. The bucket is then outdated, and is ignored.
@@ -20,7 +21,7 @@ use super::schema::{self, QUORATE};
 use super::staging::{Extent, StateBuilder};
 use crate::auth::AuthStatus;
 use crate::rows::{after_prefix, nanos, row};
-use crate::{KvCommand, Settings, backup, idempotency, mvcc};
+use crate::{KvCommand, Settings, backup, flags, idempotency, mvcc};
 
 const HEADER: &str = "header";
 const ROW: u8 = b'/';
@@ -63,7 +64,7 @@ impl Header {
 
 /// The prefixes of the rows that the bucket holds.
 fn prefixes() -> impl Iterator<Item = &'static [u8]> {
-    [&idempotency::ROWS[..], &mvcc::retention::SETTINGS, &[backup::BACKUP]].concat().into_iter()
+    [&idempotency::ROWS[..], &mvcc::retention::SETTINGS, &[backup::BACKUP, flags::FLAGS]].concat().into_iter()
 }
 
 /// Calls `each` for the entries of the bucket.

@@ -9,8 +9,8 @@ use quorate_core::Work;
 use quorate_kv::auth::{Access, AuthStatus, Permission, Role, User};
 use quorate_kv::etcd::{EtcdError, EtcdResult, EtcdSnapshot, Revisions, Scratch, Summary};
 use quorate_kv::{
-    IdempotentCommand, KvCommand, MIGRATION, Retention, SKIPPED_BY_NEW_CLUSTER, attached, compacted, last_compaction,
-    leases, pending_deletes, usage,
+    IdempotentCommand, KvCommand, MIGRATION, MemberFlags, Retention, SKIPPED_BY_NEW_CLUSTER, Settings, attached,
+    compacted, last_compaction, leases, pending_deletes, usage,
 };
 
 use super::fixture::{Rows, rows_of, snapshot};
@@ -130,6 +130,16 @@ fn users_settings_and_idempotency_records_survive() {
     assert_eq!(leases(&copy.state.rows), [-3]);
     copy.pass(1);
     assert!(leases(&copy.state.rows).is_empty());
+}
+
+#[test]
+fn the_flags_of_the_members_survive() {
+    let (mut store, flags) = (sample(), MemberFlags::new("n1", Settings::new(1 << 30, 128), Retention::UNLIMITED));
+    store
+        .apply(&quorate_kv::auth::Caller::Node, KvCommand::RecordFlags(flags.clone()).encode())
+        .expect("it is permitted");
+    assert!(flags.is_recorded(&store.state.rows));
+    assert!(flags.is_recorded(&round_trip(&store, Revisions::Keep).state.rows));
 }
 
 #[test]
