@@ -37,7 +37,7 @@ async fn respond_while_starting(cell: RouterCell, is_api: bool, request: Request
     let problem = match tokio::time::timeout(timeout, cell.wait()).await {
         Ok(Some(app)) => return app.clone().oneshot(request).await.into_response(),
         Ok(None) => ProblemType::Stopping.problem("the node stops before it has started"),
-        Err(_) => ProblemType::NotReady.problem("the node is starting"),
+        Err(_) => ProblemType::NotReady.problem("the node is starting; its log says what it waits for"),
     };
     let unavailable = CallInfo::of(&request).unavailable("etcdserver: the node has not started; try another one");
     if let Some(response) = unavailable {

@@ -41,7 +41,7 @@ use std::time::Duration;
 
 use axum::Router;
 use hyper::Request;
-use hyper::body::{Body, Incoming};
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -212,7 +212,7 @@ async fn serve_http1(
     let service = service_fn(|mut request: Request<Incoming>| {
         request.extensions_mut().insert(origin.clone());
         let call = CallInfo::of(&request);
-        let trace = tracked.start_request(&request, !request.body().is_end_stream(), call.is_long_lived);
+        let trace = tracked.start_request(&request, call.is_long_lived);
         trace.scope(respond::respond(connection, hosts, routes(), call, request))
     });
     let io = TokioIo::new(TrackedSocket::new(stream, connection.clone(), tracked.counters()));

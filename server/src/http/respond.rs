@@ -20,7 +20,7 @@ use super::hosts::HostPolicy;
 use super::memory_budget::{BudgetKind, Charge, SMALL_BYTES};
 use super::metered::{MeteredBody, SharedCharge};
 use crate::api::problem::BodyReadError;
-use crate::observability::request_log::body_arrived;
+use crate::observability::request_log::{body_arrived, body_awaited};
 use crate::service::memory::PoolPressure;
 
 /// Returns the router's response, or an error if the host policy rejects the request or memory is exhausted.
@@ -148,7 +148,10 @@ impl HttpBody for RequestBody {
         if !self.call.is_duplex && !self.connection.reserve(self.bytes.saturating_add(announced)) {
             return Poll::Ready(Some(Err(self.call.body_error(BodyReadError::Overloaded))));
         }
-        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) else {
+            body_awaited();
+            return Poll::Pending;
+        };
         if let Some(Ok(frame)) = &frame {
             self.bytes += frame.data_ref().map_or(0, Bytes::len);
         }

@@ -130,7 +130,7 @@ fn spawn_stream(
         return;
     }
     let call = CallInfo::of(&request);
-    let trace = tracked.start_request(&request, !request.body().is_end_stream(), call.is_long_lived);
+    let trace = tracked.start_request(&request, call.is_long_lived);
     let Some(stream) = streams.open(call, &request) else {
         // Neither rejection has a body, which would have to wait for the client.
         return match call.api {

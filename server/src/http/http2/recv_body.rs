@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, Weak};
-use std::task::{Context, Poll, Waker, ready};
+use std::task::{Context, Poll, Waker};
 
 use axum::BoxError;
 use axum::body::HttpBody;
@@ -18,7 +18,7 @@ use quorate::inside::lock;
 use crate::api::problem::BodyReadError;
 use crate::http::call::CallInfo;
 use crate::http::memory_budget::{BudgetKind, Charge, MemoryBudget, SMALL_BYTES};
-use crate::observability::request_log::body_arrived;
+use crate::observability::request_log::{body_arrived, body_awaited};
 
 /// `h2` closes a connection on which four times as many small frames wait.
 pub(super) const COLLECT_INTERVAL_FRAMES: usize = 2_048;
@@ -158,7 +158,10 @@ impl HttpBody for RecvBody {
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         let this = self.get_mut();
         let mut state = lock(&this.state);
-        let chunk = ready!(state.poll_chunk(cx)?);
+        let Poll::Ready(chunk) = state.poll_chunk(cx)? else {
+            body_awaited();
+            return Poll::Pending;
+        };
         if chunk.is_none() || state.has_ended() {
             body_arrived();
         }

@@ -78,7 +78,7 @@ impl TrackedConnection {
     }
 
     /// Called when a request head has arrived. A long-lived request (`is_stream`) is never slow.
-    pub(crate) fn start_request<B>(&self, request: &Request<B>, has_body: bool, is_stream: bool) -> RequestTrace {
+    pub(crate) fn start_request<B>(&self, request: &Request<B>, is_stream: bool) -> RequestTrace {
         let agent = request.headers().get(header::USER_AGENT).map_or(&[][..], HeaderValue::as_bytes);
         let known = lock(&self.counters.caller).as_ref().filter(|caller| caller.has_agent(agent)).cloned();
         let caller = known.unwrap_or_else(|| {
@@ -87,7 +87,7 @@ impl TrackedConnection {
             lock(&self.counters.caller).insert(caller).clone()
         });
         caller.requests.fetch_add(1, Relaxed);
-        RequestTrace::new(caller, (!is_stream).then(|| (request.method().clone(), request.uri().clone())), has_body)
+        RequestTrace::new(caller, (!is_stream).then(|| (request.method().clone(), request.uri().clone())))
     }
 }
 
@@ -240,11 +240,8 @@ mod tests {
         let connection = TrackedConnection::new(&stats, "[::ffff:10.0.0.7]:4000".parse().expect("an address"), slow);
         for number in 0..3 * CLIENTS_MAX {
             let agent = if number % 100 == 99 { "busy".to_owned() } else { number.to_string() };
-            connection.start_request(
-                &Request::get("/").header("user-agent", agent).body(()).expect("a request"),
-                false,
-                false,
-            );
+            connection
+                .start_request(&Request::get("/").header("user-agent", agent).body(()).expect("a request"), false);
             assert!(lock(&stats.table).rows.len() < CLIENTS_MAX);
         }
         let clients = stats.clients("n1");

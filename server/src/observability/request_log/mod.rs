@@ -23,7 +23,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 pub(crate) use self::clients::{ConnectionCounters, TrackedConnection};
-pub(crate) use self::trace::{RequestTrace, body_arrived};
+pub(crate) use self::trace::{RequestTrace, body_arrived, body_awaited};
 
 use self::clients::ClientStats;
 use self::slow::SlowLog;

@@ -47,6 +47,15 @@ pub(crate) struct RequestTrace {
     has_response: Cell<bool>,
 }
 
+/// Records that this task's request waits for its body. The time before that is not the client's fault.
+pub(crate) fn body_awaited() {
+    RequestTrace::current(|trace| {
+        if !trace.awaits_body.replace(true) {
+            trace.times.add_rest(RequestPhase::Other, trace.started.elapsed());
+        }
+    });
+}
+
 /// Records that the whole body of this task's request has arrived.
 pub(crate) fn body_arrived() {
     RequestTrace::current(|trace| {
@@ -57,9 +66,9 @@ pub(crate) fn body_arrived() {
 }
 
 impl RequestTrace {
-    pub(super) fn new(caller: Arc<ClientIdentity>, target: Option<(Method, Uri)>, has_body: bool) -> Self {
-        let (times, key, has_response) = Default::default();
-        Self { caller, target, started: Instant::now(), times, key, awaits_body: has_body.into(), has_response }
+    pub(super) fn new(caller: Arc<ClientIdentity>, target: Option<(Method, Uri)>) -> Self {
+        let (times, key, awaits_body, has_response) = Default::default();
+        Self { caller, target, started: Instant::now(), times, key, awaits_body, has_response }
     }
 
     /// Makes this trace current while `response` runs.
@@ -125,11 +134,22 @@ mod tests {
     use super::*;
     use crate::observability::request_log::slow::{REQUESTS_MAX, SlowLog};
 
+    #[tokio::test]
+    async fn slow_log_blames_the_client_only_after_the_body_was_awaited() {
+        for (is_awaited, phase) in [(false, "other"), (true, "body")] {
+            let (log, total) = (Arc::new(SlowLog::new("n1", Duration::ZERO)), Duration::from_secs(1000));
+            let trace = RequestTrace::new(ClientIdentity::new(([10, 0, 0, 7], 4000).into(), b"", log.clone()), None);
+            let report = |trace: &RequestTrace| trace.report(&Method::PUT, &Uri::from_static("/kv/a"), total);
+            trace.scope(async { (is_awaited.then(body_awaited), RequestTrace::current(report)) }).await;
+            assert_eq!(log.requests()[0].parts[0].name, phase);
+        }
+    }
+
     #[test]
     fn slow_log_blames_the_longest_phase_and_keeps_the_latest_requests() {
         let total = Duration::from_millis(1000);
         let log = Arc::new(SlowLog::new("n1", total));
-        let trace = RequestTrace::new(ClientIdentity::new(([10, 0, 0, 7], 4000).into(), b"", log.clone()), None, false);
+        let trace = RequestTrace::new(ClientIdentity::new(([10, 0, 0, 7], 4000).into(), b"", log.clone()), None);
         trace.times.add(RequestPhase::Quorum, Duration::from_millis(100));
         trace.times.add(RequestPhase::LogSync, Duration::from_millis(850));
         trace.has_response.set(true);

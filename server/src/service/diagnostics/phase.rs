@@ -73,7 +73,7 @@ impl RequestPhase {
             Self::Writes => ("writes", "for writes, none of which was slow by itself"),
             Self::ReadIndex => ("read_index", "for a quorum to confirm the leader, and for the node to catch up"),
             Self::Scan => ("scan", "for a read of many keys: ask for fewer at a time"),
-            Self::Other => ("other", "outside of all that is measured: the node may be short of CPU"),
+            Self::Other => ("other", "outside of all that is measured: the node may be starting, or short of CPU"),
         }
     }
 }

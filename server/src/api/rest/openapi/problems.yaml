@@ -557,7 +557,7 @@ components:
         type: urn:quorate:problem:not-ready
         status: 503
         title: the node is not ready
-        detail: the node is starting
+        detail: the node is starting; its log says what it waits for
     outcome-unknown:
       summary: the write may or may not be applied
       value:
