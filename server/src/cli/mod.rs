@@ -158,10 +158,11 @@ impl Command {
                     let config = Box::new(ServerConfig { restore, ..dialect::config(dialect, &flags)? });
                     Ok(Self::Restore { file: file.into(), config })
                 }
-                (Some("restore"), _) => {
-                    Err(ConfigError::Usage("name the file first: quorate restore FILE --dialect …".to_owned()))
-                }
-                _ => Ok(Self::Serve(Box::new(dialect::config(dialect, &args)?))),
+                (Some("restore"), _) => Err(restore_usage()),
+                _ => match dialect::config(dialect, &args) {
+                    Err(ConfigError::Usage(_)) if args.get(1..4).is_some_and(is_late_restore) => Err(restore_usage()),
+                    config => Ok(Self::Serve(Box::new(config?))),
+                },
             };
         }
         let cli: Cli = parse(Cli::command(), normalize_flags(&args), subcommand)?;
@@ -199,6 +200,15 @@ impl ServerConfig {
     }
 }
 
+/// Whether `restore` follows `--dialect NAME` or `--dialect=NAME`.
+fn is_late_restore(words: &[OsString]) -> bool {
+    words[0].to_string_lossy().contains("-dialect") && words.iter().any(|word| word == "restore")
+}
+
+fn restore_usage() -> ConfigError {
+    ConfigError::Usage("write the command and the file first: quorate restore FILE --dialect …".to_owned())
+}
+
 /// The subcommand, if any. A node's variables do not apply to a subcommand.
 fn subcommand_of(args: &[OsString]) -> Option<&str> {
     args.get(1).and_then(|word| word.to_str()).filter(|word| CliCommand::has_subcommand(word))
@@ -230,8 +240,10 @@ mod tests {
         let Ok(Command::Restore { file, config }) = Command::parse(words.split(' ')) else { panic!("no restore") };
         assert_eq!(file, PathBuf::from("f"));
         assert!(matches!(&config.storage, quorate::Storage::Dir(dir) if dir.as_os_str() == "/d"));
-        let rejected = Command::parse("quorate restore --dialect etcd f".split(' '));
-        assert!(matches!(rejected, Err(ConfigError::Usage(line)) if line.contains("file first")));
+        for words in ["quorate restore --dialect etcd f", "quorate --dialect etcd restore f"] {
+            let rejected = Command::parse(words.split(' '));
+            assert!(matches!(rejected, Err(ConfigError::Usage(line)) if line.contains("file first")), "{words}");
+        }
     }
 
     #[test]

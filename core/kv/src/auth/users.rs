@@ -20,7 +20,7 @@ use crate::rows::row;
 pub const ROOT: &str = "root";
 
 const AUTH_STATUS: &[u8] = b"mlogin";
-const USER: u8 = b'u';
+pub(crate) const USER: u8 = b'u';
 const ROLE: u8 = b'r';
 
 /// Whether authentication is enabled, and the auth revision.

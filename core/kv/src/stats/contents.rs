@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use crate::auth::USER;
 use crate::lease::LEASE;
 use crate::mvcc::history::CHANGE;
 use crate::mvcc::range_tombstone::{RANGE_TOMBSTONE, RangeTombstone};
@@ -19,6 +20,8 @@ pub struct Contents {
     pub leases: u64,
     /// The number of changes in the history.
     pub changes: u64,
+    /// The number of users.
+    pub users: u64,
 }
 
 impl Contents {
@@ -32,6 +35,7 @@ impl Contents {
                 (self.keys, self.changes) = (self.keys.saturating_sub(deleted), self.changes.saturating_add(deleted));
             }
             Some(&LEASE) => self.leases += 1,
+            Some(&USER) => self.users += 1,
             Some(&CHANGE) => self.changes += 1,
             _ if row == REVISION => self.revision = RevisionCounter::decode(value.clone()).unwrap_or_default().revision,
             _ => {}

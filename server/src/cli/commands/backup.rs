@@ -156,7 +156,11 @@ fn rejection(response: &RestResponse) -> WithExitCode<BackupError> {
     if let Some(denial) = AdminError::from_auth_failure(response) {
         return WithExitCode::of(&denial, BackupError::Refused);
     }
-    let advice = if response.lacks_quorum() { "; --stale saves what one node has, without a quorum" } else { "" };
+    let advice = match response.status {
+        404 => "; if this is etcd, use `quorate import` or `etcdctl snapshot save`",
+        _ if response.lacks_quorum() => "; --stale saves what one node has, without a quorum",
+        _ => "",
+    };
     BackupError::Refused(format!("{} ({}){advice}", response.detail(), response.status)).into()
 }
 
@@ -177,6 +181,7 @@ impl BackupKeyCounter {
     }
 
     pub(super) fn describe(&self) -> String {
-        pluralize(self.contents.keys, "key")
+        let (keys, users) = (pluralize(self.contents.keys, "key"), self.contents.users);
+        if users == 0 { keys } else { format!("{keys} and {}", pluralize(users, "user")) }
     }
 }

@@ -50,7 +50,7 @@ pub(crate) enum AdminCmd {
     Tls(TlsCmd),
     #[command(flatten)]
     Rbac(RbacCmd),
-    /// Write the keys and leases of a running etcd to a new file for `quorate restore`
+    /// Write the keys, leases and users of a running etcd to a new file for `quorate restore`
     Import(ImportCmd),
     /// `quorate backup` with `--keep` or `--format`
     #[command(skip)]

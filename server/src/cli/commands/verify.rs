@@ -1,6 +1,8 @@
 //! `quorate verify`: checks a backup or an etcd snapshot without restoring it.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use clap::Args;
 use quorate::exit_code::DAMAGED;
@@ -13,7 +15,9 @@ use sha2::{Digest, Sha256};
 
 use super::backup_file::{BackupFile, blocking, scratch_in};
 use super::kv::item::one_line;
-use crate::cli::common::{AdminError, CmdResult, Console, OutputFormat, ProgressLine, code, eprint_line, table};
+use crate::cli::common::{
+    AdminError, CmdResult, Console, OutputFormat, ProgressLine, bytes_progress, code, eprint_line, table,
+};
 
 const HASH_BYTES: usize = 32;
 
@@ -46,10 +50,28 @@ struct BackupCheck {
     tail: Vec<u8>,
 }
 
+/// How much of a backup was checked. An etcd snapshot is not read in order, and has no such count.
+#[derive(Default)]
+struct Progress {
+    checked_bytes: AtomicU64,
+    /// 0 for a pipe.
+    total_bytes: AtomicU64,
+}
+
+impl Progress {
+    fn line(&self) -> String {
+        match self.checked_bytes.load(Relaxed) {
+            0 => "checking the file".to_owned(),
+            bytes => format!("checked {}", bytes_progress(bytes, self.total_bytes.load(Relaxed))),
+        }
+    }
+}
+
 impl Verify {
     pub(super) async fn run(self, console: &mut Console) -> CmdResult {
-        let path = self.file.clone();
-        let checked = ProgressLine::during(blocking(move || check(&path)), || "checking the file".to_owned()).await;
+        let (path, progress) = (self.file.clone(), Arc::new(Progress::default()));
+        let shared = progress.clone();
+        let checked = ProgressLine::during(blocking(move || check(&path, &shared)), || progress.line()).await;
         let (found, bytes, is_etcd) = checked.map_err(|error| match error {
             EtcdError::Corrupt(why) | EtcdError::Unsupported(why) => {
                 AdminError::new(format!("{}: the backup cannot be restored: {why}", self.file.display()))
@@ -89,7 +111,7 @@ impl Verify {
 
 /// Returns the contents, the length, and whether the file is an etcd snapshot. That is converted with its history, so
 /// that whatever a migration would reject is found.
-fn check(path: &Path) -> EtcdResult<(Summary, u64, bool)> {
+fn check(path: &Path, progress: &Progress) -> EtcdResult<(Summary, u64, bool)> {
     let file = BackupFile::open(path)?;
     if file.is_etcd_snapshot() {
         let converted = file.convert(Revisions::Keep, &scratch_in(&std::env::temp_dir()))?;
@@ -103,8 +125,10 @@ fn check(path: &Path) -> EtcdResult<(Summary, u64, bool)> {
         return Ok((converted.summary, converted.bytes, true));
     }
     let mut check = BackupCheck::default();
+    progress.total_bytes.store(file.len(), Relaxed);
     for piece in file.into_pieces() {
         check.push(&piece?).map_err(|error| EtcdError::Corrupt(error.to_string()))?;
+        progress.checked_bytes.store(check.bytes, Relaxed);
     }
     check.finish().map_err(EtcdError::Corrupt)?;
     let Contents { revision, keys, leases, changes, .. } = check.contents;
