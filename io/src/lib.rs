@@ -156,8 +156,8 @@ pub mod inside {
     pub use crate::inspect::{discard_data_on, has_data, has_data_on, inspect_on};
     pub use crate::jobs::{Jobs, JobsStopped, lock};
     pub use crate::node::{
-        BackupPieces, FanoutError, InitialData, SlowForwarded, Stopwatch, WriteTimes, read_bootstrap, restore_copy_on,
-        restore_on,
+        BackupPieces, FanoutError, InitialData, SlowForwarded, Stopwatch, WriteTimes, read_bootstrap, read_pieces,
+        restore_copy_on, restore_on,
     };
     pub use crate::platform::{Moment, Platform, RowMeter};
     pub use crate::timings::Histogram;

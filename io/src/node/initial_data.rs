@@ -19,6 +19,19 @@ const READ_BYTES: usize = 1 << 20;
 /// The bytes of a backup, in pieces. Producing one may block on the disk.
 pub type BackupPieces = Box<dyn Iterator<Item = io::Result<Bytes>> + Send>;
 
+/// Reads a backup from its start.
+pub fn read_pieces(file: Arc<dyn File>) -> BackupPieces {
+    let mut offset = 0;
+    Box::new(iter::from_fn(move || {
+        let mut piece = vec![0; READ_BYTES];
+        let read = file.read_at(offset, &mut piece).map(|len| {
+            offset += len as u64;
+            (len > 0).then(|| Bytes::from(piece).slice(..len))
+        });
+        read.transpose()
+    }))
+}
+
 type ReadBackup = dyn Fn(ClusterId, &Membership) -> io::Result<BackupPieces> + Send + Sync;
 
 /// One node's copy of the data that its cluster starts with.
@@ -44,15 +57,7 @@ impl InitialData {
     pub(crate) fn restored<D: Disk>(disk: &D, dir: &Path, record: &RestoredCopy) -> Self {
         let (disk, path) = (disk.clone(), dir.join(RESTORED_BACKUP));
         Self::new(record.list(), record.copy(), move |_, _| {
-            let (file, mut offset) = (disk.open(&path, OpenMode::Read)?, 0);
-            Ok(Box::new(iter::from_fn(move || {
-                let mut piece = vec![0; READ_BYTES];
-                let read = file.read_at(offset, &mut piece).map(|len| {
-                    offset += len as u64;
-                    (len > 0).then(|| Bytes::from(piece).slice(..len))
-                });
-                read.transpose()
-            })))
+            Ok(read_pieces(Arc::new(disk.open(&path, OpenMode::Read)?)))
         })
     }
 

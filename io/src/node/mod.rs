@@ -58,7 +58,7 @@ pub use defragment::DefragmentError;
 pub use error::{StartError, StopError, exit_code};
 pub use fanout::FanoutError;
 pub(crate) use initial_data::RESTORED_BACKUP;
-pub use initial_data::{BackupPieces, InitialData};
+pub use initial_data::{BackupPieces, InitialData, read_pieces};
 pub use leadership::Fence;
 pub use members::{MemberError, NewMember};
 pub use metrics::{Metrics, PeerMetrics};

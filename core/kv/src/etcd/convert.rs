@@ -70,6 +70,14 @@ pub struct Summary {
     pub members: Vec<String>,
 }
 
+impl Summary {
+    /// Counts a live key whose name and value have `bytes` together.
+    pub fn count_key(&mut self, bytes: usize) {
+        self.keys += 1;
+        self.large_keys += u64::from(bytes > REQUEST_BYTES_MAX);
+    }
+}
+
 /// A conversion in progress.
 pub(super) struct Conversion<'a> {
     db: &'a BoltReader,
@@ -204,8 +212,7 @@ impl<'a> Conversion<'a> {
             Previous::Deleted(deleted) => self.rows.push(&row(TOMBSTONE, &key), &deleted.encode(), Extent::default()),
             Previous::Record(record) => {
                 check_length(&key)?;
-                self.summary.keys += 1;
-                self.summary.large_keys += u64::from(key.len() + value.len as usize > REQUEST_BYTES_MAX);
+                self.summary.count_key(key.len() + value.len as usize);
                 if record.lease != 0 {
                     self.rows.push(&attached_row(record.lease, &key), &[], Extent::default())?;
                 }

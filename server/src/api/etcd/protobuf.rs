@@ -65,7 +65,7 @@ async fn call(method: &GrpcMethod, request: Request) -> Result<Response, Status>
         }
         MethodHandler::Streaming(call) => {
             let accepted = call(head).await?;
-            // One chunk of the body can hold many compressed requests, which are decompressed without a pause.
+            // One chunk of the body can hold many compressed requests, and each costs its decompressed size.
             let is_limited = accepted.is_denied || format == WireFormat::GzipProtobuf;
             let bytes_max = if is_limited { method.bytes_max.min(STREAMED_BYTES_MAX) } else { method.bytes_max };
             respond(None, Some((accepted.serve)(read(body, format, bytes_max).boxed())))

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate::inside::BackupPieces;
 use quorate::inside::tokio::RealDisk;
+use quorate::inside::{BackupPieces, read_pieces};
 use quorate_core::disk::{self, Disk, OpenMode};
 use quorate_kv::etcd::{
     EtcdResult, EtcdSnapshot, Revisions, Scratch, StagedState, Summary, is_etcd_snapshot, is_marker,
@@ -75,16 +75,18 @@ impl BackupFile {
 
     pub(super) fn into_pieces(self) -> BackupPieces {
         if let Some(file) = self.seekable {
-            return pieces_of(file);
+            return read_pieces(file);
         }
         let rest = std::iter::repeat_with(move || read_piece(&self.file));
-        Box::new(std::iter::once(Ok(self.start)).chain(rest).take_while(|piece| !is_end(piece)))
+        Box::new(
+            std::iter::once(Ok(self.start)).chain(rest).take_while(|piece| !piece.as_ref().is_ok_and(Bytes::is_empty)),
+        )
     }
 
     /// Identifies the content.
     pub(super) fn id(&mut self, scratch: &Scratch) -> io::Result<u64> {
         let mut hash = Sha256::new();
-        pieces_of(self.seekable(scratch)?).try_for_each(|piece| piece.map(|piece| hash.update(piece)))?;
+        read_pieces(self.seekable(scratch)?).try_for_each(|piece| piece.map(|piece| hash.update(piece)))?;
         Ok(u64::from_le_bytes(*hash.finalize().first_chunk().expect("a SHA-256 has 32 bytes")))
     }
 
@@ -132,19 +134,7 @@ pub(super) fn large_values_warning(count: u64) -> Option<String> {
     })
 }
 
-fn pieces_of(file: Arc<dyn disk::File>) -> BackupPieces {
-    let pieces = (0..).step_by(PIECE_BYTES).map(move |offset| {
-        let mut piece = vec![0; PIECE_BYTES];
-        file.read_at(offset, &mut piece).map(|len| Bytes::from(piece).slice(..len))
-    });
-    Box::new(pieces.take_while(|piece| !is_end(piece)))
-}
-
 fn read_piece(file: &File) -> io::Result<Bytes> {
     let mut piece = Vec::with_capacity(PIECE_BYTES);
     file.take(PIECE_BYTES as u64).read_to_end(&mut piece).map(|_| piece.into())
-}
-
-fn is_end(piece: &io::Result<Bytes>) -> bool {
-    piece.as_ref().is_ok_and(Bytes::is_empty)
 }

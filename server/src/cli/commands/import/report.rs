@@ -6,9 +6,6 @@ use quorate_kv::etcd::Summary;
 use crate::cli::commands::backup_file::large_values_warning;
 use crate::cli::common::pluralize;
 
-/// etcd's default request size limit.
-const REQUEST_BYTES_MAX: usize = 1536 << 10;
-
 #[derive(Debug, Default)]
 pub(super) struct ImportReport {
     pub(super) contents: Summary,
@@ -21,8 +18,7 @@ pub(super) struct ImportReport {
 
 impl ImportReport {
     pub(super) fn count(&mut self, kv: &KeyValue) {
-        self.contents.keys += 1;
-        self.contents.large_keys += u64::from(kv.key.len() + kv.value.len() > REQUEST_BYTES_MAX);
+        self.contents.count_key(kv.key.len() + kv.value.len());
     }
 
     pub(super) fn summary(&self) -> String {
