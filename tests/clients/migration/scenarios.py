@@ -296,6 +296,13 @@ def damaged_snapshots(here, etcd):
         assert not os.path.exists(node.dir)
 
 
+def mistakes(here, etcd):
+    """Each error names the way out."""
+    source = Node("source", here).start(etcd.program).ready()
+    assert "quorate import" in run(BINARY, "backup", f"{here}/backup", "--api", source.url, fails=True)
+    Node("misspelt", here).start(MIGRATE).fails_with("correct the data directory")
+
+
 def scenarios():
     for version, etcd in VERSIONS.items():
         for seed in range(int(os.environ.get("SEEDS", 2))):
@@ -306,6 +313,7 @@ def scenarios():
     yield "on-every-member-with-quorate", on_every_member, VERSIONS["3.5"], "quorate"
     yield "on-every-member-without-the-flag", on_every_member_without_the_flag, VERSIONS["3.5"]
     yield "damaged-snapshots", damaged_snapshots, VERSIONS["3.5"]
+    yield "mistakes", mistakes, VERSIONS["3.5"]
 
 
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
