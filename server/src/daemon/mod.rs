@@ -218,6 +218,7 @@ fn start_serving(servers: &mut Servers, config: &ServerConfig, store: Store<Toki
         }
         kind => kind.restrict(api.clone(), config),
     });
+    servers.accept_after(ready::wait_until_ready(store.clone()));
     if config.etcd.is_some() {
         servers.run(ready::notify_as_etcd(store, servers.api_urls()));
     } else if let Some(systemd) = Systemd::find() {

@@ -18,11 +18,16 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a node without data needs to discover an existing cluster among its initial members.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// As in etcd, a node is ready when it is a member, has a leader and has caught up. The log messages are etcd's.
-pub(super) async fn notify_as_etcd<P: Platform>(store: Store<P>, urls: Vec<Url>) {
+/// Waits until the node is a member, has a leader and has caught up.
+pub(super) async fn wait_until_ready<P: Platform>(store: Store<P>) {
     while store.node().health().ready.is_err() || store.view(Consistency::Linearizable).await.is_err() {
         sleep(STARTUP_POLL_INTERVAL).await;
     }
+}
+
+/// Reports readiness when etcd would, and with its log messages.
+pub(super) async fn notify_as_etcd<P: Platform>(store: Store<P>, urls: Vec<Url>) {
+    wait_until_ready(store.clone()).await;
     // A changed limit holds when the node reports that it is ready. After a failure, a background task retries.
     drop(store.report_flags().await);
     tracing::info!("published local member to cluster through raft");

@@ -23,6 +23,8 @@ pub(super) struct Servers {
     all: Vec<ClientListener>,
     tasks: JoinSet<()>,
     stop: watch::Sender<bool>,
+    /// Until it is set, only the listeners for monitoring accept connections.
+    accepts_clients: Arc<SetOnce<()>>,
 }
 
 /// A bound client address and what is served there. The server task owns the socket.
@@ -81,20 +83,23 @@ fn advice(error: &io::Error) -> &'static str {
 impl Servers {
     /// Serves clients at these sockets.
     ///
-    /// A node that `is_migrating` accepts no connection to its API until it has started. Otherwise gRPC clients would
-    /// send it a share of their requests, while the other members still run etcd and could serve them.
+    /// A node that `is_migrating` accepts no client until [`accept_after`](Self::accept_after) lets it. Otherwise gRPC
+    /// clients would send it a share of their requests while the other members still run etcd. While the data is being
+    /// transferred it would respond with "no leader", and after 30 seconds of that Kubernetes lists everything again.
     pub(super) fn start(http: &Arc<HttpServer>, sockets: BoundSockets, is_migrating: bool) -> Self {
-        let mut servers = Self { all: Vec::new(), tasks: JoinSet::new(), stop: watch::Sender::new(false) };
+        let accepts_clients = Arc::new(SetOnce::new_with((!is_migrating).then_some(())));
+        let mut servers =
+            Self { all: Vec::new(), tasks: JoinSet::new(), stop: watch::Sender::new(false), accepts_clients };
         for (socket, listener) in sockets {
             let (router, tls) = (listener.router.clone(), listener.tls.clone());
             let starting = startup_router(router.clone(), !matches!(listener.kind, ListenerKind::Dialect(_)));
             let routes = move || router.get().and_then(Option::as_ref).unwrap_or(&starting).clone();
             let is_monitoring = listener.kind == ListenerKind::Metrics;
-            let awaited = (is_migrating && listener.kind == ListenerKind::Api).then(|| listener.router.clone());
+            let accepts_clients = servers.accepts_clients.clone();
             let serving = http.clone().serve(socket, tls, is_monitoring, routes, servers.stopping());
             servers.tasks.spawn(async move {
-                if let Some(router) = awaited {
-                    router.wait().await;
+                if !is_monitoring {
+                    accepts_clients.wait().await;
                 }
                 serving.await;
             });
@@ -134,6 +139,17 @@ impl Servers {
         }
     }
 
+    /// Accepts clients once `ready` completes, unless they are accepted already.
+    pub(super) fn accept_after(&mut self, ready: impl Future<Output = ()> + Send + 'static) {
+        let accepts_clients = self.accepts_clients.clone();
+        if !accepts_clients.initialized() {
+            self.run(async move {
+                ready.await;
+                let _ = accepts_clients.set(());
+            });
+        }
+    }
+
     /// Runs a task until the servers stop.
     pub(super) fn run(&mut self, task: impl Future<Output = ()> + Send + 'static) {
         let stopping = self.stopping();
@@ -149,6 +165,7 @@ impl Servers {
     /// Stops accepting connections. Connected clients still get their responses.
     pub(super) fn stop(&self) {
         self.stop.send_replace(true);
+        let _ = self.accepts_clients.set(());
         // Rejects the requests that wait for startup. A router that is already installed stays.
         self.all.iter().for_each(|server| drop(server.router.set(None)));
     }

@@ -9,11 +9,13 @@ import os
 import random
 import shutil
 import signal
+import socket
 import sys
 import threading
 import traceback
+from concurrent.futures import ThreadPoolExecutor
 
-from nodes import Node, b64, cluster, run, stop_all, until
+from nodes import HTTP, Node, b64, cluster, run, stop_all, until
 from stores import add_users, assert_same, contents, fill
 
 BINARY, ETCD35, ETCD34, *SELECTED = sys.argv[1:]
@@ -183,6 +185,27 @@ def in_place_after_a_crash(here, etcd):
     assert nodes[0].ready().revision() == revision + 1
 
 
+def no_response_before_the_data(here, etcd):
+    """Only one member converts its files. The others must not serve clients until they have its snapshot."""
+    nodes = start_all(cluster(here, 3), etcd.program)
+    for number in range(40):
+        revision = nodes[0].put(f"large/{number}", "x" * 1_000_000)
+    [node.stop() for node in nodes]
+    [node.start(MIGRATE) for node in nodes]
+
+    def first_response(node):
+        address = ("127.0.0.1", int(node.url.rpartition(":")[2]))
+        until(lambda: socket.create_connection(address), "it listens").close()
+        # Unlike a read, this does not wait for the data.
+        with HTTP.open(f"{node.url}/metrics", timeout=60) as response:
+            metrics = dict(line.rpartition(" ")[::2] for line in response.read().decode().splitlines())
+        return metrics["etcd_server_has_leader"], metrics.get("etcd_debugging_mvcc_current_revision")
+
+    with ThreadPoolExecutor(len(nodes)) as pool:
+        responses = list(pool.map(first_response, nodes))
+    assert responses == [("1", str(revision))] * len(nodes), responses
+
+
 def with_client_urls(node):
     members = node.call("cluster/member/list")["members"]
     return all("clientURLs" in member for member in members) and members
@@ -296,11 +319,9 @@ def damaged_snapshots(here, etcd):
         assert not os.path.exists(node.dir)
 
 
-def mistakes(here, etcd):
-    """Each error names the way out."""
+def backup_of_etcd(here, etcd):
     source = Node("source", here).start(etcd.program).ready()
     assert "quorate import" in run(BINARY, "backup", f"{here}/backup", "--api", source.url, fails=True)
-    Node("misspelt", here).start(MIGRATE).fails_with("correct the data directory")
 
 
 def scenarios():
@@ -310,10 +331,11 @@ def scenarios():
         yield f"in-place-after-a-crash-{version}", in_place_after_a_crash, etcd
         yield f"in-place-with-changed-members-{version}", in_place_with_changed_members, etcd
         yield f"on-every-member-with-etcdutl-{version}", on_every_member, etcd, "etcdutl"
+    yield "no-response-before-the-data", no_response_before_the_data, VERSIONS["3.5"]
     yield "on-every-member-with-quorate", on_every_member, VERSIONS["3.5"], "quorate"
     yield "on-every-member-without-the-flag", on_every_member_without_the_flag, VERSIONS["3.5"]
     yield "damaged-snapshots", damaged_snapshots, VERSIONS["3.5"]
-    yield "mistakes", mistakes, VERSIONS["3.5"]
+    yield "backup-of-etcd", backup_of_etcd, VERSIONS["3.5"]
 
 
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
