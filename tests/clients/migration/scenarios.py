@@ -319,6 +319,16 @@ def damaged_snapshots(here, etcd):
         assert not os.path.exists(node.dir)
 
 
+def overlong_key(here, etcd):
+    """Intact data that Quorate cannot hold is not reported as corrupt, and etcd starts again."""
+    node = Node("source", here).start(etcd.program).ready()
+    revision = node.put("k" * 5000)
+    node.stop()
+    node.start(MIGRATE).fails_with("delete the key")
+    assert node.process.returncode == 1
+    assert node.start(etcd.program).ready().revision() == revision
+
+
 def backup_of_etcd(here, etcd):
     source = Node("source", here).start(etcd.program).ready()
     assert "quorate import" in run(BINARY, "backup", f"{here}/backup", "--api", source.url, fails=True)
@@ -335,6 +345,7 @@ def scenarios():
     yield "on-every-member-with-quorate", on_every_member, VERSIONS["3.5"], "quorate"
     yield "on-every-member-without-the-flag", on_every_member_without_the_flag, VERSIONS["3.5"]
     yield "damaged-snapshots", damaged_snapshots, VERSIONS["3.5"]
+    yield "overlong-key", overlong_key, VERSIONS["3.5"]
     yield "backup-of-etcd", backup_of_etcd, VERSIONS["3.5"]
 
 

@@ -45,7 +45,8 @@ impl From<EtcdError> for io::Error {
         match error {
             EtcdError::Io(error) => error,
             EtcdError::Corrupt(_) => Self::new(io::ErrorKind::InvalidData, error),
-            _ => Self::other(error),
+            EtcdError::Unsupported(_) => Self::new(io::ErrorKind::Unsupported, error),
+            EtcdError::Scratch(_) => Self::other(error),
         }
     }
 }

@@ -39,7 +39,12 @@ pub(super) async fn install<P: Platform>(
     tracing::info!("this node has the data that the cluster starts with: installing it");
     let (cluster, membership) = (record.cluster_id(), record.membership());
     let pieces = reader.run(move |_| data.read(cluster, &membership)).await.map_err(|error| failed(&error))?;
-    let pieces = read_ahead(reader, pieces.map_err(|error| failed(&error))?);
+    let pieces = pieces.map_err(|error| match error.kind() {
+        // The data is intact, and this node has the best copy: the operator must not replace it as corrupt.
+        io::ErrorKind::Unsupported => StartError::Config(failed(&error).to_string()),
+        _ => failed(&error),
+    })?;
+    let pieces = read_ahead(reader, pieces);
     let imported = import_backup(record, pieces, |manifest| opened.store.stage(manifest)).await;
     let (received, _) = imported.map_err(|error| match error {
         ImportError::Read(error) => failed(&error),
