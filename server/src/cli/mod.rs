@@ -159,10 +159,8 @@ impl Command {
                     Ok(Self::Restore { file: file.into(), config })
                 }
                 (Some("restore"), _) => Err(restore_usage()),
-                _ => match dialect::config(dialect, &args) {
-                    Err(ConfigError::Usage(_)) if args.get(1..4).is_some_and(is_late_restore) => Err(restore_usage()),
-                    config => Ok(Self::Serve(Box::new(config?))),
-                },
+                _ if restore_follows_dialect(&args) => Err(restore_usage()),
+                _ => Ok(Self::Serve(Box::new(dialect::config(dialect, &args)?))),
             };
         }
         let cli: Cli = parse(Cli::command(), normalize_flags(&args), subcommand)?;
@@ -200,9 +198,13 @@ impl ServerConfig {
     }
 }
 
-/// Whether `restore` follows `--dialect NAME` or `--dialect=NAME`.
-fn is_late_restore(words: &[OsString]) -> bool {
-    words[0].to_string_lossy().contains("-dialect") && words.iter().any(|word| word == "restore")
+fn restore_follows_dialect(args: &[OsString]) -> bool {
+    let next = match args.get(1).and_then(|word| word.to_str()) {
+        Some("--dialect") => args.get(3),
+        Some(word) if word.starts_with("--dialect=") => args.get(2),
+        _ => None,
+    };
+    next.is_some_and(|word| word == "restore")
 }
 
 fn restore_usage() -> ConfigError {

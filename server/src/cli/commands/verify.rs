@@ -28,7 +28,7 @@ const HASH_BYTES: usize = 32;
 
 Exit codes:
   1  the file cannot be read
-  3  it is corrupt or incomplete, or a newer version wrote it")]
+  3  it cannot be restored: it is corrupt or incomplete, a newer version wrote it, or a key is too long")]
 pub(crate) struct Verify {
     /// The backup or etcd snapshot; - is standard input
     file: PathBuf,
@@ -87,16 +87,17 @@ impl Verify {
             ("changes in the history", changes.to_string()),
             ("members", one_line(members.join(", ").as_bytes())),
             ("bytes", bytes.to_string()),
+            ("users", users.to_string()),
         ];
         let mut json = json!({
             "revision": revision, "keys": keys, "leases": leases, "changes": changes, "members": members,
-            "bytes": bytes
+            "bytes": bytes, "users": users
         });
         if is_etcd {
             let authentication = if is_auth_enabled { "enabled" } else { "disabled" };
-            rows.extend([("users", users.to_string()), ("roles", roles.to_string())]);
+            rows.push(("roles", roles.to_string()));
             rows.extend([("authentication", authentication.to_owned()), ("format", "etcd".to_owned())]);
-            (json["users"], json["roles"]) = (users.into(), roles.into());
+            json["roles"] = roles.into();
             (json["authentication"], json["format"]) = (is_auth_enabled.into(), "etcd".into());
         }
         let rows: Vec<_> = rows.into_iter().map(|(name, value)| [format!("  {name}"), value]).collect();
@@ -131,9 +132,9 @@ fn check(path: &Path, progress: &Progress) -> EtcdResult<(Summary, u64, bool)> {
         progress.checked_bytes.store(check.bytes, Relaxed);
     }
     check.finish().map_err(EtcdError::Corrupt)?;
-    let Contents { revision, keys, leases, changes, .. } = check.contents;
+    let Contents { revision, keys, leases, changes, users, .. } = check.contents;
     let members = check.manifest.membership.membership.members.into_values().map(|member| member.name).collect();
-    Ok((Summary { revision, keys, leases, changes, members, ..Summary::default() }, check.bytes, false))
+    Ok((Summary { revision, keys, leases, changes, members, users, ..Summary::default() }, check.bytes, false))
 }
 
 impl BackupCheck {
