@@ -81,11 +81,11 @@ fn completions_and_man_pages_cover_the_commands() {
 fn a_backup_is_checked_without_a_restore() {
     let cluster = Cluster::started("cli-verify", 1);
     let sh = Shell::of(&cluster);
-    let revision =
-        sh.ok("quorate put a 1 --ttl 1h >&2; quorate put b 1 >&2; quorate put b 2 -o raw; quorate backup b >&2");
+    let revision = sh.ok("quorate put a 1 --ttl 1h >&2; quorate put b 1 >&2; quorate put b 2 -o raw");
+    assert!(sh.ok("quorate user add app --no-password >&2; quorate backup b").contains("2 keys and 1 user,"));
     let summary: serde_json::Value = serde_json::from_str(&sh.ok("cat b | quorate verify - -o json")).expect("JSON");
-    let summary = ["revision", "keys", "leases", "changes", "members"].map(|field| summary[field].to_string());
-    assert_eq!(summary, [&revision, "2", "1", "3", r#"["n1"]"#]);
+    let summary = ["revision", "keys", "leases", "changes", "users", "members"].map(|field| summary[field].to_string());
+    assert_eq!(summary, [&revision, "2", "1", "3", "1", r#"["n1"]"#]);
     sh.fails("head -c -1 b > cut; quorate verify cut", 3, "ends too early");
     sh.fails("printf XXXX | dd of=b bs=1 seek=$(($(wc -c < b) - 60)) conv=notrunc; quorate verify b", 3, "corrupt");
     sh.fails("quorate verify nowhere", 1, "nowhere");
