@@ -89,6 +89,15 @@ impl Cluster {
         Ok(())
     }
 
+    /// While one member is full, the leader rejects writes unless its latest ping has reached the other follower.
+    async fn write_with_retries(&mut self, through: usize) {
+        let start = Instant::now();
+        while is_rejected(self.write(through).await) {
+            assert!(start.elapsed() < Duration::from_secs(15), "writes are still rejected");
+            TokioRuntime::sleep(Duration::from_millis(10)).await;
+        }
+    }
+
     /// Checks that `node` reads all acknowledged keys.
     async fn check(&self, node: usize) {
         let view = self.nodes[node].read(Consistency::Linearizable).await.unwrap();
@@ -184,14 +193,21 @@ fn full_leader_transfers_leadership_and_does_not_campaign() {
         let mut cluster = Cluster::start(3).await;
         let old = cluster.leader().await;
         cluster.disks[old].fill();
-        let mut rejections = 0;
         let start = Instant::now();
         while cluster.leader().await == old {
-            rejections += u32::from(is_rejected(cluster.write(old).await));
+            let was_full = cluster.nodes[old].disk_full();
+            if !is_rejected(cluster.write(old).await) && was_full {
+                assert!(!cluster.nodes[old].leadership().current().is_local, "a full leader accepted a write");
+            }
             assert!(start.elapsed() < Duration::from_secs(15), "it still leads");
             TokioRuntime::sleep(Duration::from_millis(5)).await;
         }
-        assert!(rejections > 0);
+        // The loop's last write may have gone to the new leader, as this one does. The full node accepts these commands
+        // only from the leader of a later term.
+        cluster.write_with_retries(old).await;
+        let first = cluster.leader().await;
+        let second = format!("n{}", 3 - old - first);
+        cluster.nodes[first].transfer_leadership(Some(&second)).await.unwrap();
         // Stop each leader in turn. The full node has the whole log and could win, but waits for the others to
         // campaign. On a busy machine it may win anyway, and then transfers leadership again.
         let (mut leader, mut won) = (cluster.leader().await, 0);
@@ -212,7 +228,7 @@ fn full_leader_transfers_leadership_and_does_not_campaign() {
         }
         assert!(won <= 1, "the full node won {won} of 3 elections");
         for _ in 0..20 {
-            cluster.write(old).await.unwrap();
+            cluster.write_with_retries(old).await;
         }
         let (new, other) = (leader, 3 - old - leader);
         cluster.nodes[new].stop().await.unwrap();
