@@ -211,6 +211,22 @@ async fn plain_readyz_fails_while_the_corrupt_alarm_is_raised() {
     }
 }
 
+#[tokio::test]
+async fn corrupt_alarm_does_not_stop_a_long_listing_of_current_keys() {
+    let server = Server::start().await;
+    // More than one chunk of the response.
+    let value = "x".repeat(800);
+    for number in 0..200 {
+        let put = json!({ "key": format!("a2V5{number:04}"), "value": value });
+        assert_eq!(server.gateway("kv/put", put).await, 200);
+    }
+    let alarm = json!({ "action": "ACTIVATE", "memberID": 7, "alarm": "CORRUPT" });
+    assert_eq!(server.gateway("maintenance/alarm", alarm).await, 200);
+    let listing = server.get("/kv?limit=all").await.ok().json();
+    assert_eq!(listing["items"].as_array().expect("a list").len(), 200);
+    server.get("/kv?limit=all&revision=2").await.problem(500, "internal");
+}
+
 /// The leader n1, which is about to admit the learner n2.
 pub(super) async fn leader_and_learner() -> (Server, Server) {
     let start = async |name: &str, initial_state| {

@@ -83,7 +83,8 @@ async fn list_all<P: Platform>(store: Store<P>, listing: Listing, read: Consiste
     let (revision, page) = match if is_pinned { None } else { Some(unpinned(&store, &listing, read).await?) } {
         // A listing that fits into one chunk needs no history.
         Some((revision, page)) if page.next.is_none() => (revision, page),
-        _ => pinned(&store, &listing, read).await?,
+        Some(_) => store.begin_listing(read, &item::prefix_range(&listing.prefix), listing.clone()).await?,
+        None => pinned(&store, &listing, read).await?,
     };
     if page.next.is_none() {
         return Ok(with_read_headers(document(render(&listing, revision, &page, false)), read, revision));

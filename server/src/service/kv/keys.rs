@@ -47,12 +47,24 @@ impl<P: Platform> Store<P> {
         self.scan(&view, move |state| quorate_kv::check_readable(state).and_then(|()| read(state))).await
     }
 
+    /// Reads the first page of the current keys, and a revision at which the listing can continue. No alarm stops it.
+    pub(crate) async fn begin_listing(
+        &self,
+        consistency: Consistency,
+        range: &KeyRange,
+        listing: Listing,
+    ) -> Result<(u64, ListPage)> {
+        let view = self.view(consistency).await?;
+        self.permissions(&view)?.read(range)?;
+        self.scan(&view, move |state| listing.page(state)).await
+    }
+
     /// Reads the next page at a revision that this node has applied. It runs on a blocking thread: back-to-back pages
     /// in the caller's task would delay other requests.
     pub(crate) async fn continue_listing(&self, range: &KeyRange, listing: Listing) -> Result<ListPage> {
         let view = self.view(Consistency::Stale).await?;
         self.permissions(&view)?.read(range)?;
-        let read = move |state: &dyn StateRef| quorate_kv::check_readable(state).and_then(|()| listing.page(state));
+        let read = move |state: &dyn StateRef| listing.page(state);
         let found = self.query_within(self.options.budgets.skip_inline(), u64::MAX, &view, read).await?;
         Ok(found.expect("the number of tombstones is not limited").0?)
     }
