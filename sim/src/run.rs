@@ -38,12 +38,12 @@ pub fn page(report: &Report, recorded: Vec<Recorded>) -> String {
     timeline::html::<ServerSubject>(report, recorded, &commands(report))
 }
 
-/// Explains what a plan violates: [`quorate_sim::explain::explain_plan`].
+/// Explains what a plan violates: [`quorate_sim::explain::explain_plan_with`].
 pub fn explain(
     plan: (&RunPlan, &str),
     effort: Effort,
     commands: &[(&str, String)],
     found: impl FnMut(u64, &RunPlan),
 ) -> Option<Explanation> {
-    explain::explain_plan(&ServerSubject::of(plan.0), plan, effort, commands, found)
+    explain::explain_plan_with(ServerSubject::of, plan, effort, commands, found)
 }

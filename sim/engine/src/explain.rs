@@ -45,14 +45,25 @@ pub struct Explanation {
 /// called with the number of runs so far and each smaller plan, as soon as it is found.
 pub fn explain_plan<S: Subject>(
     subject: &S,
+    plan: (&RunPlan, &str),
+    effort: Effort,
+    commands: &[(&str, String)],
+    found: impl FnMut(u64, &RunPlan),
+) -> Option<Explanation> {
+    explain_plan_with(|_| subject.clone(), plan, effort, commands, found)
+}
+
+/// Like [`explain_plan`], for a subject that depends on its plan. Each smaller plan then runs as it does in a replay.
+pub fn explain_plan_with<S: Subject>(
+    subject_of: impl Fn(&RunPlan) -> S + Sync,
     (plan, name): (&RunPlan, &str),
     effort: Effort,
     commands: &[(&str, String)],
     found: impl FnMut(u64, &RunPlan),
 ) -> Option<Explanation> {
-    let check = |plan: &RunPlan| failure_of(&run_plan(subject, plan, 0));
+    let check = |plan: &RunPlan| failure_of(&run_plan(&subject_of(plan), plan, 0));
     let shrunk = shrink_plan(plan, effort.runs, effort.jobs, check, found)?;
-    let (mut report, recorded) = record_plan(subject, &shrunk.plan);
+    let (mut report, recorded) = record_plan(&subject_of(&shrunk.plan), &shrunk.plan);
     report.file = Some(format!("{name}, shrunk"));
     let by_ms = failure_of(&report).and_then(|Failure { by_ms, .. }| by_ms).unwrap_or(shrunk.plan.heal_ms);
     let moments = match effort.futures {
