@@ -92,7 +92,13 @@ fn cluster_time(run: &Run<'_>, call: &Call) -> (Duration, Duration) {
     let passed = Duration::from_nanos(call.completed_ns.saturating_sub(last.applied_ns)).mul_f64(1.1);
     let next = steps.get(window.end() + 1).map_or(Duration::ZERO, |next| next.context.time);
     let next = next.min(last.context.time + passed + COMMIT_TIME_MAX);
-    (steps[*window.start()].context.time, next.max(last.context.time + passed) + TIME_MARGIN)
+    // The entries around the call may all have waited for a stalled disk. Within a term, the time ran meanwhile.
+    let waited_ns_max = COMMIT_TIME_MAX.as_nanos() as u64;
+    let earlier = steps[..*window.end()].iter().rev();
+    let earlier = earlier.take_while(|it| it.term == last.term && it.applied_ns + waited_ns_max >= last.applied_ns);
+    let reached =
+        earlier.map(|it| it.context.time + Duration::from_nanos(call.completed_ns.saturating_sub(it.applied_ns)));
+    (steps[*window.start()].context.time, reached.fold(next.max(last.context.time + passed), Ord::max) + TIME_MARGIN)
 }
 
 /// The login that returned a token.
