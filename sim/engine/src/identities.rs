@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use openraft::RaftMetrics;
 use quorate::inside::raft::types::{Types, log_id_from, membership_from};
 
-use crate::platform::SimRuntime;
+use crate::platform::{SimRuntime, global_now};
 
 /// A generation is the machine's number, plus the count of its earlier generations shifted by this many bits.
 const GENERATION_SHIFT: u32 = 32;
@@ -55,6 +55,8 @@ struct IdentityTable {
     named: BTreeSet<u64>,
     /// How many configurations there were.
     changes: usize,
+    /// When the latest configuration appeared, in global nanoseconds.
+    changed_ns: u64,
     /// Ids of nodes that must not become members.
     foreign_ids: BTreeSet<u64>,
     /// A removal that was requested and is not finished.
@@ -169,6 +171,7 @@ impl Identities {
                 state.initial_members = state.initial_members.or(Some(members.len()));
                 update.config = Some((at.0, voters.clone()));
                 state.changes += 1;
+                state.changed_ns = global_now();
                 state.configs.insert(at, RaftConfig { voters, members });
             }
         }
@@ -186,6 +189,12 @@ impl Identities {
     /// How many configurations there have been.
     pub(crate) fn changes(&self) -> usize {
         self.lock().changes
+    }
+
+    /// When the latest configuration appeared, if there have been more than `changes`.
+    pub(crate) fn changed_since(&self, changes: usize) -> Option<u64> {
+        let state = self.lock();
+        (state.changes > changes).then_some(state.changed_ns)
     }
 
     /// Records that the node with this id must not become a member.

@@ -15,6 +15,9 @@ use crate::property::COPIES_ARE_REJECTED;
 /// The limit on new configurations while a copy of a node's disk runs. Members may have moved or been replaced before,
 /// and the copy may have displaced the node. Two nodes that displace each other in turn make nine per second.
 const CHANGES_MAX: usize = 10;
+/// How long a node may run after its copy has taken over its address in the membership. Only then can the peers probe
+/// the copy. The node needs up to three rounds of pings: one in flight, one that starts a probe, one for the result.
+const DISPLACED_WITHIN_MS: u64 = 6_000;
 
 /// A snapshot of a node's disk.
 pub(crate) struct NodeSnapshot {
@@ -178,12 +181,16 @@ impl SimCluster {
     /// the first contact: before that, its requests may go to dead addresses. Without a contact, this is the earliest
     /// that the deadline can be.
     pub(crate) fn rejection_due_ns(&self, rejection: &DueRejection) -> u64 {
-        let RejectionReason::Copied { foreign, was_admitted: false, .. } = rejection.kind else {
+        let RejectionReason::Copied { foreign, was_admitted, changes } = rejection.kind else {
             return rejection.due_ns;
         };
         let (original, copy) = (self.members[rejection.index].machine.node(), &self.foreign_machines[foreign]);
         if !self.is_running(rejection.index, rejection.incarnation) || !copy.is_running() {
             return rejection.due_ns;
+        }
+        if was_admitted {
+            let changed_ns = self.fault_model.identities().changed_since(changes);
+            return changed_ns.map_or(rejection.due_ns, |at_ns| at_ns + DISPLACED_WITHIN_MS * 1_000_000);
         }
         let contact = |from, to| self.world.network().first_contact_ns(from, to);
         let peers = self.members.iter().filter(|peer| peer.live().is_some() && has_cluster(peer.machine.drive()));
