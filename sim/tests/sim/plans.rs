@@ -119,7 +119,7 @@ fn a_failing_plan_is_explained() {
     let (file, folder) = (scratch("to-explain.plan"), scratch("explained"));
     std::fs::create_dir_all(&folder).expect("the scratch directory is writable");
     let [path, into] = [&file, &folder].map(|file| file.to_str().expect("the path is UTF-8"));
-    RunPlan::draw(9).with_canary().save(&file, "a bug on purpose").expect("the scratch directory is writable");
+    Preset::Mixed.draw(9).with_canary().save(&file, "a bug on purpose").expect("the scratch directory is writable");
     let output = sim(&["explain", path, "-o", into, "--runs", "60", "--futures", "3"]);
     let text = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(1), "{output:?}");
@@ -135,9 +135,12 @@ fn a_failing_plan_is_explained() {
         assert!(text.contains(part), "{part:?} is missing in:\n{text}");
     }
     let small = folder.join("to-explain-small.plan");
-    assert!(RunPlan::load(small.to_str().expect("the path is UTF-8")).expect("it was written").faults.len() < 5);
+    let small = RunPlan::load(small.to_str().expect("the path is UTF-8")).expect("it was written");
+    assert!(small.faults.len() < 5);
     let page = std::fs::read_to_string(folder.join("to-explain-small.html")).expect("it was written");
     assert!(page.contains("\"log\",\"INFO\""), "log lines are in the page");
+    let replayed = sim::run::run(&small, 0).hash;
+    assert!(page.contains(&format!("{replayed:016x}")), "the saved plan is another run than the explained one");
     assert_eq!(sim(&["explain", "3", "-o", into]).status.code(), Some(0), "seed 3 is clean");
 }
 
