@@ -83,7 +83,11 @@ async fn list_all<P: Platform>(store: Store<P>, listing: Listing, read: Consiste
     let (revision, page) = match if is_pinned { None } else { Some(unpinned(&store, &listing, read).await?) } {
         // A listing that fits into one chunk needs no history.
         Some((revision, page)) if page.next.is_none() => (revision, page),
-        Some(_) => store.begin_listing(read, &item::prefix_range(&listing.prefix), listing.clone()).await?,
+        // These are current values, which the `CORRUPT` alarm does not hide.
+        Some(_) => {
+            let (copy, range) = (listing.clone(), item::prefix_range(&listing.prefix));
+            store.scan_keys(read, &range, move |state| copy.page(state)).await?
+        }
         None => pinned(&store, &listing, read).await?,
     };
     if page.next.is_none() {

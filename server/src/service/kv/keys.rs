@@ -35,8 +35,19 @@ impl<P: Platform> Store<P> {
         }
     }
 
-    /// Reads keys of `range` in a state that keeps a history. Also returns the state's revision.
+    /// Like [`Self::scan_keys`], but the `CORRUPT` alarm rejects it.
     pub(crate) async fn read_history<T: Send + 'static>(
+        &self,
+        consistency: Consistency,
+        range: &KeyRange,
+        read: impl Fn(&dyn StateRef) -> Result<T, KvError> + Send + Sync + 'static,
+    ) -> Result<(u64, T)> {
+        self.scan_keys(consistency, range, move |state| quorate_kv::check_readable(state).and_then(|()| read(state)))
+            .await
+    }
+
+    /// Reads keys of `range` in a state that keeps a history. Also returns the state's revision.
+    pub(crate) async fn scan_keys<T: Send + 'static>(
         &self,
         consistency: Consistency,
         range: &KeyRange,
@@ -44,19 +55,7 @@ impl<P: Platform> Store<P> {
     ) -> Result<(u64, T)> {
         let view = self.view(consistency).await?;
         self.permissions(&view)?.read(range)?;
-        self.scan(&view, move |state| quorate_kv::check_readable(state).and_then(|()| read(state))).await
-    }
-
-    /// Reads the first page of the current keys, and a revision at which the listing can continue. No alarm stops it.
-    pub(crate) async fn begin_listing(
-        &self,
-        consistency: Consistency,
-        range: &KeyRange,
-        listing: Listing,
-    ) -> Result<(u64, ListPage)> {
-        let view = self.view(consistency).await?;
-        self.permissions(&view)?.read(range)?;
-        self.scan(&view, move |state| listing.page(state)).await
+        self.scan(&view, read).await
     }
 
     /// Reads the next page at a revision that this node has applied. It runs on a blocking thread: back-to-back pages
