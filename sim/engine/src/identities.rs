@@ -55,8 +55,8 @@ struct IdentityTable {
     named: BTreeSet<u64>,
     /// How many configurations there were.
     changes: usize,
-    /// When the latest configuration appeared, in global nanoseconds.
-    changed_ns: u64,
+    /// When each peer address first appeared in a configuration, in global nanoseconds.
+    listed_ns: BTreeMap<String, u64>,
     /// Ids of nodes that must not become members.
     foreign_ids: BTreeSet<u64>,
     /// A removal that was requested and is not finished.
@@ -171,7 +171,9 @@ impl Identities {
                 state.initial_members = state.initial_members.or(Some(members.len()));
                 update.config = Some((at.0, voters.clone()));
                 state.changes += 1;
-                state.changed_ns = global_now();
+                for addr in membership.members.values().flat_map(|member| &member.peer_addrs) {
+                    state.listed_ns.entry(addr.clone()).or_insert_with(global_now);
+                }
                 state.configs.insert(at, RaftConfig { voters, members });
             }
         }
@@ -191,10 +193,9 @@ impl Identities {
         self.lock().changes
     }
 
-    /// When the latest configuration appeared, if there have been more than `changes`.
-    pub(crate) fn changed_since(&self, changes: usize) -> Option<u64> {
-        let state = self.lock();
-        (state.changes > changes).then_some(state.changed_ns)
+    /// When a configuration first listed this peer address.
+    pub(crate) fn listed_ns(&self, addr: &str) -> Option<u64> {
+        self.lock().listed_ns.get(addr).copied()
     }
 
     /// Records that the node with this id must not become a member.

@@ -177,11 +177,12 @@ impl SimCluster {
         (0..self.members.len()).for_each(|index| self.reset(index));
     }
 
-    /// The deadline of a rejection that is still outstanding. For a node that was not admitted, the time counts from
-    /// the first contact: before that, its requests may go to dead addresses. Without a contact, this is the earliest
-    /// that the deadline can be.
+    /// The deadline of a rejection that is still outstanding. If a copy has displaced its original, the time counts
+    /// from the configuration that lists the copy's address. For a node that was not admitted, it counts from the first
+    /// contact: before that, its requests may go to dead addresses. Without a contact, this is the earliest that the
+    /// deadline can be.
     pub(crate) fn rejection_due_ns(&self, rejection: &DueRejection) -> u64 {
-        let RejectionReason::Copied { foreign, was_admitted, changes } = rejection.kind else {
+        let RejectionReason::Copied { foreign, was_admitted, .. } = rejection.kind else {
             return rejection.due_ns;
         };
         let (original, copy) = (self.members[rejection.index].machine.node(), &self.foreign_machines[foreign]);
@@ -189,8 +190,8 @@ impl SimCluster {
             return rejection.due_ns;
         }
         if was_admitted {
-            let changed_ns = self.fault_model.identities().changed_since(changes);
-            return changed_ns.map_or(rejection.due_ns, |at_ns| at_ns + DISPLACED_WITHIN_MS * 1_000_000);
+            let displaced_ns = self.fault_model.identities().listed_ns(&copy.peer_addr);
+            return displaced_ns.map_or(rejection.due_ns, |at_ns| at_ns + DISPLACED_WITHIN_MS * 1_000_000);
         }
         let contact = |from, to| self.world.network().first_contact_ns(from, to);
         let peers = self.members.iter().filter(|peer| peer.live().is_some() && has_cluster(peer.machine.drive()));

@@ -19,6 +19,7 @@ const BOOTSTRAP_TIME: Duration = Duration::from_millis(500);
 /// A machine that does not belong to the cluster.
 pub(super) struct ForeignMachine {
     machine: Machine,
+    pub(super) peer_addr: String,
     /// Whether its process has exited on its own.
     exited: Arc<AtomicBool>,
 }
@@ -107,9 +108,10 @@ impl SimCluster {
         if snapshot.is_some() {
             machines = machines.map(|machine| Arc::new(CopiedMachine { machine, monitor: self.monitor.clone() }) as _);
         }
+        let peer_addr = config.peer_addrs[0].clone();
         let process = ForeignProcess { own_cluster, config, machines, monitor, exited: exited.clone() };
         drop(machine.boot(move |platform| process.run(platform)));
-        self.foreign_machines.push(ForeignMachine { machine, exited });
+        self.foreign_machines.push(ForeignMachine { machine, peer_addr, exited });
         self.foreign_machines.len() - 1
     }
 
