@@ -7,7 +7,7 @@ use quorate_core::disk::Wake;
 use super::SimCluster;
 use crate::fault_model::{DiskOrigin, has_cluster};
 use crate::monitor::{LogReach, ProcessId};
-use crate::plan::FOUND_WITHIN_MS;
+use crate::plan::{DISPLACED_WITHIN_MS, FOUND_WITHIN_MS};
 use crate::platform::{Drive, FileClass, Snapshot, global_now};
 use crate::process::LiveNode;
 use crate::property::COPIES_ARE_REJECTED;
@@ -15,9 +15,6 @@ use crate::property::COPIES_ARE_REJECTED;
 /// The limit on new configurations while a copy of a node's disk runs. Members may have moved or been replaced before,
 /// and the copy may have displaced the node. Two nodes that displace each other in turn make nine per second.
 const CHANGES_MAX: usize = 10;
-/// How long a node may run after its copy has taken over its address in the membership. Only then can the peers probe
-/// the copy. The node needs up to three rounds of pings: one in flight, one that starts a probe, one for the result.
-const DISPLACED_WITHIN_MS: u64 = 6_000;
 
 /// A snapshot of a node's disk.
 pub(crate) struct NodeSnapshot {

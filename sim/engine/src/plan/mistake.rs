@@ -15,6 +15,9 @@ use crate::SplitMix;
 
 /// A node whose disk is older than its peers remember is rejected and stops within this time of its start.
 pub const FOUND_WITHIN_MS: u64 = 3_000;
+/// How long a node may run after its copy has taken over its address in the membership. Only then can the peers probe
+/// the copy. The node needs up to three rounds of pings: one in flight, one that starts a probe, one for the result.
+pub(crate) const DISPLACED_WITHIN_MS: u64 = 6_000;
 
 /// An operator mistake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,7 +32,7 @@ pub enum Mistake {
         power: bool,
     },
     /// The disk is copied to another machine, which starts with the same name and initial cluster list, and its own
-    /// address. The copy is switched off when the fault ends.
+    /// address. The copy is switched off when the fault ends, or later if the deadline for its rejection has moved.
     Copy {
         /// The node.
         node: u32,
@@ -180,12 +183,7 @@ fn draw_one(rng: &mut SplitMix, nodes: u32, heal_ms: u64, memory: bool) -> Drawn
     let (node, other) = two_nodes(rng, nodes);
     match class {
         0 => restore(rng, &mut drawn, (node, other), last),
-        1 => {
-            let at = rng.between(SETTLED_MS + FAULT_FREE_MS, last);
-            drawn.add(at..at + FOUND_WITHIN_MS, FaultSpec::Mistake(Mistake::Copy { node, running: rng.chance(500) }));
-            drawn.quiet = at - FAULT_FREE_MS..at + FOUND_WITHIN_MS + 1;
-            drawn.bursts_ms = vec![at + rng.between(50, 1_500), at + rng.between(50, 2_500)];
-        }
+        1 => copy(rng, &mut drawn, node, last),
         2 => {
             let late = rng.between(50, 700);
             drawn.add(0..late, FaultSpec::Mistake(Mistake::Clone { from: node, to: other }));
@@ -208,6 +206,18 @@ fn draw_one(rng: &mut SplitMix, nodes: u32, heal_ms: u64, memory: bool) -> Drawn
         return DrawnMistakes::default();
     }
     drawn
+}
+
+/// If both start at the same time, the copy may displace the node, whose rejection is then due later. A run that is
+/// long enough stays quiet until then.
+fn copy(rng: &mut SplitMix, drawn: &mut DrawnMistakes, node: u32, last: u64) {
+    let first = SETTLED_MS + FAULT_FREE_MS;
+    let (at, running) = (rng.between(first, last), rng.chance(500));
+    let extension = if !running && first + DISPLACED_WITHIN_MS <= last { DISPLACED_WITHIN_MS } else { 0 };
+    let at = at.min(last - extension);
+    drawn.add(at..at + FOUND_WITHIN_MS, FaultSpec::Mistake(Mistake::Copy { node, running }));
+    drawn.quiet = at - FAULT_FREE_MS..at + FOUND_WITHIN_MS + extension + 1;
+    drawn.bursts_ms = vec![at + rng.between(50, 1_500), at + rng.between(50, 2_500)];
 }
 
 /// The snapshot is taken under client load, while another node leads. In some runs the node itself leads later, so that
@@ -282,6 +292,7 @@ mod tests {
                 let ends = fault.at_ms + fault.for_ms;
                 let found = match mistake {
                     Mistake::Restore { .. } | Mistake::Clone { .. } => ends + FOUND_WITHIN_MS,
+                    Mistake::Copy { running: false, .. } if heal_ms >= 10_500 => ends + DISPLACED_WITHIN_MS,
                     _ => ends,
                 };
                 assert!(found <= heal_ms, "{mistake:?} {found} {heal_ms}");
