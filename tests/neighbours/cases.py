@@ -200,22 +200,16 @@ async def _(noise):
     await noise.repeat(1, Rpc("KV/Put", put("fan", VALUE)), pause_s=0.01)
 
 
-async def put_largest_values(noise):
-    """Repeats the put until the deadline. If the node has rejected all of them as overloaded, retries until one succeeds."""
-    while not noise.outcomes[OK]:
-        await noise.repeat(1, LARGEST_PUT, pause_s=0.1)
-
-
 @case("Watch: fan-out of 1.5 MiB to 500 watchers")
 async def _(noise):
     await watch_streams(noise, scaled(500), lambda _: [watch("blob", prev_kv=True)])
-    await put_largest_values(noise)
+    await noise.repeat(1, LARGEST_PUT, pause_s=0.1)
 
 
 @case("Watch: 1,000 streams that are not read")
 async def _(noise):
     await watch_streams(noise, scaled(1000), lambda _: [watch("blob", prev_kv=True), *resume_all(_)], read=False, confirm=False)
-    await put_largest_values(noise)
+    await noise.repeat(1, LARGEST_PUT, pause_s=0.1)
 
 
 @case("GET /watch: 200 resume before the load, half are not read", expects="open")

@@ -74,6 +74,11 @@ impl CallInfo {
         Self { api, is_long_lived, is_duplex, is_keep_alive, is_read: false, watch: None }
     }
 
+    /// Whether an HTTP/2 response pauses while its memory budget is exhausted, instead of being rejected.
+    pub(super) fn can_pause(self) -> bool {
+        self.is_long_lived && !self.is_keep_alive
+    }
+
     /// The response that makes an etcd client retry, perhaps at another node; `None` for other clients.
     pub(crate) fn unavailable(self, message: &str) -> Option<Response> {
         match self.api {

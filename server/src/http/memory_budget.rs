@@ -25,6 +25,9 @@ pub(super) enum BudgetKind {
     Requests,
     /// Messages that the client has not read yet.
     Responses,
+    /// The part of [`Self::Responses`] that HTTP/2 watches and similar streams hold. They pause at half of that limit,
+    /// and leave the rest to responses that cannot wait.
+    Events,
     /// HTTP/1.1 heads, bodies and responses, of which a connection holds one at a time.
     Http1,
 }
@@ -34,18 +37,18 @@ pub(super) enum BudgetKind {
 pub(super) struct GlobalBudget {
     pub(super) used: UsedBytes,
     /// Per address, by kind. The total may be twice as much; for responses, three times.
-    bytes_max: [usize; 4],
+    bytes_max: [usize; 5],
 }
 
 impl GlobalBudget {
     /// More memory would only let slow clients hold more.
-    const BYTES_MAX: [usize; 4] = [512 << 20, 128 << 20, 256 << 20, 64 << 20];
+    const BYTES_MAX: [usize; 5] = [512 << 20, 128 << 20, 256 << 20, 128 << 20, 64 << 20];
     /// The largest page of the REST API must fit.
     const HTTP1_BYTES_MIN: usize = 8 << 20;
 
     pub(super) fn new(shares: MemoryShares) -> Self {
         let http1 = (shares.http1 / 2).max(Self::HTTP1_BYTES_MIN);
-        let parts = [shares.streams / 2, shares.requests / 2, shares.responses / 3, http1];
+        let parts = [shares.streams / 2, shares.requests / 2, shares.responses / 3, shares.responses / 6, http1];
         Self { used: UsedBytes::default(), bytes_max: std::array::from_fn(|at| parts[at].min(Self::BYTES_MAX[at])) }
     }
 
@@ -67,7 +70,7 @@ const GUARANTEED_PER_IP_BYTES: usize = 2 << 20;
 
 /// Bytes by kind. Concurrent threads may each exceed a limit by one charge.
 #[derive(Debug, Default)]
-pub(super) struct UsedBytes([AtomicUsize; 4]);
+pub(super) struct UsedBytes([AtomicUsize; 5]);
 
 impl UsedBytes {
     pub(super) fn bytes(&self, kind: BudgetKind) -> usize {
@@ -100,7 +103,17 @@ impl MemoryBudget {
 
     /// For a piece of an endless stream, which a rejection would end: twice the usual limits apply.
     pub(super) fn overcommit(self: &Arc<Self>, kind: BudgetKind, bytes: usize) -> Option<Charge> {
-        self.is_within(kind, bytes, 2 * self.global.bytes_max(kind)).then(|| self.charge(kind, bytes))
+        self.may_overcommit(kind, bytes).then(|| self.charge(kind, bytes))
+    }
+
+    /// Whether a stream that can pause may produce its next message.
+    pub(super) fn has_capacity_for_events(&self) -> bool {
+        self.has_capacity(BudgetKind::Events, 0) && self.has_capacity(BudgetKind::Responses, 0)
+    }
+
+    /// Charges that message. Like [`Self::overcommit`], this fails only at twice the limits for responses.
+    pub(super) fn charge_events(self: &Arc<Self>, bytes: usize) -> Option<Charge> {
+        self.may_overcommit(BudgetKind::Responses, bytes).then(|| self.charge(BudgetKind::Events, bytes))
     }
 
     /// Reserves `bytes` more for [`BudgetKind::Http1`], if they all fit, until [`MemoryBudget::release`].
@@ -134,12 +147,22 @@ impl MemoryBudget {
         for used in [&self.own, &self.per_ip, &self.global.used] {
             used.0[kind as usize].fetch_add(bytes, Relaxed);
         }
+        if let BudgetKind::Events = kind {
+            self.add(BudgetKind::Responses, bytes);
+        }
     }
 
     fn subtract(&self, kind: BudgetKind, bytes: usize) {
         for used in [&self.own, &self.per_ip, &self.global.used] {
             used.0[kind as usize].fetch_sub(bytes, Relaxed);
         }
+        if let BudgetKind::Events = kind {
+            self.subtract(BudgetKind::Responses, bytes);
+        }
+    }
+
+    fn may_overcommit(&self, kind: BudgetKind, bytes: usize) -> bool {
+        self.is_within(kind, bytes, 2 * self.global.bytes_max(kind))
     }
 
     fn is_within(&self, kind: BudgetKind, bytes: usize, bytes_max: usize) -> bool {

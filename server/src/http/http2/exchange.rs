@@ -167,8 +167,9 @@ impl ResponseSender {
         let (budget, call) = (&self.stream.conn.budget, self.stream.call);
         let charge = match frame.data_ref().map_or(0, Bytes::len) {
             len if len <= SMALL_BYTES || call.is_keep_alive || self.reserved.is_some() => return Ok(None),
+            len if call.can_pause() => budget.charge_events(len),
             // Only gRPC can reject a request after the response head.
-            len if call.api == ApiKind::Grpc && !call.is_long_lived => budget.try_charge(BudgetKind::Responses, len),
+            len if call.api == ApiKind::Grpc => budget.try_charge(BudgetKind::Responses, len),
             len => budget.overcommit(BudgetKind::Responses, len),
         };
         charge.map(|charge| Some(Arc::new(charge))).ok_or(BodyReadError::Overloaded)
@@ -206,9 +207,7 @@ impl ResponseSender {
                 break;
             }
             stalls = if stream.take_sent() < PROGRESS_BYTES { stalls + 1 } else { 0 };
-            let is_urgent =
-                stream.conn.closing.initialized() || !stream.conn.budget.has_capacity(BudgetKind::Responses, 0);
-            let is_urgent = is_urgent || self.reserved.as_ref().is_some_and(PoolPressure::is_exhausted);
+            let is_urgent = stream.conn.closing.initialized() || self.is_memory_short();
             if (stalls > 0 && is_urgent)
                 || (stalls >= STALLS_MAX && (!stream.call.is_long_lived || len > STALLED_WATCH_BYTES_MAX))
             {
@@ -217,14 +216,23 @@ impl ResponseSender {
         }
         Some(())
     }
+
+    /// Whether other responses wait for, or are denied, the kind of memory that this one holds.
+    fn is_memory_short(&self) -> bool {
+        let budget = &self.stream.conn.budget;
+        let has_capacity = match self.stream.call.can_pause() {
+            true => budget.has_capacity_for_events(),
+            false => budget.has_capacity(BudgetKind::Responses, 0),
+        };
+        !has_capacity || self.reserved.as_ref().is_some_and(PoolPressure::is_exhausted)
+    }
 }
 
 /// An endless response pauses while the budget is exhausted, so a large event reaches many watchers a few at a time.
 async fn next_frame(stream: &H2Stream, body: &mut Body) -> Option<Result<Frame<Bytes>, axum::Error>> {
     loop {
         let frame = poll_fn(|cx| {
-            let may_wait = stream.call.is_long_lived && !stream.call.is_keep_alive;
-            let must_wait = may_wait && !stream.conn.budget.has_capacity(BudgetKind::Responses, 0);
+            let must_wait = stream.call.can_pause() && !stream.conn.budget.has_capacity_for_events();
             if must_wait { Poll::Ready(None) } else { Pin::new(&mut *body).poll_frame(cx).map(Some) }
         });
         match frame.await {

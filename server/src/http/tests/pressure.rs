@@ -76,6 +76,25 @@ async fn keep_alives_succeed_while_response_budget_is_exhausted() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn unread_event_streams_leave_memory_for_other_responses() {
+    let server = serving_like_etcd().await;
+    let (client, mut unread) = (connect(&server).await, Vec::new());
+    for _ in 0..200 {
+        unread.push(call(&client, "v3electionpb.Election/Observe", EMPTY, true).await);
+    }
+    let held_mib = || server.http.limit.budget.used.bytes(BudgetKind::Responses) >> 20;
+    wait_until(60, "the events wait", || held_mib() >= 64).await;
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(held_mib(), 64, "half of what a connection may hold");
+    let (response, _) = call(&client, "etcdserverpb.KV/Range", EMPTY, true).await;
+    let mut body = response.await.expect("a response").into_body();
+    assert!(body.data().await.is_some_and(|data| data.is_ok()), "the response was rejected");
+    let streams = || server.http.limit.budget.used.bytes(BudgetKind::Streams);
+    let before = streams();
+    wait_until(15, "a stalled stream is reset, because others wait", || streams() < before).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn keep_alives_are_read_while_socket_writes_are_blocked() {
     let (arrived, mut arrivals) = mpsc::unbounded_channel();
     let renews = post(async move |body: Body| {
