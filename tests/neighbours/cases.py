@@ -34,9 +34,9 @@ def case(name, *needs, expects=OK, extra_s=0):
     return add
 
 
-def repeated(name, clients, requests, *needs, expects=OK):
+def repeated(name, clients, requests, *needs, **options):
     """A case in which several clients repeat the same requests."""
-    return case(f"{name} ({clients} at once)", *needs, expects=expects)(lambda noise: noise.repeat(clients, *requests))
+    return case(f"{name} ({clients} at once)", *needs, **options)(lambda noise: noise.repeat(clients, *requests))
 
 
 def first(count):
@@ -48,6 +48,8 @@ def base64(text):
 
 
 EVERYTHING = ("\0", "\0")
+# Sending the whole store several times takes up to 19 s on two idle cores.
+WHOLE_STORE_S = 60
 WORK_BUDGET, RESPONSE_SIZE = "refused: work budget", "refused: response size"
 # A response may take 96 MiB, and each key counts with an overhead of 160 bytes.
 KEYS_THAT_FIT = (96 << 20) // (160 + len(key(0)) + len(VALUE)) * 99 // 100
@@ -71,9 +73,9 @@ async def _(noise):
 
 # ---- Reads
 
-repeated("Range: whole store", 4, [Rpc("KV/Range", get(*EVERYTHING))])
+repeated("Range: whole store", 4, [Rpc("KV/Range", get(*EVERYTHING))], extra_s=WHOLE_STORE_S)
 repeated("Range: whole store, sorted by value", 4, [Rpc("KV/Range", get(*EVERYTHING, by_value=True))], expects=RESPONSE_SIZE)
-repeated("RangeStream: whole store", 4, [Rpc("KV/RangeStream", get(*EVERYTHING))])
+repeated("RangeStream: whole store", 4, [Rpc("KV/RangeStream", get(*EVERYTHING))], extra_s=WHOLE_STORE_S)
 repeated("Range: 96 MiB", 8, [LARGEST_RANGE])
 repeated("Range: whole store, count_only", 8, [Rpc("KV/Range", get(*EVERYTHING, count_only=True))])
 repeated("Range: whole store, sorted by value, limit 1,000", 4, [Rpc("KV/Range", get(*prefix("k/"), 1000, by_value=True))])
@@ -97,7 +99,7 @@ repeated(
     expects=WORK_BUDGET,
 )
 repeated("GET /kv: pages of 1,000 keys", 8, [Rest("GET /kv?prefix=k/&limit=1000")])
-repeated("GET /kv: limit=all", 2, [Rest("GET /kv?prefix=k/&limit=all")])
+repeated("GET /kv: limit=all", 2, [Rest("GET /kv?prefix=k/&limit=all")], extra_s=WHOLE_STORE_S)
 repeated("GET /kv: delimiter, 100,000 groups", 4, [Rest(f"GET /kv?prefix=k/&delimiter=/&limit={limit}") for limit in (1000, "all")])
 repeated("GET /history: pages of 4 MiB", 8, [Rest("GET /history/versions?limit=1000")], data.versions)
 
@@ -314,8 +316,8 @@ async def _(noise):
     await asyncio.gather(noise.repeat(1, Rpc("Maintenance/Hash")), noise.repeat(1, Rpc("Maintenance/HashKV", message(Revisions.loaded))))
 
 
-repeated("Snapshot", 2, [Rpc("Maintenance/Snapshot")])
-repeated("GET /cluster/snapshot", 2, [Rest("GET /cluster/snapshot")])
+repeated("Snapshot", 2, [Rpc("Maintenance/Snapshot")], extra_s=WHOLE_STORE_S)
+repeated("GET /cluster/snapshot", 2, [Rest("GET /cluster/snapshot")], extra_s=WHOLE_STORE_S)
 repeated("GET /cluster/usage", 2, [Rest("GET /cluster/usage?prefix=k/")])
 
 
