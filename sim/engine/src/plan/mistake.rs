@@ -211,10 +211,9 @@ fn draw_one(rng: &mut SplitMix, nodes: u32, heal_ms: u64, memory: bool) -> Drawn
 /// If both start at the same time, the copy may displace the node, whose rejection is then due later. A run that is
 /// long enough stays quiet until then.
 fn copy(rng: &mut SplitMix, drawn: &mut DrawnMistakes, node: u32, last: u64) {
-    let first = SETTLED_MS + FAULT_FREE_MS;
-    let (at, running) = (rng.between(first, last), rng.chance(500));
+    let (first, running) = (SETTLED_MS + FAULT_FREE_MS, rng.chance(500));
     let extension = if !running && first + DISPLACED_WITHIN_MS <= last { DISPLACED_WITHIN_MS } else { 0 };
-    let at = at.min(last - extension);
+    let at = rng.between(first, last - extension);
     drawn.add(at..at + FOUND_WITHIN_MS, FaultSpec::Mistake(Mistake::Copy { node, running }));
     drawn.quiet = at - FAULT_FREE_MS..at + FOUND_WITHIN_MS + extension + 1;
     drawn.bursts_ms = vec![at + rng.between(50, 1_500), at + rng.between(50, 2_500)];
