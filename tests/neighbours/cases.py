@@ -19,6 +19,8 @@ class Case:
     needs: tuple
     # The outcome that must occur, or the case has not measured what its name says.
     expects: str | None
+    # An outcome that it must never get.
+    never: str
     # How much longer than other cases this one may take.
     extra_s: int
 
@@ -26,9 +28,9 @@ class Case:
 CASES = []
 
 
-def case(name, *needs, expects=OK, extra_s=0):
+def case(name, *needs, expects=OK, never=None, extra_s=0):
     def add(run):
-        CASES.append(Case(name, run, needs, expects, extra_s))
+        CASES.append(Case(name, run, needs, expects, never, extra_s))
         return run
 
     return add
@@ -50,7 +52,7 @@ def base64(text):
 EVERYTHING = ("\0", "\0")
 # Sending the whole store several times takes up to 19 s on two idle cores.
 WHOLE_STORE_S = 60
-WORK_BUDGET, RESPONSE_SIZE = "refused: work budget", "refused: response size"
+WORK_BUDGET, RESPONSE_SIZE, OVERLOADED = "refused: work budget", "refused: response size", "refused: overloaded"
 # A response may take 96 MiB, and each key counts with an overhead of 160 bytes.
 KEYS_THAT_FIT = (96 << 20) // (160 + len(key(0)) + len(VALUE)) * 99 // 100
 LARGEST_RANGE = Rpc("KV/Range", get(*first(KEYS_THAT_FIT)))
@@ -202,13 +204,13 @@ async def _(noise):
     await noise.repeat(1, Rpc("KV/Put", put("fan", VALUE)), pause_s=0.01)
 
 
-@case("Watch: fan-out of 1.5 MiB to 500 watchers")
+@case("Watch: fan-out of 1.5 MiB to 500 watchers", never=OVERLOADED)
 async def _(noise):
     await watch_streams(noise, scaled(500), lambda _: [watch("blob", prev_kv=True)])
     await noise.repeat(1, LARGEST_PUT, pause_s=0.1)
 
 
-@case("Watch: 1,000 streams that are not read")
+@case("Watch: 1,000 streams that are not read", never=OVERLOADED)
 async def _(noise):
     await watch_streams(noise, scaled(1000), lambda _: [watch("blob", prev_kv=True), *resume_all(_)], read=False, confirm=False)
     await noise.repeat(1, LARGEST_PUT, pause_s=0.1)

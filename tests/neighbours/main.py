@@ -52,6 +52,8 @@ async def measure(cluster, case, failures):
     is_demanded = case.expects and (data.KEYS >= data.KEYS_FULL or not case.expects.startswith("refused"))
     if is_demanded and not noise.outcomes[case.expects]:
         problems.append(f'the noisy client never got "{case.expects}"')
+    if noise.outcomes[case.never]:
+        problems.append(f'the noisy client got "{case.never}"')
     failures += [f"{case.name}: {problem}" for problem in problems]
 
     latencies_ms = puts["latencies_ms"]

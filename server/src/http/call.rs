@@ -38,6 +38,8 @@ pub(crate) struct CallInfo {
     pub(super) is_duplex: bool,
     /// Whether the request renews leases. It must continue while the response budget is exhausted.
     pub(super) is_keep_alive: bool,
+    /// Whether the response is an endless stream of events. Over HTTP/2 it pauses while its memory budget is exhausted.
+    pub(super) has_events: bool,
     /// Whether the HTTP method is read-only.
     pub(super) is_read: bool,
     /// The response format of a REST watch.
@@ -49,8 +51,8 @@ impl CallInfo {
         if request.method() != Method::POST {
             let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
             let watch = (is_read && request.uri().path() == "/watch").then(|| WatchFormat::of(request.headers()));
-            let (api, is_long_lived) = (ApiKind::Rest, watch.is_some());
-            return Self { api, is_long_lived, is_duplex: false, is_keep_alive: false, is_read, watch };
+            let (api, is_long_lived, has_events) = (ApiKind::Rest, watch.is_some(), watch.is_some());
+            return Self { api, is_long_lived, is_duplex: false, is_keep_alive: false, has_events, is_read, watch };
         }
         let (path, headers) = (request.uri().path(), request.headers());
         let method = path.strip_prefix("/v3/").or_else(|| path.strip_prefix("/v3beta/"));
@@ -71,12 +73,11 @@ impl CallInfo {
             _ => (path.starts_with("/locks/"), false),
         };
         let is_keep_alive = matches!(method.unwrap_or(path), "lease/keepalive" | "/etcdserverpb.Lease/LeaseKeepAlive");
-        Self { api, is_long_lived, is_duplex, is_keep_alive, is_read: false, watch: None }
-    }
-
-    /// Whether an HTTP/2 response pauses while its memory budget is exhausted, instead of being rejected.
-    pub(super) fn can_pause(self) -> bool {
-        self.is_long_lived && !self.is_keep_alive
+        let has_events = matches!(
+            method.unwrap_or(path),
+            "watch" | "/etcdserverpb.Watch/Watch" | "election/observe" | "/v3electionpb.Election/Observe"
+        );
+        Self { api, is_long_lived, is_duplex, is_keep_alive, has_events, is_read: false, watch: None }
     }
 
     /// The response that makes an etcd client retry, perhaps at another node; `None` for other clients.

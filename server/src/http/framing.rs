@@ -113,6 +113,7 @@ mod tests {
                         is_long_lived: true,
                         is_duplex: true,
                         is_keep_alive: false,
+                        has_events: false,
                         is_read: false,
                         watch: None,
                     },

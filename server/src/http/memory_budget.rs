@@ -25,8 +25,8 @@ pub(super) enum BudgetKind {
     Requests,
     /// Messages that the client has not read yet.
     Responses,
-    /// The part of [`Self::Responses`] that HTTP/2 watches and similar streams hold. They pause at half of that limit,
-    /// and leave the rest to responses that cannot wait.
+    /// The part of [`Self::Responses`] that watches and observers hold over HTTP/2. They pause at half of that limit,
+    /// so that an address keeps room for responses that cannot wait.
     Events,
     /// HTTP/1.1 heads, bodies and responses, of which a connection holds one at a time.
     Http1,
@@ -38,6 +38,8 @@ pub(super) struct GlobalBudget {
     pub(super) used: UsedBytes,
     /// Per address, by kind. The total may be twice as much; for responses, three times.
     bytes_max: [usize; 5],
+    /// Each paused stream of events holds a clone.
+    paused: Arc<()>,
 }
 
 impl GlobalBudget {
@@ -48,8 +50,10 @@ impl GlobalBudget {
 
     pub(super) fn new(shares: MemoryShares) -> Self {
         let http1 = (shares.http1 / 2).max(Self::HTTP1_BYTES_MIN);
-        let parts = [shares.streams / 2, shares.requests / 2, shares.responses / 3, shares.responses / 6, http1];
-        Self { used: UsedBytes::default(), bytes_max: std::array::from_fn(|at| parts[at].min(Self::BYTES_MAX[at])) }
+        let responses = shares.responses / 3;
+        let parts = [shares.streams / 2, shares.requests / 2, responses, responses / 2, http1];
+        let bytes_max = std::array::from_fn(|at| parts[at].min(Self::BYTES_MAX[at]));
+        Self { used: UsedBytes::default(), bytes_max, paused: Arc::default() }
     }
 
     pub(super) fn bytes_max(&self, kind: BudgetKind) -> usize {
@@ -60,7 +64,7 @@ impl GlobalBudget {
 #[cfg(test)]
 impl Default for GlobalBudget {
     fn default() -> Self {
-        Self { used: UsedBytes::default(), bytes_max: Self::BYTES_MAX }
+        Self { used: UsedBytes::default(), bytes_max: Self::BYTES_MAX, paused: Arc::default() }
     }
 }
 
@@ -106,7 +110,7 @@ impl MemoryBudget {
         self.may_overcommit(kind, bytes).then(|| self.charge(kind, bytes))
     }
 
-    /// Whether a stream that can pause may produce its next message.
+    /// Whether a stream of events may produce its next message.
     pub(super) fn has_capacity_for_events(&self) -> bool {
         self.has_capacity(BudgetKind::Events, 0) && self.has_capacity(BudgetKind::Responses, 0)
     }
@@ -114,6 +118,17 @@ impl MemoryBudget {
     /// Charges that message. Like [`Self::overcommit`], this fails only at twice the limits for responses.
     pub(super) fn charge_events(self: &Arc<Self>, bytes: usize) -> Option<Charge> {
         self.may_overcommit(BudgetKind::Responses, bytes).then(|| self.charge(BudgetKind::Events, bytes))
+    }
+
+    /// Counts a stream of events as paused until `pause` ends.
+    pub(super) async fn while_paused(&self, pause: impl Future<Output = ()>) {
+        let _counted = self.global.paused.clone();
+        pause.await;
+    }
+
+    /// Whether this connection's budget for events is exhausted while some stream is paused.
+    pub(super) fn are_events_waiting(&self) -> bool {
+        Arc::strong_count(&self.global.paused) > 1 && !self.has_capacity(BudgetKind::Events, 0)
     }
 
     /// Reserves `bytes` more for [`BudgetKind::Http1`], if they all fit, until [`MemoryBudget::release`].

@@ -35,7 +35,7 @@ const STALLED_WATCH_BYTES_MAX: usize = 4 << 20;
 /// How much of a response `h2` gets at a time. It assigns a stream as much of the connection's window as the stream has
 /// data for, so short responses on other streams would wait for seconds.
 const SLICE_BYTES: usize = 128 << 10;
-/// How often an endless response checks for free budget.
+/// How often a paused stream of events checks for free budget.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Handles a request. The handler is dropped as soon as the client cancels it.
@@ -167,9 +167,9 @@ impl ResponseSender {
         let (budget, call) = (&self.stream.conn.budget, self.stream.call);
         let charge = match frame.data_ref().map_or(0, Bytes::len) {
             len if len <= SMALL_BYTES || call.is_keep_alive || self.reserved.is_some() => return Ok(None),
-            len if call.can_pause() => budget.charge_events(len),
+            len if call.has_events => budget.charge_events(len),
             // Only gRPC can reject a request after the response head.
-            len if call.api == ApiKind::Grpc => budget.try_charge(BudgetKind::Responses, len),
+            len if call.api == ApiKind::Grpc && !call.is_long_lived => budget.try_charge(BudgetKind::Responses, len),
             len => budget.overcommit(BudgetKind::Responses, len),
         };
         charge.map(|charge| Some(Arc::new(charge))).ok_or(BodyReadError::Overloaded)
@@ -220,24 +220,22 @@ impl ResponseSender {
     /// Whether other responses wait for, or are denied, the kind of memory that this one holds.
     fn is_memory_short(&self) -> bool {
         let budget = &self.stream.conn.budget;
-        let has_capacity = match self.stream.call.can_pause() {
-            true => budget.has_capacity_for_events(),
-            false => budget.has_capacity(BudgetKind::Responses, 0),
-        };
-        !has_capacity || self.reserved.as_ref().is_some_and(PoolPressure::is_exhausted)
+        !budget.has_capacity(BudgetKind::Responses, 0)
+            || (self.stream.call.has_events && budget.are_events_waiting())
+            || self.reserved.as_ref().is_some_and(PoolPressure::is_exhausted)
     }
 }
 
-/// An endless response pauses while the budget is exhausted, so a large event reaches many watchers a few at a time.
+/// A stream of events pauses while the budget is exhausted, so a large event reaches many watchers a few at a time.
 async fn next_frame(stream: &H2Stream, body: &mut Body) -> Option<Result<Frame<Bytes>, axum::Error>> {
     loop {
         let frame = poll_fn(|cx| {
-            let must_wait = stream.call.can_pause() && !stream.conn.budget.has_capacity_for_events();
+            let must_wait = stream.call.has_events && !stream.conn.budget.has_capacity_for_events();
             if must_wait { Poll::Ready(None) } else { Pin::new(&mut *body).poll_frame(cx).map(Some) }
         });
         match frame.await {
             Some(frame) => return frame,
-            None => sleep(POLL_INTERVAL).await,
+            None => stream.conn.budget.while_paused(sleep(POLL_INTERVAL)).await,
         }
     }
 }

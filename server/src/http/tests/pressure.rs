@@ -95,6 +95,22 @@ async fn unread_event_streams_leave_memory_for_other_responses() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn unread_event_streams_stay_open_and_delay_no_lock_while_none_is_paused() {
+    let floods = post(async || Body::from_stream(stream::repeat(vec![0; 1 << 20]).map(Ok::<_, io::Error>)));
+    let router = Router::new().route("/etcdserverpb.Watch/Watch", floods);
+    let server = serving_with(1, router.route("/v3lockpb.Lock/Lock", post(async || EMPTY))).await;
+    let (client, mut unread) = (connect(&server).await, Vec::new());
+    for _ in 0..64 {
+        unread.push(call(&client, "etcdserverpb.Watch/Watch", EMPTY, true).await);
+    }
+    let held_mib = || server.http.limit.budget.used.bytes(BudgetKind::Events) >> 20;
+    wait_until(60, "the budget for events is exhausted", || held_mib() == 64).await;
+    assert_eq!(read(call(&client, "v3lockpb.Lock/Lock", EMPTY, true).await.0).await, Ok((EMPTY.len(), None)));
+    sleep(Duration::from_secs(60)).await;
+    assert_eq!(held_mib(), 64, "a stream was reset");
+}
+
+#[tokio::test(start_paused = true)]
 async fn keep_alives_are_read_while_socket_writes_are_blocked() {
     let (arrived, mut arrivals) = mpsc::unbounded_channel();
     let renews = post(async move |body: Body| {
