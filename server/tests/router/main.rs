@@ -364,6 +364,8 @@ async fn stale_read_on_a_node_without_a_cluster_is_not_ready() {
     for target in ["/kv", "/kv/a", "/cluster/snapshot"] {
         server.get(&format!("{target}?consistency=stale")).await.problem(503, "not-ready");
     }
+    // It must not wait for the history: its ETag would lack the cluster id.
+    server.get("/kv/a?consistency=stale&revision=1").await.problem(503, "not-ready");
 }
 
 #[tokio::test]
