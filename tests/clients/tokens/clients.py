@@ -134,7 +134,7 @@ class Etcdctl(Client):
         if self._is_served():
             return SERVED
         # JSON lines are the client's log, which an application does not see.
-        reasons = re.findall(r"^[^{].*etcdserver: ([^()\n]*)", self._output(), re.M)
+        reasons = re.findall(r"^[^{].*(?:etcdserver: |desc = (?=too many logins))([^();\n]*)", self._output(), re.M)
         return f"exits ({reason_of(reasons[0])})" if reasons else "exits without a reason"
 
     def close(self):

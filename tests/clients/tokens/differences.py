@@ -26,6 +26,9 @@ GO_ERRORS = {
     "user-deleted": "authentication failed, invalid user ID or password",
     "role-revoked": "permission denied",
 }
+# All clients have one address, so a login that would fail may hit Quorate's limit on failed logins. etcdctl does not retry it.
+LOGIN_FAILED = f"exits ({GO_ERRORS['user-deleted']})"
+LOGIN_THROTTLED = "exits (too many logins from this address have failed or are in flight)"
 
 
 def expected_outcome(scenario, method, client, opened):
