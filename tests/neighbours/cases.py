@@ -20,7 +20,7 @@ class Case:
     # The outcome that must occur, or the case has not measured what its name says.
     expects: str | None
     # An outcome that it must never get.
-    never: str
+    never: str | None
     # How much longer than other cases this one may take.
     extra_s: int
 
