@@ -15,6 +15,9 @@ const SHIFTS: [u32; usize::BITS as usize] = {
     shifts
 };
 
+/// For lengths below this one, the processor's CRC instruction over zeros is faster than a multiplication.
+const ZEROS: &[u8] = &[0; 512];
+
 /// The product of two polynomials, modulo [`POLYNOMIAL`].
 const fn multiply(mut a: u32, mut b: u32) -> u32 {
     let mut product = 0;
@@ -26,7 +29,9 @@ const fn multiply(mut a: u32, mut b: u32) -> u32 {
 }
 
 /// The CRC of bytes with the CRC `first`, followed by `len` bytes with the CRC `second`.
-pub(crate) fn combine(mut first: u32, second: u32, mut len: usize) -> u32 {
+pub(crate) fn combine(mut first: u32, second: u32, len: usize) -> u32 {
+    first = !crc32c::crc32c_append(!first, &ZEROS[..len % ZEROS.len()]);
+    let mut len = len - len % ZEROS.len();
     while len != 0 {
         first = multiply(SHIFTS[len.trailing_zeros() as usize], first);
         len &= len - 1;
@@ -36,7 +41,7 @@ pub(crate) fn combine(mut first: u32, second: u32, mut len: usize) -> u32 {
 
 #[test]
 fn combine_matches_the_crc32c_crate() {
-    for len in [1, 2, 255, 4_096, 12_345, (1 << 31) + 7] {
+    for len in [1, 2, 255, 511, 512, 4_096, 12_345, (1 << 31) + 7] {
         assert_eq!(combine(0xdead_beef, 0x1234_5678, len), crc32c::crc32c_combine(0xdead_beef, 0x1234_5678, len));
     }
 }

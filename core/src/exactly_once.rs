@@ -48,6 +48,11 @@ impl NodeWrites {
         if new.is_empty() {
             return;
         }
+        // The usual case: numbers arrive in order.
+        if let Some(last) = self.done.last_mut().filter(|last| (last.start..=last.end).contains(&new.start)) {
+            last.end = last.end.max(new.end);
+            return;
+        }
         let from = self.done.partition_point(|range| range.end < new.start);
         let to = self.done.partition_point(|range| range.start <= new.end);
         let touched = &self.done[from..to];

@@ -35,6 +35,7 @@ pub const TIME: [u8; 3] = [RESERVED, QUORATE, b't'];
 pub const RESTORES: [u8; 3] = [RESERVED, QUORATE, b'r'];
 
 /// The stored form of a state machine key.
+#[inline]
 pub fn stored(key: &[u8]) -> Cow<'_, [u8]> {
     match key {
         [RESERVED, rest @ ..] => [&[RESERVED, MACHINE], rest].concat().into(),

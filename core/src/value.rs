@@ -99,7 +99,16 @@ impl Value {
     /// `prefix`, followed by this value.
     #[must_use]
     pub fn prefixed(&self, prefix: &[u8]) -> Self {
-        Self { head: [prefix, &self.head].concat().into(), tail: self.tail.clone() }
+        self.prefixed_with(prefix.len(), |head| head.extend_from_slice(prefix))
+    }
+
+    /// As [`prefixed`](Self::prefixed), with the `len` bytes that `write` appends to an empty buffer.
+    #[must_use]
+    pub fn prefixed_with(&self, len: usize, write: impl FnOnce(&mut Vec<u8>)) -> Self {
+        let mut head = Vec::with_capacity(len + self.head.len());
+        write(&mut head);
+        head.extend_from_slice(&self.head);
+        Self { head: head.into(), tail: self.tail.clone() }
     }
 
     /// Makes the head at least `len` bytes long.
@@ -164,11 +173,14 @@ pub struct Layout {
     /// Key prefixes within which [`StateRef::count`](crate::StateRef::count) needs no scan. In exchange, every put and
     /// delete there does a lookup.
     pub counted: &'static [&'static [u8]],
+    /// Keys that most commands and queries read, such as settings and counters. A node caches the first eight, so that
+    /// reading them needs no search.
+    pub cached: &'static [&'static [u8]],
 }
 
 impl Default for Layout {
     fn default() -> Self {
-        Self { head_len: |_, _| 0, counted: &[] }
+        Self { head_len: |_, _| 0, counted: &[], cached: &[] }
     }
 }
 
@@ -183,6 +195,12 @@ impl Layout {
     #[must_use]
     pub fn counting(self, counted: &'static [&'static [u8]]) -> Self {
         Self { counted, ..self }
+    }
+
+    /// Sets [`cached`](Self::cached).
+    #[must_use]
+    pub fn caching(self, cached: &'static [&'static [u8]]) -> Self {
+        Self { cached, ..self }
     }
 }
 

@@ -108,10 +108,19 @@ impl<D: Disk> Jobs<D> {
         T: Send + 'static,
         F: FnOnce(&D) -> T + Send + 'static,
     {
+        self.run_then(job, |value| value).await
+    }
+
+    /// As [`run`](Self::run). The worker then passes the result through `publish`, which must do no I/O.
+    pub(crate) async fn run_then<T: Send + 'static, U: Send + 'static>(
+        &self,
+        job: impl FnOnce(&D) -> T + Send + 'static,
+        publish: impl FnOnce(T) -> U + Send + 'static,
+    ) -> Result<U, JobsStopped> {
         let (sender, receiver) = oneshot::channel();
         self.push(Box::new(move |disk: &D| {
             let value = job(disk);
-            Box::new(move || drop(sender.send(value)))
+            Box::new(move || drop(sender.send(publish(value))))
         }));
         receiver.await.map_err(|_| JobsStopped)
     }

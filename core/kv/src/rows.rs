@@ -15,7 +15,10 @@ pub(crate) const REVISION: &[u8] = b"mrevision";
 
 /// The key of a row in the state.
 pub(crate) fn row(kind: u8, key: &[u8]) -> Vec<u8> {
-    [&[kind], key].concat()
+    let mut row = Vec::with_capacity(1 + key.len());
+    row.push(kind);
+    row.extend_from_slice(key);
+    row
 }
 
 pub(crate) fn attached_row(lease: i64, key: &[u8]) -> Vec<u8> {

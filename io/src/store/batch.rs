@@ -10,6 +10,7 @@ use quorate_core::{Stamp, StateMut, StateRef, StoredMembership, Value};
 
 use super::Result;
 use super::base::ApplyState;
+use super::cached_rows::{CacheSlot, StaleSlots};
 use super::key::LayerKey;
 use super::layer::{MemLayer, SMALL_ROWS_MAX, ScanDirection, WriteSet};
 use super::read_cache::ReadCache;
@@ -25,6 +26,7 @@ pub(crate) struct ApplyBatch {
     pub(super) view: StoreView,
     read_cache: ReadCache,
     pub(super) changes: WriteSet,
+    pub(super) stale: StaleSlots,
     /// The active layer merged with the changes, if there are many.
     pub(super) merged: Option<MemLayer>,
     pub(crate) position: ApplyState,
@@ -42,6 +44,7 @@ impl ApplyBatch {
             view,
             read_cache: ReadCache::default(),
             changes: WriteSet::default(),
+            stale: StaleSlots::default(),
             merged: None,
             position,
             system,
@@ -98,21 +101,30 @@ impl ApplyBatch {
         Value::from_parts(head, tail)
     }
 
-    /// Looks up a key in its stored encoding.
+    /// Looks up a state machine's key.
     fn lookup(&self, key: &[u8]) -> Option<Value> {
+        if let Some(slot) = CacheSlot::of(&self.view.setup.layout, key).filter(|slot| !self.stale.contains(*slot)) {
+            return self.view.lookup_cached(slot, key);
+        }
+        let key = &LayerKey::copy_of(&stored(key));
         self.changes.rows.get(key).cloned().unwrap_or_else(|| self.read_cache.get(key, || self.view.lookup(key)))
     }
 
     fn set(&mut self, key: &[u8], stored: LayerKey, value: Option<Value>) {
-        let is_counted = self.view.setup.layout.counted.iter().any(|prefix| key.starts_with(prefix));
+        let (layout, exists) = (&self.view.setup.layout, value.is_some());
+        if let Some(slot) = CacheSlot::of(layout, key) {
+            self.stale.insert(slot);
+        }
+        let was_read = self.read_cache.remove(&stored);
+        let counted = layout.counted.iter().any(|prefix| key.starts_with(prefix)).then(|| stored.clone());
+        let was_written = self.changes.rows.insert(stored, value).map(|old| old.is_some());
         // Creations and removals of a key alternate, so two cancel out.
-        if is_counted
-            && self.lookup(&stored).is_some() != value.is_some()
+        if let Some(stored) = counted
+            && was_written.or(was_read).unwrap_or_else(|| self.view.lookup(&stored).is_some()) != exists
             && self.changes.created.remove(&stored).is_none()
         {
-            self.changes.created.insert(stored.clone(), if value.is_some() { 1 } else { -1 });
+            self.changes.created.insert(stored, if exists { 1 } else { -1 });
         }
-        self.changes.rows.insert(stored, value);
     }
 
     /// Ends the batch. Merges many changes into a copy of the active layer here, so that publishing is instant.
@@ -142,8 +154,7 @@ impl StateRef for ApplyBatch {
     }
 
     fn get_value(&self, key: &[u8]) -> Option<Value> {
-        let key = &*stored(key);
-        self.view.metered(key, self.lookup(key))
+        self.view.metered(&stored(key), self.lookup(key))
     }
 
     fn range_values(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, Value) -> bool) {

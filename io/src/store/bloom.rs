@@ -8,6 +8,9 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 /// 256 KiB: eight bits for each of 262,144 keys. More keys only make false positives more frequent.
 const WORDS: usize = 1 << 15;
 
+/// Any odd number with many bits set works.
+const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
+
 /// Clones share their bits, so a key added to one is a false positive in the others. Relaxed ordering suffices: a layer
 /// reaches another thread only through a lock or a channel.
 #[derive(Clone)]
@@ -22,7 +25,9 @@ impl BloomFilter {
 
     pub(super) fn insert(&self, key: &[u8]) {
         let (word, bits) = self.bits_of(key);
-        word.fetch_or(bits, Relaxed);
+        if word.load(Relaxed) & bits != bits {
+            word.fetch_or(bits, Relaxed);
+        }
     }
 
     pub(super) fn may_contain(&self, key: &[u8]) -> bool {
@@ -32,10 +37,18 @@ impl BloomFilter {
 
     /// Three bits of one word, so that a lookup reads one cache line.
     fn bits_of(&self, key: &[u8]) -> (&AtomicU64, u64) {
-        let hash = u64::from(crc32c::crc32c(key)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let (words, rest) = key.as_chunks();
+        let last = rest.iter().fold(1, |last, byte| last << 8 | u64::from(*byte));
+        let hash = words.iter().map(|word| u64::from_le_bytes(*word)).chain([last]).fold(MULTIPLIER, mix);
         let bit = |shift: u32| 1 << ((hash >> shift) % 64);
         (&self.0[(hash >> 48) as usize % WORDS], bit(30) | bit(36) | bit(42))
     }
+}
+
+/// Adds a word to a hash, by a folded multiplication. A collision only causes a search.
+fn mix(hash: u64, word: u64) -> u64 {
+    let product = u128::from(hash ^ word) * u128::from(MULTIPLIER);
+    (product >> 64) as u64 ^ product as u64
 }
 
 impl fmt::Debug for BloomFilter {

@@ -57,9 +57,18 @@ impl Borrow<[u8]> for LayerKey {
 }
 
 impl Ord for LayerKey {
-    #[inline]
+    #[inline(always)]
     fn cmp(&self, other: &Self) -> Ordering {
-        (**self).cmp(other)
+        let (Self::Inline(len, bytes), Self::Inline(other_len, other_bytes)) = (self, other) else {
+            return (**self).cmp(other);
+        };
+        // Unused bytes are zero, so whole words can be compared, without a call of `memcmp`.
+        let ((words, rest), (other_words, other_rest)) = (bytes.as_chunks(), other_bytes.as_chunks());
+        match words.iter().zip(other_words).find(|(word, other_word)| word != other_word) {
+            Some((word, other_word)) => u64::from_be_bytes(*word).cmp(&u64::from_be_bytes(*other_word)),
+            None if rest == other_rest => len.cmp(other_len),
+            None => rest.cmp(other_rest),
+        }
     }
 }
 
@@ -73,7 +82,7 @@ impl PartialOrd for LayerKey {
 impl PartialEq for LayerKey {
     #[inline]
     fn eq(&self, other: &Self) -> bool {
-        **self == **other
+        self.cmp(other).is_eq()
     }
 }
 
@@ -82,7 +91,8 @@ impl Eq for LayerKey {}
 #[test]
 fn inline_and_shared_keys_keep_their_bytes_and_their_order() {
     let lens = [0, 1, INLINE_BYTES_MAX - 1, INLINE_BYTES_MAX, INLINE_BYTES_MAX + 1, 256 + 1];
-    let all = Vec::from_iter([0, 0xff].into_iter().flat_map(|byte| lens.map(|len| vec![byte; len])));
+    let mut all = Vec::from_iter([0, 0xff].into_iter().flat_map(|byte| lens.map(|len| vec![byte; len])));
+    all.extend((0..=INLINE_BYTES_MAX).map(|zeros| [vec![0; zeros], vec![1]].concat()));
     for one in &all {
         let key = LayerKey::copy_of(one);
         assert_eq!(

@@ -15,7 +15,7 @@ use super::bounds::KeyBounds;
 use super::key::LayerKey;
 use super::tail::StoreTail;
 
-/// Adding or dropping more rows takes too long for the consensus thread, or for the lock of the layers.
+/// Adding or dropping more rows takes too long for the consensus thread, or for the lock of the layers, which it takes.
 pub(super) const SMALL_ROWS_MAX: usize = 512;
 /// The memory overhead of a row in a layer.
 pub(super) const ROW_BYTES: u64 = 160;
@@ -39,12 +39,14 @@ pub(crate) struct MemLayer {
     /// The keys in counted prefixes that this layer created (1) or removed (-1).
     pub(super) created: OrdMap<LayerKey, i8>,
     pub(crate) bytes: u64,
+    /// How many rows sorted after all others when their batch was added.
+    appended: usize,
     filter: Option<BloomFilter>,
 }
 
 impl MemLayer {
     /// The value or tombstone of a key, if this layer changed it.
-    pub(super) fn get(&self, key: &[u8]) -> Option<&Option<Value>> {
+    pub(super) fn get(&self, key: &LayerKey) -> Option<&Option<Value>> {
         self.filter.as_ref().is_none_or(|filter| filter.may_contain(key)).then(|| self.map.get(key))?
     }
 
@@ -62,6 +64,8 @@ impl MemLayer {
     }
 
     pub(super) fn add(&mut self, WriteSet { rows, created }: WriteSet) {
+        let last = self.map.get_max().map(|(last, _)| last);
+        self.appended += rows.keys().rev().take_while(|key| Some(*key) > last).count();
         rows.into_iter().for_each(|(key, value)| self.set(key, value));
         for (key, change) in created {
             // Creations and removals of a key alternate, so two cancel out.
@@ -73,6 +77,11 @@ impl MemLayer {
 
     pub(super) fn range(&self, bounds: KeyBounds<'_>) -> impl DoubleEndedIterator<Item = Result<LayerEntry<'_>>> {
         self.map.range::<_, [u8]>(bounds).map(|(key, value)| Ok((Cow::Borrowed(key), value.clone())))
+    }
+
+    /// Whether three quarters of the rows were appended, like those of a history.
+    pub(super) fn is_mostly_appended(&self) -> bool {
+        4 * self.appended >= 3 * self.map.len()
     }
 
     /// Whether dropping the layer takes significant time.
@@ -126,4 +135,19 @@ pub(super) fn overlay<'a>(
         (Some(Err(_)), _) | (_, None) => upper.next(),
         (None, _) | (_, Some(Err(_))) => lower.next(),
     })
+}
+
+#[test]
+fn a_layer_is_mostly_appended_once_its_history_outgrows_its_keys() {
+    let is_mostly_appended = |keys: u32| {
+        let mut layer = MemLayer::default();
+        for revision in 0..1_000_u32 {
+            let rows = [(b'k', revision % keys), (0xff, revision)];
+            let rows =
+                rows.map(|(kind, number)| (LayerKey::copy_of(&[&[kind][..], &number.to_be_bytes()].concat()), None));
+            layer.add(WriteSet { rows: rows.into(), ..WriteSet::default() });
+        }
+        layer.is_mostly_appended()
+    };
+    assert_eq!([1, 330, 340, 1_000].map(is_mostly_appended), [true, true, false, false]);
 }

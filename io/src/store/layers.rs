@@ -6,12 +6,16 @@ use quorate_core::{LogId, Value};
 
 use super::base::{ApplyState, BaseView};
 use super::batch::ApplyBatch;
+use super::cached_rows::CachedRows;
 use super::gc::{self, RowSizeEstimate};
 use super::index::IndexView;
 use super::key::LayerKey;
 use super::layer::MemLayer;
 use super::system_state::SystemState;
-use super::view::{StoreSetup, StoreView};
+use super::view::{StoreSetup, StoreView, ViewState};
+
+/// A larger layer is committed early if waiting saves nothing: see [`Layers::is_commit_due`].
+const EARLY_COMMIT_BYTES: u64 = 16 << 20;
 
 /// A frozen layer awaiting its commit, with the preconditions of that commit.
 #[derive(Clone, Debug)]
@@ -46,12 +50,18 @@ impl Layers {
         });
         let (active, frozen, position) = (MemLayer::default(), MemLayer::default(), durable.clone());
         let system = stored.clone().at(&position);
-        let newest = StoreView { active, frozen, base, position, system, setup };
+        let newest = ViewState { active, frozen, base, position, system, setup, cached: CachedRows::default() };
+        let newest = StoreView(Arc::new(newest));
         Self { newest, frozen_to: None, durable, stored, epoch }
     }
 
     pub(crate) fn newest(&self) -> &StoreView {
         &self.newest
+    }
+
+    /// Copies the view if a reader holds it. The copy shares the layers' rows.
+    fn newest_mut(&mut self) -> &mut ViewState {
+        Arc::make_mut(&mut self.newest.0)
     }
 
     /// D and the base at D.
@@ -61,14 +71,21 @@ impl Layers {
 
     /// Whether the durable state should be rewritten. `may_convert` says whether all members can read format 2.
     pub(crate) fn is_rewrite_due(&self, may_convert: bool) -> bool {
-        let StoreView { base, setup, .. } = &self.newest;
+        let ViewState { base, setup, .. } = &*self.newest;
         base.index().is_some_and(|index| gc::is_due(index, &setup.thresholds, may_convert))
     }
 
     /// Whether a commit may free a significant amount of disk space.
     pub(crate) fn may_free_much(&self, estimate: RowSizeEstimate) -> bool {
-        let StoreView { base, setup, active, .. } = &self.newest;
+        let ViewState { base, setup, active, .. } = &*self.newest;
         base.index().is_some_and(|it| gc::may_free_much(it, &setup.thresholds, active.map.len() as u64, estimate))
+    }
+
+    /// Whether the layers should be committed. A commit rewrites each index page that it touches, so a large layer of
+    /// scattered rows costs less per row. Appended rows cost the same in any commit, and would only hold memory.
+    pub(crate) fn is_commit_due(&self, dirty_bytes_max: u64) -> bool {
+        let active = &self.newest.active;
+        self.dirty_bytes() > dirty_bytes_max || (active.bytes > EARLY_COMMIT_BYTES && active.is_mostly_appended())
     }
 
     /// The memory used by rows that are not durable.
@@ -84,17 +101,19 @@ impl Layers {
     /// Makes a batch visible, and returns the frozen and the active layer if they were replaced. The batch may predate
     /// a commit, so its frozen layer and base are ignored. Nothing else changes the active layer during an apply.
     pub(crate) fn publish(&mut self, batch: ApplyBatch) -> [Option<MemLayer>; 2] {
-        let ApplyBatch { view, changes, merged, position, system, .. } = batch;
+        let ApplyBatch { view, changes, stale, merged, position, system, .. } = batch;
         let committed = (!view.frozen.map.ptr_eq(&self.newest.frozen.map)).then(|| view.frozen.clone());
         drop(view);
         changes.rows.keys().for_each(|key| drop(self.newest.metered(key, None)));
-        self.newest.active.add(changes);
-        (self.newest.position, self.newest.system) = (position, system);
-        [committed, merged.map(|merged| std::mem::replace(&mut self.newest.active, merged))]
+        let newest = self.newest_mut();
+        newest.active.add(changes);
+        newest.cached.invalidate(stale);
+        (newest.position, newest.system) = (position, system);
+        [committed, merged.map(|merged| std::mem::replace(&mut newest.active, merged))]
     }
 
     pub(crate) fn into_layers(self) -> [MemLayer; 2] {
-        [self.newest.active, self.newest.frozen]
+        [self.newest.active.clone(), self.newest.frozen.clone()]
     }
 
     /// Freezes (D, X]; `None` if that range is empty. A frozen layer that awaits its commit is returned again: commits
@@ -105,10 +124,10 @@ impl Layers {
                 return None;
             }
             for (key, row) in self.newest.system.changes(&self.stored) {
-                self.newest.active.set(LayerKey::copy_of(&key), row.map(Value::from));
+                self.newest_mut().active.set(LayerKey::copy_of(&key), row.map(Value::from));
             }
             self.stored = self.newest.system.clone();
-            self.newest.frozen = std::mem::take(&mut self.newest.active);
+            self.newest_mut().frozen = std::mem::take(&mut self.newest_mut().active);
             self.frozen_to = Some(self.newest.position.clone());
         }
         self.frozen_to.clone().map(|to| FrozenLayer {
@@ -125,8 +144,8 @@ impl Layers {
         if freeze.epoch != self.epoch || freeze.from != self.durable.applied {
             return;
         }
-        self.newest.frozen = MemLayer::default();
-        self.newest.base = base;
+        self.newest_mut().frozen = MemLayer::default();
+        self.set_base(base);
         self.frozen_to = None;
         self.durable = freeze.to.clone();
     }
@@ -135,7 +154,13 @@ impl Layers {
     pub(crate) fn rewritten(&mut self, epoch: u64, index: Arc<IndexView>) {
         let is_newer = self.newest.base.index().is_some_and(|old| old.generation() < index.generation());
         if is_newer && epoch == self.epoch && index.manifest().applied == self.durable.applied {
-            self.newest.base = BaseView::Disk(index);
+            self.set_base(BaseView::Disk(index));
         }
+    }
+
+    /// Also clears the cache, whose values may refer to files of the old base.
+    fn set_base(&mut self, base: BaseView) {
+        let newest = self.newest_mut();
+        (newest.base, newest.cached) = (base, CachedRows::default());
     }
 }

@@ -25,7 +25,7 @@
 //! appended once to value files. Placement, counts and garbage collection are local to a node: digests, snapshots and
 //! backups contain only the pairs.
 //!
-//! - In-memory reads and writes: `view`, `batch`, `layer`, `bloom`, `layers`, `tail`.
+//! - In-memory reads and writes: `view`, `batch`, `layer`, `layers`, `tail`; `bloom`, `cached_rows`, `read_cache`.
 //! - Files: `directory`, `open`, `removal`, `values`; the index: `blocks`, `redb`, `index`, `counts`.
 //! - Commits, installs and rewrites: `writer`, `transaction`, `builder`, `rewrite`; their scheduling: `pacer`, `gc`.
 //!
@@ -62,6 +62,7 @@ mod blocks;
 mod bloom;
 mod bounds;
 mod builder;
+mod cached_rows;
 mod counts;
 pub(crate) mod directory;
 mod error;

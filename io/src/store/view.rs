@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::cell::Cell;
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, Deref, RangeBounds};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use quorate_core::{Digest, Layout, LogId, StateRef, StoredMembership, Value};
 
 use super::base::{ApplyState, BaseView};
 use super::bounds::{KeyBounds, is_empty, is_within};
+use super::cached_rows::{CacheSlot, CachedRows};
 use super::key::LayerKey;
 use super::layer::ScanDirection::{self, Forward, Reverse};
 use super::layer::{MemLayer, WriteSet, overlay};
@@ -38,13 +39,26 @@ pub(crate) struct StoreSetup {
 /// [`StateRef`] cannot return errors. A failed read returns nothing, ends its range, and is recorded: call
 /// [`StoreView::check`] before using the results.
 #[derive(Clone, Debug)]
-pub struct StoreView {
+pub struct StoreView(pub(super) Arc<ViewState>);
+
+/// The contents of a [`StoreView`].
+#[derive(Clone, Debug)]
+pub struct ViewState {
     pub(super) active: MemLayer,
     pub(super) frozen: MemLayer,
     pub(super) base: BaseView,
     pub(super) position: ApplyState,
     pub(super) system: SystemState,
     pub(super) setup: Arc<StoreSetup>,
+    pub(super) cached: CachedRows,
+}
+
+impl Deref for StoreView {
+    type Target = ViewState;
+
+    fn deref(&self) -> &ViewState {
+        &self.0
+    }
 }
 
 impl StoreView {
@@ -74,12 +88,17 @@ impl StoreView {
     }
 
     /// Looks up a key in its stored encoding.
-    pub(super) fn lookup(&self, key: &[u8]) -> Option<Value> {
+    pub(super) fn lookup(&self, key: &LayerKey) -> Option<Value> {
         if let Some(change) = self.active.get(key).or_else(|| self.frozen.get(key)) {
             return change.clone();
         }
         let row = self.base.row(key).map_err(|error| self.record_fault(error)).ok()??;
         Some(row.into_value(&self.setup.hooks))
+    }
+
+    /// Looks up a state machine's key that has a slot in the cache.
+    pub(super) fn lookup_cached(&self, slot: CacheSlot, key: &[u8]) -> Option<Value> {
+        self.cached.get(slot, || self.lookup(&LayerKey::copy_of(&stored(key))))
     }
 
     /// Runs a query; `None` if it scans more than `removed_max` tombstones, which stay in the layers until a commit.
@@ -133,6 +152,7 @@ impl StoreView {
         self.setup.hooks.fault.set(error);
     }
 
+    #[inline]
     pub(super) fn metered(&self, key: &[u8], value: Option<Value>) -> Option<Value> {
         let Some(meter) = self.setup.hooks.meter else { return value };
         let (head, tail) = value.map(Value::into_parts).unzip();
@@ -241,8 +261,11 @@ impl StateRef for StoreView {
     }
 
     fn get_value(&self, key: &[u8]) -> Option<Value> {
-        let key = &*stored(key);
-        self.metered(key, self.lookup(key))
+        let value = match CacheSlot::of(&self.setup.layout, key) {
+            Some(slot) => self.lookup_cached(slot, key),
+            None => self.lookup(&LayerKey::copy_of(&stored(key))),
+        };
+        self.metered(&stored(key), value)
     }
 
     fn range_values(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, Value) -> bool) {

@@ -27,7 +27,7 @@ pub use self::command::{
     AuthAdminError, AuthCommand, AuthResponse, NAME_BYTES_MAX, Password, RolePermission, UserRole,
 };
 pub use self::permissions::{PermissionError, Permissions};
-pub(crate) use self::users::USER;
+pub(crate) use self::users::{AUTH_STATUS, USER};
 pub use self::users::{Access, AuthStatus, Permission, ROOT, Role, User};
 use crate::command::legacy;
 use crate::revision;

@@ -19,7 +19,7 @@ use crate::rows::row;
 /// The role that has all permissions, even if it was never added; also the user who must have it.
 pub const ROOT: &str = "root";
 
-const AUTH_STATUS: &[u8] = b"mlogin";
+pub(crate) const AUTH_STATUS: &[u8] = b"mlogin";
 pub(crate) const USER: u8 = b'u';
 const ROLE: u8 = b'r';
 

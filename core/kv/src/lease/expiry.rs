@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use quorate_core::{Context, StateMut, StateRef, Work};
 
-use crate::lease::{DEADLINE, LEASE, Lease, TTL_S_MAX, TTL_S_MIN, deadline_of, deadline_row, id_row, lease, write};
+use crate::lease::{DEADLINE, LEASE, Lease, TTL_S_MAX, TTL_S_MIN, deadline_row, id_row, lease, read, write};
 use crate::mvcc::write::WriteTxn;
 use crate::rows::{RevisionCounter, after_prefix, attached_row, nanos};
 use crate::{BOUNDED, KvError, KvResult};
@@ -16,7 +16,7 @@ use crate::{BOUNDED, KvError, KvResult};
 const LAST_DEADLINE: &[u8] = b"mlooked";
 /// The row with a lower bound of all deadlines, in ns. A state keeps deleted rows for a while, so a scan for the first
 /// deadline would pass over those of all revoked leases.
-const NEXT: &[u8] = b"mnext";
+pub(crate) const NEXT: &[u8] = b"mnext";
 /// The value of that row if there is no deadline.
 const NEVER: Duration = Duration::from_nanos(u64::MAX);
 
@@ -45,17 +45,16 @@ pub(crate) fn grant(state: &mut dyn StateMut, context: &Context, id: i64, ttl_s:
 
 /// Renews a lease. Returns its TTL; `None` if it does not exist.
 pub(crate) fn renew(state: &mut dyn StateMut, now: Duration, id: i64) -> Option<i64> {
-    let Lease { ttl_s, .. } = lease(state, id)?;
-    let deadline = deadline_of(state, id);
+    let (Lease { ttl_s, .. }, deadline) = read(state, id)?;
     write(state, id, Lease { ttl_s, expires: now + Duration::from_secs(ttl_s.unsigned_abs()) }, deadline);
     Some(ttl_s)
 }
 
 /// Revokes a lease, and deletes its keys in one revision. `step` is the [step size](crate::mvcc::sweep::step_size).
 pub(crate) fn revoke(state: &mut dyn StateMut, id: i64, step: Work) -> KvResult<()> {
-    lease(state, id).ok_or(KvError::LeaseNotFound)?;
+    let (_, deadline) = read(state, id).ok_or(KvError::LeaseNotFound)?;
     // The deadline row of a lease from an earlier machine version stays until it is due.
-    if let Some(deadline) = deadline_of(state, id) {
+    if let Some(deadline) = deadline {
         state.delete(&deadline_row(deadline, id));
     }
     end(state, id, step);
@@ -133,12 +132,12 @@ pub(crate) fn expire(state: &mut dyn StateMut, context: &Context, step: Work) {
     {
         state.delete(&deadline_row(time, id));
         (done, last) = (done + 1, Some(time));
-        match lease(state, id) {
+        match read(state, id) {
             None => {}
             // The row belongs to an earlier lease with the same id.
-            Some(_) if deadline_of(state, id).is_some_and(|deadline| deadline != time) => {}
+            Some((_, Some(deadline))) if deadline != time => {}
             // The lease was renewed since.
-            Some(lease) if lease.expires > time => {
+            Some((lease, _)) if lease.expires > time => {
                 let next = (lease.expires, id);
                 state.put(deadline_row(lease.expires, id), Bytes::new());
                 if context.version >= BOUNDED {

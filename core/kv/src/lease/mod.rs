@@ -52,14 +52,15 @@ pub(crate) fn deadline_row(time: Duration, id: i64) -> Bytes {
 
 /// The lease of this id, if there is one.
 pub fn lease(state: &(impl StateRef + ?Sized), id: i64) -> Option<Lease> {
-    let mut bytes = state.get(&id_row(LEASE, id))?;
-    let (ttl_s, expires) = (bytes.try_get_i64_le().ok()?, bytes.try_get_u64_le().ok()?);
-    Some(Lease { ttl_s, expires: Duration::from_nanos(expires) })
+    read(state, id).map(|(lease, _)| lease)
 }
 
-/// The time of a lease's deadline row, if the lease stores it.
-pub(crate) fn deadline_of(state: &(impl StateRef + ?Sized), id: i64) -> Option<Duration> {
-    state.get(&id_row(LEASE, id))?.get(16..)?.try_get_u64_le().ok().map(Duration::from_nanos)
+/// A lease, and the time of its deadline row if it stores that.
+pub(crate) fn read(state: &(impl StateRef + ?Sized), id: i64) -> Option<(Lease, Option<Duration>)> {
+    let mut bytes = state.get(&id_row(LEASE, id))?;
+    let (ttl_s, expires) = (bytes.try_get_i64_le().ok()?, bytes.try_get_u64_le().ok()?);
+    let deadline = bytes.try_get_u64_le().ok().map(Duration::from_nanos);
+    Some((Lease { ttl_s, expires: Duration::from_nanos(expires) }, deadline))
 }
 
 /// The ids of all leases.
@@ -95,7 +96,7 @@ pub fn each_attached(state: &(impl StateRef + ?Sized), id: i64, from: &[u8], eac
 }
 
 pub(crate) fn write(state: &mut dyn StateMut, id: i64, lease: Lease, deadline: Option<Duration>) {
-    let mut bytes = [lease.ttl_s.to_le_bytes(), nanos(lease.expires).to_le_bytes()].concat();
-    bytes.extend(deadline.into_iter().flat_map(|deadline| nanos(deadline).to_le_bytes()));
-    state.put(Bytes::copy_from_slice(&id_row(LEASE, id)), bytes.into());
+    let words = [lease.ttl_s.cast_unsigned(), nanos(lease.expires), deadline.map_or(0, nanos)].map(u64::to_le_bytes);
+    let bytes = words[..if deadline.is_some() { 3 } else { 2 }].as_flattened();
+    state.put(Bytes::copy_from_slice(&id_row(LEASE, id)), Bytes::copy_from_slice(bytes));
 }

@@ -71,24 +71,21 @@ impl HistoryEntry {
 
     /// The row shares the value that was replaced.
     pub(crate) fn encode(&self) -> Value {
-        let (kind, before_len) = match &self.before {
-            Previous::Nothing => (0, 0),
-            Previous::Deleted(tombstone) => (1, tombstone.encoded_len()),
-            Previous::Record(record) => (if self.deletes { 3 } else { 2 }, record.header_len()),
+        let (kind, before_len, value) = match &self.before {
+            Previous::Nothing => (0, 0, &Value::default()),
+            Previous::Deleted(tombstone) => (1, tombstone.encoded_len(), &Value::default()),
+            Previous::Record(record) => (if self.deletes { 3 } else { 2 }, record.header_len(), &record.value),
         };
-        let mut bytes = Vec::with_capacity(5 + self.key.len() + before_len);
-        bytes.put_u8(kind);
-        bytes.put_u32_le(self.key.len() as u32);
-        bytes.put_slice(&self.key);
-        match &self.before {
-            Previous::Nothing => {}
-            Previous::Deleted(tombstone) => tombstone.append_to(&mut bytes),
-            Previous::Record(record) => {
-                record.append_header(&mut bytes);
-                return record.value.prefixed(&bytes);
+        value.prefixed_with(5 + self.key.len() + before_len, |bytes| {
+            bytes.put_u8(kind);
+            bytes.put_u32_le(self.key.len() as u32);
+            bytes.put_slice(&self.key);
+            match &self.before {
+                Previous::Nothing => {}
+                Previous::Deleted(tombstone) => tombstone.append_to(bytes),
+                Previous::Record(record) => record.append_header(bytes),
             }
-        }
-        Bytes::from(bytes).into()
+        })
     }
 
     pub(crate) fn decode(mut bytes: Value) -> Option<Self> {

@@ -132,9 +132,7 @@ pub(crate) struct Record {
 
 impl Record {
     pub(crate) fn encode(&self) -> Value {
-        let mut header = Vec::with_capacity(self.header_len());
-        self.append_header(&mut header);
-        self.value.prefixed(&header)
+        self.value.prefixed_with(self.header_len(), |header| self.append_header(header))
     }
 
     /// The links are omitted if they are empty and their count equals the version.

@@ -16,10 +16,10 @@ use crate::error::Written;
 use crate::jobs::lock;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 use crate::raft::types::{ApplyResponse, Types, log_id_from, membership_from, raft};
-use crate::store::{ApplyBatch, Result, StoreError};
+use crate::store::{ApplyBatch, MemLayer, Result, StoreError};
 
 /// How many entries are applied at most before they are published and their proposers get responses.
-const PUBLISH_EVERY: usize = 64;
+const PUBLISH_EVERY: usize = 128;
 /// How long a batch is applied at most; checked between entries.
 const PUBLISH_WITHIN: Duration = Duration::from_millis(5);
 /// Digests are kept at every index that is a multiple of this, for the last [`COMPARED_MAX`] such indexes.
@@ -37,22 +37,27 @@ impl<P: Platform> StateMachineStore<P> {
         while let Some(entries) = ready.next().await {
             let mut entries = entries.into_iter();
             while entries.len() > 0 {
-                let store = self.clone();
+                let (applier, publisher) = (self.clone(), self.clone());
                 *lock(&self.inner.applying_since) = Some(Moment::<P>::now());
-                let applied = self.inner.applier.run(move |_| store.apply_batch(entries)).await;
+                let apply = move |_: &_| applier.apply_batch(entries);
+                let publish = move |batch: io::Result<_>| batch.map(|batch| publisher.publish(batch));
+                let published = self.inner.applier.run_then(apply, publish).await;
                 *lock(&self.inner.applying_since) = None;
-                let UnpublishedBatch { batch, responses, rest } = applied.map_err(StoreError::from)??;
+                let PublishedBatch { replaced: [committed, active], rest } = published.map_err(StoreError::from)??;
+                committed.into_iter().for_each(|layer| self.discard_committed(layer));
+                active.into_iter().for_each(|layer| self.discard(layer));
                 entries = rest;
-                self.publish(batch, responses);
                 self.apply_backpressure().await?;
             }
         }
         Ok(())
     }
 
-    /// Makes a batch visible, then responds to its proposers.
-    fn publish(&self, batch: ApplyBatch, responses: ApplyResponses<P::Runtime>) {
-        let [committed, active] = {
+    /// Makes a batch visible, then responds to its proposers. This runs on the applier's thread, whose cache holds the
+    /// rows, and which wakes the proposers without a detour through the consensus thread.
+    fn publish(&self, applied: UnpublishedBatch<P::Runtime>) -> PublishedBatch<P::Runtime> {
+        let UnpublishedBatch { batch, responses, rest } = applied;
+        let replaced = {
             let mut layers = lock(&self.inner.layers);
             let replaced = layers.publish(batch);
             // Under the lock, so that a local write's response is available as soon as its entry is seen as applied.
@@ -61,14 +66,13 @@ impl<P: Platform> StateMachineStore<P> {
             }
             replaced
         };
-        committed.into_iter().for_each(|layer| self.discard_committed(layer));
-        active.into_iter().for_each(|layer| self.discard(layer));
+        *lock(&self.inner.next_deadline) = responses.next_deadline;
         self.update_applied();
         self.update_pressure();
-        *lock(&self.inner.next_deadline) = responses.next_deadline;
         for (responder, response) in responses.proposed_here {
             responder.send(ApplyResponse(response));
         }
+        PublishedBatch { replaced, rest }
     }
 
     /// Applies entries until the batch's time is up, and returns the rest. The changes are not visible yet.
@@ -204,6 +208,13 @@ struct UnpublishedBatch<R: AsyncRuntime> {
     batch: ApplyBatch,
     responses: ApplyResponses<R>,
     /// The entries that are still to be applied.
+    rest: EntriesToApply<R>,
+}
+
+/// What remains to be done after a batch is visible.
+struct PublishedBatch<R: AsyncRuntime> {
+    /// The frozen and the active layer, if they were replaced.
+    replaced: [Option<MemLayer>; 2],
     rest: EntriesToApply<R>,
 }
 

@@ -45,7 +45,7 @@ const READ_GRACE_PERIOD: Duration = Duration::from_millis(100);
 /// Watches the last durable entry of the local log. Snapshot builds fail once its sender is dropped.
 pub type DurableWatch<P> = <WatchOf<P> as Watch>::Receiver<Option<LogId>>;
 
-/// `true` while the store has more dirty bytes than [`StoreConfig::dirty_bytes_max`].
+/// `true` while a commit is due: at the latest with more dirty bytes than [`StoreConfig::dirty_bytes_max`].
 pub type PressureWatch<P> = <WatchOf<P> as Watch>::Receiver<bool>;
 
 /// Watches the last entry that is applied and visible.
@@ -66,7 +66,7 @@ pub enum StoreLocation<D: Disk> {
 /// The settings of the state machine store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StoreConfig {
-    /// Size of redb's page cache in bytes.
+    /// Size of redb's page cache in bytes. Other pages are read from the operating system's cache.
     pub cache_bytes: usize,
     /// The size of applied but not yet durable data above which a snapshot is triggered.
     pub dirty_bytes_max: u64,
@@ -74,7 +74,7 @@ pub struct StoreConfig {
 
 impl Default for StoreConfig {
     fn default() -> Self {
-        Self { cache_bytes: 32 << 20, dirty_bytes_max: 16 << 20 }
+        Self { cache_bytes: 16 << 20, dirty_bytes_max: 16 << 20 }
     }
 }
 
@@ -385,8 +385,10 @@ impl<P: Platform> StateMachineStore<P> {
     }
 
     fn update_pressure(&self) {
-        let over = self.dirty_bytes() > self.inner.dirty_bytes_max;
-        lock(&self.inner.pressure).send_if_different(over);
+        // Locked first: the applier and a commit both call this, and an older result must not be sent last.
+        let pressure = lock(&self.inner.pressure);
+        let is_due = lock(&self.inner.layers).is_commit_due(self.inner.dirty_bytes_max);
+        pressure.send_if_different(is_due);
     }
 
     /// Publishes the last applied entry.

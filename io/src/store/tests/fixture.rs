@@ -239,7 +239,7 @@ impl StateMachine for ScriptMachine {
     }
 
     fn layout(&self) -> Layout {
-        Layout::default().with_heads(|_, _| 1).counting(&[b""])
+        Layout::default().with_heads(|_, _| 1).counting(&[b""]).caching(&[&[0], &[0xff], &[0, 1]])
     }
 }
 

@@ -64,7 +64,7 @@ type Bounds = (Bound<Vec<u8>>, Bound<Vec<u8>>);
 fn check(view: &StoreView, model: &Pairs, bounds: &Bounds) {
     assert_eq!(&pairs(view), model);
     view.verify().unwrap();
-    for key in pairs_between(view, Bound::Unbounded, Bound::Unbounded).keys().chain([&vec![9], &vec![0]]) {
+    for key in pairs_between(view, Bound::Unbounded, Bound::Unbounded).keys().chain([&vec![9], &vec![0], &vec![0xff]]) {
         assert_eq!(view.get(key).map(|v| v.to_vec()), model.get(key).cloned());
     }
     let (from, to) = (bounds.0.as_ref().map(Vec::as_slice), bounds.1.as_ref().map(Vec::as_slice));

@@ -100,6 +100,20 @@ pub(super) fn run_dedicated<T>(work: impl FnOnce() -> T) -> (T, Option<u64>) {
     (value, (step.busy_ns > 0).then(|| global_now().saturating_add(step.busy_ns)))
 }
 
+/// Runs the part of a worker's step that publishes its outcome. It holds locks that the consensus thread takes, so it
+/// has the same limit as a poll there.
+pub(super) fn run_publishing(worker: &str, publish: impl FnOnce()) {
+    let Some(costs) = meter::costs() else { return publish() };
+    // No thread is occupied, so the machine's number is irrelevant.
+    let step = MeteredStep { thread: Some(SimThread::Consensus(0)), ..MeteredStep::default() };
+    let ((), MeteredStep { work, .. }) = meter::measure(step, publish);
+    if work.exceeds(costs.consensus_poll_max) {
+        let (work, work_max) = (format_work(work), format_work(costs.consensus_poll_max));
+        let what = format!("the thread `{worker}` visited {work} under a lock of consensus; the limit is {work_max}");
+        meter::report(Violation::new(CONSENSUS_POLL_IS_BOUNDED, what, []));
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::Mutex;

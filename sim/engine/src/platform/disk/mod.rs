@@ -441,7 +441,7 @@ impl SimDisk {
                 return;
             }
             match outcome {
-                Step::Done(done) => worker.done(done),
+                Step::Done(done) => threads::run_publishing(&name, || worker.done(done)),
                 Step::Idle => wake.wait().await,
                 Step::Stop => return,
             }
