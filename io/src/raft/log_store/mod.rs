@@ -48,13 +48,16 @@ pub use reader::LogReader;
 pub(crate) use tests::TempDir as TestDir;
 pub(crate) use usage::LogSize;
 
+/// The default limit on writes in flight. Only a follower that lags needs older entries.
+const CACHED_ENTRIES_MAX: usize = 8_192;
+
 /// The settings of the Raft log (WAL).
 #[derive(Clone, Copy, Debug)]
 pub struct LogConfig {
     /// Segment and batch sizes.
     pub options: LogOptions,
-    /// The size of the cache of the newest durable entries, in command bytes. Older entries are read from their
-    /// segment.
+    /// The size of the cache of the newest durable entries, in command bytes. It holds at most 8,192 of them. Older
+    /// entries are read from their segment.
     pub cache_bytes: usize,
     /// How long the log must be idle before its last batch is sealed.
     pub seal_after: Duration,
@@ -99,19 +102,14 @@ struct EntrySlot {
     end: u64,
     /// The location on disk, once the entry is durable.
     location: Option<RecordLocation>,
-    /// The cached entry; always present until it is durable.
-    entry: Option<raft::Entry>,
+    /// Always true until the entry is durable.
+    is_cached: bool,
 }
 
 impl EntrySlot {
     /// The cumulative size of the preceding entries.
     fn start(&self) -> u64 {
         self.end - self.size as u64
-    }
-
-    /// The cache space that the entry uses.
-    fn cached(&self) -> usize {
-        if self.entry.is_some() { self.size } else { 0 }
     }
 }
 
@@ -134,8 +132,8 @@ struct LogStoreState<R: AsyncRuntime> {
     slots: VecDeque<EntrySlot>,
     /// How many slots from the front are durable.
     durable: usize,
-    /// How many slots from the front were evicted from the cache.
-    evicted: usize,
+    /// The entries of the last slots.
+    cache: VecDeque<raft::Entry>,
     cached_bytes: usize,
     /// The size of all entries.
     bytes: usize,
@@ -167,7 +165,7 @@ impl<R: AsyncRuntime> LogStoreState<R> {
             committed: base.committed,
             purged: base.purged,
             durable: slots.len(),
-            evicted: slots.len(),
+            cache: VecDeque::new(),
             bytes,
             slots,
             cached_bytes: 0,
@@ -222,19 +220,29 @@ impl<R: AsyncRuntime> LogStoreState<R> {
         self.failure().or_else(closed).map_or(Ok(()), Err)
     }
 
-    /// Subtracts a removed slot from the byte counters.
+    /// Subtracts a slot that was removed at either end from the cache and the byte counters.
     fn subtract(&mut self, slot: &EntrySlot, was_durable: bool) {
-        self.cached_bytes -= slot.cached();
+        if slot.is_cached {
+            self.cached_bytes -= slot.size;
+            self.cache.pop_front_if(|first| first.log_id.index == slot.id.index).or_else(|| self.cache.pop_back());
+        }
         self.bytes -= slot.size;
         self.unflushed_bytes -= if was_durable { 0 } else { slot.size };
     }
 
+    /// How many slots from the front are not cached.
+    fn evicted(&self) -> usize {
+        self.slots.len() - self.cache.len()
+    }
+
     fn evict(&mut self, cache_bytes: usize) {
-        while self.cached_bytes > cache_bytes && self.evicted < self.durable {
-            let slot = &mut self.slots[self.evicted];
-            self.cached_bytes -= slot.cached();
-            slot.entry = None;
-            self.evicted += 1;
+        while (self.cached_bytes > cache_bytes || self.cache.len() > CACHED_ENTRIES_MAX)
+            && self.evicted() < self.durable
+        {
+            let oldest = self.evicted();
+            self.slots[oldest].is_cached = false;
+            self.cached_bytes -= self.slots[oldest].size;
+            self.cache.pop_front();
         }
     }
 }
@@ -580,7 +588,8 @@ impl<P: Platform> RaftLogStorage<Types<P::Runtime>> for LogStore<P> {
                 state.unflushed_bytes += size;
                 let id = log_id_from(&entry.log_id);
                 let end = state.slots.back().map_or(0, |last| last.end) + size as u64;
-                state.slots.push_back(EntrySlot { id, ticket, size, end, location: None, entry: Some(entry) });
+                state.slots.push_back(EntrySlot { id, ticket, size, end, location: None, is_cached: true });
+                state.cache.push_back(entry);
             }
             let mut flushed = self.shared.flush_in_memory(&mut state);
             // An empty append needs no flush: openraft does not use it to wait for earlier entries.
@@ -602,7 +611,6 @@ impl<P: Platform> RaftLogStorage<Types<P::Runtime>> for LogStore<P> {
         }
         let len = state.slots.len();
         state.durable = state.durable.min(len);
-        state.evicted = state.evicted.min(len);
         state.push(Record::Truncate(after), None);
         self.shared.publish(&state);
         self.shared.flush_in_memory(&mut state);
@@ -618,7 +626,6 @@ impl<P: Platform> RaftLogStorage<Types<P::Runtime>> for LogStore<P> {
                 let was_durable = state.durable > 0;
                 state.subtract(&slot, was_durable);
                 state.durable = state.durable.saturating_sub(1);
-                state.evicted = state.evicted.saturating_sub(1);
             }
             state.purged = Some(up_to);
             state.push(Record::Purge(up_to), None);

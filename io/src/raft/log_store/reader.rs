@@ -80,11 +80,11 @@ impl<P: Platform> LogReader<P> {
         let first = state.first_index();
         let from = usize::try_from(start.max(first) - first).map_err(io::Error::other)?;
         let mut bytes = 0;
-        for slot in state.slots.iter().skip(from).take_while(|slot| slot.id.index < end) {
+        for (at, slot) in state.slots.iter().enumerate().skip(from).take_while(|(_, slot)| slot.id.index < end) {
             if bytes > bytes_max {
                 break;
             }
-            match (&slot.entry, slot.location) {
+            match (at.checked_sub(state.evicted()).map(|at| &state.cache[at]), slot.location) {
                 (Some(entry), _) => {
                     bytes += entry_bytes(entry);
                     found.push(entry.clone());
