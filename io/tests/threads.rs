@@ -95,11 +95,11 @@ fn single_flight_result_is_never_older_than_the_call() {
                 let (result, is_first) = shared.join();
                 if number == 0 {
                     // This task cancels, even if others wait for its work.
-                    assert!(!is_first || shared.work(pending).now_or_never().is_none());
+                    assert!(!is_first || shared.work(|_| async {}, pending).now_or_never().is_none());
                     return;
                 }
                 if is_first {
-                    block_on(shared.work(|| async { tick(&clock) }));
+                    block_on(shared.work(|_| async {}, || async { tick(&clock) }));
                 }
                 if let Ok(began) = block_on(result) {
                     break began;
@@ -120,13 +120,16 @@ fn single_flight_shares_a_round_and_late_callers_get_the_next() {
         let (second, is_first_too) = flight.join();
         assert!(is_first && !is_first_too);
         let late = Cell::new(None);
-        let work = flight.work(|| async {
-            if done.get() == 0 {
-                late.set(Some(flight.join().0));
-            }
-            done.set(done.get() + 1);
-            done.get()
-        });
+        let work = flight.work(
+            |_| async {},
+            || async {
+                if done.get() == 0 {
+                    late.set(Some(flight.join().0));
+                }
+                done.set(done.get() + 1);
+                done.get()
+            },
+        );
         work.now_or_never().expect("nothing waits");
         let received = |receiver: oneshot::Receiver<i32>| receiver.now_or_never().expect("the result was sent").ok();
         assert_eq!(
@@ -138,11 +141,28 @@ fn single_flight_shares_a_round_and_late_callers_get_the_next() {
 }
 
 #[test]
+fn callers_that_arrive_while_single_flight_gathers_share_its_round() {
+    single_threaded(|| {
+        let (flight, rounds) = (SingleFlight::default(), Cell::new(0));
+        let _first = flight.join();
+        let (open, opened) = oneshot::channel::<()>();
+        let opened = opened.shared();
+        let mut work = Box::pin(flight.work(|_| opened.clone(), || async { rounds.replace(rounds.get() + 1) }));
+        assert!(work.as_mut().now_or_never().is_none());
+        let (second, _) = flight.join();
+        assert_eq!((flight.len(), rounds.get()), (2, 0));
+        drop(open);
+        work.now_or_never().expect("nothing waits");
+        assert_eq!((second.now_or_never(), rounds.get()), (Some(Ok(0)), 1));
+    });
+}
+
+#[test]
 fn cancelled_single_flight_releases_its_waiters() {
     single_threaded(|| {
         let flight = SingleFlight::<i32>::default();
         let (first, _) = flight.join();
-        let mut work = Box::pin(flight.work(pending));
+        let mut work = Box::pin(flight.work(|_| async {}, pending));
         assert!(work.as_mut().now_or_never().is_none());
         let (second, is_first) = flight.join();
         assert!(!is_first);
@@ -455,6 +475,7 @@ fn permits_are_granted_in_fifo_order() {
         let first = acquire(60).now_or_never().expect("it is empty");
         let (mut second, mut third, mut fourth) = (acquire(60), acquire(10), acquire(10));
         assert!([&mut second, &mut third, &mut fourth].into_iter().all(|waiting| waiting.now_or_never().is_none()));
+        assert!(limit.try_acquire(10).is_none(), "it would fit, but others wait");
         drop(second);
         assert!(third.as_mut().now_or_never().is_none(), "the cancellation is not noticed yet");
         drop(first);

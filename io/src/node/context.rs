@@ -197,7 +197,7 @@ impl<P: Platform> NodeContext<P> {
         let reached = applied.wait_until(|applied| *applied >= Some(index));
         // Nothing is applied after consensus has stopped.
         let ended = self.consensus.watch().stopped();
-        match P::Runtime::timeout(timeout, P::Runtime::select2(reached, ended)).await {
+        match Box::pin(P::Runtime::timeout(timeout, P::Runtime::select2(reached, ended))).await {
             Ok(Select2::First(_)) => Ok(()),
             Ok(Select2::Second(())) => Err(Reason::Stopping),
             Err(_) => Err(Reason::Timeout),

@@ -107,6 +107,8 @@ impl<P: Platform> Lifecycle<P> {
     /// Runs a task until it ends or the node shuts down.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let mut shutdown = lock(&self.shutdown).subscribe();
+        // Boxed, because the wrappers would hold and move several copies.
+        let task = Box::pin(task);
         self.ctx.platform.spawn(async move {
             let _ = P::Runtime::select2(shutdown.wait_until(|stop| *stop), task).await;
         });

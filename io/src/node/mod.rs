@@ -34,6 +34,7 @@ mod peer_handler;
 mod peers;
 mod reads;
 mod requests;
+mod siblings;
 mod start;
 mod status;
 mod stop;

@@ -175,6 +175,12 @@ impl<P: Platform> Node<P> {
         LeadershipWatch { soft_state: self.inner.ctx.consensus.watch(), seen: Leadership::default() }
     }
 
+    /// The term of [`leadership`](Self::leadership), without a subscription.
+    #[doc(hidden)]
+    pub fn term(&self) -> u64 {
+        self.inner.ctx.consensus.watched(|state| state.vote.term)
+    }
+
     /// Whether the node is live, and whether it is ready to serve. A node with a full disk is ready as long as it has
     /// missed no write: it serves reads, and the leader decides whether there is space for each write.
     ///

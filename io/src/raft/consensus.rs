@@ -129,6 +129,11 @@ impl<P: Platform> Consensus<P> {
         self.server_metrics.borrow_watched().current_leader
     }
 
+    /// Reads what a [watch](Self::watch) would see, without subscribing.
+    pub(crate) fn watched<T>(&self, read: impl FnOnce(&SoftState) -> T) -> T {
+        read(&self.soft_states.borrow_watched())
+    }
+
     /// The term in which this node leads, as far as it knows.
     pub(crate) fn leader_term(&self) -> Option<u64> {
         let metrics = self.server_metrics.borrow_watched();
@@ -207,9 +212,12 @@ impl<P: Platform> Consensus<P> {
     }
 
     pub(crate) async fn submit(&self, batch: Vec<PreparedProposal<P>>) {
-        for PreparedProposal { term, command, responder } in batch {
-            // If consensus has stopped, the responder is dropped.
-            drop(self.raft.write(command).responder(responder).with_leader(CommittedLeaderId { term }).await);
+        let mut batch = batch.into_iter().peekable();
+        while let Some(term) = batch.peek().map(|first| first.term) {
+            let of_term = std::iter::from_fn(|| batch.next_if(|proposal| proposal.term == term));
+            let writes = self.raft.write_many(of_term.map(|proposal| (proposal.command, Some(proposal.responder))));
+            // If consensus has stopped, the responders are dropped.
+            drop(writes.with_leader(CommittedLeaderId { term }).await);
         }
     }
 

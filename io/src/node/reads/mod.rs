@@ -18,18 +18,21 @@ use super::context::{NodeContext, UNEXPECTED_RESPONSE};
 use super::leadership::LeaderState;
 use super::lifecycle::Lifecycle;
 use super::requests::RequestContext;
+use super::siblings::{SIBLINGS_MIN, wait_for_siblings};
 use crate::error::{Consistency, ReadError};
 use crate::platform::{AsyncRuntime, Platform};
 use crate::raft::consensus::AttemptResult;
 use crate::view::View;
 use single_flight::SingleFlight;
 
+type ReadRounds = SingleFlight<AttemptResult<LogId>>;
+
 /// Batches concurrent reads into shared read index rounds.
 pub(crate) struct ReadPath<P: Platform> {
     /// Rounds that this node runs as leader.
-    local: SingleFlight<AttemptResult<LogId>>,
+    local: ReadRounds,
     /// Rounds that are forwarded to the leader.
-    forwarded: SingleFlight<AttemptResult<LogId>>,
+    forwarded: ReadRounds,
     ctx: Arc<NodeContext<P>>,
     life: Arc<Lifecycle<P>>,
     leaders: Arc<LeaderState<P>>,
@@ -151,9 +154,20 @@ impl<P: Platform> ReadPath<P> {
         let (found, is_first) = self.local.join();
         if is_first {
             let this = self.clone();
-            self.life.spawn(async move { this.local.work(|| this.confirm_leadership()).await });
+            self.life.spawn(async move {
+                let gather = |previous_len| this.gather(|reads| &reads.local, previous_len);
+                this.local.work(gather, || this.confirm_leadership()).await;
+            });
         }
         await_read_index::<P>(found, timeout).await
+    }
+
+    /// Under load, lets more reads join the next of these rounds.
+    async fn gather(self: &Arc<Self>, rounds: fn(&Self) -> &ReadRounds, previous_len: usize) {
+        if previous_len >= SIBLINGS_MIN {
+            let this = self.clone();
+            wait_for_siblings(&self.ctx.platform, move || rounds(&this).len()).await;
+        }
     }
 
     async fn confirm_leadership(&self) -> AttemptResult<LogId> {
@@ -167,7 +181,10 @@ impl<P: Platform> ReadPath<P> {
         let (found, is_first) = self.forwarded.join();
         if is_first {
             let this = self.clone();
-            self.life.spawn(async move { this.forwarded.work(|| this.forward_read_index()).await });
+            self.life.spawn(async move {
+                let gather = |previous_len| this.gather(|reads| &reads.forwarded, previous_len);
+                this.forwarded.work(gather, || this.forward_read_index()).await;
+            });
         }
         await_read_index::<P>(found, timeout).await
     }

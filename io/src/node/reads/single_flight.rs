@@ -13,11 +13,13 @@ struct FlightState<T> {
     is_running: bool,
     /// The callers that get the next result.
     next: Vec<oneshot::Sender<T>>,
+    /// How many callers got the last result.
+    previous_len: usize,
 }
 
 impl<T> Default for SingleFlight<T> {
     fn default() -> Self {
-        Self(Mutex::new(FlightState { is_running: false, next: Vec::new() }))
+        Self(Mutex::new(FlightState { is_running: false, next: Vec::new(), previous_len: 0 }))
     }
 }
 
@@ -42,10 +44,22 @@ impl<T: Clone> SingleFlight<T> {
         (receiver, !std::mem::replace(&mut waiting.is_running, true))
     }
 
-    /// Runs rounds of work until no caller is waiting.
-    pub(crate) async fn work<W: Future<Output = T>>(&self, work: impl Fn() -> W) {
+    /// The number of callers that wait for the next round.
+    pub(crate) fn len(&self) -> usize {
+        lock(&self.0).next.len()
+    }
+
+    /// Runs rounds of work until no caller is waiting. Before each round it awaits `gather`, which gets the number of
+    /// callers of the previous round, so that more callers can join.
+    pub(crate) async fn work<G: Future, W: Future<Output = T>>(
+        &self,
+        gather: impl Fn(usize) -> G,
+        work: impl Fn() -> W,
+    ) {
         let guard = FlightGuard(self);
-        while let Some(waiters) = self.next() {
+        while let Some(previous_len) = self.continues() {
+            gather(previous_len).await;
+            let waiters = self.take_waiters();
             let result = work().await;
             // An error only means that the caller no longer waits.
             waiters.into_iter().for_each(|sender| drop(sender.send(result.clone())));
@@ -54,10 +68,16 @@ impl<T: Clone> SingleFlight<T> {
         std::mem::forget(guard);
     }
 
-    /// The waiters of the next round; `None` ends the work.
-    fn next(&self) -> Option<Vec<oneshot::Sender<T>>> {
+    /// The size of the previous round, if there is another one; `None` ends the work.
+    fn continues(&self) -> Option<usize> {
         let mut waiting = lock(&self.0);
         waiting.is_running = !waiting.next.is_empty();
-        waiting.is_running.then(|| std::mem::take(&mut waiting.next))
+        waiting.is_running.then_some(waiting.previous_len)
+    }
+
+    fn take_waiters(&self) -> Vec<oneshot::Sender<T>> {
+        let mut waiting = lock(&self.0);
+        waiting.previous_len = waiting.next.len();
+        std::mem::take(&mut waiting.next)
     }
 }

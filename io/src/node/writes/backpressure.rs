@@ -72,7 +72,10 @@ impl<P: Platform> WritePath<P> {
 
     /// Waits for a permit, and then for the [delay](commit_delay).
     async fn permit(&self, bytes: usize, timeout: Duration) -> Result<WritePermit, WriteError> {
-        let permit = P::Runtime::timeout(timeout, self.limit.acquire(bytes)).await;
+        let permit = match self.limit.try_acquire(bytes) {
+            Some(permit) => Ok(permit),
+            None => Box::pin(P::Runtime::timeout(timeout, self.limit.acquire(bytes))).await,
+        };
         let delay = commit_delay(self.ctx.store.dirty_bytes(), self.ctx.config.store.dirty_bytes_max);
         if permit.is_ok() && !delay.is_zero() {
             P::Runtime::sleep(delay.min(timeout / 8)).await;

@@ -1,23 +1,20 @@
 //! Group commit: a leader submits its proposals to consensus in batches.
 //!
-//! A replication round costs each node a sync, messages and several wake-ups, however few entries it has. Consensus
-//! runs on its own thread, and would start a round with the first proposal. So under load a batch briefly waits for the
-//! requests that are ready on the host's runtime (design: PostgreSQL's `commit_delay` and `commit_siblings`).
+//! Under load, a batch waits for a larger one that is in flight, and then for its [siblings](crate::node::siblings).
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::jobs::lock;
 use crate::node::context::NodeContext;
-use crate::platform::{AsyncRuntime, Platform};
+use crate::node::siblings::{FULL_LEN, SIBLINGS_MIN, wait_for_siblings};
+use crate::platform::{AsyncRuntime, Platform, WatchReceiver};
 use crate::raft::consensus::PreparedProposal;
 
-/// A batch waits only if the previous batch and the entries in flight add up to this. A single client never waits.
-const SIBLINGS_MIN: usize = 2;
-/// A batch of this size stops waiting.
-const FULL_LEN: usize = 256;
-/// The maximum delay of a batch, even if the host's runtime is blocked.
-const DELAY_MAX: Duration = Duration::from_millis(2);
+/// With fewer entries in flight, batches are pipelined without waiting for each other.
+const IN_FLIGHT_MIN: usize = 16;
+/// How long a batch waits for those in flight at most, so that replication over a slow link stays pipelined.
+const IN_FLIGHT_DELAY_MAX: Duration = Duration::from_millis(4);
 
 /// Collects proposals into the next batch.
 pub(super) struct Batcher<P: Platform> {
@@ -45,26 +42,22 @@ impl<P: Platform> Batcher<P> {
         }
     }
 
-    async fn wait_for_siblings(self: &Arc<Self>) {
+    async fn wait(self: &Arc<Self>) {
         let NodeContext { log, store, platform, .. } = &*self.ctx;
-        let in_flight = log.usage(store.applied()).unapplied.entries;
-        if in_flight + lock(&self.next).previous_len >= SIBLINGS_MIN {
-            // The batch is submitted whatever the result.
-            let _ = P::Runtime::timeout(DELAY_MAX, platform.on_host(self.clone().yield_while_growing())).await;
+        let in_flight = |applied| log.usage(applied).unapplied.entries;
+        if in_flight(store.applied()) + lock(&self.next).previous_len < SIBLINGS_MIN {
+            return;
         }
+        let mut applied = store.applied_watch();
+        let is_due = applied.wait_until(|applied| in_flight(*applied) < self.len().max(IN_FLIGHT_MIN));
+        // The batch is submitted whatever the result.
+        let _ = P::Runtime::timeout(IN_FLIGHT_DELAY_MAX, is_due).await;
+        let this = self.clone();
+        wait_for_siblings(platform, move || this.len()).await;
     }
 
-    /// Yields to the other tasks of the current runtime for as long as they add proposals.
-    async fn yield_while_growing(self: Arc<Self>) {
-        let mut before = 0;
-        loop {
-            let len = lock(&self.next).proposals.len();
-            if len <= before || len >= FULL_LEN {
-                return;
-            }
-            before = len;
-            P::yield_now().await;
-        }
+    fn len(&self) -> usize {
+        lock(&self.next).proposals.len()
     }
 
     fn take(&self) -> Vec<PreparedProposal<P>> {
@@ -81,7 +74,7 @@ struct PendingBatch<P: Platform>(Option<Arc<Batcher<P>>>);
 impl<P: Platform> PendingBatch<P> {
     async fn submit(mut self) {
         if let Some(batcher) = &self.0 {
-            batcher.wait_for_siblings().await;
+            batcher.wait().await;
         }
         if let Some(batcher) = self.0.take() {
             batcher.ctx.consensus.submit(batcher.take()).await;

@@ -38,7 +38,7 @@ impl WriteLimit {
         loop {
             let granted = {
                 let mut state = lock(&self.state);
-                if state.waiting.is_empty() && self.try_acquire(&mut state, bytes) {
+                if state.waiting.is_empty() && self.charge(&mut state, bytes) {
                     return WritePermit { limit: self.clone(), bytes };
                 }
                 let (sender, receiver) = oneshot::channel();
@@ -51,7 +51,13 @@ impl WriteLimit {
         }
     }
 
-    fn try_acquire(&self, state: &mut LimitState, bytes: usize) -> bool {
+    /// A permit, if that needs no waiting.
+    pub(crate) fn try_acquire(self: &Arc<Self>, bytes: usize) -> Option<WritePermit> {
+        let mut state = lock(&self.state);
+        (state.waiting.is_empty() && self.charge(&mut state, bytes)).then(|| WritePermit { limit: self.clone(), bytes })
+    }
+
+    fn charge(&self, state: &mut LimitState, bytes: usize) -> bool {
         let fits = state.writes < self.writes_max && state.bytes.saturating_add(bytes) <= self.bytes_max;
         if fits || state.writes == 0 {
             state.writes += 1;
@@ -75,7 +81,7 @@ impl WriteLimit {
                     state.waiting.pop_front();
                 }
                 let Some((bytes, sender)) = state.waiting.pop_front() else { return };
-                if !self.try_acquire(&mut state, bytes) {
+                if !self.charge(&mut state, bytes) {
                     state.waiting.push_front((bytes, sender));
                     return;
                 }
@@ -93,6 +99,9 @@ impl Drop for WritePermit {
             let mut state = lock(&self.limit.state);
             state.writes -= 1;
             state.bytes -= self.bytes;
+            if state.waiting.is_empty() {
+                return;
+            }
         }
         self.limit.admit();
     }

@@ -237,7 +237,6 @@ impl<P: Platform> WritePath<P> {
                 }
                 AttemptResult::Failed(error) => {
                     return match (error, &local) {
-                        // Boxed because it is rare: a write's future is moved several times, and should be small.
                         (WriteError::Unknown(reason), Some(local)) => {
                             self.retry_unknown(local, command, retry, reason, stopwatch).boxed().await
                         }
@@ -297,7 +296,7 @@ impl<P: Platform> WritePath<P> {
         stopwatch.start_attempt(leads_in.is_some());
         let attempt = match leads_in {
             Some(term) => self.propose(term, command.clone(), retry.left()).await,
-            None => self.forward_write(command.clone(), retry.left()).await,
+            None => self.forward_write(command.clone(), retry.left()).boxed().await,
         };
         stopwatch.end_attempt(&attempt);
         attempt
