@@ -90,8 +90,20 @@ impl ListenerKind {
                 Some("this address has only /metrics, /health, /livez and /readyz; use the address of the API")
             }
             Self::Http if is_grpc => Some("this address has no gRPC; use one of --listen-client-urls"),
-            _ if !has_gateway && first.starts_with("v3") => Some("this node has --enable-grpc-gateway=false; use gRPC"),
+            _ if !has_gateway && matches!(first, "v3" | "v3beta") => {
+                Some("this node has --enable-grpc-gateway=false; use gRPC")
+            }
             _ => None,
         }
     }
+}
+
+#[test]
+fn without_the_gateway_locks_and_elections_are_served_over_grpc() {
+    let is_served = |path| {
+        let request = Request::post(path).body(axum::body::Body::empty()).expect("a request");
+        ListenerKind::Api.reject_reason(&request, false).is_none()
+    };
+    let paths = ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Leader", "/v3/lock/lock", "/v3beta/kv/put"];
+    assert_eq!(paths.map(is_served), [true, true, false, false]);
 }
