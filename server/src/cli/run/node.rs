@@ -7,7 +7,7 @@ use quorate::exit_code;
 
 use super::command::{error_line, fail};
 use crate::config::ServerConfig;
-use crate::service::memory::MemoryShares;
+use crate::daemon::huge_pages;
 
 /// How long the process waits at exit for the log to drain.
 const LOG_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -28,15 +28,13 @@ pub(super) fn serve(config: &ServerConfig) -> ExitCode {
 /// Runs the node. The error holds the message and the exit code.
 fn run(config: &ServerConfig) -> Result<(), (String, u8)> {
     crate::cli::warn_of_unknown_variables();
-    if !MemoryShares::of(config.memory_limit()).allow_huge_pages() {
-        // If this fails, huge pages stay enabled.
-        let _ = rustix::thread::disable_transparent_huge_pages(true);
-    }
+    let enable_huge_pages = huge_pages::defer(config.memory_limit());
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     if std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
         runtime.worker_threads(workers());
     }
     let runtime = runtime.enable_all().build().map_err(|error| (error.to_string(), exit_code::FAILED))?;
+    runtime.spawn(enable_huge_pages);
     runtime.block_on(crate::daemon::serve(config)).map_err(|error| (error.to_string(), error.exit_code()))
 }
 

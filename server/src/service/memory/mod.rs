@@ -14,8 +14,8 @@ pub(crate) use self::pool::{MemoryPool, PoolPressure, Reservation, Reserved};
 pub(crate) const LIMIT_MIB_MIN: u64 = 256;
 /// What the node itself needs with default settings: for its caches, writes in flight, and peers.
 const NODE_BYTES: usize = 384 << 20;
-/// The store's part of that: its cache, and four times the dirty rows that trigger a commit.
-const STORE_BYTES: usize = 96 << 20;
+/// The part of that for the store's layers: four times the dirty rows that trigger a commit.
+const STORE_BYTES: usize = 64 << 20;
 /// The store gets a quarter of the limit beyond this, up to a multiple of its default. A commit rewrites each index
 /// page that it touches, so in a large store fewer, larger commits write much less.
 const STORE_GROWS_FROM_BYTES: u64 = 4 << 30;
@@ -66,17 +66,12 @@ impl MemoryShares {
         }
     }
 
-    /// Transparent huge pages save TLB misses and page faults in large caches, and raise the resident memory.
-    pub(crate) fn allow_huge_pages(self) -> bool {
-        self.store > 0
-    }
-
     /// Scales down a node's caches and its limit for writes in flight if its share is too small, and scales up the
-    /// store's if memory is plentiful.
+    /// store's commits if memory is plentiful.
     pub(crate) fn apply_to(self, config: &mut NodeConfig) {
         let scaled = |bytes: u64| bytes * (self.node >> 20) as u64 / (NODE_BYTES >> 20) as u64;
         let grown = |bytes: u64| scaled(bytes) + bytes * (self.store >> 20) as u64 / (STORE_BYTES >> 20) as u64;
-        config.store.cache_bytes = grown(config.store.cache_bytes as u64) as usize;
+        config.store.cache_bytes = scaled(config.store.cache_bytes as u64) as usize;
         config.store.dirty_bytes_max = grown(config.store.dirty_bytes_max);
         config.log.cache_bytes = scaled(config.log.cache_bytes as u64) as usize;
         // A follower's window of appends must still fit.
@@ -111,17 +106,12 @@ mod tests {
     }
 
     #[test]
-    fn huge_pages_are_allowed_beyond_four_gibibytes() {
-        assert_eq!([256, 4096, 4097].map(|mib| MemoryShares::of(mib << 20).allow_huge_pages()), [false, false, true]);
-    }
-
-    #[test]
-    fn the_cache_shrinks_below_one_gibibyte_and_grows_beyond_four() {
-        let cache = |mib: u64| {
+    fn caches_shrink_below_one_gibibyte_and_commits_grow_beyond_four() {
+        let sizes = |mib: u64| {
             let mut config = NodeConfig::in_memory("n1");
             MemoryShares::of(mib << 20).apply_to(&mut config);
-            config.store.cache_bytes >> 20
+            (config.store.cache_bytes >> 20, config.store.dirty_bytes_max >> 20)
         };
-        assert_eq!([256, 1024, 4096, 4480, 65_536].map(cache), [8, 32, 32, 64, 256]);
+        assert_eq!([256, 1024, 4096, 4352, 65_536].map(sizes), [(4, 4), (16, 16), (16, 16), (16, 32), (16, 128)]);
     }
 }
