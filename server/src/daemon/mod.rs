@@ -4,6 +4,7 @@ mod catch_up;
 mod etcd_files;
 mod foreign_data;
 mod host;
+pub(crate) mod huge_pages;
 mod listener_kind;
 mod ready;
 mod servers;
@@ -31,9 +32,9 @@ use self::signals::ShutdownSignals;
 use self::startup_log::log_startup;
 use self::systemd::Systemd;
 use crate::api::rest::dialect;
-use crate::api::{router, with_metrics};
+use crate::api::{etcd, router, with_metrics};
 use crate::config::{FlagNames, ServerConfig};
-use crate::http::{AuthRequired, HostPolicy, HttpServer};
+use crate::http::{AuthRequired, HostPolicy, HttpServer, Routes};
 use crate::observability::logging::AuditLog;
 use crate::observability::metrics::{CountingKv, MetricsExporter, RouteSet};
 use crate::observability::request_log::RequestLog;
@@ -214,9 +215,13 @@ fn start_serving(servers: &mut Servers, config: &ServerConfig, store: Store<Toki
     let api = with_metrics(router(store.clone(), limits), &metrics);
     servers.open(|kind| match kind {
         ListenerKind::Dialect(name) => {
-            dialect::router(name, store.clone(), limits).layer(metrics.layer(RouteSet::Dialect))
+            dialect::router(name, store.clone(), limits).layer(metrics.layer(RouteSet::Dialect)).into()
         }
-        kind => kind.restrict(api.clone(), config),
+        ListenerKind::Api => {
+            let (router, counter) = (kind.restrict(api.clone(), config), metrics.layer(RouteSet::Native));
+            Routes::with_grpc(router, etcd::grpc_methods(store.clone()), counter)
+        }
+        kind => kind.restrict(api.clone(), config).into(),
     });
     servers.accept_after(ready::wait_until_ready(store.clone()));
     if config.etcd.is_some() {

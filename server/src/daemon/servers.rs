@@ -3,7 +3,6 @@
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
-use axum::Router;
 use quorate::StartError;
 use tokio::sync::{SetOnce, watch};
 use tokio::task::JoinSet;
@@ -12,7 +11,7 @@ use super::ServeError;
 use super::listener_kind::ListenerKind;
 use super::startup_router::{RouterCell, startup_router};
 use crate::config::ServerConfig;
-use crate::http::{AcceptorTls, HttpServer, Listener};
+use crate::http::{AcceptorTls, HttpServer, Listener, Routes};
 use crate::util::address::Address;
 use crate::util::socket_url::SocketUrl;
 use crate::util::url::Url;
@@ -92,7 +91,8 @@ impl Servers {
             Self { all: Vec::new(), tasks: JoinSet::new(), stop: watch::Sender::new(false), accepts_clients };
         for (socket, listener) in sockets {
             let (router, tls) = (listener.router.clone(), listener.tls.clone());
-            let starting = startup_router(router.clone(), !matches!(listener.kind, ListenerKind::Dialect(_)));
+            let starting =
+                Routes::from(startup_router(router.clone(), !matches!(listener.kind, ListenerKind::Dialect(_))));
             let routes = move || router.get().and_then(Option::as_ref).unwrap_or(&starting).clone();
             let is_monitoring = listener.kind == ListenerKind::Metrics;
             let accepts_clients = servers.accepts_clients.clone();
@@ -125,7 +125,7 @@ impl Servers {
     }
 
     /// Installs the router for each listener, once the node has started.
-    pub(super) fn open(&self, app_for: impl Fn(ListenerKind) -> Router) {
+    pub(super) fn open(&self, app_for: impl Fn(ListenerKind) -> Routes) {
         for ClientListener { endpoint, kind, tls, router } in &self.all {
             let scheme = if tls.is_some() { "https" } else { "http" };
             let app = app_for(*kind);
@@ -135,7 +135,7 @@ impl Servers {
                 Endpoint::Unix(url) => (url.to_string(), None),
             };
             tracing::info!(%address, dialect = kind.name(), tls = tls.is_some(), ui, "serving the API");
-            router.set(Some(app)).expect("a node starts once");
+            assert!(router.set(Some(app)).is_ok(), "a node starts once");
         }
     }
 

@@ -13,13 +13,13 @@ use tower::util::MapResponseLayer;
 
 use crate::api::problem::{Outcome, ProblemType};
 use crate::api::rest::response::uncached;
-use crate::http::CallInfo;
+use crate::http::{CallInfo, Routes};
 
 /// How long a request waits for the node to start.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The router to use once the node has started; `None` if the process stops first.
-pub(super) type RouterCell = Arc<SetOnce<Option<Router>>>;
+pub(super) type RouterCell = Arc<SetOnce<Option<Routes>>>;
 
 /// Reports the node as live but not ready. All other requests wait for `cell` to be set.
 pub(super) fn startup_router(cell: RouterCell, is_api: bool) -> Router {
@@ -35,7 +35,7 @@ async fn respond_while_starting(cell: RouterCell, is_api: bool, request: Request
         _ => STARTUP_TIMEOUT,
     };
     let problem = match tokio::time::timeout(timeout, cell.wait()).await {
-        Ok(Some(app)) => return app.clone().oneshot(request).await.into_response(),
+        Ok(Some(app)) => return app.router.clone().oneshot(request).await.into_response(),
         Ok(None) => ProblemType::Stopping.problem("the node stops before it has started"),
         Err(_) => ProblemType::NotReady.problem("the node is starting; its log says what it waits for"),
     };
@@ -80,7 +80,7 @@ mod tests {
 
         let waits = tokio::spawn(async move { send(&api, Method::PUT, "/kv/a").await });
         tokio::time::sleep(Duration::from_secs(1)).await;
-        cell.set(Some(Router::new().route("/kv/a", put("done")))).expect("it is closed");
+        assert!(cell.set(Some(Router::new().route("/kv/a", put("done")).into())).is_ok());
         assert_eq!(waits.await.expect("it gets a response"), (200, "done".to_owned()));
     }
 

@@ -1,16 +1,15 @@
 //! Classifies a request by its head: whether it is long-lived, and which error format its client understands.
 
+use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
 
-use axum::body::Body;
+use axum::BoxError;
 use axum::http::{Method, Request, header};
 use axum::response::{IntoResponse, Response};
-use axum::{BoxError, Router};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use hyper::body::Frame;
 use tonic::Status;
-use tower::Service;
 
 use crate::api::etcd::{gateway, panicked};
 use crate::api::problem::{BodyReadError, Outcome, Problem, ProblemType};
@@ -61,23 +60,32 @@ impl CallInfo {
             Some(kind) if kind.as_bytes().starts_with(b"application/grpc") => ApiKind::Grpc,
             _ => ApiKind::Rest,
         };
-        let (is_long_lived, is_duplex) = match method.unwrap_or(path) {
-            // With a known length, no further renewals follow.
-            "lease/keepalive" if headers.contains_key(header::CONTENT_LENGTH) => (false, true),
-            "watch" | "/etcdserverpb.Watch/Watch" => (true, true),
-            "lease/keepalive" | "/etcdserverpb.Lease/LeaseKeepAlive" => (true, true),
-            "lock/lock" | "/v3lockpb.Lock/Lock" => (true, false),
-            "election/campaign" | "/v3electionpb.Election/Campaign" => (true, false),
-            "election/observe" | "/v3electionpb.Election/Observe" => (true, false),
-            "/grpc.health.v1.Health/Watch" => (true, false),
-            _ => (path.starts_with("/locks/"), false),
+        let unary = Self {
+            api,
+            is_long_lived: false,
+            is_duplex: false,
+            is_keep_alive: false,
+            has_events: false,
+            is_read: false,
+            watch: None,
         };
-        let is_keep_alive = matches!(method.unwrap_or(path), "lease/keepalive" | "/etcdserverpb.Lease/LeaseKeepAlive");
-        let has_events = matches!(
-            method.unwrap_or(path),
-            "watch" | "/etcdserverpb.Watch/Watch" | "election/observe" | "/v3electionpb.Election/Observe"
-        );
-        Self { api, is_long_lived, is_duplex, is_keep_alive, has_events, is_read: false, watch: None }
+        let long_lived = Self { is_long_lived: true, ..unary };
+        match method.unwrap_or(path) {
+            // With a known length, no further renewals follow.
+            "lease/keepalive" if headers.contains_key(header::CONTENT_LENGTH) => {
+                Self { is_duplex: true, is_keep_alive: true, ..unary }
+            }
+            "lease/keepalive" | "/etcdserverpb.Lease/LeaseKeepAlive" => {
+                Self { is_duplex: true, is_keep_alive: true, ..long_lived }
+            }
+            "watch" | "/etcdserverpb.Watch/Watch" => Self { is_duplex: true, has_events: true, ..long_lived },
+            "election/observe" | "/v3electionpb.Election/Observe" => Self { has_events: true, ..long_lived },
+            "lock/lock" | "/v3lockpb.Lock/Lock" => long_lived,
+            "election/campaign" | "/v3electionpb.Election/Campaign" => long_lived,
+            "/grpc.health.v1.Health/Watch" => long_lived,
+            _ if path.starts_with("/locks/") => long_lived,
+            _ => unary,
+        }
     }
 
     /// The response that makes an etcd client retry, perhaps at another node; `None` for other clients.
@@ -89,9 +97,12 @@ impl CallInfo {
         }
     }
 
-    /// Calls the router. A panic becomes an error response: after a reset, the client would assume it can retry.
-    pub(super) fn route(self, router: &mut Router, request: Request<Body>) -> impl Future<Output = Response> + use<> {
-        AssertUnwindSafe(router.call(request)).catch_unwind().map(move |response| match (response, self.api) {
+    /// Turns a panic of a handler into an error response: after a reset, the client would assume it can retry.
+    pub(super) fn guard(
+        self,
+        response: impl Future<Output = Result<Response, Infallible>>,
+    ) -> impl Future<Output = Response> {
+        AssertUnwindSafe(response).catch_unwind().map(move |response| match (response, self.api) {
             (Ok(Ok(response)), _) => response,
             (Err(_), ApiKind::Grpc) => panicked().into_http(),
             (Err(_), ApiKind::Gateway) => gateway::error_response(&panicked()),

@@ -30,6 +30,7 @@ mod memory_budget;
 mod metered;
 mod per_ip;
 mod respond;
+mod routes;
 mod socket;
 #[cfg(test)]
 mod tests;
@@ -39,7 +40,6 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use hyper::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -60,6 +60,7 @@ pub(crate) use self::listener::Listener;
 use self::listener::next_or_close;
 use self::malformed::BUFFER_BYTES_MAX;
 use self::memory_budget::GlobalBudget;
+pub(crate) use self::routes::Routes;
 use self::socket::ClientSocket;
 use crate::observability::request_log::{RequestLog, TrackedConnection};
 use crate::service::memory::MemoryShares;
@@ -120,13 +121,13 @@ impl HttpServer {
     }
 
     /// Accepts clients until `stopping` completes, then drains them for at most [`DRAIN_TIMEOUT`]. Each request goes to
-    /// the router that `routes` returns at that time.
+    /// the handlers that `routes` returns at that time.
     pub(crate) async fn serve(
         self: Arc<Self>,
         listener: Listener,
         tls: Option<AcceptorTls>,
         is_monitoring: bool,
-        routes: impl Fn() -> Router + Clone + Send + Sync + 'static,
+        routes: impl Fn() -> Routes + Clone + Send + Sync + 'static,
         stopping: impl Future<Output = ()>,
     ) {
         let files = tls.as_ref().map(|tls| tls.files.clone());
@@ -171,7 +172,7 @@ impl HttpServer {
         permit: ConnectionPermit,
         tls: Option<AcceptorTls>,
         hosts: Arc<HostPolicy>,
-        routes: impl Fn() -> Router,
+        routes: impl Fn() -> Routes,
     ) {
         let connection = &permit.connection;
         let start = async {
@@ -207,13 +208,13 @@ async fn serve_http1(
     hosts: &HostPolicy,
     tracked: &TrackedConnection,
     origin: &ClientOrigin,
-    routes: impl Fn() -> Router,
+    routes: impl Fn() -> Routes,
 ) {
     let service = service_fn(|mut request: Request<Incoming>| {
         request.extensions_mut().insert(origin.clone());
         let call = CallInfo::of(&request);
         let trace = tracked.start_request(&request, call.is_long_lived);
-        trace.scope(respond::respond(connection, hosts, routes(), call, request))
+        trace.scope(respond::respond(connection, hosts, routes().router, call, request))
     });
     let io = TokioIo::new(TrackedSocket::new(stream, connection.clone(), tracked.counters()));
     let mut http = http1::Builder::new();

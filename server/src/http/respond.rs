@@ -13,6 +13,7 @@ use axum::{BoxError, Error, Router};
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::{Frame, Incoming, SizeHint};
+use tower::Service;
 
 use super::call::{ApiKind, CallInfo};
 use super::connection::{CloseMode, ConnPhase, ConnState};
@@ -43,10 +44,10 @@ pub(super) async fn respond(
             tokio::select! {
                 biased;
                 () = interrupted => call.reject(BodyReadError::Stopping),
-                response = call.route(&mut router, request) => response,
+                response = call.guard(router.call(request)) => response,
             }
         }
-        Ok(()) => call.route(&mut router, request).await,
+        Ok(()) => call.guard(router.call(request)).await,
         Err(problem) => {
             drop(request);
             call.problem(problem)

@@ -16,6 +16,7 @@ use tonic::{Code, Status};
 use super::method::{
     CallHead, EncodedRequest, GrpcMethod, MessageStream, MethodHandler, STREAMED_BYTES_MAX, UnaryResponse, WireFormat,
 };
+use crate::service::origin::ClientOrigin;
 
 pub(super) async fn serve(method: Arc<GrpcMethod>, request: Request) -> Response {
     handle(&method, request).await.unwrap_or_else(|status| error_response(&status))
@@ -27,9 +28,9 @@ pub(super) async fn unknown() -> Response {
 }
 
 async fn handle(method: &GrpcMethod, request: Request) -> Result<Response, Status> {
-    let (head, body) = request.into_parts();
+    let (origin, (head, body)) = (ClientOrigin::of(&request), request.into_parts());
     let is_unary = matches!(method.handler, MethodHandler::Unary(_));
-    let head = CallHead::of(&head, if is_unary { WireFormat::Json } else { WireFormat::JsonLine });
+    let head = CallHead::of(&head.headers, origin, if is_unary { WireFormat::Json } else { WireFormat::JsonLine });
     // base64 encodes three bytes as four.
     let bytes_max = method.bytes_max.saturating_add(method.bytes_max / 3);
     // Memory for a body is reserved by its announced length.

@@ -12,10 +12,7 @@ use super::messages::{
 use super::method::{CallMetadata, MessageStream};
 use super::routes::GrpcRoutes;
 use crate::service::memory::Reserved;
-use crate::service::{Authz, Error, Idempotency, LeaseDetails, Store};
-
-/// The maximum number of renewals in one write.
-const RENEWAL_BATCH_MAX: usize = 1_000;
+use crate::service::{Authz, Error, Idempotency, LeaseDetails, RENEWAL_BATCH_MAX, Store};
 
 pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
     routes
@@ -50,7 +47,7 @@ async fn time_to_live<P: Platform>(
     }))
 }
 
-/// Renews leases in request order. Pending requests are batched into one write, because a client uses one stream for
+/// Renews leases in request order. Pending requests are renewed together, because a client uses one stream for
 /// thousands of leases.
 fn keep_alive<P: Platform>(
     store: Store<P>,
@@ -65,23 +62,30 @@ fn keep_alive<P: Platform>(
         {
             ids.push(request?.id);
         }
-        let responses = match renew(&store, ids.clone()).await {
+        let responses = match store.renew_batched(ids.clone()).await {
             // One forbidden lease must not let the others expire. Its error ends the stream.
-            Err(Error::Permission(_)) if ids.len() > 1 => {
-                let mut singly = join_all(ids.into_iter().map(|id| renew(&store, vec![id]))).await;
+            Err(Error::Permission(_)) => {
+                let mut singly = join_all(ids.into_iter().map(|id| renew_alone(&store, id))).await;
                 singly.sort_by_key(Result::is_err);
-                let missing = || Status::internal("etcdserver: no response to a renewal");
-                singly.into_iter().map(|one| one?.pop().ok_or_else(missing)).collect()
+                singly
             }
-            renewed => Vec::from_iter(renewed?.into_iter().map(Ok)),
+            renewed => Vec::from_iter(responses(&store, ids, renewed?).map(Ok)),
         };
         Ok::<_, Status>(Some((stream::iter(responses), (store, requests))))
     });
     renewed.try_flatten()
 }
 
-async fn renew<P: Platform>(store: &Store<P>, ids: Vec<i64>) -> Result<Vec<LeaseKeepAliveResponse>, Error> {
-    let (revision, ttls) = store.renew(ids.clone(), Idempotency::NONE).await?;
+async fn renew_alone<P: Platform>(store: &Store<P>, id: i64) -> Result<LeaseKeepAliveResponse, Status> {
+    let renewed = store.renew(vec![id], Idempotency::NONE).await?;
+    Ok(responses(store, vec![id], renewed).next().ok_or_else(Error::unexpected_response)?)
+}
+
+fn responses<P: Platform>(
+    store: &Store<P>,
+    ids: Vec<i64>,
+    (revision, ttls): (u64, Vec<i64>),
+) -> impl Iterator<Item = LeaseKeepAliveResponse> + use<P> {
     let header = Some(store.header(revision));
-    Ok(ids.into_iter().zip(ttls).map(|(id, ttl)| LeaseKeepAliveResponse { header, id, ttl }).collect())
+    ids.into_iter().zip(ttls).map(move |(id, ttl)| LeaseKeepAliveResponse { header, id, ttl })
 }

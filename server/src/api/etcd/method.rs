@@ -1,7 +1,7 @@
 //! A type-erased method of etcd's API, independent of the encoding: [protobuf](super::protobuf) and the
 //! [gateway](super::gateway) serve the same methods.
 
-use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderName};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
@@ -18,6 +18,9 @@ use crate::service::memory::{PoolPressure, Reserved};
 use crate::service::origin::ClientOrigin;
 use crate::service::{Credentials, EncodedResponse, Error, ServiceError, json_structure_bytes};
 
+const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
+const GATEWAY_HAS_LEADER: HeaderName = HeaderName::from_static("grpc-metadata-hasleader");
+const CLIENT_VERSION: HeaderName = HeaderName::from_static("client-api-version");
 /// The memory for one comparison or operation of a transaction, including its copy and its response.
 const TXN_PART_BYTES: usize = 768;
 const STREAMED_STRUCTURE_BYTES: usize = 64 << 10;
@@ -146,16 +149,15 @@ pub(super) struct CallHead {
 }
 
 impl CallHead {
-    pub(super) fn of(head: &Parts, format: WireFormat) -> Self {
-        let origin = head.extensions.get().cloned().unwrap_or_default();
-        Self { metadata: CallMetadata::of(head), credentials: Credentials::of(&head.headers), origin, format }
+    pub(super) fn of(headers: &HeaderMap, origin: ClientOrigin, format: WireFormat) -> Self {
+        Self { metadata: CallMetadata::of(headers), credentials: Credentials::of(headers), origin, format }
     }
 }
 
 impl CallMetadata {
-    fn of(Parts { headers, .. }: &Parts) -> Self {
-        let has_leader = headers.get("hasleader").or_else(|| headers.get("grpc-metadata-hasleader"));
-        let version = headers.get("client-api-version");
+    fn of(headers: &HeaderMap) -> Self {
+        let has_leader = headers.get(HAS_LEADER).or_else(|| headers.get(GATEWAY_HAS_LEADER));
+        let version = headers.get(CLIENT_VERSION);
         Self {
             needs_leader: has_leader.is_some_and(|value| value == "true"),
             is_go_client: version.is_some(),

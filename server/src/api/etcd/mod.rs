@@ -12,6 +12,7 @@ mod election;
 #[cfg(test)]
 mod fuzz;
 pub(crate) mod gateway;
+mod grpc_requests;
 mod gzip;
 mod health;
 mod kv;
@@ -34,6 +35,7 @@ use axum::routing::get;
 use quorate::Node;
 use quorate::inside::Platform;
 
+pub(crate) use self::protobuf::GrpcMethods;
 use self::routes::GrpcRoutes;
 pub(crate) use self::status::panicked;
 use crate::config::ETCD_VERSION;
@@ -73,10 +75,19 @@ pub async fn admit_reserved<P: Platform>(node: Node<P>) {
     Store::new(node).run_leader_tasks().await;
 }
 
-pub(crate) fn routes<P: Platform>(store: Store<P>) -> Router {
+/// The gRPC methods that [`routes`] serves.
+pub(crate) fn grpc_methods<P: Platform>(store: Store<P>) -> GrpcMethods {
+    services(store).1
+}
+
+fn services<P: Platform>(store: Store<P>) -> (Router, GrpcMethods) {
     let services =
         [kv::add, watch::add, lease::add, cluster::add, maintenance::add, election::add, auth::add, health::add];
-    let router = services.into_iter().fold(GrpcRoutes::new(store.clone()), |routes, add| add(routes)).finish();
+    services.into_iter().fold(GrpcRoutes::new(store), |routes, add| add(routes)).finish()
+}
+
+pub(crate) fn routes<P: Platform>(store: Store<P>) -> Router {
+    let (router, _) = services(store.clone());
     // Without `with_state`, axum would rebuild each handler's route for every request.
     let health = get(health::get::<P>).options(options).with_state(store);
     router.route("/health", health).route("/version", get(version).options(options)).with_state(())

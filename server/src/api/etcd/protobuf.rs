@@ -1,6 +1,7 @@
-//! Serves a method over gRPC. tonic reads the requests but does not write the responses, because it would keep a buffer
-//! of the largest response for the lifetime of a stream.
+//! Serves a method over gRPC. tonic's codec is not used, because it would keep a buffer of the largest message for the
+//! lifetime of a stream.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -9,31 +10,46 @@ use std::task::{Context, Poll};
 use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderValue, Version, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Version, header};
 use axum::response::Response;
-use bytes::{Buf, Bytes};
-use futures_util::{Stream, StreamExt, TryStreamExt};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, StreamExt};
 use hyper::body::Frame;
-use tonic::codec::{BufferSettings, DecodeBuf, Decoder};
+use tonic::Status;
 use tonic::metadata::MetadataValue;
-use tonic::{Code, Status, Streaming};
 
-use super::gzip;
+use super::grpc_requests::GrpcRequests;
 use super::method::{
-    CallHead, EncodedRequest, GrpcMethod, MessageStream, MethodHandler, STREAMED_BYTES_MAX, UnaryResponse, WireFormat,
+    CallHead, GrpcMethod, MessageStream, MethodHandler, STREAMED_BYTES_MAX, UnaryResponse, WireFormat,
 };
+use crate::service::origin::ClientOrigin;
 
-const ENCODING: &str = "grpc-encoding";
+const ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 const GRPC: &[u8] = b"application/grpc";
 /// Ready responses are batched up to about this size.
 const BATCH_BYTES: usize = 32 << 10;
 /// Larger than what a watch reads at once. A smaller message that waited behind others would escape memory accounting.
 const UNBATCHED_BYTES: usize = 4 << 20;
-/// The initial request buffer of a call. Most requests are small.
-const BUFFER_BYTES: usize = 512;
 
-pub(super) async fn serve(method: Arc<GrpcMethod>, request: Request) -> Response {
-    call(&method, request).await.unwrap_or_else(Status::into_http)
+/// The gRPC methods by path. A server calls them without the router, whose layers cost as much as a small read.
+pub(crate) struct GrpcMethods(pub(super) BTreeMap<String, Arc<GrpcMethod>>);
+
+impl GrpcMethods {
+    /// The handler of a path, if that is a method.
+    pub(crate) fn find(
+        &self,
+        path: &str,
+    ) -> Option<impl FnOnce(ClientOrigin, Request) -> BoxFuture<'static, Response> + use<>> {
+        let method = self.0.get(path)?.clone();
+        Some(move |origin, request| serve(method, origin, request).boxed())
+    }
+}
+
+pub(super) fn serve(method: Arc<GrpcMethod>, origin: ClientOrigin, request: Request) -> impl Future<Output = Response> {
+    let (head, body) = request.into_parts();
+    let head = format_of(&head).map(|format| CallHead::of(&head.headers, origin, format));
+    async move { call(&method, head, body).await.unwrap_or_else(Status::into_http) }
 }
 
 /// The response for an unknown method, which some clients probe for.
@@ -41,20 +57,12 @@ pub(super) async fn unknown(request: Request) -> Response {
     Status::unimplemented(format!("unknown method {}", request.uri().path())).into_http()
 }
 
-async fn call(method: &GrpcMethod, request: Request) -> Result<Response, Status> {
-    let (head, body) = request.into_parts();
-    let format = format_of(&head)?;
-    let head = CallHead::of(&head, format);
+async fn call(method: &GrpcMethod, head: Result<CallHead, Status>, body: Body) -> Result<Response, Status> {
+    let head = head?;
+    let format = head.format;
     let mut response = match &method.handler {
         MethodHandler::Unary(call) => {
-            let mut requests = read(body, format, method.bytes_max);
-            let request = async move {
-                match (requests.try_next().await?, requests.try_next().await?) {
-                    (Some(request), None) => Ok(request),
-                    _ => Err(Status::internal("grpc: this method takes exactly one request")),
-                }
-            };
-            match call(head, Box::pin(request)).await? {
+            match call(head, Box::pin(GrpcRequests::new(body, format, method.bytes_max).only())).await? {
                 UnaryResponse::Whole(payload) => payload.respond(|only| respond(Some(only), None)),
                 UnaryResponse::Chunked(parts, demand) => {
                     let mut response = respond(None, Some(parts));
@@ -68,7 +76,7 @@ async fn call(method: &GrpcMethod, request: Request) -> Result<Response, Status>
             // One chunk of the body can hold many compressed requests, and each costs its decompressed size.
             let is_limited = accepted.is_denied || format == WireFormat::GzipProtobuf;
             let bytes_max = if is_limited { method.bytes_max.min(STREAMED_BYTES_MAX) } else { method.bytes_max };
-            respond(None, Some((accepted.serve)(read(body, format, bytes_max).boxed())))
+            respond(None, Some((accepted.serve)(GrpcRequests::new(body, format, bytes_max).into_stream())))
         }
     };
     if format == WireFormat::GzipProtobuf {
@@ -79,9 +87,10 @@ async fn call(method: &GrpcMethod, request: Request) -> Result<Response, Status>
 
 /// As in gRPC-Go, a call's responses have the encoding of its requests.
 fn format_of(head: &Parts) -> Result<WireFormat, Status> {
-    let value = |name: &str| head.headers.get(name).map(HeaderValue::as_bytes);
+    let value = |name: HeaderName| head.headers.get(name).map(HeaderValue::as_bytes);
     // The HTTP layer charges the decompressed size only for such calls.
-    let is_grpc = || head.version == Version::HTTP_2 && value("content-type").is_some_and(|it| it.starts_with(GRPC));
+    let is_grpc =
+        || head.version == Version::HTTP_2 && value(header::CONTENT_TYPE).is_some_and(|it| it.starts_with(GRPC));
     match value(ENCODING) {
         None | Some(b"identity") => Ok(WireFormat::Protobuf),
         Some(b"gzip") if is_grpc() => Ok(WireFormat::GzipProtobuf),
@@ -94,33 +103,10 @@ fn format_of(head: &Parts) -> Result<WireFormat, Status> {
     }
 }
 
-fn read(
-    body: Body,
-    format: WireFormat,
-    bytes_max: usize,
-) -> impl Stream<Item = Result<EncodedRequest, Status>> + Send + Unpin {
-    match format {
-        WireFormat::GzipProtobuf => {
-            gzip::requests(body, bytes_max).map_ok(EncodedRequest::Protobuf).boxed().left_stream()
-        }
-        _ => Streaming::new_request(RawDecoder, body, None, Some(bytes_max)).map_err(to_go_status).right_stream(),
-    }
-}
-
 fn respond(unbatched: Option<Bytes>, messages: Option<MessageStream<Bytes>>) -> Response {
     let mut response = Response::new(Body::new(GrpcBody { unbatched, messages, end: Some(Ok(())) }));
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     response
-}
-
-/// tonic and gRPC-Go use different codes for an oversized message.
-fn to_go_status(status: Status) -> Status {
-    match status.code() {
-        Code::OutOfRange => {
-            Status::resource_exhausted(format!("grpc: received message larger than max: {}", status.message()))
-        }
-        _ => status,
-    }
 }
 
 /// The body of a response: messages, then the status as trailers.
@@ -171,20 +157,4 @@ fn trailers(end: Result<(), Status>) -> HeaderMap {
         Err(status) => drop(status.add_header(&mut trailers)),
     }
     trailers
-}
-
-/// One decoder for all methods, so that tonic is compiled once.
-struct RawDecoder;
-
-impl Decoder for RawDecoder {
-    type Item = EncodedRequest;
-    type Error = Status;
-
-    fn decode(&mut self, bytes: &mut DecodeBuf<'_>) -> Result<Option<EncodedRequest>, Status> {
-        Ok(Some(EncodedRequest::Protobuf(bytes.copy_to_bytes(bytes.remaining()))))
-    }
-
-    fn buffer_settings(&self) -> BufferSettings {
-        BufferSettings::new(BUFFER_BYTES, BATCH_BYTES)
-    }
 }

@@ -1,5 +1,6 @@
 //! Registers each handler as a gRPC route and as gateway routes, behind an interceptor for authorization and auditing.
 
+use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,9 +18,11 @@ use super::method::{
     AcceptedStream, CallHead, CallMetadata, EncodedRequest, GrpcMethod, MessageStream, MethodHandler, RequestFuture,
     UnaryResponse, WireFormat,
 };
+use super::protobuf::GrpcMethods;
 use super::status::{no_leader, panicked};
 use super::{gateway, protobuf};
 use crate::service::memory::Reserved;
+use crate::service::origin::ClientOrigin;
 use crate::service::{Authz, Error, RequestPhase, RootCheck, Store};
 
 /// Requires the role root, which the service checks in the state that it reads or changes.
@@ -85,11 +88,13 @@ pub(super) struct GrpcRoutes<P: Platform> {
     store: Store<P>,
     service: &'static str,
     router: Router,
+    methods: GrpcMethods,
 }
 
 impl<P: Platform> GrpcRoutes<P> {
     pub(super) fn new(store: Store<P>) -> Self {
-        Self { store, service: "", router: Router::new().route("/v3/{*unknown}", post(gateway::unknown)) }
+        let router = Router::new().route("/v3/{*unknown}", post(gateway::unknown));
+        Self { store, service: "", router, methods: GrpcMethods(BTreeMap::new()) }
     }
 
     pub(super) fn service(self, service: &'static str) -> Self {
@@ -190,8 +195,8 @@ impl<P: Platform> GrpcRoutes<P> {
         self.add(name, paths, authz, MethodHandler::Streaming(Box::new(call)))
     }
 
-    pub(super) fn finish(self) -> Router {
-        self.router
+    pub(super) fn finish(self) -> (Router, GrpcMethods) {
+        (self.router, self.methods)
     }
 
     fn interceptor(&self, name: &str, authz: Authz) -> Arc<Interceptor<P>> {
@@ -200,24 +205,24 @@ impl<P: Platform> GrpcRoutes<P> {
         Arc::new(Interceptor { store: self.store.clone(), name, authz, allows_learner })
     }
 
-    fn add(self, name: &str, paths: &[&str], authz: Authz, handler: MethodHandler) -> Self {
+    fn add(mut self, name: &str, paths: &[&str], authz: Authz, handler: MethodHandler) -> Self {
         let bytes_max = match authz {
             Authz::Public => PUBLIC_BYTES_MAX,
             _ => self.store.options().request_bytes_max.saturating_add(OVERHEAD_BYTES),
         };
-        let grpc_path = format!("/{}/{name}", self.service);
-        Self { router: route(self.router, &grpc_path, paths, GrpcMethod { handler, bytes_max }), ..self }
+        let (grpc_path, method) = (format!("/{}/{name}", self.service), Arc::new(GrpcMethod { handler, bytes_max }));
+        self.methods.0.insert(grpc_path.clone(), method.clone());
+        Self { router: route(self.router, &grpc_path, paths, method), ..self }
     }
 }
 
-fn route(mut router: Router, grpc_path: &str, paths: &[&str], method: GrpcMethod) -> Router {
-    let method = Arc::new(method);
+fn route(mut router: Router, grpc_path: &str, paths: &[&str], method: Arc<GrpcMethod>) -> Router {
     // Older clients default to /v3beta.
     for path in paths.iter().flat_map(|path| [format!("/v3/{path}"), format!("/v3beta/{path}")]) {
         let method = method.clone();
         router = router.route(&path, post(move |request| gateway::serve(method, request)));
     }
-    router.route(grpc_path, post(move |request| protobuf::serve(method, request)))
+    router.route(grpc_path, post(move |request| protobuf::serve(method, ClientOrigin::of(&request), request)))
 }
 
 /// The checks before every call: a known leader if required, authorization, and the learner restriction.
@@ -238,7 +243,7 @@ impl<P: Platform> Interceptor<P> {
                     P::Runtime::sleep(POLL_INTERVAL).await;
                 }
             };
-            P::Runtime::timeout(LEADER_TIMEOUT, has_leader).await.map_err(|_| no_leader())?;
+            Box::pin(P::Runtime::timeout(LEADER_TIMEOUT, has_leader)).await.map_err(|_| no_leader())?;
         }
         let store = match self.store.authorize(self.authz, &self.name, credentials, origin).await {
             Err(Error::Permission(why)) if self.name == WATCH_METHOD => {

@@ -1,4 +1,4 @@
-//! The task of one HTTP/2 stream: passes the request to the router, and sends the response at the client's pace.
+//! The task of one HTTP/2 stream: passes the request to its handler, and sends the response at the client's pace.
 
 use std::future::{pending, poll_fn};
 use std::pin::Pin;
@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::{Duration, SystemTime};
 
-use axum::Router;
 use axum::body::{Body, HttpBody};
 use axum::http::{HeaderValue, Request, header};
 use axum::response::Response;
@@ -22,8 +21,10 @@ use crate::api::problem::BodyReadError;
 use crate::http::call::ApiKind;
 use crate::http::memory_budget::{BudgetKind, Charge, SMALL_BYTES};
 use crate::http::metered::{MeteredBody, SharedCharge};
+use crate::http::routes::Routes;
 use crate::observability::request_log::RequestTrace;
 use crate::service::memory::PoolPressure;
+use crate::service::origin::ClientOrigin;
 
 /// A client that reads less than [`PROGRESS_BYTES`] of a response in this time has stalled. The stream is reset if
 /// memory is short, or if the connection is closing.
@@ -41,7 +42,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Handles a request. The handler is dropped as soon as the client cancels it.
 pub(super) fn exchange(
     stream: Arc<H2Stream>,
-    router: Router,
+    mut routes: Routes,
+    origin: ClientOrigin,
     trace: RequestTrace,
     request: Request<RecvStream>,
     respond: SendResponse<SendChunk>,
@@ -63,7 +65,8 @@ pub(super) fn exchange(
     {
         collectors.add(collector.clone());
     }
-    let mut handled = Box::pin(handle(stream, router, trace, request, charged, respond));
+    let response = trace.scope(call.guard(routes.call(call.api, origin, request)));
+    let mut handled = Box::pin(handle(stream, response, charged, respond));
     poll_fn(move |cx| {
         let handled = handled.as_mut().poll(cx);
         if let Some(collector) = &collector
@@ -77,9 +80,7 @@ pub(super) fn exchange(
 
 async fn handle(
     stream: Arc<H2Stream>,
-    mut router: Router,
-    trace: RequestTrace,
-    request: Request<Body>,
+    response: impl Future<Output = Response>,
     charged: SharedCharge,
     mut respond: SendResponse<SendChunk>,
 ) {
@@ -87,7 +88,7 @@ async fn handle(
     let mut response = tokio::select! {
         biased;
         _ = poll_fn(|cx| respond.poll_reset(cx)) => return,
-        response = trace.scope(call.route(&mut router, request)) => response,
+        response = response => response,
         () = interrupted(&stream) => call.reject(BodyReadError::Stopping),
     };
     drop(charged);
@@ -203,7 +204,7 @@ impl ResponseSender {
         while !stream.is_drained() {
             stream.take_sent();
             // A reset or the end of the connection drops the chunks.
-            if timeout(STALL_TIMEOUT, poll_fn(|cx| stream.poll_drained(cx))).await.is_ok() {
+            if Box::pin(timeout(STALL_TIMEOUT, poll_fn(|cx| stream.poll_drained(cx)))).await.is_ok() {
                 break;
             }
             stalls = if stream.take_sent() < PROGRESS_BYTES { stalls + 1 } else { 0 };
@@ -235,7 +236,7 @@ async fn next_frame(stream: &H2Stream, body: &mut Body) -> Option<Result<Frame<B
         });
         match frame.await {
             Some(frame) => return frame,
-            None => stream.conn.budget.while_paused(sleep(POLL_INTERVAL)).await,
+            None => Box::pin(stream.conn.budget.while_paused(sleep(POLL_INTERVAL))).await,
         }
     }
 }

@@ -19,7 +19,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use axum::Router;
 use axum::http::Request;
 use h2::server::{Builder, Connection, SendResponse};
 use h2::{Ping, PingPong, Reason, RecvStream};
@@ -31,6 +30,7 @@ use self::stream::{ConnStreams, SendChunk};
 use super::call::{ApiKind, CallInfo};
 use super::connection::{CloseMode, ConnState};
 use super::hosts::HostPolicy;
+use super::routes::Routes;
 use super::socket::ClientSocket;
 use super::{BUFFER_BYTES_MAX, DRAIN_TIMEOUT};
 use crate::api::problem::BodyReadError;
@@ -59,7 +59,7 @@ pub(super) async fn serve(
     hosts: &HostPolicy,
     tracked: &TrackedConnection,
     origin: &ClientOrigin,
-    routes: impl Fn() -> Router,
+    routes: impl Fn() -> Routes,
 ) {
     let io = BatchedIo::new(socket, tracked.counters());
     let streams = ConnStreams::new(connection.budget().clone());
@@ -79,9 +79,8 @@ pub(super) async fn serve(
         }
         io.start_batch();
         while let Poll::Ready(accepted) = http.poll_accept(cx) {
-            let Some(Ok((mut request, respond))) = accepted else { return Poll::Ready(()) };
-            request.extensions_mut().insert(origin.clone());
-            spawn_stream(&streams, hosts, tracked, routes(), request, respond, &mut collectors);
+            let Some(Ok((request, respond))) = accepted else { return Poll::Ready(()) };
+            spawn_stream(&streams, hosts, tracked, (routes(), origin), request, respond, &mut collectors);
         }
         collectors.count(io.frames_in_batch());
         // Responses become ready in groups, after one commit. Yield once, so that they are written together.
@@ -121,7 +120,7 @@ fn spawn_stream(
     streams: &Arc<ConnStreams>,
     hosts: &HostPolicy,
     tracked: &TrackedConnection,
-    router: Router,
+    (routes, origin): (Routes, &ClientOrigin),
     request: Request<RecvStream>,
     mut respond: SendResponse<SendChunk>,
     collectors: &mut BodyCollectors,
@@ -139,7 +138,7 @@ fn spawn_stream(
         };
     };
     match hosts.check(&request) {
-        Ok(()) => tokio::spawn(exchange::exchange(stream, router, trace, request, respond, collectors)),
+        Ok(()) => tokio::spawn(exchange::exchange(stream, routes, origin.clone(), trace, request, respond, collectors)),
         Err(problem) => tokio::spawn(exchange::send(stream, call.problem(problem), respond)),
     };
 }

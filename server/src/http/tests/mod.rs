@@ -11,6 +11,7 @@ mod unix;
 use std::io;
 use std::net::SocketAddr;
 
+use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::Request;
 use axum::routing::{get, post, put};
@@ -80,7 +81,7 @@ async fn serving_with(capacity: usize, router: Router) -> TestServer {
     let (stop, stopping) = oneshot::channel();
     let serving = clients
         .clone()
-        .serve(Listener::Tcp(listener), None, false, move || router.clone(), async { drop(stopping.await) });
+        .serve(Listener::Tcp(listener), None, false, move || router.clone().into(), async { drop(stopping.await) });
     let mut watch = JoinSet::new();
     watch.spawn(clients.clone().run_ticker());
     TestServer { address: at, http: clients, stop, serving: tokio::spawn(serving), _ticker: watch }

@@ -21,7 +21,8 @@ async fn clients_share_the_connection_limit_and_are_drained() {
     let (server, listener) = (serving(1).await, Listener::bind_unix(&path).await.expect("the path is free"));
     let ((stop, stopping), router) = (oneshot::channel::<()>(), Router::new().route("/", get("here")));
     let stopping = async { drop(stopping.await) };
-    let serving = tokio::spawn(server.http.clone().serve(listener, None, false, move || router.clone(), stopping));
+    let serving =
+        tokio::spawn(server.http.clone().serve(listener, None, false, move || router.clone().into(), stopping));
     let mut idle = UnixStream::connect(&path).await.expect("it listens");
     send(&mut idle).await;
     receive(&mut idle).await;

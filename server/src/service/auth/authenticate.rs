@@ -29,7 +29,9 @@ struct VerifiedUser {
 impl Credentials {
     /// etcd's clients send a token as `token`, or as `authorization` without a scheme.
     pub(crate) fn of(headers: &HeaderMap) -> Option<Self> {
-        let value = headers.get(header::AUTHORIZATION).or_else(|| headers.get("token"))?;
+        let value = headers
+            .get(header::AUTHORIZATION)
+            .or_else(|| headers.get(const { header::HeaderName::from_static("token") }))?;
         let text = String::from_utf8_lossy(value.as_bytes());
         let (scheme, rest) = text.split_once(' ').map_or(("", text.trim()), |(scheme, rest)| (scheme, rest.trim()));
         let basic = scheme.eq_ignore_ascii_case("basic").then(|| String::from_utf8(STANDARD.decode(rest).ok()?).ok());

@@ -72,6 +72,17 @@ pub(super) struct CallerContext {
     is_unconfirmed: bool,
 }
 
+impl CallerContext {
+    pub(super) fn user(&self) -> Option<&str> {
+        self.caller.as_ref()?.name()
+    }
+
+    /// Whether both are authorized alike, wherever they connect from.
+    pub(super) fn is_like(&self, other: &Self) -> bool {
+        (&self.caller, self.is_unconfirmed) == (&other.caller, other.is_unconfirmed)
+    }
+}
+
 /// The view that a request is authorized against.
 struct AuthView {
     view: View,
@@ -90,7 +101,7 @@ impl<P: Platform> Store<P> {
         self.with_context(CallerContext::default())
     }
 
-    fn with_context(&self, context: CallerContext) -> Self {
+    pub(super) fn with_context(&self, context: CallerContext) -> Self {
         Self { shared: self.shared.clone(), context }
     }
 

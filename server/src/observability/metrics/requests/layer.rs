@@ -83,8 +83,15 @@ impl<R: AsyncRuntime, S: Service<Request, Response = Response, Future: Unpin>> S
         self.inner.poll_ready(context)
     }
 
-    fn call(&mut self, mut request: Request) -> Self::Future {
-        let CountLayer { requests, paths, .. } = &self.layer;
+    fn call(&mut self, request: Request) -> Self::Future {
+        self.layer.count(request, |request| self.inner.call(request))
+    }
+}
+
+impl<R: AsyncRuntime> CountLayer<R> {
+    /// Passes a request to `call`, and counts it.
+    pub(crate) fn count<F>(&self, mut request: Request, call: impl FnOnce(Request) -> F) -> CountFuture<R, F> {
+        let Self { requests, paths, .. } = self;
         let path = if *paths == RouteSet::Native { request.uri().path() } else { DIALECT };
         let handle =
             SeriesHandle { series: requests.find(request.method().as_str(), path), requests: requests.clone() };
@@ -97,8 +104,7 @@ impl<R: AsyncRuntime, S: Service<Request, Response = Response, Future: Unpin>> S
                 }
             });
         }
-        let call = Some(TrackedRequest { handle, started: Some(R::Instant::now()) });
-        CountFuture { call, inner: self.inner.call(request) }
+        CountFuture { call: Some(TrackedRequest { handle, started: Some(R::Instant::now()) }), inner: call(request) }
     }
 }
 

@@ -1,0 +1,193 @@
+//! Batches the lease renewals of all keep-alive streams of a node.
+//!
+//! A renewal is a write, and a round of replication costs as much as a hundred renewals. A batch waits until it has as
+//! many leases as were pending at once since the previous batch, for at most [`DELAY_MAX`]. So a single client never
+//! waits, nor do clients that wait for each other's batch, and a steady flow causes few writes. A lease's time to live
+//! starts when its batch is proposed, and no renewal gets a response before it is committed.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use futures_channel::oneshot;
+use futures_util::future::join_all;
+use openraft_rt::AsyncRuntime;
+use quorate::Reason;
+use quorate::inside::{Platform, lock};
+
+use super::auth::CallerContext;
+use super::{Error, Idempotency, Result, Store};
+
+/// The maximum number of renewals in one write.
+pub(crate) const RENEWAL_BATCH_MAX: usize = 1_000;
+/// A small part of the shortest time to live, which is a second.
+const DELAY_MAX: Duration = Duration::from_millis(5);
+
+/// The revision, and the time to live of each lease.
+type Renewed = Result<(u64, Vec<i64>)>;
+
+/// Holds at most one request of each stream, for at most [`DELAY_MAX`].
+#[derive(Default)]
+pub(super) struct RenewalQueue(Mutex<QueueState>);
+
+#[derive(Default)]
+struct QueueState {
+    waiting: Vec<Renewal>,
+    /// The leases of `waiting`, those being written, and the maximum of their sum since the last batch.
+    waiting_leases: usize,
+    written_leases: usize,
+    peak_leases: usize,
+    /// Dropping it starts the batch.
+    is_incomplete: Option<oneshot::Sender<()>>,
+}
+
+struct Renewal {
+    context: CallerContext,
+    ids: Vec<i64>,
+    response: oneshot::Sender<Renewed>,
+}
+
+impl RenewalQueue {
+    /// For the first renewal of a batch, returns a future that completes when the batch does.
+    fn push(&self, renewal: Renewal) -> Option<oneshot::Receiver<()>> {
+        let mut state = lock(&self.0);
+        let mut completed = None;
+        if state.waiting.is_empty() {
+            let (sender, receiver) = oneshot::channel();
+            (state.is_incomplete, completed) = (Some(sender), Some(receiver));
+        }
+        state.waiting_leases += renewal.ids.len();
+        state.waiting.push(renewal);
+        state.peak_leases = state.peak_leases.max(state.waiting_leases + state.written_leases);
+        if state.waiting_leases >= state.peak_leases.min(RENEWAL_BATCH_MAX) {
+            state.is_incomplete = None;
+        }
+        completed
+    }
+
+    /// Takes the batch, and the number of its leases, which count as being written.
+    fn take(&self) -> (Vec<Renewal>, usize) {
+        let mut state = lock(&self.0);
+        let leases = std::mem::take(&mut state.waiting_leases);
+        state.written_leases += leases;
+        state.peak_leases = state.written_leases;
+        (std::mem::take(&mut state.waiting), leases)
+    }
+}
+
+/// The task of a batch. If its runtime ends first, dropping it fails the renewals.
+struct BatchTask<P: Platform> {
+    store: Store<P>,
+    /// The number of leases, once the batch is taken.
+    leases: Option<usize>,
+}
+
+impl<P: Platform> BatchTask<P> {
+    async fn run(mut self, completed: oneshot::Receiver<()>) {
+        // The batch is written whatever the result.
+        let _ = P::Runtime::timeout(DELAY_MAX, completed).await;
+        let (batch, leases) = self.store.renewals.take();
+        self.leases = Some(leases);
+        let written = join_all(into_writes(batch).into_iter().map(|write| self.write(write))).await;
+        // Before the responses, which make clients renew again.
+        drop(self);
+        for (write, renewed) in written {
+            let mut first = 0;
+            for Renewal { ids, response, .. } in write {
+                let own = first..first + ids.len();
+                first = own.end;
+                let own = renewed.as_ref().map_err(Error::clone).and_then(|(revision, ttls)| {
+                    Ok((*revision, ttls.get(own).ok_or_else(Error::unexpected_response)?.to_vec()))
+                });
+                // The stream may have ended.
+                drop(response.send(own));
+            }
+        }
+    }
+
+    async fn write(&self, write: Vec<Renewal>) -> (Vec<Renewal>, Renewed) {
+        let ids = write.iter().flat_map(|renewal| &renewal.ids).copied().collect();
+        let renewed = self.store.with_context(write[0].context.clone()).renew(ids, Idempotency::NONE).await;
+        (write, renewed)
+    }
+}
+
+impl<P: Platform> Drop for BatchTask<P> {
+    fn drop(&mut self) {
+        let leases = self.leases.unwrap_or_else(|| self.store.renewals.take().1);
+        lock(&self.store.renewals.0).written_leases -= leases;
+    }
+}
+
+/// Splits a batch into writes, each of which is authorized for one caller.
+fn into_writes(mut batch: Vec<Renewal>) -> Vec<Vec<Renewal>> {
+    batch.sort_by(|a, b| a.context.user().cmp(&b.context.user()));
+    let (mut writes, mut leases) = (Vec::<Vec<Renewal>>::new(), 0);
+    for renewal in batch {
+        leases += renewal.ids.len();
+        match writes.last_mut() {
+            Some(write) if leases <= RENEWAL_BATCH_MAX && write[0].context.is_like(&renewal.context) => {
+                write.push(renewal)
+            }
+            _ => {
+                leases = renewal.ids.len();
+                writes.push(vec![renewal]);
+            }
+        }
+    }
+    writes
+}
+
+impl<P: Platform> Store<P> {
+    /// As [`renew`](Self::renew), in one write with other renewals of the same caller. A permission error may concern
+    /// one of those.
+    pub(crate) async fn renew_batched(&self, ids: Vec<i64>) -> Renewed {
+        let (response, renewed) = oneshot::channel();
+        if let Some(completed) = self.renewals.push(Renewal { context: self.context.clone(), ids, response }) {
+            drop(P::Runtime::spawn(BatchTask { store: self.anonymous(), leases: None }.run(completed)));
+        }
+        renewed.await.unwrap_or(Err(Error::Unknown(Reason::Stopping)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use quorate::{Node, NodeConfig};
+    use quorate_kv::Kv;
+
+    use super::*;
+
+    fn renewal(leases: usize) -> Renewal {
+        Renewal { context: CallerContext::default(), ids: vec![1; leases], response: oneshot::channel().0 }
+    }
+
+    #[test]
+    fn a_batch_waits_for_as_many_leases_as_were_pending() {
+        let queue = RenewalQueue::default();
+        let finish = |leases| lock(&queue.0).written_leases -= leases;
+        assert!(queue.push(renewal(1)).expect("the first").now_or_never().is_some(), "a single client");
+        assert_eq!(queue.take().1, 1);
+        let mut second = queue.push(renewal(2)).expect("the first of its batch");
+        finish(1);
+        assert!((&mut second).now_or_never().is_none(), "three were pending");
+        assert!(queue.push(renewal(1)).is_none() && second.now_or_never().is_some());
+        assert_eq!(queue.take().1, 3);
+        assert!(queue.push(renewal(RENEWAL_BATCH_MAX)).expect("the first").now_or_never().is_some(), "it is full");
+    }
+
+    #[tokio::test]
+    async fn concurrent_renewals_of_one_caller_share_a_write_and_get_their_own_results() {
+        let node = Node::start(NodeConfig::in_memory("n1"), Kv).await.expect("it starts");
+        let store = Store::new(node.clone());
+        for id in 1..=3 {
+            store.grant(id, 100 * id, Idempotency::NONE).await.expect("it is granted");
+        }
+        let (before, other) = (node.metrics().last_index, store.as_node());
+        let requests =
+            [(&store, vec![3, 9]), (&store, vec![1]), (&store, vec![2; RENEWAL_BATCH_MAX]), (&other, vec![2])];
+        let renewed = join_all(requests.map(|(store, ids)| store.renew_batched(ids))).await;
+        let ttls = Vec::from_iter(renewed.into_iter().map(|renewed| renewed.expect("it is renewed").1));
+        assert_eq!(ttls, [vec![300, 0], vec![100], vec![200; RENEWAL_BATCH_MAX], vec![200]]);
+        assert_eq!(node.metrics().last_index - before, 3);
+    }
+}
