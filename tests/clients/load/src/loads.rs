@@ -1,10 +1,11 @@
-//! The workloads. Each client has one operation in flight, and checks the response.
+//! The workloads. Each client checks its responses. Except with [`leases`], it has one operation in flight.
 
 use std::str::FromStr;
 use std::time::{Duration, Instant};
 
 use crate::endpoint::Endpoint;
 use crate::grpc::{Connection, Stream};
+use crate::leases::{self, Renewer, await_renewal};
 use crate::{Result, etcd};
 
 const CLIENTS_PER_CONNECTION: u64 = 16;
@@ -19,6 +20,7 @@ pub(crate) enum Load {
     Txn,
     Watch,
     KeepAlive,
+    Leases,
 }
 
 impl FromStr for Load {
@@ -31,7 +33,8 @@ impl FromStr for Load {
             "txn" => Ok(Self::Txn),
             "watch" => Ok(Self::Watch),
             "keepalive" => Ok(Self::KeepAlive),
-            _ => Err("the loads are put, range, txn, watch and keepalive"),
+            "leases" => Ok(Self::Leases),
+            _ => Err("the loads are put, range, txn, watch, keepalive and leases"),
         }
     }
 }
@@ -49,11 +52,12 @@ enum Work {
     Txn { revision: u64 },
     FanOut { watchers: Vec<Stream> },
     KeepAlive { lease: u64, stream: Stream },
+    Leases(Renewer),
 }
 
 /// Connects the clients, and creates their keys, leases or watchers.
 pub(crate) async fn prepare(load: Load, count: u64, endpoint: &Endpoint<'_>) -> Result<Vec<Client>> {
-    let (mut clients, mut watchers) = (Vec::new(), Vec::new());
+    let (mut clients, mut watchers, mut renewing) = (Vec::new(), Vec::new(), Vec::new());
     let mut connection = endpoint.connect().await?;
     for number in 0..count {
         if number > 0 && number.is_multiple_of(CLIENTS_PER_CONNECTION) {
@@ -64,6 +68,10 @@ pub(crate) async fn prepare(load: Load, count: u64, endpoint: &Endpoint<'_>) -> 
             Load::Range => create_key(&mut connection, number).await.map(|_| Work::Range)?,
             Load::Txn => Work::Txn { revision: create_key(&mut connection, number).await? },
             Load::KeepAlive => create_lease(&mut connection).await?,
+            Load::Leases => {
+                renewing.push(connection.clone());
+                continue;
+            }
             Load::Watch => {
                 watchers.push(create_watcher(&mut connection).await?);
                 continue;
@@ -74,6 +82,11 @@ pub(crate) async fn prepare(load: Load, count: u64, endpoint: &Endpoint<'_>) -> 
     if load == Load::Watch {
         let connection = endpoint.connect().await?;
         clients.push(Client { connection, number: 0, round: 0, work: Work::FanOut { watchers } });
+    }
+    if load == Load::Leases {
+        for (renewer, connection) in leases::prepare(&mut renewing).await?.into_iter().zip(renewing) {
+            clients.push(Client { connection, number: 0, round: 0, work: Work::Leases(renewer) });
+        }
     }
     Ok(clients)
 }
@@ -103,8 +116,9 @@ impl Client {
             }
             Work::KeepAlive { lease, stream } => {
                 stream.send(&etcd::keep_alive(*lease))?;
-                await_renewal(stream, *lease).await?;
+                await_renewal(stream, *lease, LEASE_TTL_S).await?;
             }
+            Work::Leases(renewer) => return renewer.operate().await.map(|latency| latencies.push(latency)),
             Work::FanOut { watchers } => {
                 let put = self.connection.start(etcd::PUT, &etcd::put(&own_key, &new_value)).await?;
                 for watcher in watchers {
@@ -127,14 +141,8 @@ async fn create_key(connection: &mut Connection, number: u64) -> Result<u64> {
 async fn create_lease(connection: &mut Connection) -> Result<Work> {
     let lease = connection.call(etcd::GRANT, &etcd::grant(LEASE_TTL_S)).await?.number(etcd::LEASE_ID)?;
     let mut stream = connection.stream(etcd::KEEP_ALIVE, &etcd::keep_alive(lease)).await?;
-    await_renewal(&mut stream, lease).await?;
+    await_renewal(&mut stream, lease, LEASE_TTL_S).await?;
     Ok(Work::KeepAlive { lease, stream })
-}
-
-async fn await_renewal(stream: &mut Stream, lease: u64) -> Result<()> {
-    let response = stream.response().await?;
-    let is_renewed = response.number(etcd::LEASE_ID)? == lease && response.number(etcd::LEASE_TTL)? == LEASE_TTL_S;
-    response.ensure(is_renewed, "the lease with its full TTL")
 }
 
 async fn create_watcher(connection: &mut Connection) -> Result<Stream> {

@@ -1,11 +1,12 @@
 //! A load generator for the leader of an etcd-compatible cluster. Single-threaded: it shares the cores with the nodes.
 //!
-//! Prints four numbers: operations per second, p99 latency in ms, and the CPU time per operation in µs of all nodes and
-//! of this process.
+//! Prints six numbers: operations per second, p99 latency in ms, the CPU time per operation in µs of all nodes and of
+//! this process, the nodes' resident memory in MB, and the number of operations including the warm-up.
 
 mod endpoint;
 mod etcd;
 mod grpc;
+mod leases;
 mod loads;
 mod measure;
 mod protobuf;
@@ -17,7 +18,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use crate::endpoint::Endpoint;
-use crate::measure::{Measurement, measure};
+use crate::measure::measure;
 use crate::protobuf::Message;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
@@ -25,7 +26,7 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>
 const USAGE: &str = "usage: load LOAD CLIENTS SECONDS HOST:PORT,… PID,… [FOLDER WITH CERTIFICATES]";
 const WARM_UP: Duration = Duration::from_secs(1);
 /// How far a run may exceed its planned duration.
-const GRACE_PERIOD: Duration = Duration::from_secs(60);
+const GRACE_PERIOD: Duration = Duration::from_secs(180);
 
 fn main() -> ExitCode {
     let arguments: Vec<_> = std::env::args_os().skip(1).map(|one| one.to_string_lossy().into_owned()).collect();
@@ -41,7 +42,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(arguments: &[String]) -> Result<Measurement> {
+fn run(arguments: &[String]) -> Result<String> {
     let [load, clients, seconds, addresses, pids, tls_dir @ ..] = arguments else {
         return Err(USAGE.into());
     };
@@ -58,12 +59,12 @@ fn run(arguments: &[String]) -> Result<Measurement> {
     let point = async {
         let leader = find_leader(&endpoints).await?;
         let mut clients = loads::prepare(load, clients.get().into(), &endpoints[leader.index]).await?;
-        measure(&mut clients, WARM_UP, &pids).await?;
+        let warm_up = measure(&mut clients, WARM_UP, &pids).await?;
         let measurement = measure(&mut clients, time, &pids).await?;
         if find_leader(&endpoints).await? != leader {
             return Err("there was an election meanwhile: measure again on a quiet machine".into());
         }
-        Ok(measurement)
+        Ok(format!("{measurement} {}", warm_up.operations + measurement.operations))
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime

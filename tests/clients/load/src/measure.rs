@@ -10,18 +10,20 @@ use crate::loads::Client;
 const TICK: Duration = Duration::from_millis(10);
 
 pub(crate) struct Measurement {
-    operations: usize,
+    pub(crate) operations: usize,
     took: Duration,
     p99: Duration,
     server_cpu: Duration,
     client_cpu: Duration,
+    resident_mb: u64,
 }
 
 impl fmt::Display for Measurement {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let each_us = |cpu: Duration| cpu.as_secs_f64() * 1e6 / self.operations as f64;
         let (per_second, p99_ms) = (self.operations as f64 / self.took.as_secs_f64(), self.p99.as_secs_f64() * 1e3);
-        write!(out, "{per_second:.3} {p99_ms:.3} {:.1} {:.1}", each_us(self.server_cpu), each_us(self.client_cpu))
+        let (server_us, client_us) = (each_us(self.server_cpu), each_us(self.client_cpu));
+        write!(out, "{per_second:.3} {p99_ms:.3} {server_us:.1} {client_us:.1} {}", self.resident_mb)
     }
 }
 
@@ -39,7 +41,14 @@ pub(crate) async fn measure(clients: &mut Vec<Client>, time: Duration, servers: 
     let (took, server_cpu, client_cpu) = (started.elapsed(), cpu(servers)? - servers_before, cpu(&own)? - own_before);
     latencies.sort_unstable();
     let p99 = *latencies.get(latencies.len() * 99 / 100).ok_or("no operation was done")?;
-    Ok(Measurement { operations: latencies.len(), took, p99, server_cpu, client_cpu })
+    Ok(Measurement {
+        operations: latencies.len(),
+        took,
+        p99,
+        server_cpu,
+        client_cpu,
+        resident_mb: resident_mb(servers)?,
+    })
 }
 
 async fn work(mut client: Client, until: Instant) -> Result<(Client, Vec<Duration>)> {
@@ -48,6 +57,17 @@ async fn work(mut client: Client, until: Instant) -> Result<(Client, Vec<Duratio
         client.operate(&mut latencies).await?;
     }
     Ok((client, latencies))
+}
+
+/// The resident memory of these processes.
+fn resident_mb(pids: &[u32]) -> Result<u64> {
+    let mut kib = 0;
+    for pid in pids {
+        let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
+        let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).ok_or("a node has exited")?;
+        kib += resident.trim_end_matches("kB").trim().parse::<u64>()?;
+    }
+    Ok(kib * 1024 / 1_000_000)
 }
 
 /// User and system time of these processes.
