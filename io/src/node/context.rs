@@ -195,7 +195,7 @@ impl<P: Platform> NodeContext<P> {
         }
         let mut applied = self.store.applied_watch();
         let reached = applied.wait_until(|applied| *applied >= Some(index));
-        // Nothing is applied after consensus has stopped.
+        // No further batch is applied after consensus has stopped.
         let ended = self.consensus.watch().stopped();
         match Box::pin(P::Runtime::timeout(timeout, P::Runtime::select2(reached, ended))).await {
             Ok(Select2::First(_)) => Ok(()),

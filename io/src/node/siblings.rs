@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::platform::{AsyncRuntime, Platform};
 
-/// A round waits only if at least this many requests were concurrent. A single client never waits.
+/// A round waits only if at least this many requests were concurrent. So the requests of a single client do not wait.
 pub(super) const SIBLINGS_MIN: usize = 2;
 /// A round with this many requests stops waiting.
 pub(super) const FULL_LEN: usize = 256;

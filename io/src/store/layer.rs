@@ -65,7 +65,7 @@ impl MemLayer {
 
     pub(super) fn add(&mut self, WriteSet { rows, created }: WriteSet) {
         let last = self.map.get_max().map(|(last, _)| last);
-        self.appended += rows.keys().rev().take_while(|key| Some(*key) > last).count();
+        self.appended += rows.keys().rev().take_while(|key| last.is_some_and(|last| *key > last)).count();
         rows.into_iter().for_each(|(key, value)| self.set(key, value));
         for (key, change) in created {
             // Creations and removals of a key alternate, so two cancel out.

@@ -1,6 +1,7 @@
 //! Group commit: a leader submits its proposals to consensus in batches.
 //!
-//! Under load, a batch waits for a larger one that is in flight, and then for its [siblings](crate::node::siblings).
+//! Under load, a batch first waits until enough of the entries in flight are applied, and then for its
+//! [siblings](crate::node::siblings).
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

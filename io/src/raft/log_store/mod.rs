@@ -48,7 +48,7 @@ pub use reader::LogReader;
 pub(crate) use tests::TempDir as TestDir;
 pub(crate) use usage::LogSize;
 
-/// The default limit on writes in flight. Only a follower that lags needs older entries.
+/// The default limit on writes in flight. Only a follower or a state machine that lags needs older entries.
 const CACHED_ENTRIES_MAX: usize = 8_192;
 
 /// The settings of the Raft log (WAL).

@@ -68,7 +68,7 @@ pub enum StoreLocation<D: Disk> {
 pub struct StoreConfig {
     /// Size of redb's page cache in bytes. Other pages are read from the operating system's cache.
     pub cache_bytes: usize,
-    /// The size of applied but not yet durable data above which a snapshot is triggered.
+    /// The size of applied but not yet durable data above which a snapshot is triggered at the latest.
     pub dirty_bytes_max: u64,
 }
 
@@ -271,7 +271,7 @@ impl<P: Platform> StateMachineStore<P> {
         lock(&self.inner.layers).dirty_bytes()
     }
 
-    /// Watches for too many dirty bytes: the node should trigger a snapshot, and throttle writes if that persists.
+    /// Watches whether a commit is due, for which the node should trigger a snapshot.
     pub fn pressure(&self) -> PressureWatch<P> {
         lock(&self.inner.pressure).subscribe()
     }
