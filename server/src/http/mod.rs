@@ -5,6 +5,9 @@
 //!           connection_limit.rs            handshake.rs   connection.rs                 respond.rs
 //! ```
 //!
+//! A connection that starts with the HTTP/2 preface goes to [`http2`] instead, and its gRPC calls bypass the router:
+//! see [`routes`].
+//!
 //! Each connection keeps its state in a few atomics ([`ConnState`]). All connections are checked once a second, and one
 //! whose client neither sends nor reads when it should is closed. No request has its own timer.
 //!

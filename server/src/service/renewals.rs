@@ -1,16 +1,16 @@
 //! Batches the lease renewals of all keep-alive streams of a node.
 //!
 //! A renewal is a write, and a round of replication costs as much as a hundred renewals. A batch waits until it has as
-//! many leases as were pending at once since the previous batch, for at most [`DELAY_MAX`]. So a single client never
-//! waits, nor do clients that wait for each other's batch, and a steady flow causes few writes. A lease's time to live
-//! starts when its batch is proposed, and no renewal gets a response before it is committed.
+//! many leases as were pending at once since the previous batch, for at most [`DELAY_MAX`]. So clients that renew
+//! again right after each response are not delayed, and a steady flow causes few writes. A lease's time to live starts
+//! when its batch is proposed, and no renewal gets a response before it is committed.
 
 use std::sync::Mutex;
 use std::time::Duration;
 
 use futures_channel::oneshot;
 use futures_util::future::join_all;
-use openraft_rt::AsyncRuntime;
+use openraft_rt::{AsyncRuntime, Select2};
 use quorate::Reason;
 use quorate::inside::{Platform, lock};
 
@@ -19,13 +19,15 @@ use super::{Error, Idempotency, Result, Store};
 
 /// The maximum number of renewals in one write.
 pub(crate) const RENEWAL_BATCH_MAX: usize = 1_000;
+/// Above the encoded size of an id, with its part of the command's overhead.
+const ID_BYTES_MAX: usize = 16;
 /// A small part of the shortest time to live, which is a second.
 const DELAY_MAX: Duration = Duration::from_millis(5);
 
 /// The revision, and the time to live of each lease.
 type Renewed = Result<(u64, Vec<i64>)>;
 
-/// Holds at most one request of each stream, for at most [`DELAY_MAX`].
+/// Holds the requests of at most [`DELAY_MAX`]. A stream sends one at a time.
 #[derive(Default)]
 pub(super) struct RenewalQueue(Mutex<QueueState>);
 
@@ -47,7 +49,7 @@ struct Renewal {
 }
 
 impl RenewalQueue {
-    /// For the first renewal of a batch, returns a future that completes when the batch does.
+    /// For the first renewal of a batch, returns a future that completes when the batch is large enough.
     fn push(&self, renewal: Renewal) -> Option<oneshot::Receiver<()>> {
         let mut state = lock(&self.0);
         let mut completed = None;
@@ -64,70 +66,49 @@ impl RenewalQueue {
         completed
     }
 
-    /// Takes the batch, and the number of its leases, which count as being written.
-    fn take(&self) -> (Vec<Renewal>, usize) {
+    /// Takes the batch, whose leases count as being written until they are [finished](Self::finish).
+    fn take(&self) -> Vec<Renewal> {
         let mut state = lock(&self.0);
-        let leases = std::mem::take(&mut state.waiting_leases);
-        state.written_leases += leases;
+        state.written_leases += std::mem::take(&mut state.waiting_leases);
         state.peak_leases = state.written_leases;
-        (std::mem::take(&mut state.waiting), leases)
+        std::mem::take(&mut state.waiting)
+    }
+
+    fn finish(&self, leases: usize) {
+        lock(&self.0).written_leases -= leases;
     }
 }
 
-/// The task of a batch. If its runtime ends first, dropping it fails the renewals.
-struct BatchTask<P: Platform> {
-    store: Store<P>,
-    /// The number of leases, once the batch is taken.
-    leases: Option<usize>,
-}
+/// A batch that is not taken yet. If its runtime ends first, dropping it fails the renewals.
+struct PendingBatch<P: Platform>(Option<Store<P>>);
 
-impl<P: Platform> BatchTask<P> {
-    async fn run(mut self, completed: oneshot::Receiver<()>) {
+impl<P: Platform> PendingBatch<P> {
+    async fn run(mut self, is_complete: oneshot::Receiver<()>) {
         // The batch is written whatever the result.
-        let _ = P::Runtime::timeout(DELAY_MAX, completed).await;
-        let (batch, leases) = self.store.renewals.take();
-        self.leases = Some(leases);
-        let written = join_all(into_writes(batch).into_iter().map(|write| self.write(write))).await;
-        // Before the responses, which make clients renew again.
-        drop(self);
-        for (write, renewed) in written {
-            let mut first = 0;
-            for Renewal { ids, response, .. } in write {
-                let own = first..first + ids.len();
-                first = own.end;
-                let own = renewed.as_ref().map_err(Error::clone).and_then(|(revision, ttls)| {
-                    Ok((*revision, ttls.get(own).ok_or_else(Error::unexpected_response)?.to_vec()))
-                });
-                // The stream may have ended.
-                drop(response.send(own));
-            }
-        }
-    }
-
-    async fn write(&self, write: Vec<Renewal>) -> (Vec<Renewal>, Renewed) {
-        let ids = write.iter().flat_map(|renewal| &renewal.ids).copied().collect();
-        let renewed = self.store.with_context(write[0].context.clone()).renew(ids, Idempotency::NONE).await;
-        (write, renewed)
+        let _ = P::Runtime::timeout(DELAY_MAX, is_complete).await;
+        let Some(store) = self.0.take() else { return };
+        let leases_max = RENEWAL_BATCH_MAX.min(store.options.request_bytes_max / ID_BYTES_MAX);
+        join_all(into_writes(store.renewals.take(), leases_max).into_iter().map(|renewals| write(&store, renewals)))
+            .await;
     }
 }
 
-impl<P: Platform> Drop for BatchTask<P> {
+impl<P: Platform> Drop for PendingBatch<P> {
     fn drop(&mut self) {
-        let leases = self.leases.unwrap_or_else(|| self.store.renewals.take().1);
-        lock(&self.store.renewals.0).written_leases -= leases;
+        if let Some(store) = &self.0 {
+            store.renewals.take().into_iter().for_each(|renewal| store.renewals.finish(renewal.ids.len()));
+        }
     }
 }
 
 /// Splits a batch into writes, each of which is authorized for one caller.
-fn into_writes(mut batch: Vec<Renewal>) -> Vec<Vec<Renewal>> {
+fn into_writes(mut batch: Vec<Renewal>, leases_max: usize) -> Vec<Vec<Renewal>> {
     batch.sort_by(|a, b| a.context.user().cmp(&b.context.user()));
     let (mut writes, mut leases) = (Vec::<Vec<Renewal>>::new(), 0);
     for renewal in batch {
         leases += renewal.ids.len();
         match writes.last_mut() {
-            Some(write) if leases <= RENEWAL_BATCH_MAX && write[0].context.is_like(&renewal.context) => {
-                write.push(renewal)
-            }
+            Some(write) if leases <= leases_max && write[0].context.is_like(&renewal.context) => write.push(renewal),
             _ => {
                 leases = renewal.ids.len();
                 writes.push(vec![renewal]);
@@ -137,13 +118,37 @@ fn into_writes(mut batch: Vec<Renewal>) -> Vec<Vec<Renewal>> {
     writes
 }
 
+/// Writes the renewals of one caller, and responds to them. Gives up when all of their streams have ended.
+async fn write<P: Platform>(store: &Store<P>, mut renewals: Vec<Renewal>) {
+    let ids = Vec::from_iter(renewals.iter().flat_map(|renewal| &renewal.ids).copied());
+    let (leases, caller) = (ids.len(), store.with_context(renewals[0].context.clone()));
+    let abandoned = async {
+        for renewal in &mut renewals {
+            renewal.response.cancellation().await;
+        }
+    };
+    let renewed = P::Runtime::select2(abandoned, caller.renew(ids, Idempotency::NONE)).await;
+    // Before the responses, which make clients renew again.
+    store.renewals.finish(leases);
+    let (Select2::Second(renewed), mut first) = (renewed, 0) else { return };
+    for Renewal { ids, response, .. } in renewals {
+        let own = first..first + ids.len();
+        first = own.end;
+        let own = renewed.as_ref().map_err(Error::clone).and_then(|(revision, ttls)| {
+            Ok((*revision, ttls.get(own).ok_or_else(Error::unexpected_response)?.to_vec()))
+        });
+        // The stream may have ended.
+        drop(response.send(own));
+    }
+}
+
 impl<P: Platform> Store<P> {
     /// As [`renew`](Self::renew), in one write with other renewals of the same caller. A permission error may concern
     /// one of those.
     pub(crate) async fn renew_batched(&self, ids: Vec<i64>) -> Renewed {
         let (response, renewed) = oneshot::channel();
-        if let Some(completed) = self.renewals.push(Renewal { context: self.context.clone(), ids, response }) {
-            drop(P::Runtime::spawn(BatchTask { store: self.anonymous(), leases: None }.run(completed)));
+        if let Some(is_complete) = self.renewals.push(Renewal { context: self.context.clone(), ids, response }) {
+            drop(P::Runtime::spawn(PendingBatch(Some(self.anonymous())).run(is_complete)));
         }
         renewed.await.unwrap_or(Err(Error::Unknown(Reason::Stopping)))
     }
@@ -164,14 +169,13 @@ mod tests {
     #[test]
     fn a_batch_waits_for_as_many_leases_as_were_pending() {
         let queue = RenewalQueue::default();
-        let finish = |leases| lock(&queue.0).written_leases -= leases;
         assert!(queue.push(renewal(1)).expect("the first").now_or_never().is_some(), "a single client");
-        assert_eq!(queue.take().1, 1);
+        assert_eq!(queue.take().len(), 1);
         let mut second = queue.push(renewal(2)).expect("the first of its batch");
-        finish(1);
+        queue.finish(1);
         assert!((&mut second).now_or_never().is_none(), "three were pending");
         assert!(queue.push(renewal(1)).is_none() && second.now_or_never().is_some());
-        assert_eq!(queue.take().1, 3);
+        assert_eq!(queue.take().len(), 2);
         assert!(queue.push(renewal(RENEWAL_BATCH_MAX)).expect("the first").now_or_never().is_some(), "it is full");
     }
 
@@ -189,5 +193,9 @@ mod tests {
         let ttls = Vec::from_iter(renewed.into_iter().map(|renewed| renewed.expect("it is renewed").1));
         assert_eq!(ttls, [vec![300, 0], vec![100], vec![200; RENEWAL_BATCH_MAX], vec![200]]);
         assert_eq!(node.metrics().last_index - before, 3);
+
+        assert!(other.renew_batched(vec![1]).now_or_never().is_none(), "its stream ends");
+        store.renew_batched(vec![2]).await.expect("it is renewed");
+        assert_eq!(node.metrics().last_index - before, 4);
     }
 }

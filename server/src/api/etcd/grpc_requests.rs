@@ -50,7 +50,7 @@ impl GrpcRequests {
             }
         };
         check_size("message", len, self.bytes_max)?;
-        // The HTTP layer has charged this length. A buffer that doubles would exceed it.
+        // The HTTP layer has charged this length. Growing by doubling would copy the message and overshoot.
         self.buffer.reserve(len.saturating_sub(self.buffer.len()));
         if !self.fill(len).await? {
             return Err(truncated());

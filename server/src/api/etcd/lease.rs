@@ -62,9 +62,9 @@ fn keep_alive<P: Platform>(
         {
             ids.push(request?.id);
         }
-        let responses = match store.renew_batched(ids.clone()).await {
+        let responses = match renew(&store, &ids).await {
             // One forbidden lease must not let the others expire. Its error ends the stream.
-            Err(Error::Permission(_)) => {
+            Err(Error::Permission(_)) if ids.len() > 1 => {
                 let mut singly = join_all(ids.into_iter().map(|id| renew_alone(&store, id))).await;
                 singly.sort_by_key(Result::is_err);
                 singly
@@ -74,6 +74,14 @@ fn keep_alive<P: Platform>(
         Ok::<_, Status>(Some((stream::iter(responses), (store, requests))))
     });
     renewed.try_flatten()
+}
+
+async fn renew<P: Platform>(store: &Store<P>, ids: &[i64]) -> Result<(u64, Vec<i64>), Error> {
+    match store.renew_batched(ids.to_vec()).await {
+        // The forbidden lease may be that of another stream.
+        Err(Error::Permission(_)) => Box::pin(store.renew(ids.to_vec(), Idempotency::NONE)).await,
+        renewed => renewed,
+    }
 }
 
 async fn renew_alone<P: Platform>(store: &Store<P>, id: i64) -> Result<LeaseKeepAliveResponse, Status> {
