@@ -17,9 +17,9 @@ use crate::command::legacy;
 use crate::lease::expiry;
 use crate::mvcc::compaction::{self, Trigger};
 use crate::mvcc::retention::limit_history;
-use crate::mvcc::state::HistoryState;
+use crate::mvcc::state::{HISTORY_STATE, HistoryState};
 use crate::mvcc::{layout, sweep};
-use crate::rows::{RevisionCounter, revision};
+use crate::rows::{REVISION, RevisionCounter, revision};
 use crate::{BOUNDED, HISTORY, IdempotentCommand, KvCommand, KvResponse, MIGRATION, auth, idempotency};
 
 /// The key-value state machine. It applies an encoded [`KvCommand`] and returns an encoded [`KvResponse`].
@@ -41,7 +41,8 @@ impl StateMachine for Kv {
     }
 
     fn layout(&self) -> Layout {
-        layout::layout()
+        // The rows that every request reads, or every batch of commands.
+        layout::layout().caching(&[REVISION, HISTORY_STATE, auth::AUTH_STATUS, expiry::NEXT])
     }
 
     fn next_deadline(&self, context: &Context, state: &dyn StateRef) -> Option<Duration> {

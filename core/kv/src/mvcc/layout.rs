@@ -5,19 +5,13 @@ use quorate_core::Layout;
 
 use super::history::{CHANGE, HistoryEntry, Previous};
 use super::record::Record;
-use super::state::HISTORY_STATE;
-use crate::auth::AUTH_STATUS;
-use crate::lease::expiry::NEXT;
-use crate::rows::{ATTACHED, RECORD, REVISION};
+use crate::rows::{ATTACHED, RECORD};
 
 /// Rows without a client's value, such as users and roles, are read often. They stay in the index up to this length.
 const OTHER_BYTES_MAX: usize = 8 << 10;
 
-/// The rows that every request reads, or every batch of commands.
-const CACHED: &[&[u8]] = &[REVISION, HISTORY_STATE, AUTH_STATUS, NEXT];
-
 pub(crate) fn layout() -> Layout {
-    Layout::default().with_heads(head_len).counting(&[&[ATTACHED], &[RECORD]]).caching(CACHED)
+    Layout::default().with_heads(head_len).counting(&[&[ATTACHED], &[RECORD]])
 }
 
 fn head_len(key: &[u8], row: &Bytes) -> usize {

@@ -17,7 +17,7 @@ use crate::quota::Quota;
 use crate::rows::{RevisionCounter, nanos, revision};
 use crate::{KvError, KvResult};
 
-pub(super) const HISTORY_STATE: &[u8] = b"mcompacted";
+pub(crate) const HISTORY_STATE: &[u8] = b"mcompacted";
 const EARLY: &[u8] = b"mearly";
 const CLUSTER: &[u8] = b"mcluster";
 const NEXT_CLUSTER: &[u8] = &[0, 0, 0, 0, 0, 0, 0, 0, 1];
