@@ -66,7 +66,7 @@ impl HostPolicy {
     }
 
     /// Rejects a request that another site may have made a browser send, or whose host is ambiguous.
-    pub(crate) fn check<B>(&self, request: &Request<B>) -> Result<(), Problem> {
+    pub(crate) fn check<B>(&self, request: &Request<B>, client: &ClientOrigin) -> Result<(), Problem> {
         check_host(request)?;
         let headers = request.headers();
         let is_browser = is_browser(headers);
@@ -78,7 +78,7 @@ impl HostPolicy {
         let authority = request.uri().authority().map(|authority| Cow::Borrowed(authority.as_str()));
         let authority = authority.or_else(|| text(header::HOST)).unwrap_or_default();
         let host = host_of(&authority);
-        if !self.is_known(&host) && (is_browser || !self.authenticates(request)) {
+        if !self.is_known(&host) && (is_browser || !self.authenticates(client)) {
             let why = if is_browser { "from a browser" } else { "on loopback without authentication" };
             let detail = format!(
                 "this node does not know the host name {host:?}, and accepts only known names {why}; if the name is \
@@ -121,10 +121,8 @@ impl HostPolicy {
     }
 
     /// Whether the client has presented a certificate, or the store will ask it for credentials.
-    fn authenticates<B>(&self, request: &Request<B>) -> bool {
-        let has_certificate =
-            request.extensions().get::<ClientOrigin>().is_some_and(|it| it.certificate_name.is_some());
-        has_certificate || self.auth.is_required()
+    fn authenticates(&self, client: &ClientOrigin) -> bool {
+        client.certificate_name.is_some() || self.auth.is_required()
     }
 }
 
@@ -177,7 +175,7 @@ mod tests {
     }
 
     fn check(method: &str, host: &str, headers: &[(&str, &str)]) -> bool {
-        hosts().check(&request(method, "/kv/a", host, headers)).is_ok()
+        hosts().check(&request(method, "/kv/a", host, headers), &ClientOrigin::default()).is_ok()
     }
 
     fn request(method: &str, path: &str, host: &str, headers: &[(&str, &str)]) -> Request<()> {
@@ -206,7 +204,7 @@ mod tests {
             ("PUT", "/kv/a", "kv.example.com", true),
         ] {
             let request = request(method, path, host, &[("User-Agent", "x")]);
-            assert_eq!(hosts.check(&request).is_ok(), is_served, "{method} {path} {host}");
+            assert_eq!(hosts.check(&request, &ClientOrigin::default()).is_ok(), is_served, "{method} {path} {host}");
         }
     }
 
@@ -225,7 +223,7 @@ mod tests {
             let headers = [("Content-Type", content_type), header];
             let mut request = request(method, "/etcdserverpb.KV/Range", "etcd.example.org", &headers);
             *request.version_mut() = version;
-            assert_eq!(hosts.check(&request).is_ok(), is_served, "{request:?}");
+            assert_eq!(hosts.check(&request, &ClientOrigin::default()).is_ok(), is_served, "{request:?}");
         }
     }
 
@@ -234,10 +232,13 @@ mod tests {
         let all = hosts();
         let (api, metrics) = (all.for_listener(true, None, false), all.for_listener(true, None, true));
         let foreign = |headers: &[(&str, &str)]| request("GET", "/metrics", "lb.example.org", headers);
-        assert!(api.check(&foreign(&[])).is_err(), "the node has not started");
+        assert!(api.check(&foreign(&[]), &ClientOrigin::default()).is_err(), "the node has not started");
         all.auth.set_source(|| true);
-        assert!(api.check(&foreign(&[])).is_ok());
-        assert!(api.check(&foreign(&[BROWSER])).is_err() && metrics.check(&foreign(&[])).is_err());
+        assert!(api.check(&foreign(&[]), &ClientOrigin::default()).is_ok());
+        assert!(
+            api.check(&foreign(&[BROWSER]), &ClientOrigin::default()).is_err()
+                && metrics.check(&foreign(&[]), &ClientOrigin::default()).is_err()
+        );
     }
 
     #[test]
@@ -279,7 +280,7 @@ mod tests {
     fn health_probes_skip_the_host_check() {
         let request = Request::builder().uri("/readyz").header("Host", "lb.example.org");
         let request = request.header("User-Agent", "Mozilla/5.0+(compatible; UptimeRobot/2.0)").body(());
-        assert!(HostPolicy::default().check(&request.expect("a request")).is_ok());
+        assert!(HostPolicy::default().check(&request.expect("a request"), &ClientOrigin::default()).is_ok());
     }
 
     #[test]

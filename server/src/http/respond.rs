@@ -23,6 +23,7 @@ use super::metered::{MeteredBody, SharedCharge};
 use crate::api::problem::BodyReadError;
 use crate::observability::request_log::{body_arrived, body_awaited};
 use crate::service::memory::PoolPressure;
+use crate::service::origin::ClientOrigin;
 
 /// Returns the router's response, or an error if the host policy rejects the request or memory is exhausted.
 pub(super) async fn respond(
@@ -36,7 +37,7 @@ pub(super) async fn respond(
     connection.start_request(!request.body().is_end_stream());
     connection.set_long_lived(call.is_long_lived);
     let request = request.map(|body| request_body(connection, call, body));
-    let response = match hosts.check(&request) {
+    let response = match hosts.check(&request, &ClientOrigin::of(&request)) {
         Ok(()) if call.is_long_lived => {
             // A change of the close mode wakes this task.
             let interrupted =

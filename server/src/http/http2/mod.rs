@@ -137,7 +137,7 @@ fn spawn_stream(
             ApiKind::Rest | ApiKind::Gateway => respond.send_reset(Reason::REFUSED_STREAM),
         };
     };
-    match hosts.check(&request) {
+    match hosts.check(&request, origin) {
         Ok(()) => tokio::spawn(exchange::exchange(stream, routes, origin.clone(), trace, request, respond, collectors)),
         Err(problem) => tokio::spawn(exchange::send(stream, call.problem(problem), respond)),
     };
