@@ -209,6 +209,11 @@ step_load() {
     TLS="off on" LOADS="put range" CLIENTS=64 dist_clients load
 }
 
+step_instructions() {
+    need valgrind valgrind
+    dist_clients instructions
+}
+
 step_neighbours() {
     need_dist_binary
     tests/neighbours/run "$quorate" "$cache"

@@ -109,6 +109,13 @@ need_etcdctl34() {
     etcd34="$cache/etcd-3.4/usr/bin"
 }
 
+# Sets $load_client to the load generator in the folder `load`.
+need_load() {
+    (cd "$here/../load" && cargo fetch --quiet --locked) || not_run "this machine cannot fetch the crates of the client"
+    (cd "$here/../load" && cargo build --quiet --locked --release --target-dir "$cache/load")
+    load_client="$cache/load/release/load"
+}
+
 # need_venv <name> <requirements...>: sets $venv to a Python environment with these packages.
 need_venv() {
     install_once "venv-$1" "$1 from PyPI" make_venv "${@:2}"
