@@ -21,17 +21,17 @@ pub(super) fn draw(rng: &mut SplitMix, _: u32, heal_ms: u64, bursts_ms: &[u64]) 
     vec![TimedFault { at_ms, for_ms, kind: FaultSpec::SlowCommand }]
 }
 
-/// Turns some plans into ones with a crowd. Its clients do not wait for responses, so that more than a thousand writes
-/// are committed one by one while the command is applied.
+/// Turns some plans into ones with a crowd. Its clients do not wait for responses, so that more than a thousand commits
+/// are made while the command is applied. That takes seconds, because writes under load share a commit for up to 4 ms.
 pub(super) fn draw_crowd(rng: &mut SplitMix, plan: RunPlan) -> RunPlan {
     if !rng.chance(CROWDS_PER_MILLE) {
         return plan;
     }
-    let (at_ms, for_ms) = (rng.between(1_500, 2_500), rng.between(3_000, 4_000));
+    let (at_ms, for_ms) = (rng.between(1_500, 2_500), rng.between(9_000, 10_000));
     let workload = Workload {
-        clients: rng.between(15, 20) as u32,
+        clients: rng.between(4, 5) as u32,
         bursts_ms: vec![at_ms],
-        burst_ops: rng.between(130, 160) as u32,
+        burst_ops: rng.between(850, 950) as u32,
         read_per_mille: 0,
         crash_per_mille: 1_000,
         ..Workload::default()
