@@ -79,8 +79,8 @@ impl BaseView {
         }
     }
 
-    /// The number of rows in a non-empty range, and the number visited to count them; `None` if the base has no counts.
-    pub(super) fn count(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Option<(u64, u64)>> {
+    /// The number of rows in a non-empty range; `None` if the base has no counts.
+    pub(super) fn count(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Option<u64>> {
         match self {
             Self::Disk(view) => view.count(from, to),
             Self::Memory(base) => base.counts.count(base, from, to).map(Some),

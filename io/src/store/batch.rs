@@ -1,6 +1,7 @@
 //! The write batch that `apply` modifies.
 
 use std::borrow::Cow;
+use std::collections::btree_map::Entry;
 use std::ops::{Bound, Range};
 use std::sync::Arc;
 
@@ -10,9 +11,10 @@ use quorate_core::{Stamp, StateMut, StateRef, StoredMembership, Value};
 
 use super::Result;
 use super::base::ApplyState;
+use super::bounds::ScanDirection;
 use super::cached_rows::{CacheSlot, StaleSlots};
-use super::key::LayerKey;
-use super::layer::{MemLayer, SMALL_ROWS_MAX, ScanDirection, WriteSet};
+use super::key::BatchKey;
+use super::layer::{BatchRow, MemLayer, SMALL_ROWS_MAX, WriteSet};
 use super::read_cache::ReadCache;
 use super::system_state::{SystemState, counts_restores};
 use super::tail::{StoreTail, split_tail};
@@ -85,7 +87,8 @@ impl ApplyBatch {
         if self.command.contains(&bytes.as_ptr().addr()) { Bytes::copy_from_slice(&bytes) } else { bytes }
     }
 
-    /// Prepares a value for a layer: detaches it from the command, and splits off the tail that the commit will store.
+    /// Prepares a value for a layer: detaches it from the command, and splits off a long tail, which rows can then
+    /// share. A short one is cheaper to copy, and is left to the commit.
     fn adopt(&self, key: &[u8], value: Value) -> Value {
         let StoreSetup { hooks, layout, thresholds } = &*self.view.setup;
         let is_shared = StoreTail::of(&value).is_some_and(|tail| tail.belongs_to(hooks));
@@ -94,42 +97,38 @@ impl ApplyBatch {
         if let Some(meter) = hooks.meter {
             meter(Some(key), Some(head.clone()));
         }
+        let is_long = head.len() / 2 >= thresholds.tail_bytes_min && self.view.base.splits_values();
         let tail = tail.or_else(|| {
-            let bytes = split_tail(layout, thresholds, self.view.base.splits_values().then_some(key), &mut head)?;
+            let bytes = split_tail(layout, thresholds, is_long.then_some(key), &mut head)?;
             Some(StoreTail::in_memory(bytes, hooks))
         });
         Value::from_parts(head, tail)
     }
 
-    /// Looks up a state machine's key.
-    fn lookup(&self, key: &[u8]) -> Option<Value> {
-        if let Some(slot) = CacheSlot::of(&self.view.setup.layout, key).filter(|slot| !self.stale.contains(*slot)) {
-            return self.view.lookup_cached(slot, key);
-        }
-        let key = &LayerKey::copy_of(&stored(key));
-        self.changes.rows.get(key).cloned().unwrap_or_else(|| self.read_cache.get(key, || self.view.lookup(key)))
-    }
-
-    fn set(&mut self, key: &[u8], stored: LayerKey, value: Option<Value>) {
-        let (layout, exists) = (&self.view.setup.layout, value.is_some());
+    fn set(&mut self, key: &[u8], stored: BatchKey, value: Option<Value>) {
+        let layout = &self.view.setup.layout;
         if let Some(slot) = CacheSlot::of(layout, key) {
             self.stale.insert(slot);
         }
-        let was_read = self.read_cache.remove(&stored);
-        let counted = layout.counted.iter().any(|prefix| key.starts_with(prefix)).then(|| stored.clone());
-        let was_written = self.changes.rows.insert(stored, value).map(|old| old.is_some());
-        // Creations and removals of a key alternate, so two cancel out.
-        if let Some(stored) = counted
-            && was_written.or(was_read).unwrap_or_else(|| self.view.lookup(&stored).is_some()) != exists
-            && self.changes.created.remove(&stored).is_none()
-        {
-            self.changes.created.insert(stored, if exists { 1 } else { -1 });
+        let (was_read, exists) = (self.read_cache.remove(&stored), value.is_some());
+        let is_counted = layout.counted.iter().any(|prefix| key.starts_with(prefix));
+        let created =
+            |existed: &dyn Fn() -> bool| if is_counted { i32::from(exists) - i32::from(existed()) } else { 0 };
+        match self.changes.entry(stored) {
+            Entry::Occupied(mut row) => {
+                let old = row.get_mut();
+                *old = BatchRow { value, created: old.created + created(&|| old.value.is_some()) };
+            }
+            Entry::Vacant(row) => {
+                let created = created(&|| was_read.unwrap_or_else(|| self.view.lookup(row.key()).is_some()));
+                row.insert(BatchRow { value, created });
+            }
         }
     }
 
     /// Ends the batch. Merges many changes into a copy of the active layer here, so that publishing is instant.
     pub(crate) fn finish(&mut self) {
-        if self.changes.rows.len() > SMALL_ROWS_MAX {
+        if self.changes.len() > SMALL_ROWS_MAX {
             let merged = self.merged.insert(self.view.active.clone());
             merged.add(std::mem::take(&mut self.changes));
         }
@@ -154,7 +153,12 @@ impl StateRef for ApplyBatch {
     }
 
     fn get_value(&self, key: &[u8]) -> Option<Value> {
-        self.view.metered(&stored(key), self.lookup(key))
+        if CacheSlot::of(&self.view.setup.layout, key).is_some_and(|slot| !self.stale.contains(slot)) {
+            return self.view.get_value(key);
+        }
+        let key = &BatchKey::copy_of(&stored(key));
+        let written = self.changes.get(key).map(|row| row.value.clone());
+        self.view.metered(key, written.unwrap_or_else(|| self.read_cache.get(key, || self.view.lookup(key))))
     }
 
     fn range_values(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, Value) -> bool) {
@@ -175,8 +179,8 @@ impl StateMut for ApplyBatch {
         let value = self.adopt(&key, value);
         self.position.digest.put(&key, &value);
         let stored = match stored(&key) {
-            Cow::Borrowed(_) => LayerKey::inline(&key).unwrap_or_else(|| LayerKey::Shared(self.detach(key.clone()))),
-            Cow::Owned(key) => LayerKey::copy_of(&key),
+            Cow::Borrowed(_) => BatchKey::inline(&key).unwrap_or_else(|| BatchKey::Shared(self.detach(key.clone()))),
+            Cow::Owned(key) => BatchKey::copy_of(&key),
         };
         self.set(&key, stored, Some(value));
     }
@@ -184,7 +188,7 @@ impl StateMut for ApplyBatch {
     fn delete(&mut self, key: &[u8]) {
         self.position.digest.changed(key, None);
         self.view.metered(key, None);
-        self.set(key, LayerKey::copy_of(&stored(key)), None);
+        self.set(key, BatchKey::copy_of(&stored(key)), None);
     }
 
     fn fail(&mut self, why: String) {

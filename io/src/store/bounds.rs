@@ -1,8 +1,31 @@
-//! Helpers for the bounds of a key range.
+//! The bounds of a key range, and the direction of a scan.
 
+use std::cmp::Ordering;
+use std::iter;
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 
 pub(super) type KeyBounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
+
+/// The order of a scan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ScanDirection {
+    Forward,
+    Reverse,
+}
+
+impl ScanDirection {
+    pub(super) fn of<I: DoubleEndedIterator>(self, mut items: I) -> impl Iterator<Item = I::Item> {
+        iter::from_fn(move || self.next(&mut items))
+    }
+
+    pub(super) fn next<I: DoubleEndedIterator>(self, items: &mut I) -> Option<I::Item> {
+        if self == Self::Forward { items.next() } else { items.next_back() }
+    }
+
+    pub(super) fn compare(self, a: &[u8], b: &[u8]) -> Ordering {
+        if self == Self::Forward { a.cmp(b) } else { b.cmp(a) }
+    }
+}
 
 /// Whether no key can lie between the bounds. Ordered maps panic on some empty ranges.
 pub(super) fn is_empty(from: Bound<&[u8]>, to: Bound<&[u8]>) -> bool {

@@ -97,7 +97,7 @@ impl<D: Disk> GenerationBuilder<D> {
             self.row_bytes += (key.len() + row.as_ref().map_or(0, |row| row.head.len())) as u64;
         }
         let _writing = self.file.backing.blocks.write_guard();
-        transaction.change(&self.file, rows.iter().map(|(key, row)| (&key[..], row.as_ref())))
+        transaction.change(&self.file, rows.iter().map(|(key, row)| (&key[..], row.as_ref().map(IndexRow::as_ref))))
     }
 
     /// Commits once enough changes have accumulated, so that no commit takes long.

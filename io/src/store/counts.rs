@@ -52,8 +52,8 @@ impl RowCounts {
         self.buckets.iter().zip(ends).map(|((first, before), end)| (first.clone(), end - before))
     }
 
-    /// The number of keys in a non-empty range, and the number visited to count them.
-    pub(super) fn count(&self, keys: &impl KeySource, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<(u64, u64)> {
+    /// The number of keys in a non-empty range.
+    pub(super) fn count(&self, keys: &impl KeySource, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<u64> {
         let visit = |from: &[u8], to| {
             let mut visited = 0;
             keys.each_key(from, to, &mut |_| {
@@ -66,12 +66,12 @@ impl RowCounts {
         let (start, end) = (start_of(from), end_of(to));
         let (first, last) = (bucket_of(&start), end.as_deref().map_or(self.buckets.len() - 1, bucket_of));
         if first == last {
-            return visit(&start, to).map(|visited| (visited, visited));
+            return visit(&start, to);
         }
         // The rest of the first bucket, the whole ones, and the start of the last.
         let [(second, before_second), (last, before_last)] = [first + 1, last].map(|at| &self.buckets[at]);
         let visited = visit(&start, Excluded(second))? + visit(last, to)?;
-        Ok((visited + before_last - before_second, visited))
+        Ok(visited + before_last - before_second)
     }
 }
 

@@ -28,7 +28,18 @@ pub(crate) struct IndexRow {
     pub(super) tail: Option<ValuePointer>,
 }
 
+/// A borrowed [`IndexRow`].
+#[derive(Clone, Copy)]
+pub(super) struct IndexRowRef<'a> {
+    pub(super) head: &'a [u8],
+    pub(super) tail: Option<&'a ValuePointer>,
+}
+
 impl IndexRow {
+    pub(super) fn as_ref(&self) -> IndexRowRef<'_> {
+        IndexRowRef { head: &self.head, tail: self.tail.as_ref() }
+    }
+
     /// The whole value.
     pub(super) fn read(self) -> Result<Bytes> {
         match self.tail {
@@ -206,8 +217,8 @@ impl IndexView {
         StoreError::corrupt(&self.file.backing.path, what)
     }
 
-    /// The number of rows in a non-empty range, and the number visited to count them; `None` in format 1.
-    pub(super) fn count(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Option<(u64, u64)>> {
+    /// The number of rows in a non-empty range; `None` in format 1.
+    pub(super) fn count(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Option<u64>> {
         let keys = TableKeys(&self.table, &self.file.backing);
         self.summary.as_ref().map(|summary| summary.counts.count(&keys, from, to)).transpose()
     }

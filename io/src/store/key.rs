@@ -1,7 +1,7 @@
-//! The key of a row in a layer. Short keys are stored inline in the map's nodes, so that comparisons follow no pointer
+//! The key of a row in a batch. Short keys are stored inline in the map's nodes, so that comparisons follow no pointer
 //! and writes do not allocate.
 
-use std::borrow::{Borrow, Cow};
+use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::ops::Deref;
 
@@ -10,14 +10,14 @@ use bytes::Bytes;
 /// With its length and the discriminant, this fills six words of 64 bits.
 const INLINE_BYTES_MAX: usize = 46;
 
-/// A key in a layer, ordered by its bytes.
+/// A key in a batch, ordered by its bytes.
 #[derive(Clone, Debug)]
-pub(crate) enum LayerKey {
+pub(crate) enum BatchKey {
     Inline(u8, [u8; INLINE_BYTES_MAX]),
     Shared(Bytes),
 }
 
-impl LayerKey {
+impl BatchKey {
     /// `None` if the key is too long.
     pub(super) fn inline(key: &[u8]) -> Option<Self> {
         let mut bytes = [0; INLINE_BYTES_MAX];
@@ -28,16 +28,9 @@ impl LayerKey {
     pub(super) fn copy_of(key: &[u8]) -> Self {
         Self::inline(key).unwrap_or_else(|| Self::Shared(Bytes::copy_from_slice(key)))
     }
-
-    pub(super) fn to_bytes(&self) -> Cow<'_, Bytes> {
-        match self {
-            Self::Inline(..) => Cow::Owned(Bytes::copy_from_slice(self)),
-            Self::Shared(bytes) => Cow::Borrowed(bytes),
-        }
-    }
 }
 
-impl Deref for LayerKey {
+impl Deref for BatchKey {
     type Target = [u8];
 
     #[inline]
@@ -49,14 +42,14 @@ impl Deref for LayerKey {
     }
 }
 
-impl Borrow<[u8]> for LayerKey {
+impl Borrow<[u8]> for BatchKey {
     #[inline]
     fn borrow(&self) -> &[u8] {
         self
     }
 }
 
-impl Ord for LayerKey {
+impl Ord for BatchKey {
     #[inline(always)]
     fn cmp(&self, other: &Self) -> Ordering {
         let (Self::Inline(len, bytes), Self::Inline(other_len, other_bytes)) = (self, other) else {
@@ -72,21 +65,21 @@ impl Ord for LayerKey {
     }
 }
 
-impl PartialOrd for LayerKey {
+impl PartialOrd for BatchKey {
     #[inline]
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for LayerKey {
+impl PartialEq for BatchKey {
     #[inline]
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other).is_eq()
     }
 }
 
-impl Eq for LayerKey {}
+impl Eq for BatchKey {}
 
 #[test]
 fn inline_and_shared_keys_keep_their_bytes_and_their_order() {
@@ -94,14 +87,11 @@ fn inline_and_shared_keys_keep_their_bytes_and_their_order() {
     let mut all = Vec::from_iter([0, 0xff].into_iter().flat_map(|byte| lens.map(|len| vec![byte; len])));
     all.extend((0..=INLINE_BYTES_MAX).map(|zeros| [vec![0; zeros], vec![1]].concat()));
     for one in &all {
-        let key = LayerKey::copy_of(one);
-        assert_eq!(
-            (&key.to_bytes()[..], matches!(key, LayerKey::Inline(..))),
-            (&one[..], one.len() <= INLINE_BYTES_MAX)
-        );
+        let key = BatchKey::copy_of(one);
+        assert_eq!((&key[..], matches!(key, BatchKey::Inline(..))), (&one[..], one.len() <= INLINE_BYTES_MAX));
         for other in &all {
-            assert_eq!(key.cmp(&LayerKey::copy_of(other)), one.cmp(other));
-            assert_eq!(key == LayerKey::Shared(other.clone().into()), one == other);
+            assert_eq!(key.cmp(&BatchKey::copy_of(other)), one.cmp(other));
+            assert_eq!(key == BatchKey::Shared(other.clone().into()), one == other);
         }
     }
 }

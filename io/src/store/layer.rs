@@ -1,43 +1,41 @@
 //! A layer (memtable): the changes of a range of entries, in memory.
 
-use std::borrow::Cow;
-use std::cmp::Ordering;
 use std::collections::BTreeMap;
-use std::iter;
+use std::ops::Bound::Unbounded;
 
 use bytes::Bytes;
-use imbl::OrdMap;
 use quorate_core::Value;
 
 use super::Result;
 use super::bloom::BloomFilter;
-use super::bounds::KeyBounds;
-use super::key::LayerKey;
+use super::bounds::{KeyBounds, ScanDirection};
+use super::key::BatchKey;
+use super::memtable::{Memtable, Row, RowValue};
+use super::overlay::{ScanEntry, ScanKey};
 use super::tail::StoreTail;
 
 /// Adding or dropping more rows takes too long for the consensus thread, or for the lock of the layers, which it takes.
 pub(super) const SMALL_ROWS_MAX: usize = 512;
-/// The memory overhead of a row in a layer.
+/// The memory overhead of a row in a layer: its slot and its share of a half-empty page, or its tail.
 pub(super) const ROW_BYTES: u64 = 160;
 /// A layer with fewer rows needs no Bloom filter.
 const FILTER_ROWS_MIN: usize = 64;
 
-/// A pair, or a tombstone.
-type LayerEntry<'a> = (Cow<'a, LayerKey>, Option<Value>);
+/// The changes of a batch.
+pub(super) type WriteSet = BTreeMap<BatchKey, BatchRow>;
 
-/// The changes of a batch, as in a [`MemLayer`].
-#[derive(Debug, Default)]
-pub(super) struct WriteSet {
-    pub(super) rows: BTreeMap<LayerKey, Option<Value>>,
-    pub(super) created: BTreeMap<LayerKey, i8>,
+#[derive(Debug)]
+pub(super) struct BatchRow {
+    /// `None` deletes the key.
+    pub(super) value: Option<Value>,
+    /// In a counted prefix, 1 if the batch creates the key, and -1 if it removes it.
+    pub(super) created: i32,
 }
 
 /// Changes since the layer below: values and tombstones, in key order.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MemLayer {
-    pub(super) map: OrdMap<LayerKey, Option<Value>>,
-    /// The keys in counted prefixes that this layer created (1) or removed (-1).
-    pub(super) created: OrdMap<LayerKey, i8>,
+    pub(super) rows: Memtable,
     pub(crate) bytes: u64,
     /// How many rows sorted after all others when their batch was added.
     appended: usize,
@@ -46,95 +44,55 @@ pub(crate) struct MemLayer {
 
 impl MemLayer {
     /// The value or tombstone of a key, if this layer changed it.
-    pub(super) fn get(&self, key: &LayerKey) -> Option<&Option<Value>> {
-        self.filter.as_ref().is_none_or(|filter| filter.may_contain(key)).then(|| self.map.get(key))?
+    pub(super) fn get(&self, key: &[u8]) -> Option<Option<RowValue<'_>>> {
+        self.filter.as_ref().is_none_or(|filter| filter.may_contain(key)).then(|| self.rows.get(key))?
     }
 
-    pub(super) fn set(&mut self, key: LayerKey, value: Option<Value>) {
-        let in_memory = |value: &Value| value.parts().0.len() + StoreTail::of(value).map_or(0, StoreTail::memory_bytes);
-        let row_bytes = ROW_BYTES + key.len() as u64;
-        let size = |value: &Option<Value>| row_bytes + value.as_ref().map_or(0, in_memory) as u64;
-        self.bytes += size(&value);
-        if self.map.len() >= FILTER_ROWS_MIN {
-            self.filter.get_or_insert_with(|| BloomFilter::of(self.map.keys().map(|key| &**key))).insert(&key);
+    pub(super) fn set(&mut self, key: &[u8], BatchRow { value, created }: BatchRow) {
+        let in_memory = |value: RowValue<'_>| value.head().len() + value.tail().map_or(0, StoreTail::memory_bytes);
+        let size = |value: Option<RowValue<'_>>| ROW_BYTES + (key.len() + value.map_or(0, in_memory)) as u64;
+        self.bytes += size(value.as_ref().map(RowValue::Shared));
+        if self.filter.is_none() && self.rows.len() >= FILTER_ROWS_MIN {
+            self.filter = Some(BloomFilter::of(self.iter().map(|(key, _)| key)));
         }
-        if let Some(old) = self.map.insert(key, value) {
-            self.bytes -= size(&old);
-        }
+        self.filter.iter().for_each(|filter| filter.insert(key));
+        self.rows.insert(key, value, created, |old| self.bytes -= size(old));
     }
 
-    pub(super) fn add(&mut self, WriteSet { rows, created }: WriteSet) {
-        let last = self.map.get_max().map(|(last, _)| last);
-        self.appended += rows.keys().rev().take_while(|key| last.is_some_and(|last| *key > last)).count();
-        rows.into_iter().for_each(|(key, value)| self.set(key, value));
-        for (key, change) in created {
-            // Creations and removals of a key alternate, so two cancel out.
-            if self.created.insert(key.clone(), change).is_some() {
-                self.created.remove(&key);
-            }
-        }
+    pub(super) fn add(&mut self, changes: WriteSet) {
+        let last = self.rows.scan((Unbounded, Unbounded), ScanDirection::Reverse).next();
+        self.appended += changes.keys().rev().take_while(|key| last.is_some_and(|(last, _)| ***key > *last)).count();
+        changes.into_iter().for_each(|(key, row)| self.set(&key, row));
     }
 
-    pub(super) fn range(&self, bounds: KeyBounds<'_>) -> impl DoubleEndedIterator<Item = Result<LayerEntry<'_>>> {
-        self.map.range::<_, [u8]>(bounds).map(|(key, value)| Ok((Cow::Borrowed(key), value.clone())))
+    pub(super) fn scan<'a>(
+        &'a self,
+        bounds: KeyBounds<'a>,
+        direction: ScanDirection,
+    ) -> impl Iterator<Item = Result<ScanEntry<'a>>> {
+        self.rows
+            .scan(bounds, direction)
+            .map(|(key, value)| Ok((ScanKey::Borrowed(key), value.map(RowValue::to_value))))
     }
 
     /// Whether three quarters of the rows were appended, like those of a history.
     pub(super) fn is_mostly_appended(&self) -> bool {
-        4 * self.appended >= 3 * self.map.len()
+        4 * self.appended >= 3 * self.rows.len()
     }
 
     /// Whether dropping the layer takes significant time.
     pub(crate) fn is_large(&self) -> bool {
-        self.map.len() > 16 * SMALL_ROWS_MAX
+        self.rows.len() > 16 * SMALL_ROWS_MAX
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&LayerKey, &Option<Value>)> {
-        self.map.iter()
+    pub(super) fn iter(&self) -> impl Iterator<Item = Row<'_>> {
+        self.rows.scan((Unbounded, Unbounded), ScanDirection::Forward)
     }
 
     /// The changes with whole values, for an in-memory base.
     pub(crate) fn materialize(&self) -> impl Iterator<Item = (Bytes, Option<Bytes>)> {
-        self.iter().map(|(key, change)| (key.to_bytes().into_owned(), change.as_ref().and_then(Value::read)))
+        self.iter().map(|(key, value)| (Bytes::copy_from_slice(key), value.and_then(|value| value.to_value().read())))
     }
-}
-
-/// The order of a scan.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ScanDirection {
-    Forward,
-    Reverse,
-}
-
-impl ScanDirection {
-    pub(super) fn of<I: DoubleEndedIterator>(self, mut pairs: I) -> impl Iterator<Item = I::Item> {
-        iter::from_fn(move || if self == Self::Forward { pairs.next() } else { pairs.next_back() })
-    }
-
-    fn compare(self, a: &[u8], b: &[u8]) -> Ordering {
-        if self == Self::Forward { a.cmp(b) } else { b.cmp(a) }
-    }
-}
-
-/// Merges two iterators that are sorted in `direction`. For equal keys, `upper` wins.
-pub(super) fn overlay<'a>(
-    direction: ScanDirection,
-    upper: impl Iterator<Item = Result<LayerEntry<'a>>>,
-    lower: impl Iterator<Item = Result<LayerEntry<'a>>>,
-) -> impl Iterator<Item = Result<LayerEntry<'a>>> {
-    let (mut upper, mut lower) = (upper.peekable(), lower.peekable());
-    iter::from_fn(move || match (upper.peek(), lower.peek()) {
-        (Some(Ok((up, _))), Some(Ok((low, _)))) => match direction.compare(up, low) {
-            Ordering::Less => upper.next(),
-            Ordering::Greater => lower.next(),
-            Ordering::Equal => {
-                lower.next();
-                upper.next()
-            }
-        },
-        (Some(Err(_)), _) | (_, None) => upper.next(),
-        (None, _) | (_, Some(Err(_))) => lower.next(),
-    })
 }
 
 #[test]
@@ -143,9 +101,8 @@ fn a_layer_is_mostly_appended_once_its_history_outgrows_its_keys() {
         let mut layer = MemLayer::default();
         for revision in 0..1_000_u32 {
             let rows = [(b'k', revision % keys), (0xff, revision)];
-            let rows =
-                rows.map(|(kind, number)| (LayerKey::copy_of(&[&[kind][..], &number.to_be_bytes()].concat()), None));
-            layer.add(WriteSet { rows: rows.into(), ..WriteSet::default() });
+            let key = |(kind, number): (u8, u32)| BatchKey::copy_of(&[&[kind][..], &number.to_be_bytes()].concat());
+            layer.add(rows.map(|row| (key(row), BatchRow { value: None, created: 0 })).into());
         }
         layer.is_mostly_appended()
     };

@@ -9,8 +9,7 @@ use super::batch::ApplyBatch;
 use super::cached_rows::CachedRows;
 use super::gc::{self, RowSizeEstimate};
 use super::index::IndexView;
-use super::key::LayerKey;
-use super::layer::MemLayer;
+use super::layer::{BatchRow, MemLayer};
 use super::system_state::SystemState;
 use super::view::{StoreSetup, StoreView, ViewState};
 
@@ -78,7 +77,7 @@ impl Layers {
     /// Whether a commit may free a significant amount of disk space.
     pub(crate) fn may_free_much(&self, estimate: RowSizeEstimate) -> bool {
         let ViewState { base, setup, active, .. } = &*self.newest;
-        base.index().is_some_and(|it| gc::may_free_much(it, &setup.thresholds, active.map.len() as u64, estimate))
+        base.index().is_some_and(|it| gc::may_free_much(it, &setup.thresholds, active.rows.len() as u64, estimate))
     }
 
     /// Whether the layers should be committed. A commit rewrites each index page that it touches, so a large layer of
@@ -102,9 +101,9 @@ impl Layers {
     /// a commit, so its frozen layer and base are ignored. Nothing else changes the active layer during an apply.
     pub(crate) fn publish(&mut self, batch: ApplyBatch) -> [Option<MemLayer>; 2] {
         let ApplyBatch { view, changes, stale, merged, position, system, .. } = batch;
-        let committed = (!view.frozen.map.ptr_eq(&self.newest.frozen.map)).then(|| view.frozen.clone());
+        let committed = (!view.frozen.rows.is_same(&self.newest.frozen.rows)).then(|| view.frozen.clone());
         drop(view);
-        changes.rows.keys().for_each(|key| drop(self.newest.metered(key, None)));
+        changes.keys().for_each(|key| drop(self.newest.metered(key, None)));
         let newest = self.newest_mut();
         newest.active.add(changes);
         newest.cached.invalidate(stale);
@@ -124,7 +123,7 @@ impl Layers {
                 return None;
             }
             for (key, row) in self.newest.system.changes(&self.stored) {
-                self.newest_mut().active.set(LayerKey::copy_of(&key), row.map(Value::from));
+                self.newest_mut().active.set(&key, BatchRow { value: row.map(Value::from), created: 0 });
             }
             self.stored = self.newest.system.clone();
             self.newest_mut().frozen = std::mem::take(&mut self.newest_mut().active);

@@ -25,7 +25,8 @@
 //! appended once to value files. Placement, counts and garbage collection are local to a node: digests, snapshots and
 //! backups contain only the pairs.
 //!
-//! - In-memory reads and writes: `view`, `batch`, `layer`, `layers`, `tail`; `bloom`, `cached_rows`, `read_cache`.
+//! - In-memory reads and writes: `view`, `batch`, `layers`, `layer`, `memtable`, `overlay`, `tail`; `bloom`,
+//!   `cached_rows`, `read_cache`.
 //! - Files: `directory`, `open`, `removal`, `values`; the index: `blocks`, `redb`, `index`, `counts`.
 //! - Commits, installs and rewrites: `writer`, `transaction`, `builder`, `rewrite`; their scheduling: `pacer`, `gc`.
 //!
@@ -73,7 +74,9 @@ mod key;
 mod layer;
 mod layers;
 mod memory;
+mod memtable;
 pub(crate) mod open;
+mod overlay;
 mod pacer;
 mod read_cache;
 mod redb;

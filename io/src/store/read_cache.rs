@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use quorate_core::Value;
 
-use super::key::LayerKey;
+use super::key::BatchKey;
 use super::layer::ROW_BYTES;
 
 /// Enough for the keys of a transaction, which reads all of them before its first write.
@@ -19,14 +19,14 @@ pub(super) struct ReadCache(RefCell<ReadRows>);
 #[derive(Debug, Default)]
 struct ReadRows {
     /// Usually written next, so that it never enters the map.
-    last: Option<(LayerKey, Option<Value>)>,
-    earlier: BTreeMap<LayerKey, Option<Value>>,
+    last: Option<(BatchKey, Option<Value>)>,
+    earlier: BTreeMap<BatchKey, Option<Value>>,
     bytes: usize,
 }
 
 impl ReadCache {
     /// Returns the cached value of a key, or calls `read`.
-    pub(super) fn get(&self, key: &LayerKey, read: impl FnOnce() -> Option<Value>) -> Option<Value> {
+    pub(super) fn get(&self, key: &BatchKey, read: impl FnOnce() -> Option<Value>) -> Option<Value> {
         let rows = &mut *self.0.borrow_mut();
         let last = rows.last.as_ref().filter(|(last, _)| last == key).map(|(_, value)| value);
         if let Some(value) = last.or_else(|| rows.earlier.get(key)) {
@@ -44,7 +44,7 @@ impl ReadCache {
     }
 
     /// Removes a key that is about to be written. Returns whether it exists, if it was cached.
-    pub(super) fn remove(&mut self, key: &LayerKey) -> Option<bool> {
+    pub(super) fn remove(&mut self, key: &BatchKey) -> Option<bool> {
         let rows = self.0.get_mut();
         let last = rows.last.take_if(|(last, _)| last == key).map(|(_, value)| value);
         last.or_else(|| rows.earlier.remove(key)).map(|value| value.is_some())
@@ -53,7 +53,7 @@ impl ReadCache {
 
 #[test]
 fn only_recently_read_keys_are_cached() {
-    let (mut cache, key) = (ReadCache::default(), |len| LayerKey::copy_of(&vec![0; len]));
+    let (mut cache, key) = (ReadCache::default(), |len| BatchKey::copy_of(&vec![0; len]));
     let is_read = |cache: &ReadCache, len| {
         let (value, mut is_read) = ((len % 2 == 0).then(|| Value::from(bytes::Bytes::from(vec![1; len]))), false);
         let read = || {

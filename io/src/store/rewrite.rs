@@ -70,11 +70,11 @@ impl<D: Disk> Rewrite<D> {
 
     /// Replays the newest commit, which wrote `layer`, on the copy.
     pub(super) fn replay(&mut self, disk: &D, newest: &IndexView, layer: &MemLayer) -> Result<(), RewriteError> {
-        let added = layer.iter().filter_map(|(key, value)| Some(key.len() + value.as_ref()?.parts().0.len()));
+        let added = layer.iter().filter_map(|(key, value)| Some(key.len() + value?.head().len()));
         self.added_bytes += added.map(|bytes| ROW_BYTES + bytes as u64).sum::<u64>();
         self.has_replayed = true;
         let Some(last) = self.last.clone() else { return Ok(()) };
-        let copied = layer.iter().map(|(key, _)| &**key).take_while(|key| **key <= last[..]);
+        let copied = layer.iter().map(|(key, _)| key).take_while(|key| **key <= last[..]);
         let mut changes = copied.map(|key| Ok((Bytes::copy_from_slice(key), newest.get(key)?)));
         loop {
             let (rows, is_complete) = self.take_step(changes.by_ref()).map_err(RewriteError::Source)?;

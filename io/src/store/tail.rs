@@ -48,7 +48,11 @@ impl StoreTail {
 
     /// The tail of a value, if a store created it.
     pub(super) fn of(value: &Value) -> Option<&Self> {
-        (value.parts().1? as &dyn Any).downcast_ref()
+        Self::downcast(value.parts().1?)
+    }
+
+    pub(super) fn downcast(tail: &dyn ValueTail) -> Option<&Self> {
+        (tail as &dyn Any).downcast_ref()
     }
 
     /// Whether the store with these hooks created the tail.

@@ -10,7 +10,7 @@ use quorate_core::store_file;
 use quorate_core::store_index::{self, FileId, StoredRow};
 
 use super::counts::RowCountsWriter;
-use super::index::{IndexRow, IndexSummary, TableKeys, UsedFile};
+use super::index::{IndexRowRef, IndexSummary, TableKeys, UsedFile};
 use super::redb::{COUNTS, IndexFile, META, RedbResultExt, STATE, StoreFile, begin_write};
 use super::{Result, StoreError};
 
@@ -43,13 +43,13 @@ impl IndexTxn {
     pub(super) fn change<'a>(
         &mut self,
         file: &IndexFile,
-        changes: impl IntoIterator<Item = (&'a [u8], Option<&'a IndexRow>)>,
+        changes: impl IntoIterator<Item = (&'a [u8], Option<IndexRowRef<'a>>)>,
     ) -> Result<()> {
         let backing = &file.backing;
         let mut state = self.write.open_table(STATE).at(backing)?;
         let Some(stats) = &mut self.stats else {
             return changes.into_iter().try_for_each(|(key, row)| match row {
-                Some(row) => state.insert(key, &row.head[..]).map(drop).at(backing),
+                Some(row) => state.insert(key, row.head).map(drop).at(backing),
                 None => state.remove(key).map(drop).at(backing),
             });
         };
@@ -123,7 +123,7 @@ fn remove_adjacent<'a>(
     backing: &StoreFile,
     stats: &mut IndexStats,
     after: &[u8],
-    changes: &mut Peekable<impl Iterator<Item = (&'a [u8], Option<&'a IndexRow>)>>,
+    changes: &mut Peekable<impl Iterator<Item = (&'a [u8], Option<IndexRowRef<'a>>)>>,
 ) -> Result<()> {
     if !matches!(changes.peek(), Some((_, None))) {
         return Ok(());
@@ -140,11 +140,11 @@ fn remove_adjacent<'a>(
 
 impl IndexStats {
     /// Counts the bytes of a new row, and returns its encoding.
-    fn add<'a>(&mut self, key: &[u8], row: &IndexRow, encoded: &'a mut Vec<u8>) -> &'a [u8] {
+    fn add<'a>(&mut self, key: &[u8], row: IndexRowRef<'_>, encoded: &'a mut Vec<u8>) -> &'a [u8] {
         encoded.clear();
-        StoredRow { head: &row.head, tail: row.tail.as_ref().map(|tail| tail.extent) }.encode(encoded);
+        StoredRow { head: row.head, tail: row.tail.map(|tail| tail.extent) }.encode(encoded);
         self.index_bytes += (key.len() + encoded.len()) as u64;
-        if let Some(tail) = &row.tail {
+        if let Some(tail) = row.tail {
             let unused = || UsedFile { file: tail.file.clone(), live_bytes: 0 };
             self.files.entry(tail.extent.file).or_insert_with(unused).live_bytes += u64::from(tail.extent.len);
         }

@@ -11,18 +11,17 @@ use quorate_core::state_keys::{INTERNAL_KEYS, machine_key, stored, stored_bound}
 use quorate_core::{Digest, Layout, LogId, StateRef, StoredMembership, Value};
 
 use super::base::{ApplyState, BaseView};
+use super::bounds::ScanDirection::{self, Forward, Reverse};
 use super::bounds::{KeyBounds, is_empty, is_within};
 use super::cached_rows::{CacheSlot, CachedRows};
-use super::key::LayerKey;
-use super::layer::ScanDirection::{self, Forward, Reverse};
-use super::layer::{MemLayer, WriteSet, overlay};
+use super::layer::{MemLayer, WriteSet};
+use super::memtable::RowValue;
+use super::overlay::{ScanKey, overlay};
 use super::system_state::SystemState;
 use super::tail::ReadHooks;
 use super::thresholds::Thresholds;
 use super::{Result, StoreError};
 
-/// Counting this many rows costs as much as scanning one.
-const COUNTED_PER_ROW: u64 = 8;
 /// Reading this many bytes costs as much as scanning one row.
 const BYTES_PER_ROW: usize = 512;
 
@@ -88,17 +87,12 @@ impl StoreView {
     }
 
     /// Looks up a key in its stored encoding.
-    pub(super) fn lookup(&self, key: &LayerKey) -> Option<Value> {
+    pub(super) fn lookup(&self, key: &[u8]) -> Option<Value> {
         if let Some(change) = self.active.get(key).or_else(|| self.frozen.get(key)) {
-            return change.clone();
+            return change.map(RowValue::to_value);
         }
         let row = self.base.row(key).map_err(|error| self.record_fault(error)).ok()??;
         Some(row.into_value(&self.setup.hooks))
-    }
-
-    /// Looks up a state machine's key that has a slot in the cache.
-    pub(super) fn lookup_cached(&self, slot: CacheSlot, key: &[u8]) -> Option<Value> {
-        self.cached.get(slot, || self.lookup(&LayerKey::copy_of(&stored(key))))
     }
 
     /// Runs a query; `None` if it scans more than `removed_max` tombstones, which stay in the layers until a commit.
@@ -164,7 +158,7 @@ impl StoreView {
         let (from, to) = range;
         let is_counted = self.setup.layout.counted.iter().any(|prefix| is_within(prefix, from, to));
         if is_counted && !is_empty(from, to) {
-            match self.fast_count(batch, range, charge) {
+            match self.fast_count(batch, range) {
                 Ok(Some(count)) => return count,
                 Ok(None) => {}
                 Err(error) => self.record_fault(error),
@@ -180,22 +174,17 @@ impl StoreView {
     }
 
     /// The base's count, adjusted for keys created and removed in the layers; `None` if the base has no counts.
-    fn fast_count(&self, batch: &WriteSet, range: KeyBounds<'_>, charge: &dyn Fn() -> bool) -> Result<Option<u64>> {
+    fn fast_count(&self, batch: &WriteSet, range: KeyBounds<'_>) -> Result<Option<u64>> {
         let (from, to) = (stored_bound(range.0), stored_bound(range.1));
         let range = (from.as_ref().map(AsRef::as_ref), to.as_ref().map(AsRef::as_ref));
-        let Some((mut count, mut visited)) = self.base.count(range.0, range.1)? else { return Ok(None) };
+        let Some(mut count) = self.base.count(range.0, range.1)? else { return Ok(None) };
         if RangeBounds::<[u8]>::contains(&range, &INTERNAL_KEYS.start[..]) {
             let own = self.base.count(Bound::Included(&INTERNAL_KEYS.start), Bound::Excluded(&INTERNAL_KEYS.end))?;
-            count -= own.map_or(0, |(own, _)| own);
+            count -= own.unwrap_or(0);
         }
-        let layers = [&self.frozen, &self.active].into_iter().flat_map(|layer| layer.created.range::<_, [u8]>(range));
-        for (_, change) in layers.chain(batch.created.range::<[u8], _>(range)) {
-            (count, visited) = (count.wrapping_add_signed((*change).into()), visited + 1);
-            if visited.is_multiple_of(COUNTED_PER_ROW) && !charge() {
-                break;
-            }
-        }
-        Ok(Some(count))
+        let in_batch = batch.range::<[u8], _>(range).map(|(_, row)| i64::from(row.created));
+        let in_layers = [&self.frozen, &self.active].map(|layer| layer.rows.created(range));
+        Ok(Some(count.wrapping_add_signed(in_batch.chain(in_layers).sum())))
     }
 
     /// Calls `each` for the state machine's pairs in a range, including `changes`. Calls `charge` for each tombstone,
@@ -213,12 +202,13 @@ impl StoreView {
         }
         let (from, to) = (stored_bound(from), stored_bound(to));
         let range: KeyBounds<'_> = (from.as_ref().map(AsRef::as_ref), to.as_ref().map(AsRef::as_ref));
-        let changes = changes.rows.range::<[u8], _>(range).map(|(key, value)| Ok((Cow::Borrowed(key), value.clone())));
-        let base = self.base.rows(range.0, range.1).map(|pair| {
-            pair.map(|(key, row)| (Cow::Owned(LayerKey::Shared(key)), Some(row.into_value(&self.setup.hooks))))
-        });
+        let changes = changes.range::<[u8], _>(range).map(|(key, row)| Ok((ScanKey::Borrowed(key), row.value.clone())));
+        let base = self
+            .base
+            .rows(range.0, range.1)
+            .map(|pair| pair.map(|(key, row)| (ScanKey::Owned(key), Some(row.into_value(&self.setup.hooks)))));
         let (changes, base) = (direction.of(changes), direction.of(base));
-        let (active, frozen) = (direction.of(self.active.range(range)), direction.of(self.frozen.range(range)));
+        let (active, frozen) = (self.active.scan(range, direction), self.frozen.scan(range, direction));
         let layers = overlay(direction, active, overlay(direction, frozen, base));
         let mut each = only_visible(each);
         for change in overlay(direction, changes, layers) {
@@ -226,7 +216,7 @@ impl StoreView {
                 Ok(change) => change,
                 Err(error) => return self.record_fault(error),
             };
-            if !self.metered(&key, value).map_or_else(charge, |value| each(&key, value)) {
+            if !self.metered(&key, value).map_or_else(charge, |value| each(key, value)) {
                 return;
             }
         }
@@ -234,9 +224,9 @@ impl StoreView {
 }
 
 /// Hides system rows and decodes keys.
-fn only_visible(each: &mut dyn FnMut(&Bytes, Value) -> bool) -> impl FnMut(&LayerKey, Value) -> bool {
-    |key, value| match machine_key(key) {
-        Some(Cow::Borrowed(_)) => each(&key.to_bytes(), value),
+fn only_visible(each: &mut dyn FnMut(&Bytes, Value) -> bool) -> impl FnMut(ScanKey<'_>, Value) -> bool {
+    |key, value| match machine_key(&key) {
+        Some(Cow::Borrowed(_)) => each(&key.into_bytes(), value),
         Some(Cow::Owned(key)) => each(&key.into(), value),
         None => true,
     }
@@ -261,11 +251,9 @@ impl StateRef for StoreView {
     }
 
     fn get_value(&self, key: &[u8]) -> Option<Value> {
-        let value = match CacheSlot::of(&self.setup.layout, key) {
-            Some(slot) => self.lookup_cached(slot, key),
-            None => self.lookup(&LayerKey::copy_of(&stored(key))),
-        };
-        self.metered(&stored(key), value)
+        let (slot, key) = (CacheSlot::of(&self.setup.layout, key), &stored(key));
+        let lookup = || self.lookup(key);
+        self.metered(key, slot.map_or_else(lookup, |slot| self.cached.get(slot, lookup)))
     }
 
     fn range_values(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, Value) -> bool) {

@@ -5,17 +5,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate_core::disk::Disk;
 use quorate_core::snapshot::Manifest;
 use quorate_core::state_keys::machine_key;
 use quorate_core::store_index::FileId;
-use quorate_core::{Layout, Value, ValueTail};
+use quorate_core::{Layout, ValueTail};
 
 use super::builder::{BuiltGeneration, GenerationBuilder};
 use super::directory::StoreDirectory;
 use super::gc::{self, GcMode, GcPlan};
-use super::index::{IndexRow, IndexView};
+use super::index::{IndexRowRef, IndexView};
 use super::layers::FrozenLayer;
+use super::memtable::RowValue;
 use super::pacer::PacerSchedule;
 use super::rewrite::{Rewrite, RewriteError};
 use super::tail::{StoreTail, split_tail};
@@ -58,6 +60,27 @@ pub(crate) enum RewriteResult {
     Abandoned(StoreError),
 }
 
+/// How a row of a layer is stored in the index.
+enum StagedRow {
+    Unchanged,
+    Split {
+        head_len: usize,
+        tail: ValuePointer,
+    },
+    /// Format 1 has no tails.
+    Joined(Bytes),
+}
+
+impl StagedRow {
+    fn index_row<'a>(&'a self, value: RowValue<'a>) -> IndexRowRef<'a> {
+        match self {
+            Self::Unchanged => IndexRowRef { head: value.head(), tail: None },
+            Self::Split { head_len, tail } => IndexRowRef { head: &value.head()[..*head_len], tail: Some(tail) },
+            Self::Joined(head) => IndexRowRef { head, tail: None },
+        }
+    }
+}
+
 /// The single writer of a store's files.
 pub(crate) struct StoreWriter<D: Disk> {
     store_dir: StoreDirectory<D>,
@@ -72,7 +95,7 @@ pub(crate) struct StoreWriter<D: Disk> {
     earlier: Vec<Weak<IndexView>>,
     appender: ValueAppender,
     /// The first rows of a commit that ran out of space for its remaining tails.
-    staged: Vec<Option<IndexRow>>,
+    staged: Vec<StagedRow>,
     /// Files that the newest commit no longer references. They are removed once it is durable.
     retired: Vec<Arc<ValueFile>>,
     rewrite: Option<Rewrite<D>>,
@@ -175,10 +198,10 @@ impl<D: Disk> StoreWriter<D> {
     fn write_tails(&mut self, disk: &D, freeze: &FrozenLayer) -> Result<()> {
         let store_bytes = self.newest.file_bytes();
         for (key, change) in freeze.layer.iter().skip(self.staged.len()) {
-            let row = change.as_ref().map(|value| self.stage_row(disk, store_bytes, key, value)).transpose()?;
-            self.staged.push(row);
-            if let Some(tail) = change.as_ref().and_then(StoreTail::of) {
-                self.newest.file.backing.blocks.pacer.charge(tail.memory_bytes() as u64, || self.appender.sync())?;
+            let row = change.map_or(Ok(StagedRow::Unchanged), |value| self.stage_row(disk, store_bytes, key, value))?;
+            if let (Some(value), StagedRow::Split { head_len, .. }) = (change, self.staged.push_mut(row)) {
+                let bytes = value.head().len() - *head_len + value.tail().map_or(0, StoreTail::memory_bytes);
+                self.newest.file.backing.blocks.pacer.charge(bytes as u64, || self.appender.sync())?;
             }
         }
         if self.appender.finish()? {
@@ -187,26 +210,35 @@ impl<D: Disk> StoreWriter<D> {
         Ok(())
     }
 
-    /// Builds the row for a value, appending its tail unless a file of this store already holds it.
-    fn stage_row(&mut self, disk: &D, store_bytes: u64, key: &[u8], value: &Value) -> Result<IndexRow> {
-        let mut head = value.parts().0.clone();
-        let (store_dir, is_split) = (&self.store_dir, self.newest.summary.is_some());
-        let tail = match StoreTail::of(value) {
-            Some(tail) if is_split => Some(match tail.stored().get().filter(|stored| self.has(stored)) {
-                Some(stored) => stored.clone(),
-                None => {
-                    let stored = self.appender.append(disk, store_dir, store_bytes, (&tail.bytes()?, tail.crc()))?;
-                    let _ = tail.stored().set(stored.clone());
-                    stored
-                }
-            }),
-            Some(tail) => return Ok(IndexRow::from(bytes::Bytes::from([head, tail.bytes()?].concat()))),
-            None if is_split => split_tail(&self.layout, &store_dir.thresholds, machine_key(key).as_deref(), &mut head)
-                .map(|bytes| self.appender.append(disk, store_dir, store_bytes, (&bytes, crc32c::crc32c(&bytes))))
-                .transpose()?,
-            None => None,
-        };
-        Ok(IndexRow { head, tail })
+    /// Appends the tail of a value, unless a file of this store already holds it.
+    fn stage_row(&mut self, disk: &D, store_bytes: u64, key: &[u8], value: RowValue<'_>) -> Result<StagedRow> {
+        let (store_dir, is_split, head) = (&self.store_dir, self.newest.summary.is_some(), value.head());
+        Ok(match value.tail() {
+            Some(tail) if is_split => {
+                let tail = match tail.stored().get().filter(|stored| self.has(stored)) {
+                    Some(stored) => stored.clone(),
+                    None => {
+                        let stored =
+                            self.appender.append(disk, store_dir, store_bytes, (&tail.bytes()?, tail.crc()))?;
+                        let _ = tail.stored().set(stored.clone());
+                        stored
+                    }
+                };
+                StagedRow::Split { head_len: head.len(), tail }
+            }
+            Some(tail) => StagedRow::Joined([head, &tail.bytes()?].concat().into()),
+            None if is_split && head.len() >= store_dir.thresholds.tail_bytes_min => {
+                let (mut head, _) = value.to_value().into_parts();
+                let Some(bytes) =
+                    split_tail(&self.layout, &store_dir.thresholds, machine_key(key).as_deref(), &mut head)
+                else {
+                    return Ok(StagedRow::Unchanged);
+                };
+                let tail = self.appender.append(disk, store_dir, store_bytes, (&bytes, crc32c::crc32c(&bytes)))?;
+                StagedRow::Split { head_len: head.len(), tail }
+            }
+            None => StagedRow::Unchanged,
+        })
     }
 
     /// Whether the next commit may reference this tail. A rewrite may have dropped its file since the value was read.
@@ -222,9 +254,14 @@ impl<D: Disk> StoreWriter<D> {
         let readers = Vec::from_iter(self.earlier.iter().filter_map(Weak::upgrade));
         self.earlier = readers.iter().chain([&old]).map(Arc::downgrade).collect();
         // From here on the index may reference these files, even after an error.
-        rows.iter().flatten().filter_map(|row| row.tail.as_ref()).for_each(|tail| tail.file.set_obsolete(false));
+        for row in &rows {
+            if let StagedRow::Split { tail, .. } = row {
+                tail.file.set_obsolete(false);
+            }
+        }
+        let rows = freeze.layer.iter().zip(&rows).map(|((key, value), row)| (key, value.map(|it| row.index_row(it))));
         let mut transaction = IndexTxn::begin(&old.file, old.summary.as_ref(), self.store_dir.thresholds.bucket_rows)?;
-        transaction.change(&old.file, freeze.layer.iter().zip(&rows).map(|((key, _), row)| (&**key, row.as_ref())))?;
+        transaction.change(&old.file, rows)?;
         let manifest = Manifest::from(&freeze.to);
         let summary = transaction.commit(&old.file, &manifest)?;
         let mut newest = IndexView::new(old.file.clone(), manifest, summary)?;

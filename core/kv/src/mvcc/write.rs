@@ -81,14 +81,15 @@ impl<'a> WriteTxn<'a> {
         }
         self.state.put_value(row(RECORD, key).into(), record.encode());
         reattach(self.state, key, old.as_ref().map_or(0, |old| old.lease), lease);
-        let before = match (&old, tombstone) {
-            (Some(old), _) => Previous::Record(old.clone()),
+        let before = match (old, tombstone) {
+            (Some(old), _) => Previous::Record(old),
             (None, Some(tombstone)) => Previous::Deleted(tombstone),
             (None, None) => Previous::Nothing,
         };
-        HistoryEntry { key: key.clone(), deletes: false, before }.write(self.state, &mut self.counter, at);
+        let change = HistoryEntry { key: key.clone(), deletes: false, before };
+        change.write(self.state, &mut self.counter, at);
         self.next.sub += 1;
-        (record, old)
+        (record, if let Previous::Record(old) = change.before { Some(old) } else { None })
     }
 
     /// Deletes a key, and returns the length of its value.

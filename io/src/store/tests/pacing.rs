@@ -11,7 +11,7 @@ use quorate_core::{Layout, LogId, Value};
 
 use super::fixture::{CrashDisk, Fixture, TempDir, block_on, pairs, store_dir};
 use crate::store::index::IndexView;
-use crate::store::key::LayerKey;
+use crate::store::layer::BatchRow;
 use crate::store::tail::StoreTail;
 use crate::store::{
     ApplyState, BaseView, CommitResult, FrozenLayer, MemLayer, PacerSchedule, ReadHooks, StoreWriter, Thresholds, open,
@@ -27,7 +27,8 @@ fn layer() -> MemLayer {
     for row in 0..ROWS {
         let bytes = |len| Bytes::from(vec![row as u8; len]);
         let tail = StoreTail::in_memory(bytes(TAIL_BYTES), &ReadHooks::default());
-        layer.set(LayerKey::copy_of(&[b'k', row as u8]), Some(Value::from_parts(bytes(HEAD_BYTES), Some(tail))));
+        let value = Some(Value::from_parts(bytes(HEAD_BYTES), Some(tail)));
+        layer.set(&[b'k', row as u8], BatchRow { value, created: 0 });
     }
     layer
 }
