@@ -19,8 +19,10 @@ const DELAY_MAX: Duration = Duration::from_millis(2);
 pub(super) async fn wait_for_siblings<P: Platform>(platform: &P, len: impl Fn() -> usize + Send + 'static) {
     let yield_while_growing = async move {
         let mut before = 0;
-        while (before + 1..FULL_LEN).contains(&len()) {
-            before = len();
+        while let now @ ..FULL_LEN = len()
+            && now > before
+        {
+            before = now;
             P::yield_now().await;
         }
     };

@@ -38,8 +38,8 @@ impl WriteLimit {
         loop {
             let granted = {
                 let mut state = lock(&self.state);
-                if state.waiting.is_empty() && self.charge(&mut state, bytes) {
-                    return WritePermit { limit: self.clone(), bytes };
+                if let Some(permit) = self.grant_unless_queued(&mut state, bytes) {
+                    return permit;
                 }
                 let (sender, receiver) = oneshot::channel();
                 state.waiting.push_back((bytes, sender));
@@ -53,8 +53,11 @@ impl WriteLimit {
 
     /// A permit, if that needs no waiting.
     pub(crate) fn try_acquire(self: &Arc<Self>, bytes: usize) -> Option<WritePermit> {
-        let mut state = lock(&self.state);
-        (state.waiting.is_empty() && self.charge(&mut state, bytes)).then(|| WritePermit { limit: self.clone(), bytes })
+        self.grant_unless_queued(&mut lock(&self.state), bytes)
+    }
+
+    fn grant_unless_queued(self: &Arc<Self>, state: &mut LimitState, bytes: usize) -> Option<WritePermit> {
+        (state.waiting.is_empty() && self.charge(state, bytes)).then(|| WritePermit { limit: self.clone(), bytes })
     }
 
     fn charge(&self, state: &mut LimitState, bytes: usize) -> bool {

@@ -102,8 +102,6 @@ struct EntrySlot {
     end: u64,
     /// The location on disk, once the entry is durable.
     location: Option<RecordLocation>,
-    /// Always true until the entry is durable.
-    is_cached: bool,
 }
 
 impl EntrySlot {
@@ -132,7 +130,7 @@ struct LogStoreState<R: AsyncRuntime> {
     slots: VecDeque<EntrySlot>,
     /// How many slots from the front are durable.
     durable: usize,
-    /// The entries of the last slots.
+    /// The entries of the last slots, including all that are not durable.
     cache: VecDeque<raft::Entry>,
     cached_bytes: usize,
     /// The size of all entries.
@@ -222,9 +220,9 @@ impl<R: AsyncRuntime> LogStoreState<R> {
 
     /// Subtracts a slot that was removed at either end from the cache and the byte counters.
     fn subtract(&mut self, slot: &EntrySlot, was_durable: bool) {
-        if slot.is_cached {
+        let is_entry = |entry: &mut raft::Entry| entry.log_id.index == slot.id.index;
+        if self.cache.pop_front_if(is_entry).or_else(|| self.cache.pop_back_if(is_entry)).is_some() {
             self.cached_bytes -= slot.size;
-            self.cache.pop_front_if(|first| first.log_id.index == slot.id.index).or_else(|| self.cache.pop_back());
         }
         self.bytes -= slot.size;
         self.unflushed_bytes -= if was_durable { 0 } else { slot.size };
@@ -239,9 +237,7 @@ impl<R: AsyncRuntime> LogStoreState<R> {
         while (self.cached_bytes > cache_bytes || self.cache.len() > CACHED_ENTRIES_MAX)
             && self.evicted() < self.durable
         {
-            let oldest = self.evicted();
-            self.slots[oldest].is_cached = false;
-            self.cached_bytes -= self.slots[oldest].size;
+            self.cached_bytes -= self.slots[self.evicted()].size;
             self.cache.pop_front();
         }
     }
@@ -588,7 +584,7 @@ impl<P: Platform> RaftLogStorage<Types<P::Runtime>> for LogStore<P> {
                 state.unflushed_bytes += size;
                 let id = log_id_from(&entry.log_id);
                 let end = state.slots.back().map_or(0, |last| last.end) + size as u64;
-                state.slots.push_back(EntrySlot { id, ticket, size, end, location: None, is_cached: true });
+                state.slots.push_back(EntrySlot { id, ticket, size, end, location: None });
                 state.cache.push_back(entry);
             }
             let mut flushed = self.shared.flush_in_memory(&mut state);

@@ -220,7 +220,6 @@ fn recover_dir<P: Platform>(
         size: location.len as usize,
         end: 0,
         location: Some(location),
-        is_cached: false,
     });
     let state = LogStoreState::recovered(&base, slots.collect(), readable);
     Ok((state, writer, segments, identity))
