@@ -59,16 +59,16 @@ pub fn app_with_seal<P: Platform>(
 ) -> (Router, impl Future<Output = ()> + Send + 'static) {
     let store = Store::with_options(node, options);
     seal.into_iter().for_each(|seal| store.set_etcd_seal(seal));
-    let router = with_metrics(router(store.clone(), limits), &MetricsExporter::new(store.clone(), None));
+    let router = with_metrics(router(store.clone(), limits).0, &MetricsExporter::new(store.clone(), None));
     (router, store.run_leader_tasks())
 }
 
-/// Both APIs over a store that other routers may share.
-pub(crate) fn router<P: Platform>(store: Store<P>, limits: Limits) -> Router {
+/// Both APIs over a store that other routers may share. Also returns the gRPC methods among them.
+pub(crate) fn router<P: Platform>(store: Store<P>, limits: Limits) -> (Router, etcd::GrpcMethods) {
     store.register_diagnostics();
     store.register_health();
     store.register_cutover();
-    let etcd = etcd::routes(store.clone()).method_not_allowed_fallback(rest::method_not_allowed);
+    let (etcd, methods) = etcd::routes(store.clone());
     // Merging inserts each route again, and REST has far fewer.
-    etcd.merge(rest::routes(store, limits))
+    (etcd.method_not_allowed_fallback(rest::method_not_allowed).merge(rest::routes(store, limits)), methods)
 }

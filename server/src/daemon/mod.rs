@@ -32,7 +32,7 @@ use self::signals::ShutdownSignals;
 use self::startup_log::log_startup;
 use self::systemd::Systemd;
 use crate::api::rest::dialect;
-use crate::api::{etcd, router, with_metrics};
+use crate::api::{router, with_metrics};
 use crate::config::{FlagNames, ServerConfig};
 use crate::http::{AuthRequired, HostPolicy, HttpServer, Routes};
 use crate::observability::logging::AuditLog;
@@ -212,14 +212,15 @@ fn start_serving(servers: &mut Servers, config: &ServerConfig, store: Store<Toki
     servers.run(store.clone().sample_revisions());
     servers.run(catch_up::log_progress(node.clone()));
     let metrics = MetricsExporter::new(store.clone(), Some(machine));
-    let api = with_metrics(router(store.clone(), limits), &metrics);
+    let (api, methods) = router(store.clone(), limits);
+    let api = with_metrics(api, &metrics);
     servers.open(|kind| match kind {
         ListenerKind::Dialect(name) => {
             dialect::router(name, store.clone(), limits).layer(metrics.layer(RouteSet::Dialect)).into()
         }
         ListenerKind::Api => {
             let (router, counter) = (kind.restrict(api.clone(), config), metrics.layer(RouteSet::Native));
-            Routes::with_grpc(router, etcd::grpc_methods(store.clone()), counter)
+            Routes::with_grpc(router, methods.clone(), counter)
         }
         kind => kind.restrict(api.clone(), config).into(),
     });

@@ -108,7 +108,9 @@ fn into_writes(mut batch: Vec<Renewal>, leases_max: usize) -> Vec<Vec<Renewal>> 
     for renewal in batch {
         leases += renewal.ids.len();
         match writes.last_mut() {
-            Some(write) if leases <= leases_max && write[0].context.is_like(&renewal.context) => write.push(renewal),
+            Some(write) if leases <= leases_max && write[0].context.has_same_authorization(&renewal.context) => {
+                write.push(renewal)
+            }
             _ => {
                 leases = renewal.ids.len();
                 writes.push(vec![renewal]);

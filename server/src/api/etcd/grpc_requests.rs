@@ -5,7 +5,8 @@ use bytes::{Buf, Bytes, BytesMut};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tonic::Status;
 
-use super::gzip::{PREFIX_BYTES, check_size, decompress};
+use super::framing::{PREFIX_BYTES, check_size};
+use super::gzip::decompress;
 use super::method::{EncodedRequest, MessageStream, WireFormat};
 
 /// The requests of one call.

@@ -12,8 +12,8 @@ use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
 use tonic::Status;
 
-/// The prefix of a gRPC message: the compression flag, and the length.
-pub(super) const PREFIX_BYTES: usize = 5;
+use super::framing::{PREFIX_BYTES, check_size};
+
 /// The responses that are compressed. A smaller one gains little, and a larger one would delay other calls.
 const COMPRESSED_BYTES: RangeInclusive<usize> = (1 << 10)..=(2 << 20);
 
@@ -44,14 +44,4 @@ pub(super) fn decompress(compressed: &[u8], bytes_max: usize) -> Result<Bytes, S
         return Err(invalid("it is not one gzip member with the size that its trailer states"));
     }
     Ok(message.into())
-}
-
-/// The code and the text are those of gRPC-Go.
-pub(super) fn check_size(what: &str, len: usize, bytes_max: usize) -> Result<(), Status> {
-    if len > bytes_max {
-        return Err(Status::resource_exhausted(format!(
-            "grpc: received {what} larger than max ({len} vs. {bytes_max})"
-        )));
-    }
-    Ok(())
 }

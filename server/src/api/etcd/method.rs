@@ -13,6 +13,7 @@ use quorate_kv::auth::PermissionError;
 use quorate_kv::json::{self, Json};
 use tonic::Status;
 
+use super::framing::PREFIX_BYTES;
 use super::gzip;
 use crate::service::memory::{PoolPressure, Reserved};
 use crate::service::origin::ClientOrigin;
@@ -89,7 +90,7 @@ impl WireFormat {
     fn append(self, response: &(impl Message + Json), mut out: Vec<u8>) -> Vec<u8> {
         if self.is_protobuf() {
             let len = response.encoded_len();
-            out.reserve(5 + len);
+            out.reserve(PREFIX_BYTES + len);
             out.push(0);
             out.extend(u32::try_from(len).unwrap_or(u32::MAX).to_be_bytes());
             response.encode_raw(&mut out);

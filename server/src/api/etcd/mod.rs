@@ -9,6 +9,7 @@
 mod auth;
 mod cluster;
 mod election;
+mod framing;
 #[cfg(test)]
 mod fuzz;
 pub(crate) mod gateway;
@@ -66,7 +67,7 @@ const STORAGE_VERSION: &str = "3.6.0";
 pub fn etcd<P: Platform>(node: Node<P>) -> Router {
     let store = Store::new(node);
     store.register_cutover();
-    routes(store)
+    routes(store).0
 }
 
 /// While `node` is the leader, admits the nodes for which etcd's `MemberAdd` has reserved an id. Runs until `node`
@@ -75,22 +76,15 @@ pub async fn admit_reserved<P: Platform>(node: Node<P>) {
     Store::new(node).run_leader_tasks().await;
 }
 
-/// The gRPC methods that [`routes`] serves.
-pub(crate) fn grpc_methods<P: Platform>(store: Store<P>) -> GrpcMethods {
-    services(store).1
-}
-
-fn services<P: Platform>(store: Store<P>) -> (Router, GrpcMethods) {
+/// The router, and its gRPC methods for a server that calls them directly.
+pub(crate) fn routes<P: Platform>(store: Store<P>) -> (Router, GrpcMethods) {
     let services =
         [kv::add, watch::add, lease::add, cluster::add, maintenance::add, election::add, auth::add, health::add];
-    services.into_iter().fold(GrpcRoutes::new(store), |routes, add| add(routes)).finish()
-}
-
-pub(crate) fn routes<P: Platform>(store: Store<P>) -> Router {
-    let (router, _) = services(store.clone());
+    let (router, methods) =
+        services.into_iter().fold(GrpcRoutes::new(store.clone()), |routes, add| add(routes)).finish();
     // Without `with_state`, axum would rebuild each handler's route for every request.
     let health = get(health::get::<P>).options(options).with_state(store);
-    router.route("/health", health).route("/version", get(version).options(options)).with_state(())
+    (router.route("/health", health).route("/version", get(version).options(options)).with_state(()), methods)
 }
 
 /// HAProxy's `option httpchk /health` sends `OPTIONS`, to which etcd responds with 200 without checking anything.

@@ -33,6 +33,7 @@ const BATCH_BYTES: usize = 32 << 10;
 const UNBATCHED_BYTES: usize = 4 << 20;
 
 /// The gRPC methods by path. A server calls them without the router, whose layers cost as much as a small read.
+#[derive(Clone)]
 pub(crate) struct GrpcMethods(pub(super) BTreeMap<String, Arc<GrpcMethod>>);
 
 impl GrpcMethods {

@@ -37,7 +37,7 @@ impl Server {
         node.ready().await.expect("it leads");
         let store = Store::new(node);
         let metrics = MetricsExporter::new(store.clone(), Some(machine));
-        Self { app: with_metrics(router(store.clone(), Limits::default()), &metrics), store, metrics }
+        Self { app: with_metrics(router(store.clone(), Limits::default()).0, &metrics), store, metrics }
     }
 
     async fn send(&self, method: &str, path: &str, body: impl Into<Body>) -> Response {

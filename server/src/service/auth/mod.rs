@@ -78,7 +78,7 @@ impl CallerContext {
     }
 
     /// Whether both are authorized alike, wherever they connect from.
-    pub(super) fn is_like(&self, other: &Self) -> bool {
+    pub(super) fn has_same_authorization(&self, other: &Self) -> bool {
         (&self.caller, self.is_unconfirmed) == (&other.caller, other.is_unconfirmed)
     }
 }

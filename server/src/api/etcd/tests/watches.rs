@@ -96,7 +96,7 @@ async fn only_the_watchers_of_a_large_delete_wait_for_its_sweep() {
     let node = Node::start(NodeConfig::in_memory("n1"), Kv).await.expect("it starts");
     node.ready().await.expect("it leads");
     let store = Store::with_options(node, StoreOptions::default());
-    let app = routes(store.clone());
+    let (app, _) = routes(store.clone());
     put_all(&app, 0..100, 1).await;
     // Two keys in each step.
     let settings = quorate_kv::Settings::default().with_work_max(quorate::Work { rows: 64, bytes: 1 << 20 });
@@ -200,7 +200,7 @@ async fn a_watch_from_a_revision_without_events_is_cancelled_and_the_next_revisi
             let put = KvCommand::Put(PutCommand::document(key(0), document.clone(), None));
             node.write(put.encode_for(node.machine_version())).await.expect("it is written");
         }
-        let app = routes(Store::new(node));
+        let (app, _) = routes(Store::new(node));
         let first_response = async |start_revision| {
             let watchers = [watcher(0, 9, start_revision)];
             let mut next = open(&app, &watchers, false).await;
