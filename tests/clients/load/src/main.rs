@@ -26,7 +26,9 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>
 const USAGE: &str = "usage: load LOAD CLIENTS SECONDS HOST:PORT,… PID,… [FOLDER WITH CERTIFICATES]";
 const WARM_UP: Duration = Duration::from_secs(1);
 /// How far a run may exceed its planned duration.
-const GRACE_PERIOD: Duration = Duration::from_secs(180);
+const GRACE_PERIOD: Duration = Duration::from_secs(60);
+/// The same for the load that first grants 100,000 leases.
+const LEASES_GRACE_PERIOD: Duration = Duration::from_secs(180);
 
 fn main() -> ExitCode {
     let arguments: Vec<_> = std::env::args_os().skip(1).map(|one| one.to_string_lossy().into_owned()).collect();
@@ -52,6 +54,7 @@ fn run(arguments: &[String]) -> Result<String> {
         _ => return Err(USAGE.into()),
     };
     let endpoints: Vec<_> = addresses.split(',').map(|address| Endpoint { address, tls: tls.as_ref() }).collect();
+    let grace_period = if load == "leases" { LEASES_GRACE_PERIOD } else { GRACE_PERIOD };
     let load = parse("a load", load)?;
     let clients: NonZeroU16 = parse("a number of clients", clients)?;
     let time = Duration::from_secs(parse::<NonZeroU16>("a number of seconds", seconds)?.get().into());
@@ -68,7 +71,7 @@ fn run(arguments: &[String]) -> Result<String> {
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime
-        .block_on(async { tokio::time::timeout(time + GRACE_PERIOD, point).await.map_err(|_| "a response timed out")? })
+        .block_on(async { tokio::time::timeout(time + grace_period, point).await.map_err(|_| "a response timed out")? })
 }
 
 #[derive(PartialEq)]
