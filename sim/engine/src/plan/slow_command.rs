@@ -21,17 +21,22 @@ pub(super) fn draw(rng: &mut SplitMix, _: u32, heal_ms: u64, bursts_ms: &[u64]) 
     vec![TimedFault { at_ms, for_ms, kind: FaultSpec::SlowCommand }]
 }
 
-/// Turns some plans into ones with a crowd. Its clients do not wait for responses, so that more than a thousand commits
-/// are made while the command is applied. That takes seconds, because writes under load share a commit for up to 4 ms.
+/// Turns some plans into ones with a crowd, whose clients do not wait for responses. Many clients fill the backlog of
+/// entries while the command is applied. A few clients that write for longer make more than a thousand commits, which
+/// many would share.
 pub(super) fn draw_crowd(rng: &mut SplitMix, plan: RunPlan) -> RunPlan {
     if !rng.chance(CROWDS_PER_MILLE) {
         return plan;
     }
-    let (at_ms, for_ms) = (rng.between(1_500, 2_500), rng.between(9_000, 10_000));
+    let at_ms = rng.between(1_500, 2_500);
+    let (clients, burst_ops, for_ms) = match rng.chance(500) {
+        true => (rng.between(15, 20), rng.between(130, 160), rng.between(3_000, 4_000)),
+        false => (4, rng.between(850, 950), rng.between(9_000, 10_000)),
+    };
     let workload = Workload {
-        clients: rng.between(4, 5) as u32,
+        clients: clients as u32,
         bursts_ms: vec![at_ms],
-        burst_ops: rng.between(850, 950) as u32,
+        burst_ops: burst_ops as u32,
         read_per_mille: 0,
         crash_per_mille: 1_000,
         ..Workload::default()
