@@ -114,8 +114,8 @@ impl<T> Page<T> {
         self.slots[at].data_len = len_of(data);
     }
 
-    /// If the page is too large, moves its upper half to a new page. After an append to the tree, only the last slot
-    /// moves, so that sequential keys fill their pages.
+    /// If the page is too large, moves its upper half to a new page. If the last slot was just appended to the
+    /// tree, only that one moves, so that sequential keys fill their pages.
     pub(super) fn split(&mut self, is_append: bool) -> Option<Self> {
         let len = self.slots.len();
         if len <= SLOTS_MAX && (len < SPLIT_SLOTS_MIN || self.bytes.len() <= BYTES_MAX) {
@@ -124,9 +124,13 @@ impl<T> Page<T> {
         let mut upper = Self { slots: Vec::with_capacity(len), ..Self::new() };
         upper.slots.extend(self.slots.drain(if is_append { len - 1 } else { len / 2 }..));
         // A page that receives more keys is likely to reach the same size again.
-        let capacity = self.bytes.len().min(BYTES_MAX);
-        upper.bytes = compacted(&self.bytes, &mut upper.slots, |live| live.max(capacity));
-        self.bytes = compacted(&self.bytes, &mut self.slots, |live| if is_append { live } else { live.max(capacity) });
+        let expected = self.bytes.len().min(2 * BYTES_MAX);
+        upper.bytes = compacted(&self.bytes, &mut upper.slots, |live| live.max(expected));
+        if is_append {
+            self.bytes.truncate(self.bytes.len() - upper.bytes.len());
+        } else {
+            self.bytes = compacted(&self.bytes, &mut self.slots, |live| live.max(expected));
+        }
         self.compute_hints();
         upper.compute_hints();
         Some(upper)

@@ -191,7 +191,7 @@ impl StateMachine for SharingMachine {
 #[test]
 fn a_read_in_flight_does_not_free_a_large_committed_layer() {
     block_on(async {
-        let (dir, disk, shared) = (TempDir::new(), CrashDisk::healthy(), Arc::<[u8]>::from([7]));
+        let (dir, disk, shared) = (TempDir::new(), CrashDisk::healthy(), Arc::<[u8]>::from([7; 600]));
         let (machine, store_dir) = (Arc::new(SharingMachine(shared.clone())), store_dir(&disk, &dir.0));
         let (worker, is_freed) = (store_dir.jobs.clone(), || Arc::strong_count(&shared) == 2);
         let mut fx = Fixture::open_machine(&disk, StoreLocation::Dir(store_dir), u64::MAX, machine).await.unwrap();
