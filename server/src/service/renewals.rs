@@ -22,7 +22,7 @@ pub(crate) const RENEWAL_BATCH_MAX: usize = 1_000;
 /// Above the encoded size of an id, with its part of the command's overhead.
 const ID_BYTES_MAX: usize = 16;
 /// A small part of the shortest time to live, which is a second.
-const DELAY_MAX: Duration = Duration::from_millis(5);
+const DELAY_MAX: Duration = Duration::from_millis(10);
 
 /// The revision, and the time to live of each lease.
 type Renewed = Result<(u64, Vec<i64>)>;
