@@ -75,7 +75,8 @@ pub trait StateMut: StateRef {
     /// Sets `key` to `value`.
     fn put(&mut self, key: Bytes, value: Bytes);
 
-    /// As [`put`](Self::put). If the value is from this state, a node neither reads nor rewrites its tail.
+    /// As [`put`](Self::put). If a value of 512 bytes or more is from this state, a node neither reads nor rewrites its
+    /// tail.
     fn put_value(&mut self, key: Bytes, value: Value) {
         self.put(key, value.read().unwrap_or_default());
     }

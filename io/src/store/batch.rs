@@ -20,6 +20,10 @@ use super::system_state::{SystemState, counts_restores};
 use super::tail::{StoreTail, split_tail};
 use super::view::{StoreSetup, StoreView, with_values};
 
+/// A value is split before its commit if it has this many times the length of the shortest tail. By default, those are
+/// the values that a memtable does not copy.
+const SHARED_TAIL_FACTOR: usize = 2;
+
 /// The changes of the entries being applied, over the newest view. [`publish`](super::Layers::publish) makes them
 /// visible atomically. They are kept out of the active layer, so publishing usually finds that layer unshared and
 /// copies no tree path.
@@ -97,7 +101,7 @@ impl ApplyBatch {
         if let Some(meter) = hooks.meter {
             meter(Some(key), Some(head.clone()));
         }
-        let is_long = head.len() / 2 >= thresholds.tail_bytes_min && self.view.base.splits_values();
+        let is_long = head.len() / SHARED_TAIL_FACTOR >= thresholds.tail_bytes_min && self.view.base.splits_values();
         let tail = tail.or_else(|| {
             let bytes = split_tail(layout, thresholds, is_long.then_some(key), &mut head)?;
             Some(StoreTail::in_memory(bytes, hooks))

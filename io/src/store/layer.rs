@@ -16,7 +16,7 @@ use super::tail::StoreTail;
 
 /// Adding or dropping more rows takes too long for the consensus thread, or for the lock of the layers, which it takes.
 pub(super) const SMALL_ROWS_MAX: usize = 512;
-/// The memory overhead of a row in a layer: its slot and its share of a half-empty page, or its tail.
+/// The memory overhead of a row in a layer: its slot, and its share of the free space of its page.
 pub(super) const ROW_BYTES: u64 = 160;
 /// A layer with fewer rows needs no Bloom filter.
 const FILTER_ROWS_MIN: usize = 64;

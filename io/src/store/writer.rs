@@ -62,7 +62,7 @@ pub(crate) enum RewriteResult {
 
 /// How a row of a layer is stored in the index.
 enum StagedRow {
-    Unchanged,
+    Whole,
     Split {
         head_len: usize,
         tail: ValuePointer,
@@ -74,7 +74,7 @@ enum StagedRow {
 impl StagedRow {
     fn index_row<'a>(&'a self, value: RowValue<'a>) -> IndexRowRef<'a> {
         match self {
-            Self::Unchanged => IndexRowRef { head: value.head(), tail: None },
+            Self::Whole => IndexRowRef { head: value.head(), tail: None },
             Self::Split { head_len, tail } => IndexRowRef { head: &value.head()[..*head_len], tail: Some(tail) },
             Self::Joined(head) => IndexRowRef { head, tail: None },
         }
@@ -198,7 +198,7 @@ impl<D: Disk> StoreWriter<D> {
     fn write_tails(&mut self, disk: &D, freeze: &FrozenLayer) -> Result<()> {
         let store_bytes = self.newest.file_bytes();
         for (key, change) in freeze.layer.iter().skip(self.staged.len()) {
-            let row = change.map_or(Ok(StagedRow::Unchanged), |value| self.stage_row(disk, store_bytes, key, value))?;
+            let row = change.map_or(Ok(StagedRow::Whole), |value| self.stage_row(disk, store_bytes, key, value))?;
             if let (Some(value), StagedRow::Split { head_len, .. }) = (change, self.staged.push_mut(row)) {
                 let bytes = value.head().len() - *head_len + value.tail().map_or(0, StoreTail::memory_bytes);
                 self.newest.file.backing.blocks.pacer.charge(bytes as u64, || self.appender.sync())?;
@@ -232,12 +232,12 @@ impl<D: Disk> StoreWriter<D> {
                 let Some(bytes) =
                     split_tail(&self.layout, &store_dir.thresholds, machine_key(key).as_deref(), &mut head)
                 else {
-                    return Ok(StagedRow::Unchanged);
+                    return Ok(StagedRow::Whole);
                 };
                 let tail = self.appender.append(disk, store_dir, store_bytes, (&bytes, crc32c::crc32c(&bytes)))?;
                 StagedRow::Split { head_len: head.len(), tail }
             }
-            None => StagedRow::Unchanged,
+            None => StagedRow::Whole,
         })
     }
 

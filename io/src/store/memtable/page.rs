@@ -2,6 +2,7 @@
 
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use std::ops::Range;
+use std::sync::Arc;
 
 use crate::store::bounds::KeyBounds;
 
@@ -9,15 +10,15 @@ use crate::store::bounds::KeyBounds;
 const SLOTS_MAX: usize = 32;
 /// So is one with more bytes, because a write copies a page that a view shares.
 const BYTES_MAX: usize = 8 << 10;
-/// Long keys do not make a page split below this length, so that the tree stays shallow.
-const SPLIT_SLOTS_MIN: usize = 4;
+/// Of a longer key, only this much is in the page.
+const INLINE_KEY_BYTES_MAX: usize = 256;
 
 /// Sorted slots, each with a key, inline data and an item.
 #[derive(Clone)]
 pub(super) struct Page<T> {
     /// The four bytes of each key that follow the common prefix. A search reads only the keys with its own hint.
     hints: [u32; SLOTS_MAX + 1],
-    /// The length of the prefix that all keys share. `bytes` starts with it.
+    /// The length of a prefix that all keys share. `bytes` starts with it.
     prefix_len: usize,
     slots: Vec<Slot<T>>,
     /// The key and the data of each slot, in any order, and garbage from replaced data.
@@ -26,9 +27,10 @@ pub(super) struct Page<T> {
 
 #[derive(Clone)]
 pub(super) struct Slot<T> {
-    start: usize,
-    key_len: usize,
+    start: u16,
+    key_len: u16,
     data_len: u16,
+    long_key: Option<Arc<[u8]>>,
     /// The number of keys that this row or subtree has created, minus those that it has removed.
     pub(super) created: i32,
     pub(super) item: T,
@@ -36,7 +38,16 @@ pub(super) struct Slot<T> {
 
 impl<T> Slot<T> {
     fn span(&self) -> Range<usize> {
-        self.start..self.start + self.key_len + usize::from(self.data_len)
+        self.start.into()..self.data_span().end
+    }
+
+    fn data_span(&self) -> Range<usize> {
+        let start = usize::from(self.start + self.key_len);
+        start..start + usize::from(self.data_len)
+    }
+
+    fn key<'a>(&'a self, bytes: &'a [u8]) -> &'a [u8] {
+        self.long_key.as_deref().unwrap_or_else(|| &bytes[self.start.into()..self.data_span().start])
     }
 }
 
@@ -53,12 +64,12 @@ impl<T> Page<T> {
         &mut self.slots[at]
     }
 
-    pub(super) fn key(&self, slot: &Slot<T>) -> &[u8] {
-        &self.bytes[slot.start..][..slot.key_len]
+    pub(super) fn key<'a>(&'a self, slot: &'a Slot<T>) -> &'a [u8] {
+        slot.key(&self.bytes)
     }
 
     pub(super) fn data(&self, slot: &Slot<T>) -> &[u8] {
-        &self.bytes[slot.span()][slot.key_len..]
+        &self.bytes[slot.data_span()]
     }
 
     /// As [`slice::binary_search`].
@@ -93,8 +104,9 @@ impl<T> Page<T> {
     /// Inserts a slot at the position that [`search`](Self::search) returned. The caller must then [`split`](Self::split).
     pub(super) fn insert(&mut self, at: usize, key: &[u8], data: &[u8], created: i32, item: T) {
         let has_prefix = !self.slots.is_empty() && key.starts_with(&self.bytes[..self.prefix_len]);
-        let start = self.append(key, data);
-        self.slots.insert(at, Slot { start, key_len: key.len(), data_len: len_of(data), created, item });
+        let (start, long_key) = (self.append(key, data), (key.len() > INLINE_KEY_BYTES_MAX).then(|| key.into()));
+        let (key_len, data_len) = (len_of(inline_part(key)), len_of(data));
+        self.slots.insert(at, Slot { start, key_len, data_len, long_key, created, item });
         if has_prefix {
             self.hints.copy_within(at..self.slots.len() - 1, at + 1);
             self.hints[at] = hint_of(&key[self.prefix_len..]);
@@ -105,26 +117,30 @@ impl<T> Page<T> {
 
     /// Replaces the data of the slot with this position and key.
     pub(super) fn set_data(&mut self, at: usize, key: &[u8], data: &[u8]) {
-        let slot = &self.slots[at];
-        if data.len() <= slot.data_len.into() {
-            self.bytes[slot.start + slot.key_len..][..data.len()].copy_from_slice(data);
+        let old = self.slots[at].data_span();
+        if data.len() <= old.len() {
+            self.bytes[old.start..][..data.len()].copy_from_slice(data);
         } else {
             self.slots[at].start = self.append(key, data);
         }
         self.slots[at].data_len = len_of(data);
+        // A layer's size counts only live bytes, so deletes must free the others.
+        if data.len() < old.len() && 2 * live_bytes(&self.slots) < self.bytes.capacity() {
+            self.bytes = compacted(&self.bytes, &mut self.slots, |live| live + live / 4);
+        }
     }
 
     /// If the page is too large, moves its upper half to a new page. If the last slot was just appended to the
     /// tree, only that one moves, so that sequential keys fill their pages.
     pub(super) fn split(&mut self, is_append: bool) -> Option<Self> {
         let len = self.slots.len();
-        if len <= SLOTS_MAX && (len < SPLIT_SLOTS_MIN || self.bytes.len() <= BYTES_MAX) {
+        if len <= SLOTS_MAX && (self.bytes.len() <= BYTES_MAX || live_bytes(&self.slots) <= BYTES_MAX) {
             return None;
         }
         let mut upper = Self { slots: Vec::with_capacity(len), ..Self::new() };
         upper.slots.extend(self.slots.drain(if is_append { len - 1 } else { len / 2 }..));
         // A page that receives more keys is likely to reach the same size again.
-        let expected = self.bytes.len().min(2 * BYTES_MAX);
+        let expected = self.bytes.len();
         upper.bytes = compacted(&self.bytes, &mut upper.slots, |live| live.max(expected));
         if is_append {
             self.bytes.truncate(self.bytes.len() - upper.bytes.len());
@@ -137,21 +153,23 @@ impl<T> Page<T> {
     }
 
     /// Returns the offset of the key. A full buffer is replaced by one without garbage.
-    fn append(&mut self, key: &[u8], data: &[u8]) -> usize {
+    fn append(&mut self, key: &[u8], data: &[u8]) -> u16 {
+        let key = inline_part(key);
         let len = key.len() + data.len();
         if self.bytes.capacity() - self.bytes.len() < len {
             self.bytes = compacted(&self.bytes, &mut self.slots, |live| live + len + (live / 2).min(BYTES_MAX / 4));
         }
+        let start = len_of(&self.bytes);
         self.bytes.extend_from_slice(key);
         self.bytes.extend_from_slice(data);
-        self.bytes.len() - len
+        start
     }
 
     fn compute_hints(&mut self) {
         let (Some(first), Some(last)) = (self.slots.first(), self.slots.last()) else { return };
-        self.prefix_len = self.key(first).iter().zip(self.key(last)).take_while(|(a, b)| a == b).count();
+        self.prefix_len = inline_part(self.key(first)).iter().zip(self.key(last)).take_while(|(a, b)| a == b).count();
         for (hint, slot) in self.hints.iter_mut().zip(&self.slots) {
-            *hint = hint_of(&self.bytes[slot.start..][self.prefix_len..slot.key_len]);
+            *hint = hint_of(&slot.key(&self.bytes)[self.prefix_len..]);
         }
     }
 }
@@ -167,13 +185,21 @@ pub(super) fn before(from: Bound<&[u8]>) -> Option<Bound<&[u8]>> {
 
 /// Copies the bytes of `slots` to a new buffer, and updates their offsets. `capacity` gets the number of those bytes.
 fn compacted<T>(bytes: &[u8], slots: &mut [Slot<T>], capacity: impl FnOnce(usize) -> usize) -> Vec<u8> {
-    let mut live = Vec::with_capacity(capacity(slots.iter().map(|slot| slot.span().len()).sum()));
+    let mut live = Vec::with_capacity(capacity(live_bytes(slots)));
     for slot in slots {
         let span = slot.span();
-        slot.start = live.len();
+        slot.start = len_of(&live);
         live.extend_from_slice(&bytes[span]);
     }
     live
+}
+
+fn live_bytes<T>(slots: &[Slot<T>]) -> usize {
+    slots.iter().map(|slot| slot.span().len()).sum()
+}
+
+fn inline_part(key: &[u8]) -> &[u8] {
+    &key[..key.len().min(INLINE_KEY_BYTES_MAX)]
 }
 
 /// The first four bytes, padded with zeros. A greater key never has a smaller hint.
@@ -182,6 +208,27 @@ fn hint_of(suffix: &[u8]) -> u32 {
     u32::from_be_bytes(suffix.first_chunk().copied().unwrap_or_else(padded))
 }
 
-fn len_of(data: &[u8]) -> u16 {
-    u16::try_from(data.len()).expect("only short values are inline")
+fn len_of(bytes: &[u8]) -> u16 {
+    u16::try_from(bytes.len()).expect("a page has at most 33 short keys and values")
+}
+
+#[test]
+fn garbage_does_not_split_a_page() {
+    let mut page = Page::new();
+    (0..17).for_each(|key| page.insert(key.into(), &[key], &[0; 511], 0, ()));
+    let mut last = page.split(true).expect("it is full");
+    last.set_data(0, &[16], &[]);
+    last.bytes.reserve(2 * BYTES_MAX);
+    for len in 1..500 {
+        last.set_data(0, &[16], &vec![0; len]);
+        assert!(last.split(false).is_none());
+    }
+}
+
+#[test]
+fn tombstones_free_the_bytes_of_their_values() {
+    let mut page = Page::new();
+    (0..16).for_each(|key| page.insert(key.into(), &[key], &[0; 500], 0, ()));
+    (0..16).for_each(|key| page.set_data(key.into(), &[key], &[]));
+    assert!(page.bytes.capacity() <= 2 * 16);
 }

@@ -96,6 +96,13 @@ fn appended_keys_fill_their_pages_and_other_orders_fill_half() {
 }
 
 #[test]
+fn long_keys_do_not_make_the_tree_deep() {
+    let mut table = Memtable::default();
+    (0..200).for_each(|key| table.insert(&[key; 100_000], None, 0, |_| {}));
+    assert_eq!(levels(&table), [1, 7]);
+}
+
+#[test]
 fn a_key_whose_value_grows_and_shrinks_does_not_split_its_page() {
     let mut table = Memtable::default();
     for round in 0..10_000 {
