@@ -1,8 +1,8 @@
 # Short names for the commands of CONTRIBUTING.md.
-.PHONY: help install run build static image deb test test-unit test-e2e lint fmt clean
+.PHONY: help install run build pgo-profile static image deb test test-unit test-e2e lint fmt clean
 
 help: ## List the targets
-	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 12
+	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 14
 install: ## Download the dependencies
 	cargo fetch --locked
 run: ## Run a single node: data in ./data, API at http://127.0.0.1:8080 (Ctrl-C stops it)
@@ -11,15 +11,22 @@ build: ## Build target/release/quorate
 	cargo build --release
 
 # The packages go to $(PACKAGES). They are built without the flags that only the simulator needs, and so in their own target directory.
-# PROFILE chooses another profile of cargo. TRIPLE chooses another target for the static binary.
+# PROFILE chooses another profile of cargo. TRIPLE chooses another target for the static binary. PGO=1 makes a profile-guided build.
 PROFILE = dist
 PACKAGES ?= target/packages
 TARGET_DIR ?= target/static
 IMAGE ?= quorate
-SERVER = --locked --package quorate-server --bin quorate --profile $(PROFILE) --target-dir $(TARGET_DIR)
+SERVER = --locked --package quorate-server --bin quorate --profile $(PROFILE)
+FOR_TRIPLE = $(if $(TRIPLE),--target $(TRIPLE))
 FOLDER = $(patsubst dev,debug,$(PROFILE))
-static: ## Build target/packages/quorate, a static binary
-	RUSTFLAGS= cargo rustc $(SERVER) $(if $(TRIPLE),--target $(TRIPLE)) -- -Ctarget-feature=+crt-static
+USE_PGO = $(filter 1,$(PGO))
+PGO_DIR = $(abspath $(TARGET_DIR))/pgo
+BUILD_ENV = CARGO_TARGET_DIR=$(TARGET_DIR) RUSTFLAGS=$(if $(USE_PGO),-Cprofile-use=$(PGO_DIR)/quorate.profdata)
+pgo-profile: ## Record which code is hot, for packages with PGO=1: needs llvm-profdata
+	CARGO_TARGET_DIR=$(PGO_DIR) RUSTFLAGS=-Cprofile-generate=$(PGO_DIR)/unused cargo build $(SERVER) $(FOR_TRIPLE)
+	tests/clients/load/train $(PGO_DIR)/$(TRIPLE)/$(FOLDER)/quorate $(PGO_DIR)/tools $(PGO_DIR)/quorate.profdata
+static: $(if $(USE_PGO),pgo-profile) ## Build target/packages/quorate, a static binary
+	$(BUILD_ENV) cargo rustc $(SERVER) $(FOR_TRIPLE) -- -Ctarget-feature=+crt-static
 	mkdir -p $(PACKAGES)
 	strip -o $(PACKAGES)/quorate $(TARGET_DIR)/$(TRIPLE)/$(FOLDER)/quorate
 image: static ## Build the container image from the static binary: needs Docker
@@ -29,9 +36,9 @@ image: static ## Build the container image from the static binary: needs Docker
 	DOCKER_BUILDKIT=0 docker build --quiet --tag $(IMAGE) --file deploy/Dockerfile $(TARGET_DIR)/context
 # Not static: only the host's own C library can use all the ways in which the host looks up names. BINARY packs one that is built already.
 STAGE = $(abspath $(TARGET_DIR))/deb
-deb: ## Build a Debian package in target/packages: needs cargo-deb and dpkg-dev
+deb: $(if $(BINARY),,$(if $(USE_PGO),pgo-profile)) ## Build a Debian package in target/packages: needs cargo-deb and dpkg-dev
 	@cargo deb --version >/dev/null 2>&1 || { echo 'cargo-deb is missing; run: cargo install cargo-deb --locked' >&2; exit 1; }
-	$(if $(BINARY),,RUSTFLAGS= cargo build $(SERVER))
+	$(if $(BINARY),,$(BUILD_ENV) cargo build $(SERVER))
 	rm -rf $(STAGE) && mkdir -p $(STAGE)/release/man $(PACKAGES)
 	strip -o $(STAGE)/release/quorate $(or $(BINARY),$(TARGET_DIR)/$(FOLDER)/quorate)
 	cd $(STAGE)/release && ./quorate man man >/dev/null && gzip -9n man/*.1
