@@ -22,11 +22,13 @@ FOLDER = $(patsubst dev,debug,$(PROFILE))
 USE_PGO = $(filter 1,$(PGO))
 PGO_DIR = $(abspath $(TARGET_DIR))/pgo
 BUILD_ENV = CARGO_TARGET_DIR=$(TARGET_DIR) RUSTFLAGS=$(if $(USE_PGO),-Cprofile-use=$(PGO_DIR)/quorate.profdata)
+# At level 3, the link-time optimisation of Rust 1.95 can crash on a profile.
+LINK_FLAGS = $(if $(USE_PGO),-Copt-level=2)
 pgo-profile: ## Record which code is hot, for packages with PGO=1: needs llvm-profdata
 	CARGO_TARGET_DIR=$(PGO_DIR) RUSTFLAGS=-Cprofile-generate=$(PGO_DIR)/unused cargo build $(SERVER) $(FOR_TRIPLE)
 	tests/clients/load/train $(PGO_DIR)/$(TRIPLE)/$(FOLDER)/quorate $(PGO_DIR)/tools $(PGO_DIR)/quorate.profdata
 static: $(if $(USE_PGO),pgo-profile) ## Build target/packages/quorate, a static binary
-	$(BUILD_ENV) cargo rustc $(SERVER) $(FOR_TRIPLE) -- -Ctarget-feature=+crt-static
+	$(BUILD_ENV) cargo rustc $(SERVER) $(FOR_TRIPLE) -- $(LINK_FLAGS) -Ctarget-feature=+crt-static
 	mkdir -p $(PACKAGES)
 	strip -o $(PACKAGES)/quorate $(TARGET_DIR)/$(TRIPLE)/$(FOLDER)/quorate
 image: static ## Build the container image from the static binary: needs Docker
@@ -38,7 +40,7 @@ image: static ## Build the container image from the static binary: needs Docker
 STAGE = $(abspath $(TARGET_DIR))/deb
 deb: $(if $(BINARY),,$(if $(USE_PGO),pgo-profile)) ## Build a Debian package in target/packages: needs cargo-deb and dpkg-dev
 	@cargo deb --version >/dev/null 2>&1 || { echo 'cargo-deb is missing; run: cargo install cargo-deb --locked' >&2; exit 1; }
-	$(if $(BINARY),,$(BUILD_ENV) cargo build $(SERVER))
+	$(if $(BINARY),,$(BUILD_ENV) cargo rustc $(SERVER) -- $(LINK_FLAGS))
 	rm -rf $(STAGE) && mkdir -p $(STAGE)/release/man $(PACKAGES)
 	strip -o $(STAGE)/release/quorate $(or $(BINARY),$(TARGET_DIR)/$(FOLDER)/quorate)
 	cd $(STAGE)/release && ./quorate man man >/dev/null && gzip -9n man/*.1
