@@ -153,7 +153,7 @@ impl StoreView {
         Some(Value::from_parts(meter(Some(key), head)?, tail.flatten()))
     }
 
-    /// Counts the state machine's keys in a range, including a batch's changes. A scan stops when `charge` returns `false`.
+    /// Counts the state machine's keys in a range, including a batch's changes. `charge` can stop a scan.
     pub(super) fn count_with(&self, batch: &WriteSet, range: KeyBounds<'_>, charge: &dyn Fn() -> bool) -> u64 {
         let (from, to) = range;
         let is_counted = self.setup.layout.counted.iter().any(|prefix| is_within(prefix, from, to));

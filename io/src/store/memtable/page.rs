@@ -101,7 +101,7 @@ impl<T> Page<T> {
         before(from).map_or(0, |before| self.rank(before)).min(end)..end
     }
 
-    /// Inserts a slot at the position that [`search`](Self::search) returned. The caller must then [`split`](Self::split).
+    /// Inserts a slot at the position that [`search`](Self::search) returned. [`split`](Self::split) must follow.
     pub(super) fn insert(&mut self, at: usize, key: &[u8], data: &[u8], created: i32, item: T) {
         let has_prefix = !self.slots.is_empty() && key.starts_with(&self.bytes[..self.prefix_len]);
         let (start, long_key) = (self.append(key, data), (key.len() > INLINE_KEY_BYTES_MAX).then(|| key.into()));
