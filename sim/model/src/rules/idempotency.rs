@@ -94,7 +94,7 @@ fn merge(mut attempts: Vec<Attempt>, coverage: &mut Coverage) -> Result<Vec<Call
 }
 
 /// Finds the attempt whose record a retry has met. If its outcome was unknown, it gets that of the retry.
-fn check_retry(retry: &Attempt, firsts: &mut [Attempt], coverage: &mut Coverage) -> Result<(), Violation> {
+fn check_retry(retry: &Attempt, firsts: &mut Vec<Attempt>, coverage: &mut Coverage) -> Result<(), Violation> {
     let (call, is_replayed) = (&retry.call, retry.call.is_replayed);
     let is_miss = matches!(call.response(), Some(Response::Kv(KvResponse::ConditionFailed { .. })));
     coverage.add(REPLAYED_MISS, is_miss.into());
@@ -110,14 +110,20 @@ fn check_retry(retry: &Attempt, firsts: &mut [Attempt], coverage: &mut Coverage)
     if firsts.iter().any(|it| is_possible(it) && explains(it)) {
         return Ok(());
     }
-    let Some(first) = firsts.iter_mut().find(|it| is_possible(it) && fits(it) && it.is_unknown()) else {
+    let mut candidates = firsts.iter_mut().filter(|it| is_possible(it) && fits(it) && it.is_unknown());
+    let Some(first) = candidates.next() else {
         let property = if is_replayed { SAME_RESPONSE } else { ONE_REQUEST };
         return Err(call.violates(property, "no earlier attempt can have left such a record"));
     };
     coverage.count(WAS_APPLIED);
     if !matches!(call.outcome, Outcome::Rejected(Rejection::ResponseDropped { .. })) {
+        // If a later attempt has left the record, the first one may have been applied as another user.
+        let others = &first.users - &retry.users;
+        let as_other_user = (candidates.next().is_some() && !others.is_empty())
+            .then(|| Attempt { call: first.call.clone(), users: others });
         let Call { operation, sent_ns, node_index, .. } = first.call;
         *first = Attempt { call: Call { operation, sent_ns, node_index, ..call.clone() }, users: retry.users.clone() };
+        firsts.extend(as_other_user);
     }
     Ok(())
 }
@@ -178,6 +184,21 @@ impl Attempt {
 mod tests {
     use super::*;
     use crate::testing::{TestRun, put};
+
+    #[test]
+    fn an_attempt_may_apply_as_another_user_only_if_a_later_one_left_the_record() {
+        let call = TestRun::new().call(put("a", "1")).clone();
+        let attempt = |users: &[_], call| Attempt { call, users: users.iter().copied().collect() };
+        let unknown = |users: &[_]| attempt(users, Call { outcome: Outcome::Unknown, ..call.clone() });
+        let may_be_applied = |mut attempts: Vec<_>| {
+            attempts.push(attempt(&[Some("ann")], Call { is_replayed: true, ..call.clone() }));
+            let calls = merge(attempts, &mut Coverage::default()).expect("they are consistent");
+            calls.iter().filter(|call| call.outcome != Outcome::NotApplied).count()
+        };
+        assert_eq!(may_be_applied(vec![unknown(&[None, Some("ann")]), unknown(&[Some("ann")])]), 2);
+        assert_eq!(may_be_applied(vec![unknown(&[None, Some("ann")])]), 1);
+        assert_eq!(may_be_applied(vec![unknown(&[Some("ann")]), unknown(&[Some("ann")])]), 1);
+    }
 
     #[test]
     fn a_retry_gets_the_first_response_and_has_no_effect() {
