@@ -53,9 +53,8 @@ const LIVENESS_WITHIN: Duration = Duration::from_secs(20);
 const PROBE_REPLICATION_TIME: Duration = Duration::from_secs(1);
 /// A leader counts as stable after this many maximum election timeouts without a fault.
 const STEADY_FOR: u64 = 4;
-/// How long an orchestrator waits for the response to a probe. Readiness includes a linearizable read, which takes a
-/// follower several round trips: over the slowest links, more than a second.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long an orchestrator waits for the response to a probe.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The plan's core with the members that can serve, or why there is no core.
