@@ -157,8 +157,9 @@ impl StateRef for ApplyBatch {
     }
 
     fn get_value(&self, key: &[u8]) -> Option<Value> {
-        if CacheSlot::of(&self.view.setup.layout, key).is_some_and(|slot| !self.stale.contains(slot)) {
-            return self.view.get_value(key);
+        let slot = CacheSlot::of(&self.view.setup.layout, key);
+        if slot.is_some_and(|slot| !self.stale.contains(slot)) {
+            return self.view.get_value_in(slot, key);
         }
         let key = &BatchKey::copy_of(&stored(key));
         let written = self.changes.get(key).map(|row| row.value.clone());

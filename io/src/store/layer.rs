@@ -12,7 +12,6 @@ use super::bounds::{KeyBounds, ScanDirection};
 use super::key::BatchKey;
 use super::memtable::{Memtable, Row, RowValue};
 use super::overlay::{ScanEntry, ScanKey};
-use super::tail::StoreTail;
 
 /// Adding or dropping more rows takes too long for the consensus thread, or for the lock of the layers, which it takes.
 pub(super) const SMALL_ROWS_MAX: usize = 512;
@@ -49,8 +48,7 @@ impl MemLayer {
     }
 
     pub(super) fn set(&mut self, key: &[u8], BatchRow { value, created }: BatchRow) {
-        let in_memory = |value: RowValue<'_>| value.head().len() + value.tail().map_or(0, StoreTail::memory_bytes);
-        let size = |value: Option<RowValue<'_>>| ROW_BYTES + (key.len() + value.map_or(0, in_memory)) as u64;
+        let size = |row: Option<RowValue<'_>>| ROW_BYTES + (key.len() + row.map_or(0, RowValue::memory_bytes)) as u64;
         self.bytes += size(value.as_ref().map(RowValue::Shared));
         if self.filter.is_none() && self.rows.len() >= FILTER_ROWS_MIN {
             self.filter = Some(BloomFilter::of(self.iter().map(|(key, _)| key)));

@@ -146,6 +146,13 @@ impl StoreView {
         self.setup.hooks.fault.set(error);
     }
 
+    /// The value of a state machine's key, from its slot in the cache if it has one.
+    pub(super) fn get_value_in(&self, slot: Option<CacheSlot>, key: &[u8]) -> Option<Value> {
+        let key = &stored(key);
+        let lookup = || self.lookup(key);
+        self.metered(key, slot.map_or_else(lookup, |slot| self.cached.get(slot, lookup)))
+    }
+
     #[inline]
     pub(super) fn metered(&self, key: &[u8], value: Option<Value>) -> Option<Value> {
         let Some(meter) = self.setup.hooks.meter else { return value };
@@ -251,9 +258,7 @@ impl StateRef for StoreView {
     }
 
     fn get_value(&self, key: &[u8]) -> Option<Value> {
-        let (slot, key) = (CacheSlot::of(&self.setup.layout, key), &stored(key));
-        let lookup = || self.lookup(key);
-        self.metered(key, slot.map_or_else(lookup, |slot| self.cached.get(slot, lookup)))
+        self.get_value_in(CacheSlot::of(&self.setup.layout, key), key)
     }
 
     fn range_values(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, Value) -> bool) {

@@ -20,7 +20,7 @@ use super::layers::FrozenLayer;
 use super::memtable::RowValue;
 use super::pacer::PacerSchedule;
 use super::rewrite::{Rewrite, RewriteError};
-use super::tail::{StoreTail, split_tail};
+use super::tail::split_tail;
 use super::transaction::IndexTxn;
 use super::values::{ValueAppender, ValueFile, ValuePointer};
 use super::{Result, StoreError};
@@ -200,7 +200,7 @@ impl<D: Disk> StoreWriter<D> {
         for (key, change) in freeze.layer.iter().skip(self.staged.len()) {
             let row = change.map_or(Ok(StagedRow::Whole), |value| self.stage_row(disk, store_bytes, key, value))?;
             if let (Some(value), StagedRow::Split { head_len, .. }) = (change, self.staged.push_mut(row)) {
-                let bytes = value.head().len() - *head_len + value.tail().map_or(0, StoreTail::memory_bytes);
+                let bytes = value.memory_bytes() - *head_len;
                 self.newest.file.backing.blocks.pacer.charge(bytes as u64, || self.appender.sync())?;
             }
         }

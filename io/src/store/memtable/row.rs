@@ -64,6 +64,11 @@ impl<'a> RowValue<'a> {
         }
     }
 
+    /// The length of the head, and of the tail while that is in memory.
+    pub(in crate::store) fn memory_bytes(self) -> usize {
+        self.head().len() + self.tail().map_or(0, StoreTail::memory_bytes)
+    }
+
     /// Copies an inline head, so that the value does not keep its page in memory.
     pub(in crate::store) fn to_value(self) -> Value {
         match self {
