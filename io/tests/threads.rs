@@ -44,7 +44,7 @@ use error::Written;
 use jobs::{Jobs, JobsStopped, lock};
 use local_writes::LocalWrites;
 use queue::{BoundedQueue, Latch, PushError};
-use single_flight::SingleFlight;
+use single_flight::{Callers, SingleFlight};
 use sync::{Arc, Mutex};
 use watch::OrderedWatch;
 use worker::Unpark;
@@ -83,6 +83,10 @@ fn tick(clock: &Mutex<u64>) -> u64 {
     *now
 }
 
+async fn never_send<T>(_callers: Callers<T>) {
+    pending().await
+}
+
 /// Even if a task cancels the work: its waiters then retry.
 #[test]
 fn single_flight_result_is_never_older_than_the_call() {
@@ -95,11 +99,11 @@ fn single_flight_result_is_never_older_than_the_call() {
                 let (result, is_first) = shared.join();
                 if number == 0 {
                     // This task cancels, even if others wait for its work.
-                    assert!(!is_first || shared.work(|_| async {}, pending).now_or_never().is_none());
+                    assert!(!is_first || shared.work(|_| async {}, never_send).now_or_never().is_none());
                     return;
                 }
                 if is_first {
-                    block_on(shared.work(|_| async {}, || async { tick(&clock) }));
+                    block_on(shared.work(|_| async {}, async |callers| callers.send(tick(&clock))));
                 }
                 if let Ok(began) = block_on(result) {
                     break began;
@@ -122,12 +126,12 @@ fn single_flight_shares_a_round_and_late_callers_get_the_next() {
         let late = Cell::new(None);
         let work = flight.work(
             |_| async {},
-            || async {
+            async |callers| {
                 if done.get() == 0 {
                     late.set(Some(flight.join().0));
                 }
                 done.set(done.get() + 1);
-                done.get()
+                callers.send(done.get());
             },
         );
         work.now_or_never().expect("nothing waits");
@@ -147,7 +151,8 @@ fn callers_that_arrive_while_single_flight_gathers_share_its_round() {
         let _first = flight.join();
         let (open, opened) = oneshot::channel::<()>();
         let opened = opened.shared();
-        let mut work = Box::pin(flight.work(|_| opened.clone(), || async { rounds.replace(rounds.get() + 1) }));
+        let round = async |callers: Callers<i32>| callers.send(rounds.replace(rounds.get() + 1));
+        let mut work = Box::pin(flight.work(|_| opened.clone(), round));
         assert!(work.as_mut().now_or_never().is_none());
         let (second, _) = flight.join();
         assert_eq!((flight.len(), rounds.get()), (2, 0));
@@ -162,7 +167,7 @@ fn cancelled_single_flight_releases_its_waiters() {
     single_threaded(|| {
         let flight = SingleFlight::<i32>::default();
         let (first, _) = flight.join();
-        let mut work = Box::pin(flight.work(|_| async {}, pending));
+        let mut work = Box::pin(flight.work(|_| async {}, never_send));
         assert!(work.as_mut().now_or_never().is_none());
         let (second, is_first) = flight.join();
         assert!(!is_first);

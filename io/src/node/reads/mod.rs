@@ -7,7 +7,6 @@ mod single_flight;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_channel::oneshot;
 use quorate_core::wire::{Reason, Request, Response, ResponseEnvelope, WriteError};
 use quorate_core::{LogId, StateRef};
 
@@ -23,15 +22,25 @@ use crate::error::{Consistency, ReadError};
 use crate::platform::{AsyncRuntime, Platform};
 use crate::raft::consensus::AttemptResult;
 use crate::view::View;
-use single_flight::SingleFlight;
+use single_flight::{Callers, SingleFlight};
+
+/// A round may take an election timeout, but delays the next round only for this fraction of it. So about this many
+/// rounds of a kind can be in flight.
+const OVERLAPPING_ROUNDS: u32 = 32;
 
 type ReadRounds = SingleFlight<AttemptResult<LogId>>;
 
+#[derive(Clone, Copy)]
+enum RoundKind {
+    /// This node leads, and confirms that with a quorum.
+    Local,
+    /// This node asks the leader.
+    Forwarded,
+}
+
 /// Batches concurrent reads into shared read index rounds.
 pub(crate) struct ReadPath<P: Platform> {
-    /// Rounds that this node runs as leader.
     local: ReadRounds,
-    /// Rounds that are forwarded to the leader.
     forwarded: ReadRounds,
     ctx: Arc<NodeContext<P>>,
     life: Arc<Lifecycle<P>>,
@@ -121,11 +130,8 @@ impl<P: Platform> ReadPath<P> {
         let error = |e: WriteError| ReadError(self.requests.stop_reason(e.reason().clone()));
         let mut retry = self.requests.retry().map_err(error)?;
         loop {
-            let attempt = match self.ctx.is_leader() {
-                true => self.read_index(retry.left()).await,
-                false => self.remote_read_index(retry.left()).await,
-            };
-            match attempt {
+            let kind = if self.ctx.is_leader() { RoundKind::Local } else { RoundKind::Forwarded };
+            match self.join_round(kind, retry.left()).await {
                 AttemptResult::Done(index) => {
                     let applied = self.ctx.wait_applied(index, retry.left()).await;
                     applied.map_err(|reason| ReadError(self.requests.stop_reason(reason)))?;
@@ -151,42 +157,60 @@ impl<P: Platform> ReadPath<P> {
 
     /// The read index, if this node leads.
     pub(crate) async fn read_index(self: &Arc<Self>, timeout: Duration) -> AttemptResult<LogId> {
-        let (found, is_first) = self.local.join();
+        self.join_round(RoundKind::Local, timeout).await
+    }
+
+    fn rounds(&self, kind: RoundKind) -> &ReadRounds {
+        match kind {
+            RoundKind::Local => &self.local,
+            RoundKind::Forwarded => &self.forwarded,
+        }
+    }
+
+    /// Waits for the result of the next round.
+    async fn join_round(self: &Arc<Self>, kind: RoundKind, timeout: Duration) -> AttemptResult<LogId> {
+        let (found, is_first) = self.rounds(kind).join();
         if is_first {
             let this = self.clone();
             self.life.spawn(async move {
-                let gather = |previous_len| this.gather(|reads| &reads.local, previous_len);
-                this.local.work(gather, || this.confirm_leadership()).await;
+                let gather = |previous_len| this.gather(kind, previous_len);
+                this.rounds(kind).work(gather, |callers| this.run_round(kind, callers)).await;
             });
         }
-        await_read_index::<P>(found, timeout).await
+        match P::Runtime::timeout(timeout, found).await {
+            Err(_) => AttemptResult::Retry(Reason::Timeout),
+            // The round's task was stopped with the node.
+            Ok(found) => found.unwrap_or(AttemptResult::Retry(Reason::Stopping)),
+        }
     }
 
-    /// Under load, lets more reads join the next of these rounds.
-    async fn gather(self: &Arc<Self>, rounds: fn(&Self) -> &ReadRounds, previous_len: usize) {
+    /// Under load, lets more reads join the next round.
+    async fn gather(self: &Arc<Self>, kind: RoundKind, previous_len: usize) {
         if previous_len >= SIBLINGS_MIN {
             let this = self.clone();
-            wait_for_siblings(&self.ctx.platform, move || rounds(&this).len()).await;
+            wait_for_siblings(&self.ctx.platform, move || this.rounds(kind).len()).await;
+        }
+    }
+
+    /// Returns when the next round may start. A slow round continues in its own task: between distant nodes, waiting
+    /// for it would double the latency of a read at the leader, and again at a follower.
+    async fn run_round(self: &Arc<Self>, kind: RoundKind, callers: Callers<AttemptResult<LogId>>) {
+        let this = self.clone();
+        let mut round = Box::pin(async move {
+            callers.send(match kind {
+                RoundKind::Local => this.confirm_leadership().await,
+                RoundKind::Forwarded => this.forward_read_index().await,
+            });
+        });
+        if P::Runtime::timeout(self.ctx.election_timeout() / OVERLAPPING_ROUNDS, &mut round).await.is_err() {
+            self.life.spawn(round);
         }
     }
 
     async fn confirm_leadership(&self) -> AttemptResult<LogId> {
-        // Reads that arrive during a round wait for the next one. After an election timeout there is a new leader.
+        // After an election timeout there is a new leader.
         let round = P::Runtime::timeout(self.ctx.election_timeout(), self.ctx.consensus.read_index());
         round.await.unwrap_or(AttemptResult::Retry(Reason::Timeout))
-    }
-
-    /// The read index from a remote leader.
-    async fn remote_read_index(self: &Arc<Self>, timeout: Duration) -> AttemptResult<LogId> {
-        let (found, is_first) = self.forwarded.join();
-        if is_first {
-            let this = self.clone();
-            self.life.spawn(async move {
-                let gather = |previous_len| this.gather(|reads| &reads.forwarded, previous_len);
-                this.forwarded.work(gather, || this.forward_read_index()).await;
-            });
-        }
-        await_read_index::<P>(found, timeout).await
     }
 
     async fn forward_read_index(&self) -> AttemptResult<LogId> {
@@ -199,17 +223,5 @@ impl<P: Platform> ReadPath<P> {
             Ok(_) => AttemptResult::Retry(Reason::Invalid(UNEXPECTED_RESPONSE.into())),
             Err(e) => AttemptResult::Retry(Reason::Unreachable(e.to_string())),
         }
-    }
-}
-
-/// Waits for the result of a shared read index round.
-async fn await_read_index<P: Platform>(
-    found: oneshot::Receiver<AttemptResult<LogId>>,
-    timeout: Duration,
-) -> AttemptResult<LogId> {
-    match P::Runtime::timeout(timeout, found).await {
-        Err(_) => AttemptResult::Retry(Reason::Timeout),
-        // The round's task was stopped with the node.
-        Ok(found) => found.unwrap_or(AttemptResult::Retry(Reason::Stopping)),
     }
 }

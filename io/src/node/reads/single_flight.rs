@@ -23,6 +23,16 @@ impl<T> Default for SingleFlight<T> {
     }
 }
 
+/// The callers that share the result of one round. Dropping them releases them without a result.
+pub(crate) struct Callers<T>(Vec<oneshot::Sender<T>>);
+
+impl<T: Clone> Callers<T> {
+    pub(crate) fn send(self, result: T) {
+        // An error only means that the caller no longer waits.
+        self.0.into_iter().for_each(|sender| drop(sender.send(result.clone())));
+    }
+}
+
 /// Releases all waiters if the work is cancelled.
 struct FlightGuard<'a, T>(&'a SingleFlight<T>);
 
@@ -34,7 +44,7 @@ impl<T> Drop for FlightGuard<'_, T> {
     }
 }
 
-impl<T: Clone> SingleFlight<T> {
+impl<T> SingleFlight<T> {
     /// Returns a receiver for the next result, which may be dropped, and whether the caller has to run
     /// [`SingleFlight::work`].
     pub(crate) fn join(&self) -> (oneshot::Receiver<T>, bool) {
@@ -50,19 +60,17 @@ impl<T: Clone> SingleFlight<T> {
     }
 
     /// Runs rounds of work until no caller is waiting. Before each round it awaits `gather`, which gets the number of
-    /// callers of the previous round, so that more callers can join.
-    pub(crate) async fn work<G: Future, W: Future<Output = T>>(
+    /// callers of the previous round, so that more callers can join. The next round starts when `round` returns, which
+    /// may be before it has sent its result.
+    pub(crate) async fn work<G: Future, R: Future>(
         &self,
         gather: impl Fn(usize) -> G,
-        work: impl Fn() -> W,
+        round: impl Fn(Callers<T>) -> R,
     ) {
         let guard = FlightGuard(self);
         while let Some(previous_len) = self.continues() {
             gather(previous_len).await;
-            let waiters = self.take_waiters();
-            let result = work().await;
-            // An error only means that the caller no longer waits.
-            waiters.into_iter().for_each(|sender| drop(sender.send(result.clone())));
+            round(self.take_callers()).await;
         }
         // Another task may have taken over by now.
         std::mem::forget(guard);
@@ -75,9 +83,9 @@ impl<T: Clone> SingleFlight<T> {
         waiting.is_running.then_some(waiting.previous_len)
     }
 
-    fn take_waiters(&self) -> Vec<oneshot::Sender<T>> {
+    fn take_callers(&self) -> Callers<T> {
         let mut waiting = lock(&self.0);
         waiting.previous_len = waiting.next.len();
-        std::mem::take(&mut waiting.next)
+        Callers(std::mem::take(&mut waiting.next))
     }
 }
