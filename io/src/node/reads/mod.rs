@@ -24,9 +24,9 @@ use crate::raft::consensus::AttemptResult;
 use crate::view::View;
 use single_flight::{Callers, SingleFlight};
 
-/// A round may take an election timeout, but delays the next round only for this fraction of it. So about this many
-/// rounds of a kind can be in flight.
-const OVERLAPPING_ROUNDS: u32 = 32;
+/// A round delays the next one for at most this long. It ends within an election timeout, which bounds the number of
+/// rounds in flight.
+const OVERLAP_AFTER: Duration = Duration::from_millis(10);
 
 type ReadRounds = SingleFlight<AttemptResult<LogId>>;
 
@@ -202,13 +202,13 @@ impl<P: Platform> ReadPath<P> {
                 RoundKind::Forwarded => this.forward_read_index().await,
             });
         });
-        if P::Runtime::timeout(self.ctx.election_timeout() / OVERLAPPING_ROUNDS, &mut round).await.is_err() {
+        if P::Runtime::timeout(OVERLAP_AFTER, &mut round).await.is_err() {
             self.life.spawn(round);
         }
     }
 
     async fn confirm_leadership(&self) -> AttemptResult<LogId> {
-        // After an election timeout there is a new leader.
+        // After an election timeout there may be a new leader.
         let round = P::Runtime::timeout(self.ctx.election_timeout(), self.ctx.consensus.read_index());
         round.await.unwrap_or(AttemptResult::Retry(Reason::Timeout))
     }
