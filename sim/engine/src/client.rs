@@ -180,6 +180,8 @@ impl<S: Subject> SimClient<S> {
     /// Performs [`Subject::final_ops`] on the running ones of these processes.
     pub async fn perform_final_ops(&mut self, processes: &[ProcessHandle]) {
         let running: Vec<_> = processes.iter().filter_map(|process| Some((process, process.1()?))).collect();
+        // A member that joined after the liveness checks has had no client yet, but must respond to its peers' queries.
+        running.iter().for_each(|((machine, _), live)| drop(self.service(machine.node(), live)));
         let (ops, first) = (self.subject.final_ops(&mut self.rng, &mut self.serials), self.node(running.len()));
         let performing = ops.into_iter().zip(running.iter().cycle().skip(first)).map(|(op, (process, live))| {
             let mut client =
