@@ -63,6 +63,11 @@ impl Layers {
         Arc::make_mut(&mut self.newest.0)
     }
 
+    /// See [`FrozenLayer::epoch`].
+    pub(crate) fn epoch(&self) -> u64 {
+        self.epoch
+    }
+
     /// D and the base at D.
     pub(crate) fn durable(&self) -> (&ApplyState, &BaseView) {
         (&self.durable, &self.newest.base)

@@ -13,7 +13,7 @@ use crate::jobs::{Priority, lock};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform, WatchReceiver};
 use crate::raft::types::Types;
 use crate::snapshot::SnapshotData;
-use crate::store::{BaseView, CommitResult, FrozenLayer, PacerSchedule, Result, StoreError, StoreWriter};
+use crate::store::{ApplyState, BaseView, CommitResult, FrozenLayer, PacerSchedule, Result, StoreError, StoreWriter};
 
 /// Applying stalls at this multiple of [`StoreConfig::dirty_bytes_max`](super::StoreConfig::dirty_bytes_max) until a
 /// commit completes. Proposals are rejected a little earlier.
@@ -23,8 +23,20 @@ const FULL_RETRY: Duration = Duration::from_millis(500);
 
 /// Makes one frozen layer durable.
 pub struct SnapshotBuilder<P: Platform> {
-    pub(super) store: StateMachineStore<P>,
-    pub(super) freeze: Option<FrozenLayer>,
+    store: StateMachineStore<P>,
+    freeze: Option<FrozenLayer>,
+    /// The epoch and the durable state at the builder's creation.
+    epoch: u64,
+    previous: (ApplyState, BaseView),
+}
+
+impl<P: Platform> SnapshotBuilder<P> {
+    pub(super) fn new(store: &StateMachineStore<P>) -> Self {
+        let mut layers = lock(&store.inner.layers);
+        let freeze = layers.freeze();
+        let (position, base) = layers.durable();
+        Self { store: store.clone(), freeze, epoch: layers.epoch(), previous: (position.clone(), base.clone()) }
+    }
 }
 
 impl<P: Platform> RaftSnapshotBuilder<Types<P::Runtime>> for SnapshotBuilder<P> {
@@ -34,7 +46,12 @@ impl<P: Platform> RaftSnapshotBuilder<Types<P::Runtime>> for SnapshotBuilder<P> 
         if let Some(freeze) = self.freeze.take() {
             self.store.commit(freeze, DiskFullPolicy::Wait).await?;
         }
-        self.store.snapshot()
+        let layers = lock(&self.store.inner.layers);
+        // Only the install may report a snapshot that was installed meanwhile. openraft acknowledges it at the first
+        // report, and the log may have no record of it yet.
+        let is_superseded = layers.epoch() != self.epoch;
+        let (position, base) = if is_superseded { (&self.previous.0, &self.previous.1) } else { layers.durable() };
+        self.store.snapshot_of(position, base.clone())
     }
 }
 

@@ -430,8 +430,7 @@ impl<P: Platform> RaftStateMachine<Types<P::Runtime>> for StateMachineStore<P> {
     }
 
     async fn get_snapshot_builder(&mut self) -> Self::SnapshotBuilder {
-        let freeze = lock(&self.inner.layers).freeze();
-        SnapshotBuilder { store: self.clone(), freeze }
+        SnapshotBuilder::new(self)
     }
 
     async fn install_snapshot(&mut self, meta: &raft::SnapshotMeta, snapshot: SnapshotData) -> io::Result<()> {

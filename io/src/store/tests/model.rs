@@ -93,13 +93,21 @@ struct Model {
     durable: (Option<LogId>, Pairs),
 }
 
+struct PendingBuild {
+    builder: SnapshotBuilder<TestPlatform>,
+    /// The last entry of the layer that it commits.
+    frozen: Option<LogId>,
+    /// The last durable entry at its creation, which it reports if an install has superseded it.
+    previous: Option<LogId>,
+    is_superseded: bool,
+}
+
 struct World {
     dir: Option<TempDir>,
     fx: Fixture,
     model: Model,
     index: u64,
-    /// Each with the last entry of the layer that it commits.
-    builders: Vec<(SnapshotBuilder<TestPlatform>, Option<LogId>)>,
+    builders: Vec<PendingBuild>,
     held: Vec<(StoreView, Pairs)>,
 }
 
@@ -123,16 +131,18 @@ impl World {
                     self.model.frozen = Some(self.model.newest.clone());
                 }
                 let frozen = self.model.frozen.as_ref().and_then(|(id, _)| *id);
-                self.builders.push((self.fx.store.get_snapshot_builder().await, frozen));
+                let (builder, previous) = (self.fx.store.get_snapshot_builder().await, self.model.durable.0);
+                self.builders.push(PendingBuild { builder, frozen, previous, is_superseded: false });
             }
             Op::Build if !self.builders.is_empty() => {
-                let (mut builder, frozen) = self.builders.remove(0);
+                let PendingBuild { mut builder, frozen, previous, is_superseded } = self.builders.remove(0);
                 let snapshot = builder.build_snapshot().await.unwrap();
                 // Only the first builder of a frozen layer commits it, and none does after an install.
                 if frozen.is_some() && frozen == self.model.frozen.as_ref().and_then(|(id, _)| *id) {
                     self.model.durable = self.model.frozen.take().unwrap();
                 }
-                assert_eq!(snapshot.meta.last_log_id.as_ref().map(log_id_from), self.model.durable.0);
+                let expected = if is_superseded { previous } else { self.model.durable.0 };
+                assert_eq!(snapshot.meta.last_log_id.as_ref().map(log_id_from), expected);
                 assert_eq!(self.fx.store.durable(), self.model.durable.0);
             }
             Op::Build => {}
@@ -179,6 +189,7 @@ impl World {
         self.model.newest = (Some(LogId::new(1, self.index)), installed);
         self.model.durable = self.model.newest.clone();
         self.model.frozen = None;
+        self.builders.iter_mut().for_each(|build| build.is_superseded = true);
     }
 
     fn check(&self, bounds: &Bounds) {

@@ -241,11 +241,11 @@ fn snapshot_install_fences_a_commit_in_flight() {
         let old_file = std::fs::read(dir.0.join("store-1.db")).unwrap();
         let built = builder.build_snapshot().await.unwrap();
         assert_eq!(std::fs::read(dir.0.join("store-1.db")).unwrap(), old_file, "written after the switch");
-        assert_eq!(built.meta.last_log_id.unwrap().index(), 9);
+        assert_eq!(built.meta.last_log_id, None, "only the install reports its snapshot");
         assert_eq!(fx.store.state_hash().unwrap(), leader.store.state_hash().unwrap());
         assert_eq!(&held.get(b"old").unwrap()[..], b"1");
         assert_eq!(dir.names(), ["CURRENT", "store-1.db", "store-2.db"]);
-        drop((held, builder));
+        drop((held, builder, built));
         fx.close().await;
         assert_eq!(dir.names(), ["CURRENT", "store-2.db"]);
         let fx = Fixture::open(Some((&CrashDisk::healthy(), &dir))).await.unwrap();
