@@ -166,9 +166,15 @@ fn zero_byte_read_is_not_corruption() {
     let calls = cluster.directory().path().join("reads.strace");
     let mut command = Command::new("strace");
     command.args(["-D", "-f", "-qq", "-y", "-o"]).arg(&calls).args(["-e", "trace=preadv2,pread64"]);
-    command.args(["-e", "inject=preadv2:retval=0:when=1+2"]);
-    // The first calls of a process load the binary.
-    command.args(["-e", "inject=pread64:retval=0:when=20+3"]).arg(quorate().get_program());
+    // strace counts the calls of each thread, and a runtime's work moves between threads. So the injection starts at
+    // the first call, and is limited to the data: the dynamic loader does not retry.
+    let data_dir = &cluster.nodes[0].data_dir;
+    for directory in [data_dir, &data_dir.join("store")] {
+        for file in std::fs::read_dir(directory).expect("readable") {
+            command.arg("-P").arg(file.expect("readable").path());
+        }
+    }
+    command.args(["-e", "inject=preadv2,pread64:retval=0:when=1+2"]).arg(quorate().get_program());
     cluster.add_flags(&mut command, 0);
     cluster.nodes[0].start(command);
     cluster.wait_leader();
