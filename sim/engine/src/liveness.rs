@@ -186,8 +186,8 @@ pub async fn check_core<S: Subject>(
     Ok(())
 }
 
-/// Checks that a write and a read through every node succeed, and that all nodes then have the same state and
-/// fault-free disks. Nothing is required of a node with a corrupt log.
+/// Checks that a write and a read through every node succeed, and that all nodes then have the same state, synced logs
+/// and fault-free disks. Nothing is required of a node with a corrupt log.
 ///
 /// # Errors
 /// What does not happen in time.
@@ -205,7 +205,15 @@ pub async fn check_all<S: Subject>(
     }
     let healthy: Vec<u32> = cluster.healthy().map(|member| member.machine.node()).collect();
     let check = LivenessCheck::new(LIVENESS, &healthy, within);
+    let written = cluster.monitor().furthest_applied();
     check.await_service(cluster, client).await?;
+    // A node applies what a quorum has synced, so it can serve while its own disk is far behind. It has not recovered
+    // yet: it may still hand leadership over, and cannot follow the next leader until it has synced its vote.
+    if check.unsynced_node(cluster, written).is_some() {
+        cluster.monitor().reached("nodes that served before their logs were synced");
+        check.await_sync(cluster, written).await?;
+        check.await_service(cluster, client).await?;
+    }
     loop {
         let processes = check.processes(cluster);
         check.await_convergence(cluster, &processes).await?;
@@ -440,6 +448,26 @@ impl<'a> LivenessCheck<'a> {
         self.await_convergence(cluster, &processes).await?;
         for process in &processes {
             self.await_ready(cluster, client, process).await?;
+        }
+        Ok(())
+    }
+
+    /// A node whose log has an unsynced entry at or before `index`.
+    fn unsynced_node(&self, cluster: &SimCluster, index: Option<u64>) -> Option<u32> {
+        self.processes(cluster).iter().find_map(|(machine, live)| {
+            let first = live()?.node.log().first_unflushed()?;
+            (Some(first.index) <= index).then(|| machine.node())
+        })
+    }
+
+    /// All nodes must sync their logs up to `index`.
+    async fn await_sync(&self, cluster: &mut SimCluster, index: Option<u64>) -> Result<(), Violation> {
+        while let Some(node) = self.unsynced_node(cluster, index) {
+            if self.is_expired() {
+                return Err(self.timed_out(&format!("n{node} has not synced its log up to index {index:?}")));
+            }
+            SimRuntime::sleep(POLL_INTERVAL).await;
+            self.restart_ended(cluster);
         }
         Ok(())
     }

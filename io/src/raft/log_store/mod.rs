@@ -196,6 +196,8 @@ impl<R: AsyncRuntime> LogStoreState<R> {
         }
     }
 
+    /// A purge counts before its record is synced: openraft purges only up to a snapshot, and a snapshot is reported
+    /// only once the log has synced its last entry or a record of it.
     fn durable_id(&self) -> Option<LogId> {
         match self.durable.checked_sub(1) {
             Some(last) => self.slots.get(last).map(|slot| slot.id),
@@ -413,7 +415,7 @@ impl<P: Platform> LogStore<P> {
     }
 
     /// The first entry that is not durable yet; `None` if all are.
-    pub(crate) fn first_unflushed(&self) -> Option<LogId> {
+    pub fn first_unflushed(&self) -> Option<LogId> {
         let state = lock(&self.shared.state);
         state.slots.get(state.durable).map(|slot| slot.id)
     }
