@@ -42,9 +42,8 @@ upgrade_from() {
 
 # describe_api <directory>: writes rustdoc's JSON for each published crate of the workspace in the current directory.
 describe_api() {
-    local target="$CARGO_TARGET_DIR/semver" published crate packages=()
-    published="$(cargo metadata --no-deps --format-version 1 --locked | jq -r '.packages[] | select(.publish != []).name')"
-    for crate in $published; do packages+=(--package "$crate"); done
+    local target="$CARGO_TARGET_DIR/semver" packages
+    mapfile -t packages < <(published_crates Cargo.toml)
     # Only the dependencies are shared. Cargo would treat our crates from the other commit as fresh.
     rm -rf "$target"/debug/.fingerprint/quorate* "$target/doc"
     RUSTC_BOOTSTRAP=1 RUSTDOCFLAGS="--cfg madsim -Z unstable-options --output-format json --document-private-items \
