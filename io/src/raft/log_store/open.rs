@@ -166,7 +166,8 @@ fn peek_dir<D: Disk>(disk: &D, dir: &Path) -> Result<Option<LogSummary>, OpenErr
         }
     }
     let base = recovered.resume.base;
-    let installed = base.committed.filter(|committed| Some(*committed) > base.last);
+    // Not a comparison with the last entry: the entries that a snapshot replaces may have a later term than its own.
+    let installed = base.committed.filter(|committed| !recovered.entries.iter().any(|(id, ..)| id == committed));
     Ok(Some(LogSummary { identity, boot_epoch: base.boot_epoch, snapshot: base.purged.max(installed), membership }))
 }
 

@@ -17,7 +17,7 @@ use quorate_core::log::format::{BLOCK_BYTES, LogIdentity, segment_name, spare_na
 use quorate_core::log::writer::LogOptions;
 use quorate_core::{Context, LogId, NodeId, Payload, StateMachine, StateMut, Vote};
 
-use super::{LogConfig, LogDir, LogSize, LogStore, OpenError, OpenedLog, open};
+use super::{LogConfig, LogDir, LogSize, LogStore, OpenError, OpenedLog, open, peek};
 use crate::jobs::{Jobs, lock};
 use crate::raft::state_machine::{StateMachineStore, StoreConfig, StoreLocation};
 use crate::raft::types::{Types, entry_to, log_id_to, raft};
@@ -191,6 +191,23 @@ fn leader_that_conflicts_with_committed_entries_is_detected() {
         assert!(by(5).is_some_and(|what| what.starts_with("leads in term 5, which node ")));
         assert_eq!(by(6), None);
     });
+}
+
+/// The node has crashed after it acknowledged the snapshot, and before it purged its log.
+#[test]
+fn recorded_snapshot_is_required_unless_the_log_has_its_last_entry() {
+    let id = LogId::new;
+    for (snapshot, is_required) in [(id(2, 2), false), (id(6, 10), true), (id(4, 10), true), (id(4, 3), true)] {
+        TokioRuntime::run(async {
+            let dir = TempDir::new();
+            let mut store = open_in(&dir, None).await.unwrap().store;
+            append(&mut store, (0..3).map(|i| entry(2, i)).chain([entry(5, 3)]).collect()).await;
+            store.record_snapshot(snapshot).await.unwrap();
+            store.close().await.unwrap();
+            let summary = peek(&Jobs::start(&RealDisk, "log reads"), &dir.0).await.unwrap().unwrap();
+            assert_eq!(summary.snapshot, is_required.then_some(snapshot));
+        });
+    }
 }
 
 #[test]
