@@ -186,8 +186,8 @@ pub async fn check_core<S: Subject>(
     Ok(())
 }
 
-/// Checks that a write and a read through every node succeed, and that all nodes then have the same state, synced logs
-/// and fault-free disks. Nothing is required of a node with a corrupt log.
+/// Checks that a write and a read through every node succeed, and that all nodes then have the same state and
+/// fault-free disks, and have synced the clients' writes. Nothing is required of a node with a corrupt log.
 ///
 /// # Errors
 /// What does not happen in time.
