@@ -166,6 +166,8 @@ fn zero_byte_read_is_not_corruption() {
     let calls = cluster.directory().path().join("reads.strace");
     let mut command = Command::new("strace");
     command.args(["-D", "-f", "-qq", "-y", "-o"]).arg(&calls).args(["-e", "trace=preadv2,pread64"]);
+    // Prints each call when it has returned, in one line even if another thread's call overlaps it.
+    command.args(["-e", "status=successful"]);
     // strace counts the calls of each thread, and a runtime's work moves between threads. So the injection starts at
     // the first call, and is limited to the data: the dynamic loader does not retry.
     let data_dir = &cluster.nodes[0].data_dir;
@@ -177,7 +179,7 @@ fn zero_byte_read_is_not_corruption() {
     command.args(["-e", "inject=preadv2,pread64:retval=0:when=1+2"]).arg(quorate().get_program());
     cluster.add_flags(&mut command, 0);
     cluster.nodes[0].start(command);
-    cluster.wait_leader();
+    cluster.nodes[0].wait_ready();
     let mut client = cluster.nodes[0].client();
     for number in 0..KEYS {
         let found = client.get(&format!("k{number}"), false).done().expect("the node serves").found;
