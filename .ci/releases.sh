@@ -42,12 +42,12 @@ upgrade_from() {
 
 # describe_api <directory>: writes rustdoc's JSON for each published crate of the workspace in the current directory.
 describe_api() {
-    local target="$CARGO_TARGET_DIR/semver" packages
-    mapfile -t packages < <(published_crates Cargo.toml)
+    local target="$CARGO_TARGET_DIR/semver"
+    find_published Cargo.toml
     # Only the dependencies are shared. Cargo would treat our crates from the other commit as fresh.
     rm -rf "$target"/debug/.fingerprint/quorate* "$target/doc"
     RUSTC_BOOTSTRAP=1 RUSTDOCFLAGS="--cfg madsim -Z unstable-options --output-format json --document-private-items \
-        --document-hidden-items --cap-lints allow" cargo doc --quiet --lib --no-deps --locked --target-dir "$target" "${packages[@]}"
+        --document-hidden-items --cap-lints allow" cargo doc --quiet --lib --no-deps --locked --target-dir "$target" "${published[@]}"
     mv "$target/doc" "$1"
 }
 

@@ -60,10 +60,10 @@ step_clippy() {
 
 # Only the published crates: to document the others, cargo would check the server and the simulator once more.
 step_doc() {
-    local packages
-    mapfile -t packages < <(published_crates Cargo.toml)
+    need jq jq
+    find_published Cargo.toml
     # The variable replaces the flags in .cargo/config.toml, so the flag that the simulator needs is repeated here.
-    RUSTDOCFLAGS="-D warnings --cfg madsim" cargo doc --no-deps --locked "${packages[@]}"
+    RUSTDOCFLAGS="-D warnings --cfg madsim" cargo doc --no-deps --locked "${published[@]}"
 }
 
 # Checks the dependencies against deny.toml.

@@ -13,10 +13,12 @@ not_run() {
     exit 0
 }
 
-# published_crates <manifest>: prints a --package flag for each crate of this workspace that goes to crates.io.
-published_crates() {
-    cargo metadata --manifest-path "$1" --no-deps --format-version 1 --locked |
-        jq -r '.packages[] | select(.publish != []) | "--package=" + .name'
+# find_published <manifest>: sets $published to a --package flag for each crate of this workspace that goes to crates.io.
+find_published() {
+    local flags
+    flags="$(cargo metadata --manifest-path "$1" --no-deps --format-version 1 --locked |
+        jq -er '.packages[] | select(.publish != []) | "--package=" + .name')" || return
+    mapfile -t published <<<"$flags"
 }
 
 # from_conda <package=version...>: installs the packages in $cache unless they are there, and sets $conda to the folder
