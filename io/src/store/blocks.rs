@@ -132,6 +132,8 @@ struct Unsynced {
     groups: BTreeSet<u64>,
     /// Whether blocks were written since the last sync.
     blocks: bool,
+    /// For each block, whether it was written since the file was opened.
+    is_written: Vec<bool>,
     /// The bytes of the current [slice](SLICE_BYTES).
     slice_bytes: usize,
     /// See [`BlockFile::output_bytes`].
@@ -356,7 +358,24 @@ impl BlockFile {
             }
             unsynced.groups.insert(group_of(block));
         }
+        let blocks = block as usize..block as usize + data.len() / BLOCK_BYTES;
+        unsynced.is_written.resize(unsynced.is_written.len().max(blocks.end), false);
+        unsynced.is_written[blocks].fill(true);
         Ok(())
+    }
+
+    /// Whether the blocks starting at `block` already contain `data`. To compute the checksums of a commit, redb reads
+    /// the pages that did not fit into its write buffer, and writes them again although they are unchanged.
+    ///
+    /// Writes of an earlier process do not count: if its sync failed, they are only in the page cache.
+    fn is_unchanged(&self, unsynced: &Unsynced, block: u64, data: &[u8]) -> bool {
+        (block..).zip(data.chunks(BLOCK_BYTES)).all(|(block, data)| {
+            let (sum, mut content) = (lock(&self.state).sum(block), [0; BLOCK_BYTES]);
+            unsynced.is_written.get(block as usize) == Some(&true)
+                && sum == checksum(self.generation, block, data)
+                // Different data can have the same checksum.
+                && self.file.read_at(block_at(block), &mut content).is_ok_and(|len| content[..len] == *data)
+        })
     }
 
     /// Makes the blocks and their checksums durable.
@@ -459,6 +478,9 @@ impl BlockFile {
     /// Accepts whole blocks from redb, except block 0.
     fn write_or_spill(&self, unsynced: &mut Unsynced, block: u64, data: &[u8]) -> io::Result<()> {
         if !self.is_spilled() {
+            if self.is_unchanged(unsynced, block, data) {
+                return Ok(());
+            }
             match self.put_blocks(unsynced, block, data) {
                 Ok(()) => return Ok(()),
                 Err(error) => self.start_spill(error)?,

@@ -1,5 +1,6 @@
 //! Every kind of corruption of a block file is detected, and wrong data is never returned.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -393,6 +394,40 @@ fn commit_is_atomic_under_power_loss() {
     let journal = lock(&fx.file.0).journal.clone();
     assert!(journal.len() > 10);
     check_crashes(&start, &journal, &pairs(1), &pairs(2));
+}
+
+#[test]
+fn commit_larger_than_the_cache_writes_its_pages_once() {
+    let fx = Fixture::new(MemFile::default());
+    let rows = Model::from_iter((0..3_000).map(|n| (n, vec![n as u8; if n % 100 == 0 { 9_000 } else { 900 }])));
+    fx.put(&rows).unwrap();
+    let (journal, mut contents) = (lock(&fx.file.0).journal.clone(), BTreeMap::new());
+    for op in &journal {
+        if let Op::Write(offset, data) = op {
+            assert!(contents.insert(offset, data) != Some(data), "the same bytes again at {offset}");
+        }
+    }
+    assert_eq!(recover(&fx.file.bytes()).unwrap(), rows);
+}
+
+#[test]
+fn write_is_skipped_only_if_this_process_wrote_the_same_bytes() {
+    let file = MemFile::default();
+    let is_written = |backend: &RedbBackend, byte| {
+        let _writing = backend.0.write_guard();
+        lock(&file.0).journal.clear();
+        backend.write(BLOCK_BYTES as u64, &[byte; BLOCK_BYTES]).unwrap();
+        !lock(&file.0).journal.is_empty()
+    };
+    let first = RedbBackend(Arc::new(BlockFile::create(Box::new(file.clone()), GENERATION)));
+    assert_eq!([1, 1, 2, 2].map(|byte| is_written(&first, byte)), [true, false, true, false]);
+    *lock(&file.0).bytes.last_mut().unwrap() ^= 1;
+    assert!(is_written(&first, 2), "only the checksum is the same");
+    first.0.write_guard().map(|_writing| first.set_len(BLOCK_BYTES as u64)).unwrap().unwrap();
+    assert!(is_written(&first, 2), "the block was truncated");
+    first.0.write_guard().map(|_writing| first.sync_data()).unwrap().unwrap();
+    let second = RedbBackend(Arc::new(BlockFile::open(Box::new(file.clone()), GENERATION).unwrap()));
+    assert_eq!([2, 2].map(|byte| is_written(&second, byte)), [true, false]);
 }
 
 #[test]
