@@ -40,6 +40,9 @@ impl Promises {
     }
 
     /// Describes a promise that the disk of `process` lacked at startup; `None` if it had all.
+    ///
+    /// Log ids compare by term first, so an uncommitted entry of a later term hides missing entries of earlier terms.
+    /// No commit depends on those: a leader counts replicas only for entries of its own term (Raft §5.4.2).
     pub(crate) fn broken_by(&self, process: &Process) -> Option<String> {
         let had = || process.last.map_or_else(|| "no entry".to_owned(), |last| format!("entry {last}"));
         let acknowledged = self.acknowledged.filter(|(term, _)| *term == process.term).map(|(_, last)| last);
