@@ -25,8 +25,8 @@ pub(crate) fn layout_for(manifest: &Manifest, layout: Layout) -> Option<Layout> 
     (manifest.membership.membership.feature_level() >= FORMAT_2).then_some(layout)
 }
 
-/// A redb commit reads and writes every changed page and blocks the store's worker. So a transaction is committed after
-/// this multiple of [`Thresholds::step_bytes`](super::Thresholds::step_bytes) in rows and evicted pages.
+/// A redb commit rereads every changed page and blocks the store's worker. So a transaction is committed after this
+/// multiple of [`Thresholds::step_bytes`](super::Thresholds::step_bytes) in rows and evicted pages.
 const CHECKPOINT_STEPS: u64 = 8;
 
 /// A generation under construction. Dropping it removes its files; after an error it must be dropped. A full disk is an
