@@ -443,9 +443,13 @@ impl SimDisk {
             match outcome {
                 Step::Done(done) => threads::run_publishing(&name, || worker.done(done)),
                 Step::Idle => wake.wait().await,
-                Step::Stop => return,
+                Step::Stop => break,
             }
         }
+        // A worker is dropped on its own thread, so it may close files.
+        self.drive.lock().begin_step(global_now());
+        drop(worker);
+        self.drive.lock().end_step();
     }
 }
 
