@@ -1,4 +1,4 @@
-//! Background tasks that detect a stalled or full disk, a deleted data directory, a lost lock, and a failed store.
+//! Background tasks that detect a stalled or full disk, a deleted data directory, a lost lock, and failed storage.
 
 use std::io;
 use std::time::Duration;
@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate_core::disk::Disk;
 
 use super::inner::NodeInner;
+use super::lifecycle::log_failure;
 use crate::jobs::lock;
 use crate::node::StopError;
 use crate::platform::{AsyncRuntime, Platform};
@@ -17,10 +18,18 @@ const STALL_POLLS: u32 = 3;
 impl<P: Platform> NodeInner<P> {
     /// Transfers leadership while the disk is stalled. A leader needs no disk to send heartbeats or to commit what
     /// followers write, so it would lead forever, and reject all writes once too many wait for its disk.
-    pub(crate) async fn watch_disk_stall(&self) {
+    ///
+    /// Also stops the node when its log has failed. Consensus notices that only at its next write, and a follower that
+    /// needs a snapshot makes none.
+    pub(crate) async fn watch_log(&self) {
         let (mut first, mut polls) = (None, 0);
         loop {
             P::Runtime::sleep(POLL_INTERVAL).await;
+            if let Some(error) = self.ctx.log.failure().filter(|_| !self.life.is_stopping()) {
+                self.life.fail(log_failure(&self.ctx.config.storage, &error));
+                self.ctx.consensus.shutdown().await;
+                return;
+            }
             let before = std::mem::replace(&mut first, self.ctx.log.first_unflushed());
             polls = if first.is_some() && first == before { polls + 1 } else { 0 };
             if polls >= STALL_POLLS && !self.life.is_stopping() {

@@ -24,7 +24,7 @@ impl<P: Platform> NodeInner<P> {
         self.run(|node| async move { node.members.watch_members().await });
         self.run(|node| async move { node.members.reconcile().await });
         self.run(|node| async move { node.leaders.control_campaigning(quiet).await });
-        self.run(|node| async move { node.watch_disk_stall().await });
+        self.run(|node| async move { node.watch_log().await });
         self.run(|node| async move { node.watch_directory().await });
         if self.ctx.dir.reserve.is_some() {
             self.run(|node| async move { node.watch_full_disk().await });
