@@ -370,10 +370,12 @@ impl BlockFile {
     /// Writes of an earlier process do not count: if its sync failed, they are only in the page cache.
     fn is_unchanged(&self, unsynced: &Unsynced, block: u64, data: &[u8]) -> bool {
         (block..).zip(data.chunks(BLOCK_BYTES)).all(|(block, data)| {
+            if unsynced.is_written.get(block as usize) != Some(&true) {
+                return false;
+            }
             let (sum, mut content) = (lock(&self.state).sum(block), [0; BLOCK_BYTES]);
-            unsynced.is_written.get(block as usize) == Some(&true)
-                && sum == checksum(self.generation, block, data)
-                // Different data can have the same checksum.
+            // Different data can have the same checksum.
+            sum == checksum(self.generation, block, data)
                 && self.file.read_at(block_at(block), &mut content).is_ok_and(|len| content[..len] == *data)
         })
     }
