@@ -99,6 +99,7 @@ compile_error!("quorate runs on Linux only: it reads with preadv2, and reserves 
 
 mod compat;
 mod error;
+mod first_error;
 mod inspect;
 mod jobs;
 mod local_writes;

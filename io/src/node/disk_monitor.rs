@@ -3,6 +3,7 @@
 use std::io;
 use std::time::Duration;
 
+use futures_util::future::join;
 use quorate_core::disk::Disk;
 
 use super::inner::NodeInner;
@@ -18,18 +19,10 @@ const STALL_POLLS: u32 = 3;
 impl<P: Platform> NodeInner<P> {
     /// Transfers leadership while the disk is stalled. A leader needs no disk to send heartbeats or to commit what
     /// followers write, so it would lead forever, and reject all writes once too many wait for its disk.
-    ///
-    /// Also stops the node when its log has failed. Consensus notices that only at its next write, and a follower that
-    /// needs a snapshot makes none.
-    pub(crate) async fn watch_log(&self) {
+    pub(crate) async fn watch_disk_stall(&self) {
         let (mut first, mut polls) = (None, 0);
         loop {
             P::Runtime::sleep(POLL_INTERVAL).await;
-            if let Some(error) = self.ctx.log.failure().filter(|_| !self.life.is_stopping()) {
-                self.life.fail(log_failure(&self.ctx.config.storage, &error));
-                self.ctx.consensus.shutdown().await;
-                return;
-            }
             let before = std::mem::replace(&mut first, self.ctx.log.first_unflushed());
             polls = if first.is_some() && first == before { polls + 1 } else { 0 };
             if polls >= STALL_POLLS && !self.life.is_stopping() {
@@ -70,8 +63,19 @@ impl<P: Platform> NodeInner<P> {
         }
     }
 
-    /// Stops the node when its store fails, even on a read.
-    pub(crate) async fn watch_store(&self) {
+    /// Stops the node when its log or its store fails, even on a read.
+    pub(crate) async fn watch_storage(&self) {
+        join(self.watch_log(), self.watch_store()).await;
+    }
+
+    /// Consensus notices a failed log only at its next write, and a follower that needs a snapshot makes none.
+    async fn watch_log(&self) {
+        let error = self.ctx.log.failed().await;
+        self.life.fail(log_failure(&self.ctx.config.storage, &error));
+        self.ctx.consensus.shutdown().await;
+    }
+
+    async fn watch_store(&self) {
         let error = self.ctx.store.failed().await;
         self.ctx.store.mark_corrupt().await;
         self.life.fail(StopError::from(&error));

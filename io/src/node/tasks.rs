@@ -24,12 +24,12 @@ impl<P: Platform> NodeInner<P> {
         self.run(|node| async move { node.members.watch_members().await });
         self.run(|node| async move { node.members.reconcile().await });
         self.run(|node| async move { node.leaders.control_campaigning(quiet).await });
-        self.run(|node| async move { node.watch_log().await });
+        self.run(|node| async move { node.watch_disk_stall().await });
         self.run(|node| async move { node.watch_directory().await });
         if self.ctx.dir.reserve.is_some() {
             self.run(|node| async move { node.watch_full_disk().await });
         }
-        self.run(|node| async move { node.watch_store().await });
+        self.run(|node| async move { node.watch_storage().await });
     }
 
     /// Runs a task until it ends or the node shuts down.

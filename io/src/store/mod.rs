@@ -67,7 +67,6 @@ mod cached_rows;
 mod counts;
 pub(crate) mod directory;
 mod error;
-mod fault;
 mod gc;
 mod index;
 mod key;
@@ -99,7 +98,6 @@ pub(crate) use builder::{BuiltGeneration, GenerationBuilder, layout_for};
 pub use directory::{StoreDirectory, store_name};
 pub(crate) use error::Result;
 pub use error::StoreError;
-pub(crate) use fault::StoreFault;
 pub(crate) use gc::RowSizeEstimate;
 pub(crate) use layer::MemLayer;
 pub(crate) use layers::{FrozenLayer, Layers};
@@ -111,6 +109,10 @@ pub use thresholds::Thresholds;
 pub(crate) use view::StoreSetup;
 pub use view::StoreView;
 pub(crate) use writer::{CommitResult, RewriteGoal, RewriteResult, StoreWriter};
+
+/// The first failure of a store. Readers check it after reading, because [`StateRef`](quorate_core::StateRef) cannot
+/// return errors.
+pub(crate) type StoreFault = crate::first_error::FirstError<StoreError>;
 
 /// From this [feature level](quorate_core::FEATURE_LEVEL) on, all members read store format 2 and none is downgraded.
 pub(crate) const FORMAT_2: u32 = 4;

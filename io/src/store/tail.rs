@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_core::{Layout, Value, ValueTail};
 
 use super::Result;
-use super::fault::StoreFault;
+use super::StoreFault;
 use super::thresholds::Thresholds;
 use super::values::ValuePointer;
 use crate::platform::RowMeter;

@@ -36,6 +36,7 @@ use quorate_core::{LogId, Vote};
 
 use self::timeline::LogTimeline;
 use self::worker::SegmentPin;
+use crate::first_error::FirstError;
 use crate::jobs::{Jobs, lock};
 use crate::platform::{Instant, Moment, Platform};
 use crate::raft::types::{Types, entry_from, log_id_from, log_id_to, raft, vote_from};
@@ -92,6 +93,24 @@ impl<R: AsyncRuntime> FlushWaiter<R> {
     }
 }
 
+/// The kind and the message of an [`io::Error`], which cannot be cloned.
+struct LogFailure {
+    kind: io::ErrorKind,
+    message: String,
+}
+
+impl From<&io::Error> for LogFailure {
+    fn from(error: &io::Error) -> Self {
+        Self { kind: error.kind(), message: error.to_string() }
+    }
+}
+
+impl From<&LogFailure> for io::Error {
+    fn from(failure: &LogFailure) -> Self {
+        Self::new(failure.kind, failure.message.as_str())
+    }
+}
+
 /// One entry of the log.
 struct EntrySlot {
     id: LogId,
@@ -144,7 +163,7 @@ struct LogStoreState<R: AsyncRuntime> {
     seal: bool,
     closing: bool,
     /// The first I/O error. After it, nothing is written or reported as durable.
-    failed: Option<(io::ErrorKind, String)>,
+    failed: FirstError<LogFailure>,
     /// The readable segments. Files are opened only for a read: a log may have more segments than the open file limit.
     segments: BTreeMap<u64, SegmentPin>,
 }
@@ -172,7 +191,7 @@ impl<R: AsyncRuntime> LogStoreState<R> {
             last_ticket: 0,
             seal: false,
             closing: false,
-            failed: None,
+            failed: FirstError::default(),
             segments,
         }
     }
@@ -212,7 +231,7 @@ impl<R: AsyncRuntime> LogStoreState<R> {
     }
 
     fn failure(&self) -> Option<io::Error> {
-        self.failed.as_ref().map(|(kind, text)| io::Error::new(*kind, text.clone()))
+        self.failed.get().map(io::Error::from)
     }
 
     fn check(&self) -> io::Result<()> {
@@ -340,6 +359,12 @@ impl<P: Platform> LogStore<P> {
     /// The first I/O error, after which the log writes nothing.
     pub fn failure(&self) -> Option<io::Error> {
         lock(&self.shared.state).failure()
+    }
+
+    /// Waits for the first I/O error.
+    pub(crate) async fn failed(&self) -> io::Error {
+        let failed = lock(&self.shared.state).failed.clone();
+        failed.wait().await.into()
     }
 
     /// The last index, durable or not; the last purged index if the log is empty.
@@ -496,7 +521,7 @@ impl<P: Platform> LogStore<P> {
 
     /// Rejects all further writes, as after an I/O error.
     pub(crate) fn fence(&self, why: &str) {
-        lock(&self.shared.state).failed.get_or_insert_with(|| (io::ErrorKind::Other, why.to_owned()));
+        lock(&self.shared.state).failed.set(LogFailure::from(&io::Error::other(why)));
         self.shared.wake();
     }
 
@@ -508,7 +533,7 @@ impl<P: Platform> LogStore<P> {
         let (sender, receiver) = futures_channel::oneshot::channel();
         {
             let mut state = lock(&self.shared.state);
-            if state.closing || state.failed.is_some() || self.shared.on_disk.is_none() {
+            if state.closing || state.failed.get().is_some() || self.shared.on_disk.is_none() {
                 return state.failure().map_or(Ok(()), Err);
             }
             state.closing = true;

@@ -62,12 +62,12 @@ impl<P: Platform> LogReader<P> {
                 P::Runtime::sleep(OPEN_RETRY_DELAY).await;
                 continue;
             }
-            let mut state = lock(&self.shared.state);
+            let state = lock(&self.shared.state);
             let is_purged = state.purged.is_some_and(|purged| purged.index >= first);
             // A segment that was purged before it was opened is treated as a read after the purge.
             if error.kind() != io::ErrorKind::NotFound || !is_purged {
                 // An unreadable log accepts no more writes.
-                state.failed.get_or_insert_with(|| (error.kind(), error.to_string()));
+                state.failed.set((&error).into());
                 return Err(error);
             }
         }

@@ -281,7 +281,7 @@ impl<P: Platform> LogWorker<P> {
         let mut orphans: Vec<_> = self.waiting.drain(..).map(|(_, waiter)| waiter).collect();
         {
             let mut state = lock(&shared.state);
-            state.failed = Some((error.kind(), error.to_string()));
+            state.failed.set(error.into());
             *lock(&shared.durable) = None;
             orphans.extend(state.inbox.drain(..).filter_map(|(_, waiter)| waiter));
         }

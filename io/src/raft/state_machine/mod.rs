@@ -302,7 +302,7 @@ impl<P: Platform> StateMachineStore<P> {
 
     /// Waits for the first failure.
     pub(crate) async fn failed(&self) -> StoreError {
-        self.inner.fault.wait().await
+        self.inner.fault.wait().await.clone()
     }
 
     /// If the store was found corrupt, records that durably for the next start.
