@@ -11,6 +11,7 @@ use quorate_check::history::Violation;
 use quorate_check::raft::LogEntry;
 use quorate_core::disk::Wake;
 
+use super::failed_log::FailedLogCheck;
 use super::log_length::LogLengthCheck;
 use crate::fault_model::{DATA_DIR, ExitCause, FaultModel, forced_new_cluster};
 use crate::monitor::{ObservedMachine, RunMonitor, hash};
@@ -154,7 +155,7 @@ async fn watch_metrics(
     (fault_model, monitor): (FaultModel, RunMonitor),
 ) {
     let mut metrics = node.raft().metrics();
-    let (mut led, mut length) = (0, LogLengthCheck::default());
+    let (mut led, mut length, mut failed_log) = (0, LogLengthCheck::default(), FailedLogCheck::default());
     loop {
         let leads = {
             let metrics = metrics.borrow_and_update();
@@ -170,6 +171,7 @@ async fn watch_metrics(
             report_log(number, term, &node, &fault_model, &monitor).await;
         }
         length.check(number, &node, log_bytes_max, &monitor);
+        failed_log.check(number, &node, &monitor);
         if metrics.changed().await.is_err() {
             return;
         }

@@ -3,6 +3,7 @@
 mod addresses;
 mod boot;
 mod copied_disks;
+mod failed_log;
 mod foreign_machines;
 mod log_length;
 mod operators;
