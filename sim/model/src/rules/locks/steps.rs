@@ -89,7 +89,8 @@ fn manages(attempt: Attempt<'_>, id: i64) -> bool {
     let Attempt { run, call, request } = attempt;
     let Some(ttl_s) = request.new_ttl_s().filter(|_| request.is_rest()) else { return false };
     let is_same = |other: &&Call| call.idempotency_key.is_some() && other.idempotency_key == call.idempotency_key;
-    let sent_ns = run.calls.iter().find(is_same).unwrap_or(call).sent_ns;
+    // The first operation need not send its attempt first: it may still wait for its authentication.
+    let sent_ns = run.calls.iter().filter(is_same).map(|other| other.sent_ns).min().unwrap_or(call.sent_ns);
     let grant = Some(Request::Lease(LeaseRequest::Grant { id, ttl_s }));
     run.timeline.steps[run.timeline.before(sent_ns)..].iter().any(|step| step.request == grant)
         && !run.calls.iter().any(|other| Some(&other.request) == grant.as_ref())

@@ -151,6 +151,20 @@ fn a_retry_may_time_out_behind_the_entry_of_an_earlier_attempt() {
 }
 
 #[test]
+fn a_retry_may_revoke_its_lease_before_the_first_attempt_is_sent() {
+    let mut run = TestRun::new();
+    let request = acquire(0, AcquireMethod::Post { ttl_s: Some(60), wait_ms: None });
+    let [first, retry] = [request.clone(), request].map(|request| run.start(request));
+    run.commit(Request::Lease(LeaseRequest::Grant { id: 1, ttl_s: 60 }));
+    run.commit(Request::Lease(LeaseRequest::Revoke { id: 1 }));
+    run.complete(retry, Outcome::Unknown);
+    run.calls[first].sent_ns = run.step();
+    run.complete(first, Outcome::Unknown);
+    run.calls.iter_mut().for_each(|call| call.idempotency_key = Some("k".into()));
+    assert_eq!(run.violated(), None);
+}
+
+#[test]
 fn a_rejection_has_a_cause() {
     for (unlocked, rejection, violated) in [
         (2, Rejection::NotInQueue, None),
