@@ -122,7 +122,10 @@ impl<'a> StreamChecker<'a> {
                 let is_idle = |watcher: &Watcher<'_>| watcher.due().is_none_or(|due| due.revision > revision);
                 // REST has no progress request, so a watch of an empty history cannot show that it has caught up.
                 let is_empty = context.run.timeline.last().mvcc.revisions_from(0).all(|it| it.number > revision);
-                let needs_event = context.request.until == Until::Event || (context.is_rest() && is_empty);
+                // etcd's API sends no progress notification before a watcher's start revision.
+                let is_future = self.watchers.values().any(|watcher| watcher.starts_after(revision));
+                let lacks_progress = if context.is_rest() { is_empty } else { is_future };
+                let needs_event = context.request.until == Until::Event || lacks_progress;
                 let is_waiting = needs_event && self.watchers.values().any(is_idle);
                 require(is_waiting && call.outcome == Outcome::Closed, MAKES_PROGRESS, || {
                     format!("its last response is {:?}", call.messages.last())

@@ -132,6 +132,16 @@ fn a_watch_catches_up_after_the_faults() {
 }
 
 #[test]
+fn a_watch_from_a_future_revision_needs_no_progress_notification() {
+    for (start_revision, violated) in [(4, Some(MAKES_PROGRESS)), (5, None)] {
+        let mut run = etcd(&history().0, &[from(start_revision), CREATED, ASKED]);
+        let call = run.calls.last_mut().unwrap();
+        (call.is_after_faults, call.completed_ns) = (true, call.completed_ns + 2_000_000_000);
+        assert_eq!(run.violated(), violated);
+    }
+}
+
+#[test]
 fn a_watch_ends_with_its_permission() {
     let (mut run, _) = history();
     let login = Login { user: "root", password: "one" };

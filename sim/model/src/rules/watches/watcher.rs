@@ -82,6 +82,12 @@ impl<'a> Watcher<'a> {
         (1..oldest).contains(&self.create.start_revision)
     }
 
+    /// Whether its start revision was in the future when it was created, and still is at `revision`.
+    pub(super) fn starts_after(&self, revision: i64) -> bool {
+        let at_creation = self.context.run.timeline.steps[self.created].state.mvcc.revision;
+        self.create.start_revision > revision.max(at_creation)
+    }
+
     pub(super) fn events(&mut self, at_ns: u64, revision: i64, events: &[Event], is_fragment: bool) -> Checked {
         self.check_revision(at_ns, revision)?;
         for event in events {
