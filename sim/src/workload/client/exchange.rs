@@ -82,8 +82,7 @@ impl Exchange {
     }
 
     pub(super) fn complete(&self, outcome: Outcome) -> Outcome {
-        let call = &mut self.log.calls()[self.index];
-        (call.outcome, call.completed_ns) = (outcome.clone(), global_now());
+        record_outcome(&mut self.log.calls()[self.index..], outcome.clone(), global_now());
         outcome
     }
 
@@ -92,8 +91,49 @@ impl Exchange {
     }
 }
 
+/// Completes the first of `calls`. Time does not advance within a poll, and the rules take a call that completes at the
+/// time when another is sent as the earlier one. If the other was sent first, the completion counts a nanosecond later.
+fn record_outcome(calls: &mut [Call], outcome: Outcome, now_ns: u64) {
+    let (call, later) = calls.split_first_mut().expect("the call was recorded when it started");
+    let is_concurrent = later.iter().any(|other| other.sent_ns == now_ns);
+    (call.outcome, call.completed_ns) = (outcome, now_ns + u64::from(is_concurrent));
+}
+
 /// Pauses between two responses of a stream. It yields even for 0: the client shares a task with the server's handler,
 /// whose next step must be a separate poll.
 pub(super) async fn pause(ms: u64) {
     if ms == 0 { SimPlatform::yield_now().await } else { SimRuntime::sleep(Duration::from_millis(ms)).await }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::api::lease::LeaseRequest;
+
+    use super::*;
+
+    fn sent_at(sent_ns: u64) -> Call {
+        Call {
+            operation: 0,
+            request: Request::Lease(LeaseRequest::Renew { id: 1 }),
+            protocol: Protocol::Grpc,
+            credential: Credential::None,
+            idempotency_key: None,
+            is_replayed: false,
+            node: 1,
+            node_index: 0,
+            is_after_faults: false,
+            sent_ns,
+            completed_ns: u64::MAX,
+            outcome: Outcome::Unknown,
+            messages: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn a_call_completes_after_one_that_was_sent_earlier_in_the_same_poll() {
+        for (mut calls, completed_ns) in [(vec![sent_at(1), sent_at(5)], 9), (vec![sent_at(1), sent_at(9)], 10)] {
+            record_outcome(&mut calls, Outcome::Closed, 9);
+            assert_eq!(calls[0].completed_ns, completed_ns);
+        }
+    }
 }
