@@ -56,6 +56,8 @@ const STEADY_FOR: u64 = 4;
 /// How long an orchestrator waits for the response to a probe.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// A leader may propose a tick at every heartbeat. Polls at that same interval could each find one in flight.
+const FINE_POLL_INTERVAL: Duration = Duration::from_millis(7);
 
 /// The plan's core with the members that can serve, or why there is no core.
 fn viable_core(cluster: &SimCluster, plan: &RunPlan) -> Result<Core, &'static str> {
@@ -535,7 +537,8 @@ impl<'a> LivenessCheck<'a> {
             if self.is_expired() && global_now() > spread_ns {
                 return Err(self.timed_out(&format!("nodes have applied different logs: {applied:?}")));
             }
-            SimRuntime::sleep(POLL_INTERVAL).await;
+            let is_last_second = global_now() + PROBE_REPLICATION_TIME.as_nanos() as u64 > self.deadline;
+            SimRuntime::sleep(if is_last_second { FINE_POLL_INTERVAL } else { POLL_INTERVAL }).await;
         }
     }
 }
