@@ -242,8 +242,9 @@ step_sweep() {
     SIM_BINARY="$CARGO_TARGET_DIR/dist/sim" selected_tests --test sim seeds::seeds_are_deterministic
 }
 
-# Each plan of sim/corpus must fail with its bugs. These are built in a directory of their own, so that no other step
-# can use them.
+# Each plan of sim/corpus must fail with its bugs, and all other planted bugs must compile. They are built in a
+# directory of their own, so that no other step can use them.
 step_corpus() {
     env -u CARGO_TARGET_DIR MUTANT_DIR="$CARGO_TARGET_DIR/mutants" MUTANT_JOBS="$(nproc)" sim/mutants/run --corpus
+    env -u CARGO_TARGET_DIR MUTANT_DIR="$CARGO_TARGET_DIR/mutants" sim/mutants/run --check
 }
