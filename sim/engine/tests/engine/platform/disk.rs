@@ -380,6 +380,28 @@ fn closing_an_unlinked_file_outside_a_worker_panics() {
     });
 }
 
+/// Closing an unlinked file is I/O, which a task may not do. The log's worker can stop with such files.
+#[test]
+fn a_worker_that_stops_may_close_an_unlinked_file() {
+    struct Holder(SimDisk, Option<<SimDisk as Disk>::File>, Arc<()>);
+    impl Worker for Holder {
+        type Done = ();
+        fn work(&mut self) -> Step<()> {
+            self.1 = Some(self.0.open(Path::new("/f"), OpenMode::Create).unwrap());
+            self.0.remove(Path::new("/f")).unwrap();
+            assert_eq!(Arc::strong_count(&self.2), 2);
+            Step::Stop
+        }
+        fn done(&mut self, (): ()) {}
+    }
+    run(1, || async {
+        let (disk, alive) = (drive(1).boot(), Arc::new(()));
+        disk.start("holder", Holder(disk.clone(), None, alive.clone()));
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(Arc::strong_count(&alive), 1, "the worker is dropped");
+    });
+}
+
 #[test]
 fn a_wake_that_comes_early_is_not_lost() {
     struct Idler(Arc<Mutex<u32>>);
