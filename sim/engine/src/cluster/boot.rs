@@ -20,6 +20,9 @@ use crate::process::LiveNode;
 use crate::property::{CORRUPTION_IS_DETECTED, KEEPS_WHOLE_STORES, NO_FORCED_SPLIT, NO_PANIC, NO_SPONTANEOUS_STOP};
 use crate::trace::{Event, Trace};
 
+/// The minimum interval between two checks of a node's log.
+const LOG_CHECK_INTERVAL_NS: u64 = 100_000_000;
+
 /// One process, from its start to its end.
 pub(super) struct NodeBoot {
     pub(super) number: u32,
@@ -155,7 +158,8 @@ async fn watch_metrics(
     (fault_model, monitor): (FaultModel, RunMonitor),
 ) {
     let mut metrics = node.raft().metrics();
-    let (mut led, mut length, mut failed_log) = (0, LogLengthCheck::default(), FailedLogCheck::default());
+    let (mut led, mut checked_ns) = (0, 0);
+    let (mut length, mut failed_log) = (LogLengthCheck::default(), FailedLogCheck::default());
     loop {
         let leads = {
             let metrics = metrics.borrow_and_update();
@@ -170,8 +174,11 @@ async fn watch_metrics(
             led = term;
             report_log(number, term, &node, &fault_model, &monitor).await;
         }
-        length.check(number, &node, log_bytes_max, &monitor);
-        failed_log.check(number, &node, &monitor);
+        if global_now() >= checked_ns + LOG_CHECK_INTERVAL_NS {
+            checked_ns = global_now();
+            length.check(number, &node, log_bytes_max, &monitor);
+            failed_log.check(number, &node, &monitor);
+        }
         if metrics.changed().await.is_err() {
             return;
         }

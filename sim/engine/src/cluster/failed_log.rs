@@ -4,10 +4,9 @@ use quorate::Node;
 use quorate_check::history::Violation;
 
 use crate::monitor::RunMonitor;
-use crate::platform::{SimPlatform, global_now};
+use crate::platform::SimPlatform;
 use crate::property::STOPS_WHEN_DISK_FAILS;
 
-const CHECK_INTERVAL_NS: u64 = 100_000_000;
 /// Consensus must have stopped before this many checks have found the log failed. The limit counts checks instead of
 /// time, because a process may be paused.
 const CHECKS_MAX: u32 = 5;
@@ -15,7 +14,6 @@ const CHECKS_MAX: u32 = 5;
 /// The failed log check of one process.
 #[derive(Default)]
 pub(super) struct FailedLogCheck {
-    checked_ns: u64,
     /// How many checks have found the log failed.
     failed: u32,
 }
@@ -23,11 +21,6 @@ pub(super) struct FailedLogCheck {
 impl FailedLogCheck {
     /// Called when a node's metrics change, which they do only while its consensus runs.
     pub(super) fn check(&mut self, number: u32, node: &Node<SimPlatform>, monitor: &RunMonitor) {
-        let now = global_now();
-        if now < self.checked_ns + CHECK_INTERVAL_NS {
-            return;
-        }
-        self.checked_ns = now;
         let Some(error) = node.log().failure() else { return };
         self.failed += 1;
         if self.failed == CHECKS_MAX {

@@ -9,7 +9,6 @@ use crate::monitor::RunMonitor;
 use crate::platform::{SimInstant, SimPlatform, global_now};
 use crate::property::LOGS_ARE_CUT;
 
-const CHECK_INTERVAL_NS: u64 = 100_000_000;
 /// A log must be too long in this many consecutive checks, since it takes a moment to end its readers.
 const CHECKS_MAX: u32 = 20;
 /// A leader may suspend its streams if no quorum has responded for this long: the shortest leader lease.
@@ -18,7 +17,6 @@ const QUORUM_LOST_AFTER_NS: u64 = 500_000_000;
 /// The log size check of one process.
 #[derive(Default)]
 pub(super) struct LogLengthCheck {
-    checked_ns: u64,
     /// How many consecutive checks have found the log too long.
     too_long: u32,
     /// The last purged index at the last check.
@@ -32,10 +30,6 @@ impl LogLengthCheck {
     /// Called when a node's metrics change, so a node that hangs is not checked.
     pub(super) fn check(&mut self, number: u32, node: &Node<SimPlatform>, bytes_max: usize, monitor: &RunMonitor) {
         let now = global_now();
-        if now < self.checked_ns + CHECK_INTERVAL_NS {
-            return;
-        }
-        self.checked_ns = now;
         // No run fills a log of the default size, and the cluster's status is costly.
         let may_overflow = bytes_max < CompactionConfig::default().log_bytes_max;
         if may_overflow && !self.has_reported_slow && !node.cluster().too_slow.is_empty() {
