@@ -86,7 +86,7 @@ life_of_the_package() {
         systemctl start quorate; quorate ready'
 }
 
-# A new cluster, as docs/src/operations/install.md says.
+# A new cluster, as docs/src/how-to/install.md says.
 with_tls_and_login() {
     local host client='--api https://localhost:8080 --cacert /etc/quorate/tls/ca.pem'
     on n1 'cd /root; quorate tls init --dir tls --node n1 --node n2 --node n3; echo "a password of the test" >tls/root-password' >/dev/null

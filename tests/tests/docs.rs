@@ -52,7 +52,7 @@ fn quoted(page: &str) -> Vec<&str> {
 
 #[test]
 fn referenced_tests_exist() {
-    let page = read("docs/src/design/faults.md");
+    let page = read("docs/src/concepts/faults.md");
     let folders = ["core", "io", "server", "sim", "tests"].map(|dir| files(&root().join(dir), "rs"));
     let source: String = folders.concat().iter().map(|path| fs::read_to_string(path).expect("it is UTF-8")).collect();
     let is_test = |name: &&str| name.matches('_').count() > 2 && name.chars().all(|c| c == '_' || c.is_alphanumeric());
@@ -61,7 +61,7 @@ fn referenced_tests_exist() {
     for name in names {
         assert!(
             source.contains(&format!("fn {name}(")),
-            "docs/src/design/faults.md names a test that does not exist: {name}"
+            "docs/src/concepts/faults.md names a test that does not exist: {name}"
         );
     }
 }
@@ -233,7 +233,7 @@ fn readme_commands_work_as_documented() {
 
 #[test]
 fn guide_commands_work_as_documented() {
-    run("docs-guide", &[&read("docs/src/guide/server.md")]);
+    run("docs-guide", &[&read("docs/src/tutorials/server.md")]);
 }
 
 #[test]
@@ -243,12 +243,12 @@ fn cli_examples_work_as_documented() {
 
 #[test]
 fn operations_commands_work_as_documented() {
-    let guide = read("docs/src/guide/server.md");
+    let guide = read("docs/src/tutorials/server.md");
     let (_, three) = guide.split_once("## Three nodes on one host").expect("the section is there");
     // Leave out the part that kills a node.
     let (three, _) = three.split_once("Now kill the leader").expect("it follows");
-    let members = read("docs/src/operations/members.md");
-    let backup = read("docs/src/operations/backup.md");
+    let members = read("docs/src/how-to/members.md");
+    let backup = read("docs/src/how-to/backup.md");
     run("docs-operations", &[three, &members, &backup]);
 }
 
@@ -268,5 +268,5 @@ fn readme_cluster_gets_tls_with_two_more_lines() {
 
 #[test]
 fn tls_commands_work_as_documented() {
-    run("docs-tls", &[&read("docs/src/operations/tls.md")]);
+    run("docs-tls", &[&read("docs/src/how-to/tls.md")]);
 }

@@ -111,7 +111,7 @@ fn all_listeners_share_metrics_even_before_bootstrap() {
 #[test]
 fn every_metric_is_documented() {
     let (cluster, [leader, ..]) = three_nodes("metrics-manual");
-    let manual = include_str!("../../docs/src/operations/monitoring.md");
+    let manual = include_str!("../../docs/src/how-to/monitoring.md");
     let page = scrape(cluster.nodes[leader].api_port).expect("a page");
     let names: Vec<_> = page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()).collect();
     let missing: Vec<_> = names.iter().filter(|name| !manual.contains(&format!("`{name}`"))).collect();

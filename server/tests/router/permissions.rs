@@ -1,4 +1,4 @@
-//! Calls every route as four different callers. The result must equal the table in `docs/src/reference/rights.md`, so a
+//! Calls every route as four different callers. The result must equal the table in `docs/src/reference/permissions.md`, so a
 //! new route cannot be forgotten. `QUORATE_BLESS=1` rewrites the table.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -189,7 +189,7 @@ async fn documented_permission_table_matches_the_routers() {
     }
     let tables = ["REST", "gRPC", "JSON gateway", "Dialects"]
         .map(|name| format!("\n## {name}\n\n{HEAD}{}", sections[name].concat()));
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/src/reference/rights.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/src/reference/permissions.md");
     let page = std::fs::read_to_string(&path).expect("the page is there");
     let whole = page.split("\n## REST\n").next().unwrap_or_default().to_owned() + &tables.concat();
     if std::env::var_os("QUORATE_BLESS").is_some() {

@@ -16,7 +16,7 @@ import roles
 from cases import CASES
 from pki import Pki
 
-MANUAL = Path(__file__).parents[3] / "docs/src/operations/tls.md"
+MANUAL = Path(__file__).parents[3] / "docs/src/how-to/tls.md"
 SECTION = "## Certificates that only etcd accepts"
 JOBS = 3
 

@@ -1,4 +1,4 @@
-//! Checks a history against the guarantees of `docs/src/reference/rest.md` and `docs/src/design/faults.md`.
+//! Checks a history against the guarantees of `docs/src/reference/rest.md` and `docs/src/concepts/faults.md`.
 //!
 //! The revision counts the successful writes of the whole store. So the writes have an order that clients can see, and
 //! the state at each revision follows from the writes up to it. The checker replays them once, and compares every

@@ -108,7 +108,7 @@ impl UiPage {
         if is_blessing() {
             let taken = self.0.devtools("Page.captureScreenshot", &json!({}));
             let png = BASE64_STANDARD.decode(taken["data"].as_str().expect("a picture")).expect("base64");
-            let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../docs/src/guide/ui-{name}.png"));
+            let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../docs/src/images/ui-{name}.png"));
             std::fs::write(file, png).expect("the book can be written");
         }
     }

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Hot counters are plain atomics, because prometheus-client's families and histograms lock on every update. The rest
-//! is read on scrape, which needs no leader and writes nothing. `docs/src/operations/monitoring.md` lists the names.
+//! is read on scrape, which needs no leader and writes nothing. `docs/src/how-to/monitoring.md` lists the names.
 
 mod health;
 mod key_count;

@@ -1,4 +1,4 @@
-//! The response of `GET /cluster/health`, documented in `docs/src/operations/status.md`.
+//! The response of `GET /cluster/health`, documented in `docs/src/how-to/status.md`.
 
 use serde::{Deserialize, Serialize};
 
