@@ -50,7 +50,7 @@ deb: $(if $(BINARY),,$(if $(USE_PGO),pgo-profile)) ## Build a Debian package in 
 test: ## Every test, the simulator's seeds included
 	cargo test --workspace --locked
 test-unit: ## The fast tests: units and routers, no processes and no simulator
-	cargo test --locked --package quorate-core --package quorate --package quorate-server
+	cargo test --locked --package quorate-core --package quorate --package quorate-store --package quorate-server
 test-e2e: ## Three containers: needs Docker, skipped without it
 	cargo test --workspace --locked --test e2e containers -- --ignored --nocapture
 lint: ## Formatting and clippy

@@ -63,6 +63,25 @@ reexports() {
         $items[.root | tostring] | walk(.name)' "$1" | sort -u
 }
 
+# The released items of quorate-server that it now re-exports from `quorate_store::api`.
+moved_items='["Address", "AddressError", "admit_reserved", "app", "dialect", "etcd", "problem"]'
+
+# split_server_api <old directory> <new directory>: cargo-semver-checks does not follow a re-export into another crate.
+# So the moved items become a crate of their own in the old description, and are compared with that module.
+split_server_api() {
+    local keep='.index as $items | .index[.root | tostring].inner.module.items |= map(select(
+        $items[tostring] | (.inner.use.name // .name) as $name | ($moved | index($name) != null) == $is_moved))'
+    [ ! -e "$1/quorate_store.json" ] || return 0
+    jq --argjson moved "$moved_items" --argjson is_moved true "$keep" "$1/quorate_server.json" >"$1/moved.json"
+    jq --argjson moved "$moved_items" --argjson is_moved false "$keep" "$1/quorate_server.json" >"$scratch/kept.json"
+    mv "$scratch/kept.json" "$1/quorate_server.json"
+    jq '.index as $items | .root = first(.index[.root | tostring].inner.module.items[] | select($items[tostring].name == "api"))
+        | .index[.root | tostring] |= (.name = "quorate_server" | .inner.module.is_crate = true)' \
+        "$2/quorate_store.json" >"$2/moved.json"
+    jq -r '.[] | "quorate_server::\(.)"' <<<"$moved_items" | sort | comm -23 - <(reexports "$2/quorate_server.json") |
+        sed 's/^/FAILED: no longer exported: /' | { ! grep .; }
+}
+
 # compare_api <commit>: fails if a library crate breaks a program that was written against this release.
 compare_api() {
     local crate old new status=0
@@ -71,6 +90,7 @@ compare_api() {
     unpack_release "$1"
     (cd "$source" && describe_api "$scratch/api-old")
     describe_api "$scratch/api-new"
+    split_server_api "$scratch"/api-{old,new} || status=1
     for old in "$scratch"/api-old/*.json; do
         crate="$(basename "$old" .json)" new="$scratch/api-new/$crate.json"
         echo "-- $crate"

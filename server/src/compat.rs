@@ -6,39 +6,3 @@
 pub mod telemetry {
     pub use crate::logging::*;
 }
-
-/// Re-exported by [`crate::dialect`].
-pub(crate) mod dialect {
-    pub type Settings = crate::config::FlagNames;
-}
-
-/// Re-exported by [`crate::problem`].
-pub(crate) mod problem {
-    use crate::problem::{Problem, ProblemType};
-
-    /// Freezes the exhaustive `Kind`, whose variants are a subset of [`ProblemType`].
-    macro_rules! kinds {
-        ($($kind:ident)*) => {
-            #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-            pub enum Kind { $($kind),* }
-
-            impl From<Kind> for ProblemType {
-                fn from(kind: Kind) -> Self {
-                    match kind { $(Kind::$kind => Self::$kind),* }
-                }
-            }
-        };
-    }
-    kinds! {
-        NotFound MethodNotAllowed KeyNotFound InvalidKey InvalidQuery InvalidJson InvalidRequest PreconditionFailed
-        Forbidden TooLarge NoLeader LeaderChanged Unreachable Timeout Overloaded DiskFull Stopping Removed NotAdmitted
-        NotLive NotReady MemberNotFound Conflict WouldLoseQuorum OutcomeUnknown Storage Internal
-    }
-
-    #[doc(hidden)]
-    impl Problem {
-        pub fn new(kind: Kind, detail: impl Into<String>) -> Self {
-            ProblemType::from(kind).problem(detail)
-        }
-    }
-}

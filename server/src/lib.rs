@@ -1,14 +1,11 @@
-//! The Quorate server as a library: the client APIs as a router, the command line as a configuration, and logging.
+//! The `quorate` binary as a library: its flags, its commands, its logging, and the process around a [`quorate_store`].
 //!
 //! ```text
-//! argv, environment ──Command::parse──▶ ServerConfig ──serve──▶ listeners, node, router, signals
-//!
-//! request ──▶ app(node, limits): axum::Router ──▶ Node::write / Node::read ──▶ response or problem+json
+//! argv, environment ──parse──▶ ServerConfig ──builder──▶ quorate_store::Builder ──start──▶ quorate_store::Store
 //! ```
 //!
-//! Embed or test [`app`], which needs no socket. [`etcd`] is the subset that serves etcd's API. The `quorate` binary
-//! runs [`serve()`], which adds memory limits, timeouts for slow clients, and origin checks for browsers. Code that
-//! serves [`app`] in another way must provide these itself.
+//! A program that embeds the store needs this crate only to accept the server's flags: see [`ServerConfig::builder`].
+//! The binary runs [`serve()`], which adds signal handlers and readiness notification.
 //!
 //! ```
 //! use quorate_server::ServerConfig;
@@ -18,22 +15,16 @@
 //! # Ok::<(), quorate_server::ConfigError>(())
 //! ```
 
-mod api;
+mod audit_log;
 mod cli;
 mod client;
 mod compat;
 mod config;
 mod daemon;
-mod http;
-mod migration;
-mod observability;
-mod service;
-mod sync;
-mod util;
+mod lines;
+pub mod logging;
+mod terminal;
 
-pub use api::etcd::{admit_reserved, etcd};
-pub use api::rest::dialect;
-pub use api::{app, app_with_options, app_with_seal, problem};
 pub use cli::commands::admin::ready;
 pub use cli::commands::backup::{BackupError, back_up};
 pub use cli::commands::bench::{Bench, BenchError};
@@ -50,10 +41,4 @@ pub use compat::*;
 pub use config::{ConfigError, LogFormat, LogLevel, ServerConfig};
 pub use daemon::signals::{interrupted, interrupted_again};
 pub use daemon::{ServeError, serve};
-#[doc(hidden)]
-pub use migration::Migration;
-pub use observability::logging;
-#[doc(hidden)]
-pub use service::EtcdSeal;
-pub use service::{Budgets, InitialSettings, StoreOptions};
-pub use util::address::{Address, AddressError};
+pub use quorate_store::api::{Address, AddressError, admit_reserved, app, dialect, etcd, problem};

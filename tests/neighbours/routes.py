@@ -3,7 +3,7 @@
 import re
 from pathlib import Path
 
-SOURCE = Path(__file__).resolve().parents[2] / "server/src"
+SOURCE = Path(__file__).resolve().parents[2] / "server/store/src"
 
 # Regular expressions for the routes that no case needs to use, with the reasons.
 EXEMPT = {

@@ -13,8 +13,8 @@ use tokio_rustls::TlsConnector;
 use super::auth::ClientAuth;
 use super::error::ClientError;
 use super::handshake;
-use crate::util::address::Address;
-use crate::util::url::Url;
+use quorate_store::inside::util::address::Address;
+use quorate_store::inside::util::url::Url;
 
 /// A connection, with or without TLS.
 pub(crate) trait ClientIo: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -120,7 +120,7 @@ impl fmt::Display for Endpoint {
 mod tests {
     use super::*;
     use crate::client::ClientCredentials;
-    use crate::util::address::AddressError;
+    use quorate_store::inside::util::address::AddressError;
 
     #[test]
     fn tls_follows_the_scheme_or_else_the_tls_files() {

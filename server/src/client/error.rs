@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use crate::util::address::Address;
+use quorate_store::inside::util::address::Address;
 
 /// The request may have been applied only after `Disconnected` or `Timeout`.
 #[derive(Debug, thiserror::Error)]

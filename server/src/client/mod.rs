@@ -25,8 +25,8 @@ pub(crate) use self::endpoint::Endpoint;
 pub(crate) use self::error::ClientError;
 pub(crate) use self::grpc::{GrpcChannel, Proto};
 pub(crate) use self::secret::Secret;
-use crate::util::address::Address;
-use crate::util::url::Url;
+use quorate_store::inside::util::address::Address;
+use quorate_store::inside::util::url::Url;
 
 /// How long to wait for a response: longer than a node takes for any request except a snapshot.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);

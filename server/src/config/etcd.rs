@@ -1,10 +1,7 @@
 //! The settings that exist only in the etcd dialect.
 
-use crate::util::address::Address;
-use crate::util::socket_url::SocketUrl;
-
-/// The etcd release whose behaviour is matched. Clients and scripts check it.
-pub(crate) const ETCD_VERSION: &str = "3.6.16";
+use quorate_store::inside::util::address::Address;
+use quorate_store::inside::util::socket_url::SocketUrl;
 
 /// The upper bound of `--max-request-bytes`, which is etcd's recommended maximum.
 pub(crate) const REQUEST_BYTES_MAX: usize = 10 << 20;

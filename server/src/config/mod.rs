@@ -1,9 +1,9 @@
 //! The validated configuration of a node, built from its native `flags` or from those of a `dialect`.
 
 pub(crate) mod dialect;
-mod dialect_settings;
 mod etcd;
 pub(crate) mod flags;
+mod listeners;
 mod restore;
 mod security;
 
@@ -12,20 +12,22 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::ValueEnum;
-use quorate::{InitialState, NodeConfig, Storage};
+use quorate::{InitialState, NodeConfig, StartError, Storage};
 use quorate_core::bootstrap::InitialCluster;
 use quorate_core::config::Timing;
+pub(crate) use quorate_store::api::dialect::{Dialect, FlagNames};
+pub(crate) use quorate_store::inside::{ETCD_VERSION, ListenerTls, NAME_RULE, is_name};
 
-pub(crate) use self::dialect_settings::DialectListener;
-pub use self::dialect_settings::{Dialect, FlagNames};
-pub(crate) use self::etcd::{ETCD_VERSION, EtcdConfig, REQUEST_BYTES_MAX};
+pub(crate) use self::etcd::{EtcdConfig, REQUEST_BYTES_MAX};
 pub(crate) use self::restore::RestoreOptions;
-pub(crate) use self::security::{ListenerTls, Security};
-use crate::migration::Migration;
-use crate::service::{RootPassword, StoreOptions, memory};
-use crate::util::address::Address;
-use crate::util::socket_url::SocketUrl;
-use crate::util::url::Url;
+pub(crate) use self::security::Security;
+use crate::audit_log::AuditLog;
+use quorate_store::Builder;
+use quorate_store::inside::Migration;
+use quorate_store::inside::util::address::Address;
+use quorate_store::inside::util::socket_url::SocketUrl;
+use quorate_store::inside::util::url::Url;
+use quorate_store::inside::{RootPassword, Settings, StoreOptions, default_memory_limit, scale_to_memory};
 
 /// An upper bound on how much longer a command is than its request.
 const COMMAND_OVERHEAD_BYTES: usize = 64 << 10;
@@ -60,6 +62,15 @@ pub(crate) enum LogOutput {
     Stderr,
     Stdout,
     File(PathBuf),
+}
+
+/// The dialect of a node, and the address that serves its routes.
+#[derive(Clone, Debug)]
+pub(crate) struct DialectListener {
+    pub(crate) dialect: Dialect,
+    pub(crate) listen: Address,
+    /// The address and the body of the join request that the node sends once it runs.
+    pub(crate) join: Option<(Address, String)>,
 }
 
 /// A setting that has no effect, which is logged at startup.
@@ -136,7 +147,7 @@ impl ServerConfig {
 
     /// The memory limit in bytes.
     pub(crate) fn memory_limit(&self) -> u64 {
-        self.memory_limit_bytes.unwrap_or_else(memory::default_limit)
+        self.memory_limit_bytes.unwrap_or_else(default_memory_limit)
     }
 
     /// The names that messages use for this node's settings.
@@ -173,6 +184,50 @@ impl ServerConfig {
     /// `--advertise-client-url` is set. A wildcard address gets the host that peers dial, and an address with TLS is
     /// advertised with `https://`.
     pub fn node_config(&self, api_bound: &[Address]) -> NodeConfig {
+        let mut config = self.unscaled_node_config(api_bound);
+        scale_to_memory(&mut config, self.memory_limit());
+        config
+    }
+
+    /// A builder that starts the store as the binary does with these flags. It installs no logger, so the flags for the
+    /// log have no effect. The join request of hraftd's dialect is not sent.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let port = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
+    /// # let args = ["app", "--store=memory", "--api-addr=127.0.0.1:0", "--peer-url", &port];
+    /// let store = quorate_server::ServerConfig::parse(args)?.builder()?.start().await?;
+    /// store.put("greeting", "hello").await?;
+    /// # store.stop().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// The audit log cannot be opened.
+    pub fn builder(&self) -> Result<Builder, StartError> {
+        let audit = self.audit_log.as_deref().map(AuditLog::open).transpose().map_err(StartError::Config)?;
+        let (config, mut options) = (self.clone(), self.options);
+        options.budgets.memory_bytes = self.memory_limit();
+        Ok(Builder::from(Settings {
+            node: self.unscaled_node_config(&[]),
+            options,
+            listeners: self.listeners(),
+            tls: self.security.clients.clone(),
+            advertise: Some(Box::new(move |bound| config.unscaled_node_config(bound).api_addrs)),
+            own_hosts: self.own_hosts(),
+            allowed_hosts: self.allowed_hosts.clone(),
+            has_gateway: self.etcd.as_ref().is_none_or(|etcd| etcd.has_gateway),
+            has_etcd_marker: self.etcd.is_some(),
+            migration: self.migration.clone(),
+            root_password: self.root_password.clone(),
+            auditor: audit.map(|audit| Box::new(audit) as _),
+            slow_threshold: self.slow_threshold,
+        }))
+    }
+
+    fn unscaled_node_config(&self, api_bound: &[Address]) -> NodeConfig {
         let advertised = |url: Url| match self.peer_advertise.first() {
             Some(peer) if url.address.is_wildcard() => Url { address: url.address.at_host_of(peer), ..url }.to_string(),
             _ => url.to_string(),
@@ -209,7 +264,6 @@ impl ServerConfig {
         config.force_new_cluster = self.force_new_cluster;
         config.reserve_bytes = self.reserve_bytes;
         config.timing = self.timing;
-        memory::MemoryShares::of(self.memory_limit()).apply_to(&mut config);
         config
     }
 }
@@ -226,10 +280,3 @@ pub enum ConfigError {
 }
 
 pub(crate) type ConfigResult<T> = Result<T, ConfigError>;
-
-/// The rule that [`is_name`] checks.
-pub(crate) const NAME_RULE: &str = "a name must not be empty or have '=', ',' or a control character";
-
-pub(crate) fn is_name(name: &str) -> bool {
-    !name.is_empty() && !name.contains(|c: char| matches!(c, '=' | ',') || c.is_control())
-}

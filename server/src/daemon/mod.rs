@@ -1,49 +1,25 @@
-//! The server process: binds the listeners, starts the node, reports readiness, and shuts down gracefully on a signal.
+//! The server process: starts the store, reports readiness, and shuts down gracefully on a signal.
 
-mod catch_up;
-mod etcd_files;
-mod foreign_data;
-mod host;
+mod hraftd_join;
 pub(crate) mod huge_pages;
-mod listener_kind;
 mod ready;
-mod servers;
 pub(crate) mod signals;
 mod startup_log;
-mod startup_router;
 mod systemd;
-mod tls;
 
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::time::Duration;
 
-use quorate::inside::tokio::{RealDisk, TokioPlatform};
 use quorate::{Node, StartError, StopError};
-use quorate_kv::Limits;
+use quorate_store::Store;
+use quorate_store::api::Address;
+use quorate_store::inside::BindError;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
 
-use self::host::LocalHost;
-use self::listener_kind::ListenerKind;
-use self::servers::{Servers, bind_all};
 use self::signals::ShutdownSignals;
 use self::startup_log::log_startup;
 use self::systemd::Systemd;
-use crate::api::rest::dialect;
-use crate::api::{router, with_metrics};
 use crate::config::{FlagNames, ServerConfig};
-use crate::http::{AuthRequired, HostPolicy, HttpServer, Routes};
-use crate::observability::logging::AuditLog;
-use crate::observability::metrics::{CountingKv, MetricsExporter, RouteSet};
-use crate::observability::request_log::RequestLog;
-use crate::service::Store;
-use crate::service::memory::MemoryShares;
-use crate::util::address::Address;
-
-/// The limit of a graceful shutdown. A supervisor may kill the process after 30 seconds.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(19);
 
 /// Why the server stopped unexpectedly or failed to shut down gracefully. Each error is one line.
 #[derive(Debug, thiserror::Error)]
@@ -115,124 +91,64 @@ pub fn serve(config: &ServerConfig) -> Pin<Box<dyn Future<Output = Result<(), Se
 }
 
 async fn run(config: &ServerConfig) -> Result<(), ServeError> {
-    let request_log = RequestLog::new(&config.name, config.slow_threshold);
-    let authentication = AuthRequired::default();
-    let hosts = HostPolicy::new(config.own_hosts(), config.allowed_hosts.clone(), authentication.clone());
-    let mut options = config.options;
-    options.budgets.memory_bytes = config.memory_limit();
-    let http = HttpServer::new(hosts, request_log.clone(), MemoryShares::of(options.budgets.memory_bytes));
-    let mut ticker = JoinSet::new();
-    ticker.spawn(http.clone().run_ticker());
-    let settings = config.flag_names();
-    let start_error = |error| ServeError::Start { error, settings };
-    foreign_data::check(&config.storage).map_err(start_error)?;
-    let tls = tls::load(config).map_err(start_error)?;
-    let audit = config.audit_log.as_deref().map(AuditLog::open).transpose();
-    let audit = audit.map_err(StartError::Config).map_err(start_error)?;
-    let (etcd_locks, mut node_config) = (etcd_files::lock(config).await.map_err(start_error)?, config.node_config(&[]));
-    let seal = match etcd_locks {
-        Some(_) => config.migration.prepare::<TokioPlatform>(&RealDisk, &mut node_config).await.map_err(start_error)?,
-        None => None,
-    };
-    let listeners = bind_all(config, tls.as_ref()).await?;
+    let start_error = |error| ServeError::Start { error, settings: config.flag_names() };
+    let mut bound = config.builder().map_err(start_error)?.bind().await.map_err(|error| match error {
+        BindError::Listen { address, error, setting } => ServeError::Bind { address, error, setting },
+        BindError::Start(error) => start_error(error),
+    })?;
     let mut signals = ShutdownSignals::listen().map_err(ServeError::Signals)?;
     log_startup(config);
-    let mut servers = Servers::start(&http, listeners, config.migration.is_enabled && seal.is_some());
-    let machine = Arc::new(CountingKv::default());
-    node_config.api_addrs = config.node_config(&servers.api_addresses()).api_addrs;
-    let starting = async {
-        let node = Node::start(node_config, machine.clone()).await?;
-        etcd_files::write_marker(config).await;
-        Ok(node)
-    };
     let started = tokio::select! {
         biased;
-        node = starting => Some(node),
+        started = bound.start() => Some(started),
         // Startup may wait for other nodes of the cluster.
         name = signals.recv() => {
             tracing::info!(signal = name, "stopped before the node had started");
             None
         }
     };
-    let node = match started {
-        Some(Ok(node)) => node,
+    let (store, node) = match started {
+        Some(Ok(started)) => started,
         not_started => {
-            let failed = not_started.and_then(Result::err).map(start_error);
-            servers.stop();
             tokio::select! {
                 biased;
                 _ = signals.recv_second() => {}
-                () = servers.stopped() => {}
+                () = bound.close() => {}
             }
-            return failed.map_or(Ok(()), Err);
+            return not_started.and_then(Result::err).map(start_error).map_or(Ok(()), Err);
         }
     };
-    let store = Store::with_options(node.clone(), options);
-    store.set_observer(request_log);
-    seal.into_iter().for_each(|seal| store.set_etcd_seal(seal));
-    store.set_host(LocalHost::new(config, tls));
-    audit.iter().for_each(|audit| store.set_auditor(audit.auditor()));
-    let source = store.clone();
-    authentication.set_source(move || source.requires_authentication());
-    start_serving(&mut servers, config, store, machine);
-
+    let tasks = spawn_tasks(config, &store, node);
     let ended = tokio::select! {
         biased;
         name = signals.recv() => {
             tracing::info!(signal = name, "stopping");
             Ok(())
         }
-        stopped = node.stopped() => stopped,
+        stopped = store.stopped() => stopped,
     };
+    drop(tasks);
     Systemd::notify_stopping();
-    servers.stop();
-    let late = ended.clone().and(Err(StopError::Storage("the disk does not respond".to_owned())));
-    let stopped = timeout(SHUTDOWN_TIMEOUT, async {
-        // Resign first: a slow client must not prolong a leader that accepts no requests. While the clients drain, this
-        // node keeps running and forwards writes to the next leader.
-        node.resign().await;
-        servers.stopped().await;
-        // An earlier failure says more than an error of the shutdown.
-        ended.and(node.stop().await).inspect(|()| tracing::info!("stopped"))
-    });
     tokio::select! {
         biased;
         name = signals.recv_second() => Err(ServeError::Hurried(name)),
-        stopped = stopped => stopped.unwrap_or(late).map_err(ServeError::Node),
+        // An earlier failure says more than an error of the shutdown.
+        stopped = store.stop() => ended.and(stopped).inspect(|()| tracing::info!("stopped")).map_err(ServeError::Node),
     }
 }
 
-/// Starts the background tasks, and switches the listeners from the startup router to the API.
-fn start_serving(servers: &mut Servers, config: &ServerConfig, store: Store<TokioPlatform>, machine: Arc<CountingKv>) {
-    let (node, limits) = (store.node().clone(), Limits::default());
-    if let Some(root) = config.root_password.clone() {
-        servers.run(store.bootstrap_root(root));
-    }
-    servers.run(store.clone().run_leader_tasks());
-    servers.run(store.clone().sample_revisions());
-    servers.run(catch_up::log_progress(node.clone()));
-    let metrics = MetricsExporter::new(store.clone(), Some(machine));
-    let (api, methods) = router(store.clone(), limits);
-    let api = with_metrics(api, &metrics);
-    servers.open(|kind| match kind {
-        ListenerKind::Dialect(name) => {
-            dialect::router(name, store.clone(), limits).layer(metrics.layer(RouteSet::Dialect)).into()
-        }
-        ListenerKind::Api => {
-            let (router, counter) = (kind.restrict(api.clone(), config), metrics.layer(RouteSet::Native));
-            Routes::with_grpc(router, methods.clone(), counter)
-        }
-        kind => kind.restrict(api.clone(), config).into(),
-    });
-    servers.accept_after(ready::wait_until_ready(store.clone()));
+/// Starts what the process does besides the store. The tasks end when the set is dropped.
+fn spawn_tasks(config: &ServerConfig, store: &Store, node: Node) -> JoinSet<()> {
+    let mut tasks = JoinSet::new();
     if config.etcd.is_some() {
-        servers.run(ready::notify_as_etcd(store, servers.api_urls()));
+        tasks.spawn(ready::notify_as_etcd(store.clone(), node));
     } else if let Some(systemd) = Systemd::find() {
-        servers.run(ready::notify_systemd(systemd, node, ready::bootstraps_with_peers(config)));
+        tasks.spawn(ready::notify_systemd(systemd, node, ready::bootstraps_with_peers(config)));
     }
     if let Some((address, request)) = config.dialect.as_ref().and_then(|listener| listener.join.clone()) {
-        servers.run(dialect::request_join(address, request));
+        tasks.spawn(hraftd_join::request_join(address, request));
     }
+    tasks
 }
 
 /// The remedy for a startup error. The library that reports it does not know the server's flags.

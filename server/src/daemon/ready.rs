@@ -3,14 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate::inside::Platform;
 use quorate::{ClusterId, Consistency, InitialState, Node, NodeStatus};
 use tokio::time::{Instant, sleep};
 
 use super::systemd::{Systemd, status};
 use crate::config::{ETCD_VERSION, ServerConfig};
-use crate::service::Store;
-use crate::util::url::Url;
+use quorate_store::Store;
+use quorate_store::inside::util::url::Url;
 
 const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The poll interval after startup.
@@ -18,22 +17,16 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a node without data needs to discover an existing cluster among its initial members.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Waits until the node is a member, has a leader and has caught up.
-pub(super) async fn wait_until_ready<P: Platform>(store: Store<P>) {
-    while store.node().health().ready.is_err() || store.view(Consistency::Linearizable).await.is_err() {
-        sleep(STARTUP_POLL_INTERVAL).await;
-    }
-}
-
 /// Reports readiness when etcd would, and with its log messages.
-pub(super) async fn notify_as_etcd<P: Platform>(store: Store<P>, urls: Vec<Url>) {
-    wait_until_ready(store.clone()).await;
-    // A changed limit holds when the node reports that it is ready. After a failure, a background task retries.
-    drop(store.report_flags().await);
+pub(super) async fn notify_as_etcd(store: Store, node: Node) {
+    if store.ready().await.is_err() {
+        return;
+    }
     tracing::info!("published local member to cluster through raft");
     tracing::info!(version = ETCD_VERSION, "enabled capabilities for version");
     tracing::info!("ready to serve client requests");
-    for url @ Url { address, .. } in &urls {
+    for url in store.api_urls().iter().filter_map(|url| url.parse::<Url>().ok()) {
+        let address = &url.address;
         match url.is_https() {
             true => tracing::info!(%address, "serving client traffic securely"),
             false => tracing::info!(%address, "serving client traffic insecurely; this is strongly discouraged!"),
@@ -44,12 +37,12 @@ pub(super) async fn notify_as_etcd<P: Platform>(store: Store<P>, urls: Vec<Url>)
     {
         tracing::info!("successfully notified init daemon");
     }
-    log_peer_connections(store.node()).await;
+    log_peer_connections(&node).await;
 }
 
 /// Logs etcd's line for each peer that becomes reachable. Bitnami's start script takes it as proof that the node is
 /// still a member, so it must not be logged before the node is ready.
-async fn log_peer_connections<P: Platform>(node: &Node<P>) {
+async fn log_peer_connections(node: &Node) {
     let mut connected = BTreeSet::new();
     loop {
         let mut peers = node.cluster().nodes;
@@ -72,7 +65,7 @@ pub(super) fn bootstraps_with_peers(config: &ServerConfig) -> bool {
 ///
 /// A member has started once it has caught up: only then may a rolling restart stop the next one. A node that waits to
 /// bootstrap counts as started earlier: no quorum depends on it, and the next node may be started only afterwards.
-pub(super) async fn notify_systemd<P: Platform>(systemd: Systemd, node: Node<P>, has_peers: bool) {
+pub(super) async fn notify_systemd(systemd: Systemd, node: Node, has_peers: bool) {
     let start = Instant::now();
     let (mut has_started, mut has_caught_up, mut sent) = (false, false, String::new());
     loop {

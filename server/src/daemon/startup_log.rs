@@ -5,9 +5,8 @@ use std::path::{Path, absolute};
 use quorate::Storage;
 use quorate::inside::has_data;
 
-use super::listener_kind::ListenerKind;
 use crate::config::{IgnoredSetting, ServerConfig};
-use crate::util::address::Address;
+use quorate_store::inside::{Endpoint, ListenerConfig, ListenerKind};
 
 /// Logs which node starts and whether it has data, so that an operator notices a wrong directory or flag.
 pub(super) fn log_startup(config: &ServerConfig) {
@@ -33,11 +32,12 @@ pub(super) fn log_startup(config: &ServerConfig) {
     for IgnoredSetting { setting, why } in &config.ignored {
         tracing::warn!("{setting} has no effect: {why}");
     }
-    let is_exposed = |(address, kind, has_tls): &(&Address, ListenerKind, bool)| {
-        !has_tls && *kind != ListenerKind::Metrics && !address.is_loopback()
-    };
-    let exposed: Vec<_> =
-        ListenerKind::all(config).into_iter().filter(is_exposed).map(|(at, ..)| at.to_string()).collect();
+    let exposed = config.listeners().into_iter().filter_map(|listener| match listener {
+        ListenerConfig { kind: ListenerKind::Metrics, .. } => None,
+        ListenerConfig { endpoint: Endpoint::Tcp(at), has_tls: false, .. } if !at.is_loopback() => Some(at.to_string()),
+        _ => None,
+    });
+    let exposed = Vec::from_iter(exposed);
     if !exposed.is_empty() {
         tracing::warn!(
             addresses = exposed.join(","),

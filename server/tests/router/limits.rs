@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use quorate::{InitialState, NodeConfig, Work};
-use quorate_server::Budgets;
+use quorate_store::inside::Budgets;
 
 use super::*;
 
@@ -19,8 +19,8 @@ impl Server {
     pub(super) fn with_small_budgets(self) -> Self {
         let mut budgets = Budgets::default();
         (budgets.memory_bytes, budgets.step) = (8 << 20, Work { rows: 4, bytes: 1 << 10 });
-        let options = quorate_server::StoreOptions { budgets, ..Default::default() };
-        Self { app: quorate_server::app_with_options(self.node.clone(), Limits::default(), options).0, ..self }
+        let options = quorate_store::inside::StoreOptions { budgets, ..Default::default() };
+        Self { app: quorate_store::api::app_with_options(self.node.clone(), Limits::default(), options).0, ..self }
     }
 
     /// The status of a request to etcd's gateway.

@@ -1,4 +1,4 @@
-//! `/openapi.json` describes exactly what the router serves. Its source is in `server/src/api/rest/openapi`.
+//! `/openapi.json` describes exactly what the router serves. Its source is in `server/store/src/api/rest/openapi`.
 
 use std::collections::BTreeSet;
 
@@ -36,7 +36,7 @@ fn assert_same(what: &str, served: &BTreeSet<String>, described: &BTreeSet<Strin
     let (missing, extra) = (Vec::from_iter(served - described), Vec::from_iter(described - served));
     assert!(
         missing.is_empty() && extra.is_empty(),
-        "{what}: in server/src/api/rest/openapi add {missing:#?} and remove {extra:#?}"
+        "{what}: in server/store/src/api/rest/openapi add {missing:#?} and remove {extra:#?}"
     );
 }
 
@@ -87,7 +87,7 @@ async fn query_parameters_are_those_that_each_route_knows() {
 
 /// Each row `Variant: "name", STATUS, "title";` of the table of problem types.
 fn problem_types() -> BTreeSet<String> {
-    let (_, table) = include_str!("../../src/api/problem.rs").split_once("\nproblem_types! {").expect("the table");
+    let (_, table) = include_str!("../../store/src/api/problem.rs").split_once("\nproblem_types! {").expect("the table");
     let rows = table.lines().take_while(|line| *line != "}").filter(|line| line.ends_with("\";"));
     let row = |line: &str| {
         let pieces = Vec::from_iter(line.split('"'));

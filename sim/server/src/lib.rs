@@ -5,8 +5,8 @@ use axum::Router;
 use futures_util::future::BoxFuture;
 use quorate::Node;
 use quorate_kv::Limits;
-use quorate_server::{EtcdSeal, StoreOptions};
 use quorate_sim::platform::SimPlatform;
+use quorate_store::inside::{EtcdSeal, StoreOptions};
 
 /// The production router of a node, and its background tasks.
 #[inline(never)]
@@ -16,6 +16,6 @@ pub fn app(
     options: StoreOptions,
     seal: Option<EtcdSeal>,
 ) -> (Router, BoxFuture<'static, ()>) {
-    let (router, tasks) = quorate_server::app_with_seal(node, limits, options, seal);
+    let (router, tasks) = quorate_store::api::app_with_seal(node, limits, options, seal);
     (router, Box::pin(tasks))
 }

@@ -9,9 +9,9 @@ use model::api::settings;
 use model::environment::{Environment, NodeOptions};
 use quorate::Work;
 use quorate_kv::{Limits, Retention};
-use quorate_server::{Budgets, InitialSettings, StoreOptions};
 use quorate_sim::SplitMix;
 use quorate_sim::plan::{DiskFault, FaultSpec, PermanentFault, RunPlan, Workload};
+use quorate_store::inside::{Budgets, InitialSettings, StoreOptions};
 
 use super::features::Feature;
 use super::{Setup, budgets};

@@ -203,8 +203,8 @@ async fn boot(machine: &Machine, index: usize) -> Gateway {
     config.transport.stream_bytes_max = 256 << 10;
     let process = machine.boot(|platform| async move {
         let node = start(platform, config, Arc::new(Kv)).await.expect("its disk is intact");
-        drop(SimRuntime::spawn(quorate_server::admit_reserved(node.clone())));
-        Gateway { router: quorate_server::etcd(node.clone()), node }
+        drop(SimRuntime::spawn(quorate_store::api::admit_reserved(node.clone())));
+        Gateway { router: quorate_store::api::etcd(node.clone()), node }
     });
     process.await.expect("nobody kills it meanwhile")
 }

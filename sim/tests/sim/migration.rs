@@ -23,9 +23,9 @@ use quorate_core::{Context, LogId, StateMachine};
 use quorate_kv::api::PutRequest;
 use quorate_kv::etcd::{Scratch, StateBuilder, is_etcd_snapshot};
 use quorate_kv::{Kv, KvCommand, SKIPPED_BY_NEW_CLUSTER};
-use quorate_server::Migration;
 use quorate_sim::SplitMix;
 use quorate_sim::platform::{Machine, SimDisk, SimPlatform, SimRuntime, World, WorldConfig, global_now, run, start};
+use quorate_store::inside::Migration;
 use serde_json::{Value, json};
 use tower::ServiceExt;
 

@@ -63,7 +63,8 @@ fn openapi() -> Value {
             let config = NodeConfig::in_memory("n1").listen("n1:2380").advertise("n1:2380");
             let node = platform::start(on, config, Arc::new(Kv)).await.expect("it has no disk");
             let request = Request::get("/openapi.json").body(Body::empty()).expect("it is valid");
-            let response = quorate_server::app(node, Limits::default()).oneshot(request).await.expect("it cannot fail");
+            let response =
+                quorate_store::api::app(node, Limits::default()).oneshot(request).await.expect("it cannot fail");
             response.into_body().collect().await.expect("it is complete").to_bytes()
         });
         let document = document.await.expect("nothing kills it");
@@ -95,7 +96,9 @@ fn rest_routes(document: &Value) -> impl Iterator<Item = String> {
 /// The gRPC path and the first gateway path of each method that the server's source registers.
 fn etcd_routes() -> Vec<String> {
     let mut routes = Vec::new();
-    for file in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../server/src/api/etcd")).expect("it exists") {
+    for file in
+        std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../server/store/src/api/etcd")).expect("it exists")
+    {
         let source = std::fs::read_to_string(file.expect("it is readable").path()).unwrap_or_default();
         for service in source.split(".service(\"").skip(1) {
             let texts: Vec<_> = service.split('"').collect();

@@ -219,11 +219,12 @@ fn rules_match_only_within_their_scope() {
 }
 
 /// The packages' sources, each with its known import cycles. Do not add new cycles.
-const PACKAGES: [(&str, &[&str]); 9] = [
+const PACKAGES: [(&str, &[&str]); 10] = [
     ("core/src", &[]),
     ("core/kv/src", &[]),
     ("io/src", &[]),
     ("server/src", &[]),
+    ("server/store/src", &[]),
     ("sim/check/src", &[]),
     ("sim/engine/src", &[]),
     ("sim/model/src", &[]),
@@ -246,7 +247,7 @@ fn sibling_modules_have_no_import_cycles() {
 #[test]
 fn http_layer_does_not_name_the_rest_api() {
     let is_below = |module: &[String], parent: &[&str]| module.get(..parent.len()).is_some_and(|top| top == parent);
-    let modules = modules_of("server/src");
+    let modules = modules_of("server/store/src");
     for parent in [&["http"][..], &["api", "rest"]] {
         assert!(modules.keys().any(|module| is_below(module, parent)), "the server has no module {parent:?}");
     }
@@ -284,7 +285,7 @@ fn module_with_a_folder_is_in_mod_rs() {
 #[test]
 fn every_file_of_a_test_binary_is_a_module() {
     let root = root();
-    let packages = ["core", "core/kv", "io", "server", "sim", "sim/check", "sim/engine", "tests"];
+    let packages = ["core", "core/kv", "io", "server", "server/store", "sim", "sim/check", "sim/engine", "tests"];
     assert!(packages.iter().all(|package| root.join(package).join("Cargo.toml").exists()), "a package has moved");
     for path in packages.iter().flat_map(|package| rust_files(&root.join(package).join("tests"))) {
         let module = if path.ends_with("mod.rs") { path.with_file_name("") } else { path.with_extension("") };
@@ -330,31 +331,42 @@ fn checker_crate_has_no_dependencies() {
 fn public_simulator_does_not_depend_on_the_server() {
     let crates = dependencies_of("quorate-sim");
     assert!(crates.iter().any(|name| name == "quorate"), "{crates:?}");
-    for name in ["quorate-server", "quorate-kv", "axum", "hyper", "tower", "http-body-util", "clap", "mimalloc"] {
+    for name in ["quorate-store", "quorate-kv", "axum", "hyper", "tower", "http-body-util", "clap", "mimalloc"] {
         assert!(!crates.iter().any(|found| found == name), "quorate-sim is built from {name}");
+    }
+}
+
+/// A program that embeds the store keeps its own command line, logger and allocator.
+#[test]
+fn embedded_store_does_not_depend_on_the_command_line() {
+    let crates = dependencies_of("quorate-store");
+    assert!(crates.iter().any(|name| name == "axum"), "{crates:?}");
+    for name in ["quorate-server", "clap", "tracing-subscriber", "mimalloc", "signal-hook-registry", "hdrhistogram"] {
+        assert!(!crates.iter().any(|found| found == name), "quorate-store is built from {name}");
     }
 }
 
 /// Dependencies between packages are layered. The server contains no test code.
 #[test]
 fn dependencies_point_one_way() {
-    const ALLOWED: [(&str, &[&str]); 11] = [
+    const ALLOWED: [(&str, &[&str]); 12] = [
         ("quorate-core", &[]),
         ("quorate-kv", &["quorate-core"]),
         ("quorate", &["quorate-core", "quorate-kv"]),
-        ("quorate-server", &["quorate-core", "quorate-kv", "quorate"]),
+        ("quorate-store", &["quorate-core", "quorate-kv", "quorate"]),
+        ("quorate-server", &["quorate-core", "quorate-kv", "quorate", "quorate-store"]),
         ("quorate-check", &[]),
         ("quorate-sim", &["quorate-core", "quorate", "quorate-check"]),
         // The reference model shares no code with production.
         ("model", &["quorate-check"]),
-        ("sim-server", &["quorate-kv", "quorate", "quorate-server", "quorate-sim"]),
+        ("sim-server", &["quorate-kv", "quorate", "quorate-store", "quorate-sim"]),
         (
             "sim",
             &[
                 "quorate-core",
                 "quorate-kv",
                 "quorate",
-                "quorate-server",
+                "quorate-store",
                 "quorate-check",
                 "quorate-sim",
                 "model",

@@ -8,12 +8,12 @@ use clap::Subcommand;
 use serde_json::{Value, json};
 
 use super::member_wait;
-use crate::api::rest::cluster::{ChangedMember, NodeJson, NodesResponse};
 use crate::cli::common::{self, AdminError, ApiFlag, ClusterClient, CmdResult, Console, OutputFormat, bail, code};
 use crate::client::{self, ClientError, Endpoint, Endpoints, RestRequest};
-use crate::util::address::Address;
-use crate::util::comma_list::{CommaList, items};
-use crate::util::percent;
+use quorate_store::inside::responses::{ChangedMember, NodeJson, NodesResponse};
+use quorate_store::inside::util::address::Address;
+use quorate_store::inside::util::comma_list::{CommaList, items};
+use quorate_store::inside::util::percent;
 
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum MemberCmd {

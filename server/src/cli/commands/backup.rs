@@ -12,8 +12,9 @@ use quorate_kv::etcd::SnapshotHash;
 use super::atomic_file::AtomicFile;
 use crate::cli::common::{AdminError, ProgressLine, WithExitCode, eprint_line, pluralize};
 use crate::client::{self, Endpoint, Endpoints, RestRequest, RestResponse};
-use crate::util::address::Address;
-use crate::util::{terminal, units};
+use crate::terminal;
+use quorate_store::inside::util::address::Address;
+use quorate_store::inside::util::units;
 
 /// How long to wait for the start of a snapshot. The node first has to make its state durable.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(90);

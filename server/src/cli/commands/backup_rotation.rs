@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use super::backup::{BackupResult, BackupSource, file_error};
-use crate::util::units::date;
+use quorate_store::inside::util::units::date;
 
 /// The file name pattern, with 0 for each digit. Names sort by time. No other file is ever removed.
 const NAME: &str = "quorate-0000-00-00T000000Z.backup";

@@ -5,8 +5,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use crate::cli::common::{AdminError, ClusterClient, CmdResult, ProgressLine, bail};
-use crate::service::{ClusterHealth, MemberHealth};
-use crate::util::units;
+use quorate_store::inside::responses::{ClusterHealth, MemberHealth};
+use quorate_store::inside::util::units;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long the member may be missing or unreachable.

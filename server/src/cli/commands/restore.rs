@@ -15,7 +15,7 @@ use super::backup::{BackupError, BackupKeyCounter, file_error};
 use super::backup_file::{BackupFile, blocking, scratch_in};
 use crate::cli::common::{ProgressLine, bytes_progress, eprint_line, pluralize};
 use crate::config::{RestoreOptions, ServerConfig};
-use crate::util::units;
+use quorate_store::inside::util::units;
 
 /// A backup that is ready to be restored.
 struct RestoreInput {

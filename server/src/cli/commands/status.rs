@@ -10,8 +10,8 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::cli::common::{AdminError, ClientArgs, CmdResult, Colour, Console, OutputFormat, bail, code, table};
 use crate::client::{self, ClientError, Endpoint, Endpoints, RestRequest};
-use crate::service::{BackupStatus, ClusterHealth, HealthStatus, MemberHealth, Safety};
-use crate::util::units::{age, bytes};
+use quorate_store::inside::responses::{BackupStatus, ClusterHealth, HealthStatus, MemberHealth, Safety};
+use quorate_store::inside::util::units::{age, bytes};
 
 /// How long to wait for the other nodes after one reports "down": that node may be partitioned.
 const OTHER_NODES_TIMEOUT: Duration = Duration::from_secs(2);

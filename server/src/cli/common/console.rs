@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use super::error::{AdminError, CmdResult};
-use crate::util::terminal;
+use crate::terminal;
 
 /// Standard output, or a buffer in its place.
 ///

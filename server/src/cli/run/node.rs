@@ -13,7 +13,7 @@ use crate::daemon::huge_pages;
 const LOG_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) fn serve(config: &ServerConfig) -> ExitCode {
-    let log = match crate::observability::logging::init_for(config) {
+    let log = match crate::logging::init_for(config) {
         Ok(log) => log,
         Err(error) => return fail(&error, 2),
     };

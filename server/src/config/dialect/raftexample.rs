@@ -8,8 +8,8 @@ use quorate::{InitialState, Storage};
 use crate::config::flags::go;
 use crate::config::flags::node::{CommonArgs, NodeSettings, check_dialable, invalid_flag};
 use crate::config::{ConfigResult, Dialect, DialectListener, ServerConfig};
-use crate::util::address::Address;
-use crate::util::comma_list::CommaList;
+use quorate_store::inside::util::address::Address;
+use quorate_store::inside::util::comma_list::CommaList;
 
 /// A node with the flags and the REST interface of etcd's raftexample. Its data is in ./raftexample-<ID>.
 #[derive(Debug, Parser)]

@@ -11,7 +11,7 @@ use crate::config::flags::node::{CommonArgs, NodeSettings, check_dialable, initi
 use crate::config::{
     ConfigError, ConfigResult, Dialect, DialectListener, IgnoredSetting, NAME_RULE, ServerConfig, is_name,
 };
-use crate::util::address::Address;
+use quorate_store::inside::util::address::Address;
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum StoreBackend {

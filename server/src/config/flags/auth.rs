@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use crate::config::{ConfigError, ConfigResult};
-use crate::service::RootPassword;
+use quorate_store::inside::RootPassword;
 
 /// The flags for the root user and the audit log.
 #[derive(Debug, Args)]

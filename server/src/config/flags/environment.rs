@@ -6,7 +6,7 @@
 use clap::{Arg, Command};
 
 use crate::config::{ConfigError, ConfigResult};
-use crate::util::comma_list::LIST_SUFFIX;
+use quorate_store::inside::util::comma_list::LIST_SUFFIX;
 
 const PREFIX: &str = "QUORATE_";
 

@@ -17,12 +17,12 @@ use super::security::{SecurityArgs, check_distinct, check_listeners};
 use crate::config::{
     ConfigError, ConfigResult, DialectListener, LogFormat, LogLevel, LogOutput, NAME_RULE, ServerConfig, is_name,
 };
-use crate::service::StoreOptions;
-use crate::util::address::{Address, is_host};
-use crate::util::comma_list::{CommaList, items};
-use crate::util::url::Url;
+use quorate_store::inside::StoreOptions;
+use quorate_store::inside::util::address::{Address, is_host};
+use quorate_store::inside::util::comma_list::{CommaList, items};
+use quorate_store::inside::util::url::Url;
 
-/// The values of `--dialect`. All except etcd have their own routes, and are a [`Dialect`](crate::config::Dialect).
+/// The values of `--dialect`. All except etcd have their own routes, and are a [`Dialect`](crate::dialect::Dialect).
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum DialectName {
     /// etcd 3.4 to 3.6: its flags, variables and configuration file
@@ -132,7 +132,7 @@ pub(crate) struct CommonArgs {
     /// Memory limit in MiB, divided among caches, requests, responses, watchers and connections
     /// [default: the cgroup's limit, or else half of the host's memory]
     #[arg(long, env = "QUORATE_MEMORY_LIMIT_MIB", value_name = "MIB",
-          value_parser = clap::value_parser!(u64).range(crate::service::memory::LIMIT_MIB_MIN..=16_777_216))]
+          value_parser = clap::value_parser!(u64).range(quorate_store::inside::LIMIT_MIB_MIN..=16_777_216))]
     memory_limit_mib: Option<u64>,
 
     /// Interval of the leader's heartbeats, in milliseconds
@@ -234,7 +234,7 @@ impl CommonArgs {
             initial_cluster_token: self.initial_cluster_token,
             join: node.join,
             force_new_cluster: node.force_new_cluster,
-            migration: crate::Migration { is_enabled: self.migrate_from_etcd, wal_dir: None },
+            migration: quorate_store::inside::Migration { is_enabled: self.migrate_from_etcd, wal_dir: None },
             restore: Default::default(),
             unused_dir: None,
             reserve_bytes: self.reserve_mib << 20,

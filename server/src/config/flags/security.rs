@@ -6,8 +6,8 @@ use quorate::inside::tls::{ClientCerts, TlsPolicy};
 use quorate::{PeerMode, PeerToken, TlsFiles};
 
 use crate::config::{ConfigError, ConfigResult, ListenerTls, Security, ServerConfig};
-use crate::util::address::Address;
-use crate::util::url::Url;
+use quorate_store::inside::util::address::Address;
+use quorate_store::inside::util::url::Url;
 
 /// The flags for TLS and peer authentication.
 #[derive(Debug, clap::Args)]

@@ -11,11 +11,11 @@ use serde_json::json;
 use super::auth_client::{AuthClient, escape, user_path};
 use super::password::NewPasswordArgs;
 use super::user;
-use crate::api::rest::auth::LoginResponse;
-use crate::api::rest::auth::users::UserInfo;
 use crate::cli::commands::atomic_file::AtomicFile;
 use crate::cli::common::{AdminError, ClientArgs, CmdResult, Console, UserNameParser, bail, code};
 use crate::client::{PasswordSource, RestRequest, Secret};
+use quorate_store::inside::responses::LoginResponse;
+use quorate_store::inside::responses::UserInfo;
 
 pub(super) const EXAMPLES: &str = "Examples:
   quorate auth enable
@@ -102,7 +102,7 @@ impl AuthCmd {
                     return client.print(&format!("{AUTH_DISABLED}\n"), &json!({ "name": null, "roles": [] }), "");
                 }
                 let me: UserInfo = client.get("/auth/me").await?;
-                let text = me.describe(&mut client).await?;
+                let text = user::describe(&me, &mut client).await?;
                 client.print(&text, &json!(me), &(escape(&me.name) + "\n"))
             }
         }

@@ -4,10 +4,10 @@ use clap::Args;
 use quorate_kv::auth::ROOT;
 
 use super::auth_client::escape;
-use crate::api::rest::auth::roles::{PermissionKeys, RoleInfo};
 use crate::cli::commands::kv::input;
 use crate::cli::commands::kv::item::key_text;
 use crate::cli::common::{AdminError, CmdResult};
+use quorate_store::inside::responses::{PermissionKeys, RoleInfo};
 
 /// The flags that select a key range.
 #[derive(Clone, Debug, Args)]
@@ -39,39 +39,35 @@ impl KeyFlags {
     }
 }
 
-impl PermissionKeys {
-    pub(super) fn query(&self) -> String {
-        match self {
-            Self::One { key } => format!("key={key}"),
-            Self::Prefix { prefix } => format!("prefix={prefix}"),
-            Self::Range { from, to: None } => format!("from={from}"),
-            Self::Range { from, to: Some(to) } => format!("from={from}&to={to}"),
-        }
+pub(super) fn keys_query(keys: &PermissionKeys) -> String {
+    match keys {
+        PermissionKeys::One { key } => format!("key={key}"),
+        PermissionKeys::Prefix { prefix } => format!("prefix={prefix}"),
+        PermissionKeys::Range { from, to: None } => format!("from={from}"),
+        PermissionKeys::Range { from, to: Some(to) } => format!("from={from}&to={to}"),
     }
+}
 
-    pub(super) fn describe(&self) -> String {
-        match self {
-            Self::One { key } => format!("the key {}", key_text(key)),
-            Self::Prefix { prefix } if prefix.is_empty() => "all keys".to_owned(),
-            Self::Prefix { prefix } => format!("the keys that begin with {}", key_text(prefix)),
-            Self::Range { from, to: None } => format!("the keys from {} on", key_text(from)),
-            Self::Range { from, to: Some(to) } => {
-                format!("the keys from {} to before {}", key_text(from), key_text(to))
-            }
+pub(super) fn describe_keys(keys: &PermissionKeys) -> String {
+    match keys {
+        PermissionKeys::One { key } => format!("the key {}", key_text(key)),
+        PermissionKeys::Prefix { prefix } if prefix.is_empty() => "all keys".to_owned(),
+        PermissionKeys::Prefix { prefix } => format!("the keys that begin with {}", key_text(prefix)),
+        PermissionKeys::Range { from, to: None } => format!("the keys from {} on", key_text(from)),
+        PermissionKeys::Range { from, to: Some(to) } => {
+            format!("the keys from {} to before {}", key_text(from), key_text(to))
         }
     }
 }
 
-impl RoleInfo {
-    pub(super) const HEAD: [&'static str; 3] = ["ROLE", "ACCESS", "TO"];
+pub(super) const ROLE_HEAD: [&str; 3] = ["ROLE", "ACCESS", "TO"];
 
-    /// At least one row.
-    pub(super) fn rows(&self) -> Vec<[String; 3]> {
-        let row = |access: &str, keys: &str| [escape(&self.name), access.to_owned(), keys.to_owned()];
-        match self.permissions.as_slice() {
-            _ if self.name == ROOT => vec![row("all", "all keys, and the administration")],
-            [] => vec![row("-", "no keys")],
-            permissions => permissions.iter().map(|it| row(&it.access, &it.keys.describe())).collect(),
-        }
+/// At least one row.
+pub(super) fn role_rows(role: &RoleInfo) -> Vec<[String; 3]> {
+    let row = |access: &str, keys: &str| [escape(&role.name), access.to_owned(), keys.to_owned()];
+    match role.permissions.as_slice() {
+        _ if role.name == ROOT => vec![row("all", "all keys, and the administration")],
+        [] => vec![row("-", "no keys")],
+        permissions => permissions.iter().map(|it| row(&it.access, &describe_keys(&it.keys))).collect(),
     }
 }

@@ -6,9 +6,9 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 
 use super::auth_client::{AuthClient, escape, role_path};
-use super::permission::KeyFlags;
-use crate::api::rest::auth::roles::{PermissionInfo, RoleInfo, RolesResponse};
+use super::permission::{KeyFlags, ROLE_HEAD, describe_keys, keys_query, role_rows};
 use crate::cli::common::{ClientArgs, CmdResult, Console, table};
+use quorate_store::inside::responses::{PermissionInfo, RoleInfo, RolesResponse};
 
 pub(super) const EXAMPLES: &str = "Examples:
   quorate role add shop
@@ -88,15 +88,15 @@ impl RoleCmd {
             }
             Self::List(_) => {
                 let RolesResponse { roles } = client.get("/auth/roles").await?;
-                let rows: Vec<_> = roles.iter().flat_map(RoleInfo::rows).collect();
-                let text = if rows.is_empty() { String::new() } else { table(&RoleInfo::HEAD, &rows) };
+                let rows: Vec<_> = roles.iter().flat_map(role_rows).collect();
+                let text = if rows.is_empty() { String::new() } else { table(&ROLE_HEAD, &rows) };
                 let names: String = roles.iter().map(|role| escape(&role.name) + "\n").collect();
                 client.print(&text, &json!({ "roles": roles }), &names)
             }
             Self::Show(RoleArgs { role, .. }) => {
                 let role: RoleInfo = client.get(&role_path(&role)).await?;
-                let raw: String = role.rows().iter().map(|row| row[1..].join("\t") + "\n").collect();
-                client.print(&table(&RoleInfo::HEAD, &role.rows()), &json!(role), &raw)
+                let raw: String = role_rows(&role).iter().map(|row| row[1..].join("\t") + "\n").collect();
+                client.print(&table(&ROLE_HEAD, &role_rows(&role)), &json!(role), &raw)
             }
             Self::Delete(RoleArgs { role, .. }) => {
                 client.send_once(Method::DELETE, &role_path(&role), None).await?;
@@ -104,17 +104,17 @@ impl RoleCmd {
             }
             Self::Grant { role, access, keys, .. } => {
                 let keys = keys.keys()?;
-                let target = format!("{}/permissions?{}", role_path(&role), keys.query());
+                let target = format!("{}/permissions?{}", role_path(&role), keys_query(&keys));
                 client.send_once(Method::PUT, &target, Some(json!({ "access": access }))).await?;
                 let verb = if access == "readwrite" { "read and write" } else { &access };
-                let line = format!("the role {role} may {verb} {}", keys.describe());
+                let line = format!("the role {role} may {verb} {}", describe_keys(&keys));
                 client.print_done(&line, &json!({ "role": role, "permission": PermissionInfo { access, keys } }))
             }
             Self::Revoke { role, keys, .. } => {
                 let keys = keys.keys()?;
-                let target = format!("{}/permissions?{}", role_path(&role), keys.query());
+                let target = format!("{}/permissions?{}", role_path(&role), keys_query(&keys));
                 client.send_once(Method::DELETE, &target, None).await?;
-                let line = format!("revoked the permission of the role {role} for {}", keys.describe());
+                let line = format!("revoked the permission of the role {role} for {}", describe_keys(&keys));
                 client.print_done(&line, &json!({ "role": role, "permission": keys }))
             }
         }

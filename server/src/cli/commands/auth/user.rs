@@ -8,11 +8,12 @@ use serde_json::json;
 
 use super::auth_client::{AuthClient, escape, role_path, user_path};
 use super::password::NewPasswordArgs;
-use crate::api::rest::auth::roles::RoleInfo;
-use crate::api::rest::auth::users::{UserInfo, UsersResponse};
+use super::permission::{ROLE_HEAD, role_rows};
 use crate::cli::commands::admin::path_segment;
 use crate::cli::common::{AdminError, ClientArgs, CmdResult, Console, UserNameParser, bail, code, table};
 use crate::client::Secret;
+use quorate_store::inside::responses::RoleInfo;
+use quorate_store::inside::responses::{UserInfo, UsersResponse};
 
 pub(super) const EXAMPLES: &str = "Examples:
   quorate user add alice --role shop
@@ -110,14 +111,14 @@ impl UserCmd {
             Self::Add(add) => add.run(&mut client).await,
             Self::List(_) => {
                 let UsersResponse { users } = client.get("/auth/users").await?;
-                let rows: Vec<_> = users.iter().map(UserInfo::row).collect();
+                let rows: Vec<_> = users.iter().map(row).collect();
                 let text = if rows.is_empty() { String::new() } else { table(&["USER", "PASSWORD", "ROLES"], &rows) };
                 let names: String = users.iter().map(|user| escape(&user.name) + "\n").collect();
                 client.print(&text, &json!({ "users": users }), &names)
             }
             Self::Show(UserNameArgs { name, .. }) => {
                 let user: UserInfo = client.get(&user_path(&name)).await?;
-                let text = user.describe(&mut client).await?;
+                let text = describe(&user, &mut client).await?;
                 let roles: String = user.roles.iter().map(|role| escape(role) + "\n").collect();
                 client.print(&text, &json!(user), &roles)
             }
@@ -186,23 +187,20 @@ impl OptionalUserArgs {
     }
 }
 
-impl UserInfo {
-    fn row(&self) -> [String; 3] {
-        let roles = if self.roles.is_empty() { "-".to_owned() } else { escape(&self.roles.join(",")) };
-        [escape(&self.name), if self.has_password == Some(true) { "yes" } else { "no" }.to_owned(), roles]
-    }
+fn row(user: &UserInfo) -> [String; 3] {
+    let roles = if user.roles.is_empty() { "-".to_owned() } else { escape(&user.roles.join(",")) };
+    [escape(&user.name), if user.has_password == Some(true) { "yes" } else { "no" }.to_owned(), roles]
+}
 
-    /// The user's name and the permissions of all its roles.
-    pub(super) async fn describe(&self, client: &mut AuthClient<'_>) -> CmdResult<String> {
-        let mut rows = Vec::new();
-        for role in &self.roles {
-            rows.extend(client.find::<RoleInfo>(&role_path(role)).await?.iter().flat_map(RoleInfo::rows));
-        }
-        let how = if self.has_password == Some(false) { ", without a password" } else { "" };
-        let permissions =
-            if rows.is_empty() { "no role, and so no keys\n".to_owned() } else { table(&RoleInfo::HEAD, &rows) };
-        Ok(format!("{}{how}\n{permissions}", escape(&self.name)))
+/// The user's name and the permissions of all its roles.
+pub(super) async fn describe(user: &UserInfo, client: &mut AuthClient<'_>) -> CmdResult<String> {
+    let mut rows = Vec::new();
+    for role in &user.roles {
+        rows.extend(client.find::<RoleInfo>(&role_path(role)).await?.iter().flat_map(role_rows));
     }
+    let how = if user.has_password == Some(false) { ", without a password" } else { "" };
+    let permissions = if rows.is_empty() { "no role, and so no keys\n".to_owned() } else { table(&ROLE_HEAD, &rows) };
+    Ok(format!("{}{how}\n{permissions}", escape(&user.name)))
 }
 
 pub(super) async fn create(client: &mut AuthClient<'_>, name: &str, password: Option<&Secret>) -> CmdResult<()> {

@@ -17,9 +17,9 @@ use tonic::{Code, Status};
 
 use super::stats::{BenchOp, BenchStats};
 use super::{Bench, BenchError, BenchResult, ClientTasks, PREFIX, RETRY_DELAY, not_connected};
-use crate::api::etcd::messages::{CompactionRequest, WatchCreate, WatchKind, WatchRequest, WatchResponse};
 use crate::cli::common::{AdminError, eprint_line};
 use crate::client::{Endpoint, GrpcChannel};
+use quorate_store::inside::etcd_messages::{CompactionRequest, WatchCreate, WatchKind, WatchRequest, WatchResponse};
 
 /// The end of the prefix's key range.
 const PREFIX_END: &str = "bench.";

@@ -13,8 +13,8 @@ use tokio::task::JoinSet;
 use self::stats::{BenchStats, table};
 use crate::cli::common::{AuthFlags, CmdResult, WithExitCode, eprint_line};
 use crate::client::{ClientError, Endpoints};
-use crate::util::comma_list::{CommaList, items};
-use crate::util::url::Url;
+use quorate_store::inside::util::comma_list::{CommaList, items};
+use quorate_store::inside::util::url::Url;
 
 /// How long a client waits after an error.
 const RETRY_DELAY: Duration = Duration::from_millis(50);

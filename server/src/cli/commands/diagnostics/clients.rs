@@ -3,9 +3,9 @@
 use clap::Args;
 
 use super::report::{agent, bytes, fetch, rows, warn_missing};
-use crate::api::rest::diagnostics::ClientsResponse;
 use crate::cli::common::{ClientArgs, CmdResult, Console};
-use crate::service::ClientRates;
+use quorate_store::inside::responses::ClientRates;
+use quorate_store::inside::responses::ClientsResponse;
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  quorate clients\n  quorate clients --limit 100\n  quorate clients -o json")]

@@ -4,11 +4,11 @@ use axum::http::Method;
 use clap::Args;
 use serde_json::json;
 
-use crate::api::rest::diagnostics::LogLevelResponse;
 use crate::cli::common::{ClientArgs, ClusterClient, CmdResult, Console, OutputFormat, eprint_line};
 use crate::client::{Endpoints, RestRequest};
 use crate::config::LogLevel;
-use crate::observability::logging::name_of;
+use crate::logging::name_of;
+use quorate_store::inside::responses::LogLevelResponse;
 
 const TARGET: &str = "/cluster/log-level";
 

@@ -3,7 +3,7 @@
 use serde::de::DeserializeOwned;
 
 use crate::cli::common::{ClientArgs, CmdResult, Console, OutputFormat, eprint_line, table};
-use crate::util::units;
+use quorate_store::inside::util::units;
 
 /// The response of a route, or `None` if it was printed as JSON.
 pub(super) async fn fetch<T: DeserializeOwned>(

@@ -3,9 +3,9 @@
 use clap::Args;
 
 use super::report::{agent, fetch, warn_missing};
-use crate::api::rest::diagnostics::SlowResponse;
 use crate::cli::common::{ClientArgs, CmdResult, Colour, Console, OutputFormat};
-use crate::service::{PhaseTime, SlowRequest};
+use quorate_store::inside::responses::SlowResponse;
+use quorate_store::inside::responses::{PhaseTime, SlowRequest};
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  quorate slow\n  quorate slow --limit 100\n  quorate slow -o json")]

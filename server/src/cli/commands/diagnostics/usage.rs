@@ -5,11 +5,11 @@ use std::ffi::OsString;
 use clap::Args;
 
 use super::report::{bytes, fetch, rows};
-use crate::api::rest::diagnostics::{UsageResponse, UsageRow};
 use crate::cli::commands::kv::input::consistency;
 use crate::cli::commands::kv::item::key_text;
 use crate::cli::common::{ClientArgs, CmdResult, Console, OutputFormat};
-use crate::util::{percent, units};
+use quorate_store::inside::responses::{UsageResponse, UsageRow};
+use quorate_store::inside::util::{percent, units};
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  quorate usage\n  quorate usage /registry/\n  quorate usage --timeout 2m -o json")]
@@ -32,7 +32,7 @@ impl UsageCmd {
         let target = format!("/cluster/usage?prefix={prefix}&consistency={}", consistency(self.stale));
         let Some(mut response) = fetch::<UsageResponse>(&self.args, &target, console).await? else { return Ok(()) };
         let rest = response.prefixes.split_off(response.prefixes.len().min(self.limit as usize));
-        let others = rest.into_iter().chain(response.others).reduce(UsageRow::merge);
+        let others = rest.into_iter().chain(response.others).reduce(merge);
         let name = |usage: &UsageRow| match (self.args.output, usage.prefix.as_deref().unwrap_or_default()) {
             (OutputFormat::Text, own) if own == prefix => {
                 format!("{} (keys without a further /)", key_text(&prefix)).trim().to_owned()
@@ -63,14 +63,12 @@ impl UsageCmd {
     }
 }
 
-impl UsageRow {
-    fn merge(self, more: Self) -> Self {
-        Self {
-            prefix: None,
-            keys: self.keys.saturating_add(more.keys),
-            bytes: self.bytes.saturating_add(more.bytes),
-            history_bytes: self.history_bytes.saturating_add(more.history_bytes),
-            growth_bytes: self.growth_bytes.saturating_add(more.growth_bytes),
-        }
+fn merge(row: UsageRow, more: UsageRow) -> UsageRow {
+    UsageRow {
+        prefix: None,
+        keys: row.keys.saturating_add(more.keys),
+        bytes: row.bytes.saturating_add(more.bytes),
+        history_bytes: row.history_bytes.saturating_add(more.history_bytes),
+        growth_bytes: row.growth_bytes.saturating_add(more.growth_bytes),
     }
 }

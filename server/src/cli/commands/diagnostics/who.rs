@@ -9,8 +9,8 @@ use super::report::{agent, fetch};
 use crate::cli::commands::kv::input::consistency;
 use crate::cli::commands::kv::item::key_text;
 use crate::cli::common::{ClientArgs, CmdResult, Console, OutputFormat, eprint_line, table};
-use crate::service::{RevisionWriter, UnknownWriter};
-use crate::util::percent;
+use quorate_store::inside::responses::{RevisionWriter, UnknownWriter};
+use quorate_store::inside::util::percent;
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  quorate who config/db\n  quorate who config/db -o json")]

@@ -7,7 +7,7 @@ use quorate_kv::NotImported;
 use quorate_kv::etcd::EtcdError;
 
 use crate::cli::common::{AdminError, code};
-use crate::util::address::Address;
+use quorate_store::inside::util::address::Address;
 
 /// Each message is one line and names the remedy.
 #[derive(Debug, thiserror::Error)]

@@ -33,8 +33,9 @@ use super::atomic_file::AtomicFile;
 use super::backup_file::{Converted, blocking, scratch_in};
 use crate::cli::common::{ProgressLine, UserNameParser, eprint_line};
 use crate::client::{CertFiles, ClientAuth, ClientCredentials, Endpoint, PasswordSource};
-use crate::util::url::Url;
-use crate::util::{terminal, units};
+use crate::terminal;
+use quorate_store::inside::util::units;
+use quorate_store::inside::util::url::Url;
 
 /// Each lease needs a separate request.
 const LEASE_CONCURRENCY: usize = 32;

@@ -13,13 +13,13 @@ use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 
 use super::error::ImportError;
-use crate::api::etcd::messages::{
-    LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, SnapshotResponse,
-};
 use crate::cli::common::ProgressLine;
 use crate::client::{ClientError, Endpoint, GrpcChannel, Proto, Secret};
-use crate::util::address::Address;
-use crate::util::units;
+use quorate_store::inside::etcd_messages::{
+    LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, SnapshotResponse,
+};
+use quorate_store::inside::util::address::Address;
+use quorate_store::inside::util::units;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);

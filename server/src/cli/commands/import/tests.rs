@@ -14,8 +14,8 @@ use tokio::net::TcpListener;
 use tower::ServiceExt;
 
 use super::*;
-use crate::util::address::Address;
 use crate::{Command, ServerConfig};
+use quorate_store::inside::util::address::Address;
 
 struct Dir(PathBuf);
 

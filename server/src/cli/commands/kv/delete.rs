@@ -7,9 +7,9 @@ use serde_json::json;
 use super::conditions::Conditions;
 use super::input;
 use super::txn::TxnOpOutput;
-use crate::api::rest::kv::DeleteJson;
 use crate::cli::common::{ClientArgs, CmdResult, Console, OutputFormat, code, pluralize};
 use crate::client::RestRequest;
+use quorate_store::inside::responses::DeleteJson;
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use crate::util::percent;
+use quorate_store::inside::util::percent;
 
 /// `KEY@TOKEN`. The lock is held while the key exists and its `create_revision` equals the token.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Deserialize)]

@@ -5,9 +5,9 @@ use quorate_kv::api::KeyValue;
 
 use super::input::{self, ReadArgs};
 use super::item;
-use crate::api::rest::item::{KvJson, lease_id};
 use crate::cli::common::{AdminError, ClientArgs, CmdResult, Console, OutputFormat, code};
 use crate::client::RestResponse;
+use quorate_store::inside::responses::{KvJson, lease_id};
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:

@@ -10,7 +10,7 @@ use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 
 use crate::cli::common::{AdminError, CmdResult, eprint_line};
-use crate::util::percent;
+use quorate_store::inside::util::percent;
 
 /// More than any node accepts. Keeps endless input out of memory.
 const INPUT_BYTES_MAX: u64 = 64 << 20;

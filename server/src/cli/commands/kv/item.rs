@@ -7,7 +7,7 @@ use base64::prelude::BASE64_STANDARD;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
-use crate::util::percent;
+use quorate_store::inside::util::percent;
 
 /// How many characters of a value a table shows.
 const CELL_CHARS_MAX: usize = 100;

@@ -9,11 +9,11 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::item::{key_bytes, key_text};
-use crate::api::rest::item::lease_text;
 use crate::cli::common::{
     ClientArgs, ClusterClient, CmdResult, Console, OutputFormat, code, duration, eprint_line, table,
 };
 use crate::client::{RestRequest, RestResponse};
+use quorate_store::inside::responses::lease_text;
 
 pub(super) const EXAMPLES: &str = r#"Examples:
   lease=$(quorate lease grant 30s -o raw)

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::cli::commands::kv::item::one_line;
 use crate::cli::common::{CmdResult, Colour, Console, OutputFormat, table};
-use crate::util::units;
+use quorate_store::inside::util::units;
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct OutputArgs {

@@ -10,7 +10,7 @@ use quorate::inside::tls::{self, Certificate};
 use super::directory::certificates_in;
 use super::report::{CertRow, OutputArgs};
 use crate::cli::common::{AdminError, CA_FILE, CmdResult, Console, bail, cert_files_in, code, duration};
-use crate::util::units;
+use quorate_store::inside::util::units;
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:

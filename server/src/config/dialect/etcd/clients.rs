@@ -4,8 +4,8 @@ use super::values::FlagValues;
 use crate::config::flags::go;
 use crate::config::flags::security::check_distinct;
 use crate::config::{ConfigResult, EtcdConfig, ServerConfig};
-use crate::util::socket_url::SocketUrl;
-use crate::util::url::Url;
+use quorate_store::inside::util::socket_url::SocketUrl;
+use quorate_store::inside::util::url::Url;
 
 pub(super) fn set_listeners(flags: &FlagValues, config: &mut ServerConfig) -> ConfigResult<()> {
     let (all, http) = (flags.urls("listen-client-urls")?, flags.urls("listen-client-http-urls")?);

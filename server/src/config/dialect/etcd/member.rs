@@ -11,9 +11,9 @@ use crate::config::dialect::resolve_data_dir;
 use crate::config::flags::go;
 use crate::config::flags::node::{NodeSettings, parse_state};
 use crate::config::{ConfigResult, NAME_RULE, is_name};
-use crate::util::address::Address;
-use crate::util::socket_url::SocketUrl;
-use crate::util::url::Url;
+use quorate_store::inside::util::address::Address;
+use quorate_store::inside::util::socket_url::SocketUrl;
+use quorate_store::inside::util::url::Url;
 
 pub(super) fn settings(flags: &mut FlagValues) -> ConfigResult<NodeSettings> {
     let name = flags.text("name").to_owned();

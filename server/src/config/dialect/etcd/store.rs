@@ -7,7 +7,7 @@ use quorate_kv::Retention;
 use super::values::FlagValues;
 use crate::config::flags::go;
 use crate::config::{ConfigResult, REQUEST_BYTES_MAX};
-use crate::service::{InitialSettings, StoreOptions};
+use quorate_store::inside::{InitialSettings, StoreOptions};
 
 /// What a quota of 0 means in etcd.
 const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;

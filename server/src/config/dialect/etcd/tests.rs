@@ -10,7 +10,7 @@ use quorate_kv::Retention;
 
 use super::flags::{EtcdFlag, FlagSupport};
 use crate::config::{ConfigError, LogLevel, ServerConfig};
-use crate::service::{InitialSettings, StoreOptions};
+use quorate_store::inside::{InitialSettings, StoreOptions};
 
 /// Words that begin with `ETCD_` are variables.
 fn parse(line: &str) -> Result<ServerConfig, ConfigError> {

@@ -7,9 +7,9 @@ use super::flags::{EtcdFlag, FlagSupport};
 use crate::config::flags::go;
 use crate::config::flags::node::invalid_flag;
 use crate::config::{ConfigError, ConfigResult, IgnoredSetting};
-use crate::util::address::{Address, AddressError};
-use crate::util::socket_url::SocketUrl;
-use crate::util::url::Url;
+use quorate_store::inside::util::address::{Address, AddressError};
+use quorate_store::inside::util::socket_url::SocketUrl;
+use quorate_store::inside::util::url::Url;
 
 pub(super) const HELP: &str = "quorate --dialect etcd --help lists every flag";
 pub(super) const NO_PEER_SOCKETS: &str =

@@ -1,0 +1,71 @@
+//! The audit log: one JSON line per event. As with the main log, the node never blocks on it.
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use serde::Serialize;
+
+use crate::lines::Lines;
+use quorate_store::inside::{AuditEvent, Auditor};
+
+/// How long a stopping node waits for the last lines.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(crate) struct AuditLog(Lines);
+
+#[derive(Serialize)]
+struct AuditLine<'a> {
+    time: String,
+    #[serde(flatten)]
+    event: &'a AuditEvent<'a>,
+}
+
+impl AuditLog {
+    /// `-` is stdout.
+    pub(crate) fn open(path: &Path) -> Result<Self, String> {
+        let on_lost = |lost| tracing::error!(lost, "lines of the audit log were lost: it could not be written in time");
+        if path == Path::new("-") {
+            return Ok(Self(Lines::start(io::stdout(), on_lost)));
+        }
+        append_to(path)
+            .map_err(|error| format!("--audit-log {path:?}: {error}; name a file that this user may write, or -"))?;
+        Ok(Self(Lines::start(ReopeningFile(path.to_owned()), on_lost)))
+    }
+}
+
+impl Auditor for AuditLog {
+    fn record(&self, event: &AuditEvent<'_>) {
+        let line = AuditLine { time: humantime::format_rfc3339_millis(SystemTime::now()).to_string(), event };
+        let mut line = serde_json::to_vec(&line).expect("strings are always JSON");
+        line.push(b'\n');
+        self.0.add(&line);
+    }
+
+    fn flush(&self) {
+        self.0.flush(FLUSH_TIMEOUT);
+    }
+}
+
+/// A file that is reopened for each write, so that it can be rotated at any time.
+struct ReopeningFile(PathBuf);
+
+impl Write for ReopeningFile {
+    fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
+        if let Err(error) = append_to(&self.0).and_then(|mut file| file.write_all(lines)) {
+            tracing::error!(path = %self.0.display(), %error, "lines of the audit log were lost");
+        }
+        Ok(lines.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn append_to(path: &Path) -> io::Result<File> {
+    File::options().create(true).append(true).mode(0o600).open(path)
+}

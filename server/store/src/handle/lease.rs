@@ -1,0 +1,134 @@
+//! Leases that renew themselves.
+
+use std::convert::Infallible;
+use std::fmt;
+use std::time::Duration;
+
+use futures_channel::oneshot;
+use futures_util::FutureExt;
+use futures_util::future::Shared;
+
+use super::Store;
+use super::backend::Stopwatch;
+use super::entry::{IntoValue, LeaseId, bytes_of};
+use super::error::{Error, Result};
+use super::tasks::unless;
+
+/// How often a lease is renewed per TTL.
+const RENEWALS_PER_TTL: u32 = 3;
+/// The holder gives a lease up this part of its TTL before it can expire, because clocks run at different rates.
+const MARGINS_PER_TTL: u32 = 10;
+
+/// A lease that a background task renews. Its keys are deleted when it ends: at once if it is dropped or revoked, and
+/// after its TTL if this process dies or loses contact with the cluster.
+///
+/// ```
+/// use std::time::Duration;
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let store = quorate_store::Store::builder(quorate_store::NodeConfig::in_memory("n1")).start().await?;
+/// let lease = store.lease(Duration::from_secs(10)).await?;
+/// lease.put("workers/n1", "10.0.0.1:80").await?;
+/// lease.revoke().await?;
+/// assert_eq!(store.get("workers/n1").await?, None);
+/// # Ok(())
+/// # }
+/// ```
+#[must_use = "a lease is revoked when it is dropped"]
+pub struct Lease {
+    pub(super) store: Store,
+    id: LeaseId,
+    ttl: Duration,
+    /// Completes when the renewals end.
+    lost: Shared<oneshot::Receiver<Infallible>>,
+    /// Dropping it makes the task revoke the lease. A message says that this is done already.
+    revoked: oneshot::Sender<()>,
+}
+
+impl Store {
+    /// Grants a lease. The TTL is rounded up to whole seconds. It should be several times the duration of an election.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn lease(&self, ttl: Duration) -> Result<Lease> {
+        let (clock, ttl_s) = (self.backend.stopwatch(), ttl.as_secs().saturating_add((ttl.subsec_nanos() > 0).into()));
+        let (id, ttl_s) = self.backend.grant(ttl_s.try_into().unwrap_or(i64::MAX)).await?;
+        let ttl = Duration::from_secs(ttl_s.unsigned_abs());
+        let ((alive, lost), (revoked, released)) = (oneshot::channel(), oneshot::channel());
+        let store = self.clone();
+        self.spawn(async move {
+            let is_revoked = unless(released, store.keep_alive(id, ttl, clock)).await == Err(Ok(()));
+            drop(alive);
+            if !is_revoked {
+                // After the TTL it has expired anyway.
+                store.timeout(ttl, store.retry(|| store.backend.revoke(id))).await;
+            }
+        });
+        Ok(Lease { store: self.clone(), id: LeaseId(id), ttl, lost: lost.shared(), revoked })
+    }
+
+    /// Renews a lease whose grant was sent at the start of `clock`. Returns when the lease may have expired.
+    async fn keep_alive(&self, id: i64, ttl: Duration, clock: Stopwatch) {
+        // The TTL counts from some time after the request was sent.
+        let mut sent = Duration::ZERO;
+        loop {
+            let renewal = async {
+                self.sleep((sent + ttl / RENEWALS_PER_TTL).saturating_sub(clock())).await;
+                self.retry(|| {
+                    let sent = clock();
+                    self.backend.renew(id).map(move |exists| Ok(exists?.then_some(sent)))
+                })
+                .await
+            };
+            match self.timeout((sent + ttl - ttl / MARGINS_PER_TTL).saturating_sub(clock()), renewal).await {
+                Some(Ok(Some(renewed))) => sent = renewed,
+                _ => return,
+            }
+        }
+    }
+}
+
+impl Lease {
+    /// The id, for [`Op::put_with_lease`](crate::Op::put_with_lease).
+    pub fn id(&self) -> LeaseId {
+        self.id
+    }
+
+    /// The granted TTL.
+    pub fn ttl(&self) -> Duration {
+        self.ttl
+    }
+
+    /// Writes a key that is deleted when this lease ends. Returns the new revision.
+    ///
+    /// # Errors
+    /// [`Error::LeaseExpired`] if it has ended.
+    pub async fn put(&self, key: impl AsRef<[u8]>, value: impl IntoValue) -> Result<u64> {
+        self.store.put_with_lease(bytes_of(key), value, self.id.0).await
+    }
+
+    /// Completes when the lease is lost for good: no renewal has succeeded for nine tenths of the TTL, a renewal has
+    /// found it revoked, or the node has stopped. Unless this process is paused, that is before the lease expires.
+    pub fn lost(&self) -> impl Future<Output = ()> + Send + use<> {
+        self.lost.clone().map(drop)
+    }
+
+    /// Ends the lease, and waits until its keys are deleted.
+    ///
+    /// # Errors
+    /// See [`Error`]. The revocation is then retried in the background.
+    pub async fn revoke(self) -> Result<()> {
+        match self.store.backend.revoke(self.id.0).await.map_err(Error::from) {
+            Ok(_) | Err(Error::LeaseExpired) => _ = self.revoked.send(()),
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Debug for Lease {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Lease").field("id", &self.id).field("ttl", &self.ttl).finish_non_exhaustive()
+    }
+}

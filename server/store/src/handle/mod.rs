@@ -1,0 +1,124 @@
+//! The handle of the program that embeds the store: a third API over the service, beside REST and gRPC.
+//!
+//! ```text
+//! Store, Lease, Lock, Watch ─► dyn Backend ─► service::Store<P>
+//! ```
+//!
+//! [`backend`] erases the platform, so an application has no type parameter and is compiled once for both production
+//! and the simulator. No other file here may use tokio.
+
+mod admin;
+mod backend;
+mod entry;
+mod error;
+mod kv;
+mod lease;
+mod lock;
+mod tasks;
+mod txn;
+mod watch;
+
+use std::sync::Arc;
+use std::{fmt, io};
+
+use futures_util::future::BoxFuture;
+use quorate::inside::Platform;
+use quorate::{Consistency, Node, StopError};
+
+pub use self::admin::restore;
+use self::backend::Backend;
+pub use self::entry::{Entry, IntoValue, Json, LeaseId};
+pub use self::error::Error;
+pub use self::kv::{Listing, Scan};
+pub use self::lease::Lease;
+pub use self::lock::Lock;
+pub use self::txn::{Compare, Op, Txn, TxnResult};
+pub use self::watch::{Event, Watch};
+use crate::service;
+
+/// A running node of the store. Cheap to clone; all clones are the same node.
+///
+/// The handle has every permission, also when authentication is enabled. Its methods must be called within a tokio
+/// runtime. A request waits for a leader for up to the node's [request timeout](crate::NodeConfig::request_timeout),
+/// and a write is applied at most once, however often the node has to resend it.
+///
+/// [`stop`](Self::stop) shuts the node down gracefully. Dropping the last handle, and the last [`Lease`], [`Lock`] and
+/// [`Watch`], stops it in the background.
+#[derive(Clone)]
+pub struct Store {
+    backend: Arc<dyn Backend>,
+    /// `None` in the simulator.
+    instance: Option<Arc<dyn Instance>>,
+    consistency: Consistency,
+}
+
+/// What a node has only in a real process.
+pub(crate) trait Instance: Send + Sync {
+    fn api_urls(&self) -> &[String];
+    fn metrics(&self) -> BoxFuture<'_, io::Result<String>>;
+    fn stop(&self) -> BoxFuture<'_, Result<(), StopError>>;
+}
+
+impl Store {
+    pub(crate) fn new<P: Platform>(service: &service::Store<P>, instance: Arc<dyn Instance>) -> Self {
+        Self { instance: Some(instance), ..Self::without_instance(service) }
+    }
+
+    fn without_instance<P: Platform>(service: &service::Store<P>) -> Self {
+        Self { backend: Arc::new(service.as_application()), instance: None, consistency: Consistency::Linearizable }
+    }
+
+    /// The name that this node was started with.
+    pub fn name(&self) -> &str {
+        self.backend.name()
+    }
+
+    /// The URLs at which this node [serves clients](crate::Builder::serve), with the assigned ports.
+    pub fn api_urls(&self) -> &[String] {
+        self.instance.as_ref().map_or(&[], |instance| instance.api_urls())
+    }
+
+    /// Waits until this node is a member, has a leader and has caught up. There is no timeout: the other nodes of a new
+    /// cluster may start much later. [`health`](Self::health) says what the node waits for.
+    ///
+    /// # Errors
+    /// The node has stopped.
+    pub async fn ready(&self) -> Result<(), StopError> {
+        tasks::unless(self.stopped(), self.backend.ready()).await.map_err(|why| why.err().unwrap_or(StopError::Stopped))
+    }
+
+    /// Waits until the node stops. A program should [`stop`](Self::stop) the listeners then, and exit.
+    ///
+    /// # Errors
+    /// The node has stopped by itself: its disk has failed, or it was removed from the cluster.
+    pub async fn stopped(&self) -> Result<(), StopError> {
+        self.backend.stopped().await
+    }
+
+    /// Stops accepting clients, transfers the leadership, drains the clients and stops the node, in at most 19 seconds.
+    /// The data directory is then unlocked.
+    ///
+    /// Leases and locks that this process still has expire with their TTL. Release them first to hand them over sooner.
+    ///
+    /// # Errors
+    /// The node had failed, or its disk does not respond. Acknowledged writes are durable in any case.
+    pub async fn stop(&self) -> Result<(), StopError> {
+        match &self.instance {
+            Some(instance) => instance.stop().await,
+            None => self.backend.stop().await,
+        }
+    }
+}
+
+impl fmt::Debug for Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Store({})", self.name())
+    }
+}
+
+/// The handle of a node on any platform, whose state machine is [`quorate_kv::Kv`]. Also returns the store's background
+/// tasks, which run until the node stops.
+pub fn attach<P: Platform>(node: Node<P>) -> (Store, BoxFuture<'static, ()>) {
+    let service = service::Store::new(node);
+    (Store::without_instance(&service), Box::pin(service.run_leader_tasks()))
+}

@@ -1,0 +1,104 @@
+//! A replicated key-value store that runs inside your program: etcd's data model, with watches, leases, locks and
+//! elections, and no second program to operate.
+//!
+//! Each process of your service starts a node and gets a [`Store`]. Every node accepts every request.
+//!
+//! ```
+//! use quorate_store::{NodeConfig, Store};
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let mut stores = Vec::new();
+//!     for node in NodeConfig::local_cluster(3)? {
+//!         stores.push(Store::builder(node).start().await?);
+//!     }
+//!     stores[0].put("greeting", "hello").await?;
+//!     let entry = stores[2].get("greeting").await?.ok_or("no greeting")?;
+//!     assert_eq!(entry.value, "hello");
+//!     Ok(())
+//! }
+//! ```
+//!
+//! ```text
+//!   your code ──► Store ─────────────────┐
+//!                                        ├──► service ──► Raft node ◄──► the nodes of your other processes
+//!   clients ──► REST, etcd's API, /ui ───┘                    │
+//!               (only with Builder::serve)              data directory
+//! ```
+//!
+//! | to | use |
+//! |---|---|
+//! | start and stop a node | [`Builder`], [`Store::stop`] |
+//! | read and write | [`Store::get`], [`Store::put`], [`Store::delete`], [`Store::list`], [`Store::txn`] |
+//! | follow changes | [`Store::watch_prefix_after`] |
+//! | tie keys to the life of a process | [`Store::lease`] |
+//! | run work on one node at a time | [`Store::lock`], [`Store::campaign`], [`Store::while_leader`] |
+//! | operate the cluster | [`Store::status`], [`Store::add_member`], [`Store::backup`], [`Store::metrics`] |
+//!
+//! Reads are linearizable, and a write is durable on a quorum when it returns. An [`Error`] says whether a write may
+//! have been applied. The store logs through `tracing`. It installs no logger and no signal handler, and never exits
+//! the process.
+//!
+//! Code that waits only through the [`Store`] also runs in the deterministic simulator: see `quorate-store-sim`.
+
+pub mod api;
+mod builder;
+mod compat;
+mod handle;
+mod http;
+mod lifecycle;
+mod migration;
+mod observability;
+#[allow(missing_docs, reason = "its only public items are for Quorate's other crates")]
+mod service;
+mod sync;
+mod util;
+
+pub use quorate::{
+    Bytes, ClusterStatus, Fence, Health, MemberError, NewMember, NodeConfig, NodeId, Reason, RestoreError, Restored,
+    StartError, StopError, TlsFiles,
+};
+pub use quorate_kv::Retention;
+
+pub use self::builder::Builder;
+pub use self::handle::{
+    Compare, Entry, Error, Event, IntoValue, Json, Lease, LeaseId, Listing, Lock, Op, Scan, Store, Txn, TxnResult,
+    Watch, restore,
+};
+
+/// For Quorate's other crates. It may change in any release.
+#[doc(hidden)]
+pub mod inside {
+    pub use crate::api::etcd::messages as etcd_messages;
+    pub use crate::handle::attach;
+    pub use crate::lifecycle::{BindError, Bound, Endpoint, ListenerConfig, ListenerKind, ListenerTls, Settings};
+    pub use crate::migration::Migration;
+    pub use crate::observability::log_level::{LogLevelControl, register_log_level};
+    pub use crate::service::memory::{LIMIT_MIB_MIN, default_limit as default_memory_limit, scale_to_memory};
+    pub use crate::service::{AuditEvent, Auditor, Budgets, EtcdSeal, InitialSettings, RootPassword, StoreOptions};
+    pub use crate::util::name::{NAME_RULE, is_name};
+    pub use crate::util::version::ETCD_VERSION;
+
+    /// What the REST API sends, which the command line reads.
+    pub mod responses {
+        pub use crate::api::rest::auth::LoginResponse;
+        pub use crate::api::rest::auth::roles::{PermissionInfo, PermissionKeys, RoleInfo, RolesResponse};
+        pub use crate::api::rest::auth::users::{UserInfo, UsersResponse};
+        pub use crate::api::rest::cluster::{ChangedMember, NodeJson, NodesResponse};
+        pub use crate::api::rest::diagnostics::{
+            ClientsResponse, LogLevelResponse, SlowResponse, UsageResponse, UsageRow,
+        };
+        pub use crate::api::rest::item::{KvJson, lease_id};
+        pub use crate::api::rest::kv::DeleteJson;
+        pub use crate::service::{
+            BackupStatus, ClientRates, ClusterHealth, HealthStatus, MemberHealth, PhaseTime, RevisionWriter, Safety,
+            SlowRequest, UnknownWriter,
+        };
+        pub use crate::util::units::lease_text;
+    }
+
+    /// Parsers and formatters.
+    pub mod util {
+        pub use crate::util::{address, comma_list, percent, socket_url, units, url};
+    }
+}

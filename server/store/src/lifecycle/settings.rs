@@ -1,0 +1,107 @@
+//! Everything that starts a node: what the builder's methods and the server's flags set.
+
+use std::io;
+use std::time::Duration;
+
+use quorate::inside::tls::{ClientCerts, TlsPolicy};
+use quorate::{NodeConfig, StartError, TlsFiles};
+
+use super::listener_kind::ListenerKind;
+use crate::migration::Migration;
+use crate::service::{Auditor, RootPassword, StoreOptions};
+use crate::util::address::Address;
+use crate::util::socket_url::SocketUrl;
+
+/// The client addresses that a node advertises, given the bound addresses of its API.
+pub type Advertise = Box<dyn FnOnce(&[Address]) -> Vec<String> + Send + Sync>;
+
+/// The settings of a node.
+pub struct Settings {
+    /// The Raft node. Its caches are scaled to the memory limit when it starts.
+    pub node: NodeConfig,
+    /// The service, and the memory limit.
+    pub options: StoreOptions,
+    /// The client listeners.
+    pub listeners: Vec<ListenerConfig>,
+    /// TLS for the listeners that have it.
+    pub tls: Option<ListenerTls>,
+    /// `None` advertises the node's `api_addrs`, or else the bound addresses.
+    pub advertise: Option<Advertise>,
+    /// The host names and addresses in the node's own configuration.
+    pub own_hosts: Vec<String>,
+    /// Further host names, whose pages may write.
+    pub allowed_hosts: Vec<String>,
+    /// Whether `/v3/…` is served.
+    pub has_gateway: bool,
+    /// Whether the data directory gets the file by which scripts recognize an initialized etcd member.
+    pub has_etcd_marker: bool,
+    /// The conversion of etcd's data directory.
+    pub migration: Migration,
+    /// Enables authentication in a cluster that has none yet.
+    pub root_password: Option<RootPassword>,
+    /// Receives the audit events.
+    pub auditor: Option<Box<dyn Auditor>>,
+    /// The threshold of the slow request log; zero disables it.
+    pub slow_threshold: Duration,
+}
+
+/// A client listener.
+#[derive(Clone, Debug)]
+pub struct ListenerConfig {
+    /// Where it listens.
+    pub endpoint: Endpoint,
+    /// What it serves.
+    pub kind: ListenerKind,
+    /// Whether it uses TLS, if the node has a certificate.
+    pub has_tls: bool,
+    /// The flag or method that sets the address, for messages.
+    pub setting: &'static str,
+}
+
+/// The address of a listener.
+#[derive(Clone, Debug)]
+pub enum Endpoint {
+    /// Port 0 is any free port.
+    Tcp(Address),
+    /// A Unix socket.
+    Unix(SocketUrl),
+}
+
+/// The TLS settings of the client listeners.
+#[derive(Clone, Debug)]
+pub struct ListenerTls {
+    /// The certificate, its key, and the CAs of clients.
+    pub files: TlsFiles,
+    /// Whether the node generates the files if they are missing.
+    pub is_self_signed: bool,
+    /// Whether clients need certificates.
+    pub certificates: ClientCerts,
+    /// Whether the common name of a client certificate is the user.
+    pub cn_is_user: bool,
+    /// If not empty, a client certificate must be valid for one of these hosts.
+    pub allowed_hosts: Vec<String>,
+    /// The versions and cipher suites.
+    pub policy: TlsPolicy,
+}
+
+/// Why the listeners were not bound.
+#[derive(Debug)]
+pub enum BindError {
+    /// A TCP address is in use, or does not belong to this host.
+    Listen {
+        /// The address.
+        address: Address,
+        /// The operating system's error.
+        error: io::Error,
+        /// See [`ListenerConfig::setting`].
+        setting: &'static str,
+    },
+    /// Any other cause.
+    Start(StartError),
+}
+
+impl From<StartError> for BindError {
+    fn from(error: StartError) -> Self {
+        Self::Start(error)
+    }
+}

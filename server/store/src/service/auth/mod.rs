@@ -1,0 +1,211 @@
+//! Authentication and authorization (RBAC) of requests. The rules are in [`quorate_kv::auth`].
+//!
+//! ```text
+//! API ─► Store::authorize(authz, credentials) ─► a Store for the caller ─► writes: signed, authorized in apply
+//!        sessions ◄─ tokens, passwords ◄─ login throttle                   reads: authorized in their own view
+//! ```
+//!
+//! Every route declares its [`Authz`], and its handler gets only the store that [`Store::authorize`] returns. Any other
+//! store is anonymous.
+
+mod audit;
+mod authenticate;
+mod authorize;
+mod login_throttle;
+mod password;
+mod sessions;
+mod token;
+mod users;
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use openraft_rt::AsyncRuntime;
+use quorate::inside::Platform;
+use quorate::{Bytes, Consistency, View, Written};
+use quorate_kv::KeyRange;
+use quorate_kv::auth::{AuthStatus, Caller, PermissionError, Permissions};
+
+pub use self::audit::{AuditEvent, Auditor};
+pub(crate) use self::authenticate::Credentials;
+pub(crate) use self::authorize::{Authz, RootCheck};
+pub(crate) use self::password::NewPassword;
+pub(crate) use self::users::RootLockout;
+pub use self::users::RootPassword;
+
+use self::login_throttle::LoginThrottle;
+use self::password::PasswordPool;
+use self::sessions::SessionCache;
+use super::origin::ClientOrigin;
+use super::{Error, Result, Store};
+
+/// How long a node waits for the leader to confirm the permissions, before it uses its local state.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A store's authentication state.
+pub(super) struct Authenticator<P: Platform> {
+    /// Whether authentication was enabled at the last check. Only an optimization: no rejection depends on it.
+    is_enabled: AtomicBool,
+    /// Whether this node has yet to set root's password. Until then the store may be unprotected.
+    awaits_root: AtomicBool,
+    sessions: SessionCache<P>,
+    throttle: LoginThrottle<P>,
+    hasher: PasswordPool,
+    auditor: OnceLock<Box<dyn Auditor>>,
+}
+
+impl<P: Platform> Authenticator<P> {
+    pub(super) fn new(token_ttl: Duration) -> Self {
+        let (is_enabled, awaits_root, auditor) = Default::default();
+        let (sessions, throttle, hasher) = (SessionCache::new(token_ttl), LoginThrottle::new(), PasswordPool::new());
+        Self { is_enabled, awaits_root, sessions, throttle, hasher, auditor }
+    }
+}
+
+/// The caller that a store acts for.
+#[derive(Clone, Default)]
+pub(super) struct CallerContext {
+    caller: Option<Arc<Caller>>,
+    origin: ClientOrigin,
+    /// Whether credentials were ignored based on a state that no leader had confirmed.
+    is_unconfirmed: bool,
+    /// Whether the caller is the program that embeds the store: it has the node's authority, but is a client.
+    is_application: bool,
+}
+
+impl CallerContext {
+    pub(super) fn user(&self) -> Option<&str> {
+        self.caller.as_ref()?.name()
+    }
+
+    /// Whether both are authorized alike, wherever they connect from.
+    pub(super) fn has_same_authorization(&self, other: &Self) -> bool {
+        (&self.caller, self.is_unconfirmed, self.is_application)
+            == (&other.caller, other.is_unconfirmed, other.is_application)
+    }
+}
+
+/// The view that a request is authorized against.
+struct AuthView {
+    view: View,
+    /// Whether the leader confirmed that the view is current.
+    is_confirmed: bool,
+}
+
+impl<P: Platform> Store<P> {
+    /// The same store, for the node's own operations.
+    pub(super) fn as_node(&self) -> Self {
+        self.with_context(CallerContext { caller: Some(Arc::new(Caller::Node)), ..CallerContext::default() })
+    }
+
+    /// The same store, for the program that embeds it. That program owns the data directory, so it may do anything.
+    pub(crate) fn as_application(&self) -> Self {
+        self.with_context(CallerContext { is_application: true, ..self.as_node().context })
+    }
+
+    /// The same store, for a caller without credentials.
+    pub(crate) fn anonymous(&self) -> Self {
+        self.with_context(CallerContext::default())
+    }
+
+    pub(super) fn with_context(&self, context: CallerContext) -> Self {
+        Self { shared: self.shared.clone(), context }
+    }
+
+    pub(crate) fn caller(&self) -> &Caller {
+        const ANONYMOUS: &Caller = &Caller::Anonymous;
+        self.context.caller.as_deref().unwrap_or(ANONYMOUS)
+    }
+
+    /// The caller's permissions in this state.
+    pub(crate) fn permissions(&self, view: &View) -> Result<Permissions> {
+        let permissions = view.query(|state| Permissions::of(state, self.caller()))?;
+        self.set_auth_hint(permissions.as_ref().map_or(true, Permissions::is_auth_enabled));
+        permissions.map_err(|why| self.permission_error(why))
+    }
+
+    /// Credentials that this node ignored may be valid.
+    fn permission_error(&self, why: PermissionError) -> Error {
+        if self.context.is_unconfirmed { authenticate::unconfirmed_error() } else { why.into() }
+    }
+
+    /// Reads a state in which the caller may read `range`. It may have no history.
+    pub(crate) async fn read_keys(&self, consistency: Consistency, range: &KeyRange) -> Result<View> {
+        let view = self.read_timed(consistency).await?;
+        self.permissions(&view)?.read(range)?;
+        Ok(view)
+    }
+
+    /// Reads a state in which the caller is root.
+    pub(super) async fn read_as_root(&self, consistency: Consistency) -> Result<View> {
+        let view = self.node.read(consistency).await?;
+        self.permissions(&view)?.root()?;
+        Ok(view)
+    }
+
+    /// Signs a fanout query with the caller's identity, if authentication is enabled.
+    pub(super) fn signed(&self, query: Bytes) -> Bytes {
+        if self.auth_enabled_hint() { self.caller().sign(query) } else { query }
+    }
+
+    /// Commits a command as the caller. It is signed only if authentication is enabled: older versions reject that.
+    pub(super) async fn write(&self, command: Bytes) -> Result<Written> {
+        if !self.is_cut_over() && (*self.caller() != Caller::Node || self.context.is_application) {
+            self.boxed_cutover().await?;
+        }
+        let mut signs = self.auth_enabled_hint();
+        loop {
+            let proposal = if signs { self.caller().sign(command.clone()) } else { command.clone() };
+            let written = self.write_timed(proposal).await?;
+            let Some(error) = PermissionError::from_response(&written.response) else { return Ok(written) };
+            self.set_auth_hint(true);
+            if signs || *self.caller() == Caller::Anonymous {
+                return Err(self.permission_error(error));
+            }
+            signs = true;
+        }
+    }
+
+    /// Whether this node's state requires authentication; `false` if it is unreadable. A stale read never waits.
+    pub(crate) fn requires_authentication(&self) -> bool {
+        let Some(Ok(view)) = self.node.read(Consistency::Stale).now_or_never() else { return false };
+        view.query(|state| AuthStatus::read(state).is_required).unwrap_or(false)
+    }
+
+    /// Whether authentication was enabled at the last check. It may be stale, so no permission may depend on it.
+    pub(super) fn auth_enabled_hint(&self) -> bool {
+        self.auth.is_enabled.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_auth_hint(&self, is_enabled: bool) {
+        // Avoid the write: all threads read this on every request.
+        if self.auth_enabled_hint() != is_enabled {
+            self.auth.is_enabled.store(is_enabled, Ordering::Relaxed);
+        }
+    }
+
+    /// Allows based on a stale view, but denies only based on the newest: a permission may just have been granted.
+    pub(super) async fn check_permission(
+        &self,
+        view: &View,
+        check: impl Fn(Permissions) -> Result<(), PermissionError>,
+    ) -> Result<()> {
+        let check_in = |view: &View| Ok(check(self.permissions(view)?)?);
+        match check_in(view) {
+            Err(Error::Permission(_)) => check_in(&Box::pin(self.auth_view()).await?.view),
+            result => result,
+        }
+    }
+
+    /// The newest available view. An operator must be able to authenticate without a quorum.
+    async fn auth_view(&self) -> Result<AuthView> {
+        if self.node.has_leader()
+            && let Ok(Ok(view)) = P::Runtime::timeout(CONFIRM_TIMEOUT, self.read_timed(Consistency::Linearizable)).await
+        {
+            return Ok(AuthView { view, is_confirmed: true });
+        }
+        Ok(AuthView { view: self.node.read(Consistency::Stale).await?, is_confirmed: false })
+    }
+}

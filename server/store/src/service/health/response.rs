@@ -1,0 +1,104 @@
+//! The response of `GET /cluster/health`, documented in `docs/src/how-to/status.md`.
+
+use serde::{Deserialize, Serialize};
+
+use crate::service::host::VolumeSpace;
+
+/// From best to worst. The discriminant is the metric's value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum HealthStatus {
+    Healthy = 0,
+    /// Something is wrong, but it does not make the next failure stop writes.
+    Degraded = 1,
+    /// Writes work, but one more failure or a little more data stops them; or states have diverged.
+    AtRisk = 2,
+    /// The cluster accepts no writes.
+    Down = 3,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ClusterHealth {
+    pub verdict: HealthStatus,
+    pub reason: String,
+    pub next_step: Option<String>,
+    /// Worst first. A finding with the status `Healthy` is only a hint.
+    pub findings: Vec<HealthFinding>,
+    /// The responding node.
+    pub node: String,
+    pub leader: Option<String>,
+    pub term: u64,
+    pub revision: u64,
+    /// How many more voters may fail, whichever they are.
+    pub tolerates: usize,
+    pub members: Vec<MemberHealth>,
+    pub quota: QuotaStatus,
+    /// Those of the responding members, sorted by expiry. Empty without TLS.
+    pub certificates: Vec<CertificateStatus>,
+    pub last_backup: Option<BackupStatus>,
+    pub upgrade: Safety,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct HealthFinding {
+    pub verdict: HealthStatus,
+    pub reason: String,
+    pub next_step: String,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct MemberHealth {
+    pub name: String,
+    pub id: String,
+    pub role: String,
+    pub voter: bool,
+    pub api_url: Option<String>,
+    pub version: Option<String>,
+    pub lag_entries: Option<u64>,
+    pub in_memory: bool,
+    pub disk: Option<DiskStatus>,
+    /// Whether the cluster stays available if this member is stopped now.
+    pub if_stopped: Safety,
+    /// Whether all acknowledged writes survive if its disk is lost now.
+    pub if_lost: Safety,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct CertificateStatus {
+    pub node: String,
+    pub kind: String,
+    pub subject: String,
+    pub expires: String,
+    /// 0 if it has expired.
+    pub seconds_left: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct DiskStatus {
+    #[serde(flatten)]
+    pub space: VolumeSpace,
+    pub full: bool,
+}
+
+/// Whether an operation is safe, and why.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Safety {
+    pub safe: bool,
+    pub text: String,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct QuotaStatus {
+    pub used_bytes: Option<u64>,
+    /// 0 means no quota.
+    pub quota_bytes: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct BackupStatus {
+    pub time: String,
+    /// `None` if this node has no wall clock.
+    pub age_seconds: Option<u64>,
+    pub revision: u64,
+    pub node: String,
+}

@@ -1,0 +1,155 @@
+//! Lazy initialization: binds the store to this cluster, proposes its initial settings, and loads the member id.
+//!
+//! Reads take their state from [`Store::view`], which initializes the store first.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use openraft_rt::AsyncRuntime;
+use quorate::inside::Platform;
+use quorate::{Consistency, Reason, View};
+use quorate_kv::{KvCommand, Retention, Settings};
+
+use super::{Error, Idempotency, MemberTable, RequestPhase, Result, ServiceError, Store};
+
+/// How long a stale read waits for a write that this node has acknowledged.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
+const READY_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+impl<P: Platform> Store<P> {
+    /// Reads a state whose history belongs to this cluster. Its revision is never 0, which means "now" to clients.
+    pub(crate) async fn view(&self, consistency: Consistency) -> Result<View> {
+        let last_write = self.last_write_index.load(Ordering::Acquire);
+        let mut view = self.read_timed(consistency).await?;
+        if view.applied().is_some_and(|applied| applied.index < last_write) {
+            drop(view);
+            Box::pin(self.wait_for_own_write(last_write)).await?;
+            view = self.read_timed(consistency).await?;
+        }
+        if self.is_initialized() || self.load_identity(&view)? {
+            return Ok(view);
+        }
+        Box::pin(self.initialize()).await?;
+        Ok(self.read_timed(consistency).await?)
+    }
+
+    /// Waits until the node is a member, has a leader and has caught up.
+    pub(crate) async fn wait_until_ready(&self) {
+        while self.node.health().ready.is_err() || self.view(Consistency::Linearizable).await.is_err() {
+            P::Runtime::sleep(READY_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Waits until an acknowledged write is applied here; a follower relays the leader's response earlier. etcd's
+    /// clients expect that a new watch does not report their last write. A partitioned node stops waiting.
+    pub(super) async fn wait_for_own_write(&self, index: u64) -> Result<()> {
+        let _timer = self.timer(RequestPhase::ReadIndex);
+        let mut applied = self.node.applied();
+        let reached = async {
+            while applied.changed().await.ok_or(Error::NotApplied(Reason::Stopping))?.index < index {}
+            Ok(())
+        };
+        P::Runtime::timeout(APPLY_TIMEOUT, reached).await.unwrap_or_else(|_| {
+            let _ = self.last_write_index.compare_exchange(index, 0, Ordering::AcqRel, Ordering::Acquire);
+            Ok(())
+        })
+    }
+
+    /// Rejects a request if this node is a learner in etcd's sense. Clients then try another member.
+    pub(crate) async fn check_not_learner(&self) -> Result<()> {
+        if !self.is_initialized() || self.is_etcd_learner.load(Ordering::Acquire) {
+            self.load_identity(&Box::pin(self.view(Consistency::Stale)).await?)?;
+        }
+        if self.is_etcd_learner.load(Ordering::Acquire) { Err(ServiceError::Learner.into()) } else { Ok(()) }
+    }
+
+    /// Takes over a history restored from another cluster, before a write that does not start a history. Revisions then
+    /// continue above any that clients remember.
+    pub(super) async fn adopt_history(&self) -> Result<()> {
+        if self.is_history_adopted.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        let mut view = self.node.read(Consistency::Stale).await?;
+        if view.applied().is_none() {
+            view = self.read_timed(Consistency::Linearizable).await?;
+        }
+        // A history that starts later belongs to this cluster.
+        if view.query(|state| quorate_kv::keeps_history(state))? && !self.is_own_cluster(&view)? {
+            Box::pin(self.initialize()).await?;
+        }
+        self.is_history_adopted.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    pub(super) fn is_initialized(&self) -> bool {
+        self.public_id.load(Ordering::Acquire) != 0
+    }
+
+    /// Binds the store to this cluster, if necessary: after a restore it belongs to another one.
+    pub(super) async fn initialize(&self) -> Result<()> {
+        let view = self.read_timed(Consistency::Linearizable).await?;
+        if self.load_identity(&view)? {
+            return Ok(());
+        }
+        for command in self.volume_command(&view).await?.into_iter().chain(self.init_commands(&view)?) {
+            // The client's own request is not applied, whatever the outcome of this command.
+            self.as_node().propose(&command, Idempotency::NONE).await.map_err(Error::before_write)?;
+        }
+        match self.load_identity(&self.read_timed(Consistency::Linearizable).await?)? {
+            true => Ok(()),
+            false => Err(Error::NotApplied(Reason::NotReady("this node is not a member of the cluster".to_owned()))),
+        }
+    }
+
+    /// Gives a history that is about to start a size limit that fits the volume, unless flags set one.
+    async fn volume_command(&self, view: &View) -> Result<Option<KvCommand>> {
+        let is_new = !view.query(|state| quorate_kv::keeps_history(state))? && self.options.initial.is_none();
+        if !is_new || self.host().is_none() || view.membership().machine_version() < quorate_kv::BOUNDED {
+            return Ok(None);
+        }
+        let store = self.clone();
+        let space = P::Runtime::spawn_blocking(move || store.host()?.disk_space()).await.ok().flatten();
+        // Other processes may have filled most of a shared volume.
+        let usable = space.map(|space| space.total_bytes.min(2 * (space.free_bytes + space.data_bytes)));
+        Ok(usable.map(|bytes| KvCommand::SetVolumeSize { bytes }))
+    }
+
+    /// Loads this node's member id and role from an initialized state. Returns whether the state is initialized.
+    pub(super) fn load_identity(&self, view: &View) -> Result<bool> {
+        let own = self.node.node_id();
+        if !view.membership().members.contains_key(&own) || !self.init_commands(view)?.is_empty() {
+            return Ok(false);
+        }
+        let table = MemberTable::of(view)?;
+        self.observe_cutover(view)?;
+        self.is_etcd_learner.store(table.is_etcd_learner(own), Ordering::Release);
+        self.public_id.store(table.public_id(own), Ordering::Release);
+        Ok(true)
+    }
+
+    fn is_own_cluster(&self, view: &View) -> Result<bool> {
+        let cluster = self.node.cluster_id().0;
+        Ok(view.query(|state| quorate_kv::cluster(state) == Some(cluster))?)
+    }
+
+    /// The commands that initialization still has to propose.
+    fn init_commands(&self, view: &View) -> Result<Vec<KvCommand>> {
+        let mut commands = Vec::new();
+        if !self.is_own_cluster(view)? {
+            commands.push(KvCommand::Init { cluster: self.node.cluster_id().0 });
+        }
+        let Some(first) = self.options.initial else { return Ok(commands) };
+        let configure = KvCommand::SetLimits(first.settings());
+        let (settings, retention) = stored_settings(view)?;
+        if settings.is_none() && view.membership().machine_version() >= configure.version() {
+            let is_default = retention == Retention::default() || !view.query(|state| Retention::is_set(state))?;
+            commands.extend(is_default.then_some(KvCommand::SetRetention(first.retention)));
+            commands.push(configure);
+        }
+        Ok(commands)
+    }
+}
+
+fn stored_settings(view: &View) -> Result<(Option<Settings>, Retention)> {
+    Ok(view.query(|state| (quorate_kv::usage(state).settings, Retention::read(state)))?)
+}

@@ -1,0 +1,293 @@
+//! Distributed locks for clients without a session: they may wait with a timeout, bring no lease, and retry at another
+//! node. The keys are those of the [queue], so these clients and etcd's exclude each other.
+//!
+//! Several requests can share one queue entry: a retry may arrive before the first node notices the disconnect. So each
+//! request writes the key, and deletes it only if it was the last writer and no other can have been granted the lock.
+
+mod queue;
+mod state;
+
+use std::time::Duration;
+
+use futures_channel::oneshot;
+use openraft_rt::{AsyncRuntime, Instant, Select2, Select3};
+use quorate::inside::{Moment, Platform};
+use quorate::{Bytes, Consistency, Reason};
+use quorate_core::StateRef;
+use quorate_kv::KvError;
+use quorate_kv::api::{Compare, CompareTarget, KeyValue, Operand, PutRequest, Request, TxnResponse};
+
+pub(crate) use self::queue::{ElectionObserver, LOCK_TTL_S, LockKey};
+use self::queue::{first_key_range, range_results, txn};
+use self::state::LockState;
+use super::uncancellable::uncancellable;
+use super::{Error, Idempotency, Result, Store};
+
+/// How long a disconnected client's entry is kept, if the client can retry.
+const RETRY_GRACE: Duration = Duration::from_secs(3);
+/// How often a lease is renewed per TTL.
+const RENEWALS_PER_TTL: u32 = 3;
+/// The retries for removing an entry. A lease that its client keeps renewing would otherwise keep it forever.
+const DEQUEUE_ATTEMPTS: u32 = 30;
+const DEQUEUE_BACKOFF: Duration = Duration::from_secs(1);
+
+/// A queue key appends a slash, a sign and 16 digits to the name.
+pub(crate) const LOCK_NAME_BYTES_MAX: usize = quorate_kv::KEY_BYTES_MAX - 18;
+
+/// A request for a lock.
+pub(crate) struct LockRequest {
+    pub(crate) name: Bytes,
+    pub(crate) lease: LockLease,
+    /// `None` means no timeout.
+    pub(crate) wait: Option<Duration>,
+    /// The value of the key.
+    pub(crate) holder: Bytes,
+}
+
+/// How long a lock is held unless it is released.
+#[derive(Clone, Copy)]
+pub(crate) enum LockLease {
+    /// As long as this lease of the client.
+    Existing(i64),
+    /// A lease with this TTL is granted, and renewed until the client gets its response.
+    NewWithTtl(i64),
+}
+
+pub(crate) enum LockOutcome {
+    Acquired {
+        lock_key: LockKey,
+        ttl_s: i64,
+        /// Whether an earlier attempt created the entry.
+        is_retry: bool,
+    },
+    /// The wait timed out. This key holds the lock.
+    TimedOut(KeyValue),
+    /// The entry left the queue: its lease ended, or it was deleted.
+    Lost,
+}
+
+impl<P: Platform> Store<P> {
+    /// Waits for a lock. If the caller stops waiting, its entry is removed.
+    pub(crate) async fn lock(&self, request: LockRequest, idempotency: &Idempotency) -> Result<LockOutcome> {
+        let request_id = idempotency.request_id(self.caller());
+        if request_id.is_some() {
+            // A no-op that fails if the idempotency key belongs to another request. The queue decides what a retry
+            // gets: a cached response would promise a lock that may be lost by now.
+            self.renew(Vec::new(), idempotency).await.map_err(Error::before_write)?;
+        }
+        if request.wait == Some(Duration::ZERO)
+            && let Some(holder) = self.lock_state(&request.name, 0).await?.holder
+            && request.key(request_id).is_none_or(|own| own != holder.key)
+        {
+            return Ok(LockOutcome::TimedOut(holder));
+        }
+        let (client, mut response) = oneshot::channel();
+        // If the caller is cancelled, the work must still learn the outcome of its write, and undo it.
+        let work = uncancellable::<P, _>(serve(self.clone(), request, request_id, client));
+        let response = match P::Runtime::select2(&mut response, work).await {
+            Select2::First(response) => response,
+            Select2::Second(()) => response.await,
+        };
+        response.unwrap_or_else(|_| Err(Error::unexpected_response()))
+    }
+
+    /// The current queue of a lock, as seen from the entry with this fencing token.
+    pub(crate) async fn lock_state(&self, name: &Bytes, token: i64) -> Result<LockState> {
+        let (view, name) = (self.view(Consistency::Linearizable).await?, name.clone());
+        self.permissions(&view)?.read(&first_key_range(&name).key_range())?;
+        Ok(self.query(&view, move |state: &dyn StateRef| LockState::read(state, &name, token)).await?)
+    }
+
+    /// Releases a lock. The transaction succeeds if the holder has this fencing token.
+    pub(crate) async fn unlock(&self, name: Bytes, token: i64, idempotency: &Idempotency) -> Result<TxnResponse> {
+        let holder = self.lock_state(&name, 0).await?.holder.filter(|holder| holder.create_revision == token);
+        // No key has a negative revision.
+        let (key, revision) =
+            holder.map_or_else(|| (LockKey::new(name.clone(), 0).key, -1), |holder| (holder.key, token));
+        let lock_key = LockKey { name, key, revision, lease: 0 };
+        Ok(self.short_txn(txn(lock_key.exists(), vec![lock_key.delete()], vec![]), idempotency).await?.value)
+    }
+}
+
+impl LockRequest {
+    /// The key of the request's entry; `None` if it is named after a lease that is not granted yet.
+    fn key(&self, request_id: Option<u64>) -> Option<Bytes> {
+        let number = match self.lease {
+            LockLease::Existing(lease) => lease,
+            LockLease::NewWithTtl(_) => (request_id? >> 1).cast_signed(),
+        };
+        Some(LockKey::new(self.name.clone(), number).key)
+    }
+}
+
+/// `request_id` is the same for all retries of a request, if it can have any.
+async fn serve<P: Platform>(
+    store: Store<P>,
+    request: LockRequest,
+    request_id: Option<u64>,
+    mut client: oneshot::Sender<Result<LockOutcome>>,
+) {
+    let mut waiter = match LockWaiter::enqueue(&store, &request, request_id).await {
+        Ok(waiter) => waiter,
+        Err(error) => return drop(client.send(Err(error))),
+    };
+    let renewing = keep_alive(&store, waiter.lock_key.lease, waiter.ttl_s, waiter.owns_lease, waiter.is_retry());
+    let outcome = match P::Runtime::select3(client.cancellation(), waiter.wait(request.wait), renewing).await {
+        Select3::Second(outcome) => Some(outcome),
+        Select3::First(()) | Select3::Third(()) => None,
+    };
+    match outcome {
+        Some(Ok(failed @ (LockOutcome::TimedOut(_) | LockOutcome::Lost))) => {
+            match waiter.dequeue(matches!(failed, LockOutcome::Lost)).await {
+                Ok(()) => return drop(client.send(Ok(failed))),
+                Err(error) => drop(client.send(Err(error.after_write()))),
+            }
+        }
+        Some(Ok(held)) => match client.send(Ok(held)) {
+            Ok(()) => return,
+            Err(_unsent) => {}
+        },
+        Some(Err(error)) => drop(client.send(Err(error.after_write()))),
+        None => {}
+    }
+    if request_id.is_some() {
+        P::Runtime::sleep(RETRY_GRACE).await;
+    }
+    for _ in 0..DEQUEUE_ATTEMPTS {
+        match waiter.dequeue(false).await {
+            Ok(()) | Err(Error::NotApplied(Reason::Stopping) | Error::Permission(_)) => return,
+            Err(_) => {}
+        }
+        P::Runtime::sleep(DEQUEUE_BACKOFF).await;
+    }
+}
+
+/// Never returns. A client cannot renew a lease whose id it has not received.
+async fn keep_alive<P: Platform>(store: &Store<P>, lease: i64, ttl_s: i64, is_needed: bool, is_inherited: bool) {
+    if !is_needed {
+        return std::future::pending().await;
+    }
+    if is_inherited {
+        // Most of the TTL may have passed without a renewal.
+        drop(store.renew(vec![lease], Idempotency::NONE).await);
+    }
+    loop {
+        P::Runtime::sleep(Duration::from_secs(ttl_s.unsigned_abs()) / RENEWALS_PER_TTL).await;
+        // If the lease ends, its key is deleted, which the wait notices.
+        drop(store.renew(vec![lease], Idempotency::NONE).await);
+    }
+}
+
+/// One request's view of its queue entry.
+struct LockWaiter<'a, P: Platform> {
+    store: &'a Store<P>,
+    lock_key: LockKey,
+    holder: Bytes,
+    ttl_s: i64,
+    /// Whether the lease was granted for this entry.
+    owns_lease: bool,
+    /// The revision at which this request wrote the key.
+    written: i64,
+    /// Whether no other request can have been granted the lock without writing the key since.
+    may_dequeue: bool,
+}
+
+impl<'a, P: Platform> LockWaiter<'a, P> {
+    /// Appends an entry to the queue, or takes over the existing entry and its lease.
+    async fn enqueue(store: &'a Store<P>, request: &LockRequest, request_id: Option<u64>) -> Result<Self> {
+        let (lease, ttl_s, owns_lease) = match request.lease {
+            LockLease::Existing(id) => {
+                (id, store.time_to_live(id, false).await?.value.lease.ok_or(KvError::LeaseNotFound)?.0.ttl_s, false)
+            }
+            LockLease::NewWithTtl(ttl_s) => {
+                let (_, id, ttl_s) = store.grant(0, ttl_s, Idempotency::NONE).await.map_err(Error::before_write)?;
+                (id, ttl_s, true)
+            }
+        };
+        let mut lock_key = LockKey::new(request.name.clone(), lease);
+        lock_key.key = request.key(request_id).unwrap_or(lock_key.key);
+        let (key, holder) = (lock_key.key.clone(), request.holder.clone());
+        let again = match owns_lease {
+            true => {
+                Request::Put(PutRequest { key, value: holder.clone(), ignore_lease: true, ..PutRequest::default() })
+            }
+            false => lock_key.put(holder.clone()),
+        };
+        let enter =
+            txn(lock_key.exists(), vec![lock_key.put(holder.clone()), lock_key.get()], vec![again, lock_key.get()]);
+        let entered = store.txn(enter).await;
+        let is_unused = match &entered {
+            Ok(entered) => !entered.succeeded,
+            // A retry may have taken over the entry.
+            Err(Error::Unknown(_)) => request_id.is_none(),
+            Err(_) => true,
+        };
+        if owns_lease && is_unused {
+            let store = store.clone();
+            drop(P::Runtime::spawn(async move { drop(store.revoke(lease, Idempotency::NONE).await) }));
+        }
+        let entered = entered?;
+        let may_dequeue = entered.succeeded;
+        let (_, [own]) = range_results(entered);
+        let own = own.ok_or_else(Error::unexpected_response)?;
+        let lock_key = LockKey { revision: own.create_revision, lease: own.lease, ..lock_key };
+        Ok(Self { store, lock_key, holder, ttl_s, owns_lease, written: own.mod_revision, may_dequeue })
+    }
+
+    /// Whether an earlier attempt created the key.
+    fn is_retry(&self) -> bool {
+        self.written != self.lock_key.revision
+    }
+
+    async fn wait(&mut self, limit: Option<Duration>) -> Result<LockOutcome> {
+        let started = Moment::<P>::now();
+        let (store, is_retry) = (self.store, self.is_retry());
+        let mut is_fresh = !is_retry;
+        loop {
+            let queue = store.lock_state(&self.lock_key.name, self.lock_key.revision).await?;
+            let Some(own) = queue.own else { return Ok(LockOutcome::Lost) };
+            let Some((before, holder)) = queue.predecessor.zip(queue.holder) else {
+                return Ok(match self.confirm(&own, is_fresh).await? {
+                    true => LockOutcome::Acquired { lock_key: self.lock_key.clone(), ttl_s: self.ttl_s, is_retry },
+                    false => LockOutcome::Lost,
+                });
+            };
+            (self.may_dequeue, is_fresh) = (true, false);
+            let changed = store.wait_for_deletion(store.header(queue.revision), [&before.key, &own.key]);
+            match limit.map(|limit| limit.saturating_sub(started.elapsed())) {
+                None => changed.await?,
+                Some(Duration::ZERO) => return Ok(LockOutcome::TimedOut(holder)),
+                // After the timeout, one last check decides.
+                Some(left) => P::Runtime::timeout(left, changed).await.unwrap_or(Ok(()))?,
+            }
+        }
+    }
+
+    /// Protects the entry from removal by other requests, and renews its lease. Returns whether the entry still exists.
+    async fn confirm(&mut self, own: &KeyValue, is_fresh: bool) -> Result<bool> {
+        let (store, lock_key) = (self.store, &self.lock_key);
+        if own.mod_revision != self.written {
+            self.may_dequeue = false;
+            if !store.txn(txn(lock_key.exists(), vec![lock_key.put(self.holder.clone())], vec![])).await?.succeeded {
+                return Ok(false);
+            }
+        }
+        if self.owns_lease && !is_fresh {
+            return Ok(store.renew(vec![lock_key.lease], Idempotency::NONE).await?.1 != [0]);
+        }
+        Ok(true)
+    }
+
+    /// If this fails, or the client has lost its permission, the key stays until its lease ends.
+    async fn dequeue(&self, is_lost: bool) -> Result<()> {
+        let (target, operand) = (CompareTarget::Mod.into(), Some(Operand::ModRevision(self.written)));
+        let leave = txn(Compare { target, operand, ..self.lock_key.exists() }, vec![self.lock_key.delete()], vec![]);
+        let store = self.store;
+        let is_gone = is_lost || (self.may_dequeue && store.txn(leave).await?.succeeded);
+        // A retry that finds no entry grants another lease.
+        if is_gone && self.owns_lease {
+            drop(store.revoke(self.lock_key.lease, Idempotency::NONE).await);
+        }
+        Ok(())
+    }
+}

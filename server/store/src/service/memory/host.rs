@@ -1,0 +1,62 @@
+//! Detects the memory available to this process.
+
+use std::fs::read_to_string;
+use std::path::Path;
+
+use super::LIMIT_MIB_MIN;
+
+/// The limit on a system that does not report one.
+const FALLBACK_BYTES: u64 = 4 << 30;
+
+/// The cgroup's limit, or else half of the host's memory: the page cache and other processes need the rest.
+pub fn default_limit() -> u64 {
+    detect_limit(Path::new("/")).unwrap_or(FALLBACK_BYTES).max(LIMIT_MIB_MIN << 20)
+}
+
+fn detect_limit(root: &Path) -> Option<u64> {
+    let info = read_to_string(root.join("proc/meminfo")).ok()?;
+    let total = info.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
+    let total = total.trim().strip_suffix(" kB")?.parse::<u64>().ok()? << 10;
+    Some(cgroup_limit(root).filter(|limit| *limit < total).unwrap_or(total / 2))
+}
+
+/// The lowest limit of the cgroup and its ancestors, for cgroup v2 or v1.
+fn cgroup_limit(root: &Path) -> Option<u64> {
+    let groups = read_to_string(root.join("proc/self/cgroup")).ok()?;
+    let limits = groups.lines().filter_map(|line| {
+        let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
+        let (mount, file) = match controllers {
+            "" => ("sys/fs/cgroup", "memory.max"),
+            _ if controllers.split(',').any(|name| name == "memory") => {
+                ("sys/fs/cgroup/memory", "memory.limit_in_bytes")
+            }
+            _ => return None,
+        };
+        let limit = |group: &Path| read_to_string(root.join(mount).join(group).join(file)).ok()?.trim().parse().ok();
+        Path::new(path.trim_start_matches('/')).ancestors().filter_map(limit).min()
+    });
+    limits.min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn limit_is_lowest_cgroup_limit_or_half_of_host_memory() {
+        let root = std::env::temp_dir().join(format!("quorate-cgroup-{}", std::process::id()));
+        let set = |file: &str, text: &str| {
+            let path = root.join(file);
+            std::fs::create_dir_all(path.parent().expect("it is below the root")).expect("it can be made");
+            std::fs::write(path, text).expect("it can be written");
+            detect_limit(&root)
+        };
+        assert_eq!(set("proc/meminfo", "MemTotal:        8388608 kB\nMemFree: 1 kB\n"), Some(4 << 30));
+        assert_eq!(set("proc/self/cgroup", "4:cpu,memory:/old\n0::/pods/a\n"), Some(4 << 30));
+        assert_eq!(set("sys/fs/cgroup/pods/a/memory.max", "max\n"), Some(4 << 30));
+        assert_eq!(set("sys/fs/cgroup/memory/old/memory.limit_in_bytes", "9223372036854771712\n"), Some(4 << 30));
+        assert_eq!(set("sys/fs/cgroup/pods/memory.max", "6442450944\n"), Some(6 << 30));
+        assert_eq!(set("sys/fs/cgroup/memory/memory.limit_in_bytes", "1073741824\n"), Some(1 << 30));
+        std::fs::remove_dir_all(&root).expect("it can be removed");
+    }
+}

@@ -1,0 +1,178 @@
+//! The service layer, like etcd's `etcdserver`: [`Store`] implements each operation once for all APIs, on any platform.
+//!
+//! ```text
+//! gRPC ─┐                           ┌─► writes:  Node::write(KvCommand)
+//!       ├─► Store: auth, validation ┼─► reads:   Node::read
+//! REST ─┘                           └─► watches: events of this node's state
+//! ```
+
+mod auth;
+mod cluster;
+mod codec;
+mod diagnostics;
+mod error;
+mod flags;
+mod health;
+mod host;
+mod idempotency;
+mod init;
+mod kv;
+mod lease;
+mod limiter;
+mod lock;
+pub(crate) mod memory;
+mod options;
+pub(crate) mod origin;
+mod quota;
+mod renewals;
+mod uncancellable;
+mod watch;
+mod write;
+
+use std::ops::Deref;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use quorate::inside::Platform;
+use quorate::{Consistency, Node, View};
+use quorate_kv::api::ResponseHeader;
+use tokio::sync::{OnceCell, Semaphore};
+
+pub use self::auth::{AuditEvent, Auditor, RootPassword};
+pub(crate) use self::auth::{Authz, Credentials, NewPassword, RootCheck, RootLockout};
+pub use self::cluster::EtcdSeal;
+pub(crate) use self::cluster::{MemberInfo, MemberTable, SnapshotPiece};
+pub(crate) use self::codec::{EncodedResponse, json_structure_bytes};
+pub(crate) use self::diagnostics::{CLIENTS_WINDOW, RequestObserver, RequestPhase, WRITERS_MAX, WriteEffect};
+pub use self::diagnostics::{ClientRates, PhaseTime, RevisionWriter, SlowRequest, UnknownWriter};
+pub(crate) use self::error::{Error, IdempotencyError, ServiceError};
+pub use self::health::{BackupStatus, ClusterHealth, HealthStatus, MemberHealth, Safety};
+pub use self::host::VolumeSpace;
+pub(crate) use self::host::{CertValidity, HostInfo};
+pub(crate) use self::idempotency::Idempotency;
+pub(crate) use self::kv::{HistoryStatus, RangeOutput};
+pub(crate) use self::lease::{LeaseDetails, LeaseSummary};
+pub(crate) use self::lock::{
+    ElectionObserver, LOCK_NAME_BYTES_MAX, LOCK_TTL_S, LockKey, LockLease, LockOutcome, LockRequest,
+};
+pub use self::options::{Budgets, InitialSettings, StoreOptions};
+pub(crate) use self::quota::StoreSizes;
+pub(crate) use self::renewals::RENEWAL_BATCH_MAX;
+pub(crate) use self::watch::{
+    EventFeed, EventFilter, FeedCursor, WatchSpec, WatchStats, WatchStream, WatchSync, WatchUpdate, WatchWakeup,
+};
+pub(crate) use self::write::Executed;
+
+use self::auth::{Authenticator, CallerContext};
+use self::cluster::{CutoverState, ETCD_SNAPSHOTS_MAX};
+use self::diagnostics::RevisionSamples;
+use self::error::Result;
+use self::kv::{PINNED_VIEWS_MAX, PageCounts, ScanLimits};
+use self::limiter::WorkLimiter;
+use self::memory::{MemoryPool, MemoryShares};
+use self::renewals::RenewalQueue;
+use self::watch::WatchHub;
+
+/// A node's store, bound to one caller: see [`auth`]. Every request clones it.
+#[derive(Clone)]
+pub(crate) struct Store<P: Platform> {
+    shared: Arc<SharedStore<P>>,
+    context: CallerContext,
+}
+
+pub(crate) struct SharedStore<P: Platform> {
+    node: Node<P>,
+    options: StoreOptions,
+    host: OnceLock<Box<dyn HostInfo>>,
+    auth: Authenticator<P>,
+    hub: WatchHub,
+    scans: ScanLimits,
+    page_counts: PageCounts,
+    pinned_views: Arc<Semaphore>,
+    etcd_snapshots: Arc<Semaphore>,
+    cutover: CutoverState,
+    /// The memory pool for decoded requests.
+    decoding: MemoryPool,
+    heavy_txns: WorkLimiter,
+    renewals: RenewalQueue,
+    observer: OnceLock<Arc<dyn RequestObserver>>,
+    revision_samples: RevisionSamples<P>,
+    /// This node's member id; 0 until its state is known to belong to this cluster.
+    public_id: AtomicU64,
+    /// Whether this node was a learner in etcd's sense at the last check.
+    is_etcd_learner: AtomicBool,
+    /// Whether the MVCC history, if any, is known to belong to this cluster.
+    is_history_adopted: AtomicBool,
+    /// Set once the cluster has recorded this process's flags.
+    flag_report: OnceCell<()>,
+    /// The log index of the last write that this node acknowledged.
+    last_write_index: AtomicU64,
+    /// The revision of the last size-triggered compaction that was logged as a warning.
+    warned_compaction: AtomicU64,
+}
+
+impl<P: Platform> Deref for Store<P> {
+    type Target = SharedStore<P>;
+
+    fn deref(&self) -> &SharedStore<P> {
+        &self.shared
+    }
+}
+
+impl<P: Platform> Store<P> {
+    pub(crate) fn new(node: Node<P>) -> Self {
+        Self::with_options(node, StoreOptions::default())
+    }
+
+    pub(crate) fn with_options(node: Node<P>, options: StoreOptions) -> Self {
+        let memory = MemoryShares::of(options.budgets.memory_bytes);
+        let shared = SharedStore {
+            node,
+            options,
+            host: OnceLock::new(),
+            auth: Authenticator::new(options.token_ttl),
+            hub: WatchHub::new(memory.watches),
+            scans: ScanLimits::new(memory.reads),
+            page_counts: PageCounts::default(),
+            pinned_views: Arc::new(Semaphore::new(PINNED_VIEWS_MAX)),
+            etcd_snapshots: Arc::new(Semaphore::new(ETCD_SNAPSHOTS_MAX)),
+            cutover: CutoverState::new(),
+            decoding: MemoryPool::new(memory.decoding),
+            heavy_txns: WorkLimiter::new(1),
+            renewals: RenewalQueue::default(),
+            observer: OnceLock::new(),
+            revision_samples: RevisionSamples::new(),
+            public_id: AtomicU64::default(),
+            is_etcd_learner: AtomicBool::default(),
+            is_history_adopted: AtomicBool::default(),
+            flag_report: OnceCell::new(),
+            last_write_index: AtomicU64::default(),
+            warned_compaction: AtomicU64::default(),
+        };
+        Self { shared: Arc::new(shared), context: CallerContext::default() }
+    }
+
+    pub(crate) fn options(&self) -> &StoreOptions {
+        &self.options
+    }
+
+    pub(crate) fn node(&self) -> &Node<P> {
+        &self.node
+    }
+
+    /// The response header for `revision`.
+    pub(crate) fn header(&self, revision: u64) -> ResponseHeader {
+        let (cluster_id, member_id) = (self.public_cluster_id(), self.public_id.load(Ordering::Acquire));
+        let raft_term = self.node.term();
+        ResponseHeader { cluster_id, member_id, revision: revision.cast_signed(), raft_term }
+    }
+
+    pub(crate) fn header_of(&self, view: &View) -> Result<ResponseHeader> {
+        Ok(self.header(view.query(|state| quorate_kv::revision(state))?))
+    }
+
+    /// The response header for this node's current revision.
+    pub(crate) async fn current_header(&self) -> Result<ResponseHeader> {
+        self.header_of(&self.view(Consistency::Stale).await?)
+    }
+}
