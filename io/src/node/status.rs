@@ -221,6 +221,17 @@ impl<P: Platform> Node<P> {
         Ok(())
     }
 
+    /// Whether this node has stopped or is about to, so that it will serve no request again.
+    #[doc(hidden)]
+    pub fn is_ending(&self) -> bool {
+        let NodeInner { ctx, life, .. } = &*self.inner;
+        life.is_stopping()
+            || life.is_leaving()
+            || life.has_ended()
+            || life.failure().is_some()
+            || ctx.platform.has_ended()
+    }
+
     fn check_live(&self) -> Result<(), String> {
         let NodeInner { ctx, life, .. } = &*self.inner;
         life.failure().map_or(Ok(()), |error| Err(error.to_string()))?;

@@ -99,6 +99,9 @@ impl Builder {
     /// They take precedence over the store's routes, which replace the router's fallback. They share the store's limits
     /// on connections and its checks of `Host` and `Origin`, but **not its authentication**. Since they hold a handle,
     /// the node runs until [`Store::stop`] is called. A later call replaces the routes.
+    ///
+    /// They are for short requests: there are no WebSockets and no `ConnectInfo`, and a handler is not cancelled when
+    /// its HTTP/1 client disconnects. For more, run your own server, with the [`Store`] as its state.
     pub fn routes(mut self, routes: Router<Store>) -> Self {
         self.routes = Some(routes);
         self

@@ -55,8 +55,8 @@ mod sync;
 mod util;
 
 pub use quorate::{
-    Bytes, ClusterStatus, Fence, Health, MemberError, NewMember, NodeConfig, NodeId, Reason, RestoreError, Restored,
-    StartError, StopError, TlsFiles,
+    Bytes, ClusterStatus, Fence, Health, InitialState, MemberError, NewMember, NodeConfig, NodeId, PeerMode, PeerToken,
+    Reason, RestoreError, Restored, StartError, StopError, Storage, Timing, TlsFiles,
 };
 pub use quorate_kv::Retention;
 
@@ -70,7 +70,7 @@ pub use self::handle::{
 #[doc(hidden)]
 pub mod inside {
     pub use crate::api::etcd::messages as etcd_messages;
-    pub use crate::handle::attach;
+    pub use crate::handle::{Instance, attach};
     pub use crate::lifecycle::{BindError, Bound, Endpoint, ListenerConfig, ListenerKind, ListenerTls, Settings};
     pub use crate::migration::Migration;
     pub use crate::observability::log_level::{LogLevelControl, register_log_level};

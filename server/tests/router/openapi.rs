@@ -87,7 +87,8 @@ async fn query_parameters_are_those_that_each_route_knows() {
 
 /// Each row `Variant: "name", STATUS, "title";` of the table of problem types.
 fn problem_types() -> BTreeSet<String> {
-    let (_, table) = include_str!("../../store/src/api/problem.rs").split_once("\nproblem_types! {").expect("the table");
+    let (_, table) =
+        include_str!("../../store/src/api/problem.rs").split_once("\nproblem_types! {").expect("the table");
     let rows = table.lines().take_while(|line| *line != "}").filter(|line| line.ends_with("\";"));
     let row = |line: &str| {
         let pieces = Vec::from_iter(line.split('"'));

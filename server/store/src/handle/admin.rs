@@ -5,13 +5,16 @@ use std::io;
 use futures_util::Stream;
 use futures_util::stream::BoxStream;
 use quorate::{
-    Bytes, ClusterStatus, Health, MemberError, NewMember, NodeConfig, NodeId, RestoreError, Restored, StateMachine,
+    Bytes, ClusterStatus, Health, MemberError, NewMember, NodeConfig, NodeId, Reason, RestoreError, Restored,
+    StateMachine,
 };
 use quorate_kv::{Kv, Retention};
 
 use super::Store;
 use super::backend::ClusterChange;
 use super::error::Result;
+use crate::util::address::Address;
+use crate::util::name::{NAME_RULE, is_name};
 
 impl Store {
     /// The members and the leader, as this node knows them. Needs no quorum.
@@ -29,10 +32,7 @@ impl Store {
     /// # Errors
     /// The node's state cannot be read.
     pub async fn metrics(&self) -> io::Result<String> {
-        match &self.instance {
-            Some(instance) => instance.metrics().await,
-            None => Ok(String::new()),
-        }
+        self.instance.metrics().await
     }
 
     /// Adds a running node as a learner, which becomes a voter once it has caught up, unless it is to stay a learner.
@@ -40,7 +40,15 @@ impl Store {
     ///
     /// # Errors
     /// See [`MemberError`].
-    pub async fn add_member(&self, member: NewMember) -> Result<NodeId, MemberError> {
+    pub async fn add_member(&self, mut member: NewMember) -> Result<NodeId, MemberError> {
+        let invalid = |why: String| MemberError::NotApplied(Reason::Invalid(why));
+        if !is_name(&member.name) || member.peer_addrs.is_empty() {
+            return Err(invalid(format!("{NAME_RULE}, and a member needs at least one address")));
+        }
+        for text in &mut member.peer_addrs {
+            let address = text.parse().ok().filter(Address::is_dialable);
+            *text = address.ok_or_else(|| invalid(format!("peers cannot dial {text:?}; write host:port")))?.to_string();
+        }
         self.backend.change(ClusterChange::Add(member)).await
     }
 

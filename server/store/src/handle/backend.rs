@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream};
-use futures_util::{FutureExt, StreamExt, TryStreamExt};
+use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt};
 use openraft_rt::{AsyncRuntime, Instant};
 use quorate::inside::{Moment, Platform};
 use quorate::{Bytes, ClusterStatus, Consistency, Fence, Health, MemberError, NewMember, NodeId, Reason, StopError};
 use quorate_kv::api::{Event, KeyValue, PutRequest, RangeRequest, TxnRequest, TxnResponse};
 use quorate_kv::{KeyRange, KvError, ListPage, Listing, Retention, Settings};
 
+use super::error::localize;
 use crate::service::{
     self, ElectionObserver, Error, EventFilter, Idempotency, LockKey, LockLease, LockOutcome, LockRequest, WatchSpec,
     WatchStream, WatchUpdate, WatchWakeup,
@@ -69,7 +70,6 @@ pub(super) trait Backend: Send + Sync {
     fn while_leader<'a>(&'a self, task: LeaderTask<'a>) -> BoxFuture<'a, Result<(), StopError>>;
     fn ready(&self) -> BoxFuture<'_, ()>;
     fn stopped(&self) -> BoxFuture<'_, Result<(), StopError>>;
-    fn stop(&self) -> BoxFuture<'_, Result<(), StopError>>;
 
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()>;
     fn spawn(&self, task: BoxFuture<'static, ()>);
@@ -78,7 +78,7 @@ pub(super) trait Backend: Send + Sync {
 
 impl<P: Platform> Backend for service::Store<P> {
     fn get(&self, request: RangeRequest) -> Pending<'_, Option<KeyValue>> {
-        Box::pin(async move {
+        pending(self, async move {
             let consistency = if request.serializable { Consistency::Stale } else { Consistency::Linearizable };
             match self.range(request).await {
                 Ok(mut found) => Ok(found.value.kvs.pop()),
@@ -88,13 +88,13 @@ impl<P: Platform> Backend for service::Store<P> {
     }
 
     fn first_page(&self, listing: Listing, consistency: Consistency) -> Pending<'_, (u64, ListPage)> {
-        Box::pin(async move {
+        pending(self, async move {
             self.read_history(consistency, &prefix_range(&listing.prefix), move |state| listing.page(state)).await
         })
     }
 
     fn next_page(&self, listing: Listing) -> Pending<'_, ListPage> {
-        Box::pin(async move {
+        pending(self, async move {
             match self.continue_listing(&prefix_range(&listing.prefix), listing).await {
                 Ok(page) => Ok(page),
                 Err(error) => Err(with_oldest_revision(self, error, Consistency::Stale).await),
@@ -103,15 +103,15 @@ impl<P: Platform> Backend for service::Store<P> {
     }
 
     fn revision(&self, consistency: Consistency) -> Pending<'_, u64> {
-        Box::pin(async move { Ok(self.view(consistency).await?.query(|state| quorate_kv::revision(state))?) })
+        pending(self, async move { Ok(self.view(consistency).await?.query(|state| quorate_kv::revision(state))?) })
     }
 
     fn put(&self, request: PutRequest) -> Pending<'_, u64> {
-        Box::pin(async move { Ok(Self::put(self, request.into(), Idempotency::NONE).await?.revision) })
+        pending(self, async move { Ok(Self::put(self, request.into(), Idempotency::NONE).await?.revision) })
     }
 
     fn txn(&self, request: TxnRequest) -> Pending<'_, TxnResponse> {
-        Self::txn(self, request).boxed()
+        pending(self, Self::txn(self, request))
     }
 
     fn watch(&self, range: KeyRange, next: u64) -> Items<Vec<Event>> {
@@ -120,42 +120,45 @@ impl<P: Platform> Backend for service::Store<P> {
             watch.add(None, WatchSpec { range, next, filter: EventFilter::ALL_EVENTS, takes_fragments: true }).await?;
             Ok::<_, Error>(stream::try_unfold(watch, next_events))
         };
-        stream::once(opened).try_flatten().boxed()
+        items(self, stream::once(opened).try_flatten())
     }
 
     fn grant(&self, ttl_s: i64) -> Pending<'_, (i64, i64)> {
-        Box::pin(async move { Self::grant(self, 0, ttl_s, Idempotency::NONE).await.map(|(_, id, ttl_s)| (id, ttl_s)) })
+        pending(
+            self,
+            async move { Self::grant(self, 0, ttl_s, Idempotency::NONE).await.map(|(_, id, ttl_s)| (id, ttl_s)) },
+        )
     }
 
     fn renew(&self, lease: i64) -> Pending<'_, bool> {
-        Box::pin(async move { Ok(self.renew_batched(vec![lease]).await?.1 != [0]) })
+        pending(self, async move { Ok(self.renew_batched(vec![lease]).await?.1 != [0]) })
     }
 
     fn revoke(&self, lease: i64) -> Pending<'_, u64> {
-        Self::revoke(self, lease, Idempotency::NONE).boxed()
+        pending(self, Self::revoke(self, lease, Idempotency::NONE))
     }
 
     fn lock(&self, name: Bytes, lease: i64, wait: Option<Duration>) -> Pending<'_, LockOutcome> {
         let holder = Bytes::copy_from_slice(self.node().name().as_bytes());
         let request = LockRequest { name, lease: LockLease::Existing(lease), wait, holder };
-        Self::lock(self, request, Idempotency::NONE).boxed()
+        pending(self, Self::lock(self, request, Idempotency::NONE))
     }
 
     fn campaign(&self, name: Bytes, lease: i64, value: Bytes) -> Pending<'_, Option<LockKey>> {
-        Box::pin(async move { Ok(Self::campaign(self, name, lease, value).await?.map(|(_, key)| key)) })
+        pending(self, async move { Ok(Self::campaign(self, name, lease, value).await?.map(|(_, key)| key)) })
     }
 
     fn elected(&self, name: Bytes) -> Pending<'_, Option<KeyValue>> {
-        Box::pin(async move { Ok(self.holder(&name).await?.1) })
+        pending(self, async move { Ok(self.holder(&name).await?.1) })
     }
 
     fn observe(&self, name: Bytes) -> Items<KeyValue> {
         let next = |mut observer: ElectionObserver<P>| async { Ok(Some((observer.next().await?.1, observer))) };
-        stream::try_unfold(ElectionObserver::new(self.clone(), name), next).boxed()
+        items(self, stream::try_unfold(ElectionObserver::new(self.clone(), name), next))
     }
 
     fn compact(&self, revision: i64) -> Pending<'_, ()> {
-        Box::pin(async move {
+        pending(self, async move {
             match Self::compact(self, revision).await {
                 Ok(_) | Err(Error::Kv(KvError::Compacted)) => Ok(()),
                 Err(error) => Err(error),
@@ -164,11 +167,11 @@ impl<P: Platform> Backend for service::Store<P> {
     }
 
     fn set_retention(&self, retention: Retention) -> Pending<'_, ()> {
-        Self::set_retention(self, retention).boxed()
+        pending(self, Self::set_retention(self, retention))
     }
 
     fn set_quota(&self, quota_bytes: u64) -> Pending<'_, ()> {
-        Box::pin(async move {
+        pending(self, async move {
             let mut settings: Settings = self.usage().await?.settings.unwrap_or_default();
             settings.quota_bytes = quota_bytes;
             self.configure(settings).await
@@ -176,7 +179,7 @@ impl<P: Platform> Backend for service::Store<P> {
     }
 
     fn backup(&self, consistency: Consistency) -> Pending<'_, BoxStream<'static, io::Result<Bytes>>> {
-        Box::pin(async move {
+        pending(self, async move {
             let (mut parts, recorder) = Self::backup(self, consistency).await?;
             Ok(recorder.record_after(std::iter::from_fn(move || parts.next_bytes().transpose())).boxed())
         })
@@ -197,7 +200,11 @@ impl<P: Platform> Backend for service::Store<P> {
     fn change<'a>(&'a self, change: ClusterChange<'a>) -> BoxFuture<'a, Result<NodeId, MemberError>> {
         match change {
             ClusterChange::Add(member) => self.node().add_member(member).boxed(),
-            ClusterChange::Remove(member) => self.node().remove_member(member, false).boxed(),
+            ClusterChange::Remove(member) => Box::pin(async move {
+                let not_applied = |error: Error| MemberError::NotApplied(Reason::NotReady(error.to_string()));
+                self.boxed_cutover().await.map_err(not_applied)?;
+                self.node().remove_member(member, false).await
+            }),
             ClusterChange::Promote(member) => self.node().promote_member(member).boxed(),
             ClusterChange::Transfer(to) => self.node().transfer_leadership(to).boxed(),
         }
@@ -219,10 +226,6 @@ impl<P: Platform> Backend for service::Store<P> {
         self.node().stopped().boxed()
     }
 
-    fn stop(&self) -> BoxFuture<'_, Result<(), StopError>> {
-        self.node().stop().boxed()
-    }
-
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
         P::Runtime::sleep(duration).boxed()
     }
@@ -235,6 +238,21 @@ impl<P: Platform> Backend for service::Store<P> {
         let started = Moment::<P>::now();
         Box::new(move || started.elapsed())
     }
+}
+
+fn pending<'a, P: Platform, T>(
+    store: &'a service::Store<P>,
+    request: impl Future<Output = Result<T, Error>> + Send + 'a,
+) -> Pending<'a, T> {
+    Box::pin(request.map(|result| result.map_err(|error| localize(error, store.node().is_ending()))))
+}
+
+fn items<P: Platform, T>(
+    store: &service::Store<P>,
+    items: impl Stream<Item = Result<T, Error>> + Send + 'static,
+) -> Items<T> {
+    let node = store.node().clone();
+    items.map_err(move |error| localize(error, node.is_ending())).boxed()
 }
 
 /// Unlike a remote client, the application cannot turn to another node. So its watch outlasts a time without a leader.

@@ -78,9 +78,7 @@ impl Error {
     /// Whether the same request may succeed later on this node: for example, when a leader has been elected. This
     /// includes [`Unknown`](Self::Unknown). It is `false` once the node stops.
     pub fn is_transient(&self) -> bool {
-        use Reason::{Failed, Invalid, Removed, Stopping, Storage, TooLarge};
-        let (Self::NotApplied(reason) | Self::Unknown(reason)) = self else { return false };
-        !matches!(reason, Stopping | Removed(_) | Storage(_) | Failed(_) | Invalid(_) | TooLarge { .. })
+        matches!(self, Self::NotApplied(reason) | Self::Unknown(reason) if !is_end(reason) && !is_invalid(reason))
     }
 
     pub(super) fn json(key: &[u8], error: serde_json::Error) -> Self {
@@ -116,4 +114,40 @@ impl From<service::Error> for Error {
     }
 }
 
+fn is_end(reason: &Reason) -> bool {
+    use Reason::{Failed, NotAdmitted, Removed, Stopping, Storage};
+    matches!(reason, Stopping | Removed(_) | NotAdmitted(_) | Storage(_) | Failed(_))
+}
+
+fn is_invalid(reason: &Reason) -> bool {
+    matches!(reason, Reason::Invalid(_) | Reason::TooLarge { .. })
+}
+
+/// Makes an error say that the node ends exactly if this node does. A forwarded request may report the end of the
+/// leader, after which this node continues.
+pub(super) fn localize(error: service::Error, is_ending: bool) -> service::Error {
+    let localize = |reason: Reason| match (is_ending, is_end(&reason)) {
+        (false, true) => Reason::Unreachable(format!("the leader has failed: {reason}")),
+        (true, false) if !is_invalid(&reason) => Reason::Stopping,
+        _ => reason,
+    };
+    match error {
+        service::Error::NotApplied(reason) => service::Error::NotApplied(localize(reason)),
+        service::Error::NotReady(why) => service::Error::NotApplied(localize(Reason::NotReady(why))),
+        service::Error::Unknown(reason) => service::Error::Unknown(localize(reason)),
+        other => other,
+    }
+}
+
 pub(super) type Result<T, E = Error> = std::result::Result<T, E>;
+
+#[test]
+fn an_error_is_transient_exactly_while_this_node_continues() {
+    let text = String::new;
+    for reason in [Reason::Timeout, Reason::Stopping, Reason::Storage(text()), Reason::NotAdmitted(text())] {
+        for is_ending in [false, true] {
+            let error = Error::from(localize(service::Error::Unknown(reason.clone()), is_ending));
+            assert!(matches!(error, Error::Unknown(_)) && error.is_transient() != is_ending, "{reason:?}: {error}");
+        }
+    }
+}

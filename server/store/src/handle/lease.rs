@@ -2,11 +2,14 @@
 
 use std::convert::Infallible;
 use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_channel::oneshot;
 use futures_util::FutureExt;
 use futures_util::future::Shared;
+use quorate::Reason;
 
 use super::Store;
 use super::backend::Stopwatch;
@@ -18,6 +21,9 @@ use super::tasks::unless;
 const RENEWALS_PER_TTL: u32 = 3;
 /// The holder gives a lease up this part of its TTL before it can expire, because clocks run at different rates.
 const MARGINS_PER_TTL: u32 = 10;
+/// How long a shutdown waits for the revocation of dropped leases.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
+const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A lease that a background task renews. Its keys are deleted when it ends: at once if it is dropped or revoked, and
 /// after its TTL if this process dies or loses contact with the cluster.
@@ -42,9 +48,12 @@ pub struct Lease {
     ttl: Duration,
     /// Completes when the renewals end.
     lost: Shared<oneshot::Receiver<Infallible>>,
-    /// Dropping it makes the task revoke the lease. A message says that this is done already.
-    revoked: oneshot::Sender<()>,
+    /// Asks the task to revoke the lease. Dropping it only ends the task.
+    release: Option<oneshot::Sender<PendingRelease>>,
 }
+
+/// Counts a dropped lease until it is revoked.
+struct PendingRelease(Arc<AtomicUsize>);
 
 impl Store {
     /// Grants a lease. The TTL is rounded up to whole seconds. It should be several times the duration of an election.
@@ -54,24 +63,29 @@ impl Store {
     pub async fn lease(&self, ttl: Duration) -> Result<Lease> {
         let (clock, ttl_s) = (self.backend.stopwatch(), ttl.as_secs().saturating_add((ttl.subsec_nanos() > 0).into()));
         let (id, ttl_s) = self.backend.grant(ttl_s.try_into().unwrap_or(i64::MAX)).await?;
-        let ttl = Duration::from_secs(ttl_s.unsigned_abs());
-        let ((alive, lost), (revoked, released)) = (oneshot::channel(), oneshot::channel());
+        let (ttl, mut sent) = (Duration::from_secs(ttl_s.unsigned_abs()), Duration::ZERO);
+        // The TTL counts from some time after a request was sent, and the grant may have waited for a leader.
+        if clock() > ttl / RENEWALS_PER_TTL {
+            sent = clock();
+            if !self.backend.renew(id).await? {
+                return Err(Error::NotApplied(Reason::Timeout));
+            }
+        }
+        let ((alive, lost), (release, released)) = (oneshot::channel(), oneshot::channel());
         let store = self.clone();
         self.spawn(async move {
-            let is_revoked = unless(released, store.keep_alive(id, ttl, clock)).await == Err(Ok(()));
+            let ended = unless(released, store.keep_alive(id, ttl, clock, sent)).await;
             drop(alive);
-            if !is_revoked {
-                // After the TTL it has expired anyway.
-                store.timeout(ttl, store.retry(|| store.backend.revoke(id))).await;
+            // Also after a long outage: the lease does not expire while there is no leader.
+            if !matches!(ended, Err(Err(oneshot::Canceled))) {
+                drop(store.retry(|| store.backend.revoke(id)).await);
             }
         });
-        Ok(Lease { store: self.clone(), id: LeaseId(id), ttl, lost: lost.shared(), revoked })
+        Ok(Lease { store: self.clone(), id: LeaseId(id), ttl, lost: lost.shared(), release: Some(release) })
     }
 
-    /// Renews a lease whose grant was sent at the start of `clock`. Returns when the lease may have expired.
-    async fn keep_alive(&self, id: i64, ttl: Duration, clock: Stopwatch) {
-        // The TTL counts from some time after the request was sent.
-        let mut sent = Duration::ZERO;
+    /// Renews a lease whose last request was `sent` at this time of `clock`. Returns when the lease may have expired.
+    async fn keep_alive(&self, id: i64, ttl: Duration, clock: Stopwatch, mut sent: Duration) {
         loop {
             let renewal = async {
                 self.sleep((sent + ttl / RENEWALS_PER_TTL).saturating_sub(clock())).await;
@@ -86,6 +100,16 @@ impl Store {
                 _ => return,
             }
         }
+    }
+
+    /// Waits briefly until the dropped leases are revoked, so that other nodes need not wait for their TTL.
+    pub(super) async fn wait_for_releases(&self) {
+        let released = async {
+            while self.releases.load(Ordering::Acquire) > 0 {
+                self.sleep(RELEASE_POLL_INTERVAL).await;
+            }
+        };
+        self.timeout(RELEASE_TIMEOUT, released).await;
     }
 }
 
@@ -118,12 +142,27 @@ impl Lease {
     ///
     /// # Errors
     /// See [`Error`]. The revocation is then retried in the background.
-    pub async fn revoke(self) -> Result<()> {
+    pub async fn revoke(mut self) -> Result<()> {
         match self.store.backend.revoke(self.id.0).await.map_err(Error::from) {
-            Ok(_) | Err(Error::LeaseExpired) => _ = self.revoked.send(()),
+            Ok(_) | Err(Error::LeaseExpired) => self.release = None,
             Err(error) => return Err(error),
         }
         Ok(())
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        if let Some(release) = self.release.take() {
+            self.store.releases.fetch_add(1, Ordering::AcqRel);
+            _ = release.send(PendingRelease(self.store.releases.clone()));
+        }
+    }
+}
+
+impl Drop for PendingRelease {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::AcqRel);
     }
 }
 

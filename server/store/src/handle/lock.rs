@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream};
-use futures_util::{StreamExt, TryFutureExt, TryStreamExt};
+use futures_util::{FutureExt, StreamExt, TryFutureExt, TryStreamExt};
 use quorate::Bytes;
 
 use super::Store;
@@ -87,8 +87,9 @@ impl Store {
         Ok(self.backend.elected(lock_name(name)?).await?.map(Entry::new))
     }
 
-    /// The current winner of an election, and then each new winner or value. It skips those that came and went while
-    /// this node had no leader. The stream ends after an error, which is not [transient](Error::is_transient).
+    /// The current winner of an election, and then each new winner or value. A time without a winner is not reported, nor
+    /// are winners that came and went while this node had no leader. The stream ends after an error, which is not
+    /// [transient](Error::is_transient).
     pub fn observe(&self, name: impl AsRef<[u8]>) -> BoxStream<'static, Result<Entry>> {
         let name = match lock_name(name) {
             Ok(name) => name,
@@ -159,14 +160,14 @@ impl Lock {
     }
 
     /// Completes when the lock is lost: its [lease is](Lease::lost), or its key was deleted.
-    pub async fn lost(&self) {
-        let store = &self.lease.store;
-        let deleted = async {
-            while self.wait_for_deletion().await.is_err() {
+    pub fn lost(&self) -> impl Future<Output = ()> + Send + use<> {
+        let (store, key, held) = (self.lease.store.clone(), self.key.clone(), self.held());
+        let deleted = async move {
+            while wait_for_deletion(&store, &key, held.clone()).await.is_err() {
                 store.sleep(RETRY_DELAY).await;
             }
         };
-        _ = unless(self.lease.lost(), deleted).await;
+        unless(self.lease.lost(), deleted).map(drop)
     }
 
     /// Runs `work`, and drops it if the lock is [lost](Self::lost).
@@ -193,16 +194,15 @@ impl Lock {
     pub async fn unlock(self) -> Result<()> {
         self.lease.revoke().await
     }
+}
 
-    async fn wait_for_deletion(&self) -> Result<()> {
-        let store = &self.lease.store;
-        let checked = store.txn(Txn::new().when(self.held()).then(Op::get(&self.key))).await?;
-        if checked.succeeded {
-            let mut changes = store.watch_after(&self.key, checked.revision);
-            while let Event::Put(_) = changes.next_event().await? {}
-        }
-        Ok(())
+async fn wait_for_deletion(store: &Store, key: &Bytes, held: Compare) -> Result<()> {
+    let checked = store.txn(Txn::new().when(held).then(Op::get(key))).await?;
+    if checked.succeeded {
+        let mut changes = store.watch_after(key, checked.revision);
+        while let Event::Put(_) = changes.next_event().await? {}
     }
+    Ok(())
 }
 
 fn lock_name(name: impl AsRef<[u8]>) -> Result<Bytes> {

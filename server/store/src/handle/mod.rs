@@ -19,6 +19,7 @@ mod txn;
 mod watch;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::{fmt, io};
 
 use futures_util::future::BoxFuture;
@@ -42,30 +43,37 @@ use crate::service;
 /// runtime. A request waits for a leader for up to the node's [request timeout](crate::NodeConfig::request_timeout),
 /// and a write is applied at most once, however often the node has to resend it.
 ///
-/// [`stop`](Self::stop) shuts the node down gracefully. Dropping the last handle, and the last [`Lease`], [`Lock`] and
-/// [`Watch`], stops it in the background.
+/// [`stop`](Self::stop) shuts the node down gracefully. Dropping the last handle stops it in the background; every
+/// [`Lease`], [`Lock`], stream and [task](Self::spawn) counts as one.
 #[derive(Clone)]
 pub struct Store {
     backend: Arc<dyn Backend>,
-    /// `None` in the simulator.
-    instance: Option<Arc<dyn Instance>>,
+    instance: Arc<dyn Instance>,
     consistency: Consistency,
+    /// The number of dropped leases that are not revoked yet.
+    releases: Arc<AtomicUsize>,
 }
 
-/// What a node has only in a real process.
-pub(crate) trait Instance: Send + Sync {
+/// What differs between a real process and a simulated one.
+pub trait Instance: Send + Sync {
+    /// See [`Store::api_urls`].
     fn api_urls(&self) -> &[String];
+    /// See [`Store::metrics`].
     fn metrics(&self) -> BoxFuture<'_, io::Result<String>>;
+    /// See [`Store::stop`].
     fn stop(&self) -> BoxFuture<'_, Result<(), StopError>>;
+    /// Completes when the tasks of [`Store::spawn`] must end.
+    fn tasks_end(&self) -> BoxFuture<'_, ()>;
 }
 
 impl Store {
     pub(crate) fn new<P: Platform>(service: &service::Store<P>, instance: Arc<dyn Instance>) -> Self {
-        Self { instance: Some(instance), ..Self::without_instance(service) }
-    }
-
-    fn without_instance<P: Platform>(service: &service::Store<P>) -> Self {
-        Self { backend: Arc::new(service.as_application()), instance: None, consistency: Consistency::Linearizable }
+        Self {
+            backend: Arc::new(service.as_application()),
+            instance,
+            consistency: Consistency::Linearizable,
+            releases: Arc::default(),
+        }
     }
 
     /// The name that this node was started with.
@@ -75,7 +83,7 @@ impl Store {
 
     /// The URLs at which this node [serves clients](crate::Builder::serve), with the assigned ports.
     pub fn api_urls(&self) -> &[String] {
-        self.instance.as_ref().map_or(&[], |instance| instance.api_urls())
+        self.instance.api_urls()
     }
 
     /// Waits until this node is a member, has a leader and has caught up. There is no timeout: the other nodes of a new
@@ -95,18 +103,17 @@ impl Store {
         self.backend.stopped().await
     }
 
-    /// Stops accepting clients, transfers the leadership, drains the clients and stops the node, in at most 19 seconds.
-    /// The data directory is then unlocked.
+    /// Stops accepting clients, transfers the leadership, drains the clients and stops the node, in at most 20 seconds.
+    /// The data directory is then unlocked. Once begun, the shutdown continues even if this future is dropped. A request
+    /// handler should spawn the call, or the shutdown waits for that handler.
     ///
-    /// Leases and locks that this process still has expire with their TTL. Release them first to hand them over sooner.
+    /// Leases and locks that this process still has expire with their TTL. Drop them first to hand them over sooner.
     ///
     /// # Errors
     /// The node had failed, or its disk does not respond. Acknowledged writes are durable in any case.
     pub async fn stop(&self) -> Result<(), StopError> {
-        match &self.instance {
-            Some(instance) => instance.stop().await,
-            None => self.backend.stop().await,
-        }
+        self.wait_for_releases().await;
+        self.instance.stop().await
     }
 }
 
@@ -118,7 +125,7 @@ impl fmt::Debug for Store {
 
 /// The handle of a node on any platform, whose state machine is [`quorate_kv::Kv`]. Also returns the store's background
 /// tasks, which run until the node stops.
-pub fn attach<P: Platform>(node: Node<P>) -> (Store, BoxFuture<'static, ()>) {
+pub fn attach<P: Platform>(node: Node<P>, instance: Arc<dyn Instance>) -> (Store, BoxFuture<'static, ()>) {
     let service = service::Store::new(node);
-    (Store::without_instance(&service), Box::pin(service.run_leader_tasks()))
+    (Store::new(&service, instance), Box::pin(service.run_leader_tasks()))
 }

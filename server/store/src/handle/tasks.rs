@@ -27,14 +27,14 @@ impl Store {
     /// Runs a future for at most this long; `None` if the time ran out. A write that is cancelled in this way may still
     /// be applied.
     pub async fn timeout<T>(&self, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
-        unless(self.sleep(limit), future).await.ok()
+        unless(future, self.sleep(limit)).await.err()
     }
 
     /// Runs a task in the background until it ends or the node stops. Unlike `tokio::spawn`, this also works in the
-    /// simulator.
+    /// simulator. Like a handle, the task keeps the node running.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let store = self.clone();
-        self.backend.spawn(Box::pin(async move { _ = unless(store.stopped(), task).await }));
+        self.backend.spawn(Box::pin(async move { _ = unless(store.instance.tasks_end(), task).await }));
     }
 
     /// Runs `task` while this node is the Raft leader, drops it when the leadership ends, and calls it again when the

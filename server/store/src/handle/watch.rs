@@ -1,5 +1,6 @@
 //! Watches as streams of events.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -103,6 +104,11 @@ impl Event {
     pub fn key(&self) -> &Bytes {
         let (Self::Put(Entry { key, .. }) | Self::Delete { key, .. }) = self;
         key
+    }
+
+    /// The key as text. Invalid UTF-8 is replaced.
+    pub fn key_str(&self) -> Cow<'_, str> {
+        String::from_utf8_lossy(self.key())
     }
 
     /// The revision of the change.

@@ -13,16 +13,16 @@ mod settings;
 mod startup_router;
 mod tls;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use axum::Router;
 use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, Shared};
+use quorate::inside::lock;
 use quorate::inside::tokio::{RealDisk, TokioPlatform};
 use quorate::{Node, NodeConfig, StartError, StopError};
 use quorate_kv::Limits;
-use tokio::sync::Mutex;
 
 use self::etcd_files::EtcdLocks;
 use self::host::LocalHost;
@@ -151,25 +151,28 @@ impl Bound {
             service: service.clone(),
             api_urls: servers.api_urls().iter().map(|url| with_scheme(&url.to_string())).collect(),
             metrics: metrics.clone(),
-            servers: Mutex::new(servers),
-            etcd_locks: self.etcd_locks.take().into(),
+            resources: Mutex::default(),
+            shutdown: OnceLock::new(),
         });
         let store = Store::new(&service, running.clone());
         let api = with_metrics(api, &metrics);
-        let api = match self.routes.take() {
-            Some(routes) => routes.with_state(store.clone()).fallback_service(api),
-            None => api,
+        let with_app = match self.routes.take() {
+            Some(routes) => routes.with_state(store.clone()).fallback_service(api.clone()),
+            None => api.clone(),
         };
         let has_gateway = self.settings.has_gateway;
-        running.servers.try_lock().expect("nobody else has the handle yet").open(|kind| match kind {
+        // A request may call `stop` as soon as a listener is open.
+        let mut resources = lock(&running.resources);
+        resources.insert((servers, self.etcd_locks.take())).0.open(|kind| match kind {
             ListenerKind::Dialect(name) => {
                 dialect::router(name, service.clone(), limits).layer(metrics.layer(RouteSet::Dialect)).into()
             }
             ListenerKind::Api => {
-                let (router, counter) = (kind.restrict(api.clone(), has_gateway), metrics.layer(RouteSet::Native));
+                let (router, counter) = (kind.restrict(with_app.clone(), has_gateway), metrics.layer(RouteSet::Native));
                 Routes::with_grpc(router, methods.clone(), counter)
             }
-            kind => kind.restrict(api.clone(), has_gateway).into(),
+            ListenerKind::Http => kind.restrict(with_app.clone(), has_gateway).into(),
+            ListenerKind::Metrics => kind.restrict(api.clone(), has_gateway).into(),
         });
         store
     }
@@ -180,9 +183,9 @@ struct Running {
     service: Service,
     api_urls: Vec<String>,
     metrics: MetricsExporter<TokioPlatform>,
-    /// Locked throughout a shutdown.
-    servers: Mutex<Servers>,
-    etcd_locks: Mutex<Option<EtcdLocks>>,
+    /// The shutdown takes them.
+    resources: Mutex<Option<(Servers, Option<EtcdLocks>)>>,
+    shutdown: OnceLock<Shared<BoxFuture<'static, Result<(), StopError>>>>,
 }
 
 impl Instance for Running {
@@ -194,23 +197,36 @@ impl Instance for Running {
         self.metrics.scrape().boxed()
     }
 
-    fn stop(&self) -> BoxFuture<'_, Result<(), StopError>> {
-        Box::pin(async move {
-            let (mut servers, node) = (self.servers.lock().await, self.service.node());
-            servers.stop();
-            let stopped = tokio::time::timeout(SHUTDOWN_TIMEOUT, async {
-                // Resign first: a slow client must not prolong a leader that accepts no requests. While the clients
-                // drain, this node keeps running and forwards writes to the next leader.
-                node.resign().await;
-                servers.stopped().await;
-                node.stop().await
-            });
-            let stopped = stopped.await;
-            self.service.flush_audit();
-            if stopped.is_ok() {
-                self.etcd_locks.lock().await.take();
-            }
-            stopped.unwrap_or_else(|_| Err(StopError::Storage("the disk does not respond".to_owned())))
-        })
+    fn tasks_end(&self) -> BoxFuture<'_, ()> {
+        self.service.node().stopped().map(drop).boxed()
     }
+
+    fn stop(&self) -> BoxFuture<'_, Result<(), StopError>> {
+        let begin = || {
+            let (servers, etcd_locks) = lock(&self.resources).take().expect("a node stops once");
+            let task = tokio::spawn(shut_down(self.service.clone(), servers, etcd_locks));
+            task.map(|ended| ended.unwrap_or(Err(StopError::Stopped))).boxed().shared()
+        };
+        self.shutdown.get_or_init(begin).clone().boxed()
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.service.flush_audit();
+    }
+}
+
+async fn shut_down(service: Service, mut servers: Servers, _etcd_locks: Option<EtcdLocks>) -> Result<(), StopError> {
+    servers.stop();
+    let stopped = tokio::time::timeout(SHUTDOWN_TIMEOUT, async {
+        // Resign first: a slow client must not prolong a leader that accepts no requests. While the clients drain, this
+        // node keeps running and forwards writes to the next leader.
+        service.node().resign().await;
+        servers.stopped().await;
+        service.node().stop().await
+    });
+    let stopped = stopped.await;
+    service.flush_audit();
+    stopped.unwrap_or_else(|_| Err(StopError::Storage("the disk does not respond".to_owned())))
 }

@@ -1,0 +1,126 @@
+//! Reads, writes, transactions and watches.
+
+use std::collections::BTreeMap;
+
+use futures_util::{StreamExt, TryStreamExt};
+use quorate_store::{Compare, Error, Event, Json, Op, Reason, Txn};
+
+use crate::{eventually, single, within};
+
+#[tokio::test]
+async fn keys_have_revisions_versions_and_a_history() -> Result<(), Error> {
+    let store = single().await;
+    let (first, second) = (store.put("a", "1").await?, store.put(b"a", vec![0xff]).await?);
+    let entry = store.get("a").await?.expect("it exists");
+    assert_eq!((entry.create_revision, entry.mod_revision, entry.version), (first, second, 2));
+    assert_eq!((&entry.value[..], entry.lease), (&[0xff][..], None));
+    assert_eq!(store.get_at("a", first).await?.expect("it existed").value, "1");
+    assert_eq!(store.get_at("a", 0).await?, None);
+    assert!(matches!(store.get_at("a", u64::MAX).await, Err(Error::Rejected(_))));
+    assert_eq!([store.delete("a").await?, store.delete("a").await?], [true, false]);
+    assert_eq!(store.revision().await?, second + 1);
+    store.compact(second).await?;
+    store.compact(first).await?;
+    assert!(matches!(store.get_at("a", first).await, Err(Error::Compacted { oldest }) if oldest == second));
+    Ok(())
+}
+
+#[tokio::test]
+async fn invalid_requests_are_rejected_permanently() -> Result<(), Error> {
+    let store = single().await;
+    let twice = Txn::new().then(Op::put("a", "1")).then(Op::put("a", "2"));
+    let not_json = Json(BTreeMap::from([((1, 2), 3)]));
+    let errors = [
+        store.put("", "1").await.err(),
+        store.get("").await.err(),
+        store.put([b'k'; 4097], "1").await.err(),
+        store.put("a", vec![0; 2 << 20]).await.err(),
+        store.txn(twice).await.err(),
+        store.put("a", not_json.clone()).await.err(),
+        store.txn(Txn::new().otherwise(Op::put("a", not_json))).await.err(),
+    ];
+    assert!(errors.iter().all(|error| error.as_ref().is_some_and(|error| !error.is_transient())), "{errors:#?}");
+    assert_eq!(store.list("").await?.entries, []);
+    store.put("a", "text").await?;
+    let error = store.get("a").await?.expect("it exists").json::<u8>().expect_err("it is no number");
+    assert!(error.to_string().starts_with("the value of \"a\": "), "{error}");
+    store.set_quota(1).await?;
+    assert!(matches!(store.put("b", "1").await, Err(Error::QuotaExceeded)));
+    Ok(())
+}
+
+#[tokio::test]
+async fn transaction_applies_one_branch() -> Result<(), Error> {
+    let store = single().await;
+    let create = Txn::new().when(Compare::absent("a")).then(Op::put("a", Json(1))).otherwise(Op::get("a"));
+    let (created, found) = (store.txn(create.clone()).await?, store.txn(create).await?);
+    assert!(created.succeeded && created.entries.is_empty() && !found.succeeded);
+    let entry = found.entries[0].clone().expect("it exists");
+    assert_eq!((entry.json::<u8>()?, entry.mod_revision, found.revision), (1, created.revision, created.revision));
+    store.put("ab", "").await?;
+    store.put("b", "").await?;
+    let all = Txn::new().when(Compare::unchanged(&entry)).when(Compare::exists("b")).when(Compare::value("a", "1"));
+    let deleted = store.txn(all.clone().then(Op::delete_prefix("a")).then(Op::get("a"))).await?;
+    assert_eq!((deleted.succeeded, deleted.deleted, deleted.entries), (true, 2, vec![None]));
+    assert!(!store.txn(all).await?.succeeded);
+    assert_eq!(store.delete_prefix("").await?, 1);
+    Ok(())
+}
+
+#[tokio::test]
+async fn scan_reads_every_page_at_one_revision() -> Result<(), Error> {
+    let store = single().await;
+    let key = |number: u32| format!("k/{number:04}");
+    for hundred in 0..10 {
+        let puts = (100 * hundred..100 * hundred + 100).map(|number| Op::put(key(number), "old"));
+        assert!(store.txn(puts.fold(Txn::new(), Txn::then)).await?.succeeded);
+    }
+    let (scan, overtaken) = (store.scan("k/").await?, store.scan("k/").await?);
+    store.delete(key(500)).await?;
+    let newest = store.put(key(999), "new").await?;
+    assert_eq!(scan.revision(), newest - 2);
+    let entries: Vec<_> = scan.try_collect().await?;
+    assert!(entries.iter().map(|it| it.key_str().into_owned()).eq((0..1000).map(key)));
+    assert!(entries.iter().all(|entry| entry.value == "old"));
+    store.compact(newest).await?;
+    let last = overtaken.collect::<Vec<_>>().await.pop();
+    assert!(matches!(last, Some(Err(Error::Compacted { oldest })) if oldest == newest), "{last:?}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn watch_reports_exactly_the_later_changes_of_its_keys() -> Result<(), Error> {
+    let store = single().await;
+    let before = store.put("a/1", "before").await?;
+    let (mut prefix, mut key) = (store.watch_prefix("a/").await?, store.watch("a/1").await?);
+    assert!(store.txn(Txn::new().then(Op::put("a/10", "x")).then(Op::delete("a/1"))).await?.succeeded);
+    store.put("b", "other").await?;
+    store.put("a/2", "last").await?;
+    let deleted = Event::Delete { key: "a/1".into(), revision: before + 1 };
+    assert_eq!(within(key.next_event()).await?, deleted);
+    let events: Vec<_> = within((&mut prefix).take(3).try_collect()).await?;
+    let seen = Vec::from_iter(events.iter().map(|event| (&event.key()[..], event.revision() - before)));
+    assert_eq!(seen, [(&b"a/10"[..], 1), (b"a/1", 1), (b"a/2", 3)]);
+    assert_eq!(within(store.watch_after("a/1", 0).next_event()).await?.revision(), before);
+    Ok(())
+}
+
+#[tokio::test]
+async fn watch_ends_with_its_cause() -> Result<(), Error> {
+    let store = single().await;
+    let first = store.put("a", "1").await?;
+    store.put("a", "2").await?;
+    let newest = store.put("a", "3").await?;
+    store.compact(newest).await?;
+    let mut compacted = store.watch_after("a", first);
+    assert!(matches!(within(compacted.next()).await, Some(Err(Error::Compacted { oldest })) if oldest == newest));
+    assert!(compacted.next().await.is_none() && compacted.next_event().await.is_err_and(|it| !it.is_transient()));
+
+    let mut running = store.watch_after("a", newest - 1);
+    assert_eq!(within(running.next_event()).await?.revision(), newest);
+    store.stop().await.expect("it stops");
+    assert!(matches!(within(running.next()).await, Some(Err(Error::NotApplied(Reason::Stopping)))));
+    eventually(async || store.put("a", "4").await.is_err_and(|error| !error.is_transient())).await;
+    assert!(within(store.watch_after("a", newest).next_event()).await.is_err());
+    Ok(())
+}
