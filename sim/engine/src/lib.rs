@@ -160,6 +160,10 @@ mod fault_model;
 mod guarantees;
 #[cfg(madsim)]
 pub mod harness;
+// For `quorate-store-sim`: it may change in any release.
+#[cfg(madsim)]
+#[doc(hidden)]
+pub mod hosted;
 #[cfg(madsim)]
 mod identities;
 #[cfg(madsim)]

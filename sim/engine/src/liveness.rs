@@ -524,14 +524,21 @@ impl<'a> LivenessCheck<'a> {
         }
     }
 
-    /// All nodes must have applied the same log.
+    /// All nodes must have applied the same log. A hosted program may never pause, so then they must reach the end of
+    /// the longest log that was applied at the start.
     async fn await_convergence(&self, cluster: &mut SimCluster, processes: &[ProcessHandle]) -> Result<(), Violation> {
         let spread_ns = global_now() + PROBE_REPLICATION_TIME.as_nanos() as u64;
+        let mut target = None;
         loop {
             self.restart_ended(cluster);
             let applied: Vec<_> =
                 processes.iter().map(|(_, live)| live().and_then(|live| live.node.store().applied())).collect();
             if applied.windows(2).all(|pair| pair[0] == pair[1] && pair[0].is_some()) {
+                return Ok(());
+            }
+            let indexes = applied.iter().map(|applied| applied.map(|last| last.index));
+            target = target.or(indexes.clone().max().flatten());
+            if cluster.program.is_some() && target.is_some() && indexes.min().flatten() >= target {
                 return Ok(());
             }
             if self.is_expired() && global_now() > spread_ns {

@@ -66,7 +66,8 @@ pub(crate) fn record(trace: &Trace) -> (DefaultGuard, Dispatch) {
     // While only one subscriber exists, `tracing` asks just the thread that first reaches a log statement. If that
     // thread does not record, the statement stays disabled for this one, too.
     let second = Dispatch::new(NoSubscriber::new());
-    let wanted = Targets::new().with_target("quorate", LevelFilter::INFO);
+    let off = ["openraft", "madsim"].map(|target| (target, LevelFilter::OFF));
+    let wanted = Targets::new().with_default(LevelFilter::INFO).with_targets(off);
     (tracing_subscriber::registry().with(RecordingLayer(trace.clone()).with_filter(wanted)).set_default(), second)
 }
 
@@ -84,7 +85,9 @@ impl<S: Subscriber> Layer<S> for RecordingLayer {
         let node = TimeHandle::try_current().map(|_| madsim::plugin::node().to_string());
         let node = node.and_then(|node| node.parse().ok()).unwrap_or(0);
         let (at, subject) = (global_now(), &*(line.message + &line.fields));
-        self.0.detail(Event { at, node, kind: "log", subject, numbers: [level, 0], payload: &[] });
+        // An application's lines matter more to its author than those of the library.
+        let is_application = !event.metadata().target().starts_with("quorate");
+        self.0.detail(Event { at, node, kind: "log", subject, numbers: [level, is_application.into()], payload: &[] });
     }
 }
 

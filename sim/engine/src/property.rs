@@ -95,3 +95,9 @@ pub const HOST_POLL_IS_BOUNDED: &str = "a poll on the host runtime stays within 
 
 /// Otherwise a few requests exhaust the memory of a node with a large state.
 pub const REQUEST_MEMORY_IS_BOUNDED: &str = "a request stays within its memory limit";
+
+/// What an application in `quorate-store-sim` requires of itself at all times.
+pub const APPLICATION_INVARIANT: &str = "the application keeps its invariants";
+
+/// What an application in `quorate-store-sim` requires of itself once the faults have healed.
+pub const APPLICATION_RECOVERS: &str = "the application recovers";

@@ -14,6 +14,7 @@ use crate::abbreviate::{collapse_runs, shorten};
 use crate::client::{ClientJournal, OpHistory, SimClient};
 use crate::cluster::{SimCluster, SimMember};
 use crate::fault_model::FaultModel;
+use crate::hosted::Reporter;
 use crate::identities::Identities;
 use crate::monitor::{MonitorStats, RunMonitor, VersionedMachine};
 use crate::nemesis::Nemesis;
@@ -195,6 +196,7 @@ async fn execute<S: Subject>(
     }
     let journal = ClientJournal::<S>::new(trace.clone(), monitor.in_flight());
     cluster.operator_api = operator::api_of(subject.clone(), plan.seed, journal.clone());
+    cluster.program = subject.hosted_program();
     let mut nemesis = Nemesis::new(&plan, &mut cluster);
     nemesis.boot(&mut cluster);
     let until_ns = plan.heal_ms * 1_000_000;
@@ -232,6 +234,10 @@ async fn execute<S: Subject>(
     if converged.is_ok() {
         let processes: Vec<_> = cluster.healthy().map(SimMember::process).collect();
         last.perform_final_ops(&processes).await;
+        if let Some(program) = cluster.program.take() {
+            let nodes = processes.into_iter().filter_map(|(machine, live)| Some((machine, live()?.node)));
+            program.finish(nodes.collect(), Reporter(monitor.clone())).await;
+        }
     }
     let has_late_failure = cluster
         .healthy()

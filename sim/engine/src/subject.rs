@@ -18,6 +18,7 @@ use quorate_core::{LogId, Membership, NodeId, StateMachine, Work};
 
 use crate::SplitMix;
 use crate::cost::{ApplyCall, Costs};
+use crate::hosted::HostedProgram;
 use crate::plan::Workload;
 use crate::platform::{SimPlatform, World};
 
@@ -197,6 +198,12 @@ pub trait Subject: Clone + Send + Sync + 'static {
     /// checked if [`costs`](Self::costs) sets a price or a limit.
     fn work_max(&self, _call: &ApplyCall<'_>) -> Work {
         self.costs().command_max
+    }
+
+    /// Creates a program that runs in every process beside its node. Called once for each run.
+    #[doc(hidden)]
+    fn hosted_program(&self) -> Option<Arc<dyn HostedProgram>> {
+        None
     }
 
     /// Creates the client API of a node.

@@ -26,7 +26,16 @@ struct Rule {
 }
 
 const EVERYWHERE: &[&str] = &["core", "io", "server", "sim", "tests", "fuzz"];
-const SIMULATED: &[&str] = &["core", "io/src", "sim/check/src", "sim/engine/src", "sim/model/src", "sim/src"];
+const SIMULATED: &[&str] = &[
+    "core",
+    "io/src",
+    "sim/check/src",
+    "sim/engine/src",
+    "sim/model/src",
+    "sim/src",
+    "sim/store/src",
+    "server/store/src/handle",
+];
 /// The binding to the real operating system, and the tests that run against it.
 const OS_BINDING: &[&str] = &["io/src/tokio"];
 
@@ -219,7 +228,7 @@ fn rules_match_only_within_their_scope() {
 }
 
 /// The packages' sources, each with its known import cycles. Do not add new cycles.
-const PACKAGES: [(&str, &[&str]); 10] = [
+const PACKAGES: [(&str, &[&str]); 11] = [
     ("core/src", &[]),
     ("core/kv/src", &[]),
     ("io/src", &[]),
@@ -229,6 +238,7 @@ const PACKAGES: [(&str, &[&str]); 10] = [
     ("sim/engine/src", &[]),
     ("sim/model/src", &[]),
     ("sim/src", &[]),
+    ("sim/store/src", &[]),
     ("tests/src", &[]),
 ];
 
@@ -285,7 +295,8 @@ fn module_with_a_folder_is_in_mod_rs() {
 #[test]
 fn every_file_of_a_test_binary_is_a_module() {
     let root = root();
-    let packages = ["core", "core/kv", "io", "server", "server/store", "sim", "sim/check", "sim/engine", "tests"];
+    let packages =
+        ["core", "core/kv", "io", "server", "server/store", "sim", "sim/check", "sim/engine", "sim/store", "tests"];
     assert!(packages.iter().all(|package| root.join(package).join("Cargo.toml").exists()), "a package has moved");
     for path in packages.iter().flat_map(|package| rust_files(&root.join(package).join("tests"))) {
         let module = if path.ends_with("mod.rs") { path.with_file_name("") } else { path.with_extension("") };
@@ -349,7 +360,7 @@ fn embedded_store_does_not_depend_on_the_command_line() {
 /// Dependencies between packages are layered. The server contains no test code.
 #[test]
 fn dependencies_point_one_way() {
-    const ALLOWED: [(&str, &[&str]); 12] = [
+    const ALLOWED: [(&str, &[&str]); 14] = [
         ("quorate-core", &[]),
         ("quorate-kv", &["quorate-core"]),
         ("quorate", &["quorate-core", "quorate-kv"]),
@@ -357,6 +368,7 @@ fn dependencies_point_one_way() {
         ("quorate-server", &["quorate-core", "quorate-kv", "quorate", "quorate-store"]),
         ("quorate-check", &[]),
         ("quorate-sim", &["quorate-core", "quorate", "quorate-check"]),
+        ("quorate-store-sim", &["quorate-kv", "quorate", "quorate-store", "quorate-check", "quorate-sim"]),
         // The reference model shares no code with production.
         ("model", &["quorate-check"]),
         ("sim-server", &["quorate-kv", "quorate", "quorate-store", "quorate-sim"]),
@@ -376,6 +388,7 @@ fn dependencies_point_one_way() {
         ),
         ("e2e", &["quorate-core", "quorate-kv", "quorate-check"]),
         ("jobs", &["quorate", "quorate-sim"]),
+        ("manual", &["quorate", "quorate-store"]),
     ];
     let metadata = cargo(&["metadata", "--no-deps", "--format-version", "1", "--locked", "--offline"]);
     let metadata: serde_json::Value = serde_json::from_str(&metadata).expect("cargo writes JSON");

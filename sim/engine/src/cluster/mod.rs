@@ -26,6 +26,7 @@ use quorate_core::config::Timing;
 use quorate_core::{FEATURE_LEVEL, StateMachine};
 
 use crate::fault_model::{DATA_DIR, ExitCause, FaultModel, has_cluster, has_fatal_failure};
+use crate::hosted::HostedProgram;
 use crate::monitor::{ObservedMachine, RunMonitor, WorkMax};
 use crate::operator::{MemberRemoval, OperatorApi};
 use crate::plan::{Maintenance, RunPlan};
@@ -126,6 +127,8 @@ pub struct SimCluster {
     pub wake: SimWake,
     /// How the operator reaches the nodes.
     pub(crate) operator_api: OperatorApi,
+    /// Started in every new process.
+    pub(crate) program: Option<Arc<dyn HostedProgram>>,
     monitor: RunMonitor,
     factory: MachineFactory,
     /// Whether nodes keep everything in memory.
@@ -224,6 +227,7 @@ impl SimCluster {
             fault_model,
             wake,
             operator_api: Arc::new(|_, _, _| None),
+            program: None,
             monitor,
             factory: machines,
             memory: plan.setup.memory,
@@ -383,6 +387,7 @@ impl SimCluster {
             wake: self.wake.clone(),
             monitor: self.monitor.clone(),
             trace: self.world.trace().clone(),
+            program: self.program.clone(),
         };
         let (monitor, machine) = (self.monitor.clone(), machine);
         let (fault_model, applies_twice) = (self.fault_model.clone(), self.canary && number == 1);

@@ -55,6 +55,7 @@ use crate::cost::Costs;
 use crate::explain::{Effort, Explanation, explain_plan};
 use crate::plan::RunPlan;
 use crate::run::{RunReportOf, run_plan};
+use crate::subject::Subject;
 
 #[doc(hidden)]
 #[deprecated]
@@ -128,18 +129,25 @@ pub trait Trial: Send + Sync + 'static {
 /// If a property is violated; if no operation of any seed was acknowledged, since such a run shows nothing; if
 /// `SIM_SEED` or `SIM_PLAN` does not name a plan.
 pub fn check<T: Trial>(trial: T, seeds: Range<u64>) {
-    let subject = TrialSubject::new(trial);
+    check_subject(&TrialSubject::new(trial), seeds);
+}
+
+/// Like [`check`], for any subject.
+///
+/// # Panics
+/// As [`check`].
+pub fn check_subject<S: Subject>(subject: &S, seeds: Range<u64>) {
     if let Some((plan, with)) = plan_from_env() {
-        return replay(&subject, &plan, &with);
+        return replay(subject, &plan, &with);
     }
     let mut acknowledged = 0;
     for seed in seeds.clone() {
-        let report = run_plan(&subject, &RunPlan::draw(seed), 0);
+        let report = run_plan(subject, &RunPlan::draw(seed), 0);
         if report.violation.is_some() {
             panic!(
                 "{}{}",
                 report.describe(&command(&format!("SIM_SEED={seed}"))),
-                shrink_and_explain(&subject, &report.plan)
+                shrink_and_explain(subject, &report.plan)
             );
         }
         acknowledged += report.stats.acknowledged;
@@ -160,7 +168,7 @@ fn plan_from_env() -> Option<(RunPlan, String)> {
     Some((plan, format!("{name}={target}")))
 }
 
-fn replay<T: Trial>(subject: &TrialSubject<T>, plan: &RunPlan, with: &str) {
+fn replay<S: Subject>(subject: &S, plan: &RunPlan, with: &str) {
     let report = run_plan(subject, plan, TAIL);
     println!("{plan}{}\n{:#?}", report.tail.join("\n"), report.stats);
     assert!(report.violation.is_none(), "{}", report.describe(&command(with)));
@@ -186,7 +194,7 @@ pub fn profile_flag(binary: &Path) -> Option<String> {
 }
 
 /// Shrinks and explains a failing plan. Saves the plan and its timeline in files named after the test.
-fn shrink_and_explain<T: Trial>(subject: &TrialSubject<T>, plan: &RunPlan) -> String {
+fn shrink_and_explain<S: Subject>(subject: &S, plan: &RunPlan) -> String {
     let file = plan_file().map_err(|error| error.to_string());
     let again = file.as_ref().map(|file| command(&format!("SIM_PLAN={}", file.display())));
     let commands: Vec<_> = again.iter().map(|again| ("run it again", again.clone())).collect();

@@ -96,7 +96,7 @@ pub(super) fn mark(event: &Recorded) -> Option<EventMark> {
         "raft apply" => ("raft", "apply", format!("applies entry {a}.{b}: {}", event.subject), 0),
         "log" => {
             let kind = LEVELS[a.min(2) as usize];
-            ("log", kind, format!("{kind} {}", event.subject), if a < 2 { 2 } else { 1 })
+            ("log", kind, format!("{kind} {}", event.subject), if a < 2 || b == 1 { 2 } else { 1 })
         }
         "fault heal" => ("fault", "heal", "everything heals".to_owned(), 2),
         "damage" => ("fault", "damage", format!("damage {}", event.subject), 1),

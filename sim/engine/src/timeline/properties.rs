@@ -13,10 +13,10 @@ use quorate_check::revision_order::{
 };
 
 use crate::property::{
-    ALIVE, ALL_WRITES_COMPLETE, COPIES_ARE_REJECTED, CORE_LIVENESS, CORRUPTION_IS_DETECTED, DEADLINES_COME,
-    DELETES_OLD_STORES, FAILED_REMOVAL_INVISIBLE, KEEPS_WHOLE_STORES, LIVENESS, NO_FORCED_SPLIT, NO_INTRUDERS,
-    NO_PANIC, NO_SPONTANEOUS_STOP, ONE_IDENTITY, READINESS, REPLICAS_AGREE, SERVES_WITH_A_QUORUM, STEADY,
-    STOPS_IN_TIME, STOPS_WHEN_DISK_FAILS, STORE_COUNTS_ITS_ROWS, WIPED_STAYS_OUT,
+    ALIVE, ALL_WRITES_COMPLETE, APPLICATION_INVARIANT, APPLICATION_RECOVERS, COPIES_ARE_REJECTED, CORE_LIVENESS,
+    CORRUPTION_IS_DETECTED, DEADLINES_COME, DELETES_OLD_STORES, FAILED_REMOVAL_INVISIBLE, KEEPS_WHOLE_STORES, LIVENESS,
+    NO_FORCED_SPLIT, NO_INTRUDERS, NO_PANIC, NO_SPONTANEOUS_STOP, ONE_IDENTITY, READINESS, REPLICAS_AGREE,
+    SERVES_WITH_A_QUORUM, STEADY, STOPS_IN_TIME, STOPS_WHEN_DISK_FAILS, STORE_COUNTS_ITS_ROWS, WIPED_STAYS_OUT,
 };
 
 /// The description of a property.
@@ -46,7 +46,21 @@ pub(super) fn property(name: &'static str) -> PropertyDoc {
     PROPERTIES.into_iter().find(|property| property.name == name).unwrap_or(other)
 }
 
-const PROPERTIES: [PropertyDoc; 47] = [
+const PROPERTIES: [PropertyDoc; 49] = [
+    PropertyDoc {
+        name: APPLICATION_INVARIANT,
+        demands: "Every condition that the application passes to `Process::ensure` holds.",
+        broken: "Look at the application's log lines, and at what its process did after a pause, a partition or a \
+                 write with an unknown outcome.",
+        source: "the application's test",
+    },
+    PropertyDoc {
+        name: APPLICATION_RECOVERS,
+        demands: "After the faults have healed, `Application::verify` succeeds on every healthy node.",
+        broken: "The application has missed a change, or has stopped working. Look at the log lines of the node that \
+                 the explanation names.",
+        source: "the application's test",
+    },
     PropertyDoc {
         name: REAL_TIME,
         demands: "An operation sees everything that was finished before it began. A read that begins after a write \

@@ -1,0 +1,70 @@
+//! The store's commands and responses as text, for the timeline of a run.
+
+use quorate::Bytes;
+use quorate_kv::api::{Compare, Operand, Request, RequestOp, TxnRequest};
+use quorate_kv::{KvCommand, KvOutcome, KvResponse};
+
+/// Deleting this key is a write that changes nothing.
+pub(crate) const ABSENT_KEY: &[u8] = b"\0quorate-store-sim";
+
+pub(crate) fn describe(command: &Bytes) -> String {
+    match KvCommand::decode(command) {
+        Ok(KvCommand::Put(put)) => request(&Request::Put(put.request)),
+        Ok(KvCommand::Txn(txn)) => transaction(&txn),
+        Ok(KvCommand::LeaseGrant { id, ttl_s }) => format!("grant lease {id:x} for {ttl_s} s"),
+        Ok(KvCommand::LeaseRenew { ids }) => format!("renew leases {ids:x?}"),
+        Ok(KvCommand::LeaseRevoke { id }) => format!("revoke lease {id:x}"),
+        Ok(other) => format!("{other:?}"),
+        Err(_) => format!("a command of {} B", command.len()),
+    }
+}
+
+pub(crate) fn describe_response(response: &Bytes) -> String {
+    match KvResponse::decode(response) {
+        Ok(KvResponse { revision, outcome: Ok(KvOutcome::Txn(txn)) }) if !txn.succeeded => {
+            format!("a comparison fails, revision {revision}")
+        }
+        Ok(KvResponse { revision, outcome: Ok(_) }) => format!("revision {revision}"),
+        Ok(KvResponse { outcome: Err(error), .. }) => error.to_string(),
+        Err(_) => format!("a response of {} B", response.len()),
+    }
+}
+
+fn transaction(txn: &TxnRequest) -> String {
+    let ops = |ops: &[RequestOp]| Vec::from_iter(ops.iter().flat_map(|op| &op.request).map(request)).join(", ");
+    let when = Vec::from_iter(txn.compare.iter().map(comparison)).join(" and ");
+    match (when.is_empty(), txn.failure.is_empty()) {
+        (true, _) => ops(&txn.success),
+        (false, true) => format!("if {when} then {}", ops(&txn.success)),
+        (false, false) => format!("if {when} then {} else {}", ops(&txn.success), ops(&txn.failure)),
+    }
+}
+
+fn request(request: &Request) -> String {
+    let keys = |key: &Bytes, end: &Bytes| if end.is_empty() { text(key) } else { text(key) + ".." + &text(end) };
+    match request {
+        Request::Range(get) => format!("get {}", keys(&get.key, &get.range_end)),
+        Request::Put(put) if put.lease == 0 => format!("put {} = {}", text(&put.key), text(&put.value)),
+        Request::Put(put) => format!("put {} = {} with lease {:x}", text(&put.key), text(&put.value), put.lease),
+        Request::DeleteRange(delete) if delete.key == ABSENT_KEY => "probe write".to_owned(),
+        Request::DeleteRange(delete) => format!("delete {}", keys(&delete.key, &delete.range_end)),
+        Request::Txn(txn) => format!("({})", transaction(txn)),
+    }
+}
+
+fn comparison(compare: &Compare) -> String {
+    let (target, operand) = match &compare.operand {
+        Some(Operand::Version(version)) => ("version", version.to_string()),
+        Some(Operand::CreateRevision(revision)) => ("create_revision", revision.to_string()),
+        Some(Operand::ModRevision(revision)) => ("mod_revision", revision.to_string()),
+        Some(Operand::Value(value)) => ("value", text(value)),
+        Some(Operand::Lease(lease)) => ("lease", format!("{lease:x}")),
+        None => ("version", "0".to_owned()),
+    };
+    let sign = usize::try_from(compare.result).ok().and_then(|result| ["=", ">", "<", "!="].get(result));
+    format!("{target}({}) {} {operand}", text(&compare.key), sign.unwrap_or(&"?"))
+}
+
+fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).replace(char::is_control, "\u{fffd}")
+}

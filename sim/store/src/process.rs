@@ -1,0 +1,42 @@
+//! What the simulator offers to the application in a process.
+
+use std::fmt;
+
+use openraft_rt::AsyncRuntime;
+use quorate_check::history::Violation;
+use quorate_sim::hosted::Reporter;
+use quorate_sim::platform::SimRuntime;
+use quorate_sim::property::APPLICATION_INVARIANT;
+use rand::Rng;
+
+/// One simulated process of an [`Application`](crate::Application). Cheap to clone.
+#[derive(Clone)]
+pub struct Process {
+    name: String,
+    reporter: Reporter,
+}
+
+impl Process {
+    pub(crate) fn new(name: &str, reporter: Reporter) -> Self {
+        Self { name: name.to_owned(), reporter }
+    }
+
+    /// Fails the run with this explanation unless an invariant holds. The process continues in either case.
+    pub fn ensure(&self, holds: bool, explanation: impl FnOnce() -> String) {
+        if !holds {
+            let explanation = format!("{}: {}", self.name, explanation());
+            self.reporter.report(Violation::new(APPLICATION_INVARIANT, explanation, []));
+        }
+    }
+
+    /// A number below `bound` that depends only on the seed; 0 if `bound` is 0.
+    pub fn random(&self, bound: u64) -> u64 {
+        SimRuntime::thread_rng().next_u64().checked_rem(bound).unwrap_or(0)
+    }
+}
+
+impl fmt::Debug for Process {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Process({})", self.name)
+    }
+}

@@ -1,0 +1,144 @@
+//! The store as the simulator's subject. Its clients only show that the cluster serves: they change no key, so the
+//! application has the store to itself.
+
+use std::fmt;
+use std::sync::Arc;
+
+use quorate::{Bytes, Health, Node, StateMachine};
+use quorate_check::history::Operation;
+use quorate_kv::Kv;
+use quorate_sim::SplitMix;
+use quorate_sim::hosted::HostedProgram;
+use quorate_sim::plan::Workload;
+use quorate_sim::platform::SimPlatform;
+use quorate_sim::subject::{Applied, CheckResult, OpResponse, OpStatus, Serials, Subject};
+use quorate_store::{Error, Reason, Store};
+
+use crate::commands::{self, ABSENT_KEY};
+use crate::instance::attach;
+use crate::program::{ErasedApplication, Program};
+
+#[derive(Clone, Copy)]
+pub(crate) struct StoreSubject {
+    /// Creates the application of a run.
+    create: fn() -> Arc<dyn ErasedApplication>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Probe {
+    Read,
+    Write,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) enum ProbeOutcome {
+    Done,
+    NotApplied,
+    #[default]
+    Unknown,
+}
+
+impl StoreSubject {
+    pub(crate) fn new(create: fn() -> Arc<dyn ErasedApplication>) -> Self {
+        Self { create }
+    }
+}
+
+impl Subject for StoreSubject {
+    type Service = Store;
+    type Op = Probe;
+    type Outcome = ProbeOutcome;
+    type Memory = ();
+
+    const NOT_APPLIED: ProbeOutcome = ProbeOutcome::NotApplied;
+
+    fn version(&self, _upgrades: u32) -> u32 {
+        Kv.version()
+    }
+
+    fn machine(&self) -> Arc<dyn StateMachine> {
+        Arc::new(Kv)
+    }
+
+    fn hosted_program(&self) -> Option<Arc<dyn HostedProgram>> {
+        Some(Arc::new(Program::new((self.create)())))
+    }
+
+    fn serve(&self, node: &Node<SimPlatform>) -> Store {
+        attach(node, None).0
+    }
+
+    fn draw(&self, _: &Workload, rng: &mut SplitMix, _: &mut Serials) -> Probe {
+        if rng.chance(200) { Probe::Write } else { Probe::Read }
+    }
+
+    fn again(&self, probe: Probe, _: &Workload, _: &mut Serials) -> Probe {
+        probe
+    }
+
+    fn probe_write(&self, _: &mut SplitMix, _: &mut Serials) -> Probe {
+        Probe::Write
+    }
+
+    fn probe_read(&self, _: &mut SplitMix, _: &mut Serials) -> Option<Probe> {
+        Some(Probe::Read)
+    }
+
+    fn is_write(probe: &Probe) -> bool {
+        *probe == Probe::Write
+    }
+
+    fn fate(outcome: &ProbeOutcome) -> OpStatus {
+        match outcome {
+            ProbeOutcome::Done => OpStatus::Done,
+            ProbeOutcome::NotApplied => OpStatus::NotApplied,
+            ProbeOutcome::Unknown => OpStatus::Unknown,
+        }
+    }
+
+    async fn ask(store: Store, probe: Probe) -> OpResponse<ProbeOutcome> {
+        let result = match probe {
+            Probe::Read => store.revision().await.map(drop),
+            Probe::Write => store.delete(ABSENT_KEY).await.map(drop),
+        };
+        let outcome = match &result {
+            Ok(()) => ProbeOutcome::Done,
+            Err(Error::Unknown(_)) => ProbeOutcome::Unknown,
+            Err(_) => ProbeOutcome::NotApplied,
+        };
+        OpResponse { outcome, disk_full: matches!(result, Err(Error::NotApplied(Reason::DiskFull(_)))) }
+    }
+
+    async fn probe(store: Store) -> Option<Health> {
+        Some(store.health())
+    }
+
+    fn command_in_words(command: &Bytes) -> String {
+        commands::describe(command)
+    }
+
+    fn response_in_words(response: &Bytes) -> String {
+        commands::describe_response(response)
+    }
+
+    /// The application checks its own history.
+    fn judge(&self, _: &[Operation<Probe, ProbeOutcome>], _: &Applied) -> CheckResult {
+        CheckResult::default()
+    }
+}
+
+impl fmt::Display for Probe {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if *self == Self::Read { "probe read" } else { "probe write" })
+    }
+}
+
+impl fmt::Display for ProbeOutcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Done => "ok",
+            Self::NotApplied => "not applied",
+            Self::Unknown => "unknown",
+        })
+    }
+}

@@ -1,0 +1,75 @@
+//! The harness finds what it promises to find.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use quorate_sim::property::{APPLICATION_INVARIANT, APPLICATION_RECOVERS};
+use quorate_store::{Error, Store};
+use quorate_store_sim::{Application, Process, check, find_violation};
+
+/// Assumes that a lock excludes others for as long as its holder believes so.
+#[derive(Default)]
+struct Unfenced {
+    newest_token: AtomicU64,
+}
+
+impl Application for Unfenced {
+    async fn run(&self, store: Store, process: Process) -> Result<(), Error> {
+        loop {
+            let lock = store.lock("disk", Duration::from_secs(1)).await?;
+            self.newest_token.fetch_max(lock.token(), Relaxed);
+            tracing::info!("holds the lock with token {}", lock.token());
+            store.sleep(Duration::from_secs(2)).await;
+            process.ensure(self.newest_token.load(Relaxed) == lock.token(), || "two holders".to_owned());
+        }
+    }
+
+    async fn verify(&self, _: Store) -> Result<(), String> {
+        Ok(())
+    }
+}
+
+#[test]
+fn violated_invariant_is_replayed_and_explained_with_the_log() {
+    let found = find_violation::<Unfenced>(0..100).expect("some holder is cut off");
+    assert_eq!(found.violation.as_ref().map(|violation| violation.property), Some(APPLICATION_INVARIANT));
+    let seed = found.seed..found.seed + 1;
+    assert_eq!(find_violation::<Unfenced>(seed.clone()).map(|again| again.hash), Some(found.hash));
+    let panic = std::panic::catch_unwind(|| check::<Unfenced>(seed)).expect_err("the seed fails");
+    let text = panic.downcast_ref::<String>().expect("a message");
+    for part in ["two holders", "holds the lock with token", "FAULT", "SIM_PLAN="] {
+        assert!(text.contains(part), "no {part:?} in {text}");
+    }
+}
+
+/// Keeps writing in a task of its own, and never recovers.
+#[derive(Default)]
+struct Stuck<const IS_STUCK: bool>;
+
+impl<const IS_STUCK: bool> Application for Stuck<IS_STUCK> {
+    async fn run(&self, store: Store, _: Process) -> Result<(), Error> {
+        let writer = store.clone();
+        store.spawn(async move {
+            loop {
+                _ = writer.put("busy", "").await;
+                writer.sleep(Duration::from_millis(if IS_STUCK { 1000 } else { 20 })).await;
+            }
+        });
+        Ok(())
+    }
+
+    async fn verify(&self, _: Store) -> Result<(), String> {
+        if IS_STUCK { Err("still stuck".to_owned()) } else { Ok(()) }
+    }
+}
+
+#[test]
+fn application_that_does_not_recover_is_reported() {
+    let violation = find_violation::<Stuck<true>>(0..1).and_then(|report| report.violation).expect("it is found");
+    assert!(violation.property == APPLICATION_RECOVERS && violation.explanation.ends_with("still stuck"));
+}
+
+#[test]
+fn application_that_never_idles_is_no_violation() {
+    check::<Stuck<false>>(0..2);
+}

@@ -1,0 +1,19 @@
+//! Applications in the simulator: the examples of `quorate-store`, and tests of the handle and of the harness.
+//!
+//! `SIM_SEEDS=1000` runs more seeds.
+
+#[allow(dead_code, reason = "`main` needs a real process")]
+#[path = "../../../../server/store/examples/discovery.rs"]
+mod discovery;
+#[allow(dead_code, reason = "`main` needs a real process")]
+#[path = "../../../../server/store/examples/scheduler.rs"]
+mod scheduler;
+
+mod discovery_test;
+mod handle;
+mod harness;
+mod scheduler_test;
+
+// The examples' tests are also those of a project whose `main.rs` is the example: see `tests/embedding/run`.
+use discovery::{Directory, PREFIX, follow, register};
+use scheduler::schedule;

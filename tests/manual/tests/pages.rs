@@ -1,0 +1,78 @@
+//! Each module has the Rust blocks of one page, and calls their functions. One that no test calls is dead code.
+
+#![deny(dead_code)]
+
+mod embedded_store {
+    include!(concat!(env!("OUT_DIR"), "/embedded-store.rs"));
+
+    #[tokio::test]
+    async fn functions_work_as_documented() -> Result<(), Box<dyn std::error::Error>> {
+        let store = start(NodeConfig::in_memory("n1"), "127.0.0.1:0").await?;
+        read_and_write(&store).await?;
+        watch(&store).await?;
+        create_once(&store).await?;
+        assert_eq!(store.get("config/size").await?.ok_or("no size")?.value, "8");
+        assert_eq!(store.get("owner").await?.ok_or("no owner")?.value, "n1");
+        Ok(store.stop().await?)
+    }
+}
+
+mod recipes {
+    include!(concat!(env!("OUT_DIR"), "/recipes.rs"));
+
+    #[tokio::test]
+    async fn functions_work_as_documented() -> Result<(), Box<dyn std::error::Error>> {
+        let store = Store::builder(quorate_store::NodeConfig::in_memory("n1")).start().await?;
+        publish_report(&store).await?;
+        lead(&store, "db1:5432").await?;
+        assert_eq!(store.list("").await?.entries.len(), 1, "only the report is left");
+        let mut services = store.watch_prefix("services/").await?;
+        tokio::select! {
+            registered = services.next_event() => assert_eq!(registered?.key(), "services/web/n1"),
+            ended = register(&store, "web1:80") => panic!("{ended:?}"),
+        }
+        Ok(())
+    }
+}
+
+mod state_machine {
+    include!(concat!(env!("OUT_DIR"), "/state-machine.rs"));
+
+    #[test]
+    fn first_program_and_configurations_work() -> Result<()> {
+        assert_eq!(configs().map(|config| config.join.len()), [0, 1]);
+        main()
+    }
+
+    #[test]
+    fn repeated_command_is_recognized() {
+        let mut rows = std::collections::BTreeMap::new();
+        let mut state = State::new(&mut rows);
+        assert_eq!([1, 1, 2].map(|number| is_new(&mut state, "client", number)), [true, false, true]);
+    }
+
+    #[tokio::test]
+    async fn cluster_is_operated_as_documented() -> Result<()> {
+        let old = Node::start(NodeConfig::in_memory("old"), Counter).await?;
+        old.write(&7).await?;
+        report(&old).await?;
+        assert!(apply_lag(&old) <= old.metrics().committed_index);
+
+        let mut waiting = NodeConfig::in_memory("new");
+        waiting.initial_state = quorate::InitialState::Existing;
+        let new = Node::start(waiting, Counter).await?;
+        replace(&old, "old", "new", &new.peer_addr()).await?;
+        assert!(old.stopped().await.is_err());
+
+        let dir = format!("{}/manual-{}", env!("CARGO_TARGET_TMPDIR"), std::process::id());
+        let config = NodeConfig::durable("restored", &dir);
+        copy(&new, &config).await?;
+        let restored = Node::start(config, DoublingCounter).await?;
+        while restored.machine_version() < 1 {
+            restored.write(&0).await?;
+        }
+        assert_eq!(restored.write(&1).await?, 9);
+        restored.stop().await?;
+        Ok(std::fs::remove_dir_all(dir)?)
+    }
+}
