@@ -49,7 +49,9 @@ async fn present_with(own: &TlsFiles, version: &'static SupportedProtocolVersion
 /// The same with both versions of TLS, which must agree.
 async fn present(own: &TlsFiles) -> Result<Option<String>, String> {
     let result = present_with(own, &TLS13).await;
-    assert_eq!(present_with(own, &TLS12).await, result);
+    // An error can name the current time, which advances between the handshakes.
+    let timeless = |error: String| error.split("here it is").next().unwrap().to_owned();
+    assert_eq!(present_with(own, &TLS12).await.map_err(timeless), result.clone().map_err(timeless));
     result
 }
 
