@@ -74,7 +74,10 @@
 //!
 //! # Where it runs
 //!
-//! On Linux. It reads with `preadv2`, and reserves disk space with `fallocate`.
+//! In production, on Linux. For development, the crate also compiles for macOS, with a portable Unix implementation of
+//! its disk access. That implementation syncs fully (`F_FULLFSYNC`), but is slower, and cannot reserve disk space
+//! against other processes. It is tested on Linux and type-checked for macOS; no test has run on macOS. Windows is not
+//! supported.
 //!
 //! The same code, with your state machine, runs in the simulator `quorate-sim` under thousands of seeded faults.
 
@@ -93,9 +96,10 @@
         reason = "unit tests may use real files and tokio; clippy also checks the crate without them"
     )
 )]
-
-#[cfg(not(target_os = "linux"))]
-compile_error!("quorate runs on Linux only: it reads with preadv2, and reserves disk space with fallocate");
+// On other systems the crate is empty, so that no missing import buries this message. Only an attribute before the
+// `cfg` is still expanded.
+#![cfg_attr(not(unix), doc = compile_error!("quorate needs Linux or another Unix system. On Windows, use WSL 2"))]
+#![cfg(unix)]
 
 mod compat;
 mod error;

@@ -138,7 +138,7 @@ pub trait File: Debug + Send + Sync + 'static {
         self.allocate(len)
     }
 
-    /// Makes content and length durable (`fdatasync`).
+    /// Makes content and length durable (`fdatasync`; on macOS, `F_FULLFSYNC`).
     ///
     /// # Errors
     /// Final: see requirement 2 of the module.

@@ -240,6 +240,7 @@ fn large_response_is_returned_through_every_node() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_node_that_has_stopped_leaves_no_file_open() {
     multi_thread_runtime().block_on(async {
         let dir = Dir::new("host-again-and-again");

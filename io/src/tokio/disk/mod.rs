@@ -1,8 +1,12 @@
 //! The disk seam over the operating system's files. Each worker is a thread.
 
+#[cfg(all(target_os = "linux", not(quorate_portable)))]
+mod linux;
+#[cfg(any(not(target_os = "linux"), quorate_portable))]
+mod portable;
+
 use std::fs;
-use std::io::{self, IoSliceMut};
-use std::num::NonZeroU64;
+use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,26 +14,25 @@ use std::time::Duration;
 use openraft_rt::AsyncRuntime;
 use quorate_core::disk::{Disk, File, OpenMode, Worker};
 use rand::Rng;
-use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
-use rustix::io::{Errno, ReadWriteFlags, preadv2};
+use rustix::io::Errno;
 use tokio::runtime::{Handle, RuntimeFlavor, worker_index};
 use tokio::task::block_in_place;
 
+#[cfg(all(target_os = "linux", not(quorate_portable)))]
+use self::linux as os;
+#[cfg(any(not(target_os = "linux"), quorate_portable))]
+use self::portable as os;
 use super::TokioRuntime;
 use super::worker::{self, Unpark};
 
 /// The workers that writes wait for. A store commit keeps a core busy, so the other workers get only the CPU time that
 /// requests leave, and at least a quarter of a core.
 const URGENT: [&str; 2] = ["log", "apply"];
-/// The nice value of the other workers' threads.
-const NICE: i32 = 5;
 /// The lock file, for file systems that cannot lock a directory.
 const LOCK: &str = "lock";
 /// A data directory contains all client data, so only its owner may read it.
 const FILE_MODE: u32 = 0o600;
 const DIR_MODE: u32 = 0o700;
-/// The largest folio. The page cache drops a folio only as a whole.
-const FOLIO_BYTES: u64 = 2 << 20;
 
 /// The unit in which stat(2) counts the space of a file, on every file system.
 const STAT_BLOCK_BYTES: u64 = 512;
@@ -84,8 +87,7 @@ impl File for RealFile {
         if !is_shared_worker() {
             return 0;
         }
-        // Treat any error as a cache miss: the blocking read reports real errors.
-        preadv2(&self.0, &mut [IoSliceMut::new(buf)], offset, ReadWriteFlags::NOWAIT).unwrap_or(0)
+        os::read_cached(&self.0, offset, buf)
     }
 
     fn read_once(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
@@ -96,16 +98,11 @@ impl File for RealFile {
     }
 
     fn prefetch(&self, offset: u64, len: u64) -> bool {
-        // A file system that does not support `NOWAIT` returns another error.
-        let is_missing = preadv2(&self.0, &mut [IoSliceMut::new(&mut [0])], offset + len / 2, ReadWriteFlags::NOWAIT);
-        is_missing == Err(Errno::AGAIN) && fadvise(&self.0, offset, NonZeroU64::new(len), Advice::WillNeed).is_ok()
+        os::prefetch(&self.0, offset, len)
     }
 
     fn drop_cached(&self, offset: u64, len: u64) {
-        let begin = offset - offset % FOLIO_BYTES;
-        let end = offset.saturating_add(len).checked_next_multiple_of(FOLIO_BYTES);
-        // No length means up to the end of the file. Dirty pages stay, and an error is harmless.
-        let _ = fadvise(&self.0, begin, end.and_then(|end| NonZeroU64::new(end - begin)), Advice::DontNeed);
+        os::drop_cached(&self.0, offset, len);
     }
 
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
@@ -121,28 +118,20 @@ impl File for RealFile {
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        match fallocate(&self.0, FallocateFlags::empty(), 0, len) {
-            Ok(()) => Ok(()),
-            // The file system cannot preallocate, so write zeros.
-            Err(e) if e == Errno::OPNOTSUPP => {
-                let zeros = vec![0; 1 << 20];
-                let mut at = self.len()?;
-                while at < len {
-                    let count = (len - at).min(zeros.len() as u64);
-                    self.write_at(at, &zeros[..count as usize])?;
-                    at += count;
-                }
-                Ok(())
+        os::preallocate(&self.0, len).unwrap_or_else(|| {
+            let zeros = vec![0; 1 << 20];
+            let mut at = self.len()?;
+            while at < len {
+                let count = (len - at).min(zeros.len() as u64);
+                self.write_at(at, &zeros[..count as usize])?;
+                at += count;
             }
-            Err(e) => Err(e.into()),
-        }
+            Ok(())
+        })
     }
 
     fn reserve(&self, len: u64) -> io::Result<()> {
-        match fallocate(&self.0, FallocateFlags::empty(), 0, len) {
-            Err(e) if e == Errno::OPNOTSUPP => self.set_len(self.len()?.max(len)),
-            done => Ok(done?),
-        }
+        os::preallocate(&self.0, len).unwrap_or_else(|| self.set_len(self.len()?.max(len)))
     }
 
     fn is_reserved(&self) -> io::Result<bool> {
@@ -155,17 +144,17 @@ impl File for RealFile {
         if self.len()? > len {
             self.set_len(len)?;
         }
-        match fallocate(&self.0, FallocateFlags::ZERO_RANGE, 0, len) {
-            Err(e) if e == Errno::OPNOTSUPP => {
-                self.set_len(0)?;
-                self.allocate(len)
-            }
-            done => Ok(done?),
-        }
+        os::zero_range(&self.0, len).unwrap_or_else(|| {
+            self.set_len(0)?;
+            self.allocate(len)
+        })
     }
 
     // Neither `O_DIRECT` nor `RWF_DSYNC` is faster than a write and this call: on ext4, all three take 120 to 141 µs,
     // and differ only by noise.
+    //
+    // On macOS, where `fsync` leaves the data in the drive's cache, `sync_data` and `sync_all` use `F_FULLFSYNC`. They
+    // fail on a file system that lacks it, and do not fall back to the weaker call.
     fn sync(&self) -> io::Result<()> {
         self.0.sync_data()
     }
@@ -208,8 +197,8 @@ fn is_missing(path: &Path) -> bool {
 
 /// Whether the error means that the directory does not support syncing, rather than that a sync failed.
 fn cannot_be_synced(error: &io::Error) -> bool {
-    let never = [Errno::ACCESS, Errno::PERM, Errno::INVAL, Errno::ROFS, Errno::NOTSUP, Errno::NOSYS];
-    Errno::from_io_error(error).is_some_and(|errno| never.contains(&errno))
+    let not_writable = [Errno::ACCESS, Errno::PERM, Errno::ROFS];
+    Errno::from_io_error(error).is_some_and(|e| not_writable.contains(&e) || os::SYNC_UNSUPPORTED.contains(&e))
 }
 
 impl Disk for RealDisk {
@@ -331,8 +320,7 @@ impl Disk for RealDisk {
         let urgent = URGENT.contains(&name);
         let prepare = move || {
             if !urgent {
-                // On Linux this affects only the calling thread. If it is denied, the thread keeps the normal priority.
-                let _ = rustix::process::setpriority_process(None, NICE);
+                os::lower_thread_priority();
             }
         };
         worker::start(name, prepare, worker)

@@ -88,6 +88,7 @@ fn lock_taken_over_by_another_process_is_detected() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn create_dir_all_tolerates_ancestors_that_cannot_be_synced() {
     let dir = Dir::new("above");
     // procfs cannot sync directories, and this path leads through some.

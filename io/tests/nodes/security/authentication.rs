@@ -61,6 +61,7 @@ fn tls_binds_each_member_to_its_own_certificate() {
 
 /// As kubeadm and cfssl issue them: the CN identifies no node.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs more loopback addresses than 127.0.0.1")]
 fn host_certificates_work_for_bootstrap_join_and_snapshot() {
     let dir = Dir::new("tls-of-hosts");
     let ca = Ca::new(&dir.0, "ca");

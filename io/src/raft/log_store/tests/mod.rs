@@ -462,6 +462,7 @@ fn apply_backlog_is_counted_from_any_index() {
 
 /// Every start adds a segment, so segments may outnumber the open file limit.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn segments_are_open_only_during_reads() {
     TokioRuntime::run(async {
         let dir = TempDir::new();
