@@ -1,6 +1,7 @@
 //! The server process: starts the store, reports readiness, and shuts down gracefully on a signal.
 
 mod hraftd_join;
+#[cfg(target_os = "linux")]
 pub(crate) mod huge_pages;
 mod ready;
 pub(crate) mod signals;

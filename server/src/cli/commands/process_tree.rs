@@ -9,7 +9,7 @@ use std::io::{self, IsTerminal, Write};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, getpid, kill_process, set_child_subreaper, wait};
+use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, getpid, kill_process, wait};
 use tokio::signal::unix::{self, SignalKind};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -29,11 +29,7 @@ pub(super) struct ProcessTree {
 impl ProcessTree {
     /// Without `input`, the command inherits standard input.
     pub(super) fn start(mut command: Command, input: Option<Vec<u8>>) -> io::Result<Self> {
-        if fs::read_link("/proc/self").ok() != Some(getpid().as_raw_nonzero().to_string().into()) {
-            let why = "/proc does not show this process, so its children could not be ended; mount /proc";
-            return Err(io::Error::other(why));
-        }
-        set_child_subreaper(Some(getpid()))?;
+        become_subreaper()?;
         let sigchld = unix::signal(SignalKind::child())?;
         let mut child = command.stdin(if input.is_some() { Stdio::piped() } else { Stdio::inherit() }).spawn()?;
         if let Some((mut pipe, input)) = child.stdin.take().zip(input) {
@@ -113,6 +109,21 @@ impl Drop for ProcessTree {
 /// Whether we are the terminal's foreground process group, so that keyboard signals reach the command directly.
 pub(super) fn is_in_foreground() -> bool {
     io::stdin().is_terminal() && stat("self").is_some_and(|stat| stat.group == stat.foreground)
+}
+
+#[cfg(target_os = "linux")]
+fn become_subreaper() -> io::Result<()> {
+    if fs::read_link("/proc/self").ok() != Some(getpid().as_raw_nonzero().to_string().into()) {
+        let why = "/proc does not show this process, so its children could not be ended; mount /proc";
+        return Err(io::Error::other(why));
+    }
+    Ok(rustix::process::set_child_subreaper(Some(getpid()))?)
+}
+
+/// A descendant that escapes would keep running without the lock, so no command is started.
+#[cfg(not(target_os = "linux"))]
+fn become_subreaper() -> io::Result<()> {
+    Err(io::Error::other("this needs Linux: on other systems, the command's children could not be ended"))
 }
 
 struct ProcStat {

@@ -7,7 +7,6 @@ use quorate::exit_code;
 
 use super::command::{error_line, fail};
 use crate::config::ServerConfig;
-use crate::daemon::huge_pages;
 
 /// How long the process waits at exit for the log to drain.
 const LOG_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -28,12 +27,14 @@ pub(super) fn serve(config: &ServerConfig) -> ExitCode {
 /// Runs the node. The error holds the message and the exit code.
 fn run(config: &ServerConfig) -> Result<(), (String, u8)> {
     crate::cli::warn_of_unknown_variables();
-    let enable_huge_pages = huge_pages::defer(config.memory_limit());
+    #[cfg(target_os = "linux")]
+    let enable_huge_pages = crate::daemon::huge_pages::defer(config.memory_limit());
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     if std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
         runtime.worker_threads(workers());
     }
     let runtime = runtime.enable_all().build().map_err(|error| (error.to_string(), exit_code::FAILED))?;
+    #[cfg(target_os = "linux")]
     runtime.spawn(enable_huge_pages);
     runtime.block_on(crate::daemon::serve(config)).map_err(|error| (error.to_string(), error.exit_code()))
 }

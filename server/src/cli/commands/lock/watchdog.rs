@@ -7,6 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use clap::Args;
+#[cfg(target_os = "linux")]
 use rustix::process::{Signal, set_parent_process_death_signal};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
@@ -44,6 +45,8 @@ impl LockWatchdog {
         // The command gets its signals from `quorate lock`. This process only has to survive them.
         let _relay = SignalRelay::listen().map_err(failed)?;
         let mut woken = signal(SignalKind::child()).map_err(failed)?;
+        // On other systems, `ProcessTree::start` fails.
+        #[cfg(target_os = "linux")]
         set_parent_process_death_signal(Some(Signal::CHILD)).map_err(|error| failed(error.into()))?;
         let mut command = Command::new(program);
         command.args(args);
