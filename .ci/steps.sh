@@ -162,7 +162,8 @@ step_outside() {
     finds_planted_bug
 }
 
-# Tests the library with the disk access that it has on other Unix systems, and type-checks the crates for macOS.
+# Tests the library with the disk access that it has on other Unix systems, and type-checks the published crates for
+# macOS.
 step_portable() {
     RUSTC_WORKSPACE_WRAPPER="$PWD/.ci/rustc-portable" timeout 2700 \
         cargo test --locked --no-fail-fast --package quorate --lib --test nodes 2>&1 | tee "$scratch/portable"
@@ -173,15 +174,14 @@ step_portable() {
 
 step_macos() {
     local target=aarch64-apple-darwin
+    need jq jq
+    find_published Cargo.toml
     # A standard library works only with the compiler that built it.
     need_conda rust=1.96.0 "rust-std-$target=1.96.0"
     export PATH="$conda:$PATH" CARGO_TARGET_DIR="$CARGO_TARGET_DIR/macos"
-    # These settings replace the build scripts of ring and mimalloc, which need Apple's SDK. A check links nothing.
-    local check=(
-        cargo check --locked --target "$target" --config "target.$target.ring_core_0_17_14_.rustc-cfg=[]"
-        --config "target.$target.mimalloc.rustc-cfg=[]"
-    )
-    "${check[@]}" --package quorate --package quorate-sim --all-targets
+    # The settings replace the build scripts of ring and mimalloc, which need Apple's SDK. A check links nothing.
+    cargo check --locked --target "$target" --config "target.$target.ring_core_0_17_14_.rustc-cfg=[]" \
+        --config "target.$target.mimalloc.rustc-cfg=[]" "${published[@]}"
 }
 
 # The tests check the book's links and commands; this checks that it builds.
