@@ -108,6 +108,19 @@ with_tls_and_login() {
     must "nobody reads it without a login" on n2 "quorate get a $client && exit 1; [ \$? = 26 ]"
 }
 
+# The commands of "Install without the package" in docs/src/how-to/install.md, on a host that never had the package.
+without_the_package() {
+    local commands
+    commands="$(sed -n '/^### Install without the package/,/^```$/ s/^sudo //p' "$root/docs/src/how-to/install.md")"
+    must "n4 boots" start_host n4
+    eventually 60 on n4 'systemctl is-active multi-user.target' || fail "systemd runs on n4"
+    tar -cC "$root" deploy/systemd | docker exec --interactive "$project-n4" tar -xC /root
+    # This step can run without the step static, so the binary comes from the package.
+    on n4 'cd /root; dpkg -x /packages/quorate_*.deb deb; install -D deb/usr/bin/quorate target/packages/quorate'
+    must "n4 installs the files by hand" on n4 "cd /root; $commands"
+    must "they make a single node" on n4 'systemctl enable --now quorate; quorate ready'
+}
+
 step_systemd() {
     has_docker "the package under systemd" || return 0
     install_once host "Debian with systemd, which needs root and debootstrap" make_root
@@ -117,4 +130,5 @@ step_systemd() {
     restarts
     life_of_the_package
     with_tls_and_login
+    without_the_package
 }
