@@ -162,6 +162,10 @@ step_outside() {
     finds_planted_bug
 }
 
+step_embedding() {
+    tests/embedding/run "$CARGO_TARGET_DIR/embedding"
+}
+
 # Tests the library with the disk access that it has on other Unix systems, and type-checks the published crates for
 # macOS.
 step_portable() {
