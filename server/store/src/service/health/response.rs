@@ -59,7 +59,7 @@ pub struct MemberHealth {
     pub disk: Option<DiskStatus>,
     /// Whether the cluster stays available if this member is stopped now.
     pub if_stopped: Safety,
-    /// Whether all acknowledged writes survive if its disk is lost now.
+    /// Whether all acknowledged writes and a quorum survive if its disk is lost now.
     pub if_lost: Safety,
 }
 

@@ -35,7 +35,7 @@ pub(super) fn if_stopped(facts: &ClusterFacts, member: &MemberFacts) -> Safety {
     }
 }
 
-/// Whether every acknowledged write survives the loss of this member's disk.
+/// Whether the loss of this member's disk leaves every acknowledged write, and a quorum that can replace the member.
 pub(super) fn if_lost(facts: &ClusterFacts, member: &MemberFacts) -> Safety {
     let is_left = |other: &MemberFacts| other.id != member.id && other.is_reachable() && !other.has_diverged;
     // A write is on a majority of the voters, so another voter has it, and so does a member of every quorum.
@@ -57,7 +57,9 @@ pub(super) fn if_lost(facts: &ClusterFacts, member: &MemberFacts) -> Safety {
     } else if facts.has_quorum(is_left) {
         safe(format!("Every write stays on {holders}{memory}."))
     } else {
-        safe(format!("Every write stays on {holders}{memory}. That is not a quorum: it may need --force-new-cluster."))
+        not_safe(format!(
+            "No quorum is left, so recovery may need --force-new-cluster. Every write stays on {holders}{memory}."
+        ))
     }
 }
 

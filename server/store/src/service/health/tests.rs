@@ -88,27 +88,27 @@ fn member_states_determine_health_status_and_safe_operations() {
         ("vF", Down, 0, "-", "-", false, "no space on the disk of n1"),
         ("v l", Healthy, 0, "-+", "-+", false, "Only n1 votes"),
         ("v lx", Degraded, 0, "-+", "-+", false, "n2 does not respond"),
-        ("v v", AtRisk, 0, "--", "++", false, "two voters"),
+        ("v v", AtRisk, 0, "--", "--", false, "two voters"),
         ("v vx", Down, 0, "--", "--", false, "reaches 1 of 2 voters"),
-        ("v v l", AtRisk, 0, "--+", "+++", false, "two voters"),
+        ("v v l", AtRisk, 0, "--+", "--+", false, "two voters"),
         ("v v v", Healthy, 1, "+++", "+++", true, "any one of them may fail"),
-        ("v v vx", AtRisk, 0, "--+", "+++", false, "n3 does not respond (refused). One more"),
+        ("v v vx", AtRisk, 0, "--+", "--+", false, "n3 does not respond (refused). One more"),
         ("v vx vx", Down, 0, "---", "---", false, "and not n2 and n3"),
-        ("v v vw", AtRisk, 0, "--+", "+++", false, "n3 has lost its data"),
+        ("v v vw", AtRisk, 0, "--+", "--+", false, "n3 has lost its data"),
         ("v vw vw", Down, 0, "---", "---", false, "the data of n2 and n3 is lost"),
         ("v vx vw", Down, 0, "---", "---", false, "and not n2 and n3"),
         ("v v vb", AtRisk, 0, "--+", "+++", false, "behind by 500"),
-        ("v vb vx", AtRisk, 0, "---", "-++", false, "n2 is behind"),
+        ("v vb vx", AtRisk, 0, "---", "--+", false, "n2 is behind"),
         ("v v vs", AtRisk, 0, "--+", "+++", false, "cannot keep up"),
         ("v v vu", AtRisk, 0, "--+", "+++", false, "not ready: it is stopping"),
-        ("v v vd", AtRisk, 0, "--+", "+++", false, "state of n3 differs"),
+        ("v v vd", AtRisk, 0, "--+", "--+", false, "state of n3 differs"),
         ("v v vF", AtRisk, 0, "--+", "+++", false, "disk of n3 is full"),
         ("v vF vF", Down, 0, "---", "+++", false, "disk of n2 and n3"),
-        ("v vF vx", Down, 0, "---", "-++", false, "disk of n2."),
+        ("v vF vx", Down, 0, "---", "--+", false, "disk of n2."),
         ("v v vf", Degraded, 1, "+++", "+++", true, "n3 is nearly full"),
         ("v vf vf", AtRisk, 1, "+++", "+++", true, "n2 is nearly full"),
         ("v v3 v", AtRisk, 0, "-++", "+++", false, "n2 does not reach n3"),
-        ("v3 v3 vx", AtRisk, 0, "--+", "+++", false, "n3 does not respond"),
+        ("v3 v3 vx", AtRisk, 0, "--+", "--+", false, "n3 does not respond"),
         ("v v3 v2 v v", Degraded, 1, "+++++", "+++++", true, "n2 does not reach n3"),
         ("v v v lx", Degraded, 1, "++++", "++++", false, "n4 does not respond"),
         ("v v v lb", Degraded, 1, "++++", "++++", false, "n4 is behind"),
@@ -119,10 +119,10 @@ fn member_states_determine_health_status_and_safe_operations() {
         ("v v v v v", Healthy, 2, "+++++", "+++++", true, "any 2 of them"),
         ("v v v v vx", Degraded, 1, "+++++", "+++++", false, "n5 does not respond"),
         ("v v v v vd", AtRisk, 1, "+++++", "+++++", false, "differs"),
-        ("v v v vx vx", AtRisk, 0, "---++", "+++++", false, "n4 does not respond"),
+        ("v v v vx vx", AtRisk, 0, "---++", "---++", false, "n4 does not respond"),
         ("v v vx vx vx", Down, 0, "-----", "-----", false, "2 of 5"),
         ("v v o n", Degraded, 1, "++++", "++++", false, "change of the voters"),
-        ("v v ox n", AtRisk, 0, "--++", "++++", false, "n3 does not respond"),
+        ("v v ox n", AtRisk, 0, "--++", "--++", false, "n3 does not respond"),
         ("v o o nx nx", Down, 0, "-----", "-----", false, "3 of 5"),
     ];
     for (members, verdict, tolerates, stopped, lost, upgrade, part) in table {
@@ -130,6 +130,8 @@ fn member_states_determine_health_status_and_safe_operations() {
         let (may_stop, may_lose) = (marks(&health, |it| it.if_stopped.safe), marks(&health, |it| it.if_lost.safe));
         let found = (health.tolerates, may_stop.as_str(), may_lose.as_str(), health.upgrade.safe);
         assert_eq!(found, (tolerates, stopped, lost, upgrade), "{members}: {health:#?}");
+        let needs_force = |member: &super::MemberHealth| member.if_lost.text.contains("--force-new-cluster");
+        assert!(!health.members.iter().any(|member| member.if_lost.safe && needs_force(member)), "{members}");
     }
 }
 

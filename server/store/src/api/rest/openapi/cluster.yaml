@@ -459,7 +459,7 @@ components:
           description: Whether the cluster stays available if this node stops.
         if_lost:
           $ref: "#/components/schemas/Safety"
-          description: Whether the data is safe if this node is lost permanently.
+          description: Whether every write survives on a quorum if this node is lost permanently.
     Disk:
       type: object
       required: [free_bytes, total_bytes, data_bytes, full]
