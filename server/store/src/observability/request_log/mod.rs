@@ -22,6 +22,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use quorate_kv::auth::Caller;
+
 pub(crate) use self::clients::{ConnectionCounters, TrackedConnection};
 pub(crate) use self::trace::{RequestTrace, body_arrived, body_awaited};
 
@@ -70,11 +72,11 @@ impl RequestObserver for RequestLog {
         RequestTrace::current(|trace| trace.times.log_index.set(Some(log_index)));
     }
 
-    fn record_write(&self, change: Option<WriteEffect<'_>>) {
+    fn record_write(&self, change: Option<WriteEffect<'_>>, user: Option<&Arc<Caller>>) {
         RequestTrace::current(|trace| {
             trace.caller.writes.fetch_add(1, Relaxed);
             if let Some(change) = change {
-                self.writers.record(change, &trace.caller);
+                self.writers.record(change, &trace.caller, user);
             }
         });
     }

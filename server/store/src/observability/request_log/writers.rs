@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::SystemTime;
 
 use quorate::inside::lock;
+use quorate_kv::auth::Caller;
 
 use super::identity::ClientIdentity;
 use super::text::timestamp;
@@ -31,16 +32,18 @@ struct WriterRecord {
     revoked: i64,
     time: SystemTime,
     caller: Arc<ClientIdentity>,
+    user: Option<Arc<Caller>>,
 }
 
 impl WriterTable {
-    pub(super) fn record(&self, change: WriteEffect<'_>, caller: &Arc<ClientIdentity>) {
+    pub(super) fn record(&self, change: WriteEffect<'_>, caller: &Arc<ClientIdentity>, user: Option<&Arc<Caller>>) {
         let slots = self.slots.get_or_init(|| (0..2 * WRITERS_MAX).map(|_| WriterSlot::default()).collect());
         let (revision, revoked, key) = match change {
             WriteEffect::Modified { revision, key } => (revision, 0, Some(key)),
             WriteEffect::Revoked { revision, lease } => (revision, lease, None),
         };
-        let record = WriterRecord { revision, revoked, time: SystemTime::now(), caller: caller.clone() };
+        let record =
+            WriterRecord { revision, revoked, time: SystemTime::now(), caller: caller.clone(), user: user.cloned() };
         if let Some(key) = key {
             let mut hasher = DefaultHasher::new();
             hasher.write(key);
@@ -69,6 +72,7 @@ impl WriterTable {
             node: node.to_owned(),
             client: record.caller.address.to_string(),
             agent: record.caller.agent(),
+            user: record.user.as_deref().and_then(Caller::name).map(str::to_owned),
             revoked: (record.revoked != 0).then(|| lease_text(record.revoked)),
         };
         found.into_values().flatten().map(writer).collect()
@@ -106,9 +110,9 @@ mod tests {
         let slow = Arc::new(SlowLog::new("n1", Duration::ZERO));
         let [a, b] = [b"a", b"b"].map(|agent| ClientIdentity::new(([10, 0, 0, 7], 4000).into(), agent, slow.clone()));
         let (writers, last) = (WriterTable::default(), 3 * WRITERS_MAX as u64);
-        writers.record(WriteEffect::Modified { revision: 1, key: b"quiet" }, &a);
-        (2..=last).for_each(|revision| writers.record(WriteEffect::Modified { revision, key: b"busy" }, &b));
-        writers.record(WriteEffect::Revoked { revision: last, lease: 7 }, &a);
+        writers.record(WriteEffect::Modified { revision: 1, key: b"quiet" }, &a, None);
+        (2..=last).for_each(|revision| writers.record(WriteEffect::Modified { revision, key: b"busy" }, &b, None));
+        writers.record(WriteEffect::Revoked { revision: last, lease: 7 }, &a, None);
         let found = writers.of(&[1, 2, last - 1, last, last + 1], "n1");
         let found = Vec::from_iter(found.iter().map(|writer| (writer.revision, &*writer.agent)));
         assert_eq!(found, [(1, "a"), (last - 1, "b"), (last, "b")]);

@@ -119,6 +119,11 @@ impl<P: Platform> Store<P> {
         self.context.caller.as_deref().unwrap_or(ANONYMOUS)
     }
 
+    /// The caller, for a record that outlives the request. `None` for an anonymous one.
+    pub(super) fn shared_caller(&self) -> Option<&Arc<Caller>> {
+        self.context.caller.as_ref()
+    }
+
     /// The caller's permissions in this state.
     pub(crate) fn permissions(&self, view: &View) -> Result<Permissions> {
         let permissions = view.query(|state| Permissions::of(state, self.caller()))?;

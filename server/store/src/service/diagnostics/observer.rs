@@ -1,7 +1,9 @@
 //! The observer that the store reports its work to. Only the process knows the clients and the wall-clock time.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_kv::auth::Caller;
 use serde::{Deserialize, Serialize};
 
 use super::phase::{PhaseTime, RequestPhase};
@@ -19,8 +21,8 @@ pub(crate) trait RequestObserver: Send + Sync {
     fn record_phase(&self, phase: RequestPhase, time: Duration);
     /// The request waited for the leader to commit this entry.
     fn record_forwarded(&self, log_index: u64);
-    /// A write of the request was applied.
-    fn record_write(&self, change: Option<WriteEffect<'_>>);
+    /// A write of the request was applied. `user` is the authenticated caller, if there is one.
+    fn record_write(&self, change: Option<WriteEffect<'_>>, user: Option<&Arc<Caller>>);
 
     /// The duration from which a request is slow; zero disables the slow log.
     fn slow_threshold(&self) -> Duration;
@@ -89,6 +91,9 @@ pub struct RevisionWriter {
     pub node: String,
     pub client: String,
     pub agent: String,
+    /// `None` if the client was not authenticated, or if its node runs a version that does not record users.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
     /// The lease that the client revoked, if that was its request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revoked: Option<String>,

@@ -59,7 +59,7 @@ impl<P: Platform> Store<P> {
     pub(crate) fn record_command(&self, command: &KvCommand, revision: u64, outcome: Option<&KvOutcome>) {
         let Some(observer) = self.observer() else { return };
         let modified = |key| WriteEffect::Modified { revision, key };
-        observer.record_write(match (command, outcome) {
+        let effect = match (command, outcome) {
             (KvCommand::Txn(txn), Some(KvOutcome::Txn(response))) => first_changed(txn, response).map(modified),
             (KvCommand::Txn(txn), Some(KvOutcome::ResponseTooLarge { succeeded })) => {
                 certainly_changed(txn, *succeeded).map(modified)
@@ -68,7 +68,8 @@ impl<P: Platform> Store<P> {
             (KvCommand::Delete { key, .. }, Some(KvOutcome::Delete { deleted: true })) => Some(modified(&key[..])),
             (KvCommand::LeaseRevoke { id }, Some(_)) => Some(WriteEffect::Revoked { revision, lease: *id }),
             _ => None,
-        });
+        };
+        observer.record_write(effect, self.shared_caller());
     }
 }
 
