@@ -335,6 +335,7 @@ async def _(noise):
 
 
 repeated("GET /metrics", 8, [Rest("GET /metrics")])
+repeated("GET /cluster/metrics", 8, [Rest("GET /cluster/metrics")])
 repeated(
     "members, alarms, status, probes, settings, pages",
     4,

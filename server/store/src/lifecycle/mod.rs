@@ -146,6 +146,7 @@ impl Bound {
         let waiting = service.clone();
         servers.accept_after(async move { waiting.wait_until_ready().await });
         let (metrics, limits) = (MetricsExporter::new(service.clone(), Some(machine)), Limits::default());
+        servers.run(metrics.clone().sample_periodically());
         let (api, methods) = router(service.clone(), limits);
         let running = Arc::new(Running {
             service: service.clone(),

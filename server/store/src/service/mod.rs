@@ -45,6 +45,7 @@ pub(crate) use self::cluster::{MemberInfo, MemberTable, SnapshotPiece};
 pub(crate) use self::codec::{EncodedResponse, json_structure_bytes};
 pub(crate) use self::diagnostics::{CLIENTS_WINDOW, RequestObserver, RequestPhase, WRITERS_MAX, WriteEffect};
 pub use self::diagnostics::{ClientRates, PhaseTime, RevisionWriter, SlowRequest, UnknownWriter};
+pub(crate) use self::diagnostics::{METRIC_SAMPLE_INTERVAL, MetricSample, SampleColumns};
 pub(crate) use self::error::{Error, IdempotencyError, ServiceError};
 pub use self::health::{BackupStatus, ClusterHealth, HealthStatus, MemberHealth, Safety};
 pub use self::host::VolumeSpace;
@@ -65,7 +66,7 @@ pub(crate) use self::write::Executed;
 
 use self::auth::{Authenticator, CallerContext};
 use self::cluster::{CutoverState, ETCD_SNAPSHOTS_MAX};
-use self::diagnostics::RevisionSamples;
+use self::diagnostics::{RevisionSamples, SampleRing};
 use self::error::Result;
 use self::kv::{PINNED_VIEWS_MAX, PageCounts, ScanLimits};
 use self::limiter::WorkLimiter;
@@ -97,6 +98,7 @@ pub(crate) struct SharedStore<P: Platform> {
     renewals: RenewalQueue,
     observer: OnceLock<Arc<dyn RequestObserver>>,
     revision_samples: RevisionSamples<P>,
+    metric_samples: SampleRing<P>,
     /// This node's member id; 0 until its state is known to belong to this cluster.
     public_id: AtomicU64,
     /// Whether this node was a learner in etcd's sense at the last check.
@@ -142,6 +144,7 @@ impl<P: Platform> Store<P> {
             renewals: RenewalQueue::default(),
             observer: OnceLock::new(),
             revision_samples: RevisionSamples::new(),
+            metric_samples: SampleRing::new(),
             public_id: AtomicU64::default(),
             is_etcd_learner: AtomicBool::default(),
             is_history_adopted: AtomicBool::default(),

@@ -18,6 +18,7 @@
 //! | `GET`, `PUT /cluster/limits` | the quota, and the limits of a transaction |
 //! | `GET /cluster/snapshot?consistency=` | a backup |
 //! | `GET /cluster/slow`, `/cluster/clients` | recent slow requests and the busiest clients, of all members |
+//! | `GET /cluster/metrics` | the recent values of a few metrics, of all members |
 //! | `GET /cluster/usage?prefix=&consistency=` | size and growth by prefix |
 //! | `GET /cluster/writers?key=&revisions=&consistency=` | which client made a change |
 //! | `GET`, `PUT /cluster/log-level` | this node's log level |
@@ -82,12 +83,19 @@ use super::ui;
 use crate::observability::metrics::{MetricsExporter, RouteSet};
 use crate::service::{Authz, RootCheck, Store};
 
-/// Adds `/metrics` to a router, and counts the requests to all of its existing routes.
+/// Adds `/metrics` and `/cluster/metrics` to a router, and counts the requests to all of its existing routes.
 pub(crate) fn with_metrics<P: Platform>(router: Router, metrics: &MetricsExporter<P>) -> Router {
     let (api, scraped) = (RestApi { store: metrics.store().clone(), limits: Limits::default() }, metrics.clone());
     let page = get(api.auth(Authz::User, move || metrics::get(scraped)));
     let page = page.fallback(method_not_allowed).layer(MapResponseLayer::new(uncached));
-    router.route("/metrics", page).layer(metrics.layer(RouteSet::Native)).with_state(())
+    let sampled = metrics.clone();
+    let recent = get(api.auth(Authz::User, move |uri: Uri| metrics::recent(sampled, uri)));
+    let recent = recent.fallback(method_not_allowed).layer(MapResponseLayer::new(uncached));
+    router
+        .route("/metrics", page)
+        .route("/cluster/metrics", recent)
+        .layer(metrics.layer(RouteSet::Native))
+        .with_state(())
 }
 
 /// The routes of the REST API and of the UI.

@@ -66,6 +66,11 @@ impl<P: Platform> KeyCounter<P> {
         }
     }
 
+    /// The keys and the leases, when last counted.
+    pub(super) fn last(&self) -> Option<(u64, u64)> {
+        lock(&self.state).last.map(|(last, _)| (last.keys, last.leases))
+    }
+
     pub(super) fn write(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
         let Some((last, _)) = lock(&self.state).last else { return Ok(()) };
         page.gauge(&["quorate_keys", "etcd_debugging_mvcc_keys_total"], "Keys, when last counted.", last.keys)?;

@@ -16,13 +16,14 @@ mod node;
 mod page;
 mod process;
 mod requests;
+mod sampler;
 mod store;
 #[cfg(test)]
 mod tests;
 
 use std::fmt;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use openraft_rt::AsyncRuntime;
 use prometheus_client::collector::Collector;
@@ -36,6 +37,7 @@ pub(crate) use self::requests::{CountLayer, RouteSet};
 use self::key_count::KeyCounter;
 use self::page::MetricsPage;
 use self::requests::RequestMetrics;
+use self::sampler::MetricReading;
 use crate::service::Store;
 
 /// A node's metrics, for all its listeners. Clones share them.
@@ -50,14 +52,15 @@ struct MetricSources<P: Platform> {
     machine: Option<Arc<CountingKv>>,
     requests: Arc<RequestMetrics>,
     key_counter: KeyCounter<P>,
+    last_reading: Mutex<Option<MetricReading<P>>>,
 }
 
 impl<P: Platform> MetricsExporter<P> {
     /// `machine` is the state machine of the store's node. Without it, the counts of applied operations are omitted.
     pub(crate) fn new(store: Store<P>, machine: Option<Arc<CountingKv>>) -> Self {
         let key_counter = KeyCounter::new(store.node().clone());
-        let sources =
-            Arc::new(MetricSources { store, machine, requests: Arc::new(RequestMetrics::new()), key_counter });
+        let (requests, last_reading) = (Arc::new(RequestMetrics::new()), Mutex::default());
+        let sources = Arc::new(MetricSources { store, machine, requests, key_counter, last_reading });
         let mut registry = Registry::default();
         registry.register_collector(Box::new(sources.clone()));
         Self { sources, registry: Arc::new(registry) }

@@ -35,6 +35,16 @@ pub(super) fn write(page: &mut MetricsPage<'_>) -> fmt::Result {
     page.one(&["process_cpu_seconds_total"], "User and system time.", ConstCounter::new(seconds))
 }
 
+pub(super) fn resident_bytes() -> Option<u64> {
+    field_value(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:").map(|kib| kib << 10)
+}
+
+/// User and system time.
+pub(super) fn cpu_seconds() -> Option<f64> {
+    let times = ProcessTimes::parse(&fs::read_to_string("/proc/self/stat").ok()?)?;
+    Some(times.cpu_ticks as f64 / TICKS_PER_SECOND as f64)
+}
+
 /// The first number in the line that starts with `name`.
 fn field_value(text: &str, name: &str) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()

@@ -1,10 +1,12 @@
-//! Diagnostics for operators: slow requests, the busiest clients, the writer of a revision, and growth by prefix.
+//! Diagnostics for operators: slow requests, the busiest clients, the writer of a revision, growth by prefix, and
+//! recent metrics.
 //!
 //! Each node keeps data about its own clients in memory. A fanout query collects and merges it.
 
 mod growth;
 mod observer;
 mod phase;
+mod samples;
 mod slow;
 mod timed;
 mod writers;
@@ -18,6 +20,8 @@ pub(crate) use self::observer::{CLIENTS_WINDOW, RequestObserver, WRITERS_MAX, Wr
 pub use self::observer::{ClientRates, RevisionWriter, SlowRequest};
 pub use self::phase::PhaseTime;
 pub(crate) use self::phase::RequestPhase;
+pub(super) use self::samples::SampleRing;
+pub(crate) use self::samples::{METRIC_SAMPLE_INTERVAL, MetricSample, SampleColumns};
 pub use self::writers::UnknownWriter;
 use super::Store;
 use super::cluster::{FanoutResult, FanoutTopic};
@@ -38,6 +42,7 @@ impl<P: Platform> Store<P> {
         let clients =
             |store: Self, (): ()| async move { store.observer().map(RequestObserver::clients).unwrap_or_default() };
         self.register_query(CLIENTS_TOPIC, clients);
+        self.register_metric_samples();
         self.register_slow_log();
         self.register_writers();
     }

@@ -46,6 +46,32 @@ paths:
         "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
         "503": {$ref: "problems.yaml#/components/responses/NodeUnavailable"}
 
+  /cluster/metrics:
+    get:
+      operationId: getRecentMetrics
+      tags: [insight]
+      summary: Show the recent values of a few metrics, for all members
+      responses:
+        "200":
+          description: Up to 180 samples of each member. A member that is too old to keep samples is in `missing`.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/RecentMetrics"}
+              example:
+                interval_seconds: 5
+                nodes:
+                  - node: n1
+                    age_ms: [6200, 1200]
+                    series: {requests_per_second: [null, 12.4], watchers: [3, 3]}
+                missing: [n2]
+        "400": {$ref: "problems.yaml#/components/responses/BadQuery"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "503": {$ref: "problems.yaml#/components/responses/NodeUnavailable"}
+
   /cluster/usage:
     get:
       operationId: getUsage
@@ -212,6 +238,28 @@ components:
         requests_per_second: {type: number}
         writes_per_second: {type: number}
         bytes_per_second: {type: number}
+    RecentMetrics:
+      type: object
+      required: [interval_seconds, nodes, missing]
+      properties:
+        interval_seconds: {$ref: "common.yaml#/components/schemas/Count", description: The time between two samples.}
+        nodes: {type: array, items: {$ref: "#/components/schemas/NodeSamples"}}
+        missing: {$ref: "#/components/schemas/Missing"}
+    NodeSamples:
+      type: object
+      required: [node, age_ms, series]
+      properties:
+        node: {type: string}
+        age_ms:
+          description: The age of each sample, the oldest first.
+          type: array
+          items: {$ref: "common.yaml#/components/schemas/Count"}
+        series:
+          description: >-
+            For each series, one value for each sample, or null if it is unknown. Rates and quantiles cover the time
+            since the previous sample. The set of series may change between releases.
+          type: object
+          additionalProperties: {type: array, items: {type: [number, "null"]}}
     Usage:
       type: object
       required: [revision, window_seconds, exact, prefixes, others]
@@ -259,6 +307,7 @@ components:
         node: {type: string}
         client: {type: string}
         agent: {type: string}
+        user: {type: string, description: "The name of the user, if the client was authenticated."}
         revoked: {$ref: "common.yaml#/components/schemas/LeaseId", description: The lease that the request revoked.}
     Level: {type: string, enum: [error, warn, info, debug, trace]}
     NewLogLevel:

@@ -45,6 +45,7 @@ paths:
   /cluster/snapshot: {$ref: "cluster.yaml#/paths/~1cluster~1snapshot"}
   /cluster/slow: {$ref: "diagnostics.yaml#/paths/~1cluster~1slow"}
   /cluster/clients: {$ref: "diagnostics.yaml#/paths/~1cluster~1clients"}
+  /cluster/metrics: {$ref: "diagnostics.yaml#/paths/~1cluster~1metrics"}
   /cluster/usage: {$ref: "diagnostics.yaml#/paths/~1cluster~1usage"}
   /cluster/writers: {$ref: "diagnostics.yaml#/paths/~1cluster~1writers"}
   /cluster/log-level: {$ref: "diagnostics.yaml#/paths/~1cluster~1log-level"}

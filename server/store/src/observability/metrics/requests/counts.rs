@@ -11,6 +11,7 @@ use quorate::inside::Histogram;
 
 use super::names::{GRPC_CODES, HTTP_METHODS, KEY, OTHER, ROUTES, SERVICES, grpc_type, pattern, waits_for_clients};
 use crate::observability::metrics::page::{Labels, MetricsPage, SecondsHistogram};
+use crate::observability::metrics::sampler::LatencyCounts;
 
 /// An exclusive bound for HTTP status codes.
 const HTTP_CODES: usize = 600;
@@ -19,6 +20,16 @@ pub(crate) struct RequestMetrics {
     /// Path patterns sorted [`by_length`], each with its first series. A route has one for each of [`HTTP_METHODS`].
     patterns: Vec<(String, SeriesId)>,
     series: Vec<RequestSeries>,
+}
+
+/// Sums over the requests of clients, for the graphs of the web UI.
+#[derive(Default)]
+pub(in crate::observability::metrics) struct RequestTotals {
+    pub(in crate::observability::metrics) completed: u64,
+    /// Those that failed through the server's fault.
+    pub(in crate::observability::metrics) failed: u64,
+    pub(in crate::observability::metrics) reads: LatencyCounts,
+    pub(in crate::observability::metrics) writes: LatencyCounts,
 }
 
 /// The series in which a request is counted.
@@ -97,6 +108,30 @@ impl RequestMetrics {
             + ended("GET", KEY, &[200, 304, 404, 412])
     }
 
+    pub(in crate::observability::metrics) fn totals(&self) -> RequestTotals {
+        let mut totals = RequestTotals::default();
+        for RequestSeries { name, counts } in &self.series {
+            let Some(counts) = counts.get().filter(|_| !name.is_monitoring()) else { continue };
+            for (code, count) in counts.ended.iter().map(|count| count.load(Relaxed)).enumerate() {
+                totals.completed += count;
+                totals.failed += if name.is_server_error(code) { count } else { 0 };
+            }
+            let latencies = match *name {
+                SeriesName::Grpc { method: "Range", .. }
+                | SeriesName::Http { route: ("/v3/kv/", "range"), .. }
+                | SeriesName::Http { route: (_, KEY | "kv"), method: "GET" } => &mut totals.reads,
+                SeriesName::Grpc { method: "Put" | "DeleteRange" | "Txn", .. }
+                | SeriesName::Http { route: ("/v3/kv/", "put" | "deleterange" | "txn"), .. }
+                | SeriesName::Http { route: (_, KEY | "kv" | "/txn"), method: "PUT" | "POST" | "DELETE" } => {
+                    &mut totals.writes
+                }
+                _ => continue,
+            };
+            latencies.add(&counts.latency.timings());
+        }
+        totals
+    }
+
     pub(in crate::observability::metrics) fn write(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
         let used = self.series.iter().filter_map(|series| Some((&series.name, &**series.counts.get()?)));
         let (grpc, http) = used.partition(|(name, _)| matches!(name, SeriesName::Grpc { .. }));
@@ -126,6 +161,21 @@ impl SeriesCounts {
 }
 
 impl SeriesName {
+    /// Whether it is a probe, a scrape, or a poll of the web UI.
+    fn is_monitoring(&self) -> bool {
+        matches!(self, Self::Http { route: (_, "metrics" | "health" | "healthz" | "livez" | "readyz" | "ui"), .. })
+    }
+
+    fn is_server_error(&self, code: usize) -> bool {
+        match self {
+            Self::Http { .. } => code >= 500,
+            Self::Grpc { .. } => matches!(
+                GRPC_CODES[code],
+                "Unknown" | "DeadlineExceeded" | "ResourceExhausted" | "Internal" | "Unavailable" | "DataLoss"
+            ),
+        }
+    }
+
     fn labels(&self) -> Labels {
         match *self {
             Self::Http { route, method } => vec![("method", method.to_owned()), ("route", [route.0, route.1].concat())],

@@ -22,7 +22,7 @@ pub(super) const ROUTES: &[(&str, &[&str])] = &[
     ("/", &["healthz", "livez", "readyz", "health", "version", "metrics", "openapi.json", "kv"]),
     ("/", &["ui"]),
     ("", &["/txn", "/watch", "/leases", LEASE, RENEW, LOCK]),
-    ("/cluster/", &["slow", "clients", "usage", "writers", "log-level"]),
+    ("/cluster/", &["slow", "clients", "usage", "writers", "metrics", "log-level"]),
     ("/cluster/", &["health", "nodes", "leader", "history", "limits", "snapshot"]),
     ("", &["/auth", "/auth/login", "/auth/me", "/auth/users", "/auth/roles", USER, ROLE]),
     ("/v3/", &["watch"]),
