@@ -53,7 +53,9 @@ export function url(path, query = {}) {
  * gets no token. While the page waits for a login, no other request is sent.
  */
 export async function request(path, { query, signal = AbortSignal.timeout(TIMEOUT_MS), isOpen = false, headers, ...options } = {}) {
-  if (needsLogin && !isOpen) throw new Problem({ type: 'unauthenticated', detail: 'log in first', outcome: 'not-applied' });
+  if (needsLogin && !isOpen) {
+    throw new Problem({ type: 'unauthenticated', detail: 'authentication is required', outcome: 'not-applied' });
+  }
   const sent = token;
   if (sent && !isOpen) headers = { ...headers, Authorization: `Bearer ${sent}` };
   const response = await fetch(url(path, query), { signal, headers, ...options }).catch(noResponse);

@@ -8,13 +8,14 @@ import { decode } from './key.js';
 import { keys } from './keys.js';
 import { leases } from './leases.js';
 import { followSession } from './session.js';
+import { users } from './users.js';
 import { watch } from './watch.js';
 
 /**
  * A route is `#section/argument`. A view fills an element and runs until its signal aborts. It may return a function
  * that receives each route of its sections.
  */
-const VIEWS = { cluster, keys, history: keys, new: keys, watch, leases, graphs, activity };
+const VIEWS = { cluster, keys, history: keys, new: keys, watch, leases, graphs, activity, users };
 
 const main = document.getElementById('view');
 const tabs = [...document.querySelectorAll('nav a')];

@@ -23,8 +23,9 @@ export function cluster(main, signal) {
   });
 }
 
-/** The node puts commands between backticks. */
-const withCommands = text => text.split('`').map((part, index) => (index % 2 ? h('code', part) : part));
+/** The node puts commands between backticks. A flag outside of them must not wrap at its hyphens either. */
+const withCommands = text => text.split(/(`[^`]*`|--[a-z-]+)/)
+  .map((part, index) => (index % 2 ? h(part[0] === '-' ? 'code.flag' : 'code', part.replaceAll('`', '')) : part));
 
 function verdict({ verdict, reason, next_step, findings }) {
   const { tone, word } = VERDICTS[verdict];

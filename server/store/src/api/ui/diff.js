@@ -2,6 +2,7 @@
 
 import { h } from './dom.js';
 import { plural } from './format.js';
+import { identify } from './kubernetes.js';
 import { areEqual, lines } from './value.js';
 
 /** Beyond this many pairs of lines, all lines between the common beginning and end count as changed. */
@@ -15,7 +16,8 @@ export function difference(before, after) {
   const all = compare(before ? lines(before) : [], after ? lines(after) : []);
   const isChange = line => line.sign !== ' ';
   if (!all.some(isChange)) {
-    return h('p.muted', !before || areEqual(before, after) ? 'The value is the same.' : 'Only the white space differs.');
+    const isSame = !before || areEqual(before, after);
+    return h('p.muted', isSame ? 'The value is the same.' : 'Only white space differs, or a part that is not shown.');
   }
   const shown = [];
   let at = 0;
@@ -25,7 +27,9 @@ export function difference(before, after) {
     else if (!skips) shown.push(h('div.muted', '  ⋯'));
     skips = !isNear;
   }
-  return h('div.diff', shown, at < all.length && h('div.muted', `  and ${plural(all.length - at, 'more line')}`));
+  const diff = h('div.diff', shown, at < all.length && h('div.muted', `  and ${plural(all.length - at, 'more line')}`));
+  const isSecret = [before, after].some(bytes => bytes && identify(bytes)?.kind === 'Secret');
+  return isSecret ? h('details', h('summary', 'Show the changes of this Secret'), diff) : diff;
 }
 
 function row({ sign, text }) {

@@ -7,8 +7,9 @@ import { bytes as size, count, sentence } from './format.js';
 import { consistency } from './health.js';
 import { inPath, label, link, typed } from './key.js';
 import { failure, poll } from './poll.js';
-import { areEqual, editable, hex, indented, isJson, toBytes, toText } from './value.js';
-import { writers } from './writers.js';
+import { areEqual, editable, hex, indented, isBinary, isJson, toBytes, toText } from './value.js';
+import { Viewer } from './viewer.js';
+import { byline, writers } from './writers.js';
 
 const FORMATS = { json: 'JSON', text: 'Text', hex: 'Bytes (hex)' };
 /** A version is `{tag, bytes, revision, created, number, lease}`. This one stands for a key that does not exist. */
@@ -36,6 +37,7 @@ class Editor {
 
   #name = keyInput({ id: 'name', required: true, oninput: () => this.#edited() });
   #text = h('textarea.mono', { id: 'value', rows: 14, spellcheck: 'false', autocapitalize: 'off', 'aria-label': 'Value', oninput: () => this.#edited() });
+  #viewer = new Viewer(() => this.#draw());
   #format = 'json';
   #formats = h('select', { id: 'format', 'aria-label': 'Format', onchange: () => this.#attempt(() => this.#convert(this.#formats.value)) },
     Object.entries(FORMATS).map(([value, text]) => h('option', { value }, text)));
@@ -50,11 +52,13 @@ class Editor {
     const { key, isNew } = options;
     [this.#options, this.#signal, this.#draftId] = [options, signal, link(isNew ? 'new' : 'keys', key)];
     const errors = h('div');
-    this.#form.append(...[isNew && field('Key', this.#name), this.#facts, this.#conflict, this.#text].filter(Boolean),
+    if (isNew) this.#form.append(field('Key', this.#name));
+    this.#form.append(this.#facts, this.#conflict, this.#viewer.element, this.#text,
       h('div.bar', this.#actions, h('span.actions', isNew && field('Expires after (s)', this.#ttl), this.#formats)), this.#result);
     this.#form.hidden = true;
     this.#form.onkeydown = event => {
-      if (event.key === 'Enter' && (event.ctrlKey || event.metaKey)) this.#form.requestSubmit();
+      const isSave = event.key === 'Enter' && (event.ctrlKey || event.metaKey);
+      if (isSave && this.#viewer.isEditing) this.#form.requestSubmit();
     };
     parent.append(errors, this.#form);
 
@@ -62,6 +66,7 @@ class Editor {
     this.#name.value = draft?.name ?? label(key);
     if (draft || isNew) this.#load(draft?.base ?? ABSENT);
     if (draft) this.#setText(draft);
+    if (draft) this.#viewer.choose('edit');
     if (isNew) this.#name.focus();
     else this.#readNow = poll({ signal, everyMs: 1000, errors }, () => this.#follow());
   }
@@ -94,7 +99,12 @@ class Editor {
     const shown = version.bytes ? toText(version.bytes) : { format: 'json', text: '' };
     this.#loadedText = shown.text;
     this.#form.hidden = false;
+    this.#view(version);
     this.#setText(shown);
+  }
+
+  #view({ bytes }) {
+    this.#viewer.load(bytes && isBinary(bytes) ? bytes : null);
   }
 
   #setText({ format, text }) {
@@ -142,11 +152,15 @@ class Editor {
     const { tag, bytes, revision, created, number, lease, writer } = this.#base;
     show(this.#facts, tag
       ? [h('span', `Version ${count(number)}`), h('span', `revision ${count(revision)}, created at ${count(created)}`), h('span', size(bytes.length)),
-        lease && h('span', 'lease ', h('a.mono', { href: link('leases', lease) }, lease)), writer && h('span', `written ${writer}`)]
+        lease && h('span', 'lease ', h('a.mono', { href: link('leases', lease) }, lease)),
+        writer && h('span', 'written ', byline(writer))]
       : !isNew && 'There is no such key. Saving creates it.');
+    const { isEditing } = this.#viewer;
+    this.#text.hidden = this.#formats.hidden = !isEditing;
     show(this.#actions,
-      h('button.primary', { id: 'save', 'data-id': 'save' }, tag ? 'Save' : 'Create'),
-      this.#format === 'json' && button('Indent', () => this.#attempt(() => this.#indent()), { id: 'indent', 'data-id': 'indent' }),
+      (isEditing || this.#isEdited) && h('button.primary', { id: 'save', 'data-id': 'save' }, tag ? 'Save' : 'Create'),
+      isEditing && this.#format === 'json' &&
+        button('Indent', () => this.#attempt(() => this.#indent()), { id: 'indent', 'data-id': 'indent' }),
       tag && h('a.button', { 'data-id': 'download', href: url(`kv/${inPath(key)}`, { consistency: consistency() }), download: label(key).split('/').pop(), onclick: download }, 'Download'),
       tag && button('Delete', () => this.#delete(), { id: 'delete', 'data-id': 'delete', class: 'danger' }),
       this.#isEdited && button('Discard changes', () => this.#load(this.#newest), { id: 'discard', 'data-id': 'discard' }));
@@ -163,7 +177,7 @@ class Editor {
     }
     show(this.#conflict, notice('warn',
       h('p', h('strong', `Another client has ${theirs.tag ? 'changed' : 'deleted'} this key while you were editing it.`),
-        theirs.tag && ` Revision ${count(theirs.revision)}${theirs.writer ? `, ${theirs.writer}` : ''}.`),
+        theirs.tag && [` Revision ${count(theirs.revision)}`, theirs.writer && [', ', byline(theirs.writer)], '.']),
       theirs.tag && [h('p.muted', 'Their lines have a minus, and yours a plus.'), comparison],
       h('div.actions',
         button(theirs.tag ? 'Take theirs' : 'Leave it deleted', () => this.#load(theirs), { id: 'take-theirs' }),
@@ -187,6 +201,7 @@ class Editor {
       const writer = (await writers([revision])).get(revision);
       this.#base = this.#newest = { tag: response.headers.get('ETag'), bytes, revision, created: create_revision, number: version, lease: over.lease, writer };
       this.#loadedText = text;
+      this.#view(this.#base);
       this.#edited();
       show(this.#result, notice('good', `Saved as revision ${count(revision)}.`));
     });

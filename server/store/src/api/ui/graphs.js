@@ -1,86 +1,85 @@
-// The Graphs view of this node's metrics. A node keeps no old samples, so the graphs show only what this view has
-// scraped.
+// The Graphs view: the samples that the members keep of their metrics, with one line for each member.
 
-import { noResponse, request } from './api.js';
+import { get } from './api.js';
 import { chart } from './chart.js';
-import { h, show } from './dom.js';
+import { button, h, notice, show } from './dom.js';
 import { bytes, millis, rate } from './format.js';
-import { Interval, parse } from './metrics.js';
 import { poll } from './poll.js';
 
-const [SPAN_MIN_MS, SPAN_MAX_MS] = [60_000, 600_000];
+const [SPAN_MIN_MS, SPAN_MAX_MS] = [60_000, 900_000];
+const QUANTILES = { p50: 'Median', p99: '99th percentile' };
 
-const WRITES = [
-  ['quorate_http_request_duration_seconds', /^(?=.*method="(PUT|POST|DELETE)").*route="\/(kv|txn|v3\/kv\/(put|deleterange|txn))/],
-  ['grpc_server_handling_seconds', /grpc_method="(Put|DeleteRange|Txn)"/],
-];
-const READS = [
-  ['quorate_http_request_duration_seconds', /^(?=.*method="GET").*route="\/kv|route="\/v3\/kv\/range/],
-  ['grpc_server_handling_seconds', /grpc_method="Range"/],
-];
-const FAILED = /grpc_code="(Unknown|DeadlineExceeded|ResourceExhausted|Internal|Unavailable|DataLoss)"/;
-
-const times = (...histograms) => ({ median: span => span.quantile(0.5, ...histograms), '99th percentile': span => span.quantile(0.99, ...histograms) });
-const gauge = name => span => span.gauge(name);
-
-/** A title, a format, and for each line a function of an `Interval`. */
+/** A title, a format, and the name of the series, in which `*` stands for the chosen quantile. */
 const GRAPHS = [
-  ['Changes per second, whole cluster', rate, { revisions: span => span.rate('quorate_revision') }],
-  ['Requests per second', rate, {
-    REST: span => span.rate('quorate_http_requests_total', /route="\/(?!metrics|cluster\/health|ui)/),
-    gRPC: span => span.rate('grpc_server_handled_total'),
-    failed: span => span.rate('quorate_http_requests_total', /code="5/) + span.rate('grpc_server_handled_total', FAILED),
-  }],
-  ['Waiting', rate, {
-    writes: gauge('quorate_writes_pending'),
-    'entries to apply': span => Math.max(0, span.gauge('quorate_committed_index') - span.gauge('quorate_applied_index')),
-  }],
-  ['Write latency', millis, times(...WRITES)],
-  ['Read latency', millis, times(...READS)],
-  ['WAL fsync latency', millis, times(['quorate_log_flush_duration_seconds'])],
-  ['Round trip to the other nodes', millis, times(['quorate_peer_round_trip_seconds'])],
-  ['Keys and leases', rate, { keys: gauge('quorate_keys'), leases: gauge('quorate_leases'), watchers: gauge('quorate_watchers') }],
-  ['Data on disk', bytes, { state: gauge('quorate_store_file_bytes'), log: gauge('quorate_log_bytes') }],
-  ['CPU, in % of one core', rate, { used: span => 100 * span.rate('process_cpu_seconds_total') }],
-  ['Memory', bytes, { resident: gauge('process_resident_memory_bytes') }],
-  ['Traffic with the other nodes, per second', bytes, {
-    sent: span => span.rate('quorate_peer_sent_bytes_total'),
-    received: span => span.rate('quorate_peer_received_bytes_total'),
-  }],
+  ['Requests per second', rate, 'requests_per_second'],
+  ['Write latency', millis, 'write_*_ms'],
+  ['Read latency', millis, 'read_*_ms'],
+  ['Log entries applied per second', rate, 'entries_per_second'],
+  ['WAL fsync latency', millis, 'fsync_*_ms'],
+  ['Round trip to the peers', millis, 'peer_*_ms'],
+  ['CPU, in % of one core', rate, 'cpu_percent'],
+  ['Memory', bytes, 'memory_bytes'],
+  ['Failed requests per second', rate, 'failures_per_second'],
+  ['Writes in flight', rate, 'writes_pending'],
+  ['Entries waiting to be applied', rate, 'entries_to_apply'],
+  ['Watchers', rate, 'watchers'],
+  ['State on disk', bytes, 'store_bytes'],
+  ['WAL size', bytes, 'log_bytes'],
+  ['Keys, counted while this view is open', rate, 'keys'],
+  ['Sent to the peers, per second', bytes, 'peer_sent_bytes_per_second'],
+  ['Received from the peers, per second', bytes, 'peer_received_bytes_per_second'],
+  ['Leases, counted while this view is open', rate, 'leases'],
 ];
 
-/** `{at, values}`, with a list of values for each graph. They outlive the view. */
-let samples = [];
+/** Outlives the view. `members` has `{name, times, series}` for each member. */
+const kept = { quantile: 'p99', members: [], missing: [], readAt: null };
 
 export function graphs(main, signal) {
-  let [last, pointedShare] = [null, null];
+  let pointedShare = null;
   const point = event => {
     const box = event.target.closest('svg')?.getBoundingClientRect();
     if (!box && pointedShare === null) return;
     pointedShare = box && event.type !== 'pointerleave' ? (event.clientX - box.left) / box.width : null;
-    draw(grid, pointedShare);
+    draw();
   };
-  const [errors, grid] = [h('div'), h('div.charts', { id: 'charts', onpointermove: point, onpointerleave: point })];
-  main.append(h('p.muted', 'The metrics of this node, while this view is open. Prometheus can keep them longer.'), errors, grid);
-  draw(grid, null);
-  poll({ signal, everyMs: 2000, errors }, async () => {
-    const scrape = parse(await (await request('metrics')).text().catch(noResponse), Date.now());
-    // The first scrape has gauges, and no rates.
-    const span = new Interval(last ?? scrape, scrape);
-    samples = samples.filter(({ at }) => at > scrape.at - SPAN_MAX_MS);
-    samples.push({ at: scrape.at, values: GRAPHS.map(([, , lines]) => Object.values(lines).map(value => value(span))) });
-    last = scrape;
-    draw(grid, pointedShare);
-  });
+  const [choices, errors, missing] = [h('span.choices'), h('div'), h('div', { id: 'missing' })];
+  const grid = h('div.charts', { id: 'charts', onpointermove: point, onpointerleave: point });
+  const choice = ([name, text]) =>
+    button(text, () => draw((kept.quantile = name)), { id: name, 'aria-pressed': String(name === kept.quantile) });
+  const draw = () => {
+    show(choices, Object.entries(QUANTILES).map(choice));
+    show(missing, kept.missing.length > 0 && notice('warn',
+      `No new samples from ${kept.missing.join(', ')}. A node sends none if it is down or runs an older version.`));
+    show(grid, charts(pointedShare));
+  };
+  const about = h('p.muted', 'Each node keeps the last 15 minutes in memory. Prometheus can keep more.');
+  main.append(h('div.bar', about, h('span.actions', h('span.muted', 'Latency'), choices)), errors, missing, grid);
+  draw();
+  poll({ signal, everyMs: 5000, errors }, async () => draw(await read()));
 }
 
-function draw(grid, pointedShare) {
-  const from = samples[0]?.at ?? Date.now();
-  const to = Math.max(samples.at(-1)?.at ?? 0, from + SPAN_MIN_MS);
-  const distance = ({ at }) => Math.abs(at - from - pointedShare * (to - from));
-  show(grid, GRAPHS.map(([title, format, lines], index) => {
-    const points = samples.map(({ at, values }) => ({ at, values: values[index] }));
-    const marked = pointedShare === null ? null : points.toSorted((one, other) => distance(one) - distance(other))[0];
-    return chart({ title, format, names: Object.keys(lines), points, from, to, marked });
-  }));
+async function read() {
+  // The nodes report ages when they get the query. The response may wait a second longer for a member that hangs.
+  const readAt = Date.now();
+  const { nodes, missing } = await get('cluster/metrics');
+  const fresh = nodes.map(({ node, age_ms, series }) =>
+    ({ name: node, times: age_ms.map(age => readAt - age), series }));
+  // The last samples of a member that has failed are the interesting ones.
+  const old = missing.map(name => kept.members.find(member => member.name === name) ?? { name, times: [], series: {} });
+  const members = [...fresh, ...old].sort((one, other) => (one.name < other.name ? -1 : 1));
+  Object.assign(kept, { members, missing, readAt });
+}
+
+function charts(pointedShare) {
+  const to = kept.readAt ?? Date.now();
+  const oldest = Math.min(to - SPAN_MIN_MS, ...kept.members.map(({ times }) => times[0] ?? to));
+  const from = Math.max(oldest, to - SPAN_MAX_MS);
+  const markedAt = pointedShare === null ? null : from + pointedShare * (to - from);
+  return GRAPHS.map(([title, format, pattern]) => {
+    const lines = kept.members.map(({ name, times, series }) => {
+      const values = series[pattern.replace('*', kept.quantile)] ?? [];
+      return { name, points: times.map((at, index) => ({ at, value: values[index] })).filter(({ at }) => at >= from) };
+    });
+    return chart({ title, format, lines, from, to, markedAt });
+  });
 }

@@ -7,7 +7,7 @@ import { count } from './format.js';
 import { inPath } from './key.js';
 import { failure, poll } from './poll.js';
 import { ofItem } from './value.js';
-import { writers } from './writers.js';
+import { byline, writers } from './writers.js';
 
 const PAGE_CHANGES = 10;
 
@@ -54,7 +54,8 @@ function entry(change, older, writer) {
   const value = change => (change?.type === 'put' ? ofItem(change) : null);
   const [tone, word] = change.type === 'delete' ? ['bad', 'deleted'] : change.version === 1 ? ['good', 'created'] : ['info', `version ${count(change.version)}`];
   return h('article.change', { 'data-id': change.mod_revision },
-    h('div.facts', h('strong', `Revision ${count(change.mod_revision)}`), badge(tone, word), h('span', writer ?? 'The writer is not known.')),
+    h('div.facts', h('strong', `Revision ${count(change.mod_revision)}`), badge(tone, word),
+      h('span', writer ? byline(writer) : 'The writer is not known.')),
     !older && change.version > 1 && h('p.muted', 'The version before it is not kept. This is the whole value.'),
     (older || change.type === 'put') && difference(value(older), value(change)));
 }

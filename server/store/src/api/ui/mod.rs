@@ -19,9 +19,10 @@ macro_rules! files {
 
 /// The name and content of every file that the page loads.
 const FILES: &[(&str, &str)] = files! {
-    "activity.js" "api.js" "app.js" "chart.js" "cluster.js" "diff.js" "dom.js" "editor.js"
-    "follow.js" "format.js" "graphs.js" "health.js" "history.js" "icon.svg" "key.js" "keys.js"
-    "leases.js" "metrics.js" "poll.js" "session.js" "style.css" "tree.js" "value.js" "watch.js" "writers.js"
+    "activity.js" "api.js" "app.js" "chart.js" "cluster.js" "counts.js" "diff.js" "dom.js" "editor.js" "follow.js"
+    "format.js" "graphs.js" "health.js" "hex.js" "history.js" "icon.svg" "key.js" "keys.js" "kubernetes-names.js"
+    "kubernetes.js" "leases.js" "poll.js" "protobuf.js" "scan.js" "search.js" "session.js" "style.css" "tree.js"
+    "users.js" "value.js" "viewer.js" "watch.js" "writers.js"
 };
 
 pub(crate) async fn page() -> Response {

@@ -4,10 +4,12 @@
 // write, and would make the store keep a history.
 
 import { get } from './api.js';
+import { FolderCounts } from './counts.js';
 import { form, h, keyInput, show } from './dom.js';
 import { consistency } from './health.js';
 import { decode, encode, label, link, typed } from './key.js';
 import { poll } from './poll.js';
+import { Search } from './search.js';
 import { firstPrefix, ownKeys } from './session.js';
 
 const PAGE_KEYS = 100;
@@ -18,7 +20,9 @@ const opened = new Map();
 export class Tree {
   /** For each folder that was read, `{entries, hasMore}`. */
   #folders = new Map();
+  /** Null if the folders must be read again. */
   #revision = null;
+  #shownRevision = null;
   #root = firstPrefix();
   #selected = '';
   /** The id of the row that Tab reaches. */
@@ -27,16 +31,21 @@ export class Tree {
   #list = h('div.tree', { id: 'tree', role: 'tree', 'aria-label': 'Keys', onkeydown: event => this.#press(event) });
   #create = h('a.button', { id: 'new-key', href: '#new' }, 'New key');
   #readNow;
+  #counts;
 
   constructor(signal) {
     const errors = h('div');
     const oninput = () => {
       this.#root = typed(prefix.value);
+      search.clear();
       this.refresh();
     };
     const prefix = keyInput({ id: 'prefix', placeholder: 'Keys that begin with…', 'aria-label': 'Prefix', value: label(this.#root), oninput });
     const own = ownKeys(chosen => oninput((prefix.value = label(chosen))));
-    this.element = h('section.card', form('form.bar', () => this.#focus(this.#rows[0]), prefix, this.#create), own, errors, this.#list);
+    const search = new Search(signal, { prefix: () => this.#root, onToggle: isOn => (this.#list.hidden = isOn) });
+    const bar = form('form.bar', () => this.#focus(this.#rows[0]), prefix, this.#create);
+    this.element = h('section.card', bar, own, search.element, errors, this.#list);
+    this.#counts = new FolderCounts(signal, () => this.#visible(), () => this.#draw());
     this.#readNow = poll({ signal, everyMs: 1000, errors }, () => this.#read());
   }
 
@@ -78,8 +87,21 @@ export class Tree {
       this.#revision = null;
       throw error;
     }
-    this.#folders = folders;
+    const hasOpened = [...folders.keys()].some(folder => !this.#folders.has(folder));
+    [this.#folders, this.#shownRevision] = [folders, revision];
     this.#draw();
+    if (hasOpened) this.#counts.countNow();
+  }
+
+  /** The folders that are scrolled into view. */
+  #visible() {
+    const { top, bottom } = this.#list.getBoundingClientRect();
+    const isInView = (_, index) => {
+      const box = this.#list.children[index].getBoundingClientRect();
+      return box.bottom > top && box.top < bottom;
+    };
+    const folders = this.#rows.filter((row, index) => row.kind === 'folder' && isInView(row, index));
+    return { revision: this.#shownRevision, folders: folders.map(row => row.key) };
   }
 
   #clear() {
@@ -122,7 +144,7 @@ export class Tree {
       'aria-expanded': kind === 'folder' && String(isOpen),
       'aria-selected': kind === 'key' && String(key === this.#selected),
       onclick: () => this.#activate(row),
-    }, name);
+    }, h('span.label', name), kind === 'folder' && h('span.count', this.#counts.text(key)));
   }
 
   #activate({ id, kind, key, isOpen }) {

@@ -1,5 +1,8 @@
 // A value is bytes. It never passes through JSON.parse, which would round 9007199254740993 and drop a repeated name.
 
+import { dump, hexDigits } from './hex.js';
+import { decode, encryption, outline, summary } from './kubernetes.js';
+
 const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|[{}[\],:]|[^\s"{}[\],:]+/g;
 /** A text area would change a carriage return, and hide the other control characters. */
 const NOT_EDITABLE = /[\0-\x08\x0b-\x1f\x7f]/;
@@ -49,6 +52,9 @@ export function editable(bytes) {
   }
 }
 
+/** Whether the bytes are better shown by the viewer than as text. */
+export const isBinary = bytes => editable(bytes) === null || encryption(bytes) !== null;
+
 export function toBytes({ format, text }) {
   if (format !== 'hex') return encoder.encode(text);
   const digits = text.replace(/\s/g, '');
@@ -58,7 +64,7 @@ export function toBytes({ format, text }) {
 
 export function hex(bytes) {
   const before = index => (index === 0 ? '' : index % 16 ? ' ' : '\n');
-  return Array.from(bytes, (byte, index) => before(index) + byte.toString(16).padStart(2, '0')).join('');
+  return hexDigits(bytes).map((digits, index) => before(index) + digits).join('');
 }
 
 export const areEqual = (one, other) => one.length === other.length && one.every((byte, index) => byte === other[index]);
@@ -87,12 +93,18 @@ export function indented(json) {
 
 /** The lines in which two values are compared. */
 export function lines(bytes) {
+  const object = decode(bytes);
+  if (object?.isValid && !object.hasMore) {
+    return [`apiVersion: ${object.apiVersion}`, `kind: ${object.kind}`, ...outline(object.nodes)];
+  }
+  if (isBinary(bytes)) return dump(bytes).map(({ offset, digits, ascii }) => `${offset} ${digits} ${ascii}`);
   const { format, text } = toText(bytes);
   return (format === 'json' ? indented(text) : text).split('\n');
 }
 
 /** A one-line preview of an item's value. */
 export function preview(item, length = 160) {
-  const whole = item.value ?? toText(ofItem({ value_base64: item.value_base64.slice(0, 4 * length) })).text;
+  const start = 'value' in item ? null : ofItem({ value_base64: item.value_base64.slice(0, 4 * length) });
+  const whole = item.value ?? summary(start) ?? editable(start) ?? dump(start).map(({ ascii }) => ascii).join('');
   return whole.slice(0, length).replace(/\s*\n\s*/g, ' ') + (whole.length > length ? '…' : '');
 }

@@ -4,11 +4,15 @@ import { badge, button, form, h, keyInput, show, table } from './dom.js';
 import { follow } from './follow.js';
 import { count, time } from './format.js';
 import { decode, label, link, typed } from './key.js';
-import { firstPrefix, ownKeys } from './session.js';
+import { poll } from './poll.js';
+import { firstPrefix, isRoot, ownKeys } from './session.js';
 import { preview } from './value.js';
+import { writers } from './writers.js';
 
 const ROWS_MAX = 200;
 const DRAW_EVERY_MS = 200;
+/** A node records the writer when it responds, which may be after the watch has delivered the change. */
+const WRITER_DELAY_MS = 500;
 
 /** Outlives the view, so that a watch resumes when the user returns. */
 const kept = { prefix: '', hasStarted: false, isRunning: false, position: {}, rows: [], rowsMade: 0 };
@@ -24,7 +28,8 @@ export function watch(main, signal) {
       h('button.primary', { id: 'start' }, 'Watch'),
       button(kept.isRunning || !kept.hasStarted ? 'Pause' : 'Resume', () => run(!kept.isRunning), { id: 'pause', disabled: !kept.hasStarted }),
       button('Clear', () => draw((kept.rows = []))));
-    show(list, table(['Seen at', '#Revision', 'Change', 'Key', 'Value'], kept.rows.map(row), 'No changes yet.'));
+    const headings = ['Seen at', '#Revision', 'Change', 'Key', 'Value', ...(isRoot() ? ['By'] : [])];
+    show(list, table(headings, kept.rows.map(row), 'No changes yet.'));
   };
   const add = rows => {
     kept.rows = [...rows.map(row => ({ ...row, id: kept.rowsMade++, seenAt: Date.now() })).reverse(), ...kept.rows].slice(0, ROWS_MAX);
@@ -53,14 +58,25 @@ export function watch(main, signal) {
   listener.state('none', 'Not started. A watch makes the cluster keep a history, if it keeps none yet.');
   if (kept.hasStarted) run(kept.isRunning);
   draw();
+  if (isRoot()) poll({ signal, everyMs: 2000 }, async () => (await addWriters(kept.rows)) && draw());
+}
+
+/** Asks once for the writer of each row. Returns whether there were new rows. */
+async function addWriters(rows) {
+  const fresh = rows.filter(row => row.revision && !('writer' in row) && row.seenAt < Date.now() - WRITER_DELAY_MS);
+  const found = await writers([...new Set(fresh.map(row => row.revision))]);
+  for (const row of fresh) row.writer = found.get(row.revision);
+  return fresh.length > 0;
 }
 
 /** Only the beginning of the value is kept. A slice of a string would keep all of it in memory, so it is copied. */
 const brief = change =>
   ({ type: change.type, revision: change.mod_revision, key: decode(change.key), text: change.type === 'put' ? [...preview(change)].join('') : '' });
 
-function row({ id, seenAt, type, revision, key, text }) {
+function row({ id, seenAt, type, revision, key, text, writer }) {
   const tone = { put: 'info', delete: 'bad', skipped: 'warn' }[type];
   const name = key && h('a.mono', { href: link(type === 'put' ? 'keys' : 'history', key) }, label(key));
-  return { id, cells: [time(seenAt), count(revision), badge(tone, type), name, h(key ? 'span.mono' : 'span', text)] };
+  const cells = [time(seenAt), count(revision), badge(tone, type), name, h(key ? 'span.mono' : 'span', text)];
+  const by = writer?.user ? h('strong', { title: writer.client }, writer.user) : h('span.muted', writer?.client);
+  return { id, cells: isRoot() ? [...cells, by] : cells };
 }
