@@ -71,15 +71,20 @@ pub fn history_shows_diffs_and_writers(page: &UiPage) {
 }
 
 pub fn binary_values_round_trip(page: &UiPage, api: &ApiClient) {
-    for (key, bytes, format, added) in [
-        ("bytes/%FF%00", &b"\xff\x00\r\n"[..], "hex", (" 21", "!")),
-        ("bytes/a%2F..%2Fb", "\u{feff}é + \n".as_bytes(), "text", ("!", "!")),
-        ("bytes/crlf", b"{\r\n}", "hex", ("21", "!")),
+    for (key, title, bytes, format, added) in [
+        ("bytes/%FF%00", "\\xff", &b"\xff\x00\r\n"[..], "hex", (" 21", "!")),
+        ("bytes/a%2F..%2Fb", "a/../b", "\u{feff}é + \n".as_bytes(), "text", ("!", "!")),
+        ("bytes/crlf", "crlf", b"{\r\n}", "hex", ("21", "!")),
     ] {
         api.put_bytes(key, bytes);
         page.go(&format!("keys/{key}"));
-        page.shows("format", format);
+        page.shows("detail h2", title);
         page.shows("facts", "Version 1");
+        if format == "hex" {
+            page.shows("dump", "000000");
+            page.click("view-edit");
+        }
+        page.shows("format", format);
         page.click("value");
         page.0.press(added.0);
         page.click("save");

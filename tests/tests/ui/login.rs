@@ -39,7 +39,21 @@ pub fn page_follows_user_permissions(page: &UiPage, cluster: &Cluster) {
     page.shows("own-keys", "motd");
     page.click("tree [data-id='key shop/mode']");
     page.shows("value", "open");
+    page.fill("value", "sale");
+    page.click("save");
+    page.shows("result", "Saved");
+    page.shows("tree [title='shop/mode']", "mode");
     page.screenshot("user");
+    page.fill("search", &format!("o{ENTER}"));
+    page.shows("search-state", "Done: 1 found in 1 key");
+    page.fill("prefix", "config/");
+    page.fill("search", &format!("o{ENTER}"));
+    page.shows("found", "You lack permission for this");
+    page.go("users");
+    page.shows("roles", "keys that begin with shop/");
+    page.lacks("users", "root");
+    page.go("graphs");
+    page.shows("charts [data-id=Memory] .legend :nth-child(3)", "MiB");
     assert_eq!(page.0.run("return document.cookie + localStorage.getItem('quorate-token /')"), "null");
     page.go("keys/config/checkout");
     page.shows("detail", "You lack permission for this");
@@ -62,6 +76,26 @@ pub fn page_follows_user_permissions(page: &UiPage, cluster: &Cluster) {
     page.shows("view", "This cluster requires authentication");
     log_in("root", "top secret");
     page.shows("who", "root");
+    root("user grant alice shop");
+    root("role add monitoring");
+    root("role grant monitoring read services/ --prefix");
+    root("user add prometheus --role monitoring --no-password");
+    page.go("users");
+    page.shows("users [data-id=prometheus]", "client certificate only");
+    page.shows("roles [data-id=shop]", "alice");
+    page.screenshot("users");
+    page.fill("filter", "ALI");
+    page.lacks("roles", "monitoring");
+
+    page.go("history/shop/mode");
+    page.shows("history .change:nth-child(1)", "by root from 127.0.0.1");
+    page.shows("history .change:nth-child(2)", "by alice from 127.0.0.1");
+    page.screenshot("history");
+    page.go("watch");
+    page.click("start");
+    page.shows("watch-state", "Watching");
+    root("put shop/mode open");
+    page.shows("changes td:last-child", "root");
     // The session survives a reload.
     page.0.open(&format!("http://127.0.0.1:{}/ui?as-root#cluster", cluster.nodes[0].api_port));
     page.shows("who", "root");

@@ -4,11 +4,13 @@ mod api_client;
 mod keys;
 mod login;
 mod page;
+mod search;
+mod values;
 
 use std::time::{Duration, Instant};
 
 use e2e::{Browser, Cluster, DEADLINE, eventually, output, quorate};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use api_client::ApiClient;
 use page::{NARROW, UiPage, WIDE, is_blessing};
@@ -40,7 +42,11 @@ fn the_page_works_in_chromium() {
     keys::lease_revocation_deletes_the_key(&page, &api);
     keys::a_watch_resumes_and_is_bounded(&page, &api);
     the_activity_is_shown(&page);
-    the_graphs_follow_the_metrics(&page, &ApiClient(cluster.nodes[0].api_port));
+    values::kubernetes_objects_are_decoded(&page, &api);
+    values::unusual_objects_do_not_break_the_page(&page, &api);
+    search::folders_have_bounded_counts(&page, &api);
+    search::search_finds_names_and_values(&page, &api);
+    the_graphs_show_the_past_of_all_nodes(&page, &cluster);
     page.go("cluster");
     page.shows("last-backup", "No backup is known");
     a_backup_can_be_restored(&page, &cluster, "downloads");
@@ -61,12 +67,12 @@ fn every_view_fits_a_narrow_screen(page: &UiPage) {
         ("leases", "leases", "no leases"),
         ("graphs", "charts", "Memory"),
         ("activity", "usage", "config/"),
+        ("users", "auth-state", "Authentication is disabled"),
         ("cluster", "members", "n3"),
     ] {
         page.go(address);
         page.shows(id, text);
-        let beyond = page.0.run("const all = document.documentElement; return all.scrollWidth - all.clientWidth");
-        assert_eq!(beyond, 0, "{address} is wider than the screen");
+        page.assert_fits(address);
     }
     page.screenshot("narrow");
     page.resize(WIDE);
@@ -80,39 +86,38 @@ fn the_activity_is_shown(page: &UiPage) {
     page.shows("usage", "services/web/");
 }
 
-fn the_graphs_follow_the_metrics(page: &UiPage, api: &ApiClient) {
+fn the_graphs_show_the_past_of_all_nodes(page: &UiPage, cluster: &Cluster) {
     let is_dark = || page.0.run("return getComputedStyle(document.body).backgroundColor") == "rgb(17, 20, 24)";
+    let apis = Vec::from_iter(cluster.nodes.iter().map(|node| ApiClient(node.api_port)));
+    let load = || {
+        for (weight, api) in apis.iter().enumerate() {
+            (0..=weight).for_each(|_| api.put("counter", "1"));
+            api.value("counter");
+        }
+    };
     page.prefer("dark");
     assert!(is_dark());
-    // A reload discards the older data points.
-    page.0.open(&format!("http://127.0.0.1:{}/ui?again#graphs", api.0));
-    eventually("the graph has the writes", DEADLINE, || {
-        api.put("counter", "1");
-        let rate = page.text("charts .legend strong")?;
-        let time = page.text("charts [data-id='Write latency'] strong")?;
-        let has_both = rate.parse::<f64>().is_ok_and(|rate| rate > 0.0) && time.ends_with('s');
-        if has_both { Ok(()) } else { Err(format!("{rate}, {time}")) }
-    });
-    assert_eq!(page.0.run("return scrollY"), 0);
-    page.shows("charts [data-id=Memory] .legend", "MiB");
     // A screenshot needs longer graphs.
     let started = Instant::now();
-    while is_blessing() && started.elapsed() < Duration::from_secs(55) {
-        api.put("counter", "1");
-        api.value("counter");
+    while is_blessing() && started.elapsed() < Duration::from_secs(75) {
+        load();
     }
+    // After a reload, the page has only what the nodes have kept.
+    page.0.open(&format!("http://127.0.0.1:{}/ui?again#graphs", apis[0].0));
+    page.shows("charts [data-id=Memory] .legend :nth-child(3)", "MiB");
+    let lines = "return [...document.querySelectorAll('[data-id=Memory] path')].map(line => line.getAttribute('d'))";
+    let has_past = |line: &Value| line.as_str().is_some_and(|points| points.contains('L'));
+    assert_eq!(page.0.run(lines).as_array().map(|lines| lines.iter().filter(|it| has_past(it)).count()), Some(3));
+    eventually("the graph has the writes through each node", DEADLINE, || {
+        load();
+        let legend = page.text("charts [data-id='Write latency'] .legend")?;
+        if legend.matches('s').count() == 3 { Ok(()) } else { Err(legend) }
+    });
+    assert_eq!(page.0.run("return scrollY"), 0);
     page.screenshot("graphs");
     page.click("theme");
     assert!(!is_dark());
     page.prefer("light");
-
-    let scrape = |low: u32, all: u32| {
-        let buckets = [("0.001", low), ("0.003", all), ("+Inf", all)];
-        json!(buckets.map(|(bound, count)| format!("quorate_x_bucket{{le=\"{bound}\"}} {count}\n")).concat())
-    };
-    let interval =
-        format!("new module.Interval(module.parse({}, 0), module.parse({}, 1))", scrape(7, 7), scrape(17, 27));
-    assert_eq!(page.evaluate("metrics", &format!("{interval}.quantile(0.75, ['quorate_x'])")), 2);
 }
 
 fn a_backup_can_be_restored(page: &UiPage, cluster: &Cluster, folder: &str) {
@@ -141,7 +146,11 @@ fn nodes_die_and_return(page: &UiPage, cluster: &mut Cluster) {
     page.shows("verdict", "Next step");
     page.shows("members tbody tr:last-child", "unreachable");
     page.shows("members tbody tr:first-child", "Not safe");
+    page.shows("members tbody tr:first-child td:last-child", "Not safe No quorum is left");
     page.screenshot("one-down");
+    page.go("graphs");
+    page.shows("missing", "No new samples from n3");
+    page.go("cluster");
 
     cluster.nodes[1].kill();
     page.shows("verdict h1", "Down");

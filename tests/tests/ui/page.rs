@@ -61,6 +61,11 @@ impl UiPage {
         self.0.type_into(id, text);
     }
 
+    pub fn assert_fits(&self, what: &str) {
+        let beyond = self.0.run("const all = document.documentElement; return all.scrollWidth - all.clientWidth");
+        assert_eq!(beyond, 0, "{what} is wider than the screen");
+    }
+
     /// Presses Tab until the focus is on the element.
     pub fn tab_to(&self, id: &str) {
         let is_there = || self.0.run(&format!("return document.activeElement.id === '{id}'")) == true;
