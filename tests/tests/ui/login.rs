@@ -90,6 +90,7 @@ pub fn page_follows_user_permissions(page: &UiPage, cluster: &Cluster) {
     page.go("history/shop/mode");
     page.shows("history .change:nth-child(1)", "by root from 127.0.0.1");
     page.shows("history .change:nth-child(2)", "by alice from 127.0.0.1");
+    page.shows("tree [title='teams/'] .count", "1");
     page.screenshot("history");
     page.go("watch");
     page.click("start");
