@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use serde::Serialize;
 
+use crate::escape::json_line;
 use crate::lines::Lines;
 use quorate_store::inside::{AuditEvent, Auditor};
 
@@ -40,9 +41,7 @@ impl AuditLog {
 impl Auditor for AuditLog {
     fn record(&self, event: &AuditEvent<'_>) {
         let line = AuditLine { time: humantime::format_rfc3339_millis(SystemTime::now()).to_string(), event };
-        let mut line = serde_json::to_vec(&line).expect("strings are always JSON");
-        line.push(b'\n');
-        self.0.add(&line);
+        self.0.add(json_line(&serde_json::to_vec(&line).expect("strings are always JSON")).as_bytes());
     }
 
     fn flush(&self) {

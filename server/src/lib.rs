@@ -21,13 +21,15 @@ mod client;
 mod compat;
 mod config;
 mod daemon;
+mod escape;
 mod lines;
 pub mod logging;
+mod output;
 mod terminal;
 
-pub use cli::commands::admin::ready;
 pub use cli::commands::backup::{BackupError, back_up};
 pub use cli::commands::bench::{Bench, BenchError};
+pub use cli::commands::ready::ready;
 pub use cli::commands::request::Request;
 pub use cli::commands::restore::restore_from;
 pub use cli::common::AdminError;

@@ -4,6 +4,8 @@
 
 pub(crate) mod commands;
 pub(crate) mod common;
+#[cfg(test)]
+mod conventions;
 pub(crate) mod run;
 
 use std::ffi::OsString;
@@ -15,13 +17,18 @@ use clap::{CommandFactory, Parser, Subcommand};
 use self::commands::backup::{BackupFormat, BackupSource};
 use self::commands::backup_rotation::BackupJob;
 use self::commands::bench::Bench;
+use self::commands::inspect::Inspect;
+use self::commands::ready::Ready;
 use self::commands::request::{AdminCmd, Request};
-use self::common::{ApiFlag, PASSWORD_VARIABLE};
+use self::common::{ApiFlag, OutputFlag, OutputFormat, PASSWORD_VARIABLE};
 use crate::client::Endpoints;
 use crate::config::flags::environment;
 use crate::config::flags::node::{DialectName, NodeArgs};
 use crate::config::flags::parser::{normalize_flag, normalize_flags, parse};
 use crate::config::{ConfigError, RestoreOptions, ServerConfig, dialect};
+
+/// The released variants of [`Command`] have no field for a format, so they stand only for this one.
+const TEXT: OutputFlag = OutputFlag { format: OutputFormat::Text };
 
 /// The subcommands.
 #[derive(Debug, Subcommand)]
@@ -43,23 +50,14 @@ enum CliCommand {
         #[arg(long, value_name = "N")]
         keep: Option<NonZeroUsize>,
         #[command(flatten)]
-        api: ApiFlag,
-    },
-    /// Check whether a node is ready: prints one line and exits with 0 if so. For health checks without a shell
-    #[command(after_help = "Examples:\n  quorate ready --api localhost:8081")]
-    Ready {
+        output: OutputFlag,
         #[command(flatten)]
         api: ApiFlag,
     },
+    /// Check whether a node is ready: prints one line and exits with 0 if so. For health checks without a shell
+    Ready(Ready),
     /// Print the contents and the integrity of a data directory, without changing it
-    #[command(after_help = "Examples:\n  quorate inspect ./data")]
-    Inspect {
-        /// The data directory
-        dir: PathBuf,
-        /// Also print every log record
-        #[arg(long)]
-        records: bool,
-    },
+    Inspect(Inspect),
     /// Benchmark a running cluster
     #[command(after_help = "Examples:\n  quorate bench --clients 64 --reads 50")]
     Bench(Bench),
@@ -76,18 +74,20 @@ enum CliCommand {
     },
 }
 
-/// A durable, linearizable JSON key-value store over REST.
+/// Quorate is a replicated key-value store with etcd's API and a REST API. This binary is both the server and the
+/// client.
 ///
-/// Without flags, it starts a single node with its data in ./data and its API at http://127.0.0.1:8080. An address is
-/// http://host:port, host:port or :port (every interface). Long flags may be written with one dash.
+/// With a command, it is the client. Without one, it runs a node: with no flags, a single node with its data in ./data
+/// and its API at http://127.0.0.1:8080. An address is http://host:port, host:port or :port (every interface). Long
+/// flags may be written with one dash.
 #[derive(Debug, Parser)]
 #[command(name = "quorate", version, max_term_width = 120, allow_negative_numbers = true)]
-#[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
+#[command(args_conflicts_with_subcommands = true)]
 #[command(after_help = "Examples:
   quorate --data-dir /var/lib/quorate
   quorate put greeting hello
   quorate get greeting
-  quorate lock --help")]
+  quorate help lock")]
 struct Cli {
     #[command(subcommand)]
     subcommand: Option<CliCommand>,
@@ -154,9 +154,13 @@ impl Command {
             return match (subcommand, args.get(2)) {
                 (Some("restore"), Some(file)) if !file.as_encoded_bytes().starts_with(b"-") => {
                     let mut flags = [&args[..1], &args[3..]].concat();
-                    let restore = RestoreOptions::take_from(&mut flags);
+                    let restore = RestoreOptions::take_from(&mut flags)?;
                     let config = Box::new(ServerConfig { restore, ..dialect::config(dialect, &flags)? });
                     Ok(Self::Restore { file: file.into(), config })
+                }
+                _ if asks_for_help(&args) => {
+                    let help = [args[0].clone(), "--help".into()];
+                    Ok(Self::Serve(Box::new(dialect::config(dialect, &help)?)))
                 }
                 (Some("restore"), _) => Err(restore_usage()),
                 _ if restore_follows_dialect(&args) => Err(restore_usage()),
@@ -166,16 +170,18 @@ impl Command {
         let cli: Cli = parse(Cli::command(), normalize_flags(&args), subcommand)?;
         let admin = |operation| Self::Admin(Request { operation: Box::new(operation), cli: Cli::command });
         Ok(match cli.subcommand {
-            Some(CliCommand::Inspect { dir, records }) => Self::Inspect { dir, records },
+            Some(CliCommand::Inspect(Inspect { dir, records, output: TEXT })) => Self::Inspect { dir, records },
+            Some(CliCommand::Inspect(inspect)) => admin(AdminCmd::Inspect(inspect)),
             Some(CliCommand::Operation(operation)) => admin(operation),
-            Some(CliCommand::Backup { file, stale, format: BackupFormat::Quorate, keep: None, api }) => {
+            Some(CliCommand::Backup { file, stale, format: BackupFormat::Quorate, keep: None, output: TEXT, api }) => {
                 Self::Backup { file, api: api.into(), stale }
             }
-            Some(CliCommand::Backup { file: path, stale, format, keep, api }) => {
+            Some(CliCommand::Backup { file: path, stale, format, keep, output, api }) => {
                 let source = BackupSource { api: api.into(), stale, format };
-                admin(AdminCmd::Backup(BackupJob { path, keep, source }))
+                admin(AdminCmd::Backup(BackupJob { path, keep, source, output: output.format }))
             }
-            Some(CliCommand::Ready { api }) => Self::Ready { api: api.into() },
+            Some(CliCommand::Ready(Ready { output: TEXT, api })) => Self::Ready { api: api.into() },
+            Some(CliCommand::Ready(ready)) => admin(AdminCmd::Ready(ready)),
             Some(CliCommand::Bench(bench)) => Self::Bench(bench),
             Some(CliCommand::Restore { file, options, node }) => {
                 Self::Restore { file, config: Box::new(ServerConfig { restore: options, ..node.config()? }) }
@@ -198,6 +204,14 @@ impl ServerConfig {
     }
 }
 
+/// Whether the line is `quorate help`, or `quorate restore` with a request for help in place of the file.
+fn asks_for_help(args: &[OsString]) -> bool {
+    match args.get(1).and_then(|word| word.to_str()) {
+        Some("restore") => args.iter().any(|word| word == "--help" || word == "-h"),
+        first => first == Some("help"),
+    }
+}
+
 fn restore_follows_dialect(args: &[OsString]) -> bool {
     let next = match args.get(1).and_then(|word| word.to_str()) {
         Some("--dialect") => args.get(3),
@@ -216,9 +230,13 @@ fn subcommand_of(args: &[OsString]) -> Option<&str> {
     args.get(1).and_then(|word| word.to_str()).filter(|word| CliCommand::has_subcommand(word))
 }
 
-/// Ignores the arguments after `--`, which belong to another program.
+/// Only a node, `restore` and `help` have a dialect. Ignores the arguments after `--`.
 fn dialect_of(args: &[OsString]) -> Option<DialectName> {
-    let is_subcommand = subcommand_of(args).is_some();
+    let is_subcommand = match subcommand_of(args) {
+        Some("restore") => true,
+        Some(_) => return None,
+        None => args.get(1).is_some_and(|word| word == "help"),
+    };
     let own = args.iter().position(|word| is_subcommand && word == "--").map_or(args, |end| &args[..end]);
     dialect::detect(own, is_subcommand)
 }
@@ -319,7 +337,17 @@ mod tests {
             ("set a 1", "'set'; tip: `quorate put`"),
             ("health", "'health'; tip: `quorate status`"),
             ("version", "'version'; tip: use `quorate --version`"),
-            ("help", "'help'; tip: use `quorate --help`"),
+            ("help nonsense", "nonsense"),
+            ("--api a:1 member list", "`quorate member list --api"),
+            ("member add --nonsense", "quorate member add --help"),
+            ("user add a --password b", "--new-password-file"),
+            ("status --dialect hraftd", "--dialect"),
+            ("restore b --dialect etcd -o yaml", "json"),
+            ("quota --size 8", "8GiB"),
+            ("quota --txn-bytes 0", "more than 0"),
+            ("retention --age 1500ms", "whole seconds"),
+            ("compact 0", "now"),
+            ("defrag n1 --all", "--all"),
             ("get k --prefix", "found; tip: `quorate list"),
             ("ready --api nowhere", "--api"),
             ("restore b --peer-url nowhere", "--peer-url"),

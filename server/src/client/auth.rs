@@ -24,6 +24,8 @@ pub(crate) struct ClientCredentials {
     pub(crate) cacert: Option<PathBuf>,
     pub(crate) certificate: Option<CertFiles>,
     pub(crate) auth: Option<AuthMethod>,
+    /// The server is the source of `quorate import`, which has no `--tls-dir`.
+    pub(crate) is_for_etcd: bool,
 }
 
 /// A certificate file and its key file.

@@ -36,6 +36,12 @@ impl Endpoint {
         Self { address: url.address, is_tls: url.is_tls.unwrap_or(has_files), auth }
     }
 
+    /// Another node with the same credentials. If this one has TLS, so has the other, whatever `url` says: the
+    /// credentials must not travel in plaintext to an address that the user has not chosen.
+    pub(crate) fn peer_at(&self, url: Url) -> Self {
+        Self { is_tls: self.is_tls || url.is_https(), address: url.address, auth: self.auth.clone() }
+    }
+
     pub(crate) fn address(&self) -> &Address {
         &self.address
     }

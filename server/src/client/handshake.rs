@@ -35,7 +35,7 @@ pub(super) fn explain(error: &Tls, credentials: &ClientCredentials) -> String {
         (Tls::InvalidCertificate(bad), _) => explain_server_cert(bad, credentials),
         (Tls::InvalidMessage(_), _) => TLS_UNSUPPORTED.to_owned(),
         (Tls::AlertReceived(Alert::CertificateRequired | Alert::BadCertificate), None) => {
-            "it requires a client certificate; add --cert and --key, or --tls-dir".to_owned()
+            format!("it requires a client certificate; add --cert and --key{}", or_tls_dir(credentials, ","))
         }
         (Tls::AlertReceived(Alert::CertificateExpired), Some(own)) => {
             format!("it says that the certificate {own} has expired; run `quorate tls renew`, or check the clocks")
@@ -61,6 +61,10 @@ pub(super) fn explain(error: &Tls, credentials: &ClientCredentials) -> String {
     }
 }
 
+fn or_tls_dir(credentials: &ClientCredentials, comma: &str) -> String {
+    if credentials.is_for_etcd { String::new() } else { format!("{comma} or --tls-dir") }
+}
+
 fn explain_server_cert(bad: &Bad, credentials: &ClientCredentials) -> String {
     let when = |time: &UnixTime| date(time.as_secs().try_into().unwrap_or(i64::MAX));
     match (bad, &credentials.cacert) {
@@ -69,7 +73,8 @@ fn explain_server_cert(bad: &Bad, credentials: &ClientCredentials) -> String {
             cacert.display()
         ),
         (Bad::UnknownIssuer | Bad::BadSignature, None) => {
-            "its certificate is signed by a CA that this system does not know; add --cacert or --tls-dir".to_owned()
+            let or = or_tls_dir(credentials, "");
+            format!("its certificate is signed by a CA that this system does not know; add --cacert{or}")
         }
         (Bad::NotValidForNameContext { expected, presented }, _) => {
             // The names are untrusted.

@@ -3,6 +3,7 @@
 mod auth;
 mod endpoint;
 mod error;
+mod gateway;
 mod grpc;
 mod handshake;
 mod secret;
@@ -33,6 +34,8 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait for the task of a failed connection to end.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
 const BODY_BYTES_MAX: usize = 64 << 20;
+/// The start of every path of etcd's JSON gateway.
+const GATEWAY: &str = "/v3/";
 
 /// How long a node has to respond to a probe before the next one is tried.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -114,6 +117,11 @@ impl RestRequest {
 
     pub(crate) fn get(target: impl Into<String>) -> Self {
         Self::new(Method::GET, target)
+    }
+
+    /// A call of etcd's JSON gateway, for an operation that has no REST route. Its errors arrive as problems.
+    pub(crate) fn gateway(method: &str, body: &serde_json::Value) -> Self {
+        Self::new(Method::POST, format!("{GATEWAY}{method}")).json(body.to_string())
     }
 
     /// A write with an `Idempotency-Key`: it is applied once, however many nodes receive it.
@@ -245,7 +253,9 @@ pub(crate) async fn send(to: &Endpoint, spec: &RestRequest, limit: Duration) -> 
     let unconnected = |_| ClientError::Connect(to.address().clone(), io::ErrorKind::TimedOut.into());
     let mut connection = timeout_at(deadline, Connection::open(to)).await.map_err(unconnected)??;
     let responded = connection.exchange(request, spec.is_streamed);
-    timeout_at(deadline, responded).await.map_err(|_| ClientError::Timeout(to.address().clone(), limit))?
+    let response = timeout_at(deadline, responded).await;
+    let response = response.map_err(|_| ClientError::Timeout(to.address().clone(), limit))??;
+    Ok(if spec.target.starts_with(GATEWAY) { gateway::to_problem(response) } else { response })
 }
 
 fn disconnected(to: &Address, error: &dyn std::fmt::Display) -> ClientError {

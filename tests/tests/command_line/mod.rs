@@ -2,8 +2,10 @@
 
 mod conventions;
 mod counter;
+mod every_command;
 mod keys;
 mod lock;
+mod maintenance;
 mod shell;
 mod tls;
 mod users;

@@ -5,7 +5,7 @@ use e2e::{Cluster, Signal};
 use super::shell::Shell;
 
 /// Nodes with the certificates of `quorate tls init`, in the directory `tls`.
-fn with_tls(test: &str, size: usize, flags: &[&str]) -> (Cluster, Shell) {
+pub(super) fn with_tls(test: &str, size: usize, flags: &[&str]) -> (Cluster, Shell) {
     let mut cluster = Cluster::new(test, size);
     let sh = Shell::of(&cluster);
     sh.ok("quorate tls init --node n1 --node n2 --node n3 --client root");

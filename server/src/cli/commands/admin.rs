@@ -1,4 +1,4 @@
-//! `quorate member …`, `quorate leader …` and `quorate ready`: cluster administration through any node's REST API.
+//! `quorate member …` and `quorate leader …`: cluster administration through any node's REST API.
 
 use std::time::Duration;
 
@@ -8,8 +8,11 @@ use clap::Subcommand;
 use serde_json::{Value, json};
 
 use super::member_wait;
-use crate::cli::common::{self, AdminError, ApiFlag, ClusterClient, CmdResult, Console, OutputFormat, bail, code};
-use crate::client::{self, ClientError, Endpoint, Endpoints, RestRequest};
+use crate::cli::common::{
+    self, AdminError, ApiFlag, ClusterClient, CmdResult, Console, OutputFlag, OutputFormat, Report, bail, code,
+};
+use crate::client::{self, ClientError, Endpoint, Endpoints};
+use crate::escape::json_line;
 use quorate_store::inside::responses::{ChangedMember, NodeJson, NodesResponse};
 use quorate_store::inside::util::address::Address;
 use quorate_store::inside::util::comma_list::{CommaList, items};
@@ -20,9 +23,8 @@ pub(crate) enum MemberCmd {
     /// List the members: id, name, status, peer addresses and client addresses
     #[command(after_help = "Examples:\n  quorate member list\n  quorate member list -o json")]
     List {
-        /// Output format: a table, JSON, or only the names
-        #[arg(short, long, value_name = "FORMAT", default_value = "text")]
-        output: OutputFormat,
+        #[command(flatten)]
+        output: OutputFlag,
         #[command(flatten)]
         api: ApiFlag,
     },
@@ -41,6 +43,8 @@ pub(crate) enum MemberCmd {
         #[arg(long)]
         wait: bool,
         #[command(flatten)]
+        output: OutputFlag,
+        #[command(flatten)]
         api: ApiFlag,
     },
     /// Remove a member; its process then stops by itself
@@ -52,6 +56,8 @@ pub(crate) enum MemberCmd {
         #[arg(long)]
         force: bool,
         #[command(flatten)]
+        output: OutputFlag,
+        #[command(flatten)]
         api: ApiFlag,
     },
     /// Promote a learner that has caught up to a voter
@@ -59,6 +65,8 @@ pub(crate) enum MemberCmd {
     Promote {
         /// Name or id of the learner
         member: String,
+        #[command(flatten)]
+        output: OutputFlag,
         #[command(flatten)]
         api: ApiFlag,
     },
@@ -72,6 +80,8 @@ pub(crate) enum LeaderCmd {
         /// Name or id of the new leader [default: the voter with the longest log]
         to: Option<String>,
         #[command(flatten)]
+        output: OutputFlag,
+        #[command(flatten)]
         api: ApiFlag,
     },
 }
@@ -83,25 +93,26 @@ impl MemberCmd {
     pub(super) async fn run(self, console: &mut Console) -> CmdResult {
         let path = |member: &str| format!("/cluster/nodes/{}", path_segment(member));
         match self {
-            Self::List { output, api } => console.write(list(&api.into(), output).await?),
-            Self::Add { name, peer_addrs, learner, wait, api } => {
+            Self::List { output, api } => console.write(list(&api.into(), output.format).await?),
+            Self::Add { name, peer_addrs, learner, wait, output, api } => {
                 let peer_addrs: Vec<_> = items(peer_addrs).iter().map(Address::to_string).collect();
                 let (api, body) = (api.into(), json!({ "name": &name, "peer_addrs": peer_addrs, "learner": learner }));
                 let added = change(&api, Method::POST, "/cluster/nodes", Some(body)).await?;
-                console.line(format!("added {name}{added}"))?;
-                if !wait {
-                    return Ok(code::OK);
+                console.write(report("added", &name, added).render(output.format))?;
+                if wait {
+                    let text = member_wait::wait(ClusterClient::new(&api, WAIT_TIMEOUT), &name, learner).await?;
+                    console.write(if output.format == OutputFormat::Text { text } else { String::new() })?;
                 }
-                console.write(member_wait::wait(ClusterClient::new(&api, WAIT_TIMEOUT), &name, learner).await?)
+                Ok(())
             }
-            Self::Remove { member, force, api } => {
+            Self::Remove { member, force, output, api } => {
                 let target = path(&member) + if force { "?force=true" } else { "" };
                 let removed = change(&api.into(), Method::DELETE, &target, None).await?;
-                console.line(format!("removed {member}{removed}"))
+                console.write(report("removed", &member, removed).render(output.format))
             }
-            Self::Promote { member, api } => {
+            Self::Promote { member, output, api } => {
                 let promoted = change(&api.into(), Method::POST, &(path(&member) + "/promote"), None).await?;
-                console.line(format!("promoted {member}{promoted}"))
+                console.write(report("promoted", &member, promoted).render(output.format))
             }
         }?;
         Ok(code::OK)
@@ -110,28 +121,17 @@ impl MemberCmd {
 
 impl LeaderCmd {
     pub(super) async fn run(self) -> CmdResult<String> {
-        let Self::Transfer { to, api } = self;
+        let Self::Transfer { to, output, api } = self;
         let leader = change(&api.into(), Method::POST, "/cluster/leader", Some(json!({ "to": to }))).await?;
-        Ok(format!("the leader is now{leader}\n"))
+        Ok(report("the leader is now", &leader.id.clone(), leader).render(output.format))
     }
 }
 
-/// Checks a node's readiness probe. Returns the text to print.
-///
-/// # Errors
-/// The node is not ready, or does not respond.
-pub async fn ready(api: &Endpoints) -> Result<String, AdminError> {
-    let response =
-        client::send(&api.first_reachable().await, &RestRequest::get("/readyz").anonymous(), client::TIMEOUT).await;
-    // A Docker health check may only exit with 0 or 1.
-    let response = response.map_err(|error| match AdminError::from_credentials(&error) {
-        Some(_) => AdminError::new(error),
-        None => AdminError::new(format!("{error}; set --api to the API of the node")),
-    })?;
-    match response.is_success() {
-        true => Ok("ready\n".to_owned()),
-        false => Err(AdminError::new(format!("not ready: {}", response.detail()))),
-    }
+/// `given` is the name or the id on the command line. Only the response about a new leader has a name.
+fn report(action: &str, given: &str, ChangedMember { id, name }: ChangedMember) -> Report {
+    let name = name.as_deref().unwrap_or(given);
+    let json = json!({ "id": id, "name": (name != id).then_some(name) });
+    Report { text: format!("{action} {name} ({id})"), json, raw: id }
 }
 
 /// Percent-encodes a name as one path segment.
@@ -144,19 +144,17 @@ async fn list(api: &Endpoints, output: OutputFormat) -> CmdResult<String> {
     let json = send(&node, Method::GET, "/cluster/nodes", None).await?;
     let parse = || serde_json::from_slice::<NodesResponse>(&json).map_err(|why| AdminError::bad_response(&node, why));
     Ok(match output {
-        OutputFormat::Json => format!("{}\n", String::from_utf8_lossy(json.trim_ascii())),
+        OutputFormat::Json => json_line(&json),
         OutputFormat::Raw => parse()?.nodes.into_iter().map(|member| member.name + "\n").collect(),
         OutputFormat::Text => table(&parse()?),
     })
 }
 
-/// Sends a membership or leadership change. Returns ` (ID)` of the member, or ` NAME (ID)` of the new leader.
-async fn change(api: &Endpoints, method: Method, target: &str, body: Option<Value>) -> CmdResult<String> {
+/// Sends a membership or leadership change.
+async fn change(api: &Endpoints, method: Method, target: &str, body: Option<Value>) -> CmdResult<ChangedMember> {
     let node = api.first_reachable().await;
     let json = send(&node, method, target, body).await?;
-    let ChangedMember { id, name } =
-        serde_json::from_slice(&json).map_err(|why| AdminError::bad_response(&node, why))?;
-    Ok(name.map_or_else(|| format!(" ({id})"), |name| format!(" {name} ({id})")))
+    serde_json::from_slice(&json).map_err(|why| AdminError::bad_response(&node, why))
 }
 
 /// Sends a request once, without retries, and returns the body of a successful response.

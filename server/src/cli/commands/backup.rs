@@ -8,9 +8,10 @@ use std::time::Duration;
 use quorate::{RestoreError, exit_code};
 use quorate_core::snapshot::{BackupVerifier, SnapshotError};
 use quorate_kv::etcd::SnapshotHash;
+use serde_json::json;
 
 use super::atomic_file::AtomicFile;
-use crate::cli::common::{AdminError, ProgressLine, WithExitCode, eprint_line, pluralize};
+use crate::cli::common::{AdminError, OutputFormat, ProgressLine, Report, WithExitCode, eprint_line, pluralize};
 use crate::client::{self, Endpoint, Endpoints, RestRequest, RestResponse};
 use crate::terminal;
 use quorate_store::inside::util::address::Address;
@@ -77,12 +78,19 @@ impl BackupError {
 /// # Errors
 /// See [`BackupError`].
 pub async fn back_up(api: &Endpoints, to: &Path, stale: bool) -> Result<String, BackupError> {
-    BackupSource { api: api.clone(), stale, format: BackupFormat::Quorate }.save(to).await.map_err(|coded| coded.error)
+    BackupSource { api: api.clone(), stale, format: BackupFormat::Quorate }
+        .save_as_text(to)
+        .await
+        .map_err(|coded| coded.error)
 }
 
 impl BackupSource {
     /// [`back_up`], with an exit code.
-    pub(crate) async fn save(&self, to: &Path) -> BackupResult<String> {
+    pub(crate) async fn save_as_text(&self, to: &Path) -> BackupResult<String> {
+        Ok(stdout_text(&self.save(to).await?, OutputFormat::Text, to))
+    }
+
+    pub(super) async fn save(&self, to: &Path) -> BackupResult<Report> {
         let api = &self.api.first_reachable().await;
         let failed = file_error(to);
         if to == Path::new("-") {
@@ -91,9 +99,7 @@ impl BackupSource {
             }
             let summary = self.download(api, &mut io::stdout(), to).await?;
             io::stdout().flush().map_err(failed)?;
-            // Standard output carries the backup.
-            eprint_line(&summary);
-            return Ok(String::new());
+            return Ok(summary);
         }
         if to.is_dir() {
             return Err(failed(io::Error::other("this is a directory; add --keep N, or name a file")).into());
@@ -101,11 +107,11 @@ impl BackupSource {
         let mut new = AtomicFile::create(to).map_err(failed)?;
         let summary = self.download(api, &mut new.file, to).await?;
         new.commit().map_err(failed)?;
-        Ok(format!("{}: {summary}\n", to.display()))
+        Ok(Report { text: format!("{}: {}", to.display(), summary.text), ..summary })
     }
 
     /// Writes a backup as it arrives, and returns a summary. After an error, the output is incomplete.
-    async fn download(&self, api: &Endpoint, file: &mut impl Write, path: &Path) -> BackupResult<String> {
+    async fn download(&self, api: &Endpoint, file: &mut impl Write, path: &Path) -> BackupResult<Report> {
         let request_failed = |error| WithExitCode::from_client(error, BackupError::Refused, BackupError::NoAnswer);
         // Prompt for the password before a progress line could overwrite the prompt.
         api.authorization().await.map_err(request_failed)?;
@@ -141,6 +147,7 @@ impl BackupSource {
             bytes => format!("received {} from {api}", units::bytes(bytes)),
         };
         ProgressLine::during(receive, line).await?;
+        let is_etcd = hash.is_some();
         let contents = match hash.map(|hash| hash.finish()) {
             None => count.verifier.finish().map(|_| count.describe()).map_err(incomplete)?,
             Some(Ok(true)) => "an etcd snapshot".to_owned(),
@@ -149,8 +156,22 @@ impl BackupSource {
                 return Err(BackupError::NotWhole(api.address().clone(), why).into());
             }
         };
-        Ok(format!("{contents}, {} bytes", len.into_inner()))
+        let (bytes, file) = (len.into_inner(), path.display().to_string());
+        let mut json = json!({ "file": file, "bytes": bytes, "format": if is_etcd { "etcd" } else { "quorate" } });
+        if !is_etcd {
+            (json["keys"], json["users"]) = (count.contents.keys.into(), count.contents.users.into());
+        }
+        Ok(Report { text: format!("{contents}, {bytes} bytes"), json, raw: file })
     }
+}
+
+/// What to print about a new `file`. If standard output carries the file, the report goes to stderr instead.
+pub(super) fn stdout_text(report: &Report, format: OutputFormat, file: &Path) -> String {
+    if file != Path::new("-") {
+        return report.render(format);
+    }
+    eprint_line(&report.render(format));
+    String::new()
 }
 
 fn rejection(response: &RestResponse) -> WithExitCode<BackupError> {
@@ -173,7 +194,7 @@ pub(super) fn file_error(path: &Path) -> impl Fn(io::Error) -> BackupError + Cop
 #[derive(Default)]
 pub(super) struct BackupKeyCounter {
     verifier: BackupVerifier,
-    contents: quorate_kv::Contents,
+    pub(super) contents: quorate_kv::Contents,
 }
 
 impl BackupKeyCounter {

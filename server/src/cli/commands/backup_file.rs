@@ -127,8 +127,8 @@ impl Converted {
 pub(super) fn large_values_warning(count: u64) -> Option<String> {
     (count > 0).then(|| {
         format!(
-            "the store has {} of more than 1.5 MiB: clients can read such a value, but writing it needs a greater \
-             --max-request-bytes",
+            "the store has {} of more than 1.5 MiB: clients can read such a value, but writing it needs nodes \
+             that run with --dialect etcd and a greater --max-request-bytes",
             pluralize(count, "value")
         )
     })

@@ -6,7 +6,8 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use super::backup::{BackupResult, BackupSource, file_error};
+use super::backup::{BackupResult, BackupSource, file_error, stdout_text};
+use crate::cli::common::{OutputFormat, Report};
 use quorate_store::inside::util::units::date;
 
 /// The file name pattern, with 0 for each digit. Names sort by time. No other file is ever removed.
@@ -20,12 +21,20 @@ pub(crate) struct BackupJob {
     pub(crate) path: PathBuf,
     pub(crate) keep: Option<NonZeroUsize>,
     pub(crate) source: BackupSource,
+    pub(crate) output: OutputFormat,
 }
 
 impl BackupJob {
-    /// Adds a backup, and removes old ones only when it is complete and durable. Returns the text to print.
+    /// Returns the text to print.
     pub(crate) async fn run(&self) -> BackupResult<String> {
-        let Some(keep) = self.keep else { return self.source.save(&self.path).await };
+        Ok(match self.keep {
+            Some(keep) => self.rotate(keep).await?.render(self.output),
+            None => stdout_text(&self.source.save(&self.path).await?, self.output, &self.path),
+        })
+    }
+
+    /// Adds a backup, and removes old ones only when it is complete and durable.
+    async fn rotate(&self, keep: NonZeroUsize) -> BackupResult<Report> {
         let failed = file_error(&self.path);
         if !self.path.is_dir() {
             let why = "with --keep this must be a directory; create it, or mount its volume";
@@ -37,14 +46,16 @@ impl BackupJob {
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
         let name = name_now();
-        let mut output = self.source.save(&self.path.join(&name)).await?;
+        let (mut report, mut removed) = (self.source.save(&self.path.join(&name)).await?, Vec::new());
         for old in expired(names_in(&self.path).map_err(failed)?, &name, keep) {
             let path = self.path.join(old);
             let explain = |error| format!("{name} is complete, but this old backup cannot be removed: {error}");
             remove(&path).map_err(explain).map_err(io::Error::other).map_err(file_error(&path))?;
-            output += &format!("removed {}\n", path.display());
+            report.text += &format!("\nremoved {}", path.display());
+            removed.push(path.display().to_string());
         }
-        Ok(output)
+        report.json["removed"] = removed.into();
+        Ok(report)
     }
 }
 

@@ -7,8 +7,9 @@ use clap::{Args, Command};
 use clap_complete::Shell;
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
+use serde_json::json;
 
-use crate::cli::common::{AdminError, CmdResult, Console, code};
+use crate::cli::common::{AdminError, CmdResult, Console, OutputFlag, OutputFormat, Report, code};
 
 /// Builds the definition of the whole command line.
 pub(crate) type CommandBuilder = fn() -> Command;
@@ -21,6 +22,10 @@ pub(crate) type CommandBuilder = fn() -> Command;
 pub(crate) struct Completions {
     /// The shell
     shell: Shell,
+    // No variable: a shell's profile sources the script, whatever QUORATE_OUTPUT is.
+    /// Output format: the script, or JSON that contains it
+    #[arg(short, long, value_name = "FORMAT", default_value = "text")]
+    output: OutputFormat,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -30,23 +35,30 @@ pub(crate) struct Completions {
 pub(crate) struct ManPages {
     /// Directory for the pages; created if missing. Existing pages are replaced
     dir: PathBuf,
+    #[command(flatten)]
+    output: OutputFlag,
 }
 
 impl Completions {
     pub(super) fn run(self, mut cli: Command, console: &mut Console) -> CmdResult {
         let mut script = Vec::new();
         clap_complete::generate(self.shell, &mut cli, "quorate", &mut script);
-        console.write(script)?;
+        let json = || json!({ "shell": self.shell.to_string(), "script": String::from_utf8_lossy(&script) });
+        if self.output == OutputFormat::Json { console.json(json().to_string()) } else { console.write(&script) }?;
         Ok(code::OK)
     }
 }
 
 impl ManPages {
-    pub(super) fn run(self, mut cli: Command, console: &mut Console) -> CmdResult {
+    pub(super) fn run(self, cli: Command, console: &mut Console) -> CmdResult {
+        // `help` would repeat every command as a page of its own.
+        let mut cli = cli.disable_help_subcommand(true);
         cli.build();
         let written = fs::create_dir_all(&self.dir).and_then(|()| self.write(&cli));
         let pages = written.map_err(|error| AdminError::new(format!("{}: {error}", self.dir.display())))?;
-        console.line(format!("{}: {pages} pages", self.dir.display()))?;
+        let dir = self.dir.display().to_string();
+        let (text, json) = (format!("{dir}: {pages} pages"), json!({ "dir": dir, "pages": pages }));
+        console.write(Report { text, json, raw: pages.to_string() }.render(self.output.format))?;
         Ok(code::OK)
     }
 

@@ -1,6 +1,6 @@
 //! The subcommands of the binary. Most of them send requests to running nodes.
 
-pub(crate) mod admin;
+mod admin;
 mod atomic_file;
 mod auth;
 pub(crate) mod backup;
@@ -9,11 +9,14 @@ pub(crate) mod backup_rotation;
 pub(crate) mod bench;
 mod diagnostics;
 mod import;
+pub(crate) mod inspect;
 mod kv;
 mod lock;
+mod maintenance;
 mod manual;
 mod member_wait;
 mod process_tree;
+pub(crate) mod ready;
 pub(crate) mod request;
 pub(crate) mod restore;
 mod status;

@@ -10,9 +10,12 @@ use super::auth::RbacCmd;
 use super::backup_rotation::BackupJob;
 use super::diagnostics::DiagnosticsCmd;
 use super::import::ImportCmd;
+use super::inspect::Inspect;
 use super::kv::KvCmd;
 use super::lock::{Lock, LockWatchdog};
+use super::maintenance::MaintenanceCmd;
 use super::manual::{CommandBuilder, Completions, ManPages};
+use super::ready::Ready;
 use super::status::Status;
 use super::tls::{self, TlsCmd};
 use super::verify::Verify;
@@ -36,25 +39,33 @@ pub(crate) enum AdminCmd {
     /// Show the cluster's health, which members are safe to stop, and what to do next
     Status(Status),
     /// List, add, remove or promote members of a running cluster
-    #[command(subcommand, disable_help_subcommand = true, arg_required_else_help = false)]
+    #[command(subcommand, arg_required_else_help = false)]
     #[command(after_help = "Examples:\n  quorate member list\n  quorate member add n4 10.0.0.4:2380 --wait")]
     Member(MemberCmd),
     /// Transfer the leadership of a running cluster
-    #[command(subcommand, disable_help_subcommand = true, arg_required_else_help = false)]
+    #[command(subcommand, arg_required_else_help = false)]
     #[command(after_help = "Examples:\n  quorate leader transfer n2")]
     Leader(LeaderCmd),
     #[command(flatten)]
+    Maintenance(MaintenanceCmd),
+    #[command(flatten)]
     Diagnostics(DiagnosticsCmd),
     /// Create, renew or show certificates for nodes and clients
-    #[command(subcommand, disable_help_subcommand = true, arg_required_else_help = false, after_help = tls::EXAMPLES)]
+    #[command(subcommand, arg_required_else_help = false, after_help = tls::EXAMPLES)]
     Tls(TlsCmd),
     #[command(flatten)]
     Rbac(RbacCmd),
     /// Write the keys, leases and users of a running etcd to a new file for `quorate restore`
     Import(ImportCmd),
-    /// `quorate backup` with `--keep` or `--format`
+    /// `quorate backup` with `--keep`, `--format` or `--output`
     #[command(skip)]
     Backup(BackupJob),
+    /// `quorate ready` with `--output`
+    #[command(skip)]
+    Ready(Ready),
+    /// `quorate inspect` with `--output`
+    #[command(skip)]
+    Inspect(Inspect),
     /// Verify all checksums of a backup without restoring it, and print a summary
     Verify(Verify),
     /// Print a shell completion script
@@ -100,6 +111,9 @@ impl Request {
             AdminCmd::Leader(command) => command.run().await?,
             AdminCmd::Import(command) => command.run().await?,
             AdminCmd::Backup(command) => command.run().await?,
+            AdminCmd::Ready(command) => command.run().await?,
+            AdminCmd::Inspect(command) => return command.run(console),
+            AdminCmd::Maintenance(command) => return command.run(console).await,
             AdminCmd::Diagnostics(command) => return command.run(console).await,
             AdminCmd::Tls(command) => return command.run(console),
             AdminCmd::Rbac(command) => return command.run(console).await,

@@ -10,10 +10,11 @@ use quorate::inside::tokio::TokioPlatform;
 use quorate::inside::{BackupPieces, restore_copy_on};
 use quorate::{RestoreError, StartError, StateMachine, Storage};
 use quorate_kv::etcd::{EtcdError, Revisions, Scratch, Summary};
+use serde_json::json;
 
 use super::backup::{BackupError, BackupKeyCounter, file_error};
 use super::backup_file::{BackupFile, blocking, scratch_in};
-use crate::cli::common::{ProgressLine, bytes_progress, eprint_line, pluralize};
+use crate::cli::common::{ProgressLine, Report, bytes_progress, eprint_line, pluralize};
 use crate::config::{RestoreOptions, ServerConfig};
 use quorate_store::inside::util::units;
 
@@ -46,7 +47,7 @@ async fn restore(path: &Path, config: &ServerConfig) -> Result<String, BackupErr
         return Err(usage("a backup is restored into a data directory, not into memory"));
     };
     if config.restore.every_member && config.initial_cluster_state == quorate::InitialState::Existing {
-        return Err(usage("--every-member creates a new cluster; restore with --initial-cluster-state new"));
+        return Err(usage("--every-member creates a new cluster, but the other flags join an existing one"));
     }
     let (file, options, scratch) = (path.to_owned(), config.restore, scratch_in(dir));
     let opened =
@@ -65,9 +66,12 @@ async fn restore(path: &Path, config: &ServerConfig) -> Result<String, BackupErr
         read => format!("restored {}", bytes_progress(read, bytes)),
     };
     let node_config = config.node_config(&[]);
+    let mut json = json!({ "data_dir": dir.to_string_lossy() });
     let outcome = if let Some(id) = id {
         ProgressLine::during(restore_copy_on(&TokioPlatform::default(), &node_config, id, pieces), line).await?;
-        let members = node_config.initial_cluster.members.into_keys().collect::<Vec<_>>().join(", ");
+        let members: Vec<_> = node_config.initial_cluster.members.into_keys().collect();
+        json["members"] = json!(members);
+        let members = members.join(", ");
         format!(
             "in {}; restore the same file in the same way on all of {members}, and start them: the cluster forms when \
              all of them run",
@@ -76,13 +80,18 @@ async fn restore(path: &Path, config: &ServerConfig) -> Result<String, BackupErr
     } else {
         let restoring = quorate::restore_with_layout(&node_config, quorate_kv::Kv.layout(), pieces);
         let quorate::Restored { cluster_id, node_id, .. } = ProgressLine::during(restoring, line).await?;
+        (json["cluster_id"], json["node_id"]) = (cluster_id.to_string().into(), node_id.to_string().into());
+        json["members"] = json!([config.name]);
         format!(
             "as node {node_id} in {}, the only member of the new cluster {cluster_id}; start this node, then start the \
              others with empty data directories: do not restore the backup on them, except with --every-member on all",
             dir.display()
         )
     };
-    Ok(format!("restored {} {outcome}\n", summary.as_ref().map_or_else(|| count.describe(), describe)))
+    let (keys, users) = summary.as_ref().map_or((count.contents.keys, count.contents.users), |it| (it.keys, it.users));
+    (json["keys"], json["users"]) = (keys.into(), users.into());
+    let text = format!("restored {} {outcome}", summary.as_ref().map_or_else(|| count.describe(), describe));
+    Ok(Report { text, json, raw: dir.display().to_string() }.render(options.output.format))
 }
 
 fn open(path: &Path, options: RestoreOptions, scratch: &Scratch) -> Result<RestoreInput, EtcdError> {

@@ -14,10 +14,10 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 
 use super::backup_file::{BackupFile, blocking, scratch_in};
-use super::kv::item::one_line;
 use crate::cli::common::{
     AdminError, CmdResult, Console, OutputFormat, ProgressLine, bytes_progress, code, eprint_line, table,
 };
+use crate::escape::{json_line, one_line};
 
 const HASH_BYTES: usize = 32;
 
@@ -103,7 +103,7 @@ impl Verify {
         let rows: Vec<_> = rows.into_iter().map(|(name, value)| [format!("  {name}"), value]).collect();
         console.write(match self.output {
             OutputFormat::Text => format!("{}: the backup is intact\n{}", self.file.display(), table(&[], &rows)),
-            OutputFormat::Json => format!("{json}\n"),
+            OutputFormat::Json => json_line(json.to_string().as_bytes()),
             OutputFormat::Raw => format!("{revision}\n"),
         })?;
         Ok(code::OK)

@@ -10,7 +10,7 @@ impl AdminError {
     pub(crate) fn from_auth_failure(response: &RestResponse) -> Option<Self> {
         let (code, advice) = match response.kind().as_str() {
             "unauthenticated" => {
-                (code::UNAUTHENTICATED, "log in with --user and its password, --token-file, or --cert")
+                (code::UNAUTHENTICATED, "authenticate with --user and its password, --token-file, or --cert")
             }
             "too-many-logins" => (code::UNAUTHENTICATED, "check the password, and try again later"),
             "forbidden" => (code::FORBIDDEN, WHOAMI_HINT),

@@ -76,6 +76,7 @@ impl AuthFlags {
             cacert: self.cacert.clone().or_else(|| Some(self.tls_dir.as_ref()?.join(CA_FILE))),
             certificate: given.or(of_user).or_else(of_node),
             auth,
+            is_for_etcd: false,
         }
     }
 
@@ -137,6 +138,6 @@ pub(super) fn local_node_credentials() -> Option<ClientCredentials> {
     Some(ClientCredentials {
         cacert: path("QUORATE_TRUSTED_CA_FILE"),
         certificate: is_required.then_some(pair),
-        auth: None,
+        ..ClientCredentials::default()
     })
 }

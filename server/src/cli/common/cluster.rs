@@ -17,7 +17,7 @@ const HEDGE_DELAY: Duration = Duration::from_secs(1);
 const BACKOFF_MIN: Duration = Duration::from_millis(25);
 const BACKOFF_MAX: Duration = Duration::from_millis(400);
 
-pub(crate) const OUTCOME_UNKNOWN: &str = "the change may have been made, or may still be made";
+const OUTCOME_UNKNOWN: &str = "the change may have been made, or may still be made";
 
 /// A client for a list of nodes. It sticks to the node that responded last.
 #[derive(Clone, Debug)]
@@ -38,7 +38,7 @@ struct FailedAttempts {
     /// Whether any connection closed without a response, and whether any node responded.
     has_disconnected: bool,
     has_responded: bool,
-    /// Whether TLS failed at any node, and whether any node throttled the login.
+    /// Whether TLS failed at any node, and whether any node throttled the authentication.
     has_tls_error: bool,
     is_throttled: bool,
     count: usize,
@@ -139,6 +139,26 @@ impl ClusterClient {
         Err(failures.into_error(request))
     }
 
+    /// Sends a write once, to the node that responded last, for a request that must not be retried or hedged. Returns
+    /// a success or a final rejection.
+    pub(crate) async fn send_once(&self, request: &RestRequest, limit: Duration) -> CmdResult<RestResponse> {
+        let unknown = |line: String| AdminError::new(format!("{line}; {OUTCOME_UNKNOWN}")).with_code(code::UNKNOWN);
+        match client::send(self.node(), request, limit).await {
+            Ok(response) if response.status < 500 => Ok(response),
+            Ok(response) if response.is_not_applied() => bail!(code::UNAVAILABLE, "{}", response.detail()),
+            Ok(response) => Err(unknown(response.detail())),
+            Err(error @ (ClientError::Disconnected(..) | ClientError::Timeout(..))) => Err(unknown(error.to_string())),
+            Err(error @ ClientError::Connect(..)) => Err(AdminError::new(error).with_code(code::UNAVAILABLE)),
+            Err(error) => Err(AdminError::from_client(error)),
+        }
+    }
+
+    /// The JSON body of a successful response to [`Self::send_once`].
+    pub(crate) async fn fetch_once<T: DeserializeOwned>(&self, request: &RestRequest, limit: Duration) -> CmdResult<T> {
+        let response = self.send_once(request, limit.max(self.timeout)).await?;
+        if response.is_success() { self.parse(&response.body) } else { Err(AdminError::from(&response)) }
+    }
+
     /// Parses a JSON response of [`Self::node`].
     pub(crate) fn parse<T: DeserializeOwned>(&self, json: &[u8]) -> CmdResult<T> {
         serde_json::from_slice(json).map_err(|error| AdminError::bad_response(self.node(), error))
@@ -205,6 +225,9 @@ impl From<&RestResponse> for AdminError {
             // The node's message names a header.
             "future-revision" => {
                 return Self::new("the store has not reached this revision; `quorate status` shows the current one");
+            }
+            "not-found" if response.detail().contains("--enable-grpc-gateway") => {
+                return Self::new("this command needs the JSON gateway, which is disabled at this node; use etcdctl");
             }
             "" => {
                 return Self::new(format!(

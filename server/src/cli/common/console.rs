@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use super::error::{AdminError, CmdResult};
-use crate::terminal;
+use crate::{escape, terminal};
 
 /// Standard output, or a buffer in its place.
 ///
@@ -57,10 +57,9 @@ impl Console {
         self.write([line.as_ref(), b"\n"].concat())
     }
 
-    /// Writes JSON as one line. A raw newline cannot occur inside a JSON string, so a space can replace it.
+    /// Writes JSON as one line, with its control characters escaped.
     pub(crate) fn json(&mut self, json: impl AsRef<[u8]>) -> CmdResult<()> {
-        let blank = |byte: &u8| if matches!(byte, b'\n' | b'\r') { b' ' } else { *byte };
-        self.line(json.as_ref().trim_ascii().iter().map(blank).collect::<Vec<_>>())
+        self.write(escape::json_line(json.as_ref()))
     }
 
     /// Whether the reader has closed the pipe. A command that only prints should then exit.
@@ -74,7 +73,7 @@ impl Console {
     }
 }
 
-/// Prints a line to stderr, ignoring write errors.
+/// Prints a line to stderr, with its control characters escaped. Ignores write errors.
 pub(crate) fn eprint_line(line: &str) {
-    let _ = io::stderr().write_all(format!("{line}\n").as_bytes());
+    let _ = io::stderr().write_all(escape::lines(line.as_bytes()).as_bytes());
 }

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use clap::{Args, ValueEnum};
+use clap::Args;
 
 use super::auth_flags::{self, AuthFlags};
 use super::cluster::ClusterClient;
 use crate::client::Endpoints;
+use crate::output::OutputFormat;
 use quorate_store::inside::util::address::Address;
 use quorate_store::inside::util::comma_list::{CommaList, items};
 use quorate_store::inside::util::url::Url;
@@ -43,17 +44,6 @@ impl From<ApiFlag> for Endpoints {
     }
 }
 
-/// How a command prints its result.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum OutputFormat {
-    // Human-readable.
-    Text,
-    // One line of JSON for each result.
-    Json,
-    // Only the requested data, without headings or colours.
-    Raw,
-}
-
 /// The target nodes, the timeout and the output format of a command.
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Common options")]
@@ -87,6 +77,25 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     }
 }
 
+/// Parses a number of bytes. The unit is required, because a quota of 8 bytes is never meant as 8 GiB.
+pub(crate) fn size(text: &str) -> Result<u64, String> {
+    let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+    let unit = text[number.len()..].to_ascii_lowercase();
+    let scale = |(prefix, power): (char, u32)| match unit.strip_prefix(prefix)? {
+        "i" | "ib" => Some(1024_u64.pow(power)),
+        "b" => Some(1000_u64.pow(power)),
+        _ => None,
+    };
+    let scale = if unit == "b" || text == "0" { Some(1) } else { "kmgt".chars().zip(1..).find_map(scale) };
+    let bytes = scale.and_then(|scale| {
+        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+        let digits = u128::from(format!("{whole}{fraction}").parse::<u64>().ok()?);
+        let bytes = (digits * u128::from(scale)).div_ceil(10_u128.checked_pow(fraction.len().try_into().ok()?)?);
+        bytes.try_into().ok()
+    });
+    bytes.ok_or_else(|| "write a size with its unit, as in 512MiB, 8GiB, 2GB or 4096B".to_owned())
+}
+
 fn positive_duration(text: &str) -> Result<Duration, String> {
     Some(duration(text)?).filter(|time| !time.is_zero()).ok_or_else(|| "the time must be more than 0".to_owned())
 }
@@ -94,6 +103,17 @@ fn positive_duration(text: &str) -> Result<Duration, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sizes_need_a_unit() {
+        let sizes = [("0", 0), ("7B", 7), ("2KiB", 2048), ("1.5Gi", 3 << 29), ("2gb", 2_000_000_000), ("0.1B", 1)];
+        for (text, bytes) in sizes {
+            assert_eq!(size(text), Ok(bytes), "{text}");
+        }
+        for text in ["", "8", "8G", "GiB", "-1B", "1 GiB", "1e3B", "1.2.3MB", "99999999TiB", "é"] {
+            assert!(size(text).is_err(), "{text}");
+        }
+    }
 
     #[test]
     fn durations_parse_with_units() {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use crate::cli::common::{AdminError, CmdResult, Console, SignalPolicy, code};
 use crate::daemon::signals::{interrupted, interrupted_again};
+use crate::escape;
 
 /// How long a command may take to exit after a signal.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -64,7 +65,7 @@ pub(super) fn print(text: &str, code: u8) -> ExitCode {
 }
 
 pub(super) fn error_line(error: &dyn Display) -> String {
-    format!("quorate: {error}\n")
+    escape::lines(format!("quorate: {error}").as_bytes())
 }
 
 /// Prints the error to stderr. If that fails, the exit code still reports it.

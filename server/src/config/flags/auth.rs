@@ -21,7 +21,7 @@ pub(crate) struct UserArgs {
     #[arg(long, env = "QUORATE_RESET_ROOT_PASSWORD")]
     reset_root_password: bool,
 
-    /// File to which this node appends logins and administrative requests as JSON lines; - is stdout
+    /// File to which this node appends authentication events and administrative requests as JSON lines; - is stdout
     #[arg(long, env = "QUORATE_AUDIT_LOG", value_name = "FILE")]
     pub(crate) audit_log: Option<PathBuf>,
 }

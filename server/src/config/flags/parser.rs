@@ -14,13 +14,43 @@ pub(crate) fn parse<A: FromArgMatches>(
     args: impl IntoIterator<Item = impl Into<OsString> + Clone>,
     subcommand: Option<&str>,
 ) -> ConfigResult<A> {
-    let program = [command.get_name()].into_iter().chain(subcommand).collect::<Vec<_>>().join(" ");
     let args: Vec<OsString> = args.into_iter().map(Into::into).collect();
-    let is_late = |word: &&str| subcommand.is_none() && command.find_subcommand(word).is_some();
-    let late_subcommand = args.iter().skip(2).filter_map(|word| word.to_str()).find(is_late);
-    let matches = environment::apply(command, subcommand)?.try_get_matches_from(&args);
-    let parsed = matches.and_then(|matches| A::from_arg_matches(&matches));
-    parsed.map_err(|error| to_config_error(&error, &program, tip(&error, &program, late_subcommand)))
+    let mut command = environment::apply(command, subcommand)?;
+    let parsed = command.try_get_matches_from_mut(&args).and_then(|matches| A::from_arg_matches(&matches));
+    parsed.map_err(|error| {
+        let words: Vec<_> = args.iter().skip(1).filter_map(|word| word.to_str()).take_while(|it| *it != "--").collect();
+        let parsing = NamedCommand::find(&command, words.iter().copied(), false);
+        let meant = NamedCommand::find(&command, words.iter().copied(), true);
+        to_config_error(&error, &parsing.path, tip(&error, &parsing, &meant))
+    })
+}
+
+/// A command or a subcommand, and the words that name it.
+struct NamedCommand<'a> {
+    command: &'a Command,
+    path: String,
+}
+
+impl<'a> NamedCommand<'a> {
+    /// Follows the subcommands in `words`. With `skips`, other words may precede them.
+    fn find<'w>(command: &'a Command, words: impl Iterator<Item = &'w str>, skips: bool) -> Self {
+        let mut found = Self { command, path: command.get_name().to_owned() };
+        for word in words {
+            match found.command.find_subcommand(word).filter(|_| word != "help") {
+                Some(command) => found = Self { command, path: format!("{} {}", found.path, command.get_name()) },
+                None if skips => {}
+                None => break,
+            }
+        }
+        found
+    }
+
+    fn accepts(&self, flag: &str) -> bool {
+        self.command.get_arguments().any(|arg| match flag.strip_prefix("--") {
+            Some(long) => arg.get_long() == Some(long) || arg.get_all_aliases().unwrap_or_default().contains(&long),
+            None => arg.get_short().is_some_and(|short| flag == format!("-{short}")),
+        })
+    }
 }
 
 /// Turns `-name` and `-name=x` into `--name` and `--name=x`. This applies to any argument that starts with one dash and
@@ -43,23 +73,26 @@ pub(crate) fn normalize_flags(args: &[OsString]) -> Vec<OsString> {
     own.chain(rest.iter().cloned()).collect()
 }
 
-/// A tip for a common mistake, where clap would suggest a lookalike. `late_subcommand` is one that follows flags.
-fn tip(error: &clap::Error, program: &str, late_subcommand: Option<&str>) -> Option<String> {
+/// A tip for a common mistake, where clap would suggest a lookalike. `meant` differs from `parsing` if flags
+/// precede a subcommand. A tip names only flags that the command accepts.
+fn tip(error: &clap::Error, parsing: &NamedCommand<'_>, meant: &NamedCommand<'_>) -> Option<String> {
     let word = match error.kind() {
         ErrorKind::UnknownArgument => error.get(ContextKind::InvalidArg)?.to_string(),
         ErrorKind::InvalidSubcommand => error.get(ContextKind::InvalidSubcommand)?.to_string(),
         _ => return None,
     };
-    let tip = match (program, word.as_str()) {
+    let tip = match (parsing.path.as_str(), word.as_str()) {
         ("quorate", "set") => "`quorate put` writes a key",
         ("quorate", "health") => "`quorate status` shows the cluster's health",
         ("quorate", "version") => "use `quorate --version`",
-        ("quorate", "help") => "use `quorate --help`",
         ("quorate get", "--prefix") => "`quorate list PREFIX` prints all keys with a prefix",
         ("quorate lock", word) if !word.starts_with('-') => "put -- before the command: `quorate lock NAME -- COMMAND`",
-        (_, "--password") => "others can read a command line: use --password-file, or the variable QUORATE_PASSWORD",
-        (_, flag) if flag.starts_with('-') => {
-            &format!("flags follow the command: `quorate {} {flag} ...`", late_subcommand?)
+        (_, "--password") => {
+            let files = ["--new-password-file", "--password-file", "--root-password-file"];
+            &format!("others can read a command line: use {}", files.into_iter().find(|flag| meant.accepts(flag))?)
+        }
+        (path, flag) if path != meant.path && meant.accepts(flag) => {
+            &format!("flags follow the command: `{} {flag} ...`", meant.path)
         }
         _ => return None,
     };

@@ -5,11 +5,9 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::cli::commands::admin::path_segment;
-use crate::cli::commands::kv::item::one_line;
-use crate::cli::common::{
-    AdminError, ClientArgs, ClusterClient, CmdResult, Console, OUTCOME_UNKNOWN, OutputFormat, bail, code,
-};
-use crate::client::{self, ClientError, RestRequest, RestResponse};
+use crate::cli::common::{AdminError, ClientArgs, ClusterClient, CmdResult, Console, OutputFormat, bail, code};
+use crate::client::{self, RestRequest, RestResponse};
+use crate::escape::{lines, one_line};
 
 pub(super) struct AuthClient<'a> {
     cluster: ClusterClient,
@@ -57,30 +55,22 @@ impl<'a> AuthClient<'a> {
     pub(super) async fn send_once(&mut self, method: Method, target: &str, body: Option<Value>) -> CmdResult<()> {
         self.status().await?;
         let request = body.into_iter().fold(RestRequest::new(method, target), |it, body| it.json(body.to_string()));
-        let unknown = |line: String| AdminError::new(format!("{line}; {OUTCOME_UNKNOWN}")).with_code(code::UNKNOWN);
-        match client::send(self.cluster.node(), &request, client::TIMEOUT).await {
-            Ok(response) if response.is_success() => Ok(()),
-            Ok(response) if response.status < 500 => Err(to_error(&response)),
-            Ok(response) if response.is_not_applied() => bail!(code::UNAVAILABLE, "{}", response.detail()),
-            Ok(response) => Err(unknown(response.detail())),
-            Err(error @ (ClientError::Disconnected(..) | ClientError::Timeout(..))) => Err(unknown(error.to_string())),
-            Err(error @ ClientError::Connect(..)) => Err(AdminError::new(error).with_code(code::UNAVAILABLE)),
-            Err(error) => Err(AdminError::from_client(error)),
-        }
+        let response = self.cluster.send_once(&request, client::TIMEOUT).await?;
+        if response.is_success() { Ok(()) } else { Err(to_error(&response)) }
     }
 
     /// Prints the form that `-o` selects. `text` and `raw` include their newlines.
     pub(super) fn print(&mut self, text: &str, json: &Value, raw: &str) -> CmdResult<()> {
         match self.format {
             OutputFormat::Text => self.console.write(text),
-            OutputFormat::Json => self.console.line(json.to_string()),
+            OutputFormat::Json => self.console.json(json.to_string()),
             OutputFormat::Raw => self.console.write(raw),
         }
     }
 
     /// Reports a completed change.
     pub(super) fn print_done(&mut self, line: &str, json: &Value) -> CmdResult<()> {
-        self.print(&format!("{line}\n"), json, "")
+        self.print(&lines(line.as_bytes()), json, "")
     }
 }
 

@@ -13,15 +13,15 @@ use crate::cli::common::{CmdResult, Console, code};
 
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum RbacCmd {
-    /// Enable or disable authentication, log in, or show the current user
-    #[command(subcommand, disable_help_subcommand = true, arg_required_else_help = false)]
+    /// Enable or disable authentication, get a token, or show the current user
+    #[command(subcommand, arg_required_else_help = false)]
     #[command(after_help = authentication::EXAMPLES)]
     Auth(authentication::AuthCmd),
     /// Add, list or delete users, and set their passwords and roles
-    #[command(subcommand, disable_help_subcommand = true, arg_required_else_help = false, after_help = user::EXAMPLES)]
+    #[command(subcommand, arg_required_else_help = false, after_help = user::EXAMPLES)]
     User(user::UserCmd),
     /// Add, list or delete roles, and set their permissions
-    #[command(subcommand, disable_help_subcommand = true, arg_required_else_help = false, after_help = role::EXAMPLES)]
+    #[command(subcommand, arg_required_else_help = false, after_help = role::EXAMPLES)]
     Role(role::RoleCmd),
 }
 

@@ -10,8 +10,8 @@ use std::time::Duration;
 use clap::{Args, ValueEnum, value_parser};
 use tokio::task::JoinSet;
 
-use self::stats::{BenchStats, table};
-use crate::cli::common::{AuthFlags, CmdResult, WithExitCode, eprint_line};
+use self::stats::{BenchStats, rates, table};
+use crate::cli::common::{AuthFlags, CmdResult, OutputFlag, OutputFormat, WithExitCode, eprint_line};
 use crate::client::{ClientError, Endpoints};
 use quorate_store::inside::util::comma_list::{CommaList, items};
 use quorate_store::inside::util::url::Url;
@@ -67,9 +67,11 @@ pub struct Bench {
     /// With --load kubernetes: interval between compactions of the whole store, in seconds
     #[arg(long, value_name = "S", value_parser = value_parser!(u16).range(1..))]
     compact_every: Option<u16>,
-    /// Print JSON instead of a table
-    #[arg(long)]
+    /// The same as -o json
+    #[arg(long, hide = true)]
     json: bool,
+    #[command(flatten)]
+    output: OutputFlag,
     #[command(flatten)]
     auth: Box<AuthFlags>,
 }
@@ -128,7 +130,11 @@ impl Bench {
         denial.map_or(Ok(()), |denial| Err(WithExitCode::of(&denial, BenchError::Nothing)))?;
         let rows = stats.rows(bench.clients).map_err(BenchError::Nothing)?;
         stats.first_error().inspect(|error| eprint_line(&format!("the first error: {error}")));
-        Ok(if bench.json { serde_json::to_string(&rows).expect("rows are JSON") + "\n" } else { table(&rows) })
+        Ok(match if bench.json { OutputFormat::Json } else { bench.output.format } {
+            OutputFormat::Text => table(&rows),
+            OutputFormat::Json => serde_json::to_string(&rows).expect("rows are JSON") + "\n",
+            OutputFormat::Raw => rates(&rows),
+        })
     }
 
     /// Starts the warm-up.

@@ -150,6 +150,11 @@ impl BenchStats {
     }
 }
 
+/// Each operation and its rate per second, separated by a tab.
+pub(super) fn rates(rows: &[BenchRow]) -> String {
+    rows.iter().map(|row| format!("{}\t{:.0}\n", row.operation, row.per_second)).collect()
+}
+
 pub(super) fn table(rows: &[BenchRow]) -> String {
     let mut text = format!(
         "{:<9} {:>8} {:>10} {:>9} {:>9} {:>9} {:>9} {:>9} {:>7}\n",

@@ -30,7 +30,9 @@ impl Slow {
             console.line(paragraph(slow, console))?;
         }
         console.line(match requests.len() {
-            0 if threshold_ms == 0 => "This node does not record slow requests: set --slow-request-ms.".to_owned(),
+            0 if threshold_ms == 0 => {
+                "This node does not record slow requests: it runs with --slow-request-ms 0.".to_owned()
+            }
             0 => format!("No request has taken {threshold_ms} ms since the nodes started."),
             all => format!("The newest {} of {all} slow requests.", shown.len()),
         })

@@ -30,8 +30,9 @@ use self::pages::RangePager;
 use self::report::ImportReport;
 use self::source::EtcdSource;
 use super::atomic_file::AtomicFile;
+use super::backup::stdout_text;
 use super::backup_file::{Converted, blocking, scratch_in};
-use crate::cli::common::{ProgressLine, UserNameParser, eprint_line};
+use crate::cli::common::{OutputFlag, ProgressLine, UserNameParser, eprint_line};
 use crate::client::{CertFiles, ClientAuth, ClientCredentials, Endpoint, PasswordSource};
 use crate::terminal;
 use quorate_store::inside::util::units;
@@ -69,6 +70,8 @@ pub(crate) struct ImportCmd {
     /// File whose first line is the password of --user [default: prompt]
     #[arg(long, value_name = "FILE", requires = "user")]
     password_file: Option<PathBuf>,
+    #[command(flatten)]
+    output: OutputFlag,
 }
 
 impl ImportCmd {
@@ -79,14 +82,13 @@ impl ImportCmd {
                 return Err(ImportError::File(self.file, io::Error::other(terminal::BINARY_TO_TERMINAL)));
             }
             let report = self.write(&mut io::stdout(), &std::env::temp_dir()).await?;
-            eprint_line(&report.summary());
-            return Ok(String::new());
+            return Ok(stdout_text(&report.of_file(&self.file), self.output.format, &self.file));
         }
         let mut new = AtomicFile::create(&self.file).map_err(ImportError::file(&self.file))?;
         let dir = self.file.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let report = self.write(&mut new.file, dir).await?;
         new.commit().map_err(ImportError::file(&self.file))?;
-        Ok(format!("{}: {}\n", self.file.display(), report.summary()))
+        Ok(report.of_file(&self.file).render(self.output.format))
     }
 
     async fn write(&self, to: &mut impl Write, scratch_dir: &Path) -> Result<ImportReport, ImportError> {
@@ -114,7 +116,12 @@ impl ImportCmd {
 
     async fn source(&self) -> Result<EtcdSource, ImportError> {
         let certificate = self.cert.clone().zip(self.key.clone()).map(|(cert, key)| CertFiles { cert, key });
-        let auth = ClientAuth::new(ClientCredentials { cacert: self.cacert.clone(), certificate, auth: None });
+        let auth = ClientAuth::new(ClientCredentials {
+            cacert: self.cacert.clone(),
+            certificate,
+            auth: None,
+            is_for_etcd: true,
+        });
         let from = Endpoint::new(self.from.clone(), auth);
         let Some(user) = &self.user else { return EtcdSource::connect(&from).await };
         let password = self.password_file.clone().map_or(PasswordSource::Prompt, PasswordSource::File);

@@ -1,10 +1,13 @@
 //! The summary and the warnings of an import.
 
+use std::path::Path;
+
 use quorate_kv::api::KeyValue;
 use quorate_kv::etcd::Summary;
+use serde_json::json;
 
 use crate::cli::commands::backup_file::large_values_warning;
-use crate::cli::common::pluralize;
+use crate::cli::common::{Report, pluralize};
 
 #[derive(Debug, Default)]
 pub(super) struct ImportReport {
@@ -21,7 +24,18 @@ impl ImportReport {
         self.contents.count_key(kv.key.len() + kv.value.len());
     }
 
-    pub(super) fn summary(&self) -> String {
+    pub(super) fn of_file(&self, file: &Path) -> Report {
+        let Summary { keys, leases, revision, users, roles, is_auth_enabled, .. } = self.contents;
+        let name = file.display().to_string();
+        let json = json!({
+            "file": name, "revision": revision, "keys": keys, "leases": leases, "users": users, "roles": roles,
+            "authentication": is_auth_enabled, "history": self.has_history, "warnings": self.warnings(),
+        });
+        let text = if name == "-" { self.summary() } else { format!("{name}: {}", self.summary()) };
+        Report { text, json, raw: name }
+    }
+
+    fn summary(&self) -> String {
         let Summary { keys, leases, revision, users, roles, is_auth_enabled, .. } = self.contents;
         let history = if self.has_history { "" } else { "the history (old values and deleted keys), " };
         let (carried, auth) = match self.no_snapshot {

@@ -7,6 +7,7 @@ use super::input::{self, ReadArgs};
 use super::item;
 use crate::cli::common::{AdminError, ClientArgs, CmdResult, Console, OutputFormat, code};
 use crate::client::RestResponse;
+use crate::escape::lines;
 use quorate_store::inside::responses::{KvJson, lease_id};
 
 #[derive(Clone, Debug, Args)]
@@ -44,7 +45,7 @@ impl Get {
         }
         match self.args.output {
             OutputFormat::Raw => console.write(&found.value)?,
-            OutputFormat::Text => console.write(item::lines(&found.value))?,
+            OutputFormat::Text => console.write(lines(&found.value))?,
             // The format of a listing. Requesting a listing would need permission for the whole prefix.
             OutputFormat::Json => console.json(serde_json::to_vec(&KvJson::of(&found)).expect("an item is JSON"))?,
         }

@@ -1,12 +1,11 @@
-//! Decodes key-value pairs from REST responses, and escapes them for the terminal.
-
-use std::fmt::Write as _;
+//! Decodes key-value pairs from REST responses, and formats them for the terminal.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
+use crate::escape::one_line;
 use quorate_store::inside::util::percent;
 
 /// How many characters of a value a table shows.
@@ -62,44 +61,9 @@ pub(crate) fn key_text(key: &str) -> String {
     one_line(&key_bytes(key))
 }
 
-/// Escapes control characters and invalid UTF-8, so that stored data cannot inject terminal sequences.
-pub(crate) fn one_line(bytes: &[u8]) -> String {
-    escaped(bytes, &[])
-}
-
-/// Like [`one_line`], but keeps newlines and tabs, and ends with a newline.
-pub(super) fn lines(bytes: &[u8]) -> String {
-    escaped(bytes.strip_suffix(b"\n").unwrap_or(bytes), &['\n', '\t']) + "\n"
-}
-
-fn escaped(bytes: &[u8], allowed: &[char]) -> String {
-    let mut text = String::with_capacity(bytes.len());
-    for chunk in bytes.utf8_chunks() {
-        for c in chunk.valid().chars() {
-            match c {
-                _ if !c.is_control() || allowed.contains(&c) => text.push(c),
-                '\n' | '\r' | '\t' => text.extend(c.escape_default()),
-                _ => hexadecimal(c.encode_utf8(&mut [0; 4]).as_bytes(), &mut text),
-            }
-        }
-        hexadecimal(chunk.invalid(), &mut text);
-    }
-    text
-}
-
-fn hexadecimal(bytes: &[u8], text: &mut String) {
-    bytes.iter().for_each(|byte| write!(text, "\\x{byte:02x}").expect("a String takes everything"));
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn control_characters_are_escaped() {
-        assert_eq!(one_line(b"a\x1b[2J\n\xff\xc2\x9b\xc3\xa9"), r"a\x1b[2J\n\xff\xc2\x9bé");
-        assert_eq!(lines(b"a\n\tb\r\n"), "a\n\tb\\r\n");
-    }
 
     #[test]
     fn a_value_keeps_its_bytes() {

@@ -9,6 +9,7 @@ use super::input::{self, ReadArgs};
 use super::item::{self, KvItem};
 use crate::cli::common::{ClientArgs, ClusterClient, CmdResult, Console, OutputFormat, code, table};
 use crate::client::RestRequest;
+use crate::escape::{json_line, one_line};
 
 const PAGE_ITEMS: u64 = 1000;
 
@@ -81,10 +82,10 @@ impl List {
 
     fn print(&self, entries: &[ListEntry], is_first: bool, console: &mut Console) -> CmdResult<()> {
         let line = |entry: &ListEntry| match (self.args.output, &entry.item) {
-            (OutputFormat::Json, _) => entry.json.replace(['\n', '\r'], " ").into_bytes(),
+            (OutputFormat::Json, _) => json_line(entry.json.as_bytes()).trim_end().into(),
             (OutputFormat::Raw, Some(item)) if !self.keys_only => item.value(),
             (OutputFormat::Raw, _) => entry.key.clone(),
-            (OutputFormat::Text, _) => item::one_line(&entry.key).into_bytes(),
+            (OutputFormat::Text, _) => one_line(&entry.key).into_bytes(),
         };
         if self.args.output != OutputFormat::Text || self.keys_only {
             return console
@@ -92,7 +93,7 @@ impl List {
         }
         let row = |entry: &ListEntry| {
             let rest = entry.item.iter().flat_map(|item| [item.mod_revision.to_string(), item.cell()]);
-            std::iter::once(item::one_line(&entry.key)).chain(rest).collect::<Vec<_>>()
+            std::iter::once(one_line(&entry.key)).chain(rest).collect::<Vec<_>>()
         };
         let head: &[&str] = if is_first && !entries.is_empty() { &["KEY", "REVISION", "VALUE"] } else { &[] };
         console.write(table(head, &entries.iter().map(row).collect::<Vec<_>>()))

@@ -37,7 +37,7 @@ pub(crate) enum KvCmd {
     /// Print changes as they happen, or run a command for each
     Watch(watch::Watch),
     /// Grant, show, renew or revoke leases; attached keys are deleted when a lease ends
-    #[command(subcommand, disable_help_subcommand = true, arg_required_else_help = false, after_help = lease::EXAMPLES)]
+    #[command(subcommand, arg_required_else_help = false, after_help = lease::EXAMPLES)]
     Lease(lease::LeaseCmd),
 }
 

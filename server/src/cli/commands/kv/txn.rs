@@ -8,11 +8,12 @@ use clap::Args;
 use serde::Deserialize;
 
 use super::input;
-use super::item::{KvItem, key_text, one_line};
+use super::item::{KvItem, key_text};
 use crate::cli::common::{
     AdminError, ClientArgs, ClusterClient, CmdResult, Console, OutputFormat, code, eprint_line, pluralize,
 };
 use crate::client::{RestRequest, RestResponse};
+use crate::escape::one_line;
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = r#"Examples:

@@ -7,10 +7,11 @@ use std::process::Command;
 use clap::{Args, value_parser};
 
 use super::input;
-use super::item::{KvItem, key_bytes, key_text, one_line};
+use super::item::{KvItem, key_bytes, key_text};
 use super::resume::ResumingWatch;
 use crate::cli::commands::process_tree::ProcessTree;
 use crate::cli::common::{AdminError, AuthFlags, ClientArgs, CmdResult, Colour, Console, OutputFormat, bail, code};
+use crate::escape::{json_line, one_line};
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = r#"Examples:
@@ -63,7 +64,9 @@ impl Watch {
             let json = changes.next().await?;
             let change: KvItem = cluster.parse(&json)?;
             match (&self.exec, self.args.output) {
-                (Some(script), OutputFormat::Json) => exec(script, &self.args.api.auth, &change, json.into()).await?,
+                (Some(script), OutputFormat::Json) => {
+                    exec(script, &self.args.api.auth, &change, json_line(&json).into()).await?
+                }
                 (Some(script), _) => exec(script, &self.args.api.auth, &change, change.value()).await?,
                 (None, OutputFormat::Text) => console.line(text(&change, console))?,
                 (None, OutputFormat::Json) => console.json(&json)?,

@@ -22,11 +22,12 @@ use tokio::time::{Instant, sleep};
 use self::relay::{SignalRelay, exit_code};
 use self::session::{HeldLock, HolderInfo, LockJson, LockSession};
 pub(super) use self::watchdog::LockWatchdog;
-use super::kv::item::{key_text, one_line};
+use super::kv::item::key_text;
 use super::kv::{input, lease};
 use super::process_tree::{self, ProcessTree};
 use crate::cli::common::{AdminError, ClientArgs, CmdResult, Console, OutputFormat, SignalPolicy, code, duration};
 use crate::client::Endpoint;
+use crate::escape::one_line;
 
 /// The exit codes of `quorate lock` itself, in the range that `timeout` and shells use and commands avoid.
 const LOST: u8 = 123;

@@ -7,8 +7,8 @@ use clap::Args;
 use quorate::inside::tls::Certificate;
 use serde_json::json;
 
-use crate::cli::commands::kv::item::one_line;
 use crate::cli::common::{CmdResult, Colour, Console, OutputFormat, table};
+use crate::escape::one_line;
 use quorate_store::inside::util::units;
 
 #[derive(Clone, Debug, Args)]
@@ -75,7 +75,7 @@ impl OutputArgs {
     /// `next` suggests the next steps, in text output only.
     pub(super) fn print(&self, rows: &[CertRow], next: &str, console: &mut Console) -> CmdResult<()> {
         match self.output {
-            OutputFormat::Json => rows.iter().try_for_each(|row| console.line(row.json().to_string())),
+            OutputFormat::Json => rows.iter().try_for_each(|row| console.json(row.json().to_string())),
             OutputFormat::Raw => rows.iter().try_for_each(|row| console.line(row.file.as_os_str().as_encoded_bytes())),
             OutputFormat::Text => {
                 let cells: Vec<_> = rows.iter().map(|row| row.cells(console)).collect();

@@ -1,0 +1,39 @@
+//! The commands for the limits and the space of the store. Without arguments, each only shows the current state.
+
+mod alarm;
+mod compact;
+mod defrag;
+mod quota;
+mod retention;
+mod values;
+
+use clap::Subcommand;
+
+use crate::cli::common::{CmdResult, Console, code};
+
+#[derive(Clone, Debug, Subcommand)]
+pub(crate) enum MaintenanceCmd {
+    /// Show or change the storage quota and the transaction limits
+    Quota(quota::Quota),
+    /// Show or change how much history automatic compaction keeps
+    Retention(retention::RetentionCmd),
+    /// Show which revisions can be read, or discard the history before a revision
+    Compact(compact::Compact),
+    /// Show the unused disk space of the members, or return it to the file system
+    Defrag(defrag::Defrag),
+    /// Show or disarm the alarms NOSPACE and CORRUPT
+    Alarm(alarm::AlarmCmd),
+}
+
+impl MaintenanceCmd {
+    pub(super) async fn run(self, console: &mut Console) -> CmdResult {
+        match self {
+            Self::Quota(command) => command.run(console).await,
+            Self::Retention(command) => command.run(console).await,
+            Self::Compact(command) => command.run(console).await,
+            Self::Defrag(command) => command.run(console).await,
+            Self::Alarm(command) => command.run(console).await,
+        }?;
+        Ok(code::OK)
+    }
+}

@@ -1,0 +1,42 @@
+//! `quorate ready`: a readiness probe for images without a shell.
+
+use clap::Args;
+use serde_json::json;
+
+use crate::cli::common::{AdminError, ApiFlag, CmdResult, OutputFlag, Report};
+use crate::client::{self, Endpoints, RestRequest};
+
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "Examples:\n  quorate ready --api localhost:8081")]
+pub(crate) struct Ready {
+    #[command(flatten)]
+    pub(crate) output: OutputFlag,
+    #[command(flatten)]
+    pub(crate) api: ApiFlag,
+}
+
+impl Ready {
+    /// Returns the text to print.
+    pub(super) async fn run(self) -> CmdResult<String> {
+        let text = ready(&self.api.into()).await?;
+        Ok(Report { raw: text.clone(), text, json: json!({ "ready": true }) }.render(self.output.format))
+    }
+}
+
+/// Checks a node's readiness probe. Returns the text to print.
+///
+/// # Errors
+/// The node is not ready, or does not respond.
+pub async fn ready(api: &Endpoints) -> Result<String, AdminError> {
+    let response =
+        client::send(&api.first_reachable().await, &RestRequest::get("/readyz").anonymous(), client::TIMEOUT).await;
+    // A Docker health check may only exit with 0 or 1.
+    let response = response.map_err(|error| match AdminError::from_credentials(&error) {
+        Some(_) => AdminError::new(error),
+        None => AdminError::new(format!("{error}; set --api to the API of the node")),
+    })?;
+    match response.is_success() {
+        true => Ok("ready\n".to_owned()),
+        false => Err(AdminError::new(format!("not ready: {}", response.detail()))),
+    }
+}
