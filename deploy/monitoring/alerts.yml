@@ -8,8 +8,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "No node of {{ $labels.job }} answers Prometheus."
-          action: Run `quorate status`. If the nodes answer there, repair the scrape. If not, start them with their data.
+          summary: "No node of {{ $labels.job }} responds to Prometheus."
+          action: Run `quorate status`. If the nodes respond there, repair the scrape. If not, start them with their data.
 
       - alert: QuorateNoQuorum
         expr: max by (job) (quorate_has_leader) == 0
@@ -42,7 +42,7 @@ groups:
         for: 3m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not answer Prometheus."
+          summary: "{{ $labels.instance }} does not respond to Prometheus."
           action: Read the last line of its log, do what it says, and start the node. If it was removed, take it out of the job.
 
       - alert: QuorateMemberUnreachable
@@ -102,7 +102,7 @@ groups:
         annotations:
           summary: "Nodes of {{ $labels.job }} have different states, which is a bug."
           action: >-
-            Run `quorate backup --stale` at each node, keep the logs, and report it. Then replace the node that
+            Run `quorate backup --stale FILE` at each node, keep the logs, and report it. Then replace the node that
             `quorate member list` names.
 
       - alert: QuorateDiskFull
@@ -129,7 +129,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} uses {{ $value | humanizePercentage }} of its quota. At 100%, puts are rejected."
-          action: Run `quorate usage`. Delete keys and compact, or raise the quota with `PUT /cluster/limits`.
+          action: >-
+            Run `quorate usage`. Delete keys and run `quorate compact now`, or raise the quota with
+            `quorate quota --size SIZE`.
 
       - alert: QuorateBackupOld
         expr: time() - max by (job) (quorate_last_backup_timestamp_seconds) > 26 * 3600
@@ -137,7 +139,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} has no backup from the last 26 hours."
-          action: Run `quorate backup` now. Then repair the job that should run it every day.
+          action: Run `quorate backup FILE` now. Then repair the job that should run it every day.
 
   - name: quorate-certificates
     rules:

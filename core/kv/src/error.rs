@@ -57,8 +57,8 @@ pub enum KvError {
     Outdated = 16,
     /// A transaction exceeds the [work budget](crate::Settings::work_max).
     #[error(
-        "transaction not applied: it exceeds the work budget (txn_rows_max or txn_bytes_max of /cluster/limits); \
-         use smaller ranges, split it, or raise the limit"
+        "transaction not applied: it exceeds the work budget (txn_rows_max or txn_bytes_max); use smaller ranges, \
+         split it, or raise the limit with `quorate quota --txn-rows N` or `quorate quota --txn-bytes SIZE`"
     )]
     TooMuchWork = 17,
     /// The command is malformed or unknown to this machine version, or the stored revision is corrupt.

@@ -58,9 +58,9 @@ problem_types! {
     /// The body could not be read, the node rejected the request, or a precondition is unknown.
     InvalidRequest: "invalid-request", BAD_REQUEST, "the request is not valid";
     /// The credentials are missing, the password is wrong, or the token has expired or was revoked.
-    Unauthenticated: "unauthenticated", UNAUTHORIZED, "a login is needed";
+    Unauthenticated: "unauthenticated", UNAUTHORIZED, "authentication is required";
     /// Logins from this address are rate limited.
-    TooManyLogins: "too-many-logins", TOO_MANY_REQUESTS, "too many logins have failed";
+    TooManyLogins: "too-many-logins", TOO_MANY_REQUESTS, "too many authentication attempts have failed";
     /// A missing permission, a cross-origin request or an unknown host name. `detail` says how to allow it.
     Forbidden: "forbidden", FORBIDDEN, "the request is not allowed";
     /// The condition does not hold at `revision`. The response has the key's `ETag` if the key exists.
@@ -104,7 +104,7 @@ problem_types! {
     /// The `Idempotency-Key` belongs to a different request.
     IdempotencyKeyReused: "idempotency-key-reused", UNPROCESSABLE_ENTITY, "the key is that of another request";
     /// The write was applied at `revision`, but its response was too large to return or to cache.
-    AnswerNotKept: "answer-not-kept", CONFLICT, "the write was applied, and its answer is not kept";
+    AnswerNotKept: "answer-not-kept", CONFLICT, "the write was applied, and its response is not kept";
     /// No member has this name or id.
     MemberNotFound: "member-not-found", NOT_FOUND, "there is no such member";
     /// The change conflicts with the current members or users, or another change is in progress.

@@ -30,15 +30,15 @@ pub(crate) enum Error {
     Service(#[from] ServiceError),
     /// The response to a read exceeds the memory pool for reads.
     #[error(
-        "the response exceeds {} MiB, the most that this node's memory limit allows; read in pages, or raise \
-         --memory-limit-mib",
+        "the response exceeds {} MiB, the most that this node's memory limit allows; read in pages, or raise the \
+         node's --memory-limit-mib",
         bytes_max >> 20
     )]
     ResponseTooLarge { bytes_max: usize },
     /// The request exceeds the memory pool for decoding. Nothing changed.
     #[error(
         "request not applied: decoding it takes {} MiB, and this node's memory limit allows {} MiB; send fewer \
-         operations at once, or raise --memory-limit-mib",
+         operations at once, or raise the node's --memory-limit-mib",
         bytes.div_ceil(1 << 20), bytes_max >> 20
     )]
     RequestTooComplex { bytes: usize, bytes_max: usize },
@@ -110,8 +110,8 @@ pub(crate) enum ServiceError {
     #[error("too many logins from this address have failed or are in flight; try again in a few seconds")]
     TooManyLogins,
     #[error(
-        "root has no password, and could not log in; give root one, or send this with a certificate whose common name \
-         is root"
+        "root has no password, and could not authenticate; give root one, or send this with a certificate whose \
+         common name is root"
     )]
     RootCannotLogIn,
     #[error("a hash must be a PHC string of argon2id with m up to 65536 and t up to 10; or send the password itself")]
@@ -125,7 +125,8 @@ pub(crate) enum ServiceError {
     #[error("\"leader\" field must be provided")]
     NoLeaderKey,
     #[error(
-        "too many watchers for this node's memory limit; cancel some, use another node, or raise --memory-limit-mib"
+        "too many watchers for this node's memory limit; cancel some, use another node, or raise its \
+         --memory-limit-mib"
     )]
     TooManyWatchers,
     #[error("unknown service")]

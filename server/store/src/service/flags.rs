@@ -64,7 +64,7 @@ impl<P: Platform> Store<P> {
                 txn_ops_max,
                 keep_seconds,
                 "this node's flags differ from these limits of the cluster. A flag takes effect when a member restarts \
-                 with another value than before; or use PUT /cluster/limits and PUT /cluster/history"
+                 with another value than before; or use `quorate quota` and `quorate retention`"
             );
         }
         Ok(())

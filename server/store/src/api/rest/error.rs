@@ -26,7 +26,10 @@ impl From<Error> for Problem {
             Error::Service(ServiceError::WrongPassword) => {
                 ProblemType::Unauthenticated.problem("the name or the password is wrong")
             }
-            Error::Service(why @ ServiceError::TooManyLogins) => ProblemType::TooManyLogins.problem(why.to_string()),
+            Error::Service(ServiceError::TooManyLogins) => ProblemType::TooManyLogins.problem(
+                "too many authentication attempts from this address have failed or are in flight; try again in a few \
+                 seconds",
+            ),
             Error::Service(why @ ServiceError::RootCannotLogIn) => ProblemType::Conflict.problem(why.to_string()),
             Error::Service(ServiceError::AuthNotEnabled) => ProblemType::Conflict.problem(
                 "authentication is not enabled; send requests without credentials, or run `quorate auth enable`",
@@ -49,25 +52,27 @@ impl From<KvError> for Problem {
             KvError::EmptyKey => ProblemType::InvalidKey.problem("the key is empty"),
             KvError::KeyTooLong => Self::too_large("the key", KEY_BYTES_MAX),
             KvError::Compacted => ProblemType::Compacted
-                .problem("the history does not go back to this revision; GET /cluster/history says where it begins"),
+                .problem("the history does not go back to this revision; `quorate compact` shows where it begins"),
             KvError::FutureRevision => ProblemType::FutureRevision.problem(
                 "the store has not reached this revision; the quorate-revision header of a read has the current one",
             ),
             KvError::LeaseNotFound => ProblemType::LeaseNotFound
                 .problem("the lease has expired, was revoked, or never existed; get a new one"),
             KvError::NoSpace => ProblemType::DiskFull.problem(
-                "the store has reached its quota, or has the alarm NOSPACE: delete keys and compact the history, \
-                 raise the quota with PUT /cluster/limits, or disarm the alarm",
+                "the store has reached its quota, or has the alarm NOSPACE: delete keys and run \
+                 `quorate compact now`, raise the quota with `quorate quota --size SIZE`, or run \
+                 `quorate alarm disarm`",
             ),
-            KvError::Corrupt => ProblemType::Internal
-                .problem("the store has the alarm CORRUPT, and rejects this request until it is disarmed"),
+            KvError::Corrupt => ProblemType::Internal.problem(
+                "the store has the alarm CORRUPT, and rejects this request until `quorate alarm disarm` clears it",
+            ),
             KvError::TooLarge => ProblemType::TooLarge
                 .problem("the transaction reads more than 16 MiB; give its reads a limit, or read in another request"),
             KvError::InvalidCommand => ProblemType::Internal.problem(error.to_string()),
             KvError::TooMuchWork => ProblemType::TooLarge.problem(error.to_string()),
             KvError::TooManyOps => Self::invalid(
                 "the transaction has too many conditions or operations; split it, or raise txn_ops_max with \
-                 PUT /cluster/limits",
+                 `quorate quota --txn-ops N`",
             ),
             KvError::DuplicateKey => Self::invalid("the transaction would change one key twice; change each key once"),
             KvError::TtlTooLarge => Self::invalid(format!("a time to live can be {TTL_S_MAX} seconds at most")),
@@ -86,7 +91,7 @@ impl From<PermissionError> for Problem {
                  POST /auth/login (Bearer), or a certificate",
             ),
             PermissionError::Revoked => {
-                unauthenticated("the token is invalid, expired or revoked, or the password changed; log in again")
+                unauthenticated("the token is invalid, expired or revoked, or the password changed; authenticate again")
             }
             _ => ProblemType::Forbidden.problem(
                 "permission denied: the user lacks a permission for these keys or the role root, or the certificate \

@@ -177,7 +177,7 @@ impl<P: Platform> Store<P> {
             let edit = if *resets { AuthCommand::ResetRoot(secrets) } else { AuthCommand::BeginWithRoot(secrets) };
             let edited = self.commit_edit(edit).await?;
             if edited.has_changed {
-                tracing::info!("root has the password of --root-password-file, and clients must log in");
+                tracing::info!("root has the password of --root-password-file, and clients must authenticate");
             }
             login = edited.login;
         }

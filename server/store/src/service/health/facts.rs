@@ -7,7 +7,7 @@ use quorate_kv::{Alarm, LastBackup};
 use crate::service::host::{CertValidity, VolumeSpace};
 
 /// The version shown for a member that does not support fanout queries.
-pub(super) const OLDER_VERSION: &str = "older program";
+pub(super) const OLDER_VERSION: &str = "older version";
 /// A disk with more free space is not nearly full, unless the data is larger.
 const AMPLE_FREE_BYTES: u64 = 2 << 30;
 

@@ -83,7 +83,7 @@ fn quorum(facts: &ClusterFacts) -> Option<HealthFinding> {
         let reason = format!("There is no quorum: {node} reaches {reachable} of {all} voters, and not {unreachable}.");
         let step = format!(
             "Start {stopped} again. If only {node} is cut off, `quorate status --api ADDR` at another node shows that. \
-             If their disks are lost permanently, see \"Disaster recovery\" in the manual."
+             If their disks are lost permanently, see \"Recover from a disaster\" in the manual."
         );
         Some(finding(Down, reason, step))
     } else if !facts.has_leader {
@@ -175,7 +175,7 @@ fn alarm(alarm: Alarm) -> HealthFinding {
         alarm.name(),
         alarm.member
     );
-    finding(Down, reason, "When its cause is gone, run `etcdctl alarm disarm`.")
+    finding(Down, reason, "When its cause is gone, run `quorate alarm disarm`.")
 }
 
 fn quota(facts: &ClusterFacts) -> Option<HealthFinding> {
@@ -183,8 +183,8 @@ fn quota(facts: &ClusterFacts) -> Option<HealthFinding> {
     let percent = (u128::from(used) * 100).checked_div(quota.into())?;
     let (_, verdict) = QUOTA_THRESHOLDS.into_iter().find(|(from, _)| percent >= u128::from(*from))?;
     let effect = if verdict == Down { "puts are rejected" } else { "at 100 %, puts are rejected" };
-    let step = "See what is large with `quorate usage`. Delete keys and shorten the history (PUT /cluster/history), or \
-                raise the quota (PUT /cluster/limits).";
+    let step = "See what is large with `quorate usage`. Delete keys and run `quorate compact now`, keep less history \
+                with `quorate retention --size SIZE`, or raise the quota with `quorate quota --size SIZE`.";
     Some(finding(verdict, format!("The store uses {percent} % of its quota of {}: {effect}.", bytes(quota)), step))
 }
 

@@ -58,7 +58,7 @@ impl<P: Platform> Store<P> {
                 begins,
                 keep_bytes = retention.bytes,
                 "the history's size limit has overtaken a client's own compaction: its lists and watches may fail as \
-                 compacted. Raise keep_bytes with PUT /cluster/history"
+                 compacted. Raise the limit with `quorate retention --size SIZE`"
             );
         }
     }

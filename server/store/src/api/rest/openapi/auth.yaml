@@ -29,7 +29,7 @@ paths:
       operationId: setAuth
       tags: [users]
       summary: Enable or disable authentication
-      description: Enabling requires a user root who has the role root and can log in.
+      description: Enabling requires a user root who has the role root and can authenticate.
       requestBody:
         required: true
         content:

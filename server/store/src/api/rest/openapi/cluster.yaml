@@ -6,7 +6,7 @@ paths:
       summary: Assess the cluster's health and recommend an action
       responses:
         "200":
-          description: The verdict, healthy or not. Needs no quorum.
+          description: The health report, whether the cluster is healthy or not. Needs no quorum.
           content: {application/json: {schema: {$ref: "#/components/schemas/Health"}}}
         "400": {$ref: "problems.yaml#/components/responses/BadQuery"}
         "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}

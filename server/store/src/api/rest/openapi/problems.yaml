@@ -72,7 +72,7 @@ components:
             invalid-request: {$ref: "#/components/examples/invalid-request"}
     Unauthenticated:
       description: |
-        - `unauthenticated`: a login is needed
+        - `unauthenticated`: authentication is required
       headers: {WWW-Authenticate: {required: true, schema: {type: string}}}
       content:
         application/problem+json:
@@ -115,7 +115,7 @@ components:
           examples: {not-found: {$ref: "#/components/examples/not-found"}}
     AnswerNotKept:
       description: |
-        - `answer-not-kept`: the write was applied, and its answer is not kept
+        - `answer-not-kept`: the write was applied, and its response is not kept
       content:
         application/problem+json:
           schema: {$ref: "#/components/schemas/Problem"}
@@ -129,7 +129,7 @@ components:
           examples: {conflict: {$ref: "#/components/examples/conflict"}}
     LockConflict:
       description: |
-        - `answer-not-kept`: the write was applied, and its answer is not kept
+        - `answer-not-kept`: the write was applied, and its response is not kept
         - `locked`: another client holds the lock
       content:
         application/problem+json:
@@ -185,7 +185,7 @@ components:
           examples: {idempotency-key-reused: {$ref: "#/components/examples/idempotency-key-reused"}}
     TooManyLogins:
       description: |
-        - `too-many-logins`: too many logins have failed
+        - `too-many-logins`: too many authentication attempts have failed
       headers: {Retry-After: {$ref: "#/components/headers/RetryAfter"}}
       content:
         application/problem+json:
@@ -357,11 +357,11 @@ components:
         title: there is no such revision yet
         detail: the store has not reached this revision
     unauthenticated:
-      summary: a login is needed
+      summary: authentication is required
       value:
         type: urn:quorate:problem:unauthenticated
         status: 401
-        title: a login is needed
+        title: authentication is required
         detail: the name or the password is wrong
     forbidden:
       summary: the request is not allowed
@@ -423,11 +423,11 @@ components:
         title: another client holds the lock
         detail: worker-1 holds the lock jobs
     answer-not-kept:
-      summary: the write was applied, and its answer is not kept
+      summary: the write was applied, and its response is not kept
       value:
         type: urn:quorate:problem:answer-not-kept
         status: 409
-        title: the write was applied, and its answer is not kept
+        title: the write was applied, and its response is not kept
         detail: the write was applied at revision 42
     compacted:
       summary: the revision is no longer kept
@@ -465,11 +465,11 @@ components:
         title: the key is that of another request
         detail: this Idempotency-Key was sent with another request
     too-many-logins:
-      summary: too many logins have failed
+      summary: too many authentication attempts have failed
       value:
         type: urn:quorate:problem:too-many-logins
         status: 429
-        title: too many logins have failed
+        title: too many authentication attempts have failed
         detail: try again in a few seconds
     headers-too-large:
       summary: the headers are too large
