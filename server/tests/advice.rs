@@ -31,7 +31,7 @@ fn messages() -> Vec<(String, String)> {
 }
 
 fn with_example_values(command: &str) -> Vec<String> {
-    let command = command.replace("{{ $labels.instance }}", "ADDR");
+    let command = command.replace("{{ $labels.instance }}", "ADDR").replace("{{ $labels.member }}", "n1");
     let value = |word| match word {
         "ADDR" | "PEER_ADDR" | "URL" => "127.0.0.1:1",
         "SIZE" => "1GiB",

@@ -1,5 +1,5 @@
-//! Calls every route as four different callers. The result must equal the table in `docs/src/reference/permissions.md`, so a
-//! new route cannot be forgotten. `QUORATE_BLESS=1` rewrites the table.
+//! Calls every route as four different callers. The result must equal the table in `docs/src/reference/permissions.md`,
+//! so a new route cannot be forgotten. `QUORATE_BLESS=1` rewrites the table.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -136,8 +136,10 @@ fn every_command_prints_json_without_control_characters() {
             let _endless = sh.start("kept", &line);
             check(command, &sh.wait_lines("kept", 1)[0], "");
         } else {
-            let run = sh.run(&line);
-            check(command, if run.code == 0 { &run.out } else { "" }, &run.err);
+            // A completion script does not fit into a pipe's buffer.
+            let run = sh.run(&format!("{line} > printed"));
+            let printed = if run.code == 0 { sh.wait_lines("printed", 0).join("\n") } else { String::new() };
+            check(command, &printed, &run.err);
         }
     }
     sh.wait_ok("grep -q 'role delete' audit");
@@ -150,30 +152,29 @@ fn every_command_prints_json_without_control_characters() {
 #[test]
 fn no_error_advises_a_flag_that_its_command_refuses() {
     let (_tls, required) = with_tls("cli-walk-tls", 1, &["--client-cert-auth"]);
-    let (with_users, stopped) = (Cluster::started("cli-walk-users", 1), Cluster::new("cli-walk-stopped", 1));
-    let anonymous = Shell::of(&with_users);
-    anonymous.ok("echo top | quorate auth enable --new-password-file -");
+    let (_users, anonymous) = with_tls("cli-walk-users", 1, &[]);
+    let stopped = Cluster::new("cli-walk-stopped", 1);
+    anonymous.ok("quorate auth enable --tls-dir tls --no-password");
     let mistakes = [
         ("no TLS", required.clone(), ""),
         ("an unknown CA", required.with("export QUORATE_API=https://$QUORATE_API SSL_CERT_FILE=other/ca.pem"), ""),
         ("no certificate", required.clone(), "--cacert tls/ca.pem"),
-        ("no authentication", anonymous.clone(), ""),
-        ("no password", anonymous, "--user alice"),
+        ("no authentication", anonymous.clone(), "--cacert tls/ca.pem"),
+        ("no password", anonymous, "--cacert tls/ca.pem --user alice"),
         ("no node", Shell::of(&stopped), ""),
     ];
     required.ok("quorate tls init --dir other");
+    // The others have credentials of their own, or would change the node for the commands after them.
+    let uses = USES.iter().filter(|(_, args)| !args.contains("-password-file"));
+    let uses = uses.map(|(command, args)| (command, args, required.run(&format!("quorate {command} --help")).out));
+    let uses: Vec<_> = uses.filter(|(.., help)| help.contains("--cacert")).collect();
     let (mut wrong, mut advised) = (Vec::new(), 0);
     for (mistake, sh, flag) in mistakes {
         let sh = prepared(&sh, "1f", stopped.nodes[0].peer_port).with("export QUORATE_TIMEOUT=2s");
-        // The others have credentials of their own, or would change the node for the commands after them.
-        for (command, args) in USES.iter().filter(|(_, args)| !args.contains("--password-file")) {
-            let help = sh.run(&format!("quorate {command} --help")).out;
-            if !help.contains("--cacert") {
-                continue;
-            }
+        for (command, args, help) in &uses {
             let error = sh.run(&format!("quorate {command} {flag} {args}")).err;
             advised += flags(&error).len();
-            if !flags(&error).is_subset(&flags(&help)) {
+            if !flags(&error).is_subset(&flags(help)) {
                 wrong.push(format!("{command} with {mistake}: {error}"));
             }
         }

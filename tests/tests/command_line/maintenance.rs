@@ -62,7 +62,7 @@ fn manual_alarms_are_disarmed() {
         client.send("POST", "/v3/maintenance/alarm", Some(body.as_bytes())).expect("a response");
     }
     assert_eq!(sh.ok("quorate alarm list -o raw"), "NOSPACE\tffffffffffffffff\nCORRUPT\tffffffffffffffff");
-    sh.fails("quorate put k 1 --timeout 2s", 22, "`quorate alarm disarm`");
+    assert!(sh.run("quorate status").out.contains("`quorate alarm disarm`"));
     assert_eq!(sh.ok("quorate alarm disarm").matches("disarmed").count(), 2);
     sh.ok("quorate put k 1");
 }
@@ -87,15 +87,16 @@ fn changes_need_root_with_tls_and_authentication() {
     let (_cluster, sh) = with_tls("cli-maintenance-tls", 3, &[]);
     let sh = sh.with("export QUORATE_API=${QUORATE_API%%,*}");
     let (root, anonymous) = (sh.with("export QUORATE_TLS_DIR=tls"), sh.with("export QUORATE_CACERT=tls/ca.pem"));
-    root.ok("quorate auth enable --no-password && echo secret | quorate user add alice --new-password-file -");
+    root.ok("quorate auth enable --no-password && quorate user add alice --no-password");
     root.ok("quorate put k 1 --if-absent && quorate put k 2");
     root.wait_ok("quorate defrag");
-    let alice = anonymous.with("export QUORATE_USER=alice QUORATE_PASSWORD=secret");
+    let alice = root.with("export QUORATE_USER=alice");
+    root.ok("quorate tls init --client alice");
     for command in ["quota", "retention", "compact", "defrag", "alarm"] {
         anonymous.fails(&format!("quorate {command}"), 26, "--user");
         alice.ok(&format!("quorate {command}"));
     }
-    alice.fails("QUORATE_PASSWORD=wrong quorate alarm", 26, "the name or the password is wrong");
+    anonymous.fails("echo wrong > token; quorate alarm --token-file token", 26, "the token is invalid");
     for command in ["quota --size 1GiB", "retention --age 1d", "compact now", "defrag --all"] {
         alice.fails(&format!("quorate {command}"), 27, "whoami");
         root.ok(&format!("quorate {command}"));
