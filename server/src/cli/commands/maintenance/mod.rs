@@ -22,7 +22,7 @@ pub(crate) enum MaintenanceCmd {
     /// Show the unused disk space of the members, or return it to the file system
     Defrag(defrag::Defrag),
     /// Show or disarm the alarms NOSPACE and CORRUPT
-    Alarm(alarm::AlarmCmd),
+    Alarm(Box<alarm::AlarmCmd>),
 }
 
 impl MaintenanceCmd {
