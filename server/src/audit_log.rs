@@ -6,11 +6,11 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use quorate_store::inside::{AuditEvent, Auditor};
 use serde::Serialize;
 
 use crate::escape::json_line;
 use crate::lines::Lines;
-use quorate_store::inside::{AuditEvent, Auditor};
 
 /// How long a stopping node waits for the last lines.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);

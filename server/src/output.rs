@@ -17,11 +17,11 @@ pub(crate) enum OutputFormat {
     Raw,
 }
 
-/// The `-o` flag.
+/// The `-o` flag of the commands that ignore `QUORATE_OUTPUT`: scripts that set the variable parse their text.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Args)]
 pub(crate) struct OutputFlag {
     /// Output format: text, JSON, or only the value
-    #[arg(id = "output", short, long, env = "QUORATE_OUTPUT", value_name = "FORMAT", default_value = "text")]
+    #[arg(id = "output", short, long, value_name = "FORMAT", default_value = "text")]
     pub(crate) format: OutputFormat,
 }
 

@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 use axum::http::HeaderValue;
 use quorate::inside::tls::server_name;
+use quorate_store::inside::util::address::Address;
+use quorate_store::inside::util::url::Url;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 
 use super::auth::ClientAuth;
 use super::error::ClientError;
 use super::handshake;
-use quorate_store::inside::util::address::Address;
-use quorate_store::inside::util::url::Url;
 
 /// A connection, with or without TLS.
 pub(crate) trait ClientIo: AsyncRead + AsyncWrite + Send + Unpin {}

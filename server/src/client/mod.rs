@@ -18,6 +18,8 @@ use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
+use quorate_store::inside::util::address::Address;
+use quorate_store::inside::util::url::Url;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -26,8 +28,6 @@ pub(crate) use self::endpoint::Endpoint;
 pub(crate) use self::error::ClientError;
 pub(crate) use self::grpc::{GrpcChannel, Proto};
 pub(crate) use self::secret::Secret;
-use quorate_store::inside::util::address::Address;
-use quorate_store::inside::util::url::Url;
 
 /// How long to wait for a response: longer than a node takes for any request except a snapshot.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);

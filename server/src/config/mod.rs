@@ -15,19 +15,19 @@ use clap::ValueEnum;
 use quorate::{InitialState, NodeConfig, StartError, Storage};
 use quorate_core::bootstrap::InitialCluster;
 use quorate_core::config::Timing;
+use quorate_store::Builder;
 pub(crate) use quorate_store::api::dialect::{Dialect, FlagNames};
+use quorate_store::inside::Migration;
+use quorate_store::inside::util::address::Address;
+use quorate_store::inside::util::socket_url::SocketUrl;
+use quorate_store::inside::util::url::Url;
 pub(crate) use quorate_store::inside::{ETCD_VERSION, ListenerTls, NAME_RULE, is_name};
+use quorate_store::inside::{RootPassword, Settings, StoreOptions, default_memory_limit, scale_to_memory};
 
 pub(crate) use self::etcd::{EtcdConfig, REQUEST_BYTES_MAX};
 pub(crate) use self::restore::RestoreOptions;
 pub(crate) use self::security::Security;
 use crate::audit_log::AuditLog;
-use quorate_store::Builder;
-use quorate_store::inside::Migration;
-use quorate_store::inside::util::address::Address;
-use quorate_store::inside::util::socket_url::SocketUrl;
-use quorate_store::inside::util::url::Url;
-use quorate_store::inside::{RootPassword, Settings, StoreOptions, default_memory_limit, scale_to_memory};
 
 /// An upper bound on how much longer a command is than its request.
 const COMMAND_OVERHEAD_BYTES: usize = 64 << 10;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use quorate::{PeerMode, PeerToken, TlsFiles};
+use quorate_store::inside::util::address::Address;
 
 use super::ListenerTls;
-use quorate_store::inside::util::address::Address;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Security {

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use axum::http::Method;
+use quorate_store::inside::util::address::Address;
 
 use crate::client;
-use quorate_store::inside::util::address::Address;
 
 /// The delay between join attempts.
 const JOIN_RETRY_INTERVAL: Duration = Duration::from_secs(1);

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate::{ClusterId, Consistency, InitialState, Node, NodeStatus};
+use quorate_store::Store;
+use quorate_store::inside::util::url::Url;
 use tokio::time::{Instant, sleep};
 
 use super::systemd::{Systemd, status};
 use crate::config::{ETCD_VERSION, ServerConfig};
-use quorate_store::Store;
-use quorate_store::inside::util::url::Url;
 
 const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The poll interval after startup.

@@ -4,9 +4,9 @@ use std::path::{Path, absolute};
 
 use quorate::Storage;
 use quorate::inside::has_data;
+use quorate_store::inside::{Endpoint, ListenerConfig, ListenerKind};
 
 use crate::config::{IgnoredSetting, ServerConfig};
-use quorate_store::inside::{Endpoint, ListenerConfig, ListenerKind};
 
 /// Logs which node starts and whether it has data, so that an operator notices a wrong directory or flag.
 pub(super) fn log_startup(config: &ServerConfig) {

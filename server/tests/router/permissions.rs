@@ -8,7 +8,7 @@ use super::users::basic;
 use super::*;
 
 const HEAD: &str =
-    "| route | without a login | any user | a user with a permission for the keys | root |\n|---|---|---|---|---|\n";
+    "| route | unauthenticated | any user | a user with a permission for the keys | root |\n|---|---|---|---|---|\n";
 /// The routes that need no authentication.
 const PUBLIC: [&str; 18] = [
     "/",

@@ -11,7 +11,9 @@ async fn accepting(server: &Server, uri: &str, accept: &str) -> TestResponse {
 #[tokio::test]
 async fn every_ui_file_is_served_with_a_content_security_policy() {
     let server = Server::start().await;
-    for entry in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/api/ui")).expect("the folder is there") {
+    for entry in
+        std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/store/src/api/ui")).expect("the folder is there")
+    {
         let path = entry.expect("it can be read").path();
         let name = path.file_name().and_then(|name| name.to_str()).expect("a name");
         if name == "mod.rs" {

@@ -5,6 +5,10 @@ use std::time::Duration;
 use axum::http::Method;
 use bytes::Bytes;
 use clap::Subcommand;
+use quorate_store::inside::responses::{ChangedMember, NodeJson, NodesResponse};
+use quorate_store::inside::util::address::Address;
+use quorate_store::inside::util::comma_list::{CommaList, items};
+use quorate_store::inside::util::percent;
 use serde_json::{Value, json};
 
 use super::member_wait;
@@ -13,10 +17,6 @@ use crate::cli::common::{
 };
 use crate::client::{self, ClientError, Endpoint, Endpoints};
 use crate::escape::json_line;
-use quorate_store::inside::responses::{ChangedMember, NodeJson, NodesResponse};
-use quorate_store::inside::util::address::Address;
-use quorate_store::inside::util::comma_list::{CommaList, items};
-use quorate_store::inside::util::percent;
 
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum MemberCmd {

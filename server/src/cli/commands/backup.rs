@@ -8,14 +8,14 @@ use std::time::Duration;
 use quorate::{RestoreError, exit_code};
 use quorate_core::snapshot::{BackupVerifier, SnapshotError};
 use quorate_kv::etcd::SnapshotHash;
+use quorate_store::inside::util::address::Address;
+use quorate_store::inside::util::units;
 use serde_json::json;
 
 use super::atomic_file::AtomicFile;
 use crate::cli::common::{AdminError, OutputFormat, ProgressLine, Report, WithExitCode, eprint_line, pluralize};
 use crate::client::{self, Endpoint, Endpoints, RestRequest, RestResponse};
 use crate::terminal;
-use quorate_store::inside::util::address::Address;
-use quorate_store::inside::util::units;
 
 /// How long to wait for the start of a snapshot. The node first has to make its state durable.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(90);

@@ -6,9 +6,10 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use quorate_store::inside::util::units::date;
+
 use super::backup::{BackupResult, BackupSource, file_error, stdout_text};
 use crate::cli::common::{OutputFormat, Report};
-use quorate_store::inside::util::units::date;
 
 /// The file name pattern, with 0 for each digit. Names sort by time. No other file is ever removed.
 const NAME: &str = "quorate-0000-00-00T000000Z.backup";

@@ -22,7 +22,6 @@ pub(crate) type CommandBuilder = fn() -> Command;
 pub(crate) struct Completions {
     /// The shell
     shell: Shell,
-    // No variable: a shell's profile sources the script, whatever QUORATE_OUTPUT is.
     /// Output format: the script, or JSON that contains it
     #[arg(short, long, value_name = "FORMAT", default_value = "text")]
     output: OutputFormat,

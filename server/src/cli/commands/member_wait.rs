@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use quorate_store::inside::responses::{ClusterHealth, MemberHealth};
+use quorate_store::inside::util::units;
 use tokio::time::{Instant, sleep};
 
 use crate::cli::common::{AdminError, ClusterClient, CmdResult, ProgressLine, bail};
-use quorate_store::inside::responses::{ClusterHealth, MemberHealth};
-use quorate_store::inside::util::units;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long the member may be missing or unreachable.

@@ -10,13 +10,13 @@ use quorate::inside::tokio::TokioPlatform;
 use quorate::inside::{BackupPieces, restore_copy_on};
 use quorate::{RestoreError, StartError, StateMachine, Storage};
 use quorate_kv::etcd::{EtcdError, Revisions, Scratch, Summary};
+use quorate_store::inside::util::units;
 use serde_json::json;
 
 use super::backup::{BackupError, BackupKeyCounter, file_error};
 use super::backup_file::{BackupFile, blocking, scratch_in};
 use crate::cli::common::{ProgressLine, Report, bytes_progress, eprint_line, pluralize};
 use crate::config::{RestoreOptions, ServerConfig};
-use quorate_store::inside::util::units;
 
 /// A backup that is ready to be restored.
 struct RestoreInput {

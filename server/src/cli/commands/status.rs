@@ -6,12 +6,12 @@ use bytes::Bytes;
 use clap::Args;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use quorate_store::inside::responses::{BackupStatus, ClusterHealth, HealthStatus, MemberHealth, Safety};
+use quorate_store::inside::util::units::{age, bytes};
 use tokio::time::{Instant, timeout_at};
 
 use crate::cli::common::{AdminError, ClientArgs, CmdResult, Colour, Console, OutputFormat, bail, code, table};
 use crate::client::{self, ClientError, Endpoint, Endpoints, RestRequest};
-use quorate_store::inside::responses::{BackupStatus, ClusterHealth, HealthStatus, MemberHealth, Safety};
-use quorate_store::inside::util::units::{age, bytes};
 
 /// How long to wait for the other nodes after one reports "down": that node may be partitioned.
 const OTHER_NODES_TIMEOUT: Duration = Duration::from_secs(2);

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use clap::Args;
+use quorate_store::inside::util::address::Address;
+use quorate_store::inside::util::comma_list::{CommaList, items};
+use quorate_store::inside::util::url::Url;
 
 use super::auth_flags::{self, AuthFlags};
 use super::cluster::ClusterClient;
 use crate::client::Endpoints;
 use crate::output::OutputFormat;
-use quorate_store::inside::util::address::Address;
-use quorate_store::inside::util::comma_list::{CommaList, items};
-use quorate_store::inside::util::url::Url;
 
 /// Longer than any flag needs, and small enough to add to an `Instant`.
 const DURATION_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);

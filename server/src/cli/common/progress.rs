@@ -4,11 +4,11 @@ use std::io::{self, Write};
 use std::pin::pin;
 use std::time::Duration;
 
+use quorate_store::inside::util::units;
 use tokio::time::{Instant, sleep_until};
 
 use super::console::eprint_line;
 use crate::terminal;
-use quorate_store::inside::util::units;
 
 const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 const LINE_INTERVAL: Duration = Duration::from_secs(2);

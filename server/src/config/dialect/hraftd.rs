@@ -4,13 +4,13 @@ use std::path::PathBuf;
 
 use clap::Parser;
 use quorate::{InitialState, Storage};
+use quorate_store::inside::util::address::Address;
 use serde_json::json;
 
 use super::resolve_data_dir;
 use crate::config::flags::go;
 use crate::config::flags::node::{CommonArgs, NodeSettings, check_dialable, invalid_flag};
 use crate::config::{ConfigResult, Dialect, DialectListener, NAME_RULE, ServerConfig, is_name};
-use quorate_store::inside::util::address::Address;
 
 /// A node with the flags and the REST interface of hraftd.
 #[derive(Debug, Parser)]

@@ -4,12 +4,12 @@ use std::path::PathBuf;
 
 use clap::Parser;
 use quorate::{InitialState, Storage};
+use quorate_store::inside::util::address::Address;
+use quorate_store::inside::util::comma_list::CommaList;
 
 use crate::config::flags::go;
 use crate::config::flags::node::{CommonArgs, NodeSettings, check_dialable, invalid_flag};
 use crate::config::{ConfigResult, Dialect, DialectListener, ServerConfig};
-use quorate_store::inside::util::address::Address;
-use quorate_store::inside::util::comma_list::CommaList;
 
 /// A node with the flags and the REST interface of etcd's raftexample. Its data is in ./raftexample-<ID>.
 #[derive(Debug, Parser)]

@@ -6,12 +6,12 @@ use std::path::PathBuf;
 
 use clap::{Parser, ValueEnum};
 use quorate::{InitialState, Storage};
+use quorate_store::inside::util::address::Address;
 
 use crate::config::flags::node::{CommonArgs, NodeSettings, check_dialable, initial_members, invalid_flag};
 use crate::config::{
     ConfigError, ConfigResult, Dialect, DialectListener, IgnoredSetting, NAME_RULE, ServerConfig, is_name,
 };
-use quorate_store::inside::util::address::Address;
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum StoreBackend {

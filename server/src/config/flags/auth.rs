@@ -4,9 +4,9 @@ use std::fmt::Display;
 use std::path::PathBuf;
 
 use clap::Args;
+use quorate_store::inside::RootPassword;
 
 use crate::config::{ConfigError, ConfigResult};
-use quorate_store::inside::RootPassword;
 
 /// The flags for the root user and the audit log.
 #[derive(Debug, Args)]

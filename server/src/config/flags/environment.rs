@@ -4,9 +4,9 @@
 //! is logged, because a misspelt one has no effect and could start a node without its data.
 
 use clap::{Arg, Command};
+use quorate_store::inside::util::comma_list::LIST_SUFFIX;
 
 use crate::config::{ConfigError, ConfigResult};
-use quorate_store::inside::util::comma_list::LIST_SUFFIX;
 
 const PREFIX: &str = "QUORATE_";
 

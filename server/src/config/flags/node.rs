@@ -11,16 +11,16 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use quorate::{InitialState, Storage};
 use quorate_core::bootstrap::DEFAULT_TOKEN;
 use quorate_core::config::{Timing, TimingError};
+use quorate_store::inside::StoreOptions;
+use quorate_store::inside::util::address::{Address, is_host};
+use quorate_store::inside::util::comma_list::{CommaList, items};
+use quorate_store::inside::util::url::Url;
 
 use super::auth::UserArgs;
 use super::security::{SecurityArgs, check_distinct, check_listeners};
 use crate::config::{
     ConfigError, ConfigResult, DialectListener, LogFormat, LogLevel, LogOutput, NAME_RULE, ServerConfig, is_name,
 };
-use quorate_store::inside::StoreOptions;
-use quorate_store::inside::util::address::{Address, is_host};
-use quorate_store::inside::util::comma_list::{CommaList, items};
-use quorate_store::inside::util::url::Url;
 
 /// The values of `--dialect`. All except etcd have their own routes, and are a [`Dialect`](crate::dialect::Dialect).
 #[derive(Clone, Copy, Debug, ValueEnum)]

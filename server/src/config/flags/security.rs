@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use quorate::inside::tls::{ClientCerts, TlsPolicy};
 use quorate::{PeerMode, PeerToken, TlsFiles};
-
-use crate::config::{ConfigError, ConfigResult, ListenerTls, Security, ServerConfig};
 use quorate_store::inside::util::address::Address;
 use quorate_store::inside::util::url::Url;
+
+use crate::config::{ConfigError, ConfigResult, ListenerTls, Security, ServerConfig};
 
 /// The flags for TLS and peer authentication.
 #[derive(Debug, clap::Args)]

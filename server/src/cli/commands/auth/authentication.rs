@@ -6,6 +6,8 @@ use std::path::Path;
 use axum::http::Method;
 use clap::{Args, Subcommand};
 use quorate_kv::auth::ROOT;
+use quorate_store::inside::responses::LoginResponse;
+use quorate_store::inside::responses::UserInfo;
 use serde_json::json;
 
 use super::auth_client::{AuthClient, escape, user_path};
@@ -14,8 +16,6 @@ use super::user;
 use crate::cli::commands::atomic_file::AtomicFile;
 use crate::cli::common::{AdminError, ClientArgs, CmdResult, Console, UserNameParser, bail, code};
 use crate::client::{PasswordSource, RestRequest, Secret};
-use quorate_store::inside::responses::LoginResponse;
-use quorate_store::inside::responses::UserInfo;
 
 pub(super) const EXAMPLES: &str = "Examples:
   quorate auth enable

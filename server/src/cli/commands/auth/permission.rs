@@ -2,12 +2,12 @@
 
 use clap::Args;
 use quorate_kv::auth::ROOT;
+use quorate_store::inside::responses::{PermissionKeys, RoleInfo};
 
 use super::auth_client::escape;
 use crate::cli::commands::kv::input;
 use crate::cli::commands::kv::item::key_text;
 use crate::cli::common::{AdminError, CmdResult};
-use quorate_store::inside::responses::{PermissionKeys, RoleInfo};
 
 /// The flags that select a key range.
 #[derive(Clone, Debug, Args)]

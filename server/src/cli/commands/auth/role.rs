@@ -3,12 +3,12 @@
 use axum::http::Method;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
+use quorate_store::inside::responses::{PermissionInfo, RoleInfo, RolesResponse};
 use serde_json::json;
 
 use super::auth_client::{AuthClient, escape, role_path};
 use super::permission::{KeyFlags, ROLE_HEAD, describe_keys, keys_query, role_rows};
 use crate::cli::common::{ClientArgs, CmdResult, Console, table};
-use quorate_store::inside::responses::{PermissionInfo, RoleInfo, RolesResponse};
 
 pub(super) const EXAMPLES: &str = "Examples:
   quorate role add shop

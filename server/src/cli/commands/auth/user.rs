@@ -4,6 +4,8 @@ use axum::http::Method;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use quorate_kv::auth::ROOT;
+use quorate_store::inside::responses::RoleInfo;
+use quorate_store::inside::responses::{UserInfo, UsersResponse};
 use serde_json::json;
 
 use super::auth_client::{AuthClient, escape, role_path, user_path};
@@ -12,8 +14,6 @@ use super::permission::{ROLE_HEAD, role_rows};
 use crate::cli::commands::admin::path_segment;
 use crate::cli::common::{AdminError, ClientArgs, CmdResult, Console, UserNameParser, bail, code, table};
 use crate::client::Secret;
-use quorate_store::inside::responses::RoleInfo;
-use quorate_store::inside::responses::{UserInfo, UsersResponse};
 
 pub(super) const EXAMPLES: &str = "Examples:
   quorate user add alice --role shop

@@ -9,6 +9,7 @@ use axum::http::{HeaderMap, header};
 use bytes::{Buf, Bytes};
 use quorate_kv::api::{Compare, CompareTarget, Operand, PutRequest, RangeRequest, RangeResponse};
 use quorate_kv::api::{Request, RequestOp, Response, TxnRequest, TxnResponse};
+use quorate_store::inside::etcd_messages::{CompactionRequest, WatchCreate, WatchKind, WatchRequest, WatchResponse};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tokio::task::JoinSet;
@@ -19,7 +20,6 @@ use super::stats::{BenchOp, BenchStats};
 use super::{Bench, BenchError, BenchResult, ClientTasks, PREFIX, RETRY_DELAY, not_connected};
 use crate::cli::common::{AdminError, eprint_line};
 use crate::client::{Endpoint, GrpcChannel};
-use quorate_store::inside::etcd_messages::{CompactionRequest, WatchCreate, WatchKind, WatchRequest, WatchResponse};
 
 /// The end of the prefix's key range.
 const PREFIX_END: &str = "bench.";

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum, value_parser};
+use quorate_store::inside::util::comma_list::{CommaList, items};
+use quorate_store::inside::util::url::Url;
 use tokio::task::JoinSet;
 
 use self::stats::{BenchStats, rates, table};
 use crate::cli::common::{AuthFlags, CmdResult, OutputFlag, OutputFormat, WithExitCode, eprint_line};
 use crate::client::{ClientError, Endpoints};
-use quorate_store::inside::util::comma_list::{CommaList, items};
-use quorate_store::inside::util::url::Url;
 
 /// How long a client waits after an error.
 const RETRY_DELAY: Duration = Duration::from_millis(50);

@@ -1,11 +1,11 @@
 //! `quorate clients`: request rates by client.
 
 use clap::Args;
+use quorate_store::inside::responses::ClientRates;
+use quorate_store::inside::responses::ClientsResponse;
 
 use super::report::{agent, bytes, fetch, rows, warn_missing};
 use crate::cli::common::{ClientArgs, CmdResult, Console};
-use quorate_store::inside::responses::ClientRates;
-use quorate_store::inside::responses::ClientsResponse;
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  quorate clients\n  quorate clients --limit 100\n  quorate clients -o json")]

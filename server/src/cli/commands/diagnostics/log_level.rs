@@ -2,13 +2,13 @@
 
 use axum::http::Method;
 use clap::Args;
+use quorate_store::inside::responses::LogLevelResponse;
 use serde_json::json;
 
 use crate::cli::common::{ClientArgs, ClusterClient, CmdResult, Console, OutputFormat, eprint_line};
 use crate::client::{Endpoints, RestRequest};
 use crate::config::LogLevel;
 use crate::logging::name_of;
-use quorate_store::inside::responses::LogLevelResponse;
 
 const TARGET: &str = "/cluster/log-level";
 

@@ -1,9 +1,9 @@
 //! Requests and output shared by the diagnostics commands.
 
+use quorate_store::inside::util::units;
 use serde::de::DeserializeOwned;
 
 use crate::cli::common::{ClientArgs, CmdResult, Console, OutputFormat, eprint_line, table};
-use quorate_store::inside::util::units;
 
 /// The response of a route, or `None` if it was printed as JSON.
 pub(super) async fn fetch<T: DeserializeOwned>(

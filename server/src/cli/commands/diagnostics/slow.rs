@@ -1,11 +1,11 @@
 //! `quorate slow`: the slow request log of all nodes.
 
 use clap::Args;
+use quorate_store::inside::responses::SlowResponse;
+use quorate_store::inside::responses::{PhaseTime, SlowRequest};
 
 use super::report::{agent, fetch, warn_missing};
 use crate::cli::common::{ClientArgs, CmdResult, Colour, Console, OutputFormat};
-use quorate_store::inside::responses::SlowResponse;
-use quorate_store::inside::responses::{PhaseTime, SlowRequest};
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  quorate slow\n  quorate slow --limit 100\n  quorate slow -o json")]

@@ -3,13 +3,13 @@
 use std::ffi::OsString;
 
 use clap::Args;
+use quorate_store::inside::responses::{UsageResponse, UsageRow};
+use quorate_store::inside::util::{percent, units};
 
 use super::report::{bytes, fetch, rows};
 use crate::cli::commands::kv::input::consistency;
 use crate::cli::commands::kv::item::key_text;
 use crate::cli::common::{ClientArgs, CmdResult, Console, OutputFormat};
-use quorate_store::inside::responses::{UsageResponse, UsageRow};
-use quorate_store::inside::util::{percent, units};
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  quorate usage\n  quorate usage /registry/\n  quorate usage --timeout 2m -o json")]

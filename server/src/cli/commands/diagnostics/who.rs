@@ -3,14 +3,15 @@
 use std::ffi::OsString;
 
 use clap::Args;
+use quorate_store::inside::responses::{RevisionWriter, UnknownWriter};
+use quorate_store::inside::util::percent;
 use serde::Deserialize;
 
 use super::report::{agent, fetch};
 use crate::cli::commands::kv::input::consistency;
 use crate::cli::commands::kv::item::key_text;
 use crate::cli::common::{ClientArgs, CmdResult, Console, OutputFormat, eprint_line, table};
-use quorate_store::inside::responses::{RevisionWriter, UnknownWriter};
-use quorate_store::inside::util::percent;
+use crate::escape;
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  quorate who config/db\n  quorate who config/db -o json")]
@@ -53,7 +54,10 @@ impl Who {
             console.line(format!("{key} was {verb} at revision {}{how}", writer.revision))?;
             let RevisionWriter { time, client, node, .. } = &writer;
             let facts = [("time", &**time), ("client", client), ("agent", agent(&writer.agent)), ("node", node)];
-            console.write(table(&[], &facts.map(|(name, fact)| [format!("  {name}"), fact.to_owned()])))?;
+            let facts = facts.into_iter().chain(writer.user.as_deref().map(|user| ("user", user)));
+            let rows =
+                Vec::from_iter(facts.map(|(name, fact)| [format!("  {name}"), escape::one_line(fact.as_bytes())]));
+            console.write(table(&[], &rows))?;
         }
         Ok(())
     }

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use quorate_kv::NotImported;
 use quorate_kv::etcd::EtcdError;
+use quorate_store::inside::util::address::Address;
 
 use crate::cli::common::{AdminError, code};
-use quorate_store::inside::util::address::Address;
 
 /// Each message is one line and names the remedy.
 #[derive(Debug, thiserror::Error)]

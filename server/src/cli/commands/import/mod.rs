@@ -24,6 +24,8 @@ use futures_util::future::try_join_all;
 use quorate_kv::api::ResponseHeader;
 use quorate_kv::etcd::{Revisions, Scratch, StagedState, StateBuilder};
 use quorate_kv::{Import, TTL_S_MIN};
+use quorate_store::inside::util::units;
+use quorate_store::inside::util::url::Url;
 
 use self::error::ImportError;
 use self::pages::RangePager;
@@ -35,8 +37,6 @@ use super::backup_file::{Converted, blocking, scratch_in};
 use crate::cli::common::{OutputFlag, ProgressLine, UserNameParser, eprint_line};
 use crate::client::{CertFiles, ClientAuth, ClientCredentials, Endpoint, PasswordSource};
 use crate::terminal;
-use quorate_store::inside::util::units;
-use quorate_store::inside::util::url::Url;
 
 /// Each lease needs a separate request.
 const LEASE_CONCURRENCY: usize = 32;

@@ -8,6 +8,11 @@ use prost::Message;
 use quorate_core::disk::File;
 use quorate_kv::api::{RangeRequest, RangeResponse, ResponseHeader};
 use quorate_kv::etcd::{Scratch, SnapshotHash, is_etcd_snapshot};
+use quorate_store::inside::etcd_messages::{
+    LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, SnapshotResponse,
+};
+use quorate_store::inside::util::address::Address;
+use quorate_store::inside::util::units;
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
@@ -15,11 +20,6 @@ use tonic::{Code, Status};
 use super::error::ImportError;
 use crate::cli::common::ProgressLine;
 use crate::client::{ClientError, Endpoint, GrpcChannel, Proto, Secret};
-use quorate_store::inside::etcd_messages::{
-    LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, SnapshotResponse,
-};
-use quorate_store::inside::util::address::Address;
-use quorate_store::inside::util::units;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);

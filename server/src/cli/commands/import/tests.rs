@@ -10,12 +10,12 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use quorate::{Consistency, Node, NodeConfig};
 use quorate_kv::api::{KeyValue, PutRequest, RangeRequest, Request, RequestOp, TxnRequest};
 use quorate_kv::{KEY_BYTES_MAX, Kv, KvCommand, KvResponse, SKIPPED_BY_NEW_CLUSTER};
+use quorate_store::inside::util::address::Address;
 use tokio::net::TcpListener;
 use tower::ServiceExt;
 
 use super::*;
 use crate::{Command, ServerConfig};
-use quorate_store::inside::util::address::Address;
 
 struct Dir(PathBuf);
 

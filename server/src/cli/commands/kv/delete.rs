@@ -2,6 +2,7 @@
 
 use axum::http::Method;
 use clap::Args;
+use quorate_store::inside::responses::DeleteJson;
 use serde_json::json;
 
 use super::conditions::Conditions;
@@ -9,7 +10,6 @@ use super::input;
 use super::txn::TxnOpOutput;
 use crate::cli::common::{ClientArgs, CmdResult, Console, OutputFormat, code, pluralize};
 use crate::client::RestRequest;
-use quorate_store::inside::responses::DeleteJson;
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:

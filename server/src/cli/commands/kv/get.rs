@@ -2,13 +2,13 @@
 
 use clap::Args;
 use quorate_kv::api::KeyValue;
+use quorate_store::inside::responses::{KvJson, lease_id};
 
 use super::input::{self, ReadArgs};
 use super::item;
 use crate::cli::common::{AdminError, ClientArgs, CmdResult, Console, OutputFormat, code};
 use crate::client::RestResponse;
 use crate::escape::lines;
-use quorate_store::inside::responses::{KvJson, lease_id};
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:

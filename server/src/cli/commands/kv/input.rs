@@ -8,9 +8,9 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser};
+use quorate_store::inside::util::percent;
 
 use crate::cli::common::{AdminError, CmdResult, eprint_line};
-use quorate_store::inside::util::percent;
 
 /// More than any node accepts. Keeps endless input out of memory.
 const INPUT_BYTES_MAX: u64 = 64 << 20;

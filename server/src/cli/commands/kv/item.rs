@@ -2,11 +2,11 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use quorate_store::inside::util::percent;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 use crate::escape::one_line;
-use quorate_store::inside::util::percent;
 
 /// How many characters of a value a table shows.
 const CELL_CHARS_MAX: usize = 100;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use axum::http::Method;
 use clap::{Args, Subcommand};
+use quorate_store::inside::responses::lease_text;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::sleep;
@@ -13,7 +14,6 @@ use crate::cli::common::{
     ClientArgs, ClusterClient, CmdResult, Console, OutputFormat, code, duration, eprint_line, table,
 };
 use crate::client::{RestRequest, RestResponse};
-use quorate_store::inside::responses::lease_text;
 
 pub(super) const EXAMPLES: &str = r#"Examples:
   lease=$(quorate lease grant 30s -o raw)

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use clap::Args;
 use futures_util::future::join_all;
+use quorate_store::inside::responses::{NodeJson, NodesResponse};
+use quorate_store::inside::util::units;
 use serde_json::{Value, json};
 
 use super::values::gateway_number;
@@ -13,8 +15,6 @@ use crate::cli::common::{
     eprint_line, table,
 };
 use crate::client::{self, Endpoint, Endpoints, RestRequest};
-use quorate_store::inside::responses::{NodeJson, NodesResponse};
-use quorate_store::inside::util::units;
 
 const NODES: &str = "/cluster/nodes";
 /// How long an address has to say which member it is.

@@ -1,12 +1,12 @@
 //! `quorate quota`: the storage quota and the transaction limits.
 
 use clap::{Args, value_parser};
+use quorate_store::inside::util::units;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::values::{read_or_change, size_limit, size_limit_text};
 use crate::cli::common::{ClientArgs, CmdResult, Console, Report, eprint_line, size, table};
-use quorate_store::inside::util::units;
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:

@@ -1,12 +1,12 @@
 //! The values that the maintenance commands parse, send and print.
 
 use axum::http::Method;
+use quorate_store::inside::util::units;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use crate::cli::common::{ClientArgs, CmdResult, duration, size};
 use crate::client::{self, RestRequest};
-use quorate_store::inside::util::units;
 
 /// How a limit of 0 is written.
 const NO_LIMIT: &str = "none";

@@ -5,11 +5,11 @@ use std::time::SystemTime;
 
 use clap::Args;
 use quorate::inside::tls::Certificate;
+use quorate_store::inside::util::units;
 use serde_json::json;
 
 use crate::cli::common::{CmdResult, Colour, Console, OutputFormat, table};
 use crate::escape::one_line;
-use quorate_store::inside::util::units;
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct OutputArgs {

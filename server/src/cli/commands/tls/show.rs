@@ -6,11 +6,11 @@ use std::time::Duration;
 use clap::Args;
 use quorate::TlsFiles;
 use quorate::inside::tls::{self, Certificate};
+use quorate_store::inside::util::units;
 
 use super::directory::certificates_in;
 use super::report::{CertRow, OutputArgs};
 use crate::cli::common::{AdminError, CA_FILE, CmdResult, Console, bail, cert_files_in, code, duration};
-use quorate_store::inside::util::units;
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:

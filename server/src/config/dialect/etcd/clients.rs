@@ -1,11 +1,12 @@
 //! etcd's flags for the client listeners.
 
+use quorate_store::inside::util::socket_url::SocketUrl;
+use quorate_store::inside::util::url::Url;
+
 use super::values::FlagValues;
 use crate::config::flags::go;
 use crate::config::flags::security::check_distinct;
 use crate::config::{ConfigResult, EtcdConfig, ServerConfig};
-use quorate_store::inside::util::socket_url::SocketUrl;
-use quorate_store::inside::util::url::Url;
 
 pub(super) fn set_listeners(flags: &FlagValues, config: &mut ServerConfig) -> ConfigResult<()> {
     let (all, http) = (flags.urls("listen-client-urls")?, flags.urls("listen-client-http-urls")?);

@@ -5,15 +5,15 @@ use std::path::{Path, PathBuf};
 use quorate::{InitialState, Storage};
 use quorate_core::admission;
 use quorate_core::bootstrap::{self, DEFAULT_TOKEN};
+use quorate_store::inside::util::address::Address;
+use quorate_store::inside::util::socket_url::SocketUrl;
+use quorate_store::inside::util::url::Url;
 
 use super::values::{FlagValues, NO_PEER_SOCKETS};
 use crate::config::dialect::resolve_data_dir;
 use crate::config::flags::go;
 use crate::config::flags::node::{NodeSettings, parse_state};
 use crate::config::{ConfigResult, NAME_RULE, is_name};
-use quorate_store::inside::util::address::Address;
-use quorate_store::inside::util::socket_url::SocketUrl;
-use quorate_store::inside::util::url::Url;
 
 pub(super) fn settings(flags: &mut FlagValues) -> ConfigResult<NodeSettings> {
     let name = flags.text("name").to_owned();

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use quorate_kv::Retention;
+use quorate_store::inside::{InitialSettings, StoreOptions};
 
 use super::values::FlagValues;
 use crate::config::flags::go;
 use crate::config::{ConfigResult, REQUEST_BYTES_MAX};
-use quorate_store::inside::{InitialSettings, StoreOptions};
 
 /// What a quota of 0 means in etcd.
 const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;

@@ -7,10 +7,10 @@ use quorate::{NodeConfig, PeerMode, Storage, TlsFiles};
 use quorate_core::bootstrap::DEFAULT_TOKEN;
 use quorate_core::config::Timing;
 use quorate_kv::Retention;
+use quorate_store::inside::{InitialSettings, StoreOptions};
 
 use super::flags::{EtcdFlag, FlagSupport};
 use crate::config::{ConfigError, LogLevel, ServerConfig};
-use quorate_store::inside::{InitialSettings, StoreOptions};
 
 /// Words that begin with `ETCD_` are variables.
 fn parse(line: &str) -> Result<ServerConfig, ConfigError> {

@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 
 use quorate::inside::tls::{ClientCerts, TlsPolicy};
 use quorate::{PeerMode, Storage};
+use quorate_store::inside::util::url::Url;
 
 use super::values::{CLIENT_URLS, FlagValues, PEER_URLS};
 use crate::config::flags::go;
 use crate::config::flags::security::SecurityArgs;
 use crate::config::{ConfigResult, IgnoredSetting, ServerConfig};
-use quorate_store::inside::util::url::Url;
 
 /// Templates set some TLS flags whether or not they enable TLS.
 pub(super) fn discard_unused(flags: &mut FlagValues, own: &SecurityArgs) {

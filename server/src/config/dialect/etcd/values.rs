@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
+use quorate_store::inside::util::address::{Address, AddressError};
+use quorate_store::inside::util::socket_url::SocketUrl;
+use quorate_store::inside::util::url::Url;
+
 use super::flags::{EtcdFlag, FlagSupport};
 use crate::config::flags::go;
 use crate::config::flags::node::invalid_flag;
 use crate::config::{ConfigError, ConfigResult, IgnoredSetting};
-use quorate_store::inside::util::address::{Address, AddressError};
-use quorate_store::inside::util::socket_url::SocketUrl;
-use quorate_store::inside::util::url::Url;
 
 pub(super) const HELP: &str = "quorate --dialect etcd --help lists every flag";
 pub(super) const NO_PEER_SOCKETS: &str =
