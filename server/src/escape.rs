@@ -1,4 +1,4 @@
-//! Escapes untrusted text, so that it can neither control a terminal nor change how a line is displayed.
+//! Escapes untrusted text, so that it cannot control a terminal.
 
 use std::fmt::Write as _;
 
@@ -37,7 +37,8 @@ fn escaped(bytes: &[u8], allowed: &[char]) -> String {
     for chunk in bytes.utf8_chunks() {
         for c in chunk.valid().chars() {
             match c {
-                _ if !is_control(c) || allowed.contains(&c) => text.push(c),
+                // Text keeps the bidirectional marks, which ordinary right-to-left text has.
+                _ if !c.is_control() || allowed.contains(&c) => text.push(c),
                 '\n' | '\r' | '\t' => text.extend(c.escape_default()),
                 _ => hexadecimal(c.encode_utf8(&mut [0; 4]).as_bytes(), &mut text),
             }
@@ -60,7 +61,7 @@ mod tests {
     #[test]
     fn control_characters_are_escaped() {
         assert_eq!(one_line(b"a\x1b[2J\n\xff\xc2\x9b\xc3\xa9"), r"a\x1b[2J\n\xff\xc2\x9bé");
-        assert_eq!(one_line("\u{202e}".as_bytes()), r"\xe2\x80\xae");
+        assert_eq!(one_line("\u{200f}".as_bytes()), "\u{200f}");
         assert_eq!(lines(b"a\n\tb\r\n"), "a\n\tb\\r\n");
     }
 

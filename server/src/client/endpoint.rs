@@ -42,6 +42,11 @@ impl Endpoint {
         Self { is_tls: self.is_tls || url.is_https(), address: url.address, auth: self.auth.clone() }
     }
 
+    /// Whether requests would carry a password or a token in plaintext.
+    pub(crate) fn exposes_secret(&self) -> bool {
+        !self.is_tls && self.auth.credentials.auth.is_some()
+    }
+
     pub(crate) fn address(&self) -> &Address {
         &self.address
     }

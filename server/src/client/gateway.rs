@@ -25,6 +25,7 @@ pub(super) fn to_problem(response: RestResponse) -> RestResponse {
         _ if is(&KvError::Compacted) => (410, "compacted", text),
         _ if is(&KvError::FutureRevision) => (400, "future-revision", text),
         _ if is(&KvError::NoSpace) => (507, "disk-full", "a disk is full; see `quorate status`"),
+        _ if text.starts_with("not defragmented: ") => (409, "conflict", text),
         _ if NOT_APPLIED.contains(&text) => (503, "not-ready", text),
         _ if code == Code::DataLoss as i64 => (409, "conflict", "the alarm CORRUPT is raised; see `quorate alarm`"),
         _ => (response.status, "internal", text),

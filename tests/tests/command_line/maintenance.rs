@@ -20,6 +20,7 @@ fn limits_are_changed_one_by_one() {
     let limits = ["quota_bytes", "txn_ops_max", "txn_rows_max", "txn_bytes_max"].map(|field| limits[field].clone());
     assert_eq!(limits, [3 << 29, 7, 900, 2_000_000]);
     assert_eq!(sh.ok("quorate quota --size none -o raw"), "0");
+    sh.fails("quorate retention --age 12", 2, "unit");
     assert_eq!(sh.ok("quorate retention --age 90m > /dev/null; quorate retention --size 1KiB -o raw"), "5400\t1024");
     assert!(sh.ok("quorate retention --size none").starts_with("Age limit   90m\nSize limit  none\n"));
 }

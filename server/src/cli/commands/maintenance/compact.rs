@@ -70,7 +70,7 @@ async fn compact(cluster: &mut ClusterClient, history: &mut HistoryRange, target
         Err(error) if error.exit_code() == code::COMPACTED => {}
         result => drop(result?),
     }
-    history.begins = Some(revision);
+    *history = cluster.fetch(&RestRequest::get(HISTORY)).await?;
     Ok(true)
 }
 

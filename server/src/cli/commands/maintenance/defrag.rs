@@ -19,6 +19,8 @@ use crate::client::{self, Endpoint, Endpoints, RestRequest};
 const NODES: &str = "/cluster/nodes";
 /// How long an address has to say which member it is.
 const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(5);
+/// An address of `--api` must reach the same member this many times: it may be that of a load balancer.
+const IDENTIFY_PROBES: usize = 10;
 /// A node responds only when it has rewritten its store.
 const DEFRAG_TIMEOUT: Duration = Duration::from_secs(3600);
 
@@ -107,7 +109,13 @@ impl MemberLocator {
     async fn new(cluster: &ClusterClient, timeout: Duration) -> Self {
         let identified = |node: &Endpoint| {
             let node = node.clone();
-            async move { Some((member_id(&node).await.ok()?, node)) }
+            async move {
+                let id = member_id(&node).await.ok()?;
+                for _ in 1..IDENTIFY_PROBES {
+                    member_id(&node).await.ok().filter(|again| *again == id)?;
+                }
+                Some((id, node))
+            }
         };
         let given = join_all(cluster.nodes().iter().map(identified)).await.into_iter().flatten().collect();
         Self { first: cluster.node().clone(), given, timeout }
@@ -122,6 +130,10 @@ impl MemberLocator {
         let mut why = "it advertises no API address".to_owned();
         for url in member.api_addrs.iter().filter_map(|address| address.parse().ok()) {
             let node = self.first.peer_at(url);
+            if node.exposes_secret() {
+                why = format!("{node} has no TLS, so it gets the password or the token only if --api names it");
+                continue;
+            }
             why = match member_id(&node).await {
                 Ok(id) if id == member.id => return Ok(only(&node)),
                 // Members on several hosts may all advertise the same loopback address.

@@ -36,6 +36,10 @@ pub(super) fn size_limit(text: &str) -> Result<u64, String> {
 
 /// Parses a limit into seconds.
 pub(super) fn age_limit(text: &str) -> Result<u64, String> {
+    // etcd reads a bare number as hours, and the other flags here as seconds.
+    if text != "0" && !text.ends_with(char::is_alphabetic) {
+        return Err("write a time with its unit, as in 90m, 12h or 7d".to_owned());
+    }
     let time = if text == NO_LIMIT { Default::default() } else { duration(text)? };
     if time.subsec_nanos() == 0 { Ok(time.as_secs()) } else { Err("the time must be whole seconds".to_owned()) }
 }

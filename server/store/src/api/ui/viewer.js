@@ -60,8 +60,9 @@ export class Viewer {
   }
 
   #fields({ kind, nodes, isValid, hasMore }) {
-    // The first is long and rarely read. The second should not be on the screen by surprise.
-    const closed = ['/metadata/managedFields', kind === 'Secret' && '/data'];
+    // The first is long and rarely read. A Secret's data should not be on the screen by surprise, and `kubectl apply`
+    // repeats it in an annotation.
+    const closed = ['/metadata/managedFields', ...(kind === 'Secret' ? ['/data', '/metadata/annotations'] : [])];
     const list = (nodes, parent) => nodes.map(({ name, text, children }, index) => {
       const path = `${parent}/${name === '-' ? index : name}`;
       const label = h('span.name', name === '-' ? (children ? `[${index}]` : '- ') : `${name}: `);
