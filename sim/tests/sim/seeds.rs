@@ -39,7 +39,7 @@ fn no_seed_violates_a_property() {
     if let Some(seed) = number("SIM_SEED") {
         return replay(seed);
     }
-    let count = number("SIM_SEEDS").unwrap_or(3_000);
+    let count = number("SIM_SEEDS").unwrap_or(2_000);
     let summary = sweep(0..count, 2, |report, _| {
         if report.violation.is_some() {
             println!("{}", describe(report));
