@@ -53,10 +53,8 @@ fn a_failing_call_stops_the_node(test: &str, call: &str, error: &str) {
     let (acknowledged, last) = write_until_it_fails(&cluster);
     println!("{test}: {} keys acknowledged, then {last:?}", acknowledged.len());
     assert!(!acknowledged.is_empty(), "the node failed before it served");
-    assert!(
-        matches!(last, KvOutcome::Unknown(_)),
-        "the last write was handed to the log, so its outcome is unknown: {last:?}"
-    );
+    // If the client pauses for 10 ms, the log seals its last batch. That may be the call that fails.
+    assert!(matches!(last, KvOutcome::Unknown(_) | KvOutcome::NotApplied(_)), "{last:?}");
     let status = cluster.nodes[0].wait_exit();
     let log = std::fs::read_to_string(&cluster.nodes[0].log).expect("it has logged");
     assert_eq!(status.code(), Some(4), "{log}");
@@ -68,6 +66,8 @@ fn a_failing_call_stops_the_node(test: &str, call: &str, error: &str) {
     // The write with the unknown outcome may have been applied.
     let number = |value: &String| value.trim_matches('"').parse::<usize>().expect("a number");
     let unknown = acknowledged.values().map(number).max().map_or(0, |last| last + 1);
+    let is_applied = found.values().any(|value| number(value) == unknown);
+    assert!(!is_applied || matches!(last, KvOutcome::Unknown(_)), "the last write was applied: {last:?}");
     for (key, value) in &acknowledged {
         let stored = number(found.get(key).unwrap_or_else(|| panic!("{key} is lost")));
         assert!(stored == number(value) || stored == unknown, "{key}: {stored}, acknowledged {value}");
