@@ -1,10 +1,11 @@
 //! A program that runs beside the node in every process, and acts on its own rather than for the simulator's clients.
 
+use std::sync::Arc;
+
 use futures_util::future::BoxFuture;
 use quorate::Node;
 use quorate_check::history::Violation;
 
-use crate::monitor::RunMonitor;
 use crate::platform::{Machine, SimPlatform};
 
 /// The program of one run: see [`Subject::hosted_program`](crate::subject::Subject::hosted_program).
@@ -19,11 +20,15 @@ pub trait HostedProgram: Send + Sync {
 
 /// Reports violations when they occur.
 #[derive(Clone)]
-pub struct Reporter(pub(crate) RunMonitor);
+pub struct Reporter(Arc<dyn Fn(Violation) + Send + Sync>);
 
 impl Reporter {
+    pub(crate) fn new(report: impl Fn(Violation) + Send + Sync + 'static) -> Self {
+        Self(Arc::new(report))
+    }
+
     /// Only the first violation of a run counts.
     pub fn report(&self, violation: Violation) {
-        self.0.report(violation);
+        self.0(violation);
     }
 }

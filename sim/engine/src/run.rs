@@ -14,7 +14,6 @@ use crate::abbreviate::{collapse_runs, shorten};
 use crate::client::{ClientJournal, OpHistory, SimClient};
 use crate::cluster::{SimCluster, SimMember};
 use crate::fault_model::FaultModel;
-use crate::hosted::Reporter;
 use crate::identities::Identities;
 use crate::monitor::{MonitorStats, RunMonitor, VersionedMachine};
 use crate::nemesis::Nemesis;
@@ -236,7 +235,7 @@ async fn execute<S: Subject>(
         last.perform_final_ops(&processes).await;
         if let Some(program) = cluster.program.take() {
             let nodes = processes.into_iter().filter_map(|(machine, live)| Some((machine, live()?.node)));
-            program.finish(nodes.collect(), Reporter(monitor.clone())).await;
+            program.finish(nodes.collect(), monitor.reporter()).await;
         }
     }
     let has_late_failure = cluster

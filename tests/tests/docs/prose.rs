@@ -24,7 +24,7 @@ impl Help {
 
     /// Checks the subcommands and the flags in `arguments`.
     fn check(&mut self, arguments: &[&str]) -> Result<(), String> {
-        let mut command = Vec::new();
+        let (mut command, arguments) = (Vec::new(), arguments.strip_prefix(&["help"]).unwrap_or(arguments));
         for word in arguments.iter().take_while(|word| word.starts_with(|c: char| c.is_ascii_lowercase())) {
             if !self.of(&command)?.contains("\nCommands:\n") {
                 break;

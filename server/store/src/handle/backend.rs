@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream};
-use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt};
+use futures_util::{FutureExt, StreamExt, TryStreamExt};
 use openraft_rt::{AsyncRuntime, Instant};
 use quorate::inside::{Moment, Platform};
 use quorate::{Bytes, ClusterStatus, Consistency, Fence, Health, MemberError, NewMember, NodeId, Reason, StopError};
@@ -44,7 +44,7 @@ pub(super) trait Backend: Send + Sync {
     fn put(&self, request: PutRequest) -> Pending<'_, u64>;
     fn txn(&self, request: TxnRequest) -> Pending<'_, TxnResponse>;
     /// The events from revision `next` on, in batches. The stream ends after an error.
-    fn watch(&self, range: KeyRange, next: u64) -> Items<Vec<Event>>;
+    fn watch(&self, range: KeyRange, next: u64) -> Pending<'_, Items<Vec<Event>>>;
 
     /// Returns the id and the TTL.
     fn grant(&self, ttl_s: i64) -> Pending<'_, (i64, i64)>;
@@ -114,13 +114,13 @@ impl<P: Platform> Backend for service::Store<P> {
         pending(self, Self::txn(self, request))
     }
 
-    fn watch(&self, range: KeyRange, next: u64) -> Items<Vec<Event>> {
-        let mut watch = WatchStream::new(self.clone());
-        let opened = async move {
+    fn watch(&self, range: KeyRange, next: u64) -> Pending<'_, Items<Vec<Event>>> {
+        pending(self, async move {
+            let mut watch = WatchStream::new(self.clone());
             watch.add(None, WatchSpec { range, next, filter: EventFilter::ALL_EVENTS, takes_fragments: true }).await?;
-            Ok::<_, Error>(stream::try_unfold(watch, next_events))
-        };
-        items(self, stream::once(opened).try_flatten())
+            // Its errors are this node's own, and may precede the node's record of its failure.
+            Ok(stream::try_unfold(watch, next_events).boxed())
+        })
     }
 
     fn grant(&self, ttl_s: i64) -> Pending<'_, (i64, i64)> {
@@ -154,7 +154,9 @@ impl<P: Platform> Backend for service::Store<P> {
 
     fn observe(&self, name: Bytes) -> Items<KeyValue> {
         let next = |mut observer: ElectionObserver<P>| async { Ok(Some((observer.next().await?.1, observer))) };
-        items(self, stream::try_unfold(ElectionObserver::new(self.clone(), name), next))
+        let (winners, node) =
+            (stream::try_unfold(ElectionObserver::new(self.clone(), name), next), self.node().clone());
+        winners.map_err(move |error| localize(error, node.is_ending())).boxed()
     }
 
     fn compact(&self, revision: i64) -> Pending<'_, ()> {
@@ -245,14 +247,6 @@ fn pending<'a, P: Platform, T>(
     request: impl Future<Output = Result<T, Error>> + Send + 'a,
 ) -> Pending<'a, T> {
     Box::pin(request.map(|result| result.map_err(|error| localize(error, store.node().is_ending()))))
-}
-
-fn items<P: Platform, T>(
-    store: &service::Store<P>,
-    items: impl Stream<Item = Result<T, Error>> + Send + 'static,
-) -> Items<T> {
-    let node = store.node().clone();
-    items.map_err(move |error| localize(error, node.is_ending())).boxed()
 }
 
 /// Unlike a remote client, the application cannot turn to another node. So its watch outlasts a time without a leader.

@@ -127,7 +127,7 @@ fn is_invalid(reason: &Reason) -> bool {
 /// leader, after which this node continues.
 pub(super) fn localize(error: service::Error, is_ending: bool) -> service::Error {
     let localize = |reason: Reason| match (is_ending, is_end(&reason)) {
-        (false, true) => Reason::Unreachable(format!("the leader has failed: {reason}")),
+        (false, true) => Reason::Unreachable(format!("a node has ended: {reason}")),
         (true, false) if !is_invalid(&reason) => Reason::Stopping,
         _ => reason,
     };

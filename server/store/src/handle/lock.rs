@@ -87,8 +87,8 @@ impl Store {
         Ok(self.backend.elected(lock_name(name)?).await?.map(Entry::new))
     }
 
-    /// The current winner of an election, and then each new winner or value. A time without a winner is not reported, nor
-    /// are winners that came and went while this node had no leader. The stream ends after an error, which is not
+    /// The current winner of an election, and then each new winner or value. A time without a winner is not reported,
+    /// nor are winners that came and went while this node had no leader. The stream ends after an error, which is not
     /// [transient](Error::is_transient).
     pub fn observe(&self, name: impl AsRef<[u8]>) -> BoxStream<'static, Result<Entry>> {
         let name = match lock_name(name) {

@@ -104,8 +104,8 @@ impl Store {
     }
 
     /// Stops accepting clients, transfers the leadership, drains the clients and stops the node, in at most 20 seconds.
-    /// The data directory is then unlocked. Once begun, the shutdown continues even if this future is dropped. A request
-    /// handler should spawn the call, or the shutdown waits for that handler.
+    /// The data directory is then unlocked. Once begun, the shutdown continues even if this future is dropped. A
+    /// request handler should spawn the call, or the shutdown waits for that handler.
     ///
     /// Leases and locks that this process still has expire with their TTL. Drop them first to hand them over sooner.
     ///

@@ -91,8 +91,8 @@ impl Store {
         let store = self.clone();
         let opened = async move {
             // A node that has just started may have to wait for its cluster.
-            store.retry(|| store.backend.revision(quorate::Consistency::Stale)).await?;
-            let batches = store.backend.watch(range, after.saturating_add(1)).err_into::<Error>();
+            let batches = store.retry(|| store.backend.watch(range.clone(), after.saturating_add(1))).await?;
+            let batches = batches.err_into::<Error>();
             Result::<_>::Ok(batches.map_ok(|batch| stream::iter(batch).map(|it| Ok(Event::new(it)))).try_flatten())
         };
         Watch { events: stream::once(opened).try_flatten().fuse().boxed(), store: self.clone() }

@@ -14,7 +14,7 @@ use quorate_core::disk::Wake;
 use super::failed_log::FailedLogCheck;
 use super::log_length::LogLengthCheck;
 use crate::fault_model::{DATA_DIR, ExitCause, FaultModel, forced_new_cluster};
-use crate::hosted::{HostedProgram, Reporter};
+use crate::hosted::HostedProgram;
 use crate::monitor::{ObservedMachine, RunMonitor, hash};
 use crate::platform::{Machine, SimPlatform, SimWake, global_now, start};
 use crate::process::LiveNode;
@@ -92,7 +92,7 @@ impl NodeBoot {
         self.detail("process up", "");
         let observers = (self.fault_model.clone(), monitor.clone());
         drop(self.machine.spawn(watch_metrics((number, self.incarnation), node.clone(), log_bytes_max, observers)));
-        self.program.iter().for_each(|program| program.start(&node, Reporter(monitor.clone())));
+        self.program.iter().for_each(|program| program.start(&node, monitor.reporter()));
         let Err(error) = node.stopped().await else { return };
         if let StopError::Machine { .. } = &error {
             return self.panicked(&error);

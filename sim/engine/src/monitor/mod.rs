@@ -27,6 +27,7 @@ pub(crate) use observed::{CopiedMachine, VersionedMachine, WorkMax};
 pub(crate) use peer_knowledge::{LogReach, ProcessId};
 pub(crate) use replica_diff::REPLICAS_DIFFER;
 
+use crate::hosted::Reporter;
 use crate::identities::{ConfigUpdate, Identities};
 use crate::platform::{Drive, FileClass, SimRuntime, global_now};
 use crate::property::{NO_INTRUDERS, ONE_IDENTITY, STEADY, WIPED_STAYS_OUT};
@@ -264,6 +265,11 @@ impl RunMonitor {
     /// Reports a violation that was found elsewhere.
     pub fn report(&self, violation: Violation) {
         self.check(|_| Err(violation));
+    }
+
+    pub(crate) fn reporter(&self) -> Reporter {
+        let monitor = self.clone();
+        Reporter::new(move |violation| monitor.report(violation))
     }
 
     /// What was applied so far.

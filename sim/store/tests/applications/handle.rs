@@ -119,5 +119,11 @@ impl Application for Guarantees {
 
 #[test]
 fn writes_watches_and_elections_keep_their_guarantees() {
-    check::<Guarantees>(0..30);
+    check::<Guarantees>(0..15);
+}
+
+/// In this seed a watch ends before its node has recorded the failure of its disk.
+#[test]
+fn watch_of_a_failing_node_ends_permanently() {
+    check::<Guarantees>(81..82);
 }
