@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::TryStreamExt;
 use futures_util::future::try_join4;
 use quorate_store::{Error, Event, Op, Store, Txn};
-use quorate_store_sim::{Application, Process, check};
+use quorate_store_sim::{Application, Process, check, find_violation};
 
 const TTL: Duration = Duration::from_secs(2);
 
@@ -125,5 +125,5 @@ fn writes_watches_and_elections_keep_their_guarantees() {
 /// In this seed a watch ends before its node has recorded the failure of its disk.
 #[test]
 fn watch_of_a_failing_node_ends_permanently() {
-    check::<Guarantees>(81..82);
+    assert_eq!(find_violation::<Guarantees>(81..82).and_then(|report| report.violation), None);
 }
