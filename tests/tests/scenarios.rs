@@ -271,7 +271,7 @@ fn commands_default_to_the_local_node_and_give_relevant_hints() {
     let unreachable = format!("127.0.0.1:{}", e2e::free_port());
     let rejected = here(&["member", "add", "b", &unreachable]);
     let printed = String::from_utf8_lossy(&rejected.stderr).into_owned();
-    assert!(printed.contains("start it first") && !printed.contains("--force-new-cluster"), "{printed}");
+    assert!(printed.contains("start it first") && !printed.contains("majority"), "{printed}");
 }
 
 #[test]

@@ -56,7 +56,7 @@ pub enum StartError {
     /// The store is lost, the log has been purged, and no other member is known that could send the state.
     #[error(
         "{damage}. The log of this node lacks entries up to {}, and no other member is known that could have the \
-         state. Nothing was changed. If there are other members, start this node with --join and the address of one: \
+         state. Nothing was changed. If there are other members, configure this node to join one of them: \
          it gets the state from there. Else restore all of {} from a copy; or move it away, and bootstrap a new \
          cluster from a backup", snapshot.index, dir.display()
     )]
@@ -204,8 +204,9 @@ pub enum StopError {
     #[error(
         "{leader} leads this cluster, and {what}: while this node was down, other members were started with older \
          states of their data directories. Nothing was deleted here. To keep what this node has, stop the others, \
-         start this one with --force-new-cluster, and let them join it with empty directories. To keep what they have, \
-         remove this node from the cluster, move its directory away, and start it with an empty one"
+         force a new cluster from this one (\"The majority is lost\" in the manual), and let them join it with empty \
+         directories. To keep what they have, remove this node from the cluster, move its directory away, and start it \
+         with an empty one"
     )]
     Contradicted {
         /// The leader.

@@ -127,7 +127,7 @@ fn single_node_replays_its_log_or_fails_with_recovery_advice() {
             assert!(matches!(error, StartError::StateLost { .. }), "{error}");
             assert_eq!(error.exit_code(), exit_code::DAMAGED);
             assert!(
-                ["--join", "restore all of", "from a backup"].iter().all(|part| error.to_string().contains(part)),
+                ["to join", "restore all of", "from a backup"].iter().all(|part| error.to_string().contains(part)),
                 "{error}"
             );
         }

@@ -193,7 +193,7 @@ const UNKNOWN_OUTCOME_HINT: &str =
     "the change may have been made, or may still be made: check with quorate member list";
 
 const NO_QUORUM_HINT: &str = "if a majority of the nodes is down, start them again; if their disks are lost \
-                              permanently, start one of the nodes that are left with --force-new-cluster";
+                              permanently, see \"The majority is lost\" in the manual";
 
 /// One row per member, followed by the warnings.
 fn table(nodes: &NodesResponse) -> String {

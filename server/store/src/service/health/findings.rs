@@ -13,7 +13,8 @@ use crate::util::units::bytes;
 
 /// The status from each percentage of the quota on.
 const QUOTA_THRESHOLDS: [(u64, HealthStatus); 3] = [(100, Down), (95, AtRisk), (80, Degraded)];
-const ADD_A_NODE: &str = "on another machine with `quorate --name NAME --peer-url URL --join PEER_ADDR`";
+/// Findings refer to the manual instead of naming flags, which differ by dialect, and which an application may lack.
+const SEE_MEMBERS: &str = "see \"Add and remove members\" in the manual, and check with `quorate member list`";
 
 /// Worst first; at equal severity, causes precede their effects.
 pub(super) fn of(facts: &ClusterFacts) -> Vec<HealthFinding> {
@@ -42,10 +43,10 @@ pub(super) fn of(facts: &ClusterFacts) -> Vec<HealthFinding> {
 fn other_cluster(facts: &ClusterFacts, peer: &MissingPeer, verdict: HealthStatus) -> HealthFinding {
     let (node, name) = (&facts.node, &peer.name);
     let reason =
-        format!("The flags of {node} name {name}, which is in another cluster: your data may be there, and not here.");
+        format!("{name}, a configured peer of {node}, is in another cluster: your data may be there, and not here.");
     let step = format!(
         "Compare `quorate member list` at both, and see \"Several clusters instead of one\" in the manual. If {name} \
-         was removed on purpose, take it out of --initial-cluster and --join, and restart {node}."
+         was removed on purpose, take it out of the configured peers, and restart {node}."
     );
     finding(verdict, reason, step)
 }
@@ -204,11 +205,15 @@ fn topology(facts: &ClusterFacts) -> Option<HealthFinding> {
                 None => "There is no second copy of the data.".to_owned(),
                 Some(_) => format!("Only {} votes: the newest writes have no second copy.", only.name),
             };
-            Some(finding(Healthy, reason, format!("For three voters: {start} a node {ADD_A_NODE}, twice.")))
+            Some(finding(
+                Healthy,
+                reason,
+                format!("{start} nodes on other machines until there are three voters: {SEE_MEMBERS}."),
+            ))
         }
         [_, _] => {
             let reason = "There are two voters: if one of them fails, all writes stop.";
-            Some(finding(AtRisk, reason, format!("{start} a third node {ADD_A_NODE}.")))
+            Some(finding(AtRisk, reason, format!("{start} a third node on another machine: {SEE_MEMBERS}.")))
         }
         _ => None,
     }
@@ -220,7 +225,7 @@ fn hints(facts: &ClusterFacts) -> Vec<HealthFinding> {
     if facts.has_quorum(|member| facts.is_in_memory(member)) {
         let in_memory = names(&facts.voters(|member| facts.is_in_memory(member)));
         let reason = format!("Writes may be only in the memory of {in_memory}: a stop loses them.");
-        let step = "To keep them, run `quorate backup FILE`, and restore it on nodes without --store memory.";
+        let step = "To keep them, run `quorate backup FILE`, and restore it on nodes with a data directory.";
         hints.push(finding(Healthy, reason, step));
     }
     let older = facts.outdated();
@@ -230,8 +235,8 @@ fn hints(facts: &ClusterFacts) -> Vec<HealthFinding> {
         hints.push(finding(Healthy, reason, "Upgrade one node at a time, and run `quorate status` before each."));
     }
     for peer in facts.missing.iter().filter(|peer| !is_in_other_cluster(peer)) {
-        let reason = format!("The flags of {} name {}, which is not a member ({}).", facts.node, peer.name, peer.why);
-        let step = "Start it, or correct --initial-cluster or --join. `quorate member list` shows the members.";
+        let reason = format!("{}, a configured peer of {}, is not a member ({}).", peer.name, facts.node, peer.why);
+        let step = "Start it, or correct the configured peers. `quorate member list` shows the members.";
         hints.push(finding(Healthy, reason, step));
     }
     if facts.last_backup.is_none() && facts.has_leader {

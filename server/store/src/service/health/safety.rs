@@ -58,7 +58,7 @@ pub(super) fn if_lost(facts: &ClusterFacts, member: &MemberFacts) -> Safety {
         safe(format!("Every write stays on {holders}{memory}."))
     } else {
         not_safe(format!(
-            "No quorum is left, so recovery may need --force-new-cluster. Every write stays on {holders}{memory}."
+            "No quorum is left, so a new cluster may have to be forced. Every write stays on {holders}{memory}."
         ))
     }
 }

@@ -74,6 +74,11 @@ fn expect(facts: &ClusterFacts, verdict: HealthStatus, part: &str) -> ClusterHea
     assert_eq!(health.next_step.is_none(), verdict == Healthy);
     for finding in &health.findings {
         assert!(finding.next_step.contains('`'), "{finding:?} names no command");
+        let is_advised = |flag| finding.next_step.contains(flag);
+        assert!(
+            !["--join", "--initial-cluster", "--store"].into_iter().any(is_advised),
+            "a dialect rejects {finding:?}"
+        );
     }
     health
 }
@@ -130,7 +135,7 @@ fn member_states_determine_health_status_and_safe_operations() {
         let (may_stop, may_lose) = (marks(&health, |it| it.if_stopped.safe), marks(&health, |it| it.if_lost.safe));
         let found = (health.tolerates, may_stop.as_str(), may_lose.as_str(), health.upgrade.safe);
         assert_eq!(found, (tolerates, stopped, lost, upgrade), "{members}: {health:#?}");
-        let needs_force = |member: &super::MemberHealth| member.if_lost.text.contains("--force-new-cluster");
+        let needs_force = |member: &super::MemberHealth| member.if_lost.text.contains("forced");
         assert!(!health.members.iter().any(|member| member.if_lost.safe && needs_force(member)), "{members}");
     }
 }
@@ -143,9 +148,9 @@ fn quota_alarms_and_leadership_affect_health_status() {
     let missing = MissingPeer { name: "n4".to_owned(), peer_addrs: Vec::new(), why: "refused".to_owned() };
     let elsewhere = || vec![MissingPeer { why: "it is in cluster 886e".to_owned(), ..missing.clone() }];
     for (facts, verdict, part) in [
-        (ClusterFacts { missing: elsewhere(), ..three() }, AtRisk, "n4, which is in another cluster"),
-        (ClusterFacts { missing: elsewhere(), ..cluster("v v") }, AtRisk, "n4, which is in another cluster"),
-        (ClusterFacts { missing: elsewhere(), ..cluster("v vx") }, Down, "n4, which is in another cluster"),
+        (ClusterFacts { missing: elsewhere(), ..three() }, AtRisk, "n4, a configured peer of n1, is in another"),
+        (ClusterFacts { missing: elsewhere(), ..cluster("v v") }, AtRisk, "n4, a configured peer of n1, is in another"),
+        (ClusterFacts { missing: elsewhere(), ..cluster("v vx") }, Down, "n4, a configured peer of n1, is in another"),
         (used(None, 100), Healthy, ""),
         (used(Some(u64::MAX), 0), Healthy, ""),
         (used(Some(79), 100), Healthy, ""),
@@ -162,7 +167,7 @@ fn quota_alarms_and_leadership_affect_health_status() {
             Down,
             "not a member of a cluster: it waits",
         ),
-        (ClusterFacts { missing: vec![missing], ..three() }, Healthy, "name n4, which is not a member"),
+        (ClusterFacts { missing: vec![missing], ..three() }, Healthy, "peer of n1, is not a member"),
         (three(), Healthy, "No backup"),
     ] {
         expect(&facts, verdict, part);
