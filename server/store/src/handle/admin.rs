@@ -13,8 +13,7 @@ use quorate_kv::{Kv, Retention};
 use super::Store;
 use super::backend::ClusterChange;
 use super::error::Result;
-use crate::util::address::Address;
-use crate::util::name::{NAME_RULE, is_name};
+use crate::util::name::validate_member;
 
 impl Store {
     /// The members and the leader, as this node knows them. Needs no quorum.
@@ -40,15 +39,8 @@ impl Store {
     ///
     /// # Errors
     /// See [`MemberError`].
-    pub async fn add_member(&self, mut member: NewMember) -> Result<NodeId, MemberError> {
-        let invalid = |why: String| MemberError::NotApplied(Reason::Invalid(why));
-        if !is_name(&member.name) || member.peer_addrs.is_empty() {
-            return Err(invalid(format!("{NAME_RULE}, and a member needs at least one address")));
-        }
-        for text in &mut member.peer_addrs {
-            let address = text.parse().ok().filter(Address::is_dialable);
-            *text = address.ok_or_else(|| invalid(format!("peers cannot dial {text:?}; write host:port")))?.to_string();
-        }
+    pub async fn add_member(&self, member: NewMember) -> Result<NodeId, MemberError> {
+        let member = validate_member(member).map_err(|why| MemberError::NotApplied(Reason::Invalid(why)))?;
         self.backend.change(ClusterChange::Add(member)).await
     }
 

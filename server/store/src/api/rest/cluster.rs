@@ -14,8 +14,7 @@ use super::api::{RestApi, RestResult};
 use super::query::QueryParams;
 use super::response::json;
 use crate::api::problem::Problem;
-use crate::util::address::Address;
-use crate::util::name::{NAME_RULE, is_name};
+use crate::util::name::validate_member;
 
 /// The `{name}` of a route: the name or the id of a member.
 type NamePath = Result<Path<String>, PathRejection>;
@@ -127,16 +126,9 @@ fn changed(done: Result<NodeId, MemberError>) -> RestResult {
 pub(crate) async fn add<P: Platform>(State(api): State<RestApi<P>>, body: Body) -> RestResult {
     let example = r#"{"name": "n4", "peer_addrs": ["10.0.0.4:2380"]}, and "learner": true for a non-voting member"#;
     let add: MemberAddBody = api.read_json(body, example).await?;
-    if !is_name(&add.name) || add.peer_addrs.is_empty() {
-        return Err(invalid(format!("{NAME_RULE}, and at least one address is needed; the body must be {example}")));
-    }
-    let address = |text: &String| {
-        let address: Address = text.parse().map_err(|error| invalid(format!("{text:?}: {error}")))?;
-        let hint = "peers cannot dial this address; write the host and port of the node's --peer-url";
-        if address.is_dialable() { Ok(address.to_string()) } else { Err(invalid(format!("{text:?}: {hint}"))) }
-    };
-    let peer_addrs = add.peer_addrs.iter().map(address).collect::<Result<_, _>>()?;
-    changed(api.store.node().add_member(NewMember { name: add.name, peer_addrs, learner: add.learner }).await)
+    let member = NewMember { name: add.name, peer_addrs: add.peer_addrs, learner: add.learner };
+    let member = validate_member(member).map_err(|why| invalid(format!("{why}; the body must be {example}")))?;
+    changed(api.store.node().add_member(member).await)
 }
 
 pub(crate) async fn remove<P: Platform>(State(api): State<RestApi<P>>, who: NamePath, uri: Uri) -> RestResult {
