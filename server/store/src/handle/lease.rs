@@ -16,9 +16,8 @@ use super::backend::Stopwatch;
 use super::entry::{IntoValue, LeaseId, bytes_of};
 use super::error::{Error, Result};
 use super::tasks::unless;
+use crate::service::{self, RENEWALS_PER_TTL};
 
-/// How often a lease is renewed per TTL.
-const RENEWALS_PER_TTL: u32 = 3;
 /// The holder gives a lease up this part of its TTL before it can expire, because clocks run at different rates.
 const MARGINS_PER_TTL: u32 = 10;
 /// How long a shutdown waits for the revocation of dropped leases.
@@ -59,7 +58,7 @@ impl Store {
     /// Grants a lease. The TTL is rounded up to whole seconds. It should be several times the duration of an election.
     ///
     /// # Errors
-    /// See [`Error`].
+    /// See [`Error`]. After [`Error::Unknown`] a lease may exist, which has no keys and expires. A retry is harmless.
     pub async fn lease(&self, ttl: Duration) -> Result<Lease> {
         let (clock, ttl_s) = (self.backend.stopwatch(), ttl.as_secs().saturating_add((ttl.subsec_nanos() > 0).into()));
         let (id, ttl_s) = self.backend.grant(ttl_s.try_into().unwrap_or(i64::MAX)).await?;
@@ -67,8 +66,8 @@ impl Store {
         // The TTL counts from some time after a request was sent, and the grant may have waited for a leader.
         if clock() > ttl / RENEWALS_PER_TTL {
             sent = clock();
-            if !self.backend.renew(id).await? {
-                return Err(Error::NotApplied(Reason::Timeout));
+            if !self.backend.renew(id).await.map_err(service::Error::after_write)? {
+                return Err(Error::Unknown(Reason::Timeout));
             }
         }
         let ((alive, lost), (release, released)) = (oneshot::channel(), oneshot::channel());
@@ -133,7 +132,8 @@ impl Lease {
     }
 
     /// Completes when the lease is lost for good: no renewal has succeeded for nine tenths of the TTL, a renewal has
-    /// found it revoked, or the node has stopped. Unless this process is paused, that is before the lease expires.
+    /// found it revoked, or the node has stopped. That is before the lease expires, unless this process is paused
+    /// or the rates of the nodes' clocks differ by more than 5 %.
     pub fn lost(&self) -> impl Future<Output = ()> + Send + use<> {
         self.lost.clone().map(drop)
     }

@@ -26,7 +26,7 @@ use super::{Error, Idempotency, Result, Store};
 /// How long a disconnected client's entry is kept, if the client can retry.
 const RETRY_GRACE: Duration = Duration::from_secs(3);
 /// How often a lease is renewed per TTL.
-const RENEWALS_PER_TTL: u32 = 3;
+pub(crate) const RENEWALS_PER_TTL: u32 = 3;
 /// The retries for removing an entry. A lease that its client keeps renewing would otherwise keep it forever.
 const DEQUEUE_ATTEMPTS: u32 = 30;
 const DEQUEUE_BACKOFF: Duration = Duration::from_secs(1);
