@@ -214,7 +214,9 @@ impl Instance for Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.service.flush_audit();
+        if self.shutdown.get().is_none() {
+            self.service.flush_audit();
+        }
     }
 }
 
@@ -228,6 +230,6 @@ async fn shut_down(service: Service, mut servers: Servers, _etcd_locks: Option<E
         service.node().stop().await
     });
     let stopped = stopped.await;
-    service.flush_audit();
+    drop(tokio::task::spawn_blocking(move || service.flush_audit()).await);
     stopped.unwrap_or_else(|_| Err(StopError::Storage("the disk does not respond".to_owned())))
 }
