@@ -33,8 +33,9 @@ pub enum Event {
 /// The changes of some keys, in the order of their revisions, with none missing and none twice.
 ///
 /// A watch outlasts elections and partitions: it reports what its node has applied, so it is silent while the node is
-/// cut off. It reads the MVCC history at the consumer's pace, and holds at most one batch in memory. It ends only after
-/// an error: [`Error::Compacted`] if it has fallen behind the history, or a node that stops. Dropping it cancels it.
+/// cut off. It reads the MVCC history at the consumer's pace, and holds one batch of about 1 MiB at most, outside the
+/// [memory limit](crate::Builder::memory_limit_mib). It ends only after an error: [`Error::Compacted`] if it has fallen
+/// behind the history, or a node that stops. Dropping it cancels it.
 ///
 /// The changes of one transaction are separate events with the same revision. Waiting for an event is cancel safe.
 ///
