@@ -12,6 +12,8 @@ mod scheduler;
 mod discovery_test;
 mod handle;
 mod harness;
+mod leader_tasks;
+mod leases;
 mod scheduler_test;
 
 // The examples' tests are also those of a project whose `main.rs` is the example: see `tests/embedding/run`.
