@@ -194,6 +194,10 @@ step_book() {
     mdbook build docs
 }
 
+step_manual() {
+    with_tools tests/manual/with-tools
+}
+
 step_monitoring() {
     with_tools tests/monitoring/run
 }
@@ -272,5 +276,6 @@ step_sweep() {
 # directory of their own, so that no other step can use them.
 step_corpus() {
     env -u CARGO_TARGET_DIR MUTANT_DIR="$CARGO_TARGET_DIR/mutants" MUTANT_JOBS="$(nproc)" sim/mutants/run --corpus
+    env -u CARGO_TARGET_DIR MUTANT_DIR="$CARGO_TARGET_DIR/mutants" tests/manual/failing-seed
     env -u CARGO_TARGET_DIR MUTANT_DIR="$CARGO_TARGET_DIR/mutants" sim/mutants/run --check
 }

@@ -40,3 +40,19 @@ from_conda() {
 need_conda() {
     from_conda "$@" || not_run "this machine cannot install $1, which needs micromamba and conda-forge"
 }
+
+repository="$(realpath "$(dirname "${BASH_SOURCE[0]}")/..")"
+
+# block_after <file> <pattern> <number>: prints the first code block after the given match of the pattern.
+block_after() {
+    awk -v pattern="$2" -v wanted="$3" '
+        !inside && $0 ~ pattern && ++seen == wanted { is_next = 1 }
+        is_next && /^ *```/ { if (inside) exit; inside = 1; margin = index($0, "`"); next }
+        inside { print substr($0, margin) }
+        END { exit !inside }' "$repository/$1"
+}
+
+# block <page> <number>: prints a block of the manual, counting those that are marked `tested by`.
+block() {
+    block_after "docs/src/$1" '<!-- tested by: ' "$2"
+}

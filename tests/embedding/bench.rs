@@ -14,6 +14,7 @@ const VALUE: [u8; 256] = [b'v'; 256];
 const WARM_UP: Duration = Duration::from_secs(1);
 const DURATION: Duration = Duration::from_secs(3);
 const MILLION: u64 = 1_000_000;
+const WATCHES: u64 = 10_000;
 
 #[tokio::main(worker_threads = 1)]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -81,6 +82,18 @@ async fn million(store: Store) -> Result<String, Error> {
         changes.next_event().await?;
     }
     lap("watch their history");
+    let now = store.revision().await?;
+    let key = |number: u64| format!("m/{:07}", number * (MILLION / WATCHES));
+    let mut watches = JoinSet::new();
+    for number in 0..WATCHES {
+        let mut watch = store.watch_after(key(number), now);
+        watches.spawn(async move { watch.next_event().await });
+    }
+    for first in (0..WATCHES).step_by(100) {
+        store.txn((first..first + 100).map(|number| Op::put(key(number), &VALUE)).fold(Txn::new(), Txn::then)).await?;
+    }
+    watches.join_all().await.into_iter().try_for_each(|event| event.map(drop))?;
+    lap("start 10,000 watches of one key each, and deliver an event to each");
     assert_eq!(store.delete_prefix("m/").await?, MILLION);
     lap("delete them");
     Ok(report)

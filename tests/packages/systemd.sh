@@ -24,6 +24,11 @@ on() { # <host> <commands>
     timeout 120 docker exec "$project-$1" bash -ec "$2"
 }
 
+# follow <host> <commands of the manual>: the test is root, has edited the files beforehand, and has no terminal.
+follow() {
+    on "$1" "sudo() { [ \"\$2\" = edit ] && systemctl daemon-reload || \"\$@\"; }; sudoedit() { [ -f \"\$1\" ]; }; $2"
+}
+
 is() { # <host> <property of the unit> <pattern>
     on "$1" "systemctl show quorate --value --property $2 | grep -Ex '$3' || { systemctl status quorate; false; }"
 }
@@ -86,8 +91,8 @@ life_of_the_package() {
         systemctl start quorate; quorate ready'
 }
 
-# A new cluster, as docs/src/how-to/install.md says.
-with_tls_and_login() {
+# A new cluster.
+with_tls_and_authentication() {
     local host client='--api https://localhost:8080 --cacert /etc/quorate/tls/ca.pem'
     on n1 'cd /root; quorate tls init --dir tls --node n1 --node n2 --node n3; echo "a password of the test" >tls/root-password' >/dev/null
     docker exec "$project-n1" tar -cC /root tls >tls.tar
@@ -96,29 +101,32 @@ with_tls_and_login() {
     for host in n1 n2 n3; do
         docker exec --interactive "$project-$host" tar -xC /root <tls.tar
         sed -E "/(DIR|FILE)=/ s/^#//; s/NAME=n1/NAME=$host/" quorate.env | docker exec --interactive "$project-$host" tee /etc/quorate.env >/dev/null
-        must "$host starts with TLS and login" on "$host" "cd /root/tls
-            install -D -g quorate -m 640 -t /etc/quorate/tls ca.pem $host.pem $host-key.pem
-            install -m 600 root-password /etc/quorate/
+        must "$host starts with TLS and authentication" follow "$host" "cd /root/tls
             mkdir -p /etc/systemd/system/quorate.service.d
             { echo [Service]; grep -o 'LoadCredential=.*' /etc/quorate.env; } >/etc/systemd/system/quorate.service.d/override.conf
-            systemctl daemon-reload; systemctl start quorate || ! journalctl --unit quorate --lines 10"
+            $(block how-to/install.md 3 | sed "s/ n1/ $host/g")
+            systemctl start quorate || ! journalctl --unit quorate --lines 10"
     done
     for host in n1 n2 n3; do must "$host gets ready" eventually 60 is "$host" StatusText ready; done
     must "root writes a key" eventually 60 on n2 "quorate put a 1 $client --user root --password-file /etc/quorate/root-password"
     must "nobody reads it without a login" on n2 "quorate get a $client && exit 1; [ \$? = 26 ]"
 }
 
-# The commands of "Install without the package" in docs/src/how-to/install.md, on a host that never had the package.
-without_the_package() {
-    local commands
-    commands="$(sed -n '/^### Install without the package/,/^```$/ s/^sudo //p' "$root/docs/src/how-to/install.md")"
-    must "n4 boots" start_host n4
-    eventually 60 on n4 'systemctl is-active multi-user.target' || fail "systemd runs on n4"
-    tar -cC "$root" deploy/systemd | docker exec --interactive "$project-n4" tar -xC /root
+# On hosts that never had the package.
+from_the_manual() {
+    local host
+    for host in n4 n5; do
+        must "$host boots" start_host $host
+        eventually 60 on $host 'systemctl is-active multi-user.target' || fail "systemd runs on $host"
+    done
+    on n4 'mkdir /root/target; ln -s /packages /root/target/packages'
+    must "n4 installs the package with apt" follow n4 "cd /root; $(block how-to/install.md 2)"
+    must "it is a single node" on n4 'quorate ready'
+    tar -cC "$root" deploy/systemd | docker exec --interactive "$project-n5" tar -xC /root
     # This step can run without the step static, so the binary comes from the package.
-    on n4 'cd /root; dpkg -x /packages/quorate_*.deb deb; install -D deb/usr/bin/quorate target/packages/quorate'
-    must "n4 installs the files by hand" on n4 "cd /root; $commands"
-    must "they make a single node" on n4 'systemctl enable --now quorate; quorate ready'
+    on n5 'cd /root; dpkg -x /packages/quorate_*.deb deb; install -D deb/usr/bin/quorate target/packages/quorate'
+    must "n5 installs the files by hand" follow n5 "cd /root; $(block how-to/install.md 4)"
+    must "they make a single node" on n5 'systemctl enable --now quorate; quorate ready'
 }
 
 step_systemd() {
@@ -129,6 +137,6 @@ step_systemd() {
     first_start
     restarts
     life_of_the_package
-    with_tls_and_login
-    without_the_package
+    with_tls_and_authentication
+    from_the_manual
 }

@@ -16,14 +16,19 @@ const RUST_PAGES: [&str; 3] =
 const COMMANDS: &str = "$ apt cargo cd curl docker etcdctl etcdutl export git journalctl jq kubectl make mdbook mkdir \
     openssl quorate rustup sim sudo systemctl";
 
-fn check(path: &str, block: &Block) -> Result<(), String> {
+/// `tested` counts the page's blocks that a script tests.
+fn check(path: &str, block: &Block, tested: &mut usize) -> Result<(), String> {
     let read = |file: &str| fs::read_to_string(root().join(file)).map_err(|error| format!("{file}: {error}"));
     let attributes: Vec<&str> = block.language.split(',').collect();
     if attributes[0] == "json" {
         check_json(&block.text)?;
     }
     match (&block.marker, attributes[0]) {
-        (Some(Marker::TestedBy(script)), _) => read(script).map(drop),
+        (Some(Marker::TestedBy(script)), _) => {
+            *tested += 1;
+            let name = format!("{} {tested}", path.trim_start_matches("docs/src/"));
+            read(script)?.contains(&name).then_some(()).ok_or_else(|| format!("{script} does not run `block {name}`"))
+        }
         (Some(Marker::From(file)), _) if is_excerpt(&block.text, &read(file)?) => Ok(()),
         (Some(Marker::From(file)), _) => Err(format!("it is not a verbatim part of {file}")),
         _ if is_runnable(block) => Ok(()),
@@ -63,8 +68,9 @@ fn is_command(line: &str) -> bool {
 fn every_block_is_accounted_for() {
     let mut problems = Vec::new();
     for (path, page) in manual() {
+        let mut tested = 0;
         for block in blocks(&page) {
-            problems.extend(check(&path, &block).err().map(|why| format!("{path}:{}: {why}", block.line)));
+            problems.extend(check(&path, &block, &mut tested).err().map(|why| format!("{path}:{}: {why}", block.line)));
         }
     }
     assert_none(&problems);
@@ -73,7 +79,7 @@ fn every_block_is_accounted_for() {
 #[test]
 fn untested_blocks_are_rejected() {
     let is_accepted = |(marker, language, text): (&str, &str, &str)| {
-        check("README.md", &blocks(&format!("<!-- {marker} -->\n```{language}\n{text}\n```"))[0]).is_ok()
+        check("README.md", &blocks(&format!("<!-- {marker} -->\n```{language}\n{text}\n```"))[0], &mut 0).is_ok()
     };
     for block in [
         ("", "", "quorate ready"),
@@ -83,6 +89,7 @@ fn untested_blocks_are_rejected() {
         ("", "json", "{\"a\": …}"),
         ("", "text", "output\n  A=1 target/release/quorate ready"),
         ("tested by: tests/missing", "sh", "true"),
+        ("tested by: tests/embedding/run", "sh", "true"),
         ("from: tests/Cargo.toml", "toml", "[package]\nname = \"other\""),
         ("sent to: POST /txn", "yaml", "a: 1"),
     ] {

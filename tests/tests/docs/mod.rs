@@ -10,8 +10,8 @@
 //!
 //! A marker on the line before a block replaces these rules:
 //!
-//! - `<!-- tested by: PATH -->`: that script performs the steps. Only for blocks that need systemd, Docker, Kubernetes,
-//!   etcd's tools or a long build.
+//! - `<!-- tested by: PATH -->`: that script reads the block with `block PAGE NUMBER` of `tests/tools.sh`, and runs it.
+//!   Only for blocks that need systemd, Docker, Kubernetes, etcd's tools or a long build.
 //! - `<!-- from: PATH -->`: the block is a verbatim part of that file.
 //! - `<!-- sent to: POST /txn -->`: the block is a request body, which the cluster must accept.
 //!
