@@ -9,7 +9,7 @@ mod values;
 
 use std::time::{Duration, Instant};
 
-use e2e::{Browser, Cluster, DEADLINE, eventually, output, quorate};
+use e2e::{Browser, Cluster, DEADLINE, eventually, output, pause, quorate};
 use serde_json::{Value, json};
 
 use api_client::ApiClient;
@@ -101,6 +101,7 @@ fn the_graphs_show_the_past_of_all_nodes(page: &UiPage, cluster: &Cluster) {
     let started = Instant::now();
     while is_blessing() && started.elapsed() < Duration::from_secs(75) {
         load();
+        pause(Duration::from_millis(50));
     }
     // After a reload, the page has only what the nodes have kept.
     page.0.open(&format!("http://127.0.0.1:{}/ui?again#graphs", apis[0].0));
