@@ -276,7 +276,12 @@ fn reads_survive_restarts_when_all_disks_are_full() {
             let start = Instant::now();
             assert!(is_rejected(cluster.write(through).await));
             assert!(start.elapsed() < Duration::from_secs(1), "rejected after {:?}", start.elapsed());
-            cluster.check(through).await;
+            // A follower that has filled up one command before the others lacks that command, and its reads wait.
+            let (node, applied) = (&cluster.nodes[through], cluster.nodes[leader].store().applied());
+            match node.log().last_index() < applied.map(|id| id.index) {
+                true => assert!(node.health().ready.is_err_and(|why| why.contains("is full"))),
+                false => cluster.check(through).await,
+            }
         }
         for node in &cluster.nodes {
             node.stop().await.unwrap();
