@@ -52,7 +52,8 @@ block_after() {
         END { exit !inside }' "$repository/$1"
 }
 
-# block <page> <number>: prints a block of the manual, counting those that are marked `tested by`.
+# block <page> <number>: prints a block of the manual, counting those that are marked `tested by`. If there is none, it
+# prints a command that fails, because `set -e` ignores the status of a substitution in an argument.
 block() {
-    block_after "docs/src/$1" '<!-- tested by: ' "$2"
+    block_after "docs/src/$1" '<!-- tested by: ' "$2" || echo "echo 'the manual has no block $*' >&2; exit 1"
 }

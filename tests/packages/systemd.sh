@@ -94,6 +94,9 @@ life_of_the_package() {
 # A new cluster.
 with_tls_and_authentication() {
     local host client='--api https://localhost:8080 --cacert /etc/quorate/tls/ca.pem'
+    local credential
+    credential="$(block how-to/install.md 3 | grep -o 'LoadCredential=.*')"
+    must "the settings name the manual's credential" on n1 "grep -F '$credential' /etc/quorate.env"
     on n1 'cd /root; quorate tls init --dir tls --node n1 --node n2 --node n3; echo "a password of the test" >tls/root-password' >/dev/null
     docker exec "$project-n1" tar -cC /root tls >tls.tar
     docker exec "$project-n1" cat /etc/quorate.env >quorate.env
@@ -103,7 +106,7 @@ with_tls_and_authentication() {
         sed -E "/(DIR|FILE)=/ s/^#//; s/NAME=n1/NAME=$host/" quorate.env | docker exec --interactive "$project-$host" tee /etc/quorate.env >/dev/null
         must "$host starts with TLS and authentication" follow "$host" "cd /root/tls
             mkdir -p /etc/systemd/system/quorate.service.d
-            { echo [Service]; grep -o 'LoadCredential=.*' /etc/quorate.env; } >/etc/systemd/system/quorate.service.d/override.conf
+            printf '[Service]\n%s\n' '$credential' >/etc/systemd/system/quorate.service.d/override.conf
             $(block how-to/install.md 3 | sed "s/ n1/ $host/g")
             systemctl start quorate || ! journalctl --unit quorate --lines 10"
     done
