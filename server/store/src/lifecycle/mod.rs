@@ -214,9 +214,8 @@ impl Instance for Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        if self.shutdown.get().is_none() {
-            self.service.flush_audit();
-        }
+        // Also after `stop`: a second signal ends the process before the shutdown has flushed.
+        self.service.flush_audit();
     }
 }
 
