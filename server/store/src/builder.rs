@@ -130,8 +130,8 @@ impl Builder {
     /// Limits the memory of the store's caches, requests, responses and watches; at least 256 MiB. The default is the
     /// cgroup's limit, or else half of the host's memory, which leaves nothing aside for the application.
     ///
-    /// The application's own listings, [scans](crate::Scan) and [watches](crate::Watch) do not count towards the limit,
-    /// so that the application and the clients cannot starve each other.
+    /// What the application's own listings, [scans](crate::Scan) and [watches](crate::Watch) have read does not count
+    /// towards the limit, so a slow consumer holds no memory that clients wait for.
     pub fn memory_limit_mib(mut self, mib: u64) -> Self {
         if mib < LIMIT_MIB_MIN {
             self.error.get_or_insert(format!("Builder::memory_limit_mib({mib}): set at least {LIMIT_MIB_MIN}"));
