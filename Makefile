@@ -26,7 +26,7 @@ BUILD_ENV = CARGO_TARGET_DIR=$(TARGET_DIR) RUSTFLAGS=$(if $(USE_PGO),-Cprofile-u
 LINK_FLAGS = $(if $(USE_PGO),-Copt-level=2)
 pgo-profile: ## Record which code is hot, for packages with PGO=1: needs llvm-profdata
 	CARGO_TARGET_DIR=$(PGO_DIR) RUSTFLAGS=-Cprofile-generate=$(PGO_DIR)/unused cargo build $(SERVER) $(FOR_TRIPLE)
-	tests/clients/load/train $(PGO_DIR)/$(TRIPLE)/$(FOLDER)/quorate $(PGO_DIR)/tools $(PGO_DIR)/quorate.profdata
+	tests/bench/load/train $(PGO_DIR)/$(TRIPLE)/$(FOLDER)/quorate $(PGO_DIR)/tools $(PGO_DIR)/quorate.profdata
 static: $(if $(USE_PGO),pgo-profile) ## Build target/packages/quorate, a static binary
 	$(BUILD_ENV) cargo rustc $(SERVER) $(FOR_TRIPLE) -- $(LINK_FLAGS) -Ctarget-feature=+crt-static
 	mkdir -p $(PACKAGES)

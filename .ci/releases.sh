@@ -32,7 +32,7 @@ build_release() {
     rm -rf "$target"
 }
 
-# upgrade_from <commit>: runs the tests of tests/tests/upgrade.rs that name this release.
+# upgrade_from <commit>: runs the tests of tests/e2e/tests/upgrade.rs that name this release.
 upgrade_from() {
     export E2E_RELEASES="$CARGO_TARGET_DIR/releases"
     need_test_binary

@@ -37,7 +37,7 @@ step_test() {
 step_kubernetes() {
     need_conda kubernetes-server=1.34.3 kubernetes-client=1.34
     need_test_binary
-    tests/kubernetes/run "$quorate" "$conda"
+    tests/compat/kubernetes/run "$quorate" "$conda"
 }
 
 # with_tools <script> [arguments...]: runs a script that installs third-party tools and tests the binary with them.
@@ -47,7 +47,7 @@ with_tools() {
 }
 
 step_clients() {
-    with_tools tests/clients/run etcdctl metrics differential
+    with_tools tests/compat/run etcdctl metrics differential
 }
 
 step_fmt() {
@@ -69,7 +69,7 @@ step_doc() {
 # Checks the dependencies against deny.toml.
 step_deny() {
     # The example project has its own lock file, which otherwise only a slow group reads.
-    cargo update --workspace --locked --quiet --manifest-path tests/outside/Cargo.toml
+    cargo update --workspace --locked --quiet --manifest-path tests/docs/outside/Cargo.toml
     if from_conda cargo-deny=0.19.0; then PATH="$conda:$PATH"; else from_crates cargo-deny 0.19.0; fi
     cargo-deny --locked check licenses bans sources \
         --deny unmatched-skip --deny unnecessary-skip --deny license-not-encountered --deny license-exception-not-encountered
@@ -129,7 +129,7 @@ step_old_upgrade() {
 }
 
 step_openapi() {
-    with_tools tests/openapi/run
+    with_tools tests/docs/openapi/run
 }
 
 # finds_planted_bug <arguments of cargo test...>: with the feature `bug`, the example project's simulated test must
@@ -154,8 +154,8 @@ step_example() {
 # Builds the example project as a user would: outside this repository, with its own lock file and configuration.
 step_outside() {
     local project="$scratch/outside"
-    cp -r tests/outside "$project"
-    sed -i "s|\.\./\.\./|$PWD/|" "$project/Cargo.toml"
+    cp -r tests/docs/outside "$project"
+    sed -i "s|\.\./\.\./\.\./|$PWD/|" "$project/Cargo.toml"
     cd "$project"
     export CARGO_TARGET_DIR="$CARGO_TARGET_DIR/outside"
     cargo test --locked
@@ -163,7 +163,7 @@ step_outside() {
 }
 
 step_embedding() {
-    tests/embedding/run "$CARGO_TARGET_DIR/embedding"
+    tests/docs/embedding/run "$CARGO_TARGET_DIR/embedding"
 }
 
 # Tests the library with the disk access that it has on other Unix systems, and type-checks the published crates for
@@ -195,59 +195,59 @@ step_book() {
 }
 
 step_manual() {
-    with_tools tests/manual/with-tools
+    with_tools tests/docs/manual/with-tools
 }
 
 step_monitoring() {
-    with_tools tests/monitoring/run
+    with_tools tests/deploy/monitoring/run
 }
 
 step_manifests() {
-    with_tools tests/manifests/run
+    with_tools tests/deploy/manifests/run
 }
 
 step_packages() {
     need debootstrap debootstrap dpkg-shlibdeps dpkg-dev readelf binutils
-    tests/packages/run "$CARGO_TARGET_DIR/packaging"
+    tests/deploy/packages/run "$CARGO_TARGET_DIR/packaging"
 }
 
-dist_clients() { # <folders of tests/clients...>
+# with_dist <script> [arguments...]: like with_tools, for the optimised binary.
+with_dist() {
     need_dist_binary
-    tests/clients/run "$quorate" "$cache" "$@"
+    "$1" "$quorate" "$cache" "${@:2}"
 }
 
 step_slow_clients() {
-    OPERATIONS=50000 dist_clients etcd3 aetcd etcd3gw etcd-client etcdctl-check programs kubeadm import differential \
-        certificates configuration
-    dist_clients tokens distributions
+    OPERATIONS=50000 with_dist tests/compat/run etcd3 aetcd etcd3gw etcd-client etcdctl-check programs kubeadm \
+        import differential certificates configuration
+    with_dist tests/compat/run tokens distributions
 }
 
 step_migration() {
-    dist_clients migration
-    tests/kubernetes/migrate "$quorate" "$cache" "${MIGRATION_MEGABYTES:-100}"
+    with_dist tests/compat/run migration
+    tests/compat/kubernetes/migrate "$quorate" "$cache" "${MIGRATION_MEGABYTES:-100}"
 }
 
 step_etcd_e2e() {
-    dist_clients e2e
+    with_dist tests/compat/run e2e
 }
 
 step_kubernetes_storage() {
-    with_tools tests/kubernetes/storage/run
+    with_tools tests/compat/kubernetes/storage/run
 }
 
 step_load() {
-    dist_clients load
-    TLS="off on" LOADS="put range" CLIENTS=64 dist_clients load
+    with_dist tests/bench/load/run
+    TLS="off on" LOADS="put range" CLIENTS=64 with_dist tests/bench/load/run
 }
 
 step_instructions() {
     need valgrind valgrind
-    dist_clients instructions
+    with_dist tests/bench/instructions/run
 }
 
 step_neighbours() {
-    need_dist_binary
-    tests/neighbours/run "$quorate" "$cache"
+    with_dist tests/bench/neighbours/run
 }
 
 # Tests that are ignored because they take minutes. They run one at a time, because each can saturate two cores or the
@@ -276,6 +276,6 @@ step_sweep() {
 # directory of their own, so that no other step can use them.
 step_corpus() {
     env -u CARGO_TARGET_DIR MUTANT_DIR="$CARGO_TARGET_DIR/mutants" MUTANT_JOBS="$(nproc)" sim/mutants/run --corpus
-    env -u CARGO_TARGET_DIR MUTANT_DIR="$CARGO_TARGET_DIR/mutants" tests/manual/failing-seed
+    env -u CARGO_TARGET_DIR MUTANT_DIR="$CARGO_TARGET_DIR/mutants" tests/docs/manual/failing-seed
     env -u CARGO_TARGET_DIR MUTANT_DIR="$CARGO_TARGET_DIR/mutants" sim/mutants/run --check
 }

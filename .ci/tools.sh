@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Installs the tools that the steps need, and builds the binaries that they test.
 
-. tests/tools.sh
+. tests/lib/tools.sh
 # Where the steps and the test scripts install tools.
 cache="$CARGO_TARGET_DIR/tools"
 

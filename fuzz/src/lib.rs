@@ -1,7 +1,7 @@
 //! The fuzz targets: one function each, which panics if the code under test violates an invariant.
 //!
-//! `cargo fuzz run <target>` calls them with libFuzzer's inputs. `tests/tests/fuzz_corpus.rs` includes this file and
-//! calls them with the committed corpus, so that `cargo test` replays what a fuzzer once found.
+//! `cargo fuzz run <target>` calls them with libFuzzer's inputs. `tests/e2e/tests/fuzz_corpus.rs` includes this file
+//! and calls them with the committed corpus, so that `cargo test` replays what a fuzzer once found.
 
 mod codec;
 mod disk;

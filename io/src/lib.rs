@@ -85,7 +85,7 @@
 // `AsyncRuntime`), files (`quorate_core::disk::Disk`) and byte streams between peers (`net::Net`). The `tokio` module
 // binds them for production; the simulator has its own bindings. No other module uses tokio, `select!`, hash order or
 // statics, or reaches a clock, file, socket, thread or random number except through a seam. There is no `unsafe`.
-// `clippy.toml` and `tests/tests/absences` enforce this.
+// `clippy.toml` and `tests/e2e/tests/absences` enforce this.
 
 #![cfg_attr(
     test,

@@ -1,4 +1,4 @@
-//! etcd's watch streams with credentials that are or become invalid. `tests/clients/tokens` compares them with etcd.
+//! etcd's watch streams with credentials that are or become invalid. `tests/compat/tokens` compares them with etcd.
 
 use futures_channel::mpsc;
 

@@ -1,4 +1,4 @@
-//! The web UI's files and redirects. `tests/tests/ui` tests the UI in a browser.
+//! The web UI's files and redirects. `tests/e2e/tests/ui` tests the UI in a browser.
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! Certificates that etcd accepts although the Web PKI does not, and the reverse.
 //!
-//! `tests/clients/certificates` compares many more with a real etcd.
+//! `tests/compat/certificates` compares many more with a real etcd.
 
 use std::fs;
 use std::sync::Arc;

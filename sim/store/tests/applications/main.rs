@@ -16,6 +16,6 @@ mod leader_tasks;
 mod leases;
 mod scheduler_test;
 
-// The examples' tests are also those of a project whose `main.rs` is the example: see `tests/embedding/run`.
+// The examples' tests are also those of a project whose `main.rs` is the example: see `tests/docs/embedding/run`.
 use discovery::{Directory, PREFIX, follow, register};
 use scheduler::schedule;

@@ -1,4 +1,4 @@
-//! Builds etcd's files, for tests here, in the simulator and in the fuzzer. `tests/clients` has the real etcd.
+//! Builds etcd's files, for tests here, in the simulator and in the fuzzer. `tests/compat` has the real etcd.
 #![allow(dead_code, reason = "each user needs a part")]
 
 use std::collections::BTreeMap;

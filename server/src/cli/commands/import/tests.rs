@@ -1,4 +1,4 @@
-//! Imports from a Quorate node through etcd's API. `tests/clients/import` uses a real etcd.
+//! Imports from a Quorate node through etcd's API. `tests/compat/import` uses a real etcd.
 
 use std::fs;
 use std::time::Duration;

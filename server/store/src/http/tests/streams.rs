@@ -1,4 +1,4 @@
-//! HTTP/2 timeouts and error codes. `tests/tests/hostile_grpc.rs` tests many streams at once, and measures memory.
+//! HTTP/2 timeouts and error codes. `tests/e2e/tests/hostile_grpc.rs` tests many streams at once, and measures memory.
 
 use h2::client::{ResponseFuture, SendRequest};
 use h2::{Reason, SendStream};

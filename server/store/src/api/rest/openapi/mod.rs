@@ -1,8 +1,8 @@
 //! `GET /openapi.json`: the REST API in OpenAPI 3.1.
 //!
 //! The source is a standard multi-file description whose root is `openapi.yaml`. This module bundles it into one
-//! document. `server/tests/router/openapi.rs` compares that document with the router, and `tests/openapi/run` with the
-//! responses of a node.
+//! document. `server/tests/router/openapi.rs` compares that document with the router, and `tests/docs/openapi/run` with
+//! the responses of a node.
 
 use axum::response::Response;
 use serde_json::{Value, json};
