@@ -16,7 +16,7 @@ pub fn quorate() -> Command {
 }
 
 /// The binary's path. The first call in a process builds the binary if it is missing or older than its source: `cargo
-/// test -p e2e` does not build other packages' binaries.
+/// test -p e2e-tests` does not build other packages' binaries.
 fn path() -> &'static Path {
     static PATH: OnceLock<PathBuf> = OnceLock::new();
     PATH.get_or_init(|| {

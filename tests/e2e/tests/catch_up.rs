@@ -1,7 +1,7 @@
 //! A member that was down for a long time catches up from a snapshot, while the others continue to write.
 //!
-//! `cargo test -p e2e --release catch_up -- --ignored --nocapture` uses 1 GiB of data, and prints the nodes' memory
-//! usage. `E2E_DATA_MIB` sets another size.
+//! `cargo test -p e2e-tests --release catch_up -- --ignored --nocapture` uses 1 GiB of data, and prints the nodes'
+//! memory usage. `E2E_DATA_MIB` sets another size.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;

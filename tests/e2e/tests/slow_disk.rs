@@ -1,7 +1,7 @@
 //! A node with a slow disk joins, and receives a snapshot that is large for that disk.
 //!
-//! Run it with `cargo test -p e2e --release slow_disk:: -- --ignored --nocapture`. `E2E_DATA_MIB` sets the size of the
-//! state (default: 1024), and `E2E_DISK_MIB_PER_S` the speed of the disk (default: 20).
+//! Run it with `cargo test -p e2e-tests --release slow_disk:: -- --ignored --nocapture`. `E2E_DATA_MIB` sets the size
+//! of the state (default: 1024), and `E2E_DISK_MIB_PER_S` the speed of the disk (default: 20).
 
 use std::time::{Duration, Instant};
 

@@ -370,7 +370,7 @@ fn dependencies_point_one_way() {
         ("quorate-sim", &["quorate-core", "quorate", "quorate-check"]),
         ("quorate-store-sim", &["quorate-kv", "quorate", "quorate-store", "quorate-check", "quorate-sim"]),
         // The reference model shares no code with production.
-        ("model", &["quorate-check"]),
+        ("reference-model", &["quorate-check"]),
         ("sim-server", &["quorate-kv", "quorate", "quorate-store", "quorate-sim"]),
         (
             "sim",
@@ -381,14 +381,14 @@ fn dependencies_point_one_way() {
                 "quorate-store",
                 "quorate-check",
                 "quorate-sim",
-                "model",
+                "reference-model",
                 "sim-server",
-                "e2e",
+                "e2e-tests",
             ],
         ),
-        ("e2e", &["quorate-core", "quorate-kv", "quorate-check"]),
-        ("jobs", &["quorate", "quorate-sim"]),
-        ("manual", &["quorate", "quorate-store"]),
+        ("e2e-tests", &["quorate-core", "quorate-kv", "quorate-check"]),
+        ("example-project", &["quorate", "quorate-sim"]),
+        ("manual-examples", &["quorate", "quorate-store"]),
     ];
     let metadata = cargo(&["metadata", "--no-deps", "--format-version", "1", "--locked", "--offline"]);
     let metadata: serde_json::Value = serde_json::from_str(&metadata).expect("cargo writes JSON");
@@ -412,7 +412,7 @@ fn dependencies_point_one_way() {
 #[test]
 fn the_product_has_no_test_scaffolding() {
     let crates = dependencies_of("quorate-server");
-    for name in ["madsim", "proptest", "libfuzzer-sys", "quorate-check", "quorate-sim", "sim", "e2e"] {
+    for name in ["madsim", "proptest", "libfuzzer-sys", "quorate-check", "quorate-sim", "sim", "e2e-tests"] {
         assert!(!crates.iter().any(|found| found == name), "the server is built from {name}");
     }
     assert!(crates.iter().any(|found| found == "openraft"), "{crates:?}");

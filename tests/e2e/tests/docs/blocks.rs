@@ -95,5 +95,5 @@ fn untested_blocks_are_rejected() {
     ] {
         assert!(!is_accepted(block), "{block:?}");
     }
-    assert!(is_accepted(("from: tests/e2e/Cargo.toml", "toml", "[package]\nname = \"e2e\"")));
+    assert!(is_accepted(("from: tests/e2e/Cargo.toml", "toml", "[package]\nname = \"e2e-tests\"")));
 }

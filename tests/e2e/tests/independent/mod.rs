@@ -7,8 +7,8 @@
 //! ```
 //!
 //! It shares no code with the simulator and knows nothing of the server's source, so it finds what their authors
-//! overlooked. To rerun a failure, pass its seed: `INDEPENDENT_SEED=7 cargo test -p e2e independent`. The seed replays
-//! the choices, but not the timing of real processes.
+//! overlooked. To rerun a failure, pass its seed: `INDEPENDENT_SEED=7 cargo test -p e2e-tests independent`. The seed
+//! replays the choices, but not the timing of real processes.
 
 mod backup;
 mod check;
