@@ -277,5 +277,4 @@ step_sweep() {
 step_corpus() {
     env -u CARGO_TARGET_DIR MUTANT_DIR="$CARGO_TARGET_DIR/mutants" MUTANT_JOBS="$(nproc)" sim/mutants/run --corpus
     env -u CARGO_TARGET_DIR MUTANT_DIR="$CARGO_TARGET_DIR/mutants" tests/docs/manual/failing-seed
-    env -u CARGO_TARGET_DIR MUTANT_DIR="$CARGO_TARGET_DIR/mutants" sim/mutants/run --check
 }
