@@ -7,8 +7,9 @@ use bytes::Bytes;
 use futures_util::stream;
 use quorate::{Consistency, NodeConfig, RestoreError, Restored, Storage, exit_code, restore};
 use quorate_core::NodeId;
+use tempfile::TempDir;
 
-use crate::common::{Dir, PAIRS, Pairs, TestNode, addrs, config, run, start, until, with, write_all};
+use crate::common::{PAIRS, Pairs, TestNode, addrs, config, run, start, until, with, write_all};
 
 async fn backup(node: &TestNode) -> Vec<Bytes> {
     let (mut parts, mut all) = (node.backup(Consistency::Linearizable).await.unwrap(), Vec::new());
@@ -29,10 +30,11 @@ fn config_at(dir: &Path, addrs: &[String]) -> NodeConfig {
 #[test]
 fn backup_under_load_restores_to_a_new_cluster() {
     run(async {
-        let (dir, addresses) = (Dir::new("backup"), addrs(3));
+        let dir = TempDir::new().unwrap();
+        let addresses = addrs(3);
         let mut nodes = Vec::new();
         for n in 0..3 {
-            nodes.push(start(n, &addresses, &dir.0).await.unwrap());
+            nodes.push(start(n, &addresses, dir.path()).await.unwrap());
         }
         write_all(&nodes[0], 1).await;
         // A backup on any node contains all earlier acknowledged writes, and does not block new ones.
@@ -44,7 +46,7 @@ fn backup_under_load_restores_to_a_new_cluster() {
         let cluster = nodes[0].cluster().cluster_id;
 
         let single = addrs(1);
-        let config = config_at(&dir.0.join("restored"), &single);
+        let config = config_at(&dir.path().join("restored"), &single);
         let made = restored(&config, bytes.iter().cloned().map(Ok).collect()).await.unwrap();
         assert_eq!(made.pairs, u64::from(PAIRS) + 1);
         assert!(made.cluster_id != cluster && !ids.contains(&made.node_id));
@@ -83,8 +85,9 @@ async fn start_at(config: &NodeConfig) -> TestNode {
 #[test]
 fn corrupt_or_incomplete_backup_is_not_restored() {
     run(async {
-        let (dir, addresses) = (Dir::new("no-backup"), addrs(1));
-        let node = start(0, &addresses, &dir.0).await.unwrap();
+        let dir = TempDir::new().unwrap();
+        let addresses = addrs(1);
+        let node = start(0, &addresses, dir.path()).await.unwrap();
         write_all(&node, 1).await;
         let whole = backup(&node).await;
         node.stop().await.unwrap();
@@ -99,7 +102,7 @@ fn corrupt_or_incomplete_backup_is_not_restored() {
             ("unreadable", vec![Ok(whole[0].clone()), Err(io::Error::other("the source is gone"))], exit_code::FAILED),
         ];
         for (name, parts, code) in cases {
-            let config = config_at(&dir.0.join(name), &addresses);
+            let config = config_at(&dir.path().join(name), &addresses);
             let error = restored(&config, parts).await.unwrap_err();
             assert_eq!(error.exit_code(), code, "{name}: {error}");
             assert!(error.to_string().contains("has no data yet"), "{name}: {error}");
@@ -108,9 +111,9 @@ fn corrupt_or_incomplete_backup_is_not_restored() {
             assert_eq!(start.exit_code(), exit_code::DAMAGED, "{name}: {start}");
         }
         // A crash just before the log is created.
-        let config = config_at(&dir.0.join("no-log"), &addresses);
+        let config = config_at(&dir.path().join("no-log"), &addresses);
         restored(&config, whole.into_iter().map(Ok).collect()).await.unwrap();
-        let path = dir.0.join("no-log");
+        let path = dir.path().join("no-log");
         std::fs::remove_file(path.join("identity")).unwrap();
         let files = std::fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path());
         files

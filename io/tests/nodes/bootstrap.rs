@@ -8,11 +8,12 @@ use quorate::inside::tokio::TokioRuntime;
 use quorate::{Consistency, InitialState, Node, StartError, Storage, exit_code};
 use quorate_core::ClusterId;
 use quorate_core::bootstrap::{Announcement, Bootstrap, Decision, PROMISE_FILE_NAME};
+use tempfile::TempDir;
 
-use crate::common::{self, Dir, Pairs, TestNode, addrs, config, run, until, with};
+use crate::common::{self, Pairs, TestNode, addrs, config, run, until, with};
 
-async fn start(n: usize, addrs: &[String], dir: &Dir, grace_ms: u64) -> TestNode {
-    let config = with(config(n, addrs, &dir.0), |config| config.bootstrap_grace = Duration::from_millis(grace_ms));
+async fn start(n: usize, addrs: &[String], dir: &TempDir, grace_ms: u64) -> TestNode {
+    let config = with(config(n, addrs, dir.path()), |config| config.bootstrap_grace = Duration::from_millis(grace_ms));
     Node::start(config, Pairs).await.unwrap()
 }
 
@@ -25,7 +26,8 @@ async fn wait_for_voters(nodes: &[TestNode]) {
 #[test]
 fn two_of_three_bootstrap_after_the_grace_period_and_the_third_joins() {
     run(async {
-        let (dir, addrs) = (Dir::new("two-of-three"), addrs(3));
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(3);
         // Not the first by name.
         let mut nodes = vec![start(2, &addrs, &dir, 1000).await, start(1, &addrs, &dir, 1000).await];
         wait_for_voters(&nodes).await;
@@ -33,7 +35,7 @@ fn two_of_three_bootstrap_after_the_grace_period_and_the_third_joins() {
         nodes.push(start(0, &addrs, &dir, 1000).await);
         wait_for_voters(&nodes).await;
         assert!(nodes[2].read(Consistency::Linearizable).await.is_ok());
-        assert!(dir.0.join("n0/admission").exists() && !dir.0.join("n0/bootstrap").exists());
+        assert!(dir.path().join("n0/admission").exists() && !dir.path().join("n0/bootstrap").exists());
         // The result is an ordinary cluster: it works without one member, and every member can return.
         nodes.remove(0).stop().await.unwrap();
         nodes[0].write(b"key2value".as_slice().into()).await.unwrap();
@@ -48,7 +50,8 @@ fn two_of_three_bootstrap_after_the_grace_period_and_the_third_joins() {
 #[test]
 fn bootstrap_waits_for_all_members_during_the_grace_period() {
     run(async {
-        let (dir, addrs) = (Dir::new("all-of-three"), addrs(3));
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(3);
         // Long enough for a busy machine.
         let mut nodes = vec![start(0, &addrs, &dir, 60_000).await, start(1, &addrs, &dir, 60_000).await];
         TokioRuntime::sleep(Duration::from_secs(1)).await;
@@ -58,7 +61,7 @@ fn bootstrap_waits_for_all_members_during_the_grace_period() {
         nodes.push(start(2, &addrs, &dir, 60_000).await);
         nodes.push(start(0, &addrs, &dir, 60_000).await);
         wait_for_voters(&nodes).await;
-        assert!((0..3).all(|n| dir.0.join(format!("n{n}/bootstrap")).exists()));
+        assert!((0..3).all(|n| dir.path().join(format!("n{n}/bootstrap")).exists()));
         for node in nodes {
             node.stop().await.unwrap();
         }
@@ -68,7 +71,8 @@ fn bootstrap_waits_for_all_members_during_the_grace_period() {
 #[test]
 fn four_of_five_nodes_bootstrap_but_two_do_not() {
     run(async {
-        let (dir, addrs) = (Dir::new("of-five"), addrs(5));
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(5);
         let mut nodes = vec![start(4, &addrs, &dir, 200).await, start(1, &addrs, &dir, 200).await];
         // Many times the grace period.
         TokioRuntime::sleep(Duration::from_secs(4)).await;
@@ -89,10 +93,11 @@ fn four_of_five_nodes_bootstrap_but_two_do_not() {
 #[test]
 fn in_memory_bootstrap_requires_all_members() {
     run(async {
-        let (dir, addrs) = (Dir::new("memory-of-three"), addrs(3));
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(3);
         let in_memory = async |n| {
             let bootstrap_grace = Duration::from_millis(200);
-            let config = with(config(n, &addrs, &dir.0), |config| {
+            let config = with(config(n, &addrs, dir.path()), |config| {
                 config.storage = Storage::Memory;
                 config.bootstrap_grace = bootstrap_grace;
             });
@@ -112,9 +117,10 @@ fn in_memory_bootstrap_requires_all_members() {
 #[test]
 fn a_single_node_that_crashed_during_its_bootstrap_restarts_on_another_port() {
     run(async {
-        let (dir, addrs) = (Dir::new("single-moved"), addrs(2));
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(2);
         let (old, new) = addrs.split_at(1);
-        let waiting = with(config(0, old, &dir.0), |config| config.initial_state = InitialState::Existing);
+        let waiting = with(config(0, old, dir.path()), |config| config.initial_state = InitialState::Existing);
         let node = Node::start(waiting.clone(), Pairs).await.unwrap();
         let own = Announcement { name: "n0".to_owned(), node_id: node.node_id().0, ..Announcement::default() };
         node.stop().await.unwrap();
@@ -122,7 +128,7 @@ fn a_single_node_that_crashed_during_its_bootstrap_restarts_on_another_port() {
         while let Decision::Keep(promise) = crashed.decide() {
             crashed.on_persisted(promise);
         }
-        std::fs::write(dir.0.join("n0").join(PROMISE_FILE_NAME), crashed.promise().to_file()).unwrap();
+        std::fs::write(dir.path().join("n0").join(PROMISE_FILE_NAME), crashed.promise().to_file()).unwrap();
 
         let node = start(0, new, &dir, 200).await;
         wait_for_voters(std::slice::from_ref(&node)).await;
@@ -134,19 +140,20 @@ fn a_single_node_that_crashed_during_its_bootstrap_restarts_on_another_port() {
 #[test]
 fn foreign_or_corrupt_promise_file_fails_the_start() {
     run(async {
-        let (dir, addrs) = (Dir::new("promises"), addrs(1));
-        let config = with(config(0, &addrs, &dir.0), |config| config.initial_state = InitialState::Existing);
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(1);
+        let config = with(config(0, &addrs, dir.path()), |config| config.initial_state = InitialState::Existing);
         let node = Node::start(config.clone(), Pairs).await.unwrap();
         node.stop().await.unwrap();
         let announcement = Announcement { name: "n0".to_owned(), node_id: 77, ..Announcement::default() };
         let other = Bootstrap::new(config.initial_cluster.clone(), announcement, None, Duration::ZERO).unwrap();
         let Decision::Keep(promise) = other.decide() else { panic!("it is alone") };
-        let path = dir.0.join("n0").join(PROMISE_FILE_NAME);
+        let path = dir.path().join("n0").join(PROMISE_FILE_NAME);
         std::fs::write(&path, promise.to_file()).unwrap();
-        let error = common::start(0, &addrs, &dir.0).await.unwrap_err();
+        let error = common::start(0, &addrs, dir.path()).await.unwrap_err();
         assert!(matches!(error, StartError::MixedUp(_)), "{error}");
         std::fs::write(&path, b"garbage").unwrap();
-        let error = common::start(0, &addrs, &dir.0).await.unwrap_err();
+        let error = common::start(0, &addrs, dir.path()).await.unwrap_err();
         assert!(matches!(error, StartError::Record { .. }), "{error}");
         assert_eq!(error.exit_code(), exit_code::DAMAGED);
         std::fs::remove_file(&path).unwrap();

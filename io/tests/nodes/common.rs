@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::future::Future;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,22 +26,6 @@ impl StateMachine for Pairs {
     fn apply(&self, _: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
         state.put(command.slice(..4), command.slice(4..));
         Bytes::new()
-    }
-}
-
-pub struct Dir(pub PathBuf);
-
-impl Dir {
-    pub fn new(name: &str) -> Self {
-        let dir = std::env::temp_dir().join(format!("quorate-{}-{name}", std::process::id()));
-        std::fs::create_dir_all(&dir).unwrap();
-        Self(dir)
-    }
-}
-
-impl Drop for Dir {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
     }
 }
 

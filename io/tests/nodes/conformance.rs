@@ -11,9 +11,8 @@ use quorate::inside::tokio::{RealDisk, TcpNet, TokioRuntime};
 
 #[test]
 fn real_disk_passes_the_conformance_suite() {
-    let dir = std::env::temp_dir().join(format!("quorate-disk-{}", std::process::id()));
-    TokioRuntime::run(disk::suite(RealDisk, dir.clone()));
-    std::fs::remove_dir_all(dir).expect("it is ours");
+    let dir = tempfile::tempdir().unwrap();
+    TokioRuntime::run(disk::suite(RealDisk, dir.path().to_owned()));
 }
 
 #[test]

@@ -7,8 +7,9 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft_rt::AsyncRuntime;
 use quorate::inside::tokio::TokioRuntime;
 use quorate::{Node, StopError, Storage, exit_code};
+use tempfile::TempDir;
 
-use crate::common::{Dir, Pairs, TestNode, addrs, config, run, start, until, with};
+use crate::common::{Pairs, TestNode, addrs, config, run, start, until, with};
 
 fn copy(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
@@ -76,13 +77,14 @@ async fn only_the_copy_stops(copy: &TestNode, nodes: &[TestNode]) {
 #[test]
 fn copy_of_a_stopped_members_disk_is_rejected() {
     run(async {
-        let (dir, addrs) = (Dir::new("copied"), addrs(3));
-        let mut nodes = start_three(&addrs, &dir.0).await;
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(3);
+        let mut nodes = start_three(&addrs, dir.path()).await;
         nodes.pop().unwrap().stop().await.unwrap();
-        copy(&dir.0.join("n2"), &dir.0.join("copy"));
-        nodes.push(start(2, &addrs, &dir.0).await.unwrap());
+        copy(&dir.path().join("n2"), &dir.path().join("copy"));
+        nodes.push(start(2, &addrs, dir.path()).await.unwrap());
         until("ready", async || nodes[2].health().ready.is_ok()).await;
-        let copied = start_copy(2, &addrs, &dir.0).await;
+        let copied = start_copy(2, &addrs, dir.path()).await;
         only_the_copy_stops(&copied, &nodes).await;
     });
 }
@@ -91,10 +93,11 @@ fn copy_of_a_stopped_members_disk_is_rejected() {
 #[test]
 fn copy_of_a_running_members_disk_is_rejected() {
     run(async {
-        let (dir, addrs) = (Dir::new("copied-running"), addrs(3));
-        let nodes = start_three(&addrs, &dir.0).await;
-        copy(&dir.0.join("n2"), &dir.0.join("copy"));
-        let copied = start_copy(2, &addrs, &dir.0).await;
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(3);
+        let nodes = start_three(&addrs, dir.path()).await;
+        copy(&dir.path().join("n2"), &dir.path().join("copy"));
+        let copied = start_copy(2, &addrs, dir.path()).await;
         only_the_copy_stops(&copied, &nodes).await;
     });
 }
@@ -103,16 +106,17 @@ fn copy_of_a_running_members_disk_is_rejected() {
 #[test]
 fn copies_of_a_single_node_are_not_ready_until_one_is_left() {
     run(async {
-        let (dir, all) = (Dir::new("copied-lone"), addrs(3));
-        let first = start(0, &all[..1], &dir.0).await.unwrap();
+        let dir = TempDir::new().unwrap();
+        let all = addrs(3);
+        let first = start(0, &all[..1], dir.path()).await.unwrap();
         write(&first, "old").await;
         first.stop().await.unwrap();
         let mut nodes = Vec::new();
         for n in 1..3 {
-            copy(&dir.0.join("n0"), &dir.0.join(format!("n{n}")));
+            copy(&dir.path().join("n0"), &dir.path().join(format!("n{n}")));
         }
         for n in 0..3 {
-            nodes.push(start(n, &all, &dir.0).await.unwrap());
+            nodes.push(start(n, &all, dir.path()).await.unwrap());
         }
         let why = |node: &TestNode| node.health().ready.expect_err("the node has detected a copy");
         until("each has seen the others", async || {
@@ -122,10 +126,10 @@ fn copies_of_a_single_node_are_not_ready_until_one_is_left() {
         assert!(why(&nodes[0]).contains("move its data directory away"), "{}", why(&nodes[0]));
         for (n, node) in nodes.drain(1..).enumerate() {
             node.stop().await.unwrap();
-            std::fs::remove_dir_all(dir.0.join(format!("n{}", n + 1))).unwrap();
+            std::fs::remove_dir_all(dir.path().join(format!("n{}", n + 1))).unwrap();
         }
         for n in 1..3 {
-            nodes.push(start(n, &all, &dir.0).await.unwrap());
+            nodes.push(start(n, &all, dir.path()).await.unwrap());
         }
         until("one cluster", async || nodes.iter().all(|node| node.health().ready.is_ok())).await;
         write(&nodes[2], "new").await;
@@ -133,10 +137,11 @@ fn copies_of_a_single_node_are_not_ready_until_one_is_left() {
 }
 
 async fn check_rollback_is_rejected(leader: bool) {
-    let (dir, addrs) = (Dir::new(if leader { "restored-leader" } else { "restored-follower" }), addrs(3));
-    let mut nodes = start_three(&addrs, &dir.0).await;
+    let dir = TempDir::new().unwrap();
+    let addrs = addrs(3);
+    let mut nodes = start_three(&addrs, dir.path()).await;
     let n = (0..3).find(|n| leads(&nodes[*n]) == leader).unwrap();
-    copy(&dir.0.join(format!("n{n}")), &dir.0.join("image"));
+    copy(&dir.path().join(format!("n{n}")), &dir.path().join("image"));
     for key in 0..20 {
         write(&nodes[0], &format!("{key:04}")).await;
     }
@@ -145,10 +150,10 @@ async fn check_rollback_is_rejected(leader: bool) {
     TokioRuntime::sleep(Duration::from_millis(2_100)).await;
     let id = nodes[n].node_id();
     nodes.remove(n).stop().await.unwrap();
-    std::fs::remove_dir_all(dir.0.join(format!("n{n}"))).unwrap();
-    std::fs::rename(dir.0.join("image"), dir.0.join(format!("n{n}"))).unwrap();
+    std::fs::remove_dir_all(dir.path().join(format!("n{n}"))).unwrap();
+    std::fs::rename(dir.path().join("image"), dir.path().join(format!("n{n}"))).unwrap();
 
-    let restored = start(n, &addrs, &dir.0).await.unwrap();
+    let restored = start(n, &addrs, dir.path()).await.unwrap();
     assert_eq!(restored.node_id(), id);
     let error = stop_error(&restored).await;
     assert!(matches!(error, StopError::RolledBack(_)), "{error}");
@@ -171,11 +176,12 @@ fn leader_with_rolled_back_disk_is_rejected() {
 #[test]
 fn node_ahead_of_a_rolled_back_majority_stops_and_keeps_its_data() {
     run(async {
-        let (dir, addrs) = (Dir::new("restored-majority"), addrs(3));
-        let mut nodes = start_three(&addrs, &dir.0).await;
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(3);
+        let mut nodes = start_three(&addrs, dir.path()).await;
         wait_for_same_state(&nodes.iter().collect::<Vec<_>>()).await;
         nodes.pop().unwrap().stop().await.unwrap();
-        copy(&dir.0.join("n1"), &dir.0.join("image"));
+        copy(&dir.path().join("n1"), &dir.path().join("image"));
         for key in 0..20 {
             write(&nodes[0], &format!("{key:04}")).await;
         }
@@ -184,14 +190,14 @@ fn node_ahead_of_a_rolled_back_majority_stops_and_keeps_its_data() {
         for node in nodes.drain(..).rev() {
             node.stop().await.unwrap();
         }
-        std::fs::remove_dir_all(dir.0.join("n1")).unwrap();
-        std::fs::rename(dir.0.join("image"), dir.0.join("n1")).unwrap();
+        std::fs::remove_dir_all(dir.path().join("n1")).unwrap();
+        std::fs::rename(dir.path().join("image"), dir.path().join("n1")).unwrap();
         for n in 1..3 {
-            nodes.push(start(n, &addrs, &dir.0).await.unwrap());
+            nodes.push(start(n, &addrs, dir.path()).await.unwrap());
         }
         write(&nodes[0], "later").await;
 
-        let longest = start(0, &addrs, &dir.0).await.unwrap();
+        let longest = start(0, &addrs, dir.path()).await.unwrap();
         let error = stop_error(&longest).await;
         assert!(matches!(error, StopError::Contradicted { .. }), "{error}");
         assert_eq!(error.exit_code(), exit_code::NOT_A_MEMBER);

@@ -1,16 +1,17 @@
 //! Defragmentation on request.
 
 use quorate::Consistency;
+use tempfile::TempDir;
 
-use crate::common::{Dir, PAIRS, addrs, run, start, write_all};
+use crate::common::{PAIRS, addrs, run, start, write_all};
 
 #[test]
 fn the_space_is_free_when_a_defragmentation_returns() {
     run(async {
-        let dir = Dir::new("defragment");
-        let node = start(0, &addrs(1), &dir.0).await.unwrap();
+        let dir = TempDir::new().unwrap();
+        let node = start(0, &addrs(1), dir.path()).await.unwrap();
         let sizes = || {
-            let files = dir.0.join("n0/store").read_dir().unwrap();
+            let files = dir.path().join("n0/store").read_dir().unwrap();
             let on_disk = files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len())).sum::<u64>();
             [on_disk, node.metrics().store_file_bytes]
         };

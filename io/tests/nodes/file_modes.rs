@@ -6,8 +6,9 @@ use std::path::Path;
 use std::process::Command;
 
 use quorate::Node;
+use tempfile::TempDir;
 
-use crate::common::{Dir, Pairs, addrs, config, run, snapshot_and_purge};
+use crate::common::{Pairs, addrs, config, run, snapshot_and_purge};
 use crate::logged;
 
 /// Set in the child process that has the umask.
@@ -34,14 +35,14 @@ fn files_are_owner_only_under_any_umask() {
             node.stop().await.unwrap();
         });
     }
-    let dir = Dir::new("umask");
+    let dir = TempDir::new().unwrap();
     for umask in ["000", "277"] {
         let script = format!("umask {umask}; exec \"$0\" --exact file_modes::files_are_owner_only_under_any_umask");
         let mut child = Command::new("sh");
-        child.args(["-c", &script]).arg(std::env::current_exe().unwrap()).env(IN_CHILD, dir.0.join(umask));
+        child.args(["-c", &script]).arg(std::env::current_exe().unwrap()).env(IN_CHILD, dir.path().join(umask));
         let output = child.output().unwrap();
         assert!(output.status.success(), "{output:?}");
-        assert!(check_modes(&dir.0.join(umask)) >= 4);
+        assert!(check_modes(&dir.path().join(umask)) >= 4);
     }
 }
 
@@ -51,11 +52,11 @@ fn world_readable_directory_is_used_with_a_warning() {
     run(async {
         // The first mode is what Kubernetes sets for a group.
         for (mode, warnings) in [(0o2770, 0), (0o755, 1)] {
-            let dir = Dir::new("open-directory");
-            let data = dir.0.join("n0");
+            let dir = TempDir::new().unwrap();
+            let data = dir.path().join("n0");
             fs::create_dir(&data).unwrap();
             fs::set_permissions(&data, fs::Permissions::from_mode(mode)).unwrap();
-            Node::start(config(0, &addrs(1), &dir.0), Pairs).await.unwrap().stop().await.unwrap();
+            Node::start(config(0, &addrs(1), dir.path()), Pairs).await.unwrap().stop().await.unwrap();
             assert_eq!(logged::in_this_test(&format!("chmod 700 {}", data.display())).len(), warnings);
             assert_eq!(fs::metadata(&data).unwrap().mode() & 0o777, mode & 0o777);
         }

@@ -13,10 +13,11 @@ use quorate_core::wire::{
     FRAME_BYTES_MAX, FrameKind, Hello, PROTOCOL_VERSION, Purpose, Reason, decode_frame, encode_frame,
 };
 use quorate_core::{ClusterId, NodeId};
+use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::common::{Dir, Pairs, TestNode, addrs, run, until, with};
+use crate::common::{Pairs, TestNode, addrs, run, until, with};
 
 const KEY: &[u8] = b"key1";
 
@@ -30,11 +31,11 @@ fn config(n: usize, addrs: &[String], dir: &Path) -> NodeConfig {
     })
 }
 
-async fn start(n: usize, addrs: &[String], dir: &Dir) -> TestNode {
-    Node::start(config(n, addrs, &dir.0), Pairs).await.unwrap()
+async fn start(n: usize, addrs: &[String], dir: &TempDir) -> TestNode {
+    Node::start(config(n, addrs, dir.path()), Pairs).await.unwrap()
 }
 
-async fn cluster(addrs: &[String], dir: &Dir) -> Vec<TestNode> {
+async fn cluster(addrs: &[String], dir: &TempDir) -> Vec<TestNode> {
     let mut nodes = Vec::new();
     for n in 0..addrs.len() {
         nodes.push(start(n, addrs, dir).await);
@@ -60,11 +61,12 @@ fn is_already_bootstrapped(error: &StopError) -> bool {
 #[test]
 fn wiped_first_node_rejoins_once_its_old_member_is_removed() {
     run(async {
-        let (dir, addrs) = (Dir::new("first-wiped"), addrs(3));
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(3);
         let mut nodes = cluster(&addrs, &dir).await;
         let old = nodes[1].cluster().cluster_id;
         nodes.remove(0).stop().await.unwrap();
-        std::fs::remove_dir_all(dir.0.join("n0")).unwrap();
+        std::fs::remove_dir_all(dir.path().join("n0")).unwrap();
         // A supervisor restarts the node repeatedly.
         for _ in 0..2 {
             let wiped = start(0, &addrs, &dir).await;
@@ -87,20 +89,21 @@ fn wiped_first_node_rejoins_once_its_old_member_is_removed() {
 #[test]
 fn removed_and_wiped_first_node_stops_with_recovery_advice() {
     run(async {
-        let (dir, addrs) = (Dir::new("first-removed"), addrs(3));
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(3);
         let mut nodes = cluster(&addrs, &dir).await;
         let old = nodes[1].cluster().cluster_id;
         nodes[1].remove_member("n0", false).await.unwrap();
         let error = stop_error(nodes.remove(0)).await;
         assert!(matches!(error, StopError::Removed(_)), "{error}");
-        std::fs::remove_dir_all(dir.0.join("n0")).unwrap();
+        std::fs::remove_dir_all(dir.path().join("n0")).unwrap();
         let wiped = start(0, &addrs, &dir).await;
         let error = stop_error(wiped.clone()).await;
         assert!(matches!(error, StopError::Bootstrap(BootstrapError::InPlaceOfAnother { .. })), "{error}");
         let text = error.to_string();
         assert!(text.contains("address of a member to join") && text.contains("names only this node"), "{text}");
         assert!(wiped.stop().await.is_err());
-        let back = Node::start(config(0, &addrs, &dir.0).join([&addrs[1]]), Pairs).await.unwrap();
+        let back = Node::start(config(0, &addrs, dir.path()).join([&addrs[1]]), Pairs).await.unwrap();
         until("ready", async || back.health().ready.is_ok()).await;
         assert!(back.cluster_id() == old && has_the_value(&back).await);
         for node in nodes.into_iter().chain([back]) {
@@ -113,11 +116,12 @@ fn removed_and_wiped_first_node_stops_with_recovery_advice() {
 #[test]
 fn immediately_replaced_first_node_serves_no_second_cluster() {
     run(async {
-        let (dir, addrs) = (Dir::new("first-at-once"), addrs(3));
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(3);
         let mut nodes = cluster(&addrs, &dir).await;
         nodes.remove(0).stop().await.unwrap();
         nodes[0].remove_member("n0", false).await.unwrap();
-        std::fs::remove_dir_all(dir.0.join("n0")).unwrap();
+        std::fs::remove_dir_all(dir.path().join("n0")).unwrap();
         let wiped = start(0, &addrs, &dir).await;
         let rejects = async || wiped.health().ready.is_err_and(|why| why.contains("at the address of this node"));
         until("it serves nothing", async || wiped.health().live.is_err() || rejects().await).await;
@@ -130,9 +134,9 @@ fn immediately_replaced_first_node_serves_no_second_cluster() {
 }
 
 /// The others start without data, and wait for the first node.
-async fn start_others_without_data(addrs: &[String], dir: &Dir) -> [TestNode; 2] {
+async fn start_others_without_data(addrs: &[String], dir: &TempDir) -> [TestNode; 2] {
     for name in ["n1", "n2"] {
-        std::fs::remove_dir_all(dir.0.join(name)).unwrap();
+        std::fs::remove_dir_all(dir.path().join(name)).unwrap();
     }
     [start(1, addrs, dir).await, start(2, addrs, dir).await]
 }
@@ -141,16 +145,17 @@ async fn start_others_without_data(addrs: &[String], dir: &Dir) -> [TestNode; 2]
 #[test]
 fn cluster_wiped_node_by_node_bootstraps_again() {
     run(async {
-        let (dir, addrs) = (Dir::new("first-reset"), addrs(3));
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(3);
         let mut nodes = cluster(&addrs, &dir).await;
         let old = nodes[1].cluster().cluster_id;
         nodes.remove(0).stop().await.unwrap();
-        std::fs::remove_dir_all(dir.0.join("n0")).unwrap();
+        std::fs::remove_dir_all(dir.path().join("n0")).unwrap();
         let wiped = start(0, &addrs, &dir).await;
         let error = stop_error(wiped.clone()).await;
         assert!(is_already_bootstrapped(&error), "{error}");
         assert!(wiped.stop().await.is_err());
-        let text = quorate::inspect(&dir.0.join("n0"), false).unwrap().text;
+        let text = quorate::inspect(&dir.path().join("n0"), false).unwrap().text;
         assert!(text.contains("expects a member") && text.contains(&old.to_string()), "{text}");
         assert!(text.contains(&addrs[1]) && text.contains(&addrs[2]), "{text}");
         for node in nodes {
@@ -176,11 +181,11 @@ fn cluster_wiped_node_by_node_bootstraps_again() {
 }
 
 /// Returns a second cluster that is fenced because the old cluster is back, and the old cluster's members.
-async fn two_clusters(addrs: &[String], dir: &Dir) -> (TestNode, [TestNode; 2]) {
+async fn two_clusters(addrs: &[String], dir: &TempDir) -> (TestNode, [TestNode; 2]) {
     for node in cluster(addrs, dir).await.into_iter().rev() {
         node.stop().await.unwrap();
     }
-    std::fs::remove_dir_all(dir.0.join("n0")).unwrap();
+    std::fs::remove_dir_all(dir.path().join("n0")).unwrap();
     let second = start(0, addrs, dir).await;
     until("ready", async || second.health().ready.is_ok()).await;
     second.write([KEY, b"another"].concat().into()).await.unwrap();
@@ -194,7 +199,8 @@ async fn two_clusters(addrs: &[String], dir: &Dir) -> (TestNode, [TestNode; 2]) 
 #[test]
 fn fenced_node_serves_again_when_the_old_cluster_is_wiped() {
     run(async {
-        let (dir, addrs) = (Dir::new("first-only"), addrs(3));
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(3);
         let (second, others) = two_clusters(&addrs, &dir).await;
         for node in others {
             node.stop().await.unwrap();
@@ -213,7 +219,8 @@ fn fenced_node_serves_again_when_the_old_cluster_is_wiped() {
 #[test]
 fn second_cluster_stops_serving_when_the_old_cluster_returns() {
     run(async {
-        let (dir, addrs) = (Dir::new("first-alone"), addrs(3));
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(3);
         let (mut second, others) = two_clusters(&addrs, &dir).await;
         let command = [KEY, b"another"].concat();
         for node in others {
@@ -228,14 +235,14 @@ fn second_cluster_stops_serving_when_the_old_cluster_returns() {
             let health = second.health();
             assert!(health.live.is_ok() && health.ready.unwrap_err().contains("expects \"n0\""));
             second.stop().await.unwrap();
-            let text = quorate::inspect(&dir.0.join("n0"), false).unwrap().text;
+            let text = quorate::inspect(&dir.path().join("n0"), false).unwrap().text;
             assert!(text.contains("rejects all requests") && text.contains(&addrs[1]), "{text}");
             second = start(0, &addrs, &dir).await;
         }
         second.stop().await.unwrap();
         // An operator declares the node a cluster of its own. None of its data was deleted.
-        let listed = config(0, &addrs, &dir.0).bootstrap([("n0", &addrs[0])]);
-        for config in [listed, config(0, &addrs, &dir.0)] {
+        let listed = config(0, &addrs, dir.path()).bootstrap([("n0", &addrs[0])]);
+        for config in [listed, config(0, &addrs, dir.path())] {
             let node = Node::start(config, Pairs).await.unwrap();
             until("ready", async || node.health().ready.is_ok()).await;
             let view = node.read(Consistency::Linearizable).await.unwrap();
@@ -249,13 +256,15 @@ fn second_cluster_stops_serving_when_the_old_cluster_returns() {
 #[test]
 fn single_node_ignores_foreign_probes_for_a_live_member() {
     run(async {
-        let (dir, addrs) = (Dir::new("first-foreign"), addrs(3));
-        let staging = with(config(0, &addrs, &dir.0.join("staging")), |config| {
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(3);
+        let staging = with(config(0, &addrs, &dir.path().join("staging")), |config| {
             (config.peer_listen, config.peer_addrs) = (Some(addrs[2].clone()), vec![addrs[0].clone()]);
         });
         let first = Node::start(staging, Pairs).await.unwrap();
         until("ready", async || first.health().ready.is_ok()).await;
-        let second = Node::start(config(1, &addrs, &dir.0.join("staging")).join([&addrs[2]]), Pairs).await.unwrap();
+        let second =
+            Node::start(config(1, &addrs, &dir.path().join("staging")).join([&addrs[2]]), Pairs).await.unwrap();
         until("it has joined", async || second.cluster_id() == first.cluster_id()).await;
 
         let production = start(0, &addrs, &dir).await;
@@ -298,19 +307,20 @@ async fn is_old_hello_rejected(addr: &str) -> bool {
 #[test]
 fn old_version_probe_blocks_bootstrap_but_not_a_running_single_node() {
     run(async {
-        let (dir, addrs) = (Dir::new("first-old"), addrs(1));
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(1);
         let wiped = start(0, &addrs, &dir).await;
         until("it listens", async || is_old_hello_rejected(&addrs[0]).await).await;
         let error = stop_error(wiped.clone()).await;
         assert!(matches!(error, StopError::Bootstrap(BootstrapError::InPlaceOfAnother { .. })), "{error}");
         assert!(wiped.stop().await.is_err());
-        let error = Node::start(config(0, &addrs, &dir.0), Pairs).await.unwrap_err();
+        let error = Node::start(config(0, &addrs, dir.path()), Pairs).await.unwrap_err();
         assert!(matches!(error, StartError::Bootstrap(BootstrapError::InPlaceOfAnother { .. })), "{error}");
 
-        let listed = config(0, &addrs, &dir.0).bootstrap([("n0", &addrs[0])]);
+        let listed = config(0, &addrs, dir.path()).bootstrap([("n0", &addrs[0])]);
         Node::start(listed, Pairs).await.unwrap().ready().await.unwrap();
         until("the port is free", async || TcpListener::bind(&addrs[0]).await.is_ok()).await;
-        let single = Node::start(config(0, &addrs, &dir.0.join("fresh")), Pairs).await.unwrap();
+        let single = Node::start(config(0, &addrs, &dir.path().join("fresh")), Pairs).await.unwrap();
         until("ready", async || single.health().ready.is_ok()).await;
         assert!(is_old_hello_rejected(&addrs[0]).await && single.health().ready.is_ok());
         single.stop().await.unwrap();

@@ -11,10 +11,9 @@ use quorate_core::bootstrap::{BootstrapRecord, FILE_NAME};
 use quorate_core::process::Process;
 use quorate_core::wire::{RejectCode, Request};
 use quorate_core::{ClusterId, LogId, NodeId};
+use tempfile::TempDir;
 
-use crate::common::{
-    Dir, PAIRS, Pairs, TestNode, addrs, config, run, snapshot_and_purge, start, until, with, write_all,
-};
+use crate::common::{PAIRS, Pairs, TestNode, addrs, config, run, snapshot_and_purge, start, until, with, write_all};
 use crate::rebuild::corrupt_store;
 
 async fn forced(config: &NodeConfig) -> Result<TestNode, StartError> {
@@ -73,10 +72,11 @@ async fn handshake_error(addr: &str, node_id: NodeId, cluster_id: ClusterId) -> 
 #[test]
 fn forced_cluster_keeps_its_data_and_rejects_old_members() {
     run(async {
-        let (dir, addrs) = (Dir::new("force"), addrs(3));
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(3);
         let mut nodes = Vec::new();
         for n in 0..3 {
-            nodes.push(start(n, &addrs, &dir.0).await.unwrap());
+            nodes.push(start(n, &addrs, dir.path()).await.unwrap());
         }
         write_all(&nodes[0], 1).await;
         // Some data is in the store, and some only in the log.
@@ -90,7 +90,7 @@ fn forced_cluster_keeps_its_data_and_rejects_old_members() {
         }
 
         // Without the setting, the survivor rejects requests, however often it restarts.
-        let survivor = config(0, &addrs, &dir.0);
+        let survivor = config(0, &addrs, dir.path());
         let quick = with(survivor.clone(), |config| config.request_timeout = Duration::from_secs(2));
         let node = Node::start(quick, Pairs).await.unwrap();
         assert!(node.write("lone write".into()).await.is_err());
@@ -108,7 +108,7 @@ fn forced_cluster_keeps_its_data_and_rejects_old_members() {
         assert_eq!(restores(&node), 1, "ids of lost entries come again");
 
         // An old member is rejected with the reason, and has no quorum.
-        let gone = start(1, &addrs, &dir.0).await.unwrap();
+        let gone = start(1, &addrs, dir.path()).await.unwrap();
         let (code, text) = handshake_error(&addrs[0], ids[1], old).await;
         assert_eq!(code, RejectCode::OtherCluster);
         assert!(text.contains(&old.to_string()) && text.contains(&new.to_string()), "{text}");
@@ -121,12 +121,12 @@ fn forced_cluster_keeps_its_data_and_rejects_old_members() {
         wait_ready(&node).await;
         assert_eq!(node.cluster().cluster_id, new);
         for n in [1, 2] {
-            std::fs::remove_dir_all(dir.0.join(format!("n{n}"))).unwrap();
+            std::fs::remove_dir_all(dir.path().join(format!("n{n}"))).unwrap();
         }
         // One node joins; one starts with the old initial cluster.
-        let joining = with(config(1, &addrs, &dir.0), |config| config.join = vec![addrs[0].clone()]);
+        let joining = with(config(1, &addrs, dir.path()), |config| config.join = vec![addrs[0].clone()]);
         let second = Node::start(joining, Pairs).await.unwrap();
-        let third = start(2, &addrs, &dir.0).await.unwrap();
+        let third = start(2, &addrs, dir.path()).await.unwrap();
         wait_for_voters(&[&node, &second, &third], &["n0", "n1", "n2"]).await;
         node.stop().await.unwrap();
         let node = forced(&survivor).await.unwrap();
@@ -140,16 +140,16 @@ fn forced_cluster_keeps_its_data_and_rejects_old_members() {
         for node in [node, second, third] {
             node.stop().await.unwrap();
         }
-        let node = start(0, &addrs, &dir.0).await.unwrap();
+        let node = start(0, &addrs, dir.path()).await.unwrap();
         node.stop().await.unwrap();
         let mut clusters = BTreeSet::from([old, new]);
         for n in [0, 2] {
-            let node = forced(&config(n, &addrs, &dir.0)).await.unwrap();
+            let node = forced(&config(n, &addrs, dir.path())).await.unwrap();
             wait_ready(&node).await;
             assert_has(&node, &["tail", "next"]).await;
             assert_eq!((members(&node).len(), restores(&node)), (1, 2));
             assert!(clusters.insert(node.cluster().cluster_id));
-            assert!(!dir.0.join(format!("n{n}/admission")).exists());
+            assert!(!dir.path().join(format!("n{n}/admission")).exists());
             node.stop().await.unwrap();
         }
     });
@@ -162,10 +162,11 @@ fn bootstrap(dir: &Path) -> BootstrapRecord {
 #[test]
 fn interrupted_force_is_completed_by_the_next_start() {
     run(async {
-        let (dir, addrs) = (Dir::new("force-crash"), addrs(3));
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(3);
         let mut nodes = Vec::new();
         for n in 0..3 {
-            nodes.push(start(n, &addrs, &dir.0).await.unwrap());
+            nodes.push(start(n, &addrs, dir.path()).await.unwrap());
         }
         write_all(&nodes[0], 1).await;
         let (id, old) = (nodes[0].node_id(), nodes[0].cluster().cluster_id);
@@ -176,13 +177,13 @@ fn interrupted_force_is_completed_by_the_next_start() {
             node.stop().await.unwrap();
         }
         // First the record is durable and the log unchanged; later the log is changed but the record is still pending.
-        let (config, data_dir) = (config(0, &addrs, &dir.0), dir.0.join("n0"));
+        let (config, data_dir) = (config(0, &addrs, dir.path()), dir.path().join("n0"));
         let pending = BootstrapRecord::forced(old, 77, "test", "n0", id, &addrs[..1]);
         for round in 0..3 {
             std::fs::write(data_dir.join(FILE_NAME), pending.to_file()).unwrap();
             let node = match round {
                 1 => forced(&config).await.unwrap(),
-                _ => start(0, &addrs, &dir.0).await.unwrap(),
+                _ => start(0, &addrs, dir.path()).await.unwrap(),
             };
             wait_ready(&node).await;
             assert_has(&node, &[]).await;
@@ -197,8 +198,9 @@ fn interrupted_force_is_completed_by_the_next_start() {
 #[test]
 fn force_without_data_or_in_memory_is_rejected() {
     run(async {
-        let (dir, addrs) = (Dir::new("force-empty"), addrs(1));
-        let config = config(0, &addrs, &dir.0);
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(1);
+        let config = config(0, &addrs, dir.path());
         let error = forced(&config).await.unwrap_err();
         assert!(matches!(error, StartError::NothingToForce(_)), "{error}");
         assert_eq!(error.exit_code(), exit_code::FAILED);
@@ -206,18 +208,18 @@ fn force_without_data_or_in_memory_is_rejected() {
         let error = forced(&with(config.clone(), |config| config.storage = Storage::Memory)).await.unwrap_err();
         assert!(matches!(error, StartError::Config(_)), "{error}");
         // The directory still counts as empty.
-        let node = start(0, &addrs, &dir.0).await.unwrap();
+        let node = start(0, &addrs, dir.path()).await.unwrap();
         wait_ready(&node).await;
         node.stop().await.unwrap();
         // The store is corrupt and the log is purged: no node has the state, and nothing is forced.
-        let node = start(0, &addrs, &dir.0).await.unwrap();
+        let node = start(0, &addrs, dir.path()).await.unwrap();
         write_all(&node, 1).await;
         snapshot_and_purge(&node, true).await;
         let old = node.cluster().cluster_id;
         node.stop().await.unwrap();
-        corrupt_store(&dir.0, 0);
+        corrupt_store(dir.path(), 0);
         let error = forced(&config).await.unwrap_err();
         assert!(matches!(error, StartError::StateLost { .. }), "{error}");
-        assert_eq!(bootstrap(&dir.0.join("n0")).cluster_id(), old);
+        assert_eq!(bootstrap(&dir.path().join("n0")).cluster_id(), old);
     });
 }

@@ -8,10 +8,11 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use quorate::{Consistency, Node, NodeConfig, Reason, StartError, StopError, WriteError};
 use quorate_core::{Context, StateMachine, StateMut};
+use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{sleep, timeout};
 
-use crate::common::{Dir, until};
+use crate::common::until;
 
 type Hosted = Node;
 
@@ -28,11 +29,11 @@ impl StateMachine for Words {
     }
 }
 
-fn config(dir: &Dir) -> NodeConfig {
-    NodeConfig::durable("n1", &dir.0)
+fn config(dir: &TempDir) -> NodeConfig {
+    NodeConfig::durable("n1", dir.path())
 }
 
-async fn start(dir: &Dir, is_corrected: bool) -> Result<Hosted, StartError> {
+async fn start(dir: &TempDir, is_corrected: bool) -> Result<Hosted, StartError> {
     Node::start(config(dir), Words { is_corrected }).await
 }
 
@@ -48,7 +49,7 @@ async fn has(node: &Hosted, word: &str) -> bool {
 #[test]
 fn state_machine_panic_stops_the_node_and_a_fixed_version_recovers() {
     multi_thread_runtime().block_on(async {
-        let dir = Dir::new("host-panic");
+        let dir = TempDir::new().unwrap();
         let node = start(&dir, false).await.unwrap();
         node.write("a".into()).await.unwrap();
         assert!(matches!(node.write("fatal".into()).await, Err(WriteError::Unknown(_))));
@@ -80,7 +81,8 @@ fn stop_returns_a_state_machine_panic_during_shutdown() {
         }
     }
     multi_thread_runtime().block_on(async {
-        let (dir, barrier) = (Dir::new("host-late-panic"), Arc::new(Barrier::new(2)));
+        let dir = TempDir::new().unwrap();
+        let barrier = Arc::new(Barrier::new(2));
         let node = Node::start(config(&dir), Late(barrier.clone())).await.unwrap();
         let writer = node.clone();
         tokio::spawn(async move { writer.write("fatal".into()).await });
@@ -96,7 +98,7 @@ fn stop_returns_a_state_machine_panic_during_shutdown() {
 #[test]
 fn cancelled_start_leaves_a_usable_directory() {
     multi_thread_runtime().block_on(async {
-        let dir = Dir::new("host-gives-up");
+        let dir = TempDir::new().unwrap();
         for micros in (0..4_000).step_by(100) {
             let _ = timeout(Duration::from_micros(micros), start(&dir, false)).await;
         }
@@ -117,7 +119,7 @@ fn cancelled_start_leaves_a_usable_directory() {
 
 #[test]
 fn node_outlives_the_runtimes_of_its_callers() {
-    let dir = Dir::new("host-runtimes");
+    let dir = TempDir::new().unwrap();
     let main = multi_thread_runtime();
     let node = main.block_on(start(&dir, false)).unwrap();
     for word in ["a", "b", "c"] {
@@ -138,7 +140,7 @@ fn node_outlives_the_runtimes_of_its_callers() {
 
 #[test]
 fn node_is_unhealthy_but_stoppable_after_its_runtime_ends() {
-    let dir = Dir::new("host-runtime-ends");
+    let dir = TempDir::new().unwrap();
     let first = multi_thread_runtime();
     let node = first.block_on(async {
         let node = start(&dir, false).await.unwrap();
@@ -162,7 +164,7 @@ fn node_is_unhealthy_but_stoppable_after_its_runtime_ends() {
 
 #[test]
 fn stop_interrupted_by_runtime_shutdown_completes_on_the_next_call() {
-    let dir = Dir::new("host-cut-short");
+    let dir = TempDir::new().unwrap();
     let first = multi_thread_runtime();
     let node = first.block_on(start(&dir, false)).unwrap();
     first.block_on(async { node.stop().now_or_never() });
@@ -177,7 +179,7 @@ fn stop_interrupted_by_runtime_shutdown_completes_on_the_next_call() {
 #[test]
 fn stopped_resolves_on_graceful_shutdown() {
     multi_thread_runtime().block_on(async {
-        let dir = Dir::new("host-stopped");
+        let dir = TempDir::new().unwrap();
         let node = start(&dir, false).await.unwrap();
         let waiting = node.clone();
         let waiter = tokio::spawn(async move { waiting.stopped().await });
@@ -243,7 +245,7 @@ fn large_response_is_returned_through_every_node() {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_node_that_has_stopped_leaves_no_file_open() {
     multi_thread_runtime().block_on(async {
-        let dir = Dir::new("host-again-and-again");
+        let dir = TempDir::new().unwrap();
         for _ in 0..20 {
             let node = start(&dir, false).await.unwrap();
             node.write("a".into()).await.unwrap();
@@ -252,7 +254,7 @@ fn a_node_that_has_stopped_leaves_no_file_open() {
             let open = || {
                 std::fs::read_dir("/proc/self/fd").unwrap().filter_map(|fd| std::fs::read_link(fd.ok()?.path()).ok())
             };
-            until("all is closed", async || open().all(|path| !path.starts_with(&dir.0))).await;
+            until("all is closed", async || open().all(|path| !path.starts_with(dir.path()))).await;
         }
     });
 }

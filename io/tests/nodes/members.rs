@@ -16,8 +16,9 @@ use quorate::{
 };
 use quorate_core::bootstrap::InitialCluster;
 use quorate_core::{Context, NodeId, StateMachine, StateMut};
+use tempfile::TempDir;
 
-use crate::common::{Dir, TestNode, addrs, is_joint, run, until, voters, wait_for_voters, with};
+use crate::common::{TestNode, addrs, is_joint, run, until, voters, wait_for_voters, with};
 
 /// Every command is an eight-byte key; its value counts how often it was applied.
 struct Keys;
@@ -30,17 +31,15 @@ impl StateMachine for Keys {
     }
 }
 
-impl Dir {
-    fn config(&self, name: &str, addr: &str) -> NodeConfig {
-        let mut config = NodeConfig::durable(name, self.0.join(name)).listen(addr);
-        config.reserve_bytes = 32 << 20;
-        config.store.cache_bytes = 1 << 20;
-        config
-    }
+fn durable(dir: &TempDir, name: &str, addr: &str) -> NodeConfig {
+    let mut config = NodeConfig::durable(name, dir.path().join(name)).listen(addr);
+    config.reserve_bytes = 32 << 20;
+    config.store.cache_bytes = 1 << 20;
+    config
+}
 
-    fn joining(&self, name: &str, addr: &str, join: &[&String]) -> NodeConfig {
-        with(self.config(name, addr), |config| config.join = join.iter().map(|addr| (*addr).clone()).collect())
-    }
+fn joining(dir: &TempDir, name: &str, addr: &str, join: &[&String]) -> NodeConfig {
+    with(durable(dir, name, addr), |config| config.join = join.iter().map(|addr| (*addr).clone()).collect())
 }
 
 fn list(names: &[&str], addrs: &[String]) -> InitialCluster {
@@ -116,14 +115,15 @@ fn member(name: &str, addr: &str) -> NewMember {
 #[test]
 fn cluster_grows_to_five_and_shrinks_to_three_under_writes() {
     run(async {
-        let (dir, addrs) = (Dir::new("grow"), addrs(5));
-        let one = start(dir.config("n0", &addrs[0])).await;
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(5);
+        let one = start(durable(&dir, "n0", &addrs[0])).await;
         let writer = Writer::start(&one);
         // One node joins by itself, with only its second address valid; one is added.
         let join = [&addrs[4], &addrs[0]];
-        let two = start(dir.joining("n1", &addrs[1], &join)).await;
+        let two = start(joining(&dir, "n1", &addrs[1], &join)).await;
         let existing = InitialState::Existing;
-        let three = start(with(dir.config("n2", &addrs[2]), |config| config.initial_state = existing)).await;
+        let three = start(with(durable(&dir, "n2", &addrs[2]), |config| config.initial_state = existing)).await;
         assert!(three.health().ready.unwrap_err().contains("waits to be admitted"));
         // Any node accepts the request: this one may not even be a member yet.
         until("added", async || two.add_member(member("n2", &addrs[2])).await.is_ok()).await;
@@ -131,8 +131,8 @@ fn cluster_grows_to_five_and_shrinks_to_three_under_writes() {
         // A second request conflicts with the existing member.
         assert!(matches!(one.add_member(member("n2", &addrs[2])).await, Err(MemberError::Conflict(_))));
 
-        let four = start(dir.joining("n3", &addrs[3], &[&addrs[1]])).await;
-        let five = start(dir.joining("n4", &addrs[4], &[&addrs[2]])).await;
+        let four = start(joining(&dir, "n3", &addrs[3], &[&addrs[1]])).await;
+        let five = start(joining(&dir, "n4", &addrs[4], &[&addrs[2]])).await;
         wait_for_voters(&[&one, &two, &three, &four, &five]).await;
 
         // The leader removes itself first; then another member is removed by id.
@@ -173,10 +173,10 @@ fn cluster_grows_to_five_and_shrinks_to_three_under_writes() {
 }
 
 /// Nodes of an initial cluster, durable and voting.
-async fn bootstrapped(dir: &Dir, names: &[&str], addrs: &[String]) -> Vec<TestNode> {
+async fn bootstrapped(dir: &TempDir, names: &[&str], addrs: &[String]) -> Vec<TestNode> {
     let mut nodes = Vec::new();
     for (name, addr) in names.iter().zip(addrs) {
-        nodes.push(start(with(dir.config(name, addr), |config| config.initial_cluster = list(names, addrs))).await);
+        nodes.push(start(with(durable(dir, name, addr), |config| config.initial_cluster = list(names, addrs))).await);
     }
     wait_for_voters(&nodes.iter().collect::<Vec<_>>()).await;
     nodes
@@ -199,8 +199,10 @@ fn name_of(node: &TestNode) -> String {
 #[test]
 fn new_member_catches_up_from_one_snapshot_under_writes() {
     run(async {
-        let (dir, addrs) = (Dir::new("behind"), addrs(2));
-        let mut config = with(dir.config("a", &addrs[0]), |config| config.initial_cluster = list(&["a"], &addrs[..1]));
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(2);
+        let mut config =
+            with(durable(&dir, "a", &addrs[0]), |config| config.initial_cluster = list(&["a"], &addrs[..1]));
         (config.compaction.snapshot_every_entries, config.compaction.keep_entries) = (20, 2);
         let one = start(config).await;
         wait_for_voters(&[&one]).await;
@@ -213,7 +215,7 @@ fn new_member_catches_up_from_one_snapshot_under_writes() {
         // Otherwise an early snapshot could be followed by so many bytes that the receiver takes its own.
         let applied = one.store().applied();
         until("a snapshot of all large values", async || one.store().durable() >= applied).await;
-        let other = start(dir.joining("b", &addrs[1], &[&addrs[0]])).await;
+        let other = start(joining(&dir, "b", &addrs[1], &[&addrs[0]])).await;
         // The receiver takes no snapshot of its own.
         let snapshot = || other.raft().metrics().borrow_watched().snapshot.as_ref().map(|id| id.index);
         until("a snapshot", async || snapshot().is_some()).await;
@@ -232,7 +234,9 @@ fn new_member_catches_up_from_one_snapshot_under_writes() {
 #[test]
 fn node_removed_while_down_reports_removal_at_every_start() {
     run(async {
-        let (dir, addrs, names) = (Dir::new("removed"), addrs(3), ["a", "b", "c"]);
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(3);
+        let names = ["a", "b", "c"];
         let mut nodes = bootstrapped(&dir, &names, &addrs).await;
         nodes[0].write(7_u64.to_be_bytes().to_vec().into()).await.unwrap();
         let down = nodes.pop().unwrap();
@@ -242,30 +246,31 @@ fn node_removed_while_down_reports_removal_at_every_start() {
         let term = nodes[0].cluster().term;
         for _ in 0..2 {
             assert_removed(
-                &start(with(dir.config("c", &addrs[2]), |config| config.initial_cluster = list(&names, &addrs))).await,
+                &start(with(durable(&dir, "c", &addrs[2]), |config| config.initial_cluster = list(&names, &addrs)))
+                    .await,
             )
             .await;
         }
         assert_eq!(nodes[0].cluster().term, term, "it has not disturbed the cluster");
 
         // With an empty directory it is a new node. Its name is listed but not a member's, so it joins.
-        std::fs::remove_dir_all(dir.0.join("c")).unwrap();
+        std::fs::remove_dir_all(dir.path().join("c")).unwrap();
         let again =
-            start(with(dir.config("c", &addrs[2]), |config| config.initial_cluster = list(&names, &addrs))).await;
+            start(with(durable(&dir, "c", &addrs[2]), |config| config.initial_cluster = list(&names, &addrs))).await;
         wait_for_voters(&[&nodes[0], &nodes[1], &again]).await;
         assert!(again.node_id() != down.node_id());
         has_all(&again, 0).await;
         // With its data, the node stays in its cluster, whatever `join` says.
         again.stop().await.unwrap();
-        let again = start(dir.joining("c", &addrs[2], &[&addrs[0]])).await;
+        let again = start(joining(&dir, "c", &addrs[2], &[&addrs[0]])).await;
         wait_for_voters(&[&nodes[0], &nodes[1], &again]).await;
 
         // A member that loses its disk is not admitted under its name.
         again.stop().await.unwrap();
-        std::fs::remove_dir_all(dir.0.join("c")).unwrap();
+        std::fs::remove_dir_all(dir.path().join("c")).unwrap();
         let wiped = [
-            with(dir.config("c", &addrs[2]), |config| config.initial_cluster = list(&names, &addrs)),
-            dir.joining("c", &addrs[2], &[&addrs[1]]),
+            with(durable(&dir, "c", &addrs[2]), |config| config.initial_cluster = list(&names, &addrs)),
+            joining(&dir, "c", &addrs[2], &[&addrs[1]]),
         ];
         for config in wiped {
             let node = start(config).await;
@@ -284,7 +289,8 @@ fn node_removed_while_down_reports_removal_at_every_start() {
 #[test]
 fn joint_configuration_is_completed_after_a_leader_crash() {
     run(async {
-        let (dir, addrs) = (Dir::new("joint"), addrs(4));
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(4);
         let nodes = leader_first(bootstrapped(&dir, &["a", "b", "c", "d"], &addrs).await).await;
         let (leader, other, gone) = (&nodes[0], &nodes[1], nodes[3].node_id());
         // From the joint configuration on, any node that can be elected has the change in its log.
@@ -315,20 +321,23 @@ fn joint_configuration_is_completed_after_a_leader_crash() {
 #[test]
 fn all_addresses_change_at_once() {
     run(async {
-        let (dir, names) = (Dir::new("moved"), ["a", "b", "c"]);
+        let dir = TempDir::new().unwrap();
+        let names = ["a", "b", "c"];
         let (old, new) = (addrs(4), addrs(4));
         let mut nodes = bootstrapped(&dir, &names, &old).await;
-        nodes.push(start(dir.joining("d", &old[3], &[&old[0]])).await);
+        nodes.push(start(joining(&dir, "d", &old[3], &[&old[0]])).await);
         wait_for_voters(&nodes.iter().collect::<Vec<_>>()).await;
         let before = ids(&nodes.iter().collect::<Vec<_>>());
         for node in nodes.drain(..) {
             node.stop().await.unwrap();
         }
         for (name, addr) in names.iter().zip(&new) {
-            nodes.push(start(with(dir.config(name, addr), |config| config.initial_cluster = list(&names, &new))).await);
+            nodes.push(
+                start(with(durable(&dir, name, addr), |config| config.initial_cluster = list(&names, &new))).await,
+            );
         }
         // This node is on no list: it contacts another member, and reports its address.
-        nodes.push(start(dir.joining("d", &new[3], &[&new[1]])).await);
+        nodes.push(start(joining(&dir, "d", &new[3], &[&new[1]])).await);
         let nodes: Vec<_> = nodes.iter().collect();
         assert_eq!(ids(&nodes), before);
         until("the new addresses", async || {
@@ -428,8 +437,8 @@ fn lost_in_memory_majority_is_not_replaced() {
         // The survivor's data can seed a new cluster.
         let mut backup = survivor.backup(Consistency::Stale).await.unwrap();
         let parts: Vec<_> = std::iter::from_fn(|| backup.next_bytes().unwrap()).map(Ok).collect();
-        let dir = Dir::new("from-memory");
-        let config = dir.config("d", &addrs(1)[0]);
+        let dir = TempDir::new().unwrap();
+        let config = durable(&dir, "d", &addrs(1)[0]);
         restore(&config, stream::iter(parts)).await.unwrap();
         let restored = start(config).await;
         has_all(&restored, 0).await;
@@ -444,7 +453,8 @@ fn lost_in_memory_majority_is_not_replaced() {
 #[test]
 fn quorum_losing_and_concurrent_member_changes_are_rejected() {
     run(async {
-        let (dir, addrs) = (Dir::new("refused"), addrs(5));
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(5);
         let nodes = leader_first(bootstrapped(&dir, &["a", "b", "c"], &addrs).await).await;
         let names: Vec<_> = nodes.iter().map(name_of).collect();
         let [leader, follower, third] = &nodes[..] else { panic!("three") };
@@ -462,7 +472,7 @@ fn quorum_losing_and_concurrent_member_changes_are_rejected() {
         wait_for_voters(&[leader, follower]).await;
 
         let waiting = |name: &str, addr: &str| {
-            with(dir.config(name, addr), |config| config.initial_state = InitialState::Existing)
+            with(durable(&dir, name, addr), |config| config.initial_state = InitialState::Existing)
         };
         let (x, y) = (start(waiting("x", &addrs[3])).await, start(waiting("y", &addrs[4])).await);
         // The address was just unreachable, so the next dial waits for a backoff.
@@ -485,11 +495,12 @@ fn quorum_losing_and_concurrent_member_changes_are_rejected() {
 #[test]
 fn learner_can_take_leadership_only_after_promotion() {
     run(async {
-        let (dir, addrs) = (Dir::new("learner"), addrs(3));
-        let one = start(dir.config("a", &addrs[0])).await;
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(3);
+        let one = start(durable(&dir, "a", &addrs[0])).await;
         let last = one.remove_member("a", true).await;
         assert!(matches!(last, Err(MemberError::WouldLoseQuorum(_))), "{last:?}");
-        let waiting = with(dir.config("b", &addrs[1]), |config| config.initial_state = InitialState::Existing);
+        let waiting = with(durable(&dir, "b", &addrs[1]), |config| config.initial_state = InitialState::Existing);
         let two = start(waiting).await;
         one.add_member(NewMember { learner: true, ..member("b", &addrs[1]) }).await.unwrap();
         one.write(0_u64.to_be_bytes().to_vec().into()).await.unwrap();
@@ -518,7 +529,7 @@ fn learner_can_take_leadership_only_after_promotion() {
         has_all(&two, written).await;
         // After a restart the node is still a member, whatever `join` says.
         two.stop().await.unwrap();
-        let two = start(dir.joining("b", &addrs[1], &[&addrs[2]])).await;
+        let two = start(joining(&dir, "b", &addrs[1], &[&addrs[2]])).await;
         wait_for_voters(&[&one, &two]).await;
         for node in [one, two] {
             node.stop().await.unwrap();
@@ -529,7 +540,8 @@ fn learner_can_take_leadership_only_after_promotion() {
 #[test]
 fn leadership_is_not_transferred_to_a_member_being_removed() {
     run(async {
-        let (dir, addrs) = (Dir::new("successor"), addrs(3));
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(3);
         let nodes = leader_first(bootstrapped(&dir, &["a", "b", "c"], &addrs).await).await;
         let [leader, successor, third] = &nodes[..] else { panic!("three") };
         // By id: a name is resolved first, and then either request could start first.

@@ -6,8 +6,9 @@ use openraft_rt::AsyncRuntime;
 use quorate::inside::tokio::TokioRuntime;
 use quorate::{MemberError, NewMember, Node, NodeConfig, StopError};
 use quorate_core::bootstrap::BootstrapError;
+use tempfile::TempDir;
 
-use crate::common::{Dir, Pairs, TestNode, addrs, config, run, start, until, with};
+use crate::common::{Pairs, TestNode, addrs, config, run, start, until, with};
 
 async fn start_with(config: NodeConfig) -> TestNode {
     Node::start(config, Pairs).await.unwrap()
@@ -21,10 +22,11 @@ fn names(node: &TestNode) -> Vec<String> {
 #[test]
 fn unlisted_node_joins_only_when_added() {
     run(async {
-        let (dir, addrs) = (Dir::new("unlisted"), addrs(2));
-        let production = start(0, &addrs[..1], &dir.0).await.unwrap();
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(2);
+        let production = start(0, &addrs[..1], dir.path()).await.unwrap();
         until("ready", async || production.health().ready.is_ok()).await;
-        let staging = start(1, &addrs, &dir.0).await.unwrap();
+        let staging = start(1, &addrs, dir.path()).await.unwrap();
         // Many times the duration of a join.
         TokioRuntime::sleep(Duration::from_secs(2)).await;
         assert_eq!(names(&production), ["n0"]);
@@ -41,10 +43,11 @@ fn unlisted_node_joins_only_when_added() {
 #[test]
 fn different_cluster_token_blocks_join_and_add() {
     run(async {
-        let (dir, addrs) = (Dir::new("token"), addrs(3));
-        let member = start(0, &addrs[..1], &dir.0).await.unwrap();
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(3);
+        let member = start(0, &addrs[..1], dir.path()).await.unwrap();
         until("ready", async || member.health().ready.is_ok()).await;
-        let mut joins = with(config(1, &addrs, &dir.0), |config| config.join = vec![addrs[0].clone()]);
+        let mut joins = with(config(1, &addrs, dir.path()), |config| config.join = vec![addrs[0].clone()]);
         joins.initial_cluster.token = "staging".to_owned();
         let joins = start_with(joins).await;
         let error = TokioRuntime::timeout(Duration::from_secs(20), joins.stopped())
@@ -55,7 +58,7 @@ fn different_cluster_token_blocks_join_and_add() {
         assert!(text.contains("staging") && text.contains("test"), "{text}");
         assert!(joins.stop().await.is_err());
 
-        let mut waits = config(2, &addrs, &dir.0);
+        let mut waits = config(2, &addrs, dir.path());
         waits.initial_state = quorate::InitialState::Existing;
         waits.initial_cluster.token = "staging".to_owned();
         waits.initial_cluster.members.retain(|name, _| name == "n2");
@@ -73,14 +76,15 @@ fn different_cluster_token_blocks_join_and_add() {
 #[test]
 fn force_new_cluster_has_no_effect_on_a_healthy_cluster() {
     run(async {
-        let (dir, addrs) = (Dir::new("force-healthy"), addrs(3));
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(3);
         let mut nodes = Vec::new();
         for n in 0..3 {
-            nodes.push(start(n, &addrs, &dir.0).await.unwrap());
+            nodes.push(start(n, &addrs, dir.path()).await.unwrap());
         }
         until("ready", async || nodes.iter().all(|node| node.health().ready.is_ok())).await;
         let cluster = nodes[0].cluster().cluster_id;
-        let forced = |n| with(config(n, &addrs, &dir.0), |config| config.force_new_cluster = true);
+        let forced = |n| with(config(n, &addrs, dir.path()), |config| config.force_new_cluster = true);
         for (n, node) in nodes.iter_mut().enumerate() {
             node.stop().await.unwrap();
             *node = start_with(forced(n)).await;

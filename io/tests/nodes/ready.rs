@@ -7,19 +7,20 @@ use openraft_rt::AsyncRuntime;
 use quorate::inside::tokio::TokioRuntime;
 use quorate::{Consistency, Node, NodeConfig, Reason, WriteError};
 use quorate_core::{NodeStatus, StateRef};
+use tempfile::TempDir;
 
-use crate::common::{Dir, Pairs, TestNode, addrs, config, run, start, until, with};
+use crate::common::{Pairs, TestNode, addrs, config, run, start, until, with};
 
 async fn start_with(config: NodeConfig) -> TestNode {
     Node::start(config, Pairs).await.unwrap()
 }
 
 /// Starts a node that advertises an API address.
-async fn start_api(n: usize, addrs: &[String], dir: &Dir) -> TestNode {
-    start_with(with(config(n, addrs, &dir.0), |config| config.api_addrs = vec![format!("api-{n}:8080")])).await
+async fn start_api(n: usize, addrs: &[String], dir: &TempDir) -> TestNode {
+    start_with(with(config(n, addrs, dir.path()), |config| config.api_addrs = vec![format!("api-{n}:8080")])).await
 }
 
-async fn start_three(addrs: &[String], dir: &Dir) -> Vec<TestNode> {
+async fn start_three(addrs: &[String], dir: &TempDir) -> Vec<TestNode> {
     let mut nodes = Vec::new();
     for n in 0..3 {
         nodes.push(start_api(n, addrs, dir).await);
@@ -46,10 +47,12 @@ async fn stop(nodes: Vec<TestNode>) {
 #[test]
 fn unreachable_node_is_not_ready_until_it_reports_its_listen_address() {
     run(async {
-        let (dir, addrs) = (Dir::new("deaf"), addrs(4));
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(4);
         let mut nodes = start_three(&addrs[..3], &dir).await;
         nodes.remove(0).stop().await.unwrap();
-        let moved = |listen: String| with(config(0, &addrs[..3], &dir.0), |config| config.peer_listen = Some(listen));
+        let moved =
+            |listen: String| with(config(0, &addrs[..3], dir.path()), |config| config.peer_listen = Some(listen));
 
         let unreachable = start_with(moved(format!("0.0.0.0:{}", port(&addrs[3])))).await;
         nodes[0].write("deafnews".into()).await.unwrap();
@@ -88,11 +91,13 @@ async fn tcp_proxy(from: &str, to: String) -> tokio::task::JoinHandle<()> {
 #[test]
 fn leader_without_inbound_connections_transfers_leadership() {
     run(async {
-        let (dir, addrs) = (Dir::new("walled"), addrs(6));
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(6);
         let (mut nodes, mut proxies) = (Vec::new(), Vec::new());
         for n in 0..3 {
             proxies.push(tcp_proxy(&addrs[n], addrs[n + 3].clone()).await);
-            let config = with(config(n, &addrs[..3], &dir.0), |config| config.peer_listen = Some(addrs[n + 3].clone()));
+            let config =
+                with(config(n, &addrs[..3], dir.path()), |config| config.peer_listen = Some(addrs[n + 3].clone()));
             nodes.push(start_with(config).await);
         }
         until("ready", async || nodes.iter().all(|node| node.health().ready.is_ok())).await;
@@ -113,7 +118,8 @@ fn leader_without_inbound_connections_transfers_leadership() {
 #[test]
 fn a_leader_without_a_quorum_is_not_ready() {
     run(async {
-        let (dir, addrs) = (Dir::new("no-quorum"), addrs(3));
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(3);
         let mut nodes = start_three(&addrs, &dir).await;
         let leader = nodes.iter().position(|node| node.leadership().current().is_local).unwrap();
         let leader = nodes.remove(leader);
@@ -128,7 +134,8 @@ fn a_leader_without_a_quorum_is_not_ready() {
 #[test]
 fn ready_node_knows_the_leaders_api_address() {
     run(async {
-        let (dir, addrs) = (Dir::new("api-addrs"), addrs(3));
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(3);
         let mut nodes = start_three(&addrs, &dir).await;
         for round in 0..6 {
             let n = round % 3;
@@ -146,8 +153,9 @@ fn ready_node_knows_the_leaders_api_address() {
 #[test]
 fn status_reports_why_a_listed_peer_is_missing() {
     run(async {
-        let (dir, addrs) = (Dir::new("missing"), addrs(2));
-        let first = start(0, &addrs, &dir.0).await.unwrap();
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(2);
+        let first = start(0, &addrs, dir.path()).await.unwrap();
         until("a reason", async || !first.cluster().missing.is_empty()).await;
         let missing = &first.cluster().missing[0];
         assert_eq!((missing.name.as_str(), &missing.peer_addrs), ("n1", &addrs[1..].to_vec()));
@@ -155,7 +163,7 @@ fn status_reports_why_a_listed_peer_is_missing() {
         let why = first.health().ready.unwrap_err();
         assert!(why.contains("n1") && why.contains(&missing.why), "{why}");
 
-        let other = start(1, &addrs, &dir.0).await.unwrap();
+        let other = start(1, &addrs, dir.path()).await.unwrap();
         until("ready", async || first.health().ready.is_ok()).await;
         assert_eq!(first.cluster().missing, []);
         let id = other.node_id();
@@ -170,7 +178,8 @@ fn status_reports_why_a_listed_peer_is_missing() {
 #[test]
 fn removed_node_drains_in_flight_requests_and_reports_its_removal() {
     run(async {
-        let (dir, addrs) = (Dir::new("drains"), addrs(3));
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(3);
         let mut nodes = start_three(&addrs, &dir).await;
         let follower = nodes.iter().position(|node| !node.leadership().current().is_local).unwrap();
         let gone = nodes.remove(follower);

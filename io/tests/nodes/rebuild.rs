@@ -9,8 +9,9 @@ use quorate::inside::store::store_name;
 use quorate::inside::tokio::TokioRuntime;
 use quorate::{Consistency, StartError, StopError, exit_code};
 use quorate_core::store_file::decode_current;
+use tempfile::TempDir;
 
-use crate::common::{Dir, PAIRS, TestNode, addrs, run, snapshot_and_purge, start, until, write_all};
+use crate::common::{PAIRS, TestNode, addrs, run, snapshot_and_purge, start, until, write_all};
 
 /// The current store file. A stop during a rewrite leaves a second one, which the next start removes.
 fn store_file(dir: &Path, n: usize) -> PathBuf {
@@ -46,10 +47,11 @@ async fn same_state(one: &TestNode, other: &TestNode) {
 #[test]
 fn member_rebuilds_a_corrupt_store_from_a_peer_and_keeps_its_id() {
     run(async {
-        let (dir, addrs) = (Dir::new("three"), addrs(3));
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(3);
         let mut nodes = Vec::new();
         for n in 0..3 {
-            nodes.push(start(n, &addrs, &dir.0).await.unwrap());
+            nodes.push(start(n, &addrs, dir.path()).await.unwrap());
         }
         write_all(&nodes[0], 1).await;
         nodes[0].read(Consistency::Linearizable).await.unwrap();
@@ -65,8 +67,8 @@ fn member_rebuilds_a_corrupt_store_from_a_peer_and_keeps_its_id() {
         let victim = nodes.pop().unwrap();
         let (id, term_before, last) = (victim.node_id(), term(&victim), victim.store().applied());
         victim.stop().await.unwrap();
-        corrupt_store(&dir.0, 2);
-        let victim = start(2, &addrs, &dir.0).await.unwrap();
+        corrupt_store(dir.path(), 2);
+        let victim = start(2, &addrs, dir.path()).await.unwrap();
         assert_eq!(victim.node_id(), id);
         assert!(term(&victim) >= term_before);
         assert!(victim.raft().metrics().borrow_watched().last_log_index >= last.map(|id| id.index));
@@ -79,8 +81,8 @@ fn member_rebuilds_a_corrupt_store_from_a_peer_and_keeps_its_id() {
 
         // At runtime: restart to empty the cache, corrupt the store, then read.
         victim.stop().await.unwrap();
-        let victim = start(2, &addrs, &dir.0).await.unwrap();
-        corrupt_store(&dir.0, 2);
+        let victim = start(2, &addrs, dir.path()).await.unwrap();
+        corrupt_store(dir.path(), 2);
         let reader = victim.clone();
         let view = reader.read(Consistency::Stale).await.unwrap();
         let unread = (0..PAIRS).filter(|n| view.get(n.to_be_bytes()).is_err()).count();
@@ -89,7 +91,7 @@ fn member_rebuilds_a_corrupt_store_from_a_peer_and_keeps_its_id() {
         assert_eq!(stopped.exit_code(), exit_code::STORE_DAMAGED, "{stopped}");
         assert_eq!(victim.stop().await.unwrap_err(), stopped);
         drop((view, reader, victim));
-        let victim = start(2, &addrs, &dir.0).await.unwrap();
+        let victim = start(2, &addrs, dir.path()).await.unwrap();
         assert_eq!(victim.node_id(), id);
         same_state(&nodes[0], &victim).await;
         write_all(&victim, 3).await;
@@ -98,7 +100,7 @@ fn member_rebuilds_a_corrupt_store_from_a_peer_and_keeps_its_id() {
         for node in nodes {
             node.stop().await.unwrap();
         }
-        let names = std::fs::read_dir(dir.0.join("n2/store")).unwrap().map(|e| e.unwrap().file_name());
+        let names = std::fs::read_dir(dir.path().join("n2/store")).unwrap().map(|e| e.unwrap().file_name());
         let names: Vec<_> = names.filter(|name| name.to_string_lossy().starts_with("damaged")).collect();
         assert_eq!(names.len(), 0, "{names:?}");
     });
@@ -107,23 +109,24 @@ fn member_rebuilds_a_corrupt_store_from_a_peer_and_keeps_its_id() {
 #[test]
 fn single_node_replays_its_log_or_fails_with_recovery_advice() {
     run(async {
-        let (dir, addrs) = (Dir::new("lone"), addrs(1));
-        let node = start(0, &addrs, &dir.0).await.unwrap();
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(1);
+        let node = start(0, &addrs, dir.path()).await.unwrap();
         write_all(&node, 1).await;
         let applied = snapshot_and_purge(&node, false).await;
         let (id, hash) = (node.node_id(), node.store().state_hash().unwrap());
         node.stop().await.unwrap();
-        corrupt_store(&dir.0, 0);
-        let node = start(0, &addrs, &dir.0).await.unwrap();
+        corrupt_store(dir.path(), 0);
+        let node = start(0, &addrs, dir.path()).await.unwrap();
         assert_eq!(node.node_id(), id);
         until("the log is replayed", async || node.store().applied() >= Some(applied)).await;
         assert_eq!(node.store().state_hash().unwrap(), hash);
         snapshot_and_purge(&node, true).await;
         node.stop().await.unwrap();
-        corrupt_store(&dir.0, 0);
-        let before = std::fs::read(store_file(&dir.0, 0)).unwrap();
+        corrupt_store(dir.path(), 0);
+        let before = std::fs::read(store_file(dir.path(), 0)).unwrap();
         for _ in 0..2 {
-            let error = start(0, &addrs, &dir.0).await.unwrap_err();
+            let error = start(0, &addrs, dir.path()).await.unwrap_err();
             assert!(matches!(error, StartError::StateLost { .. }), "{error}");
             assert_eq!(error.exit_code(), exit_code::DAMAGED);
             assert!(
@@ -132,7 +135,7 @@ fn single_node_replays_its_log_or_fails_with_recovery_advice() {
             );
         }
         // redb may have rewritten its header unchanged; nothing else was written.
-        assert_eq!(std::fs::read(store_file(&dir.0, 0)).unwrap()[16_384..], before[16_384..]);
+        assert_eq!(std::fs::read(store_file(dir.path(), 0)).unwrap()[16_384..], before[16_384..]);
     });
 }
 
@@ -140,24 +143,25 @@ fn single_node_replays_its_log_or_fails_with_recovery_advice() {
 #[test]
 fn corruption_marker_is_cleared_if_the_store_is_intact() {
     run(async {
-        let (dir, addrs) = (Dir::new("marker"), addrs(1));
-        let node = start(0, &addrs, &dir.0).await.unwrap();
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(1);
+        let node = start(0, &addrs, dir.path()).await.unwrap();
         write_all(&node, 1).await;
         snapshot_and_purge(&node, true).await;
         let hash = node.store().state_hash().unwrap();
         node.stop().await.unwrap();
-        let store = store_file(&dir.0, 0);
+        let store = store_file(dir.path(), 0);
         let marker = store.with_file_name(store.file_stem().unwrap().to_str().unwrap().replace("store", "damaged"));
         std::fs::write(&marker, "the block at offset 20480: the file ends before it").unwrap();
-        let node = start(0, &addrs, &dir.0).await.unwrap();
+        let node = start(0, &addrs, dir.path()).await.unwrap();
         assert_eq!(node.store().state_hash().unwrap(), hash);
         assert!(!marker.exists());
         node.stop().await.unwrap();
 
         // With real corruption the marker stays, and the start fails: the log has purged what the store had.
-        corrupt_store(&dir.0, 0);
+        corrupt_store(dir.path(), 0);
         std::fs::write(&marker, "the block at offset 20480: its checksum is wrong").unwrap();
-        let error = start(0, &addrs, &dir.0).await.unwrap_err();
+        let error = start(0, &addrs, dir.path()).await.unwrap_err();
         assert!(matches!(error, StartError::StateLost { .. }), "{error}");
         assert!(marker.exists());
     });
@@ -167,17 +171,18 @@ fn corruption_marker_is_cleared_if_the_store_is_intact() {
 #[test]
 fn a_node_that_has_lost_the_lock_of_its_directory_stops() {
     run(async {
-        let (dir, addrs) = (Dir::new("taken"), addrs(1));
-        let node = start(0, &addrs, &dir.0).await.unwrap();
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(1);
+        let node = start(0, &addrs, dir.path()).await.unwrap();
         write_all(&node, 1).await;
-        std::fs::write(dir.0.join("n0/lock"), "the token of another process").unwrap();
+        std::fs::write(dir.path().join("n0/lock"), "the token of another process").unwrap();
         let stopped = TokioRuntime::timeout(Duration::from_secs(10), node.stopped()).await.unwrap().unwrap_err();
-        assert_eq!(stopped, StopError::LockLost(dir.0.join("n0")));
+        assert_eq!(stopped, StopError::LockLost(dir.path().join("n0")));
         assert_eq!(stopped.exit_code(), exit_code::FAILED);
         node.write(b"after the end".as_slice().into()).await.unwrap_err();
         assert_eq!(node.stop().await.unwrap_err(), stopped);
         drop(node);
-        let node = start(0, &addrs, &dir.0).await.unwrap();
+        let node = start(0, &addrs, dir.path()).await.unwrap();
         node.ready().await.unwrap();
         node.stop().await.unwrap();
     });
@@ -186,12 +191,13 @@ fn a_node_that_has_lost_the_lock_of_its_directory_stops() {
 #[test]
 fn a_leader_whose_directory_is_deleted_stops() {
     run(async {
-        let (dir, addrs) = (Dir::new("deleted"), addrs(1));
-        let node = start(0, &addrs, &dir.0).await.unwrap();
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(1);
+        let node = start(0, &addrs, dir.path()).await.unwrap();
         write_all(&node, 1).await;
-        std::fs::remove_dir_all(dir.0.join("n0")).unwrap();
+        std::fs::remove_dir_all(dir.path().join("n0")).unwrap();
         let stopped = TokioRuntime::timeout(Duration::from_secs(10), node.stopped()).await.unwrap().unwrap_err();
-        assert_eq!(stopped, StopError::DirectoryGone(dir.0.join("n0")));
+        assert_eq!(stopped, StopError::DirectoryGone(dir.path().join("n0")));
         assert_eq!(stopped.exit_code(), exit_code::DISK_FAILED);
         node.write(b"after the end".as_slice().into()).await.unwrap_err();
         assert_eq!(node.stop().await.unwrap_err(), stopped);

@@ -6,8 +6,9 @@ use bytes::Bytes;
 use quorate::{Consistency, Node, NodeConfig, Reason, WriteError};
 use quorate_core::bootstrap::InitialCluster;
 use quorate_core::{Context, StateMachine, StateMut};
+use tempfile::TempDir;
 
-use crate::common::{Dir, Pairs, addrs, config, run};
+use crate::common::{Pairs, addrs, config, run};
 
 struct Nothing;
 
@@ -48,8 +49,9 @@ fn a_request_at_a_node_whose_consensus_has_ended_fails_at_once() {
 #[test]
 fn writer_faster_than_the_store_gets_backpressure() {
     run(async {
-        let (dir, addrs) = (Dir::new("import"), addrs(1));
-        let mut config = config(0, &addrs, &dir.0);
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(1);
+        let mut config = config(0, &addrs, dir.path());
         config.store.dirty_bytes_max = 64 << 10;
         let node = Node::start(config, Pairs).await.unwrap();
         for n in 0..40_u32 {

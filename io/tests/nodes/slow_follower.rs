@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use quorate::{Node, NodeConfig};
+use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
-use crate::common::{Dir, Pairs, TestNode, addrs, config, run, until, with};
+use crate::common::{Pairs, TestNode, addrs, config, run, until, with};
 
 const LOG_BYTES_MAX: usize = 2 << 20;
 const VALUE_BYTES: usize = 20_000;
@@ -67,12 +68,16 @@ async fn write_much(leader: &TestNode) -> usize {
 #[test]
 fn slow_follower_does_not_block_log_compaction() {
     run(async {
-        let (dir, listed) = (Dir::new("slow-follower"), addrs(3));
+        let dir = TempDir::new().unwrap();
+        let listed = addrs(3);
         let own = addrs(1).remove(0);
         tokio::spawn(slow_link(TcpListener::bind(&listed[2]).await.unwrap(), own.clone()));
-        let slow = config(2, &listed, &dir.0).listen(&own).advertise(&listed[2]);
-        let nodes =
-            [start(config(0, &listed, &dir.0)).await, start(config(1, &listed, &dir.0)).await, start(slow).await];
+        let slow = config(2, &listed, dir.path()).listen(&own).advertise(&listed[2]);
+        let nodes = [
+            start(config(0, &listed, dir.path())).await,
+            start(config(1, &listed, dir.path())).await,
+            start(slow).await,
+        ];
         until("ready", async || nodes.iter().all(|node| node.health().ready.is_ok())).await;
         until("it leads", async || nodes[0].transfer_leadership(Some("n0")).await.is_ok()).await;
 
@@ -97,11 +102,13 @@ fn slow_follower_does_not_block_log_compaction() {
 fn log_is_retained_for_a_snapshot_transfer_that_outpaces_writes() {
     const LOG_BYTES: usize = 400 << 10;
     run(async {
-        let (dir, listed) = (Dir::new("long-transfer"), addrs(3));
+        let dir = TempDir::new().unwrap();
+        let listed = addrs(3);
         let own = addrs(1).remove(0);
         tokio::spawn(slow_link(TcpListener::bind(&listed[2]).await.unwrap(), own.clone()));
         let start = async |number| {
-            let config = with(config(number, &listed, &dir.0), |config| config.compaction.log_bytes_max = LOG_BYTES);
+            let config =
+                with(config(number, &listed, dir.path()), |config| config.compaction.log_bytes_max = LOG_BYTES);
             Node::start(if number == 2 { config.listen(&own).advertise(&listed[2]) } else { config }, Pairs)
                 .await
                 .unwrap()

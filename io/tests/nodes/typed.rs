@@ -8,8 +8,9 @@ use futures_util::future::select_all;
 use quorate::typed::{Cell, Node, State, StateMachine, Table, Typed, encode};
 use quorate::{Context, Fence, NodeConfig, StopError, WriteError};
 use serde::{Deserialize, Serialize};
+use tempfile::TempDir;
 
-use crate::common::{Dir, run, until};
+use crate::common::{run, until};
 
 const SUM: Cell<i64> = Cell::new("sum");
 const STEPS: Table<u64, i64> = Table::new("steps");
@@ -82,8 +83,8 @@ fn unknown_command_stops_the_old_version_and_the_new_one_applies_it() {
         }
     }
     run(async {
-        let dir = Dir::new("typed-later");
-        let config = NodeConfig::durable("n1", &dir.0);
+        let dir = TempDir::new().unwrap();
+        let config = NodeConfig::durable("n1", dir.path());
         let raw = quorate::Node::start(config.clone(), Typed(Counter)).await.unwrap();
         let node = Node::<Counter>::new(raw.clone());
         assert_eq!(node.write(&Command::Add(7)).await.unwrap(), 7);
@@ -141,8 +142,8 @@ fn leader_task_runs_only_on_the_leader_and_follows_transfers() {
 #[test]
 fn dropping_the_last_handle_stops_the_node_and_unlocks_its_directory() {
     run(async {
-        let dir = Dir::new("typed-dropped");
-        let config = NodeConfig::durable("n1", &dir.0);
+        let dir = TempDir::new().unwrap();
+        let config = NodeConfig::durable("n1", dir.path());
         for sum in 1..4 {
             // The previous node may still be stopping, so this start waits for the directory.
             let node = Node::start(config.clone(), Counter).await.unwrap();

@@ -4,8 +4,9 @@ use std::path::Path;
 
 use quorate::typed::{Cell, Node, State, StateMachine};
 use quorate::{Context, StartError, StoreError};
+use tempfile::TempDir;
 
-use crate::common::{Dir, addrs, config, run, until};
+use crate::common::{addrs, config, run, until};
 
 const SUM: Cell<u64> = Cell::new("sum");
 
@@ -68,11 +69,12 @@ async fn sums(nodes: &[Node<Binary>]) -> Vec<Option<u64>> {
 #[test]
 fn a_new_version_takes_effect_everywhere_at_once_and_permanently() {
     run(async {
-        let (dir, addrs) = (Dir::new("versions-upgrade"), addrs(3));
-        let mut nodes = start_three(&addrs, &dir.0).await;
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(3);
+        let mut nodes = start_three(&addrs, dir.path()).await;
         for n in 0..3 {
             assert_eq!(nodes[2].write(&100).await.unwrap(), 100 * (n as u64 + 1), "not all have the new binary");
-            replace(&mut nodes, n, &addrs, &dir.0, Binary::New).await;
+            replace(&mut nodes, n, &addrs, dir.path(), Binary::New).await;
         }
         for node in &nodes {
             until("the new version", async || node.machine_version() == 1).await;
@@ -80,16 +82,16 @@ fn a_new_version_takes_effect_everywhere_at_once_and_permanently() {
         assert_eq!(nodes[0].write(&100).await.unwrap(), 500);
         // A replay uses the version that was active originally.
         for n in 0..3 {
-            replace(&mut nodes, n, &addrs, &dir.0, Binary::New).await;
+            replace(&mut nodes, n, &addrs, dir.path(), Binary::New).await;
         }
         assert_eq!(sums(&nodes).await, [Some(500); 3]);
         assert!(nodes.iter().all(|node| node.cluster().differ.is_empty()));
 
         nodes.remove(1).stop().await.unwrap();
-        let rejected = start(1, &addrs, &dir.0, Binary::Old).await.map(drop).unwrap_err();
+        let rejected = start(1, &addrs, dir.path(), Binary::Old).await.map(drop).unwrap_err();
         let is_old = |error: &StartError| error.to_string().contains("start this node with a newer binary");
         assert!(is_old(&rejected) && !matches!(rejected, StartError::Store(StoreError::Damaged { .. })), "{rejected}");
-        let again = start(1, &addrs, &dir.0, Binary::New).await.unwrap();
+        let again = start(1, &addrs, dir.path(), Binary::New).await.unwrap();
         assert_eq!(again.write(&1).await.unwrap(), 502);
     });
 }
@@ -97,10 +99,11 @@ fn a_new_version_takes_effect_everywhere_at_once_and_permanently() {
 #[test]
 fn replica_divergence_is_detected_and_reported() {
     run(async {
-        let (dir, addrs) = (Dir::new("versions-differ"), addrs(3));
-        let mut nodes = start_three(&addrs, &dir.0).await;
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(3);
+        let mut nodes = start_three(&addrs, dir.path()).await;
         nodes[0].write(&100).await.unwrap();
-        replace(&mut nodes, 1, &addrs, &dir.0, Binary::Unversioned).await;
+        replace(&mut nodes, 1, &addrs, dir.path(), Binary::Unversioned).await;
         let diverged = nodes[1].node_id();
         nodes[0].write(&100).await.unwrap();
         for node in [&nodes[0], &nodes[2]] {

@@ -3,12 +3,12 @@
 #![expect(clippy::unwrap_used, reason = "a test")]
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::process::{Command, Output};
 use std::time::Duration;
 
 use quorate_sim::run::Stats;
 use sim::sweep::{SeedRange, Shard, SweepConfig, SweepRecord, merge, run_sweep, sweep};
+use tempfile::NamedTempFile;
 
 fn sim(args: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_sim")).args(args).output().unwrap()
@@ -45,25 +45,14 @@ fn merged(records: &[SweepRecord]) -> Result<sim::sweep::MergedSweep, String> {
     merge(named.collect()).map_err(|e| e.to_string())
 }
 
-/// A file that is removed when the test ends.
-struct TempFile(PathBuf);
-
-impl TempFile {
-    fn new(name: &str, content: &str) -> Self {
-        let path = std::env::temp_dir().join(format!("quorate-sweep-{}-{name}", std::process::id()));
-        std::fs::write(&path, content).unwrap();
-        Self(path)
-    }
-
-    fn path(&self) -> &str {
-        self.0.to_str().unwrap()
-    }
+fn file_with(content: &str) -> NamedTempFile {
+    let file = NamedTempFile::new().unwrap();
+    std::fs::write(&file, content).unwrap();
+    file
 }
 
-impl Drop for TempFile {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_file(&self.0);
-    }
+fn path(file: &NamedTempFile) -> &str {
+    file.path().to_str().unwrap()
 }
 
 #[test]
@@ -172,8 +161,8 @@ fn exit_codes_distinguish_clean_violation_usage_and_low_coverage() {
             explanation: String::new(),
         });
     }
-    let failed = TempFile::new("failed.json", &failed.to_json());
-    let output = sim(&["merge", failed.path()]);
+    let failed = file_with(&failed.to_json());
+    let output = sim(&["merge", path(&failed)]);
     let printed = text(&output);
     assert_eq!(output.status.code(), Some(1), "{printed}");
     assert!(
@@ -181,29 +170,29 @@ fn exit_codes_distinguish_clean_violation_usage_and_low_coverage() {
         "{printed}"
     );
     // A sweep of this many seeds must meet the coverage minimums.
-    let idle = TempFile::new("idle.json", &record(seed_range(0, 5_000, 0, 1)).to_json());
-    let output = sim(&["merge", idle.path()]);
+    let idle = file_with(&record(seed_range(0, 5_000, 0, 1)).to_json());
+    let output = sim(&["merge", path(&idle)]);
     assert_eq!(output.status.code(), Some(3), "{}", text(&output));
     assert!(text(&output).contains("did not reach enough"));
 }
 
 #[test]
 fn shards_are_merged_from_their_files() {
-    let sum = TempFile::new("sum.json", "");
+    let sum = file_with("");
     let files = [0, 1].map(|index| {
-        let file = TempFile::new(&format!("{index}.json"), "");
+        let file = file_with("");
         let shard = format!("{index}/2");
-        let output = sim(&["sweep", "--seeds", "40..44", "--shard", &shard, "--minutes", "60", "--json", file.path()]);
+        let output = sim(&["sweep", "--seeds", "40..44", "--shard", &shard, "--minutes", "60", "--json", path(&file)]);
         assert_eq!(output.status.code(), Some(0), "{}", text(&output));
         assert!(text(&output).contains(&format!("ran: 40..44 shard {shard}")), "{}", text(&output));
         file
     });
-    let output = sim(&["merge", files[0].path(), files[1].path(), "--output", sum.path()]);
+    let output = sim(&["merge", path(&files[0]), path(&files[1]), "--output", path(&sum)]);
     assert_eq!(output.status.code(), Some(0), "{}", text(&output));
     let expected = SweepRecord::new(&(40..44), Shard::ALL, &sweep(40..44, 1, |_, _| ()));
-    let found = SweepRecord::from_json(&std::fs::read_to_string(sum.path()).unwrap()).unwrap();
+    let found = SweepRecord::from_json(&std::fs::read_to_string(path(&sum)).unwrap()).unwrap();
     assert_eq!(SweepRecord { core_ms: expected.core_ms, ..found }, expected);
-    let output = sim(&["merge", files[0].path(), files[0].path()]);
+    let output = sim(&["merge", path(&files[0]), path(&files[0])]);
     assert_eq!(output.status.code(), Some(2), "{}", text(&output));
     assert!(text(&output).contains("overlap"), "{}", text(&output));
 }

@@ -1,6 +1,6 @@
 //! The timeline: its data matches the run, and its page works in a real browser.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use e2e::Browser;
 use quorate_check::history::Violation;
@@ -11,6 +11,7 @@ use quorate_sim::subject::Subject;
 use serde_json::{Value, json};
 use sim::run::{Report, page, record, run};
 use sim::workload::{Preset, ServerSubject};
+use tempfile::TempDir;
 
 fn data(page: &str) -> Value {
     let (_, json) = page.split_once(r#"id="data">"#).expect("the page has data");
@@ -121,8 +122,9 @@ fn timeline_command_writes_the_page_and_reports_the_result() {
         let output = std::process::Command::new(env!("CARGO_BIN_EXE_sim")).args(args).output().expect("it is built");
         (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
     };
-    let scratch = Scratch::new("command");
-    let (clean, red, plan) = (scratch.file("clean.html"), scratch.file("red.html"), scratch.file("red.plan"));
+    let scratch = TempDir::new().expect("a folder for the pages");
+    let [clean, red, plan] =
+        ["clean.html", "red.html", "red.plan"].map(|name| scratch.path().join(name).display().to_string());
     let (code, printed) = sim(&["timeline", "5", "-o", &clean]);
     assert_eq!(code, Some(0), "{printed}");
     assert!(printed.contains("clean; hash "), "{printed}");
@@ -136,36 +138,17 @@ fn timeline_command_writes_the_page_and_reports_the_result() {
     assert_eq!(sim(&["timeline", "no-such.plan", "-o", &clean]).0, Some(2));
 }
 
-/// The test's own folder, removed when the test ends.
-struct Scratch(PathBuf);
-
-impl Scratch {
-    fn new(name: &str) -> Self {
-        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("timeline-{name}-{}", std::process::id()));
-        std::fs::create_dir_all(&folder).expect("a folder for the pages");
-        Self(folder)
-    }
-
-    fn file(&self, name: &str) -> String {
-        self.0.join(name).to_string_lossy().into_owned()
-    }
-
-    fn write(&self, name: &str, page: &str) -> String {
-        std::fs::write(self.0.join(name), page).expect("the page can be written");
-        format!("file://{}", self.file(name))
-    }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
+/// Writes a page, and returns its URL.
+fn write_page(scratch: &TempDir, name: &str, page: &str) -> String {
+    let path = scratch.path().join(name);
+    std::fs::write(&path, page).expect("the page can be written");
+    format!("file://{}", path.display())
 }
 
 #[test]
 fn the_page_works_in_chromium() {
     let Some(browser) = Browser::start() else { return };
-    let scratch = Scratch::new("chromium");
+    let scratch = TempDir::new().expect("a folder for the pages");
     shows_the_violation(&browser, &scratch);
     shows_hostile_values_as_text(&browser, &scratch);
     draws_ten_thousand_events(&browser, &scratch);
@@ -199,11 +182,11 @@ fn click(browser: &Browser, id: &str) {
     settle(browser);
 }
 
-fn shows_the_violation(browser: &Browser, scratch: &Scratch) {
+fn shows_the_violation(browser: &Browser, scratch: &TempDir) {
     let (report, recorded, pair) = with_violation();
     let end = report.stats.simulated_ns as f64;
     let [first, last] = pair.map(|index| &report.history[index]);
-    open(browser, &scratch.write("accused.html", &page(&report, recorded)));
+    open(browser, &write_page(scratch, "accused.html", &page(&report, recorded)));
     let text = |id: &str| browser.text(id);
     assert_eq!(text("title"), format!("seed 3 violates: {REAL_TIME}"));
     for part in [
@@ -270,7 +253,7 @@ fn shows_the_violation(browser: &Browser, scratch: &Scratch) {
     no_errors(browser);
 }
 
-fn shows_hostile_values_as_text(browser: &Browser, scratch: &Scratch) {
+fn shows_hostile_values_as_text(browser: &Browser, scratch: &TempDir) {
     let hostile = "put k=\"</script><img src=x onerror=alert(1) class=evil>{{@script@}}'\u{2028}&lt;\"";
     let (report, mut recorded) = record(&RunPlan::draw(5));
     for (kind, at) in [("client invoke", 1_000_000_000), ("client ok", 1_100_000_000)] {
@@ -278,7 +261,7 @@ fn shows_hostile_values_as_text(browser: &Browser, scratch: &Scratch) {
         recorded.push(Recorded { at, node: 1, kind, subject, numbers: [1, 99_999], payload: vec![] });
     }
     let report = report.with_file(Some("<i class=evil>.plan".to_owned()));
-    open(browser, &scratch.write("hostile.html", &page(&report, recorded)));
+    open(browser, &write_page(scratch, "hostile.html", &page(&report, recorded)));
     assert_eq!(browser.run("return document.querySelectorAll('.evil, img').length"), 0);
     browser.type_into("search", "onerror=alert");
     settle(browser);
@@ -288,9 +271,9 @@ fn shows_hostile_values_as_text(browser: &Browser, scratch: &Scratch) {
     no_errors(browser);
 }
 
-fn draws_ten_thousand_events(browser: &Browser, scratch: &Scratch) {
+fn draws_ten_thousand_events(browser: &Browser, scratch: &TempDir) {
     let (report, recorded) = record(&busy());
-    open(browser, &scratch.write("busy.html", &page(&report, recorded)));
+    open(browser, &write_page(scratch, "busy.html", &page(&report, recorded)));
     let items = metric(browser, "items");
     assert!(items >= 10_000.0, "{items} events");
     click(browser, "to-all");

@@ -33,7 +33,8 @@ fn wait_log(node: &Process, words: &str) {
 fn readiness_is_reported_to_systemd_and_the_log() {
     let (directory, client) = (TestDir::new("etcd-unit"), free_port());
     // The path of a socket must be short.
-    let socket = std::env::temp_dir().join(format!("quorate-notify-{}", std::process::id()));
+    let short = tempfile::tempdir().expect("a directory");
+    let socket = short.path().join("notify");
     let systemd = UnixDatagram::bind(&socket).expect("the path is free");
     systemd.set_read_timeout(Some(DEADLINE)).expect("it is not zero");
     let mut command = etcd(&directory, "a", &[client], &[0]);
@@ -41,7 +42,6 @@ fn readiness_is_reported_to_systemd_and_the_log() {
     let mut node = Process::start(command, &directory.path().join("a.log"));
     let mut message = [0; 64];
     let received = systemd.recv(&mut message);
-    fs::remove_file(socket).expect("it was bound");
     assert_eq!(&message[..received.expect("it notifies")], b"READY=1");
     assert_eq!(http::get(client, "/readyz").expect("it serves").status, 200);
     node.signal(Signal::TERM);
@@ -224,7 +224,8 @@ fn request_at(socket: &Path, path: &str, host: &str) -> UnixStream {
 fn unix_sockets_serve_clients_and_replace_only_stale_sockets() {
     let directory = TestDir::new("etcd-unix");
     // The path of a socket must be short.
-    let short = std::env::temp_dir().join(format!("quorate-unix-{}", std::process::id()));
+    let links = tempfile::tempdir().expect("a directory");
+    let short = links.path().join("node");
     std::os::unix::fs::symlink(directory.path(), &short).expect("the path is free");
     let (api, metrics) = (short.join("etcd.sock:0"), short.join("metrics"));
     let command = |name| {
@@ -265,7 +266,6 @@ fn unix_sockets_serve_clients_and_replace_only_stale_sockets() {
     node.signal(Signal::TERM);
     assert_eq!(node.wait().code(), Some(0));
     assert!(!api.exists() && !metrics.exists());
-    fs::remove_file(short).expect("it was created");
 }
 
 #[test]

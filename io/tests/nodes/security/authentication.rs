@@ -5,6 +5,7 @@ use std::net::TcpListener;
 use quorate::inside::tls::{ClientTls, server_name};
 use quorate::{Bytes, ClusterId, Consistency, InitialState, NewMember, NodeConfig, NodeId, PeerMode};
 use quorate_core::wire::{FrameKind, MemberAction, MemberRequest, Request, encode_frame};
+use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
@@ -13,14 +14,14 @@ use super::pki::Ca;
 use super::{
     addr_of, cluster, fails_with, hello, hello_with_files, hello_with_tls, joiner_hello, send_hello, start, stop, token,
 };
-use crate::common::{Dir, addrs, config, run, snapshot_and_purge, until, with};
+use crate::common::{addrs, config, run, snapshot_and_purge, until, with};
 use crate::logged;
 
 #[test]
 fn tls_binds_each_member_to_its_own_certificate() {
     logged::capture();
-    let dir = Dir::new("tls-three");
-    let (ca, other) = (Ca::new(&dir.0, "ours"), Ca::new(&dir.0, "theirs"));
+    let dir = TempDir::new().unwrap();
+    let (ca, other) = (Ca::new(dir.path(), "ours"), Ca::new(dir.path(), "theirs"));
     run(async {
         let configs = NodeConfig::local_cluster(3).unwrap();
         let addr = &addr_of(&configs[0]);
@@ -63,14 +64,14 @@ fn tls_binds_each_member_to_its_own_certificate() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs more loopback addresses than 127.0.0.1")]
 fn host_certificates_work_for_bootstrap_join_and_snapshot() {
-    let dir = Dir::new("tls-of-hosts");
-    let ca = Ca::new(&dir.0, "ca");
+    let dir = TempDir::new().unwrap();
+    let ca = Ca::new(dir.path(), "ca");
     let hosts = ["localhost", "127.0.0.2", "127.0.0.3"];
     let free = |host: &str| format!("{host}:{}", TcpListener::bind((host, 0)).unwrap().local_addr().unwrap().port());
     let addrs = hosts.map(free);
     let files = |n: usize| ca.issue("etcd-peer", &[hosts[n]], |_| {});
     run(async {
-        let mut nodes = cluster((0..2).map(|n| config(n, &addrs[..2], &dir.0).peer_tls(files(n)))).await;
+        let mut nodes = cluster((0..2).map(|n| config(n, &addrs[..2], dir.path()).peer_tls(files(n)))).await;
         let value = Bytes::from(vec![7; 2 << 20]);
         nodes[0].write(value.clone()).await.unwrap();
         for node in &nodes {
@@ -92,8 +93,8 @@ fn host_certificates_work_for_bootstrap_join_and_snapshot() {
 
 #[test]
 fn peer_presenting_another_members_certificate_is_rejected() {
-    let dir = Dir::new("tls-answers");
-    let ca = Ca::new(&dir.0, "ca");
+    let dir = TempDir::new().unwrap();
+    let ca = Ca::new(dir.path(), "ca");
     run(async {
         let mut nodes = Vec::new();
         for config in NodeConfig::local_cluster(2).unwrap() {
@@ -109,8 +110,8 @@ fn peer_presenting_another_members_certificate_is_rejected() {
 
 #[test]
 fn member_cannot_hold_another_members_id_or_change_its_record() {
-    let dir = Dir::new("tls-early");
-    let ca = Ca::new(&dir.0, "ca");
+    let dir = TempDir::new().unwrap();
+    let ca = Ca::new(dir.path(), "ca");
     run(async {
         let mut config = NodeConfig::local_cluster(1).unwrap().remove(0).peer_tls(ca.node("n1"));
         config.transport.idle_ms_max = 600_000;
@@ -148,8 +149,8 @@ fn member_cannot_hold_another_members_id_or_change_its_record() {
 #[test]
 fn stalled_handshakes_neither_block_peers_nor_flood_the_log() {
     logged::capture();
-    let dir = Dir::new("tls-stalled");
-    let ca = Ca::new(&dir.0, "ca");
+    let dir = TempDir::new().unwrap();
+    let ca = Ca::new(dir.path(), "ca");
     run(async {
         let mut config = NodeConfig::local_cluster(1).unwrap().remove(0).peer_tls(ca.node("n1"));
         config.transport.handshake_ms = 600_000;

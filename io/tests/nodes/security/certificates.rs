@@ -17,12 +17,13 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
+use tempfile::TempDir;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::files::{has_openssl, openssl, verify_both_ways};
 use super::pki::{Ca, bundle, to_version_1, write_certificate};
 use super::{cluster, fails_with, stop};
-use crate::common::{Dir, run};
+use crate::common::run;
 
 type Change = fn(&mut CertificateParams);
 
@@ -75,9 +76,9 @@ fn extension(oid: &[u64], content: &[u8], is_critical: bool) -> CustomExtension 
 
 #[test]
 fn a_version_1_certificate_authenticates_a_client() {
-    let dir = Dir::new("tls-version-1");
-    let root = Ca::new(&dir.0, "root");
-    let intermediate = Ca::with(&dir.0, "intermediate", Some(&root), |_| {});
+    let dir = TempDir::new().unwrap();
+    let root = Ca::new(dir.path(), "root");
+    let intermediate = Ca::with(dir.path(), "intermediate", Some(&root), |_| {});
     let direct = root.sign_again(root.client("app"), to_version_1);
     let indirect = chained(intermediate.sign_again(intermediate.client("far"), to_version_1), &[&intermediate], &root);
     run(async {
@@ -94,12 +95,13 @@ fn a_version_1_certificate_authenticates_a_client() {
 
 #[test]
 fn a_version_1_certificate_gets_every_check() {
-    let (dir, elsewhere) = (Dir::new("tls-version-1-checks"), Dir::new("tls-version-1-namesake"));
-    let (ca, namesake) = (Ca::new(&dir.0, "ca"), Ca::new(&elsewhere.0, "ca"));
+    let dir = TempDir::new().unwrap();
+    let elsewhere = TempDir::new().unwrap();
+    let (ca, namesake) = (Ca::new(dir.path(), "ca"), Ca::new(elsewhere.path(), "ca"));
     let old = |change: Change| ca.sign_again(ca.issue("app", &[], change), to_version_1);
     let stolen = TlsFiles::new(old(|_| {}).cert, ca.client("app").key).trust(&ca.path);
-    let expired_ca = ca.reissued(&dir.0.join("expired.pem"), |it| it.not_after = date_time_ymd(2002, 3, 4));
-    let signer = Ca::with(&dir.0, "signer", Some(&ca), |_| {});
+    let expired_ca = ca.reissued(&dir.path().join("expired.pem"), |it| it.not_after = date_time_ymd(2002, 3, 4));
+    let signer = Ca::with(dir.path(), "signer", Some(&ca), |_| {});
     ca.sign_again(signer.itself(), to_version_1);
     let cases = [
         (old(|it| it.not_after = date_time_ymd(2002, 3, 4)), "expired on 2002-03-04"),
@@ -122,8 +124,8 @@ fn a_version_1_certificate_gets_every_check() {
 /// The verifier parses a normalized copy of a leaf. What that copy omits must still be covered by the signature.
 #[test]
 fn no_byte_of_a_certificate_can_be_changed() {
-    let dir = Dir::new("tls-bytes");
-    let ca = Ca::new(&dir.0, "ca");
+    let dir = TempDir::new().unwrap();
+    let ca = Ca::new(dir.path(), "ca");
     let with_ca_flag = ca.issue("app", &["a.example"], |it| it.is_ca = IsCa::Ca(BasicConstraints::Constrained(1)));
     for own in [ca.sign_again(ca.client("app"), to_version_1), with_ca_flag] {
         let original = CertificateDer::from_pem_file(&own.cert).unwrap().to_vec();
@@ -141,12 +143,12 @@ fn no_byte_of_a_certificate_can_be_changed() {
 
 #[test]
 fn a_certificate_of_a_ca_authenticates_its_holder() {
-    let dir = Dir::new("tls-ca-as-leaf");
+    let dir = TempDir::new().unwrap();
     let with_host: Change = |it| it.subject_alt_names = vec![SanType::IpAddress([127, 0, 0, 1].into())];
-    let (root, other) = (Ca::with(&dir.0, "root", None, with_host), Ca::with(&dir.0, "other", None, with_host));
-    let intermediate = Ca::with(&dir.0, "intermediate", Some(&root), with_host);
-    let limited = Ca::with(&dir.0, "limited", None, |it| it.extended_key_usages = vec![CodeSigning]);
-    let reissued = TlsFiles::new(root.reissued(&dir.0.join("reissued.pem"), with_host), root.itself().key);
+    let (root, other) = (Ca::with(dir.path(), "root", None, with_host), Ca::with(dir.path(), "other", None, with_host));
+    let intermediate = Ca::with(dir.path(), "intermediate", Some(&root), with_host);
+    let limited = Ca::with(dir.path(), "limited", None, |it| it.extended_key_usages = vec![CodeSigning]);
+    let reissued = TlsFiles::new(root.reissued(&dir.path().join("reissued.pem"), with_host), root.itself().key);
     run(async {
         for ca in [&root, &intermediate] {
             assert_eq!(verify_both_ways(&root, &root.path, &ca.itself()).await, [Ok(()), Ok(())]);
@@ -170,8 +172,8 @@ fn a_certificate_of_a_ca_authenticates_its_holder() {
 
 #[test]
 fn an_intermediate_ca_must_be_allowed_to_sign() {
-    let dir = Dir::new("tls-intermediates");
-    let root = Ca::new(&dir.0, "root");
+    let dir = TempDir::new().unwrap();
+    let root = Ca::new(dir.path(), "root");
     let cases: [(Change, Option<&str>); 9] = [
         (|it| it.extended_key_usages = vec![Any], None),
         (|it| it.extended_key_usages = vec![ClientAuth], None),
@@ -191,7 +193,7 @@ fn an_intermediate_ca_must_be_allowed_to_sign() {
     ];
     run(async {
         for (change, fault) in cases {
-            let middle = Ca::with(&dir.0, "middle", Some(&root), change);
+            let middle = Ca::with(dir.path(), "middle", Some(&root), change);
             for is_ca in [IsCa::NoCa, IsCa::Ca(BasicConstraints::Unconstrained)] {
                 let own = chained(middle.issue("app", &["a.example"], |it| it.is_ca = is_ca), &[&middle], &root);
                 match fault {
@@ -200,15 +202,16 @@ fn an_intermediate_ca_must_be_allowed_to_sign() {
                 }
             }
         }
-        let odd = Ca::with(&dir.0, "odd", None, |it| it.custom_extensions = vec![extension(&[1, 2, 3], &[5, 0], true)]);
+        let odd =
+            Ca::with(dir.path(), "odd", None, |it| it.custom_extensions = vec![extension(&[1, 2, 3], &[5, 0], true)]);
         fails_with(present(&odd.client("app")).await, &["CN=odd", "critical extension"]);
     });
 }
 
 #[test]
 fn a_leaf_is_read_as_go_reads_it() {
-    let dir = Dir::new("tls-leaves");
-    let ca = Ca::new(&dir.0, "ca");
+    let dir = TempDir::new().unwrap();
+    let ca = Ca::new(dir.path(), "ca");
     let cases: [(Change, Result<&str, &str>); 9] = [
         (|it| it.extended_key_usages = vec![Any], Ok("app")),
         (|it| it.distinguished_name.push(DnType::CommonName, DnValue::BmpString("é".try_into().unwrap())), Ok("é")),
@@ -240,8 +243,8 @@ fn a_leaf_is_read_as_go_reads_it() {
 
 #[test]
 fn the_label_of_a_key_does_not_matter() {
-    let dir = Dir::new("tls-labels");
-    let own = Ca::new(&dir.0, "ca").client("app");
+    let dir = TempDir::new().unwrap();
+    let own = Ca::new(dir.path(), "ca").client("app");
     let key = fs::read_to_string(&own.key).unwrap();
     for label in ["EC PRIVATE KEY", "ED25519 PRIVATE KEY"] {
         fs::write(&own.key, key.replace("PRIVATE KEY", label)).unwrap();
@@ -251,13 +254,13 @@ fn the_label_of_a_key_does_not_matter() {
 
 #[test]
 fn unsupported_keys_and_signatures_are_named() {
-    let dir = Dir::new("tls-unsupported");
+    let dir = TempDir::new().unwrap();
     if !has_openssl() {
         return;
     }
     let make = |name: &str, flags: &str| {
-        openssl(&dir.0, &format!("req -x509 -noenc -subj /CN={name} -keyout {name}.key -out {name}.pem {flags}"));
-        TlsFiles::new(dir.0.join(format!("{name}.pem")), dir.0.join(format!("{name}.key")))
+        openssl(dir.path(), &format!("req -x509 -noenc -subj /CN={name} -keyout {name}.key -out {name}.pem {flags}"));
+        TlsFiles::new(dir.path().join(format!("{name}.pem")), dir.path().join(format!("{name}.key")))
     };
     let p256 = "-newkey ec -pkeyopt ec_paramgen_curve:P-256";
     run(async {

@@ -4,11 +4,12 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use quorate::{Consistency, Node, NodeConfig, PeerMode};
+use tempfile::TempDir;
 use tokio::net::TcpStream;
 
 use super::pki::{Ca, Mount};
 use super::{cluster, fails_with, hello_with_files, joiner_hello, send_hello, start, stop, token};
-use crate::common::{Dir, addrs, config, run, until};
+use crate::common::{addrs, config, run, until};
 
 /// Writes through these nodes for as long as `work` lasts.
 async fn under_writes<T>(nodes: &[Node], work: impl Future<Output = T>) -> T {
@@ -43,11 +44,11 @@ async fn restart(nodes: &mut Vec<Node>, n: usize, config: NodeConfig) {
 
 #[test]
 fn certificates_and_ca_rotate_under_writes() {
-    let dir = Dir::new("tls-rotation");
-    let (old, new, addrs) = (Ca::new(&dir.0, "old"), Ca::new(&dir.0, "new"), addrs(3));
+    let dir = TempDir::new().unwrap();
+    let (old, new, addrs) = (Ca::new(dir.path(), "old"), Ca::new(dir.path(), "new"), addrs(3));
     let pair = |ca: &Ca, n: usize| ca.node(&format!("n{n}"));
-    let mut mounts = [0, 1, 2].map(|n| Mount::new(dir.0.join(format!("tls{n}")), &pair(&old, n), &[&old]));
-    let configs = [0, 1, 2].map(|n| config(n, &addrs, &dir.0).peer_tls(mounts[n].files()));
+    let mut mounts = [0, 1, 2].map(|n| Mount::new(dir.path().join(format!("tls{n}")), &pair(&old, n), &[&old]));
+    let configs = [0, 1, 2].map(|n| config(n, &addrs, dir.path()).peer_tls(mounts[n].files()));
     run(async {
         let mut nodes = cluster(configs.clone()).await;
         // Each step has a probe that shows completion: its issuer, the CA that it trusts, and whether it is accepted.
@@ -75,12 +76,12 @@ fn certificates_and_ca_rotate_under_writes() {
     });
 }
 
-async fn migrate(dir: &Dir, protect: impl Fn(NodeConfig) -> NodeConfig, error: &str) {
+async fn migrate(dir: &TempDir, protect: impl Fn(NodeConfig) -> NodeConfig, error: &str) {
     let addrs = addrs(3);
-    let mut nodes = cluster((0..3).map(|n| config(n, &addrs, &dir.0))).await;
+    let mut nodes = cluster((0..3).map(|n| config(n, &addrs, dir.path()))).await;
     for mode in [PeerMode::Accept, PeerMode::Prefer, PeerMode::Require] {
         for n in 0..3 {
-            restart(&mut nodes, n, protect(config(n, &addrs, &dir.0)).peer_mode(mode)).await;
+            restart(&mut nodes, n, protect(config(n, &addrs, dir.path())).peer_mode(mode)).await;
         }
         let plain = send_hello(TcpStream::connect(&addrs[0]).await.unwrap(), &joiner_hello()).await.unwrap();
         match mode {
@@ -93,8 +94,8 @@ async fn migrate(dir: &Dir, protect: impl Fn(NodeConfig) -> NodeConfig, error: &
 
 #[test]
 fn a_cluster_moves_to_tls_node_by_node() {
-    let dir = Dir::new("tls-move");
-    let ca = Ca::new(&dir.0, "ca");
+    let dir = TempDir::new().unwrap();
+    let ca = Ca::new(dir.path(), "ca");
     let protect = |config: NodeConfig| {
         let files = ca.node(&config.name);
         config.peer_tls(files)
@@ -104,5 +105,5 @@ fn a_cluster_moves_to_tls_node_by_node() {
 
 #[test]
 fn a_cluster_moves_to_a_token_node_by_node() {
-    run(migrate(&Dir::new("token-move"), |config| config.peer_token(token(0)), "requires the peer token"));
+    run(migrate(&TempDir::new().unwrap(), |config| config.peer_token(token(0)), "requires the peer token"));
 }

@@ -13,21 +13,22 @@ use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyUsagePurpose, SanType,
 use rustls::pki_types::UnixTime;
 use rustls::time_provider::TimeProvider;
 use rustls::version::{TLS12, TLS13};
+use tempfile::TempDir;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::pki::{Ca, bundle};
 use super::{cluster, fails_with, stop};
-use crate::common::{Dir, Pairs, run, until};
+use crate::common::{Pairs, run, until};
 use crate::logged;
 
 #[test]
 fn start_explains_invalid_tls_and_token_files() {
-    let dir = Dir::new("tls-start");
-    let (ca, other) = (Ca::new(&dir.0, "ours"), Ca::new(&dir.0, "theirs"));
+    let dir = TempDir::new().unwrap();
+    let (ca, other) = (Ca::new(dir.path(), "ours"), Ca::new(dir.path(), "theirs"));
     let good = ca.node("n1");
     let file = |name: &str, text: &str| {
-        fs::write(dir.0.join(name), text).unwrap();
-        dir.0.join(name)
+        fs::write(dir.path().join(name), text).unwrap();
+        dir.path().join(name)
     };
     let with_cert = |cert| TlsFiles::new(cert, &good.key).trust(&ca.path);
     let with_key = |key| TlsFiles::new(&good.cert, key).trust(&ca.path);
@@ -49,7 +50,7 @@ fn start_explains_invalid_tls_and_token_files() {
             &["junk: not a valid"],
         ),
         (with_cert(file("marked", &format!("\u{feff}{}", fs::read_to_string(&good.cert).unwrap()))), &["byte order"]),
-        (with_cert(dir.0.join("absent")), &["absent: cannot be read"]),
+        (with_cert(dir.path().join("absent")), &["absent: cannot be read"]),
         (other.node("n1").trust(&ca.path), &["CN=theirs", "another CA", "ours.pem"]),
         (ca.client("n1"), &["lacks the usage serverAuth"]),
         (ca.issue("n1", &["127.0.0.1"], |it| it.extended_key_usages.truncate(1)), &["lacks the usage clientAuth"]),
@@ -71,8 +72,8 @@ fn start_explains_invalid_tls_and_token_files() {
 
 #[test]
 fn a_certificate_is_valid_for_its_hosts_only() {
-    let dir = Dir::new("tls-hosts");
-    let files = Ca::new(&dir.0, "ca").issue("cn", &["*.q.svc", "Node.example", "10.0.0.1", "::1"], |_| {});
+    let dir = TempDir::new().unwrap();
+    let files = Ca::new(dir.path(), "ca").issue("cn", &["*.q.svc", "Node.example", "10.0.0.1", "::1"], |_| {});
     let certificate = Certificate::read(&files.cert).unwrap().remove(0);
     for host in ["a.q.svc", "node.EXAMPLE", "node.example.", "10.0.0.1", "[0::1]"] {
         assert!(certificate.is_valid_for(host), "{host}");
@@ -104,27 +105,27 @@ pub fn openssl(dir: &Path, args: &str) {
 
 #[test]
 fn keys_in_the_older_formats_of_openssl_are_read() {
-    let dir = Dir::new("tls-formats");
+    let dir = TempDir::new().unwrap();
     if !has_openssl() {
         return;
     }
     for (make, label) in
         [("genrsa -traditional -out key 2048", "RSA"), ("ecparam -name prime256v1 -genkey -out key", "EC")]
     {
-        openssl(&dir.0, make);
-        assert!(fs::read_to_string(dir.0.join("key")).unwrap().contains(&format!("BEGIN {label} PRIVATE KEY")));
-        openssl(&dir.0, "req -x509 -key key -subj /CN=old -addext subjectAltName=DNS:a -out cert");
-        let files = TlsFiles::new(dir.0.join("cert"), dir.0.join("key")).trust(dir.0.join("cert"));
+        openssl(dir.path(), make);
+        assert!(fs::read_to_string(dir.path().join("key")).unwrap().contains(&format!("BEGIN {label} PRIVATE KEY")));
+        openssl(dir.path(), "req -x509 -key key -subj /CN=old -addext subjectAltName=DNS:a -out cert");
+        let files = TlsFiles::new(dir.path().join("cert"), dir.path().join("key")).trust(dir.path().join("cert"));
         assert_eq!(check(&files).unwrap().names, ["a"]);
     }
 }
 
 #[test]
 fn a_byte_order_mark_is_not_part_of_a_peer_token() {
-    let dir = Dir::new("token-mark");
+    let dir = TempDir::new().unwrap();
     let from_file = |text: &str| {
-        fs::write(dir.0.join("token"), text).unwrap();
-        PeerToken::from_file(dir.0.join("token")).unwrap()
+        fs::write(dir.path().join("token"), text).unwrap();
+        PeerToken::from_file(dir.path().join("token")).unwrap()
     };
     let tokens = [from_file("\u{feff}0123456789abcdef\r\n"), from_file("0123456789abcdef")];
     let configs = NodeConfig::local_cluster(2).unwrap().into_iter().zip(tokens);
@@ -145,8 +146,8 @@ async fn handshake(server: &ServerTls, client: &ClientTls, host: &str) -> (Resul
 
 #[test]
 fn listener_follows_its_client_certificate_mode() {
-    let dir = Dir::new("tls-clients");
-    let (ca, other) = (Ca::new(&dir.0, "ours"), Ca::new(&dir.0, "theirs"));
+    let dir = TempDir::new().unwrap();
+    let (ca, other) = (Ca::new(dir.path(), "ours"), Ca::new(dir.path(), "theirs"));
     let server = |clients| ServerTls::load(&ca.issue("n1", &["n1", "10.0.0.1"], |_| {}), clients, &[b"h2"]).unwrap();
     let client = |own: &TlsFiles| ClientTls::load(Some(&ca.path), Some((&own.cert, &own.key)), &[b"h2"]).unwrap();
     let (known, foreign) = (client(&ca.client("root")), client(&other.client("root")));
@@ -195,8 +196,8 @@ pub async fn verify_both_ways(ca: &Ca, trusted: &Path, own: &TlsFiles) -> [Resul
 
 #[test]
 fn only_a_valid_ca_signs_for_others() {
-    let dir = Dir::new("tls-anchors");
-    let ca = Ca::new(&dir.0, "ours");
+    let dir = TempDir::new().unwrap();
+    let ca = Ca::new(dir.path(), "ours");
     type Change = fn(&mut CertificateParams);
     let cases: [(Change, Option<&str>); 8] = [
         (|it| it.key_usages = vec![KeyUsagePurpose::KeyCertSign], None),
@@ -210,8 +211,9 @@ fn only_a_valid_ca_signs_for_others() {
     ];
     run(async {
         for (change, fault) in cases {
-            let anchor = Ca::with(&dir.0, "anchor", None, change);
-            let (own, trusted) = (anchor.node("n1"), bundle(&dir.0.join("trusted.pem"), &[&anchor.path, &ca.path]));
+            let anchor = Ca::with(dir.path(), "anchor", None, change);
+            let (own, trusted) =
+                (anchor.node("n1"), bundle(&dir.path().join("trusted.pem"), &[&anchor.path, &ca.path]));
             assert_eq!(verify_both_ways(&ca, &trusted, &ca.node("n2")).await, [Ok(()), Ok(())], "{fault:?}");
             let (among_others, alone) =
                 (verify_both_ways(&ca, &trusted, &own).await, verify_both_ways(&ca, &anchor.path, &own).await);
@@ -223,7 +225,7 @@ fn only_a_valid_ca_signs_for_others() {
                 }
             }
         }
-        let for_servers = Ca::with(&dir.0, "servers", None, |it| it.extended_key_usages = vec![ServerAuth]);
+        let for_servers = Ca::with(dir.path(), "servers", None, |it| it.extended_key_usages = vec![ServerAuth]);
         let [as_client, as_server] = verify_both_ways(&ca, &for_servers.path, &for_servers.node("n1")).await;
         fails_with(as_client, &["does not allow the usage clientAuth"]);
         as_server.unwrap();
@@ -232,13 +234,13 @@ fn only_a_valid_ca_signs_for_others() {
 
 #[test]
 fn a_pinned_certificate_authenticates_only_itself() {
-    let dir = Dir::new("tls-pinned");
-    let (ca, unknown) = (Ca::new(&dir.0, "ours"), Ca::new(&dir.0, "theirs"));
-    let self_signed = Ca::with(&dir.0, "app", None, |it| {
+    let dir = TempDir::new().unwrap();
+    let (ca, unknown) = (Ca::new(dir.path(), "ours"), Ca::new(dir.path(), "theirs"));
+    let self_signed = Ca::with(dir.path(), "app", None, |it| {
         (it.is_ca, it.subject_alt_names) = (IsCa::ExplicitNoCa, vec![SanType::IpAddress([127, 0, 0, 1].into())]);
     });
     let (issued, elsewhere) = (unknown.node("n1"), unknown.issue("n2", &["a.example"], |_| {}));
-    let trusted = bundle(&dir.0.join("trusted.pem"), &[&self_signed.path, &issued.cert, &elsewhere.cert]);
+    let trusted = bundle(&dir.path().join("trusted.pem"), &[&self_signed.path, &issued.cert, &elsewhere.cert]);
     run(async {
         for pinned in [self_signed.itself(), issued] {
             assert_eq!(verify_both_ways(&ca, &trusted, &pinned).await, [Ok(()), Ok(())]);
@@ -263,10 +265,10 @@ fn a_pinned_certificate_authenticates_only_itself() {
 
 #[test]
 fn the_path_length_of_an_anchor_is_enforced() {
-    let dir = Dir::new("tls-path-length");
-    let root = Ca::with(&dir.0, "root", None, |it| it.is_ca = IsCa::Ca(BasicConstraints::Constrained(1)));
-    let first = Ca::with(&dir.0, "first", Some(&root), |_| {});
-    let second = Ca::with(&dir.0, "second", Some(&first), |_| {});
+    let dir = TempDir::new().unwrap();
+    let root = Ca::with(dir.path(), "root", None, |it| it.is_ca = IsCa::Ca(BasicConstraints::Constrained(1)));
+    let first = Ca::with(dir.path(), "first", Some(&root), |_| {});
+    let second = Ca::with(dir.path(), "second", Some(&first), |_| {});
     let (near, far) = (first.node("n1"), second.node("n2"));
     // The root itself does not count, wherever it is sent.
     bundle(&near.cert, &[&near.cert, &root.path, &first.path]);
@@ -307,9 +309,9 @@ async fn handshake_in(year: i32, server: &ServerTls, client: &ClientTls) -> (Res
 
 #[test]
 fn an_anchor_is_checked_at_the_time_of_the_handshake() {
-    let dir = Dir::new("tls-anchor-time");
-    let ca = Ca::new(&dir.0, "ours");
-    let dated = Ca::with(&dir.0, "dated", None, |it| {
+    let dir = TempDir::new().unwrap();
+    let ca = Ca::new(dir.path(), "ours");
+    let dated = Ca::with(dir.path(), "dated", None, |it| {
         (it.not_before, it.not_after) = (date_time_ymd(3000, 1, 1), date_time_ymd(3001, 1, 1));
     });
     let own = dated.node("n1");
@@ -334,8 +336,8 @@ fn an_anchor_is_checked_at_the_time_of_the_handshake() {
 #[test]
 fn invalid_key_pair_keeps_the_last_good_pair_and_cas_still_reload() {
     logged::capture();
-    let dir = Dir::new("tls-reload");
-    let (ca, next_ca) = (Ca::new(&dir.0, "ca"), Ca::new(&dir.0, "next"));
+    let dir = TempDir::new().unwrap();
+    let (ca, next_ca) = (Ca::new(dir.path(), "ca"), Ca::new(dir.path(), "next"));
     let (files, next) = (ca.node("old"), next_ca.node("new"));
     let tls = ServerTls::load(&files, ClientCerts::Required, &[]).unwrap();
     let name = || tls.loaded().certificate.unwrap().common_name.unwrap();

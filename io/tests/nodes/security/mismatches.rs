@@ -2,11 +2,12 @@
 
 use quorate::inside::tls::{Certificate, date};
 use quorate::{Node, NodeConfig, PeerMode};
+use tempfile::TempDir;
 
 use super::files::short_lived;
 use super::pki::{Ca, bundle};
 use super::{cluster, fails_with, start, stop, token};
-use crate::common::{Dir, Pairs, run, until};
+use crate::common::{Pairs, run, until};
 use crate::logged;
 
 fn two() -> (NodeConfig, NodeConfig) {
@@ -28,8 +29,8 @@ async fn wait_for_unready_reason(node: &Node, text: &str) {
 #[test]
 fn both_peers_explain_a_security_mismatch() {
     logged::capture();
-    let dir = Dir::new("tls-differs");
-    let (ca, other) = (Ca::new(&dir.0, "ours"), Ca::new(&dir.0, "theirs"));
+    let dir = TempDir::new().unwrap();
+    let (ca, other) = (Ca::new(dir.path(), "ours"), Ca::new(dir.path(), "theirs"));
     let plain = |config: NodeConfig| config;
     let tls = |config: NodeConfig| config.peer_tls(ca.node("any"));
     let foreign = |config: NodeConfig| config.peer_tls(other.node("any"));
@@ -60,8 +61,8 @@ fn both_peers_explain_a_security_mismatch() {
 
 #[test]
 fn adjacent_token_to_tls_migration_steps_interoperate() {
-    let dir = Dir::new("tls-steps");
-    let ca = Ca::new(&dir.0, "ca");
+    let dir = TempDir::new().unwrap();
+    let ca = Ca::new(dir.path(), "ca");
     let at = |config: NodeConfig, step: Option<PeerMode>| match step {
         None => config.peer_token(token(0)),
         Some(PeerMode::Require) => config.peer_tls(ca.node("any")),
@@ -78,13 +79,14 @@ fn adjacent_token_to_tls_migration_steps_interoperate() {
 #[test]
 fn peer_of_an_expired_ca_is_rejected_in_both_directions() {
     logged::capture();
-    let dir = Dir::new("tls-expired-ca");
-    let (ca, old) = (Ca::new(&dir.0, "ca"), Ca::new(&dir.0, "old"));
+    let dir = TempDir::new().unwrap();
+    let (ca, old) = (Ca::new(dir.path(), "ca"), Ca::new(dir.path(), "old"));
     // The same CA with a date in the past. Only the second node has this version.
-    let expired = old.reissued(&dir.0.join("expired.pem"), |it| it.not_after = rcgen::date_time_ymd(2002, 3, 4));
-    let first = old.node("n1").trust(bundle(&dir.0.join("first.pem"), &[&ca.path, &old.path]));
-    let second = ca.node("n2").trust(bundle(&dir.0.join("second.pem"), &[&ca.path, &expired]));
-    let why = format!("is signed by CN=old in {}, which expired on 2002-03-04", dir.0.join("second.pem").display());
+    let expired = old.reissued(&dir.path().join("expired.pem"), |it| it.not_after = rcgen::date_time_ymd(2002, 3, 4));
+    let first = old.node("n1").trust(bundle(&dir.path().join("first.pem"), &[&ca.path, &old.path]));
+    let second = ca.node("n2").trust(bundle(&dir.path().join("second.pem"), &[&ca.path, &expired]));
+    let why =
+        format!("is signed by CN=old in {}, which expired on 2002-03-04", dir.path().join("second.pem").display());
     run(async {
         let rejected = Node::start(two().0.peer_tls(old.node("n1").trust(&expired)), Pairs).await;
         fails_with(rejected.map(drop), &["the certificate is signed by CN=old", "which expired on"]);
@@ -103,8 +105,8 @@ fn peer_of_an_expired_ca_is_rejected_in_both_directions() {
 #[test]
 fn expired_certificate_is_rejected_with_its_date() {
     logged::capture();
-    let dir = Dir::new("tls-expired");
-    let ca = Ca::new(&dir.0, "ca");
+    let dir = TempDir::new().unwrap();
+    let ca = Ca::new(dir.path(), "ca");
     run(async {
         let (configs, files) = (two(), short_lived(&ca, "n1", 4));
         let certificate = Certificate::read(&files.cert).unwrap().remove(0);

@@ -7,8 +7,9 @@ use axum::extract::State;
 use axum::routing::get;
 use futures_util::FutureExt;
 use quorate_store::{Json, NodeConfig, Store};
+use tempfile::TempDir;
 
-use crate::{LONG, TestDir, eventually, free_addresses, http, start, within};
+use crate::{LONG, eventually, free_addresses, http, start, within};
 
 #[tokio::test]
 async fn clients_and_the_application_share_the_store_and_the_address() {
@@ -70,8 +71,9 @@ async fn application_keeps_its_permissions_when_authentication_is_enabled() {
 
 #[tokio::test]
 async fn invalid_settings_name_their_method_and_change_nothing() {
-    let (dir, taken) = (TestDir::new("invalid"), TcpListener::bind("127.0.0.1:0").expect("a free port"));
-    let builder = || Store::builder(NodeConfig::durable("n1", dir.0.join("data")));
+    let dir = TempDir::new().expect("a directory");
+    let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let builder = || Store::builder(NodeConfig::durable("n1", dir.path().join("data")));
     for (builder, part) in [
         (builder().serve("nowhere"), "Builder::serve(\"nowhere\")"),
         (builder().serve_metrics(taken.local_addr().expect("it is bound").to_string()), "Builder::serve_metrics"),
@@ -83,13 +85,13 @@ async fn invalid_settings_name_their_method_and_change_nothing() {
         let error = builder.start().await.expect_err(part).to_string();
         assert!(error.contains(part), "{error}");
     }
-    assert!(!dir.0.join("data").exists());
+    assert!(!dir.path().join("data").exists());
 }
 
 #[tokio::test]
 async fn directory_is_released_by_a_stop_and_by_the_last_drop() {
-    let dir = TestDir::new("restart");
-    let builder = || Store::builder(NodeConfig::durable("n1", &dir.0)).serve("127.0.0.1:0");
+    let dir = TempDir::new().expect("a directory");
+    let builder = || Store::builder(NodeConfig::durable("n1", dir.path())).serve("127.0.0.1:0");
     let stopped = builder().start().await.expect("it starts");
     within(stopped.ready()).await.expect("it runs");
     stopped.put("a", "1").await.expect("it is written");
@@ -105,7 +107,7 @@ async fn directory_is_released_by_a_stop_and_by_the_last_drop() {
     drop((dropped, watch, lock));
     eventually(async || async { builder().start().await.ok()?.stop().await.ok() }.await.is_some()).await;
 
-    let last = start(NodeConfig::durable("n1", &dir.0)).await;
+    let last = start(NodeConfig::durable("n1", dir.path())).await;
     within(last.ready()).await.expect("it runs");
     assert_eq!(last.list("").await.expect("it is read").entries.len(), 1);
     last.stop().await.expect("it stops");

@@ -2,8 +2,9 @@
 
 use futures_util::{TryStreamExt, stream};
 use quorate_store::{MemberError, NewMember, NodeConfig, StopError, restore};
+use tempfile::TempDir;
 
-use crate::{TestDir, eventually, single, start, three, within};
+use crate::{eventually, single, start, three, within};
 
 #[tokio::test]
 async fn node_joins_and_is_removed() {
@@ -24,10 +25,11 @@ async fn node_joins_and_is_removed() {
 
 #[tokio::test]
 async fn backup_is_restored_as_a_new_cluster() {
-    let (store, dir) = (single().await, TestDir::new("restore"));
+    let store = single().await;
+    let dir = TempDir::new().expect("a directory");
     let revision = store.put("a", "1").await.expect("it is written");
     let pieces: Vec<_> = store.backup().await.expect("it begins").try_collect().await.expect("it is read");
-    let node = NodeConfig::durable("restored", &dir.0);
+    let node = NodeConfig::durable("restored", dir.path());
     let file = pieces.concat();
     restore(&node, stream::iter(file.chunks(7).map(|chunk| Ok(chunk.to_vec().into())))).await.expect("it is restored");
     let restored = start(node).await;

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::process::{Child, Command};
 
-use crate::{TestDir, eventually, free_addresses, http};
+use tempfile::TempDir;
+
+use crate::{eventually, free_addresses, http};
 
 /// Killed on drop.
 struct Process(Child);
@@ -17,22 +19,23 @@ impl Drop for Process {
 }
 
 /// Starts the node `n{index + 1}`, whose output goes to the file `index`.
-fn spawn(example: &str, dir: &TestDir, index: usize, address: Option<&str>, peers: &[String]) -> Process {
+fn spawn(example: &str, dir: &TempDir, index: usize, address: Option<&str>, peers: &[String]) -> Process {
     let test = std::env::current_exe().expect("this process has a binary");
     let binary = test.ancestors().nth(2).expect("it is in deps").join("examples").join(example);
     let members = (1..).zip(peers).map(|(number, peer)| format!("n{number}={peer}"));
-    let output = File::create(dir.0.join(index.to_string())).expect("the directory is writable");
+    let output = File::create(dir.path().join(index.to_string())).expect("the directory is writable");
     let mut command = Command::new(binary);
-    command.arg(format!("n{}", index + 1)).args(address).args(members).current_dir(&dir.0).stdout(output);
+    command.arg(format!("n{}", index + 1)).args(address).args(members).current_dir(dir.path()).stdout(output);
     Process(command.spawn().expect("the example is built: run `cargo test` without `--test`"))
 }
 
 #[tokio::test]
 async fn scheduler_continues_on_another_node_and_repeats_no_run() {
-    let (dir, peers) = (TestDir::new("scheduler"), free_addresses::<3>(71));
+    let dir = TempDir::new().expect("a directory");
+    let peers = free_addresses::<3>(71);
     let mut processes = [0, 1, 2].map(|index| Some(spawn("scheduler", &dir, index, None, &peers)));
     let runs = |index: usize| -> Vec<u64> {
-        let output = fs::read_to_string(dir.0.join(index.to_string())).expect("it was created");
+        let output = fs::read_to_string(dir.path().join(index.to_string())).expect("it was created");
         output.lines().filter_map(|line| line.strip_prefix("report ")?.parse().ok()).collect()
     };
     let first = || (0..3).find(|index| runs(*index).len() > 1);
@@ -47,7 +50,8 @@ async fn scheduler_continues_on_another_node_and_repeats_no_run() {
 
 #[tokio::test]
 async fn discovery_follows_settings_and_forgets_a_dead_process() {
-    let (dir, addresses) = (TestDir::new("discovery"), free_addresses::<6>(72));
+    let dir = TempDir::new().expect("a directory");
+    let addresses = free_addresses::<6>(72);
     let (apis, peers) = addresses.split_at(3);
     let mut processes = [0, 1, 2].map(|index| Some(spawn("discovery", &dir, index, Some(&apis[index]), peers)));
     let shows = async |expected: String| {

@@ -8,7 +8,6 @@ mod keys;
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_store::{NodeConfig, Store};
@@ -74,21 +73,4 @@ fn free_addresses<const N: usize>(test: u8) -> [String; N] {
         if cfg!(target_os = "linux") { format!("127.{test}.{high}.{}", low.clamp(1, 254)) } else { "127.0.0.1".into() };
     let listeners = [(); N].map(|()| TcpListener::bind((&*host, 0)).expect("a free port"));
     listeners.each_ref().map(|listener| listener.local_addr().expect("it is bound").to_string())
-}
-
-/// Removed on drop.
-struct TestDir(PathBuf);
-
-impl TestDir {
-    fn new(name: &str) -> Self {
-        let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("handle-{name}-{}", std::process::id()));
-        std::fs::create_dir_all(&path).expect("the directory is writable");
-        Self(path)
-    }
-}
-
-impl Drop for TestDir {
-    fn drop(&mut self) {
-        _ = std::fs::remove_dir_all(&self.0);
-    }
 }

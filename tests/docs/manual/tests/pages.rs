@@ -64,8 +64,8 @@ mod state_machine {
         replace(&old, "old", "new", &new.peer_addr()).await?;
         assert!(old.stopped().await.is_err());
 
-        let dir = format!("{}/manual-{}", env!("CARGO_TARGET_TMPDIR"), std::process::id());
-        let config = NodeConfig::durable("restored", &dir);
+        let dir = tempfile::tempdir()?;
+        let config = NodeConfig::durable("restored", dir.path().join("data"));
         copy(&new, &config).await?;
         let restored = Node::start(config, DoublingCounter).await?;
         while restored.machine_version() < 1 {
@@ -73,6 +73,6 @@ mod state_machine {
         }
         assert_eq!(restored.write(&1).await?, 9);
         restored.stop().await?;
-        Ok(std::fs::remove_dir_all(dir)?)
+        Ok(())
     }
 }

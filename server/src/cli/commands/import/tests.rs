@@ -11,28 +11,28 @@ use quorate::{Consistency, Node, NodeConfig};
 use quorate_kv::api::{KeyValue, PutRequest, RangeRequest, Request, RequestOp, TxnRequest};
 use quorate_kv::{KEY_BYTES_MAX, Kv, KvCommand, KvResponse, SKIPPED_BY_NEW_CLUSTER};
 use quorate_store::inside::util::address::Address;
+use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tower::ServiceExt;
 
 use super::*;
 use crate::{Command, ServerConfig};
 
-struct Dir(PathBuf);
+/// The backup of an import, and the data directory to which it is restored.
+struct Destination(TempDir);
 
-impl Dir {
+impl Destination {
     fn new() -> Self {
-        let path = std::env::temp_dir().join(format!("quorate-import-{:016x}", rand::random::<u64>()));
-        fs::create_dir(&path).expect("a directory");
-        Self(path)
+        Self(TempDir::new().expect("a directory"))
     }
 
     fn path(&self, name: &str) -> String {
-        self.0.join(name).display().to_string()
+        self.0.path().join(name).display().to_string()
     }
 
     /// Reads page by page, and sorts in many short runs.
     async fn read(&self, from: &ServedNode, at: ResponseHeader) -> Result<(StagedState, ImportReport), ImportError> {
-        read(&from.client, at, Revisions::Jump, &scratch_in(&self.0).with_memory(1_000)).await
+        read(&from.client, at, Revisions::Jump, &scratch_in(self.0.path()).with_memory(1_000)).await
     }
 
     async fn import(&self, from: &str) -> Result<String, String> {
@@ -45,17 +45,11 @@ impl Dir {
     async fn restore(&self) -> Result<String, String> {
         let args = ["quorate", "--name", "n1", "--data-dir", &self.path("data")];
         let config = ServerConfig::parse(args).expect("flags");
-        crate::restore_from(&self.0.join("backup"), &config).await.map_err(|error| error.to_string())
+        crate::restore_from(&self.0.path().join("backup"), &config).await.map_err(|error| error.to_string())
     }
 
     async fn start(&self) -> ServedNode {
-        ServedNode::start(NodeConfig::durable("n1", self.0.join("data"))).await
-    }
-}
-
-impl Drop for Dir {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
+        ServedNode::start(NodeConfig::durable("n1", self.0.path().join("data"))).await
     }
 }
 
@@ -122,7 +116,7 @@ impl ServedNode {
 
 #[tokio::test]
 async fn import_preserves_keys_and_leases_and_revisions_increase() {
-    let (dir, old) = (Dir::new(), ServedNode::empty().await);
+    let (dir, old) = (Destination::new(), ServedNode::empty().await);
     for id in [-5, 7, 8] {
         old.apply(KvCommand::LeaseGrant { id, ttl_s: 1_000 + id }).await;
     }
@@ -155,7 +149,7 @@ async fn import_preserves_keys_and_leases_and_revisions_increase() {
 
 #[tokio::test]
 async fn later_writes_are_omitted_with_a_warning_and_revoked_leases_expire() {
-    let (dir, old) = (Dir::new(), ServedNode::empty().await);
+    let (dir, old) = (Destination::new(), ServedNode::empty().await);
     old.apply(KvCommand::LeaseGrant { id: 7, ttl_s: 1_000 }).await;
     old.put("a", "before", 0).await;
     old.put("lock", "", 7).await;
@@ -186,7 +180,7 @@ async fn later_writes_are_omitted_with_a_warning_and_revoked_leases_expire() {
 
 #[tokio::test]
 async fn an_empty_store_is_imported_and_no_file_is_replaced() {
-    let (dir, old) = (Dir::new(), ServedNode::empty().await);
+    let (dir, old) = (Destination::new(), ServedNode::empty().await);
     dir.import(&old.address).await.expect("it is imported");
     assert!(dir.import(&old.address).await.is_err_and(|line| line.contains("exists already")));
     assert!(dir.restore().await.is_ok_and(|output| output.starts_with("restored 0 keys")));
@@ -194,7 +188,7 @@ async fn an_empty_store_is_imported_and_no_file_is_replaced() {
 
 #[tokio::test]
 async fn invalid_source_gives_one_line_error_and_leaves_no_file() {
-    let (dir, listener) = (Dir::new(), TcpListener::bind("127.0.0.1:0").await.expect("a port"));
+    let (dir, listener) = (Destination::new(), TcpListener::bind("127.0.0.1:0").await.expect("a port"));
     let address = listener.local_addr().expect("it is bound").to_string();
     tokio::spawn(async move { while listener.accept().await.is_ok() {} });
     for (from, part) in
@@ -202,15 +196,15 @@ async fn invalid_source_gives_one_line_error_and_leaves_no_file() {
     {
         let line = dir.import(&from).await.expect_err("nothing is imported");
         assert!(line.lines().count() == 1 && line.contains(part), "{line}");
-        assert_eq!(fs::read_dir(&dir.0).expect("it is there").count(), 0);
+        assert_eq!(fs::read_dir(dir.0.path()).expect("it is there").count(), 0);
     }
 }
 
 #[tokio::test]
 async fn truncated_etcd_snapshot_is_rejected_and_is_no_source() {
-    let dir = Dir::new();
+    let dir = Destination::new();
     fs::write(dir.path("backup"), [&[0; 16][..], &[0xed, 0xda, 0x0c, 0xed]].concat()).expect("a file");
     assert!(dir.restore().await.is_err_and(|line| line.contains("no etcd snapshot has 20 bytes")));
     assert!(dir.import(&dir.path("backup")).await.is_err_and(|line| line.contains("`quorate restore` takes")));
-    assert!(!dir.0.join("data").exists());
+    assert!(!dir.0.path().join("data").exists());
 }

@@ -25,12 +25,10 @@ fn node(line: &str) -> NodeConfig {
     config.node_config(config.api_listen())
 }
 
-fn with_file(test: &str, text: &str, line: &str) -> Result<ServerConfig, ConfigError> {
-    let path = std::env::temp_dir().join(format!("quorate-{test}-{}.yml", std::process::id()));
-    std::fs::write(&path, text).expect("the directory is writable");
-    let config = parse(&format!("--config-file {} {line}", path.display()));
-    std::fs::remove_file(path).expect("it was written");
-    config
+fn with_file(text: &str, line: &str) -> Result<ServerConfig, ConfigError> {
+    let file = tempfile::NamedTempFile::with_suffix(".yml").expect("a file");
+    std::fs::write(&file, text).expect("the file is writable");
+    parse(&format!("--config-file {} {line}", file.path().display()))
 }
 
 fn ignored(config: &ServerConfig) -> Vec<&str> {
@@ -186,7 +184,7 @@ fn url_scheme_selects_tls_and_ca_file_requires_client_certs() {
     let text = "listen-client-urls: http://a:1,https://a:2\n\
                 client-transport-security: {cert-file: c, key-file: k, trusted-ca-file: a}\n\
                 peer-transport-security: {cert-file: c, key-file: k, trusted-ca-file: a, client-cert-auth: true}";
-    let config = with_file("tls", text, "").expect("valid");
+    let config = with_file(text, "").expect("valid");
     assert_eq!(ignored(&config), ["the check of certificates at http://a:1", "the check of peers' certificates"]);
     let node = config.node_config(config.api_listen());
     assert_eq!((node.api_addrs.join(" ").as_str(), node.peer_mode), ("a:1 https://a:2", PeerMode::Accept));
@@ -244,18 +242,18 @@ fn config_file_overrides_all_flags() {
     let text = "name: 'a' # comment\ndata-dir:\nlog-outputs: [stderr, stdout]\nstrict-reconfig-check: no\n\
                 proxy: 'off'\nexperimental-watch-progress-notify-interval: 5000000000\nmax-wals: 5\n\
                 peer-transport-security:\n  cert-file:\n  auto-tls: false\n";
-    let config = with_file("alone", text, "--data-dir d ETCD_LOG_LEVEL=debug --peer-auto-tls").expect("valid");
+    let config = with_file(text, "--data-dir d ETCD_LOG_LEVEL=debug --peer-auto-tls").expect("valid");
     assert_eq!(ignored(&config), ["max-wals in --config-file", "--data-dir", "ETCD_LOG_LEVEL", "--peer-auto-tls"]);
     assert_eq!((config.storage, config.log_level), (Storage::Dir("a.etcd".into()), LogLevel::Info));
     assert_eq!((config.log_outputs.len(), config.options.strict_reconfig), (2, false));
     assert_eq!(config.options.progress_interval, Duration::from_secs(5));
-    assert_eq!(with_file("alone", r#"{"name": "json"}"#, "").expect("valid").name, "json");
-    assert_eq!(with_file("alone", "", "").expect("valid").name, "default");
+    assert_eq!(with_file(r#"{"name": "json"}"#, "").expect("valid").name, "json");
+    assert_eq!(with_file("", "").expect("valid").name, "default");
 }
 
 #[test]
 fn config_file_has_numbers_as_tools_write_them() {
-    let load = |text: &str| with_file("numbers", text, "").expect(text);
+    let load = |text: &str| with_file(text, "").expect(text);
     for number in ["8589934592", "8.589934592e+09", "8589934592.0", "'8589934592'", "0x2_0000_0000", "0100000000000"] {
         let initial = load(&format!("quota-backend-bytes: {number}")).options.initial;
         assert_eq!(initial.map(|initial| initial.quota_bytes), Some(8 << 30), "{number}");
@@ -269,7 +267,7 @@ fn config_file_has_numbers_as_tools_write_them() {
 fn config_file_keys_ignore_case_and_may_be_unknown() {
     let text = "NAME: a\nnme: b\nfoo: {b: 1}\nempty: ''\nproxy-dial-timeout: 1000\n\
                 Peer-Transport-Security: {peer-client-cert-auth: false, name: c}";
-    let config = with_file("keys", text, "").expect("valid");
+    let config = with_file(text, "").expect("valid");
     let expected = ["peer-transport-security.name", "foo", "nme", "peer-transport-security.peer-client-cert-auth"];
     assert_eq!(ignored(&config), expected.map(|path| format!("{path} in --config-file")));
     assert_eq!(config.name, "a");
@@ -277,7 +275,7 @@ fn config_file_keys_ignore_case_and_may_be_unknown() {
 
 #[test]
 fn tls_flag_as_a_key_is_never_dropped_where_it_would_check_clients() {
-    let load = |text: String| with_file("misplaced", &text, "");
+    let load = |text: String| with_file(&text, "");
     let (https, flat) = ("listen-client-urls: https://a:1\n", "cert-file: c\nkey-file: k\ntrusted-ca-file: a\n");
     let section = |more: &str| format!("client-transport-security: {{cert-file: d, key-file: k, {more}}}");
     let clients = |text| load(text).expect("valid").security.clients.map(|tls| (tls.files.cert, tls.certificates));
@@ -339,6 +337,6 @@ fn invalid_config_file_gives_one_line_error() {
         ("name: {a: b}", "name must have a value"),
         ("name: [", "not YAML"),
     ] {
-        assert_rejected(with_file("wrong", text, ""), part);
+        assert_rejected(with_file(text, ""), part);
     }
 }
