@@ -13,7 +13,8 @@ use quorate_kv::{Kv, Limits};
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
-use crate::limits::{leader_and_learner, until};
+use crate::limits::leader_and_learner;
+use crate::wait::until;
 
 /// `q`, and the keys `q/1` to `q/3`.
 const NAME: &str = "cQ==";
@@ -49,16 +50,16 @@ impl Gateway {
     /// Waits until the queue has `count` keys. `waiter` must not finish meanwhile.
     async fn until_queued(&self, count: &str, waiter: impl Future<Output = Value>) {
         let queued = async {
-            while self.post("kv/range", json!({ "key": "cS8=", "range_end": "cTA=" })).await["count"] != count {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
+            let queue = json!({ "key": "cS8=", "range_end": "cTA=" });
+            until("the queue gets that long", async || self.post("kv/range", queue.clone()).await["count"] == count)
+                .await;
             // The key is readable before the waiter has received the response to its write.
             tokio::time::sleep(Duration::from_millis(50)).await;
         };
         tokio::select! {
             biased;
             response = waiter => panic!("it did not wait: {response}"),
-            queued = tokio::time::timeout(Duration::from_secs(60), queued) => queued.expect("the queue gets that long"),
+            () = queued => {}
         }
     }
 }

@@ -8,6 +8,7 @@ use quorate::{InitialState, NodeConfig, Work};
 use quorate_store::inside::Budgets;
 
 use super::*;
+use crate::wait::until;
 
 impl Server {
     /// The same node with the default limits.
@@ -254,13 +255,4 @@ async fn plain_readyz_fails_at_a_learner_until_it_is_promoted() {
 
     until("it is promoted", async || leader.node.promote_member("n2").await.is_ok()).await;
     until("it is ready", async || learner.get("/readyz").await.status == 200).await;
-}
-
-pub(super) async fn until(what: &str, holds: impl AsyncFn() -> bool) {
-    let reached = async {
-        while !holds().await {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), reached).await.unwrap_or_else(|_| panic!("never: {what}"));
 }

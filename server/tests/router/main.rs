@@ -18,6 +18,7 @@ mod stream_auth;
 mod ui;
 mod user_isolation;
 mod users;
+mod wait;
 
 use axum::Router;
 use axum::body::Body;

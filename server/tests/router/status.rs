@@ -5,22 +5,19 @@ use std::time::Duration;
 use quorate::{Node, NodeConfig};
 use quorate_kv::Kv;
 use serde_json::Value;
-use tokio::time::{sleep, timeout};
 
+use crate::wait::holds_within;
 use crate::{LIMITS, Server};
 
 const DEADLINE: Duration = Duration::from_secs(30);
-const STEP: Duration = Duration::from_millis(50);
 
 async fn health_when(server: &Server, holds: impl Fn(&Value) -> bool) -> Value {
     let mut health = Value::Null;
-    let polling = async {
-        while !holds(&health) {
-            sleep(STEP).await;
-            health = server.get("/cluster/health").await.json();
-        }
+    let poll = async || {
+        health = server.get("/cluster/health").await.json();
+        holds(&health)
     };
-    timeout(DEADLINE, polling).await.unwrap_or_else(|_| panic!("it stays {health:#}"));
+    assert!(holds_within(DEADLINE, poll).await, "it stays {health:#}");
     health
 }
 
@@ -47,13 +44,9 @@ async fn writes_continue_iff_the_stopped_node_was_reported_safe_to_stop() {
         let at = servers.iter().position(|server| leader["name"] == server.node.name()).expect("it runs");
         servers.remove(at).node.stop().await.expect("it stops");
 
-        let written = async {
-            while servers[0].put("/kv/a", "1").await.status != 200 {
-                sleep(STEP).await;
-            }
-        };
+        let is_written = async || servers[0].put("/kv/a", "1").await.status == 200;
         let is_safe = leader["if_stopped"]["safe"] == true;
-        let continues = timeout(if is_safe { DEADLINE } else { Duration::from_secs(2) }, written).await.is_ok();
+        let continues = holds_within(if is_safe { DEADLINE } else { Duration::from_secs(2) }, is_written).await;
         assert_eq!((is_safe, continues), (tolerates > 0, tolerates > 0), "{health:#}");
     }
     let health = health_when(&servers[0], |health| health["verdict"] == "down").await;

@@ -3,8 +3,9 @@
 
 use quorate::{Consistency, Context, Layout, NodeConfig, StateMachine, StateMut};
 
-use super::limits::{leader_and_learner, text, until};
+use super::limits::{leader_and_learner, text};
 use super::users::basic;
+use super::wait::until;
 use super::*;
 
 const PERMISSION_DENIED: &str = "7";

@@ -27,12 +27,8 @@ impl Server {
     }
 
     async fn until_leases_are(&self, count: usize) {
-        let reached = async {
-            while self.get("/leases?limit=5").await.json()["leases"].as_array().expect("a list").len() != count {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        };
-        tokio::time::timeout(DEADLINE, reached).await.expect("no lease is left over");
+        let leases = async || self.get("/leases?limit=5").await.json()["leases"].as_array().expect("a list").len();
+        until("no lease is left over", async || leases().await == count).await;
     }
 }
 
@@ -135,12 +131,7 @@ async fn retry_immediately_renews_the_inherited_lease() {
         Some([a, b]) => a["remaining"].as_i64().zip(b["remaining"].as_i64()).is_some_and(|(a, b)| a.abs_diff(b) >= 3),
         _ => false,
     };
-    let renewed = async {
-        while !is_renewed().await {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(DEADLINE, renewed).await.expect("it is renewed");
+    until("it is renewed", is_renewed).await;
 }
 
 #[tokio::test]

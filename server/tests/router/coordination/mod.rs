@@ -8,8 +8,7 @@ mod watch;
 use std::time::Duration;
 
 use super::*;
-
-const DEADLINE: Duration = Duration::from_secs(60);
+use crate::wait::{DEADLINE, until};
 
 impl Server {
     /// The response to a successful `POST`.
@@ -29,12 +28,7 @@ impl Server {
 
     /// Polls until a field of the response has this value.
     async fn until(&self, uri: &str, field: &str, value: Value) {
-        let reached = async {
-            while self.get(uri).await.json()[field] != value {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        };
-        tokio::time::timeout(DEADLINE, reached).await.unwrap_or_else(|_| panic!("{uri} never has {field}: {value}"));
+        until(&format!("{uri} has {field}: {value}"), async || self.get(uri).await.json()[field] == value).await;
     }
 }
 
