@@ -102,30 +102,18 @@
 #![cfg(unix)]
 
 mod compat;
-mod error;
-mod first_error;
-mod inspect;
-mod jobs;
-mod local_writes;
-mod net;
+mod disk;
 mod node;
 mod platform;
 mod raft;
-mod reread;
+mod request;
 mod reserve;
-mod security;
-#[cfg(test)]
-mod small_disk;
 mod snapshot;
-mod snapshot_transfer;
 mod store;
 mod sync;
-mod timings;
 mod tokio;
 mod transport;
 pub mod typed;
-mod view;
-mod watch;
 
 pub use bytes::Bytes;
 pub use quorate_core::bootstrap::{BootstrapError, InitialCluster};
@@ -137,38 +125,39 @@ pub use quorate_core::{
     StateRef, Value, Work,
 };
 
-pub use error::{Consistency, ReadError, Written};
-pub use inspect::{Inspection, inspect};
+pub use node::inspect::{Inspection, inspect};
 pub use node::{
     Applied, ClusterStatus, DefragmentError, Fence, Health, InitialState, Leadership, LeadershipWatch, MemberError,
     Metrics, MissingPeer, NewMember, Node, NodeConfig, PeerMetrics, RestoreError, Restored, StartError, StopError,
     Storage, exit_code, restore, restore_with_layout,
 };
+pub use platform::security::{PeerMode, PeerToken, TlsFiles};
 pub use raft::config::CompactionConfig;
 pub use raft::log_store::{LogConfig, OpenError};
 pub use raft::state_machine::StoreConfig;
-pub use security::{PeerMode, PeerToken, TlsFiles};
+pub use request::view::View;
+pub use request::{Consistency, ReadError, Written};
 pub use snapshot::SnapshotParts;
 pub use store::StoreError;
-pub use timings::Timings;
+pub use sync::timings::Timings;
 pub use transport::TransportConfig;
-pub use view::View;
 
 /// Internals for the server and the simulator. They are not public API, and change without notice.
 #[doc(hidden)]
 #[allow(missing_docs, reason = "each item is documented at its definition")]
 pub mod inside {
-    pub use crate::inspect::{discard_data_on, has_data, has_data_on, inspect_on};
-    pub use crate::jobs::{Jobs, JobsStopped, lock};
+    pub use crate::disk::jobs::{Jobs, JobsStopped};
+    pub use crate::node::inspect::{discard_data_on, has_data, has_data_on, inspect_on};
     pub use crate::node::{
         BackupPieces, FanoutError, InitialData, SlowForwarded, Stopwatch, WriteTimes, read_bootstrap, read_pieces,
         restore_copy_on, restore_on,
     };
     pub use crate::platform::{Moment, Platform, RowMeter};
-    pub use crate::timings::Histogram;
+    pub use crate::sync::lock;
+    pub use crate::sync::timings::Histogram;
 
     pub mod net {
-        pub use crate::net::*;
+        pub use crate::platform::net::*;
     }
     pub mod raft {
         pub use crate::raft::*;
@@ -189,6 +178,6 @@ pub mod inside {
         pub use crate::transport::*;
     }
     pub mod watch {
-        pub use crate::watch::*;
+        pub use crate::sync::watch::*;
     }
 }

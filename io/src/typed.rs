@@ -12,9 +12,9 @@ pub use quorate_core::typed::{Cell, EncodeKey, Iter, Key, State, StateMachine, T
 
 use quorate_core::wire::{Reason, WriteError};
 
-use crate::error::{Consistency, ReadError};
 use crate::node::{self, NodeConfig, StartError};
 use crate::platform::Platform;
+use crate::request::{Consistency, ReadError};
 use crate::tokio::TokioPlatform;
 
 /// A [`quorate::Node`](crate::Node) that replicates an `M`. Cheap to clone; all clones are the same node.

@@ -17,35 +17,39 @@ use quorate_core::{LogId, NodeId, Stamp};
 use shuttle::future::block_on;
 use shuttle::thread;
 
-mod error {
+mod request {
     pub use quorate::Written;
 }
 mod sync {
     pub use shuttle::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
+
+    pub fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+        mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
-#[path = "../src/jobs.rs"]
+#[path = "../src/disk/jobs.rs"]
 mod jobs;
-#[path = "../src/local_writes.rs"]
+#[path = "../src/request/local_writes.rs"]
 mod local_writes;
 #[path = "../src/transport/queue.rs"]
 #[expect(dead_code, reason = "only what threads do with it is tested here")]
 mod queue;
 #[path = "../src/node/reads/single_flight.rs"]
 mod single_flight;
-#[path = "../src/watch.rs"]
+#[path = "../src/sync/watch.rs"]
 mod watch;
 #[path = "../src/tokio/worker.rs"]
 mod worker;
 #[path = "../src/node/writes/limit.rs"]
 mod write_limit;
 
-use error::Written;
-use jobs::{Jobs, JobsStopped, lock};
+use jobs::{Jobs, JobsStopped};
 use local_writes::LocalWrites;
 use queue::{BoundedQueue, Latch, PushError};
+use request::Written;
 use single_flight::{Callers, SingleFlight};
-use sync::{Arc, Mutex};
+use sync::{Arc, Mutex, lock};
 use watch::OrderedWatch;
 use worker::Unpark;
 use write_limit::WriteLimit;

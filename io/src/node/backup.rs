@@ -29,8 +29,7 @@ use quorate_core::snapshot::{BackupVerifier, Manifest, SnapshotError};
 use quorate_core::wire::Reason;
 use quorate_core::{ClusterId, Layout, LogId, NodeId};
 
-use crate::error::{Consistency, ReadError};
-use crate::jobs::Jobs;
+use crate::disk::jobs::Jobs;
 use crate::node::context::run_io;
 use crate::node::import::{ImportError, import_backup};
 use crate::node::initial_data::RESTORED_BACKUP;
@@ -38,6 +37,7 @@ use crate::node::start::directory::{RESTORE_MARKER, fresh_identity, lock_dir, op
 use crate::node::{Node, NodeConfig, StartError, Storage, exit_code};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Watch, WatchOf};
 use crate::raft::log_store::{self, LogDir};
+use crate::request::{Consistency, ReadError};
 use crate::reserve::replace_file_reserved;
 use crate::snapshot::{ChunkReader, ReceivedSnapshot, SnapshotParts, SnapshotReceiver};
 use crate::store::StoreError;

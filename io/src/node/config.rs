@@ -11,10 +11,10 @@ use quorate_core::config::Timing;
 use super::StartError;
 use super::initial_data::InitialData;
 use super::on_tokio::BoundListener;
+use crate::platform::security::{PeerMode, PeerToken, TlsFiles};
 use crate::raft::config::CompactionConfig;
 use crate::raft::log_store::LogConfig;
 use crate::raft::state_machine::StoreConfig;
-use crate::security::{PeerMode, PeerToken, TlsFiles};
 use crate::store::Thresholds;
 use crate::transport::TransportConfig;
 

@@ -13,12 +13,13 @@ use quorate_core::wire::{LeaderHint, MemberAction, MemberRequest, Reason, Reject
 use quorate_core::{ClusterId, LogId, Member, NodeId};
 
 use super::{NodeConfig, StartError, StopError, Storage};
-use crate::jobs::{Jobs, lock};
+use crate::disk::jobs::Jobs;
 use crate::platform::{AsyncRuntime, Platform, Select2, WatchReceiver};
 use crate::raft::consensus::{Consensus, MemberConfig};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::StateMachineStore;
 use crate::reserve::{Reserve, replace_file_reserved};
+use crate::sync::lock;
 use crate::transport::{CallError, CertBindings, NodeNames, PeerClient, PeerServer, PeerTarget, SharedIdentity};
 
 /// The error text for a response whose type does not match the request.

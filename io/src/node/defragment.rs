@@ -1,8 +1,8 @@
 //! Defragmentation: returns disk space to the file system on an operator's request.
 
-use crate::error::{Consistency, ReadError};
 use crate::node::Node;
 use crate::platform::Platform;
+use crate::request::{Consistency, ReadError};
 
 /// Why a defragmentation failed. The state is unchanged.
 #[derive(Clone, Debug, thiserror::Error)]

@@ -8,9 +8,9 @@ use quorate_core::disk::Disk;
 
 use super::inner::NodeInner;
 use super::lifecycle::log_failure;
-use crate::jobs::lock;
 use crate::node::StopError;
 use crate::platform::{AsyncRuntime, Platform};
+use crate::sync::lock;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A disk is stalled if an entry is still unflushed after this many polls.

@@ -13,8 +13,8 @@ use quorate_core::wire::{FanoutQuery, FanoutReply, QUERY_BYTES_MAX, REPLY_BYTES_
 
 use super::context::NodeContext;
 use super::tracker::missing::call_reason;
-use crate::jobs::lock;
 use crate::platform::{AsyncRuntime, Platform};
+use crate::sync::lock;
 use crate::transport::PeerTarget;
 
 /// The limit on concurrent queries per topic.

@@ -16,9 +16,9 @@ use super::reads::ReadPath;
 use super::requests::RequestContext;
 use super::tracker::PeerTracker;
 use super::writes::WritePath;
-use crate::local_writes::LocalWrites;
 use crate::platform::Platform;
 use crate::raft::streams::AppendStreams;
+use crate::request::local_writes::LocalWrites;
 
 /// All components of a node.
 pub(crate) struct NodeInner<P: Platform> {

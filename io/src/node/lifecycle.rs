@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex};
 
 use super::context::NodeContext;
 use super::{StopError, Storage};
-use crate::jobs::lock;
 use crate::platform::{AsyncRuntime, Platform, Select3, SenderOf, Watch, WatchOf, WatchReceiver, WatchSender};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::StateMachineStore;
+use crate::sync::lock;
 
 /// The result of the shutdown, once it has finished.
 type StopResult = Option<Result<(), StopError>>;

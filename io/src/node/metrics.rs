@@ -8,7 +8,7 @@ use quorate_core::{LogId, NodeId};
 use super::Node;
 use crate::platform::Platform;
 use crate::raft::consensus::RaftProgress;
-use crate::timings::Timings;
+use crate::sync::timings::Timings;
 
 /// A node's metrics, for any monitoring system. Counters and timings start at zero when the node starts. An index is 0
 /// while there is no such entry.

@@ -25,6 +25,7 @@ mod fanout;
 mod import;
 mod initial_data;
 mod inner;
+pub(crate) mod inspect;
 mod leadership;
 mod lifecycle;
 mod members;

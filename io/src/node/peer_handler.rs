@@ -26,11 +26,11 @@ use super::context::{invalid, not_ready};
 use super::inner::NodeInner;
 use super::leadership::contact::LeaderChangeCause;
 use super::writes::backlog::UncheckedAppends;
-use crate::jobs::lock;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Select2, WatchReceiver};
 use crate::raft::consensus::Consensus;
+use crate::snapshot::transfer::TransferProgress;
 use crate::snapshot::{SnapshotData, SnapshotReceiver};
-use crate::snapshot_transfer::TransferProgress;
+use crate::sync::lock;
 use crate::transport::{PeerIdentity, PeerService};
 
 /// How many duplicate processes with this node's identity are logged at most. Each one dials every second.

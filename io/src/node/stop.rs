@@ -15,10 +15,11 @@ use super::inner::NodeInner;
 use super::leadership::TRANSFER_TIMEOUT;
 use super::lifecycle::log_failure;
 use super::{Node, StopError};
-use crate::jobs::{Jobs, lock};
+use crate::disk::jobs::Jobs;
 use crate::platform::{AsyncRuntime, Platform, Select2};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::StateMachineStore;
+use crate::sync::lock;
 
 /// How long consensus, the log and the store may each take to stop.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);

@@ -38,8 +38,8 @@ use super::types::{
     SharedMember, Types, TypesOf, entry_from, log_id_from, log_id_to, raft, stored_membership_from, vote_from, vote_to,
 };
 use crate::platform::Platform;
+use crate::snapshot::transfer::{SendGuard, SnapshotSends, TransferProgress};
 use crate::snapshot::{ChunkReader, SnapshotData};
-use crate::snapshot_transfer::{SendGuard, SnapshotSends, TransferProgress};
 use crate::store::ApplyState;
 use crate::transport::{
     CallError, NotSentReason, PeerClient, PeerTarget, SnapshotStream, UnknownReason, check_response,

@@ -12,7 +12,7 @@ use futures_channel::oneshot;
 use openraft_rt::{AsyncRuntime, Instant};
 use quorate_core::{LogId, NodeId};
 
-use crate::jobs::lock;
+use crate::sync::lock;
 
 /// The minimum retention of a follower's entries after its stream ends: it may only have lost its connection.
 const RETAIN_FOR: Duration = Duration::from_millis(500);

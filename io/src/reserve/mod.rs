@@ -21,8 +21,7 @@ use std::{fmt, io};
 
 use quorate_core::disk::{Disk, File, OpenMode};
 
-use crate::jobs::lock;
-use crate::sync::CountGuard;
+use crate::sync::{CountGuard, lock};
 pub(crate) use deferrable::DeferrableFile;
 
 /// Name of the reserve's file in the data directory.

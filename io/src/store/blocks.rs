@@ -31,9 +31,9 @@ use quorate_core::store_file::{
 };
 
 use super::pacer::{Pacer, SEEK_COST};
-use crate::jobs::lock;
-use crate::reread::read_checked;
+use crate::disk::reread::read_checked;
 use crate::reserve::is_full;
+use crate::sync::lock;
 
 const BLOCK: u64 = BLOCK_BYTES as u64;
 

@@ -16,8 +16,8 @@ use quorate_core::store_index::FileId;
 
 use super::thresholds::Thresholds;
 use super::{Result, StoreError};
-use crate::jobs::Jobs;
-use crate::reread::read_decoded;
+use crate::disk::jobs::Jobs;
+use crate::disk::reread::read_decoded;
 use crate::reserve::{Reserve, replace_file_reserved};
 
 pub(super) const FIRST_GENERATION: u64 = 1;

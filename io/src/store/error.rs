@@ -8,7 +8,7 @@ use quorate_core::snapshot::SnapshotError;
 use quorate_core::store_file::FORMAT_VERSION;
 use quorate_core::{LogId, newer_format, store_index};
 
-use crate::jobs::JobsStopped;
+use crate::disk::jobs::JobsStopped;
 use crate::reserve::is_full;
 
 /// A result whose error is a [`StoreError`] by default.

@@ -112,7 +112,7 @@ pub(crate) use writer::{CommitResult, RewriteGoal, RewriteResult, StoreWriter};
 
 /// The first failure of a store. Readers check it after reading, because [`StateRef`](quorate_core::StateRef) cannot
 /// return errors.
-pub(crate) type StoreFault = crate::first_error::FirstError<StoreError>;
+pub(crate) type StoreFault = crate::sync::first_error::FirstError<StoreError>;
 
 /// From this [feature level](quorate_core::FEATURE_LEVEL) on, all members read store format 2 and none is downgraded.
 pub(crate) const FORMAT_2: u32 = 4;

@@ -19,7 +19,7 @@ use super::index::IndexView;
 use super::redb::{IndexFile, RedbResultExt, StoreFile, open_blocks, open_database, start_redb, with_writes};
 use super::values::ValueFile;
 use super::{Result, StoreError};
-use crate::reread::drop_cached;
+use crate::disk::reread::drop_cached;
 
 const INSPECT_CACHE_BYTES: usize = 16 << 20;
 

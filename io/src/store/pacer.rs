@@ -8,7 +8,7 @@ use std::fmt;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use crate::jobs::lock;
+use crate::sync::lock;
 
 /// The cost of a slice. A byte costs 1.
 const SLICE_COST: u64 = 1 << 20;

@@ -7,7 +7,7 @@ use quorate_core::disk::{Disk, File, OpenMode};
 use quorate_core::store_file::BLOCK_BYTES;
 
 use super::directory::StoreDirectory;
-use crate::jobs::{Jobs, Priority};
+use crate::disk::jobs::{Jobs, Priority};
 
 /// The size of a slice, as a multiple of [`Thresholds::step_bytes`](super::Thresholds::step_bytes).
 const SLICE_STEPS: u64 = 16;

@@ -18,7 +18,7 @@ use quorate_core::store_index::{Extent, FileId};
 use super::directory::{StoreDirectory, remove_if_exists};
 use super::removal::FileRemover;
 use super::{Result, StoreError};
-use crate::reread::read_checked;
+use crate::disk::reread::read_checked;
 use crate::reserve::DeferrableFile;
 
 /// The size of the write buffer.

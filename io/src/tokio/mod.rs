@@ -10,6 +10,8 @@ mod disk;
 mod net;
 mod protect;
 mod runtime;
+#[cfg(test)]
+pub(crate) mod small_disk;
 mod stream;
 pub mod tls;
 mod token_file;

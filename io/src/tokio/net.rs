@@ -15,8 +15,8 @@ use tokio::net::TcpStream;
 use super::protect::Protection;
 use super::stream::{self, PeerRead, PeerWrite, plain_halves};
 use super::thread;
-use crate::jobs::lock;
-use crate::net::{Listener, Net};
+use crate::platform::net::{Listener, Net};
+use crate::sync::lock;
 
 /// The delay before the next address is tried concurrently (RFC 8305 §5).
 const STAGGER: Duration = Duration::from_millis(250);

@@ -9,7 +9,7 @@ use openraft_rt::mpsc::{Mpsc, MpscReceiver, TryRecvError};
 use openraft_rt::{AsyncRuntime, Instant, OptionalSend};
 use openraft_rt_tokio::TokioRuntime as Inner;
 
-use crate::watch::OrderedWatch;
+use crate::sync::watch::OrderedWatch;
 
 /// Tasks, time and channels from tokio.
 #[derive(Debug)]

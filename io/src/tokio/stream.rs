@@ -14,8 +14,8 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio_rustls::TlsStream;
 
 use super::tls::{Certificate, PeerTls, host_of};
-use crate::jobs::lock;
-use crate::net::{PeerCredential, ReadHalf, WriteHalf};
+use crate::platform::net::{PeerCredential, ReadHalf, WriteHalf};
+use crate::sync::lock;
 
 /// Pieces are coalesced up to this size, so that a burst of small frames is one system call. Also the size of a read
 /// buffer.

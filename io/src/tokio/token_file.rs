@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::tls::{BYTE_ORDER_MARK, read_file};
-use crate::security::PeerToken;
+use crate::platform::security::PeerToken;
 
 impl PeerToken {
     /// Reads the token from a file, without its byte order mark: see [`PeerToken::new`].

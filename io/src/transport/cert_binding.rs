@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use quorate_core::process::Process;
 use quorate_core::{ClusterId, NodeId};
 
-use crate::net::PeerCredential;
+use crate::platform::net::PeerCredential;
 
 /// The identity that the remote end sent in the handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]

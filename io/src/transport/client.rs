@@ -21,9 +21,9 @@ use super::handshake::SharedIdentity;
 use super::resolver::Resolver;
 use super::snapshot::{PullStream, SnapshotStream};
 use super::{CallError, NotSentReason};
-use crate::jobs::lock;
-use crate::net::Net;
+use crate::platform::net::Net;
 use crate::platform::{Moment, Platform};
+use crate::sync::lock;
 
 /// A peer to reach, and its addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]

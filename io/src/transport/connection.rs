@@ -19,8 +19,8 @@ use super::handshake::{DialledConnection, small_frame};
 use super::known_peers::PresenceGuard;
 use super::queue::{BoundedQueue, Latch, PushError, detach};
 use super::{CallError, NotSentReason, UnknownReason};
-use crate::jobs::lock;
-use crate::net::{Net, ReadHalf, WriteHalf};
+use crate::platform::net::{Net, ReadHalf, WriteHalf};
+use crate::sync::lock;
 
 /// The largest response that this node accepts.
 const RESPONSE_BYTES_MAX: usize = 1 << 30;

@@ -16,8 +16,8 @@ use super::config::{TransportConfig, ms};
 use super::handshake::{DialledConnection, SharedIdentity, handshake};
 use super::resolver::Resolver;
 use super::{NotSentReason, PeerTarget};
-use crate::net::Net;
 use crate::platform::Platform;
+use crate::platform::net::Net;
 
 /// After this long without a result the next address is tried, too (RFC 8305 §5).
 const STAGGER_MS: u64 = 250;

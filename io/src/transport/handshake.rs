@@ -19,8 +19,8 @@ use super::config::{TransportConfig, ms};
 use super::known_peers::{KnownPeers, PresenceGuard};
 use super::queue::Latch;
 use super::traffic::{MeteredHalf, TrafficStats};
-use crate::jobs::lock;
-use crate::net::{Net, PeerCredential, ReadHalf, WriteHalf};
+use crate::platform::net::{Net, PeerCredential, ReadHalf, WriteHalf};
+use crate::sync::lock;
 
 /// This node's identity.
 #[derive(Clone, Debug, PartialEq, Eq)]

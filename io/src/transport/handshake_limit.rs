@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use openraft_rt::Instant;
 
-use crate::jobs::lock;
+use crate::sync::lock;
 
 /// One host gets at most a quarter of the permits.
 const HOST_SHARE: usize = 4;

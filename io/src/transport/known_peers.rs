@@ -8,7 +8,7 @@ use quorate_core::copied_disk::{KnownProcess, copied};
 use quorate_core::process::{Process, Promises};
 use quorate_core::wire::{HandshakeError, RejectCode};
 
-use crate::jobs::lock;
+use crate::sync::lock;
 
 /// Beyond this number, peers are remembered only if they are connected or have made promises.
 const PEERS_MAX: usize = 1000;

@@ -1,4 +1,4 @@
-//! The peer transport: multiplexed RPCs and streams over the byte streams of [`crate::net`].
+//! The peer transport: multiplexed RPCs and streams over the byte streams of [`crate::platform::net`].
 //!
 //! ```text
 //!  PeerClient ── slot per (peer, purpose) ── connection ─┐        ┌─ PeerServer ── task per connection ── PeerService

@@ -7,8 +7,7 @@ use std::task::{Context, Poll, Waker};
 use futures_channel::oneshot;
 use openraft_rt::AsyncRuntime;
 
-use crate::jobs::lock;
-use crate::sync::{Mutex, MutexGuard};
+use crate::sync::{Mutex, MutexGuard, lock};
 
 /// Spawns a background task that ends with its connection.
 pub(super) fn detach<R: AsyncRuntime>(task: impl Future<Output = ()> + Send + 'static) {

@@ -9,9 +9,9 @@ use futures_channel::oneshot;
 use openraft_rt::{AsyncRuntime, Instant};
 
 use super::config::ms;
-use crate::jobs::lock;
-use crate::net::Net;
+use crate::platform::net::Net;
 use crate::platform::{Moment, Platform};
+use crate::sync::lock;
 
 /// How long a lookup may take before the cached result is used.
 const FRESH_WITHIN_MS: u64 = 100;

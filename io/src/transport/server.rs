@@ -24,9 +24,9 @@ use super::handshake::{LocalIdentity, SharedIdentity, clusters_differ, read_hand
 use super::handshake_limit::{HandshakeLimit, RejectionLog};
 use super::known_peers::PresenceGuard;
 use super::queue::{BoundedQueue, Latch, PushError, detach};
-use crate::jobs::lock;
-use crate::net::{Listener, Net, PeerCredential, ReadHalf, WriteHalf};
+use crate::platform::net::{Listener, Net, PeerCredential, ReadHalf, WriteHalf};
 use crate::platform::{Moment, Platform};
+use crate::sync::lock;
 
 /// Larger payloads are not copied out of the receive buffer, which is not much larger than they are.
 const SMALL_BYTES_MAX: usize = 16 << 10;

@@ -9,9 +9,9 @@ use std::sync::{Arc, Mutex};
 use bytes::{Bytes, BytesMut};
 use quorate_core::NodeId;
 
-use crate::jobs::lock;
-use crate::net::{ReadHalf, WriteHalf};
-use crate::timings::Histogram;
+use crate::platform::net::{ReadHalf, WriteHalf};
+use crate::sync::lock;
+use crate::sync::timings::Histogram;
 
 /// The counters of all peers.
 #[derive(Debug, Default)]

@@ -21,12 +21,13 @@ use tracing::Level;
 
 use super::bootstrap::{read_bootstrap, read_record};
 use super::{ClusterFormation, announced_member};
-use crate::jobs::{Jobs, lock};
+use crate::disk::jobs::Jobs;
 use crate::node::context::{UNEXPECTED_RESPONSE, not_ready};
 use crate::node::tracker::missing::call_reason;
 use crate::node::{StartError, StopError};
 use crate::platform::{AsyncRuntime, Platform};
 use crate::reserve::Reserve;
+use crate::sync::lock;
 use crate::transport::PeerTarget;
 
 /// The interval between rounds of join requests.

@@ -18,13 +18,14 @@ use quorate_core::wire::RejectCode;
 use tracing::Level;
 
 use super::ClusterFormation;
-use crate::jobs::{Jobs, lock};
+use crate::disk::jobs::Jobs;
+use crate::disk::reread::read_decoded;
 use crate::node::context::{PingError, run_io};
 use crate::node::tracker::missing::call_reason;
 use crate::node::{StartError, StopError};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
-use crate::reread::read_decoded;
 use crate::reserve::{Reserve, replace_file_reserved};
+use crate::sync::lock;
 use crate::transport::{PeerIdentity, PeerTarget};
 
 /// The pause between polling rounds: minimal while all peers respond, with exponential backoff otherwise.

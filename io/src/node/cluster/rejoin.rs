@@ -16,12 +16,12 @@ use quorate_core::{ClusterId, Member, NodeId};
 
 use super::ClusterFormation;
 use super::admission::JOIN_INTERVAL;
-use crate::jobs::lock;
-use crate::net::Net;
 use crate::node::StopError;
 use crate::node::context::NodeContext;
 use crate::node::tracker::{PING_INTERVAL, PeerState};
+use crate::platform::net::Net;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
+use crate::sync::lock;
 use crate::transport::PeerTarget;
 
 /// How often an uninitialized node checks for claims.

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use quorate_core::NodeId;
 
-use crate::jobs::lock;
 use crate::platform::Instant;
+use crate::sync::lock;
 
 /// A follower has recovered if it has needed no purged entry for this long, and is near the end of the log.
 const RECOVERED_AFTER: Duration = Duration::from_secs(60);

@@ -4,8 +4,8 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use super::LeaderState;
-use crate::jobs::lock;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
+use crate::sync::lock;
 
 /// How often a waiting change polls for the permit.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);

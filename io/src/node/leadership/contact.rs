@@ -15,9 +15,9 @@ use std::time::Duration;
 use quorate_core::{ClusterId, Membership, NodeId, Vote};
 
 use super::LeaderState;
-use crate::jobs::lock;
 use crate::node::Node;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
+use crate::sync::lock;
 use LeaderChangeCause::{ProcessEnded, TakenOver, Transferred};
 
 /// For how many maximum election timeouts after its last contact a node still has a leader.

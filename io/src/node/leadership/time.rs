@@ -11,10 +11,10 @@ use quorate_core::cluster_time::LeaderClock;
 use quorate_core::wire::{Response, ResponseEnvelope};
 
 use super::LeaderState;
-use crate::jobs::lock;
 use crate::platform::{Instant, Platform};
+use crate::request::view::View;
 use crate::store::StoreView;
-use crate::view::View;
+use crate::sync::lock;
 
 /// The [feature level](quorate_core::FEATURE_LEVEL) from which all members support cluster time.
 const CLUSTER_TIME_LEVEL: u32 = 2;

@@ -11,11 +11,11 @@ use quorate_core::wire::{
 };
 
 use super::{ChangeAttempt, MemberChangeError, MemberChanges, MemberError};
-use crate::error::Consistency;
 use crate::node::context::UNEXPECTED_RESPONSE;
 use crate::node::requests::RequestRetry;
 use crate::platform::{AsyncRuntime, Platform};
 use crate::raft::consensus::AttemptResult;
+use crate::request::Consistency;
 use crate::store::StoreView;
 use crate::transport::CallError;
 

@@ -14,13 +14,13 @@ use quorate_core::wire::{MemberAction, MemberDone, MemberRequest, Reason, Reques
 use quorate_core::{LogId, Member, Membership, NodeId};
 
 use super::{ChangeAttempt, ChangeResult, MemberChangeError, MemberChanges, rejected};
-use crate::jobs::lock;
 use crate::node::cluster::announced_member;
 use crate::node::leadership::ChangeOrigin;
 use crate::node::peers::PING_TIMEOUT;
 use crate::node::tracker::PeerState;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 use crate::raft::consensus::{AttemptResult, ConfChangeResult};
+use crate::sync::lock;
 use crate::transport::PeerTarget;
 
 /// How often a leader checks whether there is a change to finish or a learner to promote.

@@ -24,9 +24,9 @@ use super::peers::PeerProber;
 use super::reads::ReadPath;
 use super::requests::RequestContext;
 use super::writes::WritePath;
-use crate::jobs::lock;
 use crate::platform::{AsyncRuntime, Platform};
 use crate::raft::consensus::{AttemptResult, MemberConfig};
+use crate::sync::lock;
 use crate::transport::PeerIdentity;
 
 /// How long a removed node keeps running, and its peers stay connected, so that requests in flight can complete.

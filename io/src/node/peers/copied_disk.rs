@@ -8,9 +8,9 @@ use quorate_core::wire::{HandshakeError, RejectCode, Request, Response};
 use quorate_core::{LogId, NodeId, Vote};
 
 use super::PeerProber;
-use crate::jobs::lock;
 use crate::node::StopError;
 use crate::platform::{AsyncRuntime, Platform};
+use crate::sync::lock;
 use crate::transport::PeerTarget;
 
 /// How long a live process may take to respond.

@@ -18,10 +18,10 @@ use super::leadership::LeaderState;
 use super::lifecycle::Lifecycle;
 use super::requests::RequestContext;
 use super::siblings::{SIBLINGS_MIN, wait_for_siblings};
-use crate::error::{Consistency, ReadError};
 use crate::platform::{AsyncRuntime, Platform};
 use crate::raft::consensus::AttemptResult;
-use crate::view::View;
+use crate::request::view::View;
+use crate::request::{Consistency, ReadError};
 use single_flight::{Callers, SingleFlight};
 
 /// A round delays the next one for at most this long. It ends within an election timeout, which bounds the number of

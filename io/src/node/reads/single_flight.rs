@@ -2,8 +2,7 @@
 
 use futures_channel::oneshot;
 
-use crate::jobs::lock;
-use crate::sync::Mutex;
+use crate::sync::{Mutex, lock};
 
 /// A caller that arrives during a round waits for the next round: a result must not be older than its call.
 pub(crate) struct SingleFlight<T>(Mutex<FlightState<T>>);

@@ -11,14 +11,14 @@ use quorate_core::process::Process;
 use quorate_core::{NodeId, StateMachine};
 use rand::Rng;
 
-use crate::jobs::Jobs;
-use crate::local_writes::LocalWrites;
+use crate::disk::jobs::Jobs;
 use crate::node::cluster::admission::ClusterRecords;
 use crate::node::context::{DataDir, DirLock, run_io};
 use crate::node::{NodeConfig, StartError};
 use crate::platform::{AsyncRuntime, Platform};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::StateMachineStore;
+use crate::request::local_writes::LocalWrites;
 use crate::reserve::{self, Reserve};
 use crate::store::StoreDirectory;
 

@@ -12,7 +12,7 @@ use quorate_core::bootstrap::{BootstrapRecord, RESTORED_FILE_NAME};
 use quorate_core::disk::Disk;
 
 use super::directory::OpenedStorage;
-use crate::jobs::Jobs;
+use crate::disk::jobs::Jobs;
 use crate::node::context::NodeContext;
 use crate::node::import::{ImportError, import_backup};
 use crate::node::initial_data::{BackupPieces, RESTORED_BACKUP};

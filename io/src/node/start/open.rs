@@ -12,16 +12,17 @@ use super::directory::{
     DirHandles, OpenedStorage, RESTORE_MARKER, Recovery, fresh_identity, lock_dir, open_reserve, store_directory,
 };
 use super::force;
-use crate::jobs::{Jobs, lock};
-use crate::local_writes::LocalWrites;
+use crate::disk::jobs::Jobs;
 use crate::node::cluster::admission::ClusterRecords;
 use crate::node::context::{DataDir, run_io};
 use crate::node::{NodeConfig, StartError};
 use crate::platform::{Platform, Watch, WatchOf};
 use crate::raft::log_store::{self, LogDir, LogStore, OpenError, OpenedLog};
 use crate::raft::state_machine::{OpenedStore, StoreLocation, StoreOwner};
+use crate::request::local_writes::LocalWrites;
 use crate::reserve::Reserve;
 use crate::store::{self, StoreError};
+use crate::sync::lock;
 
 /// The limit on rebuilds per start: a disk that corrupts the store every time is unreliable.
 const REBUILDS_MAX: u32 = 3;

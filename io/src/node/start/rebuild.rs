@@ -39,8 +39,8 @@ use crate::node::context::{NodeContext, not_ready};
 use crate::node::{StartError, StopError};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 use crate::raft::log_store::{self, LogSummary};
+use crate::snapshot::transfer::{SendGuard, TransferProgress};
 use crate::snapshot::{EncodedPart, ReceivedSnapshot, SnapshotParts, SnapshotReceiver};
-use crate::snapshot_transfer::{SendGuard, TransferProgress};
 use crate::store::{GenerationBuilder, StoreError, directory};
 use crate::transport::{CallError, LocalIdentity, PeerClient, PeerIdentity, PeerTarget, PullStream, SharedIdentity};
 

@@ -15,8 +15,8 @@ use tracing::Level;
 pub use missing::MissingPeer;
 
 use super::context::NodeContext;
-use crate::jobs::lock;
 use crate::platform::{Instant, Moment, Platform};
+use crate::sync::lock;
 use missing::{Absence, AbsenceEvent};
 
 /// How often peers are pinged, so that `/cluster/nodes` on every node shows which members are reachable.

@@ -7,9 +7,9 @@ use quorate_core::wire::{Reason, WriteError};
 
 use super::WritePath;
 use super::limit::WritePermit;
-use crate::jobs::lock;
 use crate::node::requests::RequestRetry;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
+use crate::sync::lock;
 
 /// How often an overloaded node logs that it rejects writes.
 const OVERLOAD_LOG_INTERVAL: Duration = Duration::from_secs(60);

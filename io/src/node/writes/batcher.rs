@@ -6,11 +6,11 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::jobs::lock;
 use crate::node::context::NodeContext;
 use crate::node::siblings::{FULL_LEN, SIBLINGS_MIN, wait_for_siblings};
 use crate::platform::{AsyncRuntime, Platform, WatchReceiver};
 use crate::raft::consensus::PreparedProposal;
+use crate::sync::lock;
 
 /// With fewer entries in flight, batches are pipelined without waiting for each other.
 const IN_FLIGHT_MIN: usize = 16;

@@ -4,8 +4,7 @@ use std::collections::VecDeque;
 
 use futures_channel::oneshot;
 
-use crate::jobs::lock;
-use crate::sync::{Arc, Mutex};
+use crate::sync::{Arc, Mutex, lock};
 
 #[derive(Debug)]
 pub(crate) struct WriteLimit {

@@ -5,7 +5,7 @@ use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use super::stopwatch::WriteTimes;
-use crate::jobs::lock;
+use crate::sync::lock;
 
 const WRITES_MAX: usize = 1024;
 

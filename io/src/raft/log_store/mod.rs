@@ -36,11 +36,12 @@ use quorate_core::{LogId, Vote};
 
 use self::timeline::LogTimeline;
 use self::worker::SegmentPin;
-use crate::first_error::FirstError;
-use crate::jobs::{Jobs, lock};
+use crate::disk::jobs::Jobs;
 use crate::platform::{Instant, Moment, Platform};
 use crate::raft::types::{Types, entry_from, log_id_from, log_id_to, raft, vote_from};
-use crate::timings::{Histogram, Timings};
+use crate::sync::first_error::FirstError;
+use crate::sync::lock;
+use crate::sync::timings::{Histogram, Timings};
 
 pub use open::{LogDir, OpenError, OpenedLog, open};
 pub(crate) use open::{LogSummary, peek, scan_dir};

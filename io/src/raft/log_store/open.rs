@@ -19,9 +19,9 @@ use quorate_core::{LogId, Membership, Payload};
 
 use super::worker::{LogWorker, SegmentFiles, SegmentPin};
 use super::{DurableSender, EntrySlot, LogConfig, LogStore, LogStoreState};
-use crate::jobs::Jobs;
+use crate::disk::jobs::Jobs;
+use crate::disk::reread::{drop_cached, read_checked, read_decoded};
 use crate::platform::Platform;
-use crate::reread::{drop_cached, read_checked, read_decoded};
 use crate::reserve::{Reserve, replace_file_reserved};
 
 /// Why a log cannot be opened.

@@ -18,10 +18,10 @@ use quorate_core::log::writer::RecordLocation;
 
 use super::worker::SegmentPin;
 use super::{LogStoreInner, entry_bytes};
-use crate::jobs::lock;
+use crate::disk::reread::read_checked;
 use crate::platform::Platform;
 use crate::raft::types::{Types, entry_to, raft, vote_to};
-use crate::reread::read_checked;
+use crate::sync::lock;
 
 /// The errno values for too many open files, per process and per system.
 const EMFILE: i32 = 24;

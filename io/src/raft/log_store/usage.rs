@@ -4,8 +4,8 @@ use openraft_rt::AsyncRuntime;
 use quorate_core::LogId;
 
 use super::{LogStore, LogStoreState};
-use crate::jobs::lock;
 use crate::platform::Platform;
+use crate::sync::lock;
 
 /// The number and approximate size of some entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,9 +13,10 @@ use quorate_core::log::{Flush, LogWriter, WriteStep};
 
 use super::slow_disk::{DiskSpeedChange, SlowFlushes};
 use super::{FlushWaiter, LogStoreInner};
-use crate::jobs::{Jobs, lock};
+use crate::disk::jobs::Jobs;
 use crate::platform::{Moment, Platform};
 use crate::reserve::Reserve;
+use crate::sync::lock;
 
 /// Enough for the votes of several elections.
 const SEGMENT_BYTES_WHEN_FULL: u64 = 64 << 10;

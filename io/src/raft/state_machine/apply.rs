@@ -12,11 +12,11 @@ use openraft::storage::{ApplyResponder, EntryResponder};
 use quorate_core::{Command, Context, LogId, StateMachine, StoredMembership};
 
 use super::StateMachineStore;
-use crate::error::Written;
-use crate::jobs::lock;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 use crate::raft::types::{ApplyResponse, Types, log_id_from, membership_from, raft};
+use crate::request::Written;
 use crate::store::{ApplyBatch, MemLayer, Result, StoreError};
+use crate::sync::lock;
 
 /// How many entries are applied at most before they are published and their proposers get responses.
 const PUBLISH_EVERY: usize = 128;

@@ -9,11 +9,12 @@ use openraft::storage::RaftSnapshotBuilder;
 use quorate_core::disk::Disk;
 
 use super::{DiskStore, Snapshot, StateMachineStore};
-use crate::jobs::{Priority, lock};
+use crate::disk::jobs::Priority;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform, WatchReceiver};
 use crate::raft::types::Types;
 use crate::snapshot::SnapshotData;
 use crate::store::{ApplyState, BaseView, CommitResult, FrozenLayer, PacerSchedule, Result, StoreError, StoreWriter};
+use crate::sync::lock;
 
 /// Applying stalls at this multiple of [`StoreConfig::dirty_bytes_max`](super::StoreConfig::dirty_bytes_max) until a
 /// commit completes. Proposals are rejected a little earlier.

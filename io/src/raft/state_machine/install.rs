@@ -8,13 +8,14 @@ use quorate_core::snapshot::Manifest;
 
 use super::StateMachineStore;
 use super::commit::DiskFullPolicy;
-use crate::jobs::{Priority, lock};
+use crate::disk::jobs::Priority;
 use crate::platform::Platform;
+use crate::snapshot::transfer::{PartialSnapshots, ReceiveGuard};
 use crate::snapshot::{ReceivedSnapshot, SnapshotData, SnapshotReceiver, SnapshotSource};
-use crate::snapshot_transfer::{PartialSnapshots, ReceiveGuard};
 use crate::store::{
     ApplyState, BaseView, GenerationBuilder, Layers, MemoryBase, Result, StoreDirectory, StoreError, layout_for,
 };
+use crate::sync::lock;
 
 impl<P: Platform> StateMachineStore<P> {
     /// Starts receiving a snapshot with this manifest.

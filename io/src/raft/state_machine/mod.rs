@@ -25,16 +25,17 @@ use quorate_core::{Digest, FEATURE_LEVEL, LogId, StateMachine};
 
 use super::log_store::LogStore;
 use super::types::{Types, log_id_from, log_id_to, raft, stored_membership_from, stored_membership_to};
-use crate::jobs::{Jobs, Priority, lock};
-use crate::local_writes::LocalWrites;
+use crate::disk::jobs::{Jobs, Priority};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform, SenderOf, Watch, WatchOf, WatchSender};
+use crate::request::local_writes::LocalWrites;
+use crate::snapshot::transfer::{PartialSnapshots, SnapshotSends};
 use crate::snapshot::{ChunkReader, SnapshotData, SnapshotSource};
-use crate::snapshot_transfer::{PartialSnapshots, SnapshotSends};
 use crate::store::{
     ApplyState, BaseView, Layers, MemLayer, Result, StoreDirectory, StoreError, StoreFault, StoreSetup, StoreView,
     StoreWriter,
 };
-use crate::timings::Histogram;
+use crate::sync::lock;
+use crate::sync::timings::Histogram;
 
 pub use commit::SnapshotBuilder;
 pub(crate) use open::OpenedStore;

@@ -7,12 +7,13 @@ use quorate_core::snapshot::Manifest;
 use quorate_core::{LogId, StateMachine};
 
 use super::{DiskStore, DurableWatch, StateMachineInner, StateMachineStore, StoreLocation, StoreOwner, check_version};
-use crate::jobs::{Jobs, lock};
+use crate::disk::jobs::Jobs;
 use crate::platform::{Platform, Watch, WatchOf};
-use crate::snapshot_transfer::{PartialSnapshots, SnapshotSends};
+use crate::snapshot::transfer::{PartialSnapshots, SnapshotSends};
 use crate::store::{
     self, ApplyState, BaseView, Layers, MemoryBase, ReadHooks, Result, StoreFault, StoreSetup, StoreWriter, Thresholds,
 };
+use crate::sync::lock;
 
 impl<P: Platform> StateMachineStore<P> {
     /// Opens a standalone store, which responds to no writes and records snapshots in no log.

@@ -4,9 +4,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::StateMachineStore;
-use crate::jobs::{Priority, lock};
+use crate::disk::jobs::Priority;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 use crate::store::{FORMAT_2, Result, RewriteGoal, RewriteResult, RowSizeEstimate, StoreWriter};
+use crate::sync::lock;
 
 /// A background rewrite pauses for this multiple of each step's duration.
 const PAUSE_FACTOR: u32 = 3;

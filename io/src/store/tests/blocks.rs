@@ -10,8 +10,8 @@ use ::redb::{Database, ReadableDatabase, ReadableTable, StorageBackend, TableDef
 use quorate_core::disk::File;
 use quorate_core::store_file::{BLOCK_BYTES, StoreFileError};
 
-use crate::jobs::lock;
 use crate::store::blocks::{BlockFile, OpenBlocksError, RedbBackend};
+use crate::sync::lock;
 
 const TABLE: TableDefinition<'static, u32, &[u8]> = TableDefinition::new("t");
 const GENERATION: u64 = 7;

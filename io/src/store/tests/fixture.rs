@@ -15,7 +15,7 @@ use quorate_core::disk::{Disk, File, OpenMode, Worker};
 use quorate_core::snapshot::Manifest;
 use quorate_core::{Context, Layout, LogId, Member, Membership, NodeId, StateMachine, StateMut, StateRef};
 
-use crate::jobs::Jobs;
+use crate::disk::jobs::Jobs;
 use crate::platform::Platform;
 use crate::raft::state_machine::{Snapshot, StateMachineStore, StoreConfig, StoreLocation};
 use crate::raft::types::{log_id_from, log_id_to, membership_to, raft, stored_membership_from};

@@ -9,7 +9,7 @@ use quorate_core::{Command, NodeId, Stamp, StateRef};
 use super::fixture::{
     Change, CrashDisk, Fixture, Pairs, THRESHOLDS, TempDir, block_on, change_model, copy_of, encode, pairs,
 };
-use crate::jobs::Priority;
+use crate::disk::jobs::Priority;
 use crate::raft::types::raft;
 use crate::store::{RowSizeEstimate, StoreError, open};
 use crate::tokio::RealDisk;

@@ -6,7 +6,7 @@ use quorate_core::NodeId;
 
 use super::fixture::*;
 use crate::snapshot::ChunkReader;
-use crate::snapshot_transfer::ReceiveGuard;
+use crate::snapshot::transfer::ReceiveGuard;
 
 const LEADER: NodeId = NodeId(7);
 

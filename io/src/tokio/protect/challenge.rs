@@ -20,7 +20,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::reject::{denied, reject};
-use crate::security::PeerToken;
+use crate::platform::security::PeerToken;
 use crate::tokio::stream::PeerSocket;
 
 /// Far too large as a frame length, so an older release closes the connection.

@@ -21,7 +21,7 @@ use tokio::io::AsyncReadExt;
 use self::reject::reject;
 use super::stream::{PeerRead, PeerSocket, PeerWrite};
 use super::tls::{PeerTls, TlsError, host_of};
-use crate::security::{PeerMode, PeerToken, TlsFiles};
+use crate::platform::security::{PeerMode, PeerToken, TlsFiles};
 
 /// A node's security requirements for peer connections. The default has none.
 #[derive(Clone, Debug, Default)]

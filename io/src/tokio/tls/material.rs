@@ -13,7 +13,7 @@ use super::anchors::{Anchors, CertChain, TlsRole};
 use super::certificate::Certificate;
 use super::error::TlsError;
 use super::{explain, pem, profile};
-use crate::security::TlsFiles;
+use crate::platform::security::TlsFiles;
 
 /// The TLS material in use.
 #[derive(Clone, Debug)]

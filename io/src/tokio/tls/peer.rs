@@ -12,7 +12,7 @@ use super::policy::TlsPolicy;
 use super::reload::{TlsPaths, TlsReloader};
 use super::server::ClientCerts;
 use super::{client, server};
-use crate::security::TlsFiles;
+use crate::platform::security::TlsFiles;
 
 /// Keeps peer ports and client ports from being confused.
 const ALPN: &[u8] = b"quorate-peer";

@@ -19,7 +19,7 @@ use super::error::TlsError;
 use super::explain;
 use super::material::{CertUsage, TlsIdentity, TlsMaterial, TlsStatus, provider};
 use super::pem::read_file;
-use crate::jobs::lock;
+use crate::sync::lock;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
 const DAY_SECONDS: i64 = 24 * 60 * 60;

@@ -12,7 +12,7 @@ use super::material::{CertUsage, TlsMaterial, TlsStatus};
 use super::policy::TlsPolicy;
 use super::reload::{TlsPaths, TlsReloader};
 use super::verifier::ClientVerifier;
-use crate::security::TlsFiles;
+use crate::platform::security::TlsFiles;
 
 /// Whether a listener requests client certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

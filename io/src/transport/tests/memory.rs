@@ -13,8 +13,8 @@ use quorate_core::disk::{Disk, File, OpenMode, Wake, Worker};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf as TokioRead, WriteHalf as TokioWrite};
 use tokio::sync::{mpsc, watch};
 
-use crate::net::{Listener, Net, ReadHalf, WriteHalf};
 use crate::platform::Platform;
+use crate::platform::net::{Listener, Net, ReadHalf, WriteHalf};
 
 type Stream = (MemoryRead, MemoryWrite);
 

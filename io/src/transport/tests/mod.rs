@@ -26,7 +26,7 @@ use tokio::sync::watch;
 use self::memory::{MemoryNet, TestPlatform};
 use super::handshake::{read_handshake, small_frame};
 use super::*;
-use crate::net::{Listener, Net, ReadHalf, WriteHalf};
+use crate::platform::net::{Listener, Net, ReadHalf, WriteHalf};
 
 const CLUSTER: ClusterId = ClusterId(77);
 const SERVER: NodeId = NodeId(2);

@@ -8,12 +8,12 @@ use quorate_core::bootstrap::InitialCluster;
 use quorate_core::wire::{Reason, WriteError};
 use quorate_core::{Context, MemberStatus, NodeStatus, StateMachine, StateMut};
 
-use crate::error::Consistency;
 use crate::node::{MemberError, Node, NodeConfig, Storage};
 use crate::platform::AsyncRuntime;
 use crate::raft::log_store::TestDir;
-use crate::small_disk::{SmallDisk, SmallPlatform};
+use crate::request::Consistency;
 use crate::tokio::TokioRuntime;
+use crate::tokio::small_disk::{SmallDisk, SmallPlatform};
 
 #[path = "../../../../tests/nodes/ports.rs"]
 mod ports;

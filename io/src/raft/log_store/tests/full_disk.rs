@@ -13,13 +13,13 @@ use quorate_core::log::writer::LogOptions;
 use quorate_core::{LogId, NodeId, Payload};
 
 use super::TempDir;
-use crate::jobs::Jobs;
+use crate::disk::jobs::Jobs;
 use crate::node::{StartError, exit_code};
 use crate::raft::log_store::{LogConfig, LogDir, LogStore, OpenError, OpenedLog, open};
 use crate::raft::types::{Types, entry_to, log_id_to, raft};
 use crate::reserve::{self, Reserve};
-use crate::small_disk::{SmallDisk, SmallPlatform};
 use crate::tokio::TokioRuntime;
+use crate::tokio::small_disk::{SmallDisk, SmallPlatform};
 
 type C = Types<TokioRuntime>;
 

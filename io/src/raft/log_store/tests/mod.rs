@@ -18,10 +18,11 @@ use quorate_core::log::writer::LogOptions;
 use quorate_core::{Context, LogId, NodeId, Payload, StateMachine, StateMut, Vote};
 
 use super::{LogConfig, LogDir, LogSize, LogStore, OpenError, OpenedLog, open, peek};
-use crate::jobs::{Jobs, lock};
+use crate::disk::jobs::Jobs;
 use crate::raft::state_machine::{StateMachineStore, StoreConfig, StoreLocation};
 use crate::raft::types::{Types, entry_to, log_id_to, raft};
 use crate::reserve::Reserve;
+use crate::sync::lock;
 use crate::tokio::{RealDisk, TokioPlatform, TokioRuntime};
 
 type C = Types<TokioRuntime>;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_core::wire::Reason;
 use quorate_core::{LogId, Membership, StateRef};
 
-use crate::error::ReadError;
+use crate::request::ReadError;
 use crate::store;
 
 /// The state after some entry: immutable, cheap to clone, and readable for as long as it is held.
@@ -35,7 +35,7 @@ impl View {
     /// The last applied entry in this view; `None` if this node has received nothing from a cluster yet.
     ///
     /// ```
-    #[doc = include_str!("doctest/pairs.txt")]
+    #[doc = include_str!("../doctest/pairs.txt")]
     /// let written = node.write("a=1".into()).await?;
     /// let view = node.read(Consistency::Linearizable).await?;
     /// assert!(view.applied() >= Some(written.log_id));
@@ -48,7 +48,7 @@ impl View {
     /// The [cluster time](quorate_core::Context::time) at the last applied entry.
     ///
     /// ```
-    #[doc = include_str!("doctest/pairs.txt")]
+    #[doc = include_str!("../doctest/pairs.txt")]
     /// let before = node.read(Consistency::Linearizable).await?;
     /// node.write("a=1".into()).await?;
     /// let after = node.read(Consistency::Linearizable).await?;
@@ -67,7 +67,7 @@ impl View {
     /// postpones deadlines by that amount.
     ///
     /// ```
-    #[doc = include_str!("doctest/pairs.txt")]
+    #[doc = include_str!("../doctest/pairs.txt")]
     /// let view = node.read(Consistency::Linearizable).await?;
     /// assert!(view.now() >= view.time());
     ///
@@ -82,7 +82,7 @@ impl View {
     /// The cluster's membership at the last applied entry.
     ///
     /// ```
-    #[doc = include_str!("doctest/pairs.txt")]
+    #[doc = include_str!("../doctest/pairs.txt")]
     /// let view = node.read(Consistency::Linearizable).await?;
     /// assert!(view.membership().is_voter(node.node_id()));
     /// # Ok(()) }
@@ -94,7 +94,7 @@ impl View {
     /// The value at `key`.
     ///
     /// ```
-    #[doc = include_str!("doctest/pairs.txt")]
+    #[doc = include_str!("../doctest/pairs.txt")]
     /// node.write("a=1".into()).await?;
     /// let view = node.read(Consistency::Linearizable).await?;
     /// node.write("a=2".into()).await?;
@@ -112,7 +112,7 @@ impl View {
     /// Calls `each` for the pairs from `from` to `to` in key order, until it returns `false`.
     ///
     /// ```
-    #[doc = include_str!("doctest/pairs.txt")]
+    #[doc = include_str!("../doctest/pairs.txt")]
     /// use std::ops::Bound::{Included, Unbounded};
     ///
     /// for command in ["c=3", "a=1", "b=2"] {
@@ -142,7 +142,7 @@ impl View {
     /// Runs `query` on the state, and returns its result.
     ///
     /// ```
-    #[doc = include_str!("doctest/pairs.txt")]
+    #[doc = include_str!("../doctest/pairs.txt")]
     /// node.write("current=a".into()).await?;
     /// node.write("a=1".into()).await?;
     /// let view = node.read(Consistency::Linearizable).await?;

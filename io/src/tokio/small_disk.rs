@@ -7,8 +7,8 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
 use quorate_core::disk::{Disk, File, OpenMode, Worker};
 
-use crate::jobs::lock;
 use crate::platform::Platform;
+use crate::sync::lock;
 use crate::tokio::{RealDisk, RealFile, TcpNet, TokioRuntime};
 
 #[derive(Debug)]

@@ -22,10 +22,10 @@ use openraft_rt::{AsyncRuntime, Instant};
 use quorate_core::snapshot::{Manifest, ResumePoint};
 use quorate_core::{LogId, NodeId};
 
-use crate::jobs::lock;
 use crate::platform::{Moment, Platform};
 use crate::snapshot::SnapshotReceiver;
 use crate::store::{ApplyState, BaseView};
+use crate::sync::lock;
 
 /// How long both sides keep their part of an interrupted transfer.
 const RESUME_TTL: Duration = Duration::from_secs(60);

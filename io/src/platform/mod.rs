@@ -1,5 +1,8 @@
 //! The platform abstraction: the runtime, disk and network seams in one type parameter.
 
+pub(crate) mod net;
+pub(crate) mod security;
+
 use std::fmt::Debug;
 use std::future::poll_fn;
 use std::io;
@@ -10,7 +13,7 @@ pub use openraft_rt::watch::{Watch, WatchReceiver, WatchSender};
 pub use openraft_rt::{AsyncRuntime, Instant, Select2, Select3};
 use quorate_core::disk::Disk;
 
-use crate::net::Net;
+use crate::platform::net::Net;
 
 /// An instant on a platform's clock.
 pub type Moment<P> = <<P as Platform>::Runtime as AsyncRuntime>::Instant;

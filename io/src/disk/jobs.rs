@@ -6,12 +6,7 @@ use std::fmt;
 use futures_channel::oneshot;
 use quorate_core::disk::{Disk, Step, Wake, Worker};
 
-use crate::sync::{Arc, Mutex, MutexGuard, PoisonError};
-
-/// Locks `mutex`, ignoring poison so that a panic does not spread. Holders must never leave the data half updated.
-pub fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
+use crate::sync::{Arc, Mutex, lock};
 
 /// The worker has stopped. The job may or may not have run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

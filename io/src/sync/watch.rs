@@ -10,8 +10,7 @@ use std::task::{Poll, Waker};
 use openraft_rt::watch::{RecvError, SendError, Watch, WatchReceiver, WatchSender};
 use openraft_rt::{OptionalSend, OptionalSync};
 
-use crate::jobs::lock;
-use crate::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
+use crate::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, lock};
 
 /// The channel, for [`AsyncRuntime::Watch`](openraft_rt::AsyncRuntime::Watch).
 #[derive(Debug)]

@@ -1,5 +1,7 @@
 //! Snapshot data in transfer: the reader that sends a view in chunks, and the receiver that builds a store file.
 
+pub(crate) mod transfer;
+
 use std::sync::{Arc, Mutex};
 use std::{fmt, io};
 
@@ -9,12 +11,12 @@ use quorate_core::snapshot::{ChunkVerifier, ChunkWriter, Manifest, ResumePoint, 
 use quorate_core::state_keys::is_machine_key;
 use quorate_core::{Digest, Layout};
 
-use crate::jobs::lock;
 use crate::platform::{AsyncRuntime, Platform};
 use crate::store::{
     BaseScan, BaseView, BuiltGeneration, GenerationBuilder, MemoryBase, StoreDirectory, StoreError, StoreFault,
     layout_for,
 };
+use crate::sync::lock;
 
 /// openraft's snapshot data: a view to send, or a received snapshot to install.
 pub struct SnapshotData(pub(crate) SnapshotSource);

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use futures_channel::oneshot;
 
-use crate::jobs::lock;
+use crate::sync::lock;
 
 /// The first error of the log or the store. Any thread may set it. Clones share it.
 #[derive(Debug)]

@@ -8,9 +8,8 @@ use std::collections::VecDeque;
 use futures_channel::oneshot;
 use quorate_core::{NodeId, Stamp};
 
-use crate::error::Written;
-use crate::jobs::lock;
-use crate::sync::{Arc, Mutex};
+use crate::request::Written;
+use crate::sync::{Arc, Mutex, lock};
 
 /// The in-flight writes of one process, by sequence number.
 #[derive(Debug)]

@@ -1,5 +1,8 @@
 //! Request and response types of a node: the consistency of a read, and the results of writes and reads.
 
+pub(crate) mod local_writes;
+pub(crate) mod view;
+
 use bytes::Bytes;
 use quorate_core::LogId;
 use quorate_core::wire::Reason;

@@ -1,0 +1,4 @@
+//! Disk access that the WAL and the store share.
+
+pub(crate) mod jobs;
+pub(crate) mod reread;
