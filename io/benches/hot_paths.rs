@@ -12,10 +12,10 @@ use divan::counter::{BytesCount, ItemsCount};
 use futures_util::stream;
 use openraft::async_runtime::watch::Watch;
 use openraft::storage::RaftStateMachine;
-use quorate::inside::Jobs;
 use quorate::inside::raft::state_machine::{StateMachineStore, StoreLocation};
 use quorate::inside::raft::types::entry_to;
-use quorate::inside::tokio::{RealDisk, TokioPlatform, TokioRuntime};
+use quorate::inside::tokio::RealDisk;
+use quorate::inside::{DynDisk, Jobs};
 use quorate_core::log::format::LogIdentity;
 use quorate_core::log::record::Record;
 use quorate_core::log::recover;
@@ -26,7 +26,7 @@ use quorate_core::{Entry, LogId, NodeId, Payload, Vote};
 use quorate_kv::{self as kv, Document, Kv, KvCommand, Listing, PutCommand};
 use tokio::runtime::Runtime;
 
-type Store = StateMachineStore<TokioPlatform>;
+type Store = StateMachineStore;
 
 const LOG: LogIdentity = LogIdentity { uuid: 1, node_id: NodeId(1) };
 const VALUE_BYTES: usize = 256;
@@ -141,8 +141,14 @@ fn recovery_scan(bencher: Bencher<'_, '_>) {
 
 /// A store in memory with all keys.
 fn filled(runtime: &Runtime) -> (Store, u64) {
-    let (_, durable) = <<TokioRuntime as openraft_rt::AsyncRuntime>::Watch as Watch>::channel(None);
-    let opened = Store::open(Jobs::start(&RealDisk, "apply"), StoreLocation::Memory, 16 << 20, Arc::new(Kv), durable);
+    let (_, durable) = quorate::inside::watch::OrderedWatch::channel(None);
+    let opened = Store::open(
+        Jobs::start(&DynDisk::new(RealDisk), "apply"),
+        StoreLocation::Memory,
+        16 << 20,
+        Arc::new(Kv),
+        durable,
+    );
     let mut store = runtime.block_on(opened).expect("memory does not fail");
     apply(runtime, &mut store, entries(0, KEYS));
     (store, KEYS)

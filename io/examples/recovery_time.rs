@@ -15,15 +15,15 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
-use quorate::inside::Jobs;
 use quorate::inside::raft::log_store::{LogConfig, LogDir, LogStore, open};
 use quorate::inside::raft::types::{Types, entry_to};
 use quorate::inside::reserve::Reserve;
-use quorate::inside::tokio::{RealDisk, TokioPlatform, TokioRuntime};
+use quorate::inside::tokio::RealDisk;
+use quorate::inside::{DynDisk, Jobs};
 use quorate_core::log::format::LogIdentity;
 use quorate_core::{Entry, LogId, NodeId, Payload};
 
-type C = Types<TokioRuntime>;
+type C = Types;
 type Error = Box<dyn std::error::Error>;
 
 const COMMAND_BYTES: usize = 100;
@@ -56,10 +56,10 @@ fn main() -> Result<(), Error> {
     Ok(())
 }
 
-async fn log(dir: &Path) -> Result<LogStore<TokioPlatform>, Error> {
-    let jobs = Jobs::start(&RealDisk, "log reads");
-    let reserve = Reserve::open(&RealDisk, dir, 1 << 20, 1 << 20)?;
-    let log_dir = LogDir { disk: &RealDisk, jobs: &jobs, path: dir, reserve: &reserve };
+async fn log(dir: &Path) -> Result<LogStore, Error> {
+    let jobs = Jobs::start(&DynDisk::new(RealDisk), "log reads");
+    let reserve = Reserve::open(&DynDisk::new(RealDisk), dir, 1 << 20, 1 << 20)?;
+    let log_dir = LogDir { disk: &DynDisk::new(RealDisk), jobs: &jobs, path: dir, reserve: &reserve };
     let (durable, _) = C::watch_channel(None);
     let fresh = LogIdentity { uuid: 1, node_id: NodeId(1) };
     Ok(open(log_dir, LogConfig::default(), fresh, None, durable).await?.store)

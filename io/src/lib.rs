@@ -81,10 +81,10 @@
 //!
 //! The same code, with your state machine, runs in the simulator `quorate-sim` under thousands of seeded faults.
 
-// Everything here is generic over `Platform`, which has three seams: tasks, time and randomness (openraft's
-// `AsyncRuntime`), files (`quorate_core::disk::Disk`) and byte streams between peers (`net::Net`). The `tokio` module
-// binds them for production; the simulator has its own bindings. No other module uses tokio, `select!`, hash order or
-// statics, or reaches a clock, file, socket, thread or random number except through a seam. There is no `unsafe`.
+// There are three seams: tasks, time and randomness (`runtime`), files (`quorate_core::disk::Disk`) and byte streams
+// between peers (`platform::net::Net`). The `runtime` and `tokio` modules bind them for production; the simulator has
+// its own bindings. No other module uses tokio, `select!`, hash order or statics, or reaches a clock, file, socket,
+// thread or random number except through a seam. There is no `unsafe`.
 // `clippy.toml` and `tests/e2e/tests/absences` enforce this.
 
 #![cfg_attr(
@@ -108,6 +108,7 @@ mod platform;
 mod raft;
 mod request;
 mod reserve;
+mod runtime;
 mod snapshot;
 mod store;
 mod sync;
@@ -152,7 +153,7 @@ pub mod inside {
         BackupPieces, FanoutError, InitialData, SlowForwarded, Stopwatch, WriteTimes, read_bootstrap, read_pieces,
         restore_copy_on, restore_on,
     };
-    pub use crate::platform::{Moment, Platform, RowMeter};
+    pub use crate::platform::{DynDisk, DynNet, DynPlatform, DynWake, Moment, Platform, RowMeter, Runtime, Spawner};
     pub use crate::sync::lock;
     pub use crate::sync::timings::Histogram;
 
@@ -164,6 +165,9 @@ pub mod inside {
     }
     pub mod reserve {
         pub use crate::reserve::*;
+    }
+    pub mod runtime {
+        pub use crate::runtime::*;
     }
     pub mod store {
         pub use crate::store::*;

@@ -17,6 +17,9 @@ use quorate_core::{LogId, NodeId, Stamp};
 use shuttle::future::block_on;
 use shuttle::thread;
 
+mod platform {
+    pub use quorate::inside::{DynDisk, DynWake, Runtime};
+}
 mod request {
     pub use quorate::Written;
 }
@@ -46,6 +49,7 @@ mod write_limit;
 
 use jobs::{Jobs, JobsStopped};
 use local_writes::LocalWrites;
+use platform::DynDisk;
 use queue::{BoundedQueue, Latch, PushError};
 use request::Written;
 use single_flight::{Callers, SingleFlight};
@@ -255,7 +259,7 @@ impl Disk for Workers {
 #[test]
 fn every_job_is_run_or_rejected() {
     explore_schedules(|| {
-        let (jobs, done) = (Jobs::start(&Workers, "test"), Arc::new(Mutex::new(Vec::new())));
+        let (jobs, done) = (Jobs::start(&DynDisk::new(Workers), "test"), Arc::new(Mutex::new(Vec::new())));
         let (shared, seen) = (jobs.clone(), done.clone());
         let callers = threads(2, move |number| {
             for job in [10 * number, 10 * number + 1] {
@@ -276,7 +280,7 @@ fn every_job_is_run_or_rejected() {
 fn a_job_of_normal_priority_overtakes_none_and_is_overtaken_by_none() {
     use jobs::Priority::{High, Low, Normal};
     explore_schedules(|| {
-        let (jobs, done) = (Jobs::start(&Workers, "test"), Arc::new(Mutex::new(Vec::new())));
+        let (jobs, done) = (Jobs::start(&DynDisk::new(Workers), "test"), Arc::new(Mutex::new(Vec::new())));
         for (number, priority) in [Low, Low, Low, Normal, High, Low, Low, Low].into_iter().enumerate() {
             let done = done.clone();
             jobs.with_priority(priority).post(move |_| lock(&done).push(number));
@@ -290,7 +294,7 @@ fn a_job_of_normal_priority_overtakes_none_and_is_overtaken_by_none() {
 #[test]
 fn worker_stops_when_the_last_handle_is_dropped() {
     explore_schedules(|| {
-        let (jobs, done) = (Jobs::start(&Workers, "test"), Arc::new(Mutex::new(0)));
+        let (jobs, done) = (Jobs::start(&DynDisk::new(Workers), "test"), Arc::new(Mutex::new(0)));
         let shared = done.clone();
         let callers = threads(2, move |_| {
             let here = shared.clone();

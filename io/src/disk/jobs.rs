@@ -6,6 +6,7 @@ use std::fmt;
 use futures_channel::oneshot;
 use quorate_core::disk::{Disk, Step, Wake, Worker};
 
+use crate::platform::{DynDisk, DynWake};
 use crate::sync::{Arc, Mutex, lock};
 
 /// The worker has stopped. The job may or may not have run.
@@ -15,7 +16,7 @@ pub struct JobsStopped;
 
 /// Publishes a job's result after its I/O has completed.
 type JobCompletion = Box<dyn FnOnce() + Send>;
-type DiskJob<D> = Box<dyn FnOnce(&D) -> JobCompletion + Send>;
+type DiskJob = Box<dyn FnOnce(&DynDisk) -> JobCompletion + Send>;
 
 /// Jobs run in FIFO order, except that a `High` job overtakes `Low` jobs at the end of the queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,18 +29,18 @@ pub(crate) enum Priority {
 /// How many low-priority jobs stay ahead of each high-priority job, to prevent starvation.
 const LOW_AHEAD_MAX: usize = 2;
 
-struct JobQueue<D> {
-    jobs: VecDeque<DiskJob<D>>,
+struct JobQueue {
+    jobs: VecDeque<DiskJob>,
     /// The low-priority jobs that follow `jobs`.
-    low: VecDeque<DiskJob<D>>,
+    low: VecDeque<DiskJob>,
     /// No handle is left, or the queue was finished: the worker stops when the queue is empty.
     closed: bool,
     /// The worker has stopped: a new job would wait forever.
     stopped: bool,
 }
 
-impl<D> JobQueue<D> {
-    fn push(&mut self, job: DiskJob<D>, priority: Priority) {
+impl JobQueue {
+    fn push(&mut self, job: DiskJob, priority: Priority) {
         let ahead = match priority {
             Priority::Low => return self.low.push_back(job),
             Priority::Normal => self.low.len(),
@@ -49,17 +50,17 @@ impl<D> JobQueue<D> {
         self.jobs.push_back(job);
     }
 
-    fn pop(&mut self) -> Option<DiskJob<D>> {
+    fn pop(&mut self) -> Option<DiskJob> {
         self.jobs.pop_front().or_else(|| self.low.pop_front())
     }
 }
 
-struct QueueHandle<D: Disk> {
-    queue: Arc<Mutex<JobQueue<D>>>,
-    wake: D::Wake,
+struct QueueHandle {
+    queue: Arc<Mutex<JobQueue>>,
+    wake: DynWake,
 }
 
-impl<D: Disk> Drop for QueueHandle<D> {
+impl Drop for QueueHandle {
     fn drop(&mut self) {
         lock(&self.queue).closed = true;
         self.wake.wake();
@@ -69,20 +70,20 @@ impl<D: Disk> Drop for QueueHandle<D> {
 /// A queue of closures that do blocking disk I/O. A [`Worker`] runs each in one step, by arrival and priority. Cheap to
 /// clone; the worker drains the queue and stops when the last clone is dropped.
 #[derive(Clone)]
-pub struct Jobs<D: Disk> {
-    handle: Arc<QueueHandle<D>>,
+pub struct Jobs {
+    handle: Arc<QueueHandle>,
     priority: Priority,
 }
 
-impl<D: Disk> fmt::Debug for Jobs<D> {
+impl fmt::Debug for Jobs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Jobs")
     }
 }
 
-impl<D: Disk> Jobs<D> {
+impl Jobs {
     /// Starts a worker on `disk`.
-    pub fn start(disk: &D, name: &str) -> Self {
+    pub fn start(disk: &DynDisk, name: &str) -> Self {
         let queue = JobQueue { jobs: VecDeque::new(), low: VecDeque::new(), closed: false, stopped: false };
         let queue = Arc::new(Mutex::new(queue));
         let wake = disk.start(name, JobWorker { disk: disk.clone(), queue: queue.clone() });
@@ -101,7 +102,7 @@ impl<D: Disk> Jobs<D> {
     pub async fn run<T, F>(&self, job: F) -> Result<T, JobsStopped>
     where
         T: Send + 'static,
-        F: FnOnce(&D) -> T + Send + 'static,
+        F: FnOnce(&DynDisk) -> T + Send + 'static,
     {
         self.run_then(job, |value| value).await
     }
@@ -109,11 +110,11 @@ impl<D: Disk> Jobs<D> {
     /// As [`run`](Self::run). The worker then passes the result through `publish`, which must do no I/O.
     pub(crate) async fn run_then<T: Send + 'static, U: Send + 'static>(
         &self,
-        job: impl FnOnce(&D) -> T + Send + 'static,
+        job: impl FnOnce(&DynDisk) -> T + Send + 'static,
         publish: impl FnOnce(T) -> U + Send + 'static,
     ) -> Result<U, JobsStopped> {
         let (sender, receiver) = oneshot::channel();
-        self.push(Box::new(move |disk: &D| {
+        self.push(Box::new(move |disk: &DynDisk| {
             let value = job(disk);
             Box::new(move || drop(sender.send(publish(value))))
         }));
@@ -123,9 +124,9 @@ impl<D: Disk> Jobs<D> {
     /// Queues `job` without waiting for it. If the worker has stopped, `job` is dropped.
     pub fn post<F>(&self, job: F)
     where
-        F: FnOnce(&D) + Send + 'static,
+        F: FnOnce(&DynDisk) + Send + 'static,
     {
-        self.push(Box::new(move |disk: &D| {
+        self.push(Box::new(move |disk: &DynDisk| {
             job(disk);
             Box::new(|| {})
         }));
@@ -135,15 +136,15 @@ impl<D: Disk> Jobs<D> {
     pub async fn finish(&self) {
         let (sender, receiver) = oneshot::channel::<()>();
         // The sender is dropped with the last job, even if that job never runs.
-        self.push_and(Box::new(move |_: &D| Box::new(move || drop(sender))), |queue| queue.closed = true);
+        self.push_and(Box::new(move |_: &DynDisk| Box::new(move || drop(sender))), |queue| queue.closed = true);
         let _ = receiver.await;
     }
 
-    fn push(&self, job: DiskJob<D>) {
+    fn push(&self, job: DiskJob) {
         self.push_and(job, |_| {});
     }
 
-    fn push_and(&self, job: DiskJob<D>, then: impl FnOnce(&mut JobQueue<D>)) {
+    fn push_and(&self, job: DiskJob, then: impl FnOnce(&mut JobQueue)) {
         let mut queue = lock(&self.handle.queue);
         if queue.closed || queue.stopped {
             // Unlock first: dropping the job's captures may post another job.
@@ -158,12 +159,12 @@ impl<D: Disk> Jobs<D> {
     }
 }
 
-struct JobWorker<D> {
-    disk: D,
-    queue: Arc<Mutex<JobQueue<D>>>,
+struct JobWorker {
+    disk: DynDisk,
+    queue: Arc<Mutex<JobQueue>>,
 }
 
-impl<D: Disk> Worker for JobWorker<D> {
+impl Worker for JobWorker {
     type Done = JobCompletion;
 
     fn work(&mut self) -> Step<JobCompletion> {
@@ -183,7 +184,7 @@ impl<D: Disk> Worker for JobWorker<D> {
     }
 }
 
-impl<D> Drop for JobWorker<D> {
+impl Drop for JobWorker {
     fn drop(&mut self) {
         let abandoned = {
             let mut queue = lock(&self.queue);

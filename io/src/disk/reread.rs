@@ -9,6 +9,8 @@ use std::path::Path;
 
 use quorate_core::disk::{Disk, File, OpenMode, read_file};
 
+use crate::platform::DynDisk;
+
 /// Reads into `buf` from `offset`, and checks the bytes with `check`.
 pub(crate) fn read_checked<T>(
     file: &(impl File + ?Sized),
@@ -29,8 +31,8 @@ pub(crate) fn read_checked<T>(
 ///
 /// # Errors
 /// The file cannot be read. An error of `decode` is the inner result.
-pub(crate) fn read_decoded<D: Disk, T, E: Display>(
-    disk: &D,
+pub(crate) fn read_decoded<T, E: Display>(
+    disk: &DynDisk,
     path: &Path,
     decode: impl Fn(&[u8]) -> Result<T, E>,
 ) -> io::Result<Result<T, E>> {
@@ -43,7 +45,7 @@ pub(crate) fn read_decoded<D: Disk, T, E: Display>(
 }
 
 /// Makes the next reads of a file bypass the page cache.
-pub(crate) fn drop_cached<D: Disk>(disk: &D, path: &Path) -> io::Result<()> {
+pub(crate) fn drop_cached(disk: &DynDisk, path: &Path) -> io::Result<()> {
     disk.open(path, OpenMode::Read)?.drop_cached(0, u64::MAX);
     Ok(())
 }

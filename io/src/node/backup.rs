@@ -35,7 +35,7 @@ use crate::node::import::{ImportError, import_backup};
 use crate::node::initial_data::RESTORED_BACKUP;
 use crate::node::start::directory::{RESTORE_MARKER, fresh_identity, lock_dir, open_reserve, store_directory};
 use crate::node::{Node, NodeConfig, StartError, Storage, exit_code};
-use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Watch, WatchOf};
+use crate::platform::{AsyncRuntime, DynDisk, DynLock, Instant, Moment, OrderedWatch, Platform, Runtime, Watch};
 use crate::raft::log_store::{self, LogDir};
 use crate::request::{Consistency, ReadError};
 use crate::reserve::replace_file_reserved;
@@ -77,7 +77,7 @@ impl<P: Platform> Node<P> {
     /// Waits until the durable state includes the applied entry `wanted`.
     pub(super) async fn durable_state(&self, wanted: Option<LogId>) -> Result<(Manifest, ChunkReader), ReadError> {
         let mut snapshots = self.inner.ctx.consensus.snapshots();
-        let started = Moment::<P>::now();
+        let started = Moment::now();
         loop {
             let state = self.inner.ctx.store.durable_state();
             if state.0.applied >= wanted {
@@ -92,7 +92,7 @@ impl<P: Platform> Node<P> {
             }
             self.inner.ctx.consensus.trigger_snapshot().await.map_err(|_| ReadError(Reason::Stopping))?;
             let built = snapshots.wait_for(wanted.map(|id| id.index));
-            if let Ok(Err(_)) = P::Runtime::timeout(RETRY_INTERVAL, built).await {
+            if let Ok(Err(_)) = Runtime::timeout(RETRY_INTERVAL, built).await {
                 return Err(ReadError(Reason::Stopping));
             }
         }
@@ -151,19 +151,18 @@ pub struct Restored {
     pub pairs: u64,
 }
 
-/// [`restore`](crate::restore) on any platform.
+/// [`restore`](crate::restore) on any disk.
 ///
 /// # Errors
 /// See [`RestoreError`].
-pub async fn restore_on<P: Platform>(
-    platform: &P,
+pub async fn restore_on(
+    disk: &DynDisk,
     config: &NodeConfig,
     layout: Option<Layout>,
     backup: impl Stream<Item = io::Result<Bytes>>,
 ) -> Result<Restored, RestoreError> {
     let config = &config.clone().with_defaults()?;
-    in_empty_dir(platform, config, async |dir, jobs| restore_into(platform, config, layout, dir, jobs, backup).await)
-        .await
+    in_empty_dir(disk, config, async |dir, jobs| restore_into(disk, config, layout, dir, jobs, backup).await).await
 }
 
 /// Restores a backup on one of the nodes of `config`'s initial cluster. Once all of them have a backup with this `id`
@@ -171,8 +170,8 @@ pub async fn restore_on<P: Platform>(
 ///
 /// # Errors
 /// See [`RestoreError`].
-pub async fn restore_copy_on<P: Platform>(
-    platform: &P,
+pub async fn restore_copy_on(
+    disk: &DynDisk,
     config: &NodeConfig,
     id: u64,
     backup: impl Stream<Item = io::Result<Bytes>>,
@@ -182,7 +181,7 @@ pub async fn restore_copy_on<P: Platform>(
         return Err(StartError::from(BootstrapError::NotListed(config.name.clone())).into());
     }
     let record = RestoredCopy::new(id, &config.initial_cluster).to_file();
-    in_empty_dir(platform, config, async |dir, jobs| {
+    in_empty_dir(disk, config, async |dir, jobs| {
         write_backup(dir, jobs, backup).await?;
         Ok(run_io(jobs, &dir.join(RESTORED_FILE_NAME), move |disk, path| replace_file(disk, path, &record)).await?)
     })
@@ -190,9 +189,9 @@ pub async fn restore_copy_on<P: Platform>(
 }
 
 /// Verifies a backup, and writes it to the data directory.
-async fn write_backup<D: Disk>(
+async fn write_backup(
     dir: &Path,
-    jobs: &Jobs<D>,
+    jobs: &Jobs,
     backup: impl Stream<Item = io::Result<Bytes>>,
 ) -> Result<(), RestoreError> {
     let (path, corrupt) = (&dir.join(RESTORED_BACKUP), |error| RestoreError::Backup { dir: dir.to_owned(), error });
@@ -210,17 +209,17 @@ async fn write_backup<D: Disk>(
 }
 
 /// Runs `fill` in the locked data directory, under the marker.
-async fn in_empty_dir<P: Platform, T>(
-    platform: &P,
+async fn in_empty_dir<T>(
+    disk: &DynDisk,
     config: &NodeConfig,
-    fill: impl AsyncFnOnce(&Path, &Jobs<P::Disk>) -> Result<T, RestoreError>,
+    fill: impl AsyncFnOnce(&Path, &Jobs) -> Result<T, RestoreError>,
 ) -> Result<T, RestoreError> {
     let Storage::Dir(dir) = &config.storage else {
         return Err(StartError::Config("a backup is restored into a data directory, not into memory".to_owned()).into());
     };
     config.check_reserve()?;
-    let jobs = Jobs::start(platform.disk(), "store");
-    let guard = DirLockGuard::<P> { lock: Some(lock_dir::<P>(&jobs, dir).await?), jobs: jobs.clone() };
+    let jobs = Jobs::start(disk, "store");
+    let guard = DirLockGuard { lock: Some(lock_dir(&jobs, dir).await?), jobs: jobs.clone() };
     let restored = async {
         if !run_io(&jobs, dir, prepare_dir).await? {
             return Err(RestoreError::NotEmpty(dir.to_owned()));
@@ -237,28 +236,28 @@ async fn in_empty_dir<P: Platform, T>(
 }
 
 /// Holds a directory's lock until all jobs that write there have finished.
-struct DirLockGuard<P: Platform> {
-    lock: Option<<P::Disk as Disk>::Lock>,
-    jobs: Jobs<P::Disk>,
+struct DirLockGuard {
+    lock: Option<DynLock>,
+    jobs: Jobs,
 }
 
-impl<P: Platform> Drop for DirLockGuard<P> {
+impl Drop for DirLockGuard {
     fn drop(&mut self) {
         let lock = self.lock.take();
         self.jobs.post(move |_| drop(lock));
     }
 }
 
-async fn restore_into<P: Platform>(
-    platform: &P,
+async fn restore_into(
+    disk: &DynDisk,
     config: &NodeConfig,
     layout: Option<Layout>,
     dir: &Path,
-    jobs: &Jobs<P::Disk>,
+    jobs: &Jobs,
     backup: impl Stream<Item = io::Result<Bytes>>,
 ) -> Result<Restored, RestoreError> {
-    let reserve = open_reserve::<P>(jobs, dir, config).await?;
-    let fresh = fresh_identity::<P>();
+    let reserve = open_reserve(jobs, dir, config).await?;
+    let fresh = fresh_identity();
     let record =
         BootstrapRecord::single_node(&config.initial_cluster.token, &config.name, fresh.node_id, &config.peer_addrs);
     let store_dir = store_directory(jobs, dir, &reserve, config);
@@ -268,7 +267,7 @@ async fn restore_into<P: Platform>(
         disk.create_dir_all(&store)
     });
     persisted.await?;
-    let stage = |manifest| SnapshotReceiver::<P>::into_file(store_dir.clone(), 1, manifest, layout);
+    let stage = |manifest| SnapshotReceiver::into_file(store_dir.clone(), 1, manifest, layout);
     let (received, pairs) = import_backup(&record, backup, stage).await.map_err(|error| match error {
         ImportError::Read(error) => RestoreError::Read { dir: dir.to_owned(), error },
         ImportError::Corrupt(error) => RestoreError::Backup { dir: dir.to_owned(), error },
@@ -277,16 +276,16 @@ async fn restore_into<P: Platform>(
     let ReceivedSnapshot::File(built) = received else { return Err(StartError::from(StoreError::Stopped).into()) };
     store_dir.run(move |disk, dir| built.install(disk, dir).map(drop)).await.map_err(StartError::from)?;
     // Creating the log assigns the directory to the new identity.
-    let readers = Jobs::start(platform.disk(), "log reads");
-    let (durable, _) = WatchOf::<P>::channel(None::<LogId>);
-    let log_dir = LogDir { disk: platform.disk(), jobs: &readers, path: dir, reserve: &reserve };
-    let log = log_store::open::<P>(log_dir, config.log, fresh, None, durable).await.map_err(StartError::from)?;
+    let readers = Jobs::start(disk, "log reads");
+    let (durable, _) = OrderedWatch::channel(None::<LogId>);
+    let log_dir = LogDir { disk: disk, jobs: &readers, path: dir, reserve: &reserve };
+    let log = log_store::open(log_dir, config.log, fresh, None, durable).await.map_err(StartError::from)?;
     log.store.close().await.map_err(|error| StartError::Io { path: dir.to_owned(), error })?;
     Ok(Restored { cluster_id: record.cluster_id(), node_id: fresh.node_id, pairs })
 }
 
 /// Writes the marker into an empty directory, or clears an earlier attempt. Returns false if there is other data.
-fn prepare_dir<D: Disk>(disk: &D, dir: &Path) -> io::Result<bool> {
+fn prepare_dir(disk: &DynDisk, dir: &Path) -> io::Result<bool> {
     let names = disk.list(dir)?;
     // The lock file already exists, and a new ext4 volume has `lost+found`.
     let mut others = names.iter().filter(|name| !["lock", "lost+found", RESTORE_MARKER].contains(&name.as_str()));

@@ -8,13 +8,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message;
 use quorate_core::bootstrap::{Announcement, CopyAnnouncement, DataCopy};
-use quorate_core::disk::Disk;
 use quorate_core::wire::{LeaderHint, MemberAction, MemberRequest, Reason, RejectCode, Request, Response, WriteError};
 use quorate_core::{ClusterId, LogId, Member, NodeId};
 
 use super::{NodeConfig, StartError, StopError, Storage};
 use crate::disk::jobs::Jobs;
-use crate::platform::{AsyncRuntime, Platform, Select2, WatchReceiver};
+use crate::platform::{AsyncRuntime, DynDisk, DynLock, DynPlatform, Runtime, Select2, WatchReceiver};
 use crate::raft::consensus::{Consensus, MemberConfig};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::StateMachineStore;
@@ -26,32 +25,32 @@ use crate::transport::{CallError, CertBindings, NodeNames, PeerClient, PeerServe
 pub(crate) const UNEXPECTED_RESPONSE: &str = "a response of the wrong type";
 
 /// The base layer of a node. It refers to no other component.
-pub(crate) struct NodeContext<P: Platform> {
+pub(crate) struct NodeContext {
     pub(crate) config: NodeConfig,
-    pub(crate) platform: P,
+    pub(crate) platform: DynPlatform,
     pub(crate) identity: SharedIdentity,
-    pub(crate) consensus: Consensus<P>,
-    pub(crate) log: LogStore<P>,
-    pub(crate) store: StateMachineStore<P>,
-    pub(crate) dir: DataDir<P>,
+    pub(crate) consensus: Consensus,
+    pub(crate) log: LogStore,
+    pub(crate) store: StateMachineStore,
+    pub(crate) dir: DataDir,
     /// Sends requests to other nodes.
-    pub(crate) transport: PeerClient<P>,
+    pub(crate) transport: PeerClient,
     /// Receives requests from other nodes.
     pub(crate) server: Mutex<Option<PeerServer>>,
 }
 
 /// A node's handles to its data directory, besides the log and the store. Empty in memory mode.
-pub(crate) struct DataDir<P: Platform> {
+pub(crate) struct DataDir {
     /// Writes the small files.
-    pub(crate) jobs: Option<Jobs<P::Disk>>,
+    pub(crate) jobs: Option<Jobs>,
     /// Space for writes that must succeed on a full disk.
-    pub(crate) reserve: Option<Reserve<P::Disk>>,
+    pub(crate) reserve: Option<Reserve>,
     /// Held as long as the node uses the directory.
-    pub(crate) lock: DirLock<P>,
+    pub(crate) lock: DirLock,
 }
 
 /// The lock of a data directory, until it is released.
-pub(crate) type DirLock<P> = Arc<Mutex<Option<<<P as Platform>::Disk as Disk>::Lock>>>;
+pub(crate) type DirLock = Arc<Mutex<Option<DynLock>>>;
 
 /// Why a [ping](NodeContext::ping) returned no announcement.
 #[derive(Debug, thiserror::Error)]
@@ -69,7 +68,7 @@ impl PingError {
     }
 }
 
-impl<P: Platform> NodeContext<P> {
+impl NodeContext {
     pub(crate) fn node_id(&self) -> NodeId {
         self.identity.get().node_id
     }
@@ -198,7 +197,7 @@ impl<P: Platform> NodeContext<P> {
         let reached = applied.wait_until(|applied| *applied >= Some(index));
         // No further batch is applied after consensus has stopped.
         let ended = self.consensus.watch().stopped();
-        match Box::pin(P::Runtime::timeout(timeout, P::Runtime::select2(reached, ended))).await {
+        match Box::pin(Runtime::timeout(timeout, Runtime::select2(reached, ended))).await {
             Ok(Select2::First(_)) => Ok(()),
             Ok(Select2::Second(())) => Err(Reason::Stopping),
             Err(_) => Err(Reason::Timeout),
@@ -215,10 +214,10 @@ pub(crate) fn invalid(why: impl ToString) -> WriteError {
 }
 
 /// Runs `job` with `path` on a disk worker. An error names `path`.
-pub(crate) async fn run_io<D: Disk, T: Send + 'static>(
-    jobs: &Jobs<D>,
+pub(crate) async fn run_io<T: Send + 'static>(
+    jobs: &Jobs,
     path: &Path,
-    job: impl FnOnce(&D, &Path) -> io::Result<T> + Send + 'static,
+    job: impl FnOnce(&DynDisk, &Path) -> io::Result<T> + Send + 'static,
 ) -> Result<T, StartError> {
     let job_path = path.to_owned();
     let result = jobs.run(move |disk| job(disk, &job_path)).await.map_err(io::Error::other).flatten();

@@ -9,20 +9,20 @@ use quorate_core::disk::Disk;
 use super::inner::NodeInner;
 use super::lifecycle::log_failure;
 use crate::node::StopError;
-use crate::platform::{AsyncRuntime, Platform};
+use crate::platform::{AsyncRuntime, DynDisk, Runtime};
 use crate::sync::lock;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A disk is stalled if an entry is still unflushed after this many polls.
 const STALL_POLLS: u32 = 3;
 
-impl<P: Platform> NodeInner<P> {
+impl NodeInner {
     /// Transfers leadership while the disk is stalled. A leader needs no disk to send heartbeats or to commit what
     /// followers write, so it would lead forever, and reject all writes once too many wait for its disk.
     pub(crate) async fn watch_disk_stall(&self) {
         let (mut first, mut polls) = (None, 0);
         loop {
-            P::Runtime::sleep(POLL_INTERVAL).await;
+            Runtime::sleep(POLL_INTERVAL).await;
             let before = std::mem::replace(&mut first, self.ctx.log.first_unflushed());
             polls = if first.is_some() && first == before { polls + 1 } else { 0 };
             if polls >= STALL_POLLS && !self.life.is_stopping() {
@@ -39,9 +39,9 @@ impl<P: Platform> NodeInner<P> {
         // On the store's worker, the check would wait for commits.
         let (Some(dir), Some(jobs)) = (self.ctx.config.storage.dir(), self.ctx.log.jobs()) else { return };
         loop {
-            P::Runtime::sleep(POLL_INTERVAL).await;
+            Runtime::sleep(POLL_INTERVAL).await;
             let (held, path) = (self.ctx.dir.lock.clone(), dir.to_owned());
-            let check = move |disk: &P::Disk| match &*lock(&held) {
+            let check = move |disk: &DynDisk| match &*lock(&held) {
                 Some(held) if !disk.holds(&path, held)? => Ok(Some(StopError::DirectoryGone(path))),
                 Some(held) if disk.is_taken(&path, held)? => Ok(Some(StopError::LockLost(path))),
                 _ => Ok::<_, io::Error>(None),
@@ -87,7 +87,7 @@ impl<P: Platform> NodeInner<P> {
     pub(crate) async fn watch_full_disk(&self) {
         let (Some(reserve), Some(jobs)) = (&self.ctx.dir.reserve, self.ctx.log.jobs()) else { return };
         loop {
-            P::Runtime::sleep(POLL_INTERVAL).await;
+            Runtime::sleep(POLL_INTERVAL).await;
             if !reserve.is_full() && reserve.is_sparse() {
                 let checked = reserve.clone();
                 if jobs.run(move |_| checked.check_free_space()).await.is_err() {

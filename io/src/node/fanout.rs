@@ -13,7 +13,7 @@ use quorate_core::wire::{FanoutQuery, FanoutReply, QUERY_BYTES_MAX, REPLY_BYTES_
 
 use super::context::NodeContext;
 use super::tracker::missing::call_reason;
-use crate::platform::{AsyncRuntime, Platform};
+use crate::platform::{AsyncRuntime, Runtime};
 use crate::sync::lock;
 use crate::transport::PeerTarget;
 
@@ -42,13 +42,13 @@ type QueryResult<T> = Result<T, FanoutError>;
 type FanoutHandler = Arc<dyn Fn(Bytes) -> BoxFuture<'static, Result<Bytes, String>> + Send + Sync>;
 
 /// Sends fanout queries, and dispatches received ones to the handler of their topic.
-pub(crate) struct Fanout<P: Platform> {
-    ctx: Arc<NodeContext<P>>,
+pub(crate) struct Fanout {
+    ctx: Arc<NodeContext>,
     handlers: Mutex<BTreeMap<String, FanoutHandler>>,
 }
 
-impl<P: Platform> Fanout<P> {
-    pub(crate) fn new(ctx: &Arc<NodeContext<P>>) -> Self {
+impl Fanout {
+    pub(crate) fn new(ctx: &Arc<NodeContext>) -> Self {
         Self { ctx: ctx.clone(), handlers: Mutex::default() }
     }
 
@@ -73,33 +73,35 @@ impl<P: Platform> Fanout<P> {
             return Err("it has too many queries in flight".to_owned());
         }
         let handled = self.ctx.platform.on_host(async move { handler(body).await });
-        let response = P::Runtime::timeout(HANDLER_TIMEOUT, handled).await.map_err(|_| TIMED_OUT)?;
+        let response = Runtime::timeout(HANDLER_TIMEOUT, handled).await.map_err(|_| TIMED_OUT)?;
         let response = response.ok_or("its handler failed")??;
         check_length("response", &response, REPLY_BYTES_MAX).map(|()| response)
     }
 
-    pub(crate) async fn query_all(
+    pub(crate) fn query_all(
         &self,
         query: FanoutQuery,
         timeout: Duration,
-    ) -> BTreeMap<NodeId, QueryResult<Bytes>> {
-        let (state, query) = (self.ctx.consensus.soft_state(), &query);
-        let others = state.others().map(|(id, member)| (id, Some(member.peer_addrs.clone())));
-        let queries = others.chain([(self.ctx.node_id(), None)]).map(|(id, addrs)| async move {
-            let reply = match addrs {
-                Some(addrs) => self.query_peer(&PeerTarget { node: Some(id), addrs }, query.clone(), timeout).await,
-                None => {
-                    let reply = P::Runtime::timeout(timeout, self.reply(query.clone())).await;
-                    Ok(reply.unwrap_or_else(|_| FanoutReply::Refusal(TIMED_OUT.to_owned())))
-                }
-            };
-            let response = reply.and_then(|reply| match reply {
-                FanoutReply::Answer(response) => Ok(response),
-                FanoutReply::Refusal(why) => Err(FanoutError::Rejected(why)),
+    ) -> BoxFuture<'_, BTreeMap<NodeId, QueryResult<Bytes>>> {
+        Box::pin(async move {
+            let (state, query) = (self.ctx.consensus.soft_state(), &query);
+            let others = state.others().map(|(id, member)| (id, Some(member.peer_addrs.clone())));
+            let queries = others.chain([(self.ctx.node_id(), None)]).map(|(id, addrs)| async move {
+                let reply = match addrs {
+                    Some(addrs) => self.query_peer(&PeerTarget { node: Some(id), addrs }, query.clone(), timeout).await,
+                    None => {
+                        let reply = Runtime::timeout(timeout, self.reply(query.clone())).await;
+                        Ok(reply.unwrap_or_else(|_| FanoutReply::Refusal(TIMED_OUT.to_owned())))
+                    }
+                };
+                let response = reply.and_then(|reply| match reply {
+                    FanoutReply::Answer(response) => Ok(response),
+                    FanoutReply::Refusal(why) => Err(FanoutError::Rejected(why)),
+                });
+                (id, response)
             });
-            (id, response)
-        });
-        join_all(queries.collect::<Vec<_>>()).await.into_iter().collect()
+            join_all(queries.collect::<Vec<_>>()).await.into_iter().collect()
+        })
     }
 
     async fn query_peer(&self, to: &PeerTarget, query: FanoutQuery, timeout: Duration) -> QueryResult<FanoutReply> {

@@ -10,7 +10,6 @@ use quorate_core::bootstrap::BootstrapRecord;
 use quorate_core::snapshot::{Manifest, Part, PartReader, SnapshotError};
 use quorate_core::{FEATURE_LEVEL, LogId, StoredMembership};
 
-use crate::platform::Platform;
 use crate::snapshot::{ReceivedSnapshot, SnapshotReceiver};
 use crate::store::StoreError;
 
@@ -31,10 +30,10 @@ impl From<StoreError> for ImportError {
 
 /// Writes a backup to the receiver that `stage` returns, for the cluster that `record` bootstraps. Also returns the
 /// number of pairs.
-pub(crate) async fn import_backup<P: Platform>(
+pub(crate) async fn import_backup(
     record: &BootstrapRecord,
     backup: impl Stream<Item = io::Result<Bytes>>,
-    stage: impl Fn(Manifest) -> SnapshotReceiver<P>,
+    stage: impl Fn(Manifest) -> SnapshotReceiver,
 ) -> Result<(ReceivedSnapshot, u64), ImportError> {
     let mut backup = pin!(backup);
     let mut reader = PartReader::default();

@@ -12,6 +12,8 @@ use quorate_core::bootstrap::{DataCopy, InitialCluster, RestoredCopy};
 use quorate_core::disk::{Disk, File, OpenMode};
 use quorate_core::{ClusterId, Membership};
 
+use crate::platform::DynDisk;
+
 /// The name of a backup that was restored for a bootstrap, in the data directory.
 pub(crate) const RESTORED_BACKUP: &str = "restored.backup";
 const READ_BYTES: usize = 1 << 20;
@@ -54,7 +56,7 @@ impl InitialData {
     }
 
     /// The backup that was restored into `dir`.
-    pub(crate) fn restored<D: Disk>(disk: &D, dir: &Path, record: &RestoredCopy) -> Self {
+    pub(crate) fn restored(disk: &DynDisk, dir: &Path, record: &RestoredCopy) -> Self {
         let (disk, path) = (disk.clone(), dir.join(RESTORED_BACKUP));
         Self::new(record.list(), record.copy(), move |_, _| {
             Ok(read_pieces(Arc::new(disk.open(&path, OpenMode::Read)?)))

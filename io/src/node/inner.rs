@@ -16,42 +16,41 @@ use super::reads::ReadPath;
 use super::requests::RequestContext;
 use super::tracker::PeerTracker;
 use super::writes::WritePath;
-use crate::platform::Platform;
 use crate::raft::streams::AppendStreams;
 use crate::request::local_writes::LocalWrites;
 
 /// All components of a node.
-pub(crate) struct NodeInner<P: Platform> {
+pub(crate) struct NodeInner {
     /// Configuration, consensus, log, store and transport.
-    pub(crate) ctx: Arc<NodeContext<P>>,
+    pub(crate) ctx: Arc<NodeContext>,
     /// Running, stopping or failed.
-    pub(crate) life: Arc<Lifecycle<P>>,
+    pub(crate) life: Arc<Lifecycle>,
     /// The known state of each peer.
-    pub(crate) tracker: Arc<PeerTracker<P>>,
+    pub(crate) tracker: Arc<PeerTracker>,
     /// Which disks are full.
-    pub(crate) space: Arc<SpaceTracker<P>>,
+    pub(crate) space: Arc<SpaceTracker>,
     /// Log compaction.
-    pub(crate) compaction: Arc<LogCompactor<P>>,
+    pub(crate) compaction: Arc<LogCompactor>,
     /// Bootstrap, join and rejoin.
-    pub(crate) cluster: Arc<ClusterFormation<P>>,
+    pub(crate) cluster: Arc<ClusterFormation>,
     /// Leader contact, leases and leadership transfer.
-    pub(crate) leaders: Arc<LeaderState<P>>,
-    pub(crate) reads: Arc<ReadPath<P>>,
-    pub(crate) writes: Arc<WritePath<P>>,
+    pub(crate) leaders: Arc<LeaderState>,
+    pub(crate) reads: Arc<ReadPath>,
+    pub(crate) writes: Arc<WritePath>,
     /// Pings the peers.
-    pub(crate) peers: Arc<PeerProber<P>>,
+    pub(crate) peers: Arc<PeerProber>,
     /// Membership changes.
-    pub(crate) members: Arc<MemberChanges<P>>,
+    pub(crate) members: Arc<MemberChanges>,
     /// The host application's queries to all members.
-    pub(crate) fanout: Fanout<P>,
+    pub(crate) fanout: Fanout,
 }
 
-impl<P: Platform> NodeInner<P> {
+impl NodeInner {
     /// `is_new`: no member can know of another process with this node's disk.
     pub(crate) fn new(
-        ctx: NodeContext<P>,
+        ctx: NodeContext,
         announcement: Announcement,
-        streams: AppendStreams<P::Runtime>,
+        streams: AppendStreams,
         local_writes: Arc<LocalWrites>,
         is_new: bool,
     ) -> Self {

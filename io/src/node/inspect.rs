@@ -15,6 +15,7 @@ use quorate_core::log::recovery::{CorruptionKind, Found, FoundBatch, Recovered, 
 use quorate_core::{LogId, Membership};
 
 use crate::node::{RESTORE_MARKER, RESTORED_BACKUP, RealDisk};
+use crate::platform::DynDisk;
 use crate::raft::log_store::scan_dir;
 use crate::store::{StoreError, open};
 
@@ -34,7 +35,7 @@ pub struct Inspection {
 /// # Errors
 /// The directory cannot be read, or contains no node data.
 pub fn inspect(dir: &Path, records: bool) -> io::Result<Inspection> {
-    inspect_on(&RealDisk, dir, records)
+    inspect_on(&DynDisk::new(RealDisk), dir, records)
 }
 
 /// Whether a directory contains a node's data.
@@ -42,14 +43,14 @@ pub fn inspect(dir: &Path, records: bool) -> io::Result<Inspection> {
 /// # Errors
 /// The directory cannot be read.
 pub fn has_data(dir: &Path) -> io::Result<bool> {
-    has_data_on(&RealDisk, dir)
+    has_data_on(&DynDisk::new(RealDisk), dir)
 }
 
 /// [`has_data`] on any disk.
 ///
 /// # Errors
 /// As for [`has_data`].
-pub fn has_data_on<D: Disk>(disk: &D, dir: &Path) -> io::Result<bool> {
+pub fn has_data_on(disk: &DynDisk, dir: &Path) -> io::Result<bool> {
     match disk.list(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         names => Ok(names?.iter().any(|name| is_data(name))),
@@ -66,7 +67,7 @@ fn is_data(name: &str) -> bool {
 ///
 /// # Errors
 /// A disk error.
-pub fn discard_data_on<D: Disk>(disk: &D, dir: &Path) -> io::Result<()> {
+pub fn discard_data_on(disk: &DynDisk, dir: &Path) -> io::Result<()> {
     let others = [PROMISE_FILE_NAME, admission::FILE_NAME, RESTORED_BACKUP];
     for name in disk.list(dir)? {
         let path = dir.join(&name);
@@ -84,7 +85,7 @@ pub fn discard_data_on<D: Disk>(disk: &D, dir: &Path) -> io::Result<()> {
 ///
 /// # Errors
 /// As for [`inspect`].
-pub fn inspect_on<D: Disk>(disk: &D, dir: &Path, records: bool) -> io::Result<Inspection> {
+pub fn inspect_on(disk: &DynDisk, dir: &Path, records: bool) -> io::Result<Inspection> {
     let names = disk.list(dir)?;
     if !names.iter().any(|name| is_data(name)) {
         return Err(io::Error::new(io::ErrorKind::NotFound, "this directory contains no node data"));
@@ -125,7 +126,7 @@ fn describe_claim(claim: &Claim) -> String {
     )
 }
 
-fn read_if_exists<D: Disk>(disk: &D, path: &Path) -> io::Result<Option<Vec<u8>>> {
+fn read_if_exists(disk: &DynDisk, path: &Path) -> io::Result<Option<Vec<u8>>> {
     match read_file(disk, path) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -155,7 +156,7 @@ impl InspectReport {
         }
     }
 
-    fn in_use<D: Disk>(&mut self, disk: &D, dir: &Path, names: &[String]) {
+    fn in_use(&mut self, disk: &DynDisk, dir: &Path, names: &[String]) {
         // Locking would create the lock file, so try only if the file exists.
         let lock = names.iter().any(|name| name == "lock").then(|| disk.lock(dir));
         let note = match lock {
@@ -170,7 +171,7 @@ impl InspectReport {
         self.line("directory", format_args!("{}{note}", dir.display()));
     }
 
-    fn identity<D: Disk>(&mut self, disk: &D, dir: &Path) -> io::Result<Option<LogIdentity>> {
+    fn identity(&mut self, disk: &DynDisk, dir: &Path) -> io::Result<Option<LogIdentity>> {
         let path = dir.join(identity::FILE_NAME);
         match read_if_exists(disk, &path)?.map(|bytes| identity::decode(&bytes)) {
             None => self.line("identity", "none: the first start of this node was interrupted"),
@@ -186,7 +187,7 @@ impl InspectReport {
         Ok(None)
     }
 
-    fn bootstrap<D: Disk>(&mut self, disk: &D, dir: &Path) -> io::Result<()> {
+    fn bootstrap(&mut self, disk: &DynDisk, dir: &Path) -> io::Result<()> {
         let (mut path, former) = (dir.join(bootstrap::FILE_NAME), dir.join(bootstrap::FORMER_FILE_NAME));
         let mut found = read_if_exists(disk, &path)?;
         if found.is_none() {
@@ -214,7 +215,7 @@ impl InspectReport {
         self.unusable(what, error.is_newer(), format_args!("{}: {error}", path.display()));
     }
 
-    fn promise<D: Disk>(&mut self, disk: &D, dir: &Path) -> io::Result<()> {
+    fn promise(&mut self, disk: &DynDisk, dir: &Path) -> io::Result<()> {
         let path = dir.join(PROMISE_FILE_NAME);
         match read_if_exists(disk, &path)?.map(|bytes| Promise::from_file(&bytes)) {
             None => {}
@@ -231,7 +232,7 @@ impl InspectReport {
         Ok(())
     }
 
-    fn admission<D: Disk>(&mut self, disk: &D, dir: &Path) -> io::Result<()> {
+    fn admission(&mut self, disk: &DynDisk, dir: &Path) -> io::Result<()> {
         let path = dir.join(admission::FILE_NAME);
         match read_if_exists(disk, &path)?.map(|bytes| Admission::from_file(&bytes)) {
             None => {}
@@ -244,7 +245,7 @@ impl InspectReport {
     }
 
     /// Returns the store's last applied entry, for comparison with the log; `None` if the store is unreadable.
-    fn store<D: Disk>(&mut self, disk: &D, dir: &Path) -> io::Result<Option<Option<LogId>>> {
+    fn store(&mut self, disk: &DynDisk, dir: &Path) -> io::Result<Option<Option<LogId>>> {
         match open::inspect(disk, &dir.join("store")) {
             Ok(None) => {
                 self.line("store", "none: the first start of this node was interrupted");
@@ -276,9 +277,9 @@ impl InspectReport {
         }
     }
 
-    fn log<D: Disk>(
+    fn log(
         &mut self,
-        disk: &D,
+        disk: &DynDisk,
         dir: &Path,
         identity: Option<LogIdentity>,
         applied: Option<Option<LogId>>,

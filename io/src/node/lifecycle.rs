@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use super::context::NodeContext;
 use super::{StopError, Storage};
-use crate::platform::{AsyncRuntime, Platform, Select3, SenderOf, Watch, WatchOf, WatchReceiver, WatchSender};
+use crate::platform::{AsyncRuntime, OrderedWatch, Runtime, Select3, SenderOf, Watch, WatchReceiver, WatchSender};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::StateMachineStore;
 use crate::sync::lock;
@@ -15,30 +15,30 @@ use crate::sync::lock;
 /// The result of the shutdown, once it has finished.
 type StopResult = Option<Result<(), StopError>>;
 
-pub(crate) struct Lifecycle<P: Platform> {
+pub(crate) struct Lifecycle {
     /// A stop was requested.
     stopping: AtomicBool,
     /// The node was removed from its cluster, and is draining requests.
     leaving: AtomicBool,
     /// The first failure, which stops the node.
-    failure: Mutex<SenderOf<P, Option<StopError>>>,
+    failure: Mutex<SenderOf<Option<StopError>>>,
     /// `true` while a failed node sends its last ping: see [`fail_with_last_ping`](Self::fail_with_last_ping).
-    sends_last_ping: Mutex<SenderOf<P, bool>>,
-    finished: Mutex<SenderOf<P, StopResult>>,
+    sends_last_ping: Mutex<SenderOf<bool>>,
+    finished: Mutex<SenderOf<StopResult>>,
     /// Turns `true` when the background tasks should end.
-    shutdown: Mutex<SenderOf<P, bool>>,
-    ctx: Arc<NodeContext<P>>,
+    shutdown: Mutex<SenderOf<bool>>,
+    ctx: Arc<NodeContext>,
 }
 
-impl<P: Platform> Lifecycle<P> {
-    pub(crate) fn new(ctx: &Arc<NodeContext<P>>) -> Self {
+impl Lifecycle {
+    pub(crate) fn new(ctx: &Arc<NodeContext>) -> Self {
         Self {
             stopping: AtomicBool::new(false),
             leaving: AtomicBool::new(false),
-            failure: Mutex::new(WatchOf::<P>::channel(None).0),
-            sends_last_ping: Mutex::new(WatchOf::<P>::channel(false).0),
-            finished: Mutex::new(WatchOf::<P>::channel(None).0),
-            shutdown: Mutex::new(WatchOf::<P>::channel(false).0),
+            failure: Mutex::new(OrderedWatch::channel(None).0),
+            sends_last_ping: Mutex::new(OrderedWatch::channel(false).0),
+            finished: Mutex::new(OrderedWatch::channel(None).0),
+            shutdown: Mutex::new(OrderedWatch::channel(false).0),
             ctx: ctx.clone(),
         }
     }
@@ -110,7 +110,7 @@ impl<P: Platform> Lifecycle<P> {
         // Boxed, because the wrappers would hold and move several copies.
         let task = Box::pin(task);
         self.ctx.platform.spawn(async move {
-            let _ = P::Runtime::select2(shutdown.wait_until(|stop| *stop), task).await;
+            let _ = Runtime::select2(shutdown.wait_until(|stop| *stop), task).await;
         });
     }
 
@@ -155,7 +155,7 @@ impl<P: Platform> Lifecycle<P> {
             failure
         };
         let stopped = finished.wait_until(Option::is_some);
-        match P::Runtime::select3(failed, stopped, self.ctx.platform.ended()).await {
+        match Runtime::select3(failed, stopped, self.ctx.platform.ended()).await {
             Select3::First(Ok(Some(error))) => Err(error),
             Select3::Second(Ok(Some(result))) => result,
             Select3::Third(()) => Err(StopError::Raft("the runtime that the node was started in has ended".to_owned())),
@@ -175,12 +175,7 @@ impl<P: Platform> Lifecycle<P> {
 }
 
 /// Why consensus stopped. Prefers a storage error, which is clearer than the error from consensus.
-pub(crate) fn stop_cause<P: Platform>(
-    storage: &Storage,
-    log: &LogStore<P>,
-    store: &StateMachineStore<P>,
-    raft: &str,
-) -> StopError {
+pub(crate) fn stop_cause(storage: &Storage, log: &LogStore, store: &StateMachineStore, raft: &str) -> StopError {
     if let Some(error) = log.failure() {
         return log_failure(storage, &error);
     }

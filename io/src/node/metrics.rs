@@ -107,7 +107,7 @@ impl<P: Platform> Node<P> {
         }
     }
 
-    fn peer_metrics(&self, peer: NodeId, progress: &RaftProgress<P>) -> PeerMetrics {
+    fn peer_metrics(&self, peer: NodeId, progress: &RaftProgress) -> PeerMetrics {
         let traffic = self.inner.ctx.identity.traffic().of(peer);
         PeerMetrics {
             sent_bytes: traffic.sent_bytes.load(Relaxed),

@@ -11,6 +11,9 @@
 //! [`Node::start`] opens the data directory, recovers, and returns. [`Node::health`] and [`Node::leadership`] report
 //! whether a leader is known yet. A node never exits or aborts its process: [`Node::stopped`] returns later failures.
 //!
+//! An `async fn` is compiled again in every crate that awaits it, with all that it awaits. So the methods of [`Node`]
+//! reach large futures through functions that return a `BoxFuture`.
+//!
 //! [`inner`] lists a node's components, and [`tasks`] its background tasks.
 
 mod backup;
@@ -45,6 +48,7 @@ mod writes;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -72,7 +76,7 @@ pub use status::{ClusterStatus, Health, Leadership, LeadershipWatch};
 pub use tracker::MissingPeer;
 pub use writes::{SlowForwarded, Stopwatch, WriteTimes};
 
-use crate::platform::Platform;
+use crate::platform::{DynPlatform, Platform};
 use crate::raft::consensus::Raft;
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::StateMachineStore;
@@ -112,15 +116,17 @@ use on_tokio::TokioPlatform;
 /// ```
 #[derive(Clone)]
 pub struct Node<P: Platform = TokioPlatform> {
-    inner: Arc<NodeInner<P>>,
+    inner: Arc<NodeInner>,
     /// `None` in the node's own tasks, which must not keep it alive.
-    _owner: Option<Arc<NodeOwner<P>>>,
+    owner: Option<Arc<NodeOwner>>,
+    /// Released programs name the parameter. It only records where the node was started, and no code depends on it.
+    platform: PhantomData<fn() -> P>,
 }
 
 /// Stops its node when dropped, unless the node was taken out.
-struct NodeOwner<P: Platform>(Option<Node<P>>);
+struct NodeOwner(Option<Node>);
 
-impl<P: Platform> Drop for NodeOwner<P> {
+impl Drop for NodeOwner {
     fn drop(&mut self) {
         if let Some(node) = self.0.take().filter(|node| !node.inner.life.is_stopping()) {
             node.inner.ctx.platform.clone().spawn(async move { drop(node.stop().await) });
@@ -141,14 +147,27 @@ impl<P: Platform> Node<P> {
     /// # Errors
     /// See [`StartError`]. Nothing is left running.
     pub async fn start_on(platform: P, config: NodeConfig, machine: impl StateMachine) -> Result<Self, StartError> {
-        let no_thread =
-            |error| StartError::Config(format!("no thread for consensus: {error}; raise the limits of this process"));
-        start::start(platform.with_node_runtime().map_err(no_thread)?, config, Arc::new(machine)).await
+        let no_thread = |error| StartError::Config(format!("no thread for consensus: {error}"));
+        let platform = DynPlatform::start(platform).map_err(no_thread)?;
+        let node = start::start(platform, config, Arc::new(machine)).await?;
+        Ok(Self::new(node.inner))
+    }
+
+    /// The same handle without the type of its platform, for code that is compiled once.
+    #[doc(hidden)]
+    pub fn erase(self) -> Node {
+        Node { inner: self.inner, owner: self.owner, platform: PhantomData }
+    }
+
+    /// A handle that does not stop the node when it is dropped.
+    fn new(inner: Arc<NodeInner>) -> Self {
+        Self { inner, owner: None, platform: PhantomData }
     }
 
     /// A handle that stops the node when its last clone is dropped.
     fn owned(self) -> Self {
-        Self { inner: self.inner.clone(), _owner: Some(Arc::new(NodeOwner(Some(self)))) }
+        let owner = NodeOwner(Some(Node::new(self.inner.clone())));
+        Self { owner: Some(Arc::new(owner)), ..self }
     }
 
     /// This node's identity.
@@ -194,19 +213,19 @@ impl<P: Platform> Node<P> {
 
     /// The openraft handle, for metrics and triggers that this API does not cover.
     #[doc(hidden)]
-    pub fn raft(&self) -> &Raft<P> {
+    pub fn raft(&self) -> &Raft {
         self.inner.ctx.consensus.raft()
     }
 
     /// The replicated log of this node.
     #[doc(hidden)]
-    pub fn log(&self) -> &LogStore<P> {
+    pub fn log(&self) -> &LogStore {
         &self.inner.ctx.log
     }
 
     /// The state of this node.
     #[doc(hidden)]
-    pub fn store(&self) -> &StateMachineStore<P> {
+    pub fn store(&self) -> &StateMachineStore {
         &self.inner.ctx.store
     }
 

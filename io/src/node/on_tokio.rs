@@ -10,6 +10,7 @@ use quorate_core::{Layout, StateMachine};
 
 use super::backup::restore_on;
 use super::{Node, NodeConfig, RestoreError, Restored, StartError};
+use crate::platform::DynDisk;
 pub(crate) use crate::tokio::{BoundListener, RealDisk, TokioPlatform};
 use crate::tokio::{Protection, warn_if_accessible};
 
@@ -58,7 +59,7 @@ pub async fn restore(
     config: &NodeConfig,
     backup: impl Stream<Item = io::Result<Bytes>>,
 ) -> Result<Restored, RestoreError> {
-    restore_on(&TokioPlatform::default(), config, None, backup).await
+    restore_on(&DynDisk::new(RealDisk), config, None, backup).await
 }
 
 /// Like [`restore`], with the state machine's [layout](quorate_core::StateMachine::layout). Without the layout, the
@@ -71,10 +72,10 @@ pub async fn restore_with_layout(
     layout: Layout,
     backup: impl Stream<Item = io::Result<Bytes>>,
 ) -> Result<Restored, RestoreError> {
-    restore_on(&TokioPlatform::default(), config, Some(layout), backup).await
+    restore_on(&DynDisk::new(RealDisk), config, Some(layout), backup).await
 }
 
-/// Neither generic nor `async`, so that the node is compiled once in this crate, not in every dependent crate.
+/// Neither generic nor `async`, so that the production platform is compiled once, in this crate.
 fn start(config: NodeConfig, machine: Arc<dyn StateMachine>) -> BoxFuture<'static, Result<Node, StartError>> {
     Box::pin(async move {
         let mut config = config.with_defaults()?;

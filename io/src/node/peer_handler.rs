@@ -26,7 +26,7 @@ use super::context::{invalid, not_ready};
 use super::inner::NodeInner;
 use super::leadership::contact::LeaderChangeCause;
 use super::writes::backlog::UncheckedAppends;
-use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Select2, WatchReceiver};
+use crate::platform::{AsyncRuntime, Instant, Moment, Runtime, Select2, WatchReceiver};
 use crate::raft::consensus::Consensus;
 use crate::snapshot::transfer::TransferProgress;
 use crate::snapshot::{SnapshotData, SnapshotReceiver};
@@ -41,10 +41,10 @@ type Parts = BoxStream<'static, SnapshotPart>;
 type PulledParts = BoxStream<'static, PulledPart>;
 
 /// Dispatches the requests that the peer server receives.
-pub(crate) struct PeerHandler<P: Platform> {
-    node: Arc<NodeInner<P>>,
+pub(crate) struct PeerHandler {
+    node: Arc<NodeInner>,
     /// No votes before this time: a restarted node does not remember which leader's lease it acknowledged.
-    quiet_until: Moment<P>,
+    quiet_until: Moment,
     /// The duplicate processes with this node's identity that were logged.
     logged_duplicates: Mutex<BTreeSet<u64>>,
 }
@@ -56,15 +56,15 @@ fn storage(e: io::Error) -> WriteError {
     }
 }
 
-impl<P: Platform> PeerHandler<P> {
+impl PeerHandler {
     /// Vote and pre-vote requests are rejected for the first `quiet`.
-    pub(crate) fn new(node: &Arc<NodeInner<P>>, quiet: Option<Duration>) -> Self {
-        let quiet_until = Moment::<P>::now() + quiet.unwrap_or_default();
+    pub(crate) fn new(node: &Arc<NodeInner>, quiet: Option<Duration>) -> Self {
+        let quiet_until = Moment::now() + quiet.unwrap_or_default();
         Self { node: node.clone(), quiet_until, logged_duplicates: Mutex::default() }
     }
 
     /// Authorizes a request that `from` sends on behalf of `vote`.
-    fn consensus_for(&self, from: &PeerIdentity, vote: &Vote) -> Result<&Consensus<P>, WriteError> {
+    fn consensus_for(&self, from: &PeerIdentity, vote: &Vote) -> Result<&Consensus, WriteError> {
         self.node.ctx.check_same_cluster(from.cluster_id)?;
         if vote.node != from.node_id {
             return Err(invalid("the sender is not the candidate or leader that its request names"));
@@ -75,7 +75,7 @@ impl<P: Platform> PeerHandler<P> {
     /// Not until any lease that this node acknowledged has expired, and the other members have had the chance to report
     /// its disk as a copy or a rollback.
     fn may_vote(&self) -> bool {
-        Moment::<P>::now() >= self.quiet_until && self.node.tracker.is_disk_accepted()
+        Moment::now() >= self.quiet_until && self.node.tracker.is_disk_accepted()
     }
 
     async fn vote(&self, from: &PeerIdentity, request: VoteRequest, pre: bool) -> Result<Response, WriteError> {
@@ -145,7 +145,7 @@ impl<P: Platform> PeerHandler<P> {
         let mut receiving = store.receive(from, manifest(meta));
         let mut progress = TransferProgress::start(format!("from node {from}"), receiving.receiver().bytes());
         let chunks = receive_chunks(parts, receiving.receiver(), &mut progress).boxed();
-        let received = match P::Runtime::select2(cancelled, chunks).await {
+        let received = match Runtime::select2(cancelled, chunks).await {
             Select2::First(_) => Err(invalid("another attempt has begun")),
             Select2::Second(received) => received,
         };
@@ -177,7 +177,7 @@ impl<P: Platform> PeerHandler<P> {
     }
 }
 
-impl<P: Platform> PeerService for PeerHandler<P> {
+impl PeerService for PeerHandler {
     fn admit(&self, hello: &Hello) -> Result<(), HandshakeError> {
         if hello.node_id == self.node.ctx.node_id() {
             return Err(self.reject_duplicate_id(hello));
@@ -291,10 +291,10 @@ impl<P: Platform> PeerService for PeerHandler<P> {
 }
 
 /// Receives everything after `Begin`.
-async fn receive_chunks<P: Platform>(
+async fn receive_chunks(
     parts: &mut Parts,
-    receiver: &mut SnapshotReceiver<P>,
-    progress: &mut TransferProgress<P::Runtime>,
+    receiver: &mut SnapshotReceiver,
+    progress: &mut TransferProgress,
 ) -> Result<SnapshotData, WriteError> {
     let trailer = loop {
         match parts.next().await {

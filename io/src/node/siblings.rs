@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use crate::platform::{AsyncRuntime, Platform};
+use crate::platform::{AsyncRuntime, DynPlatform, Runtime};
 
 /// A round waits only if at least this many requests were concurrent. So the requests of a single client do not wait.
 pub(super) const SIBLINGS_MIN: usize = 2;
@@ -16,16 +16,16 @@ pub(super) const FULL_LEN: usize = 256;
 const DELAY_MAX: Duration = Duration::from_millis(2);
 
 /// Yields to the host's tasks for as long as they add requests. `len` returns the number of requests so far.
-pub(super) async fn wait_for_siblings<P: Platform>(platform: &P, len: impl Fn() -> usize + Send + 'static) {
+pub(super) async fn wait_for_siblings(platform: &DynPlatform, len: impl Fn() -> usize + Send + 'static) {
     let yield_while_growing = async move {
         let mut before = 0;
         while let now @ ..FULL_LEN = len()
             && now > before
         {
             before = now;
-            P::yield_now().await;
+            Runtime::yield_now().await;
         }
     };
     // The round starts whatever the result.
-    let _ = P::Runtime::timeout(DELAY_MAX, platform.on_host(yield_while_growing)).await;
+    let _ = Runtime::timeout(DELAY_MAX, platform.on_host(yield_while_growing)).await;
 }

@@ -1,13 +1,14 @@
 //! Cluster status, leadership, and the liveness and readiness checks.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::marker::PhantomData;
 use std::time::Duration;
 
 use quorate_core::{ClusterId, MemberStatus, Membership, NodeId, Observation, classify};
 
 use super::inner::NodeInner;
 use super::{MissingPeer, Node, StopError};
-use crate::platform::{AsyncRuntime, Platform};
+use crate::platform::{AsyncRuntime, Platform, Runtime};
 use crate::raft::consensus::SoftStateWatch;
 
 const READY_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -73,8 +74,9 @@ pub struct Leadership {
 
 /// A watch on [`Leadership`].
 pub struct LeadershipWatch<P: Platform> {
-    soft_state: SoftStateWatch<P>,
+    soft_state: SoftStateWatch,
     seen: Leadership,
+    platform: PhantomData<fn() -> P>,
 }
 
 impl<P: Platform> LeadershipWatch<P> {
@@ -172,7 +174,11 @@ impl<P: Platform> Node<P> {
     /// # }
     /// ```
     pub fn leadership(&self) -> LeadershipWatch<P> {
-        LeadershipWatch { soft_state: self.inner.ctx.consensus.watch(), seen: Leadership::default() }
+        LeadershipWatch {
+            soft_state: self.inner.ctx.consensus.watch(),
+            seen: Leadership::default(),
+            platform: PhantomData,
+        }
     }
 
     /// The term of [`leadership`](Self::leadership), without a subscription.
@@ -214,7 +220,7 @@ impl<P: Platform> Node<P> {
     /// The node has stopped.
     pub async fn ready(&self) -> Result<(), StopError> {
         while self.health().ready.is_err() {
-            if let Ok(ended) = P::Runtime::timeout(READY_POLL_INTERVAL, self.stopped()).await {
+            if let Ok(ended) = Runtime::timeout(READY_POLL_INTERVAL, self.stopped()).await {
                 return ended.and(Err(StopError::Stopped));
             }
         }

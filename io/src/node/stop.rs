@@ -9,14 +9,17 @@
 //! | consensus stops, then the log, then the store | [`SHUTDOWN_TIMEOUT`] each |
 //! | the directory is unlocked, if no write is pending | |
 
+use std::sync::Arc;
 use std::time::Duration;
+
+use futures_util::future::BoxFuture;
 
 use super::inner::NodeInner;
 use super::leadership::TRANSFER_TIMEOUT;
 use super::lifecycle::log_failure;
 use super::{Node, StopError};
 use crate::disk::jobs::Jobs;
-use crate::platform::{AsyncRuntime, Platform, Select2};
+use crate::platform::{AsyncRuntime, Platform, Runtime, Select2};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::StateMachineStore;
 use crate::sync::lock;
@@ -38,7 +41,7 @@ impl<P: Platform> Node<P> {
     /// ```
     pub async fn resign(&self) {
         if self.inner.life.failure().is_none() && self.inner.ctx.is_leader() {
-            let _ = P::Runtime::timeout(TRANSFER_TIMEOUT / 4, self.inner.writes.idle()).await;
+            let _ = Runtime::timeout(TRANSFER_TIMEOUT / 4, self.inner.writes.idle()).await;
             self.inner.leaders.resign(|_, peer, _| peer.reachable).await;
         }
     }
@@ -79,37 +82,42 @@ impl<P: Platform> Node<P> {
         let NodeInner { ctx, life, .. } = &*self.inner;
         if life.mark_stopping() {
             // Spawned, so that a cancelled caller does not leave a half-stopped node.
-            let node = self.clone();
-            ctx.platform.spawn(async move { node.inner.life.end(node.shut_down().await) });
+            ctx.platform.spawn(self.inner.clone().stop());
         }
-        let ended = P::Runtime::select2(life.ended(), ctx.platform.ended()).await;
+        let ended = Runtime::select2(life.ended(), ctx.platform.ended()).await;
         if let Select2::Second(()) = ended
             && !life.has_ended()
         {
             // That task died with the runtime, or runs in another runtime and does the same.
-            life.end(self.shut_down().await);
+            self.inner.clone().stop().await;
         }
         life.ended().await
     }
+}
+
+impl NodeInner {
+    /// Shuts the node down, and records the outcome.
+    fn stop(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move { self.life.end(self.shut_down().await) })
+    }
 
     async fn shut_down(&self) -> Result<(), StopError> {
-        let NodeInner { ctx, life, writes, leaders, .. } = &*self.inner;
+        let Self { ctx, life, writes, leaders, .. } = self;
         let failed = life.failure();
         if failed.is_none() {
             writes.drain().await;
             leaders.resign(|_, _, _| true).await;
         }
         // A peer may also have rejected this node during the drain.
-        let _ = P::Runtime::timeout(SHUTDOWN_TIMEOUT, life.wait_for_last_ping()).await;
+        let _ = Runtime::timeout(SHUTDOWN_TIMEOUT, life.wait_for_last_ping()).await;
         life.end_tasks();
         if let Some(server) = lock(&ctx.server).take() {
             server.shutdown();
         }
         ctx.transport.shutdown();
-        let _ = P::Runtime::timeout(SHUTDOWN_TIMEOUT, ctx.consensus.shutdown()).await;
-        let closed = P::Runtime::timeout(SHUTDOWN_TIMEOUT, ctx.log.close()).await;
-        let idle =
-            P::Runtime::timeout(SHUTDOWN_TIMEOUT, close_storage(&ctx.log, &ctx.store, ctx.dir.jobs.as_ref())).await;
+        let _ = Runtime::timeout(SHUTDOWN_TIMEOUT, ctx.consensus.shutdown()).await;
+        let closed = Runtime::timeout(SHUTDOWN_TIMEOUT, ctx.log.close()).await;
+        let idle = Runtime::timeout(SHUTDOWN_TIMEOUT, close_storage(&ctx.log, &ctx.store, ctx.dir.jobs.as_ref())).await;
         if idle.is_ok() {
             // Otherwise a write may still be pending, and the directory must stay locked.
             drop(lock(&ctx.dir.lock).take());
@@ -125,11 +133,7 @@ impl<P: Platform> Node<P> {
 
 /// Waits until nothing writes to the directory, even if parts of the node still exist: a snapshot that is being built
 /// or received holds the store. The log must already be closed.
-pub(crate) async fn close_storage<P: Platform>(
-    log: &LogStore<P>,
-    store: &StateMachineStore<P>,
-    jobs: Option<&Jobs<P::Disk>>,
-) {
+pub(crate) async fn close_storage(log: &LogStore, store: &StateMachineStore, jobs: Option<&Jobs>) {
     store.close().await;
     for jobs in jobs.into_iter().chain(log.jobs()) {
         jobs.finish().await;

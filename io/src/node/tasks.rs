@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use super::disk::reclaim;
 use super::inner::NodeInner;
-use crate::platform::Platform;
 
-impl<P: Platform> NodeInner<P> {
+impl NodeInner {
     /// Starts the background tasks. This node does not campaign for the first `quiet`.
     pub(crate) fn start_tasks(self: &Arc<Self>, quiet: Option<Duration>) {
         self.run(|node| async move { node.life.watch_consensus().await });

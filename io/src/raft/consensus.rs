@@ -24,13 +24,12 @@ use super::log_store::LogStore;
 use super::network::NetworkFactory;
 use super::state_machine::StateMachineStore;
 use super::types::{
-    SharedMember, Types, TypesOf, log_id_from, log_id_to, membership_from, membership_to, nodes_to, raft, vote_from,
-    vote_to,
+    SharedMember, Types, log_id_from, log_id_to, membership_from, membership_to, nodes_to, raft, vote_from, vote_to,
 };
-use crate::platform::{AsyncRuntime, Moment, Platform, SenderOf, Watch, WatchOf, WatchReceiver, WatchSender};
+use crate::platform::{AsyncRuntime, Moment, OrderedWatch, Runtime, SenderOf, Watch, WatchReceiver, WatchSender};
 
 /// openraft's handle with our types.
-pub type Raft<P> = openraft::Raft<TypesOf<P>, StateMachineStore<P>>;
+pub type Raft = openraft::Raft<Types, StateMachineStore>;
 
 /// The outcome of one attempt at a request.
 #[derive(Clone)]
@@ -45,14 +44,14 @@ pub(crate) enum AttemptResult<T, E = WriteError> {
 pub(crate) type AppliedCommand = (LogId, Option<Bytes>);
 
 /// A command that is ready to be submitted.
-pub(crate) struct PreparedProposal<P: Platform> {
+pub(crate) struct PreparedProposal {
     term: u64,
     command: Command,
-    responder: WriteResponderOf<TypesOf<P>>,
+    responder: WriteResponderOf<Types>,
 }
 
 /// Receives the outcome of a [`PreparedProposal`].
-pub(crate) struct PendingProposal<P: Platform>(OneshotReceiverOf<TypesOf<P>, ClientWriteResult<TypesOf<P>>>);
+pub(crate) struct PendingProposal(OneshotReceiverOf<Types, ClientWriteResult<Types>>);
 
 /// The outcome of a proposed membership change.
 pub(crate) enum ConfChangeResult {
@@ -69,16 +68,16 @@ pub(crate) enum ConfChangeResult {
 pub(crate) struct RaftStopped;
 
 /// A node's Raft instance.
-pub(crate) struct Consensus<P: Platform> {
-    raft: Raft<P>,
-    metrics: WatchReceiverOf<TypesOf<P>, RaftMetrics<TypesOf<P>>>,
-    server_metrics: ServerMetricsWatch<P>,
-    soft_states: WatchReceiverOf<TypesOf<P>, SoftState>,
+pub(crate) struct Consensus {
+    raft: Raft,
+    metrics: WatchReceiverOf<Types, RaftMetrics<Types>>,
+    server_metrics: ServerMetricsWatch,
+    soft_states: WatchReceiverOf<Types, SoftState>,
 }
 
-type ServerMetricsWatch<P> = WatchReceiverOf<TypesOf<P>, RaftServerMetrics<TypesOf<P>>>;
+type ServerMetricsWatch = WatchReceiverOf<Types, RaftServerMetrics<Types>>;
 
-impl<P: Platform> Consensus<P> {
+impl Consensus {
     /// Replays the log and starts Raft.
     ///
     /// # Errors
@@ -86,20 +85,20 @@ impl<P: Platform> Consensus<P> {
     pub(crate) async fn start(
         id: NodeId,
         config: Config,
-        network: NetworkFactory<P>,
-        log: LogStore<P>,
-        store: StateMachineStore<P>,
+        network: NetworkFactory,
+        log: LogStore,
+        store: StateMachineStore,
     ) -> Result<Self, String> {
-        let raft = Raft::<P>::new(id, Arc::new(config), network, log, store).await;
+        let raft = Raft::new(id, Arc::new(config), network, log, store).await;
         let raft = raft.map_err(|error| error.to_string())?;
         let (metrics, server_metrics) = (raft.metrics(), raft.server_metrics());
-        let (sender, soft_states) = WatchOf::<P>::channel(SoftState::new(&*server_metrics.borrow_watched()));
-        drop(P::Runtime::spawn(publish_soft_states::<P>(server_metrics.clone(), sender)));
+        let (sender, soft_states) = OrderedWatch::channel(SoftState::new(&*server_metrics.borrow_watched()));
+        drop(Runtime::spawn(publish_soft_states(server_metrics.clone(), sender)));
         Ok(Self { raft, metrics, server_metrics, soft_states })
     }
 
     /// The raw handle, for peer requests, tests and the simulator.
-    pub(crate) fn raft(&self) -> &Raft<P> {
+    pub(crate) fn raft(&self) -> &Raft {
         &self.raft
     }
 
@@ -115,7 +114,7 @@ impl<P: Platform> Consensus<P> {
     }
 
     /// Watches the leader and the membership. The watch may lag [`soft_state`](Self::soft_state) by a moment.
-    pub(crate) fn watch(&self) -> SoftStateWatch<P> {
+    pub(crate) fn watch(&self) -> SoftStateWatch {
         SoftStateWatch(self.soft_states.clone())
     }
 
@@ -150,7 +149,7 @@ impl<P: Platform> Consensus<P> {
         MemberConfig(self.server_metrics.borrow_watched().membership_config.clone())
     }
 
-    pub(crate) fn progress(&self) -> RaftProgress<P> {
+    pub(crate) fn progress(&self) -> RaftProgress {
         RaftProgress(self.metrics.borrow_watched().clone())
     }
 
@@ -196,7 +195,7 @@ impl<P: Platform> Consensus<P> {
     }
 
     /// Watches the last index of the newest snapshot.
-    pub(crate) fn snapshots(&self) -> SnapshotWatch<P> {
+    pub(crate) fn snapshots(&self) -> SnapshotWatch {
         SnapshotWatch(self.metrics.clone())
     }
 
@@ -206,12 +205,12 @@ impl<P: Platform> Consensus<P> {
     }
 
     /// Prepares a command for [`submit`](Self::submit). It is committed only if this node leads in `term`.
-    pub(crate) fn prepare(term: u64, command: Command) -> (PreparedProposal<P>, PendingProposal<P>) {
+    pub(crate) fn prepare(term: u64, command: Command) -> (PreparedProposal, PendingProposal) {
         let (responder, response) = OneshotResponder::new_pair();
         (PreparedProposal { term, command, responder }, PendingProposal(response))
     }
 
-    pub(crate) async fn submit(&self, batch: Vec<PreparedProposal<P>>) {
+    pub(crate) async fn submit(&self, batch: Vec<PreparedProposal>) {
         let mut batch = batch.into_iter().peekable();
         while let Some(term) = batch.peek().map(|first| first.term) {
             let of_term = std::iter::from_fn(|| batch.next_if(|proposal| proposal.term == term));
@@ -222,7 +221,7 @@ impl<P: Platform> Consensus<P> {
     }
 
     /// Waits for the outcome of a proposal.
-    pub(crate) async fn outcome(&self, PendingProposal(response): PendingProposal<P>) -> AttemptResult<AppliedCommand> {
+    pub(crate) async fn outcome(&self, PendingProposal(response): PendingProposal) -> AttemptResult<AppliedCommand> {
         let unknown = |reason| AttemptResult::Failed(WriteError::Unknown(reason));
         match response.await {
             Err(_) => unknown(self.stop_reason()),
@@ -284,7 +283,7 @@ impl<P: Platform> Consensus<P> {
             Ok(joint) => joint,
             Err(why) => return Failed(WriteError::NotApplied(Reason::Invalid(why))),
         };
-        let appended = self.raft.append_membership(joint, raft::Payload::Blank, membership_is_at::<P>(at)).await;
+        let appended = self.raft.append_membership(joint, raft::Payload::Blank, membership_is_at(at)).await;
         let joint_at = match self.change_result(appended, at) {
             Committed(joint_at) => joint_at,
             other => return other,
@@ -299,11 +298,11 @@ impl<P: Platform> Consensus<P> {
     /// Makes a change that needs no new joint configuration.
     async fn edit_members(&self, changes: ChangeMembers<NodeId, SharedMember>, at: Option<LogId>) -> ConfChangeResult {
         // `false`: a removed voter is not retained as a learner.
-        self.change_result(self.raft.change_membership_if(changes, false, membership_is_at::<P>(at)).await, at)
+        self.change_result(self.raft.change_membership_if(changes, false, membership_is_at(at)).await, at)
     }
 
     /// The outcome of one membership entry that was proposed after the one at `at`.
-    fn change_result(&self, result: MembershipResult<P>, at: Option<LogId>) -> ConfChangeResult {
+    fn change_result(&self, result: MembershipResult, at: Option<LogId>) -> ConfChangeResult {
         use ConfChangeResult::{Committed, Failed, Outdated, Retry};
         let seen = at.map(log_id_to);
         let unknown = |reason| Failed(WriteError::Unknown(reason));
@@ -328,14 +327,14 @@ impl<P: Platform> Consensus<P> {
     }
 }
 
-type MembershipResult<P> = Result<ClientWriteResponse<TypesOf<P>>, RaftError<TypesOf<P>, ClientWriteError<TypesOf<P>>>>;
+type MembershipResult = Result<ClientWriteResponse<Types>, RaftError<Types, ClientWriteError<Types>>>;
 
 /// The precondition that the newest membership is the one at entry `at`.
-fn membership_is_at<P: Platform>(at: Option<LogId>) -> [Precondition<TypesOf<P>>; 1] {
+fn membership_is_at(at: Option<LogId>) -> [Precondition<Types>; 1] {
     [Precondition::LastMembershipLogId { last_membership_log_id: at.map(log_id_to) }]
 }
 
-fn forward_reason<R: AsyncRuntime>(to: &ForwardToLeader<Types<R>>) -> Reason {
+fn forward_reason(to: &ForwardToLeader<Types>) -> Reason {
     match to.reason {
         // A leader that has lost its quorum counts as no leader.
         ForwardReason::NotLeader | ForwardReason::LeaseExpired => Reason::NoLeader,
@@ -343,7 +342,7 @@ fn forward_reason<R: AsyncRuntime>(to: &ForwardToLeader<Types<R>>) -> Reason {
     }
 }
 
-fn fatal_reason<R: AsyncRuntime>(fatal: &Fatal<Types<R>>) -> Reason {
+fn fatal_reason(fatal: &Fatal<Types>) -> Reason {
     match fatal {
         Fatal::StorageError(e) => Reason::Storage(e.to_string()),
         Fatal::Stopped | Fatal::Panicked => Reason::Stopping,
@@ -393,7 +392,7 @@ pub(crate) struct SoftState {
 }
 
 impl SoftState {
-    fn new<R: AsyncRuntime>(metrics: &RaftServerMetrics<Types<R>>) -> Self {
+    fn new(metrics: &RaftServerMetrics<Types>) -> Self {
         Self {
             local_id: metrics.id,
             vote: vote_from(&metrics.vote),
@@ -422,7 +421,7 @@ impl SoftState {
 
 /// Publishes each change of the [`SoftState`], until consensus stops. A follower's server metrics also change with
 /// every append, which must not wake all watchers.
-async fn publish_soft_states<P: Platform>(mut metrics: ServerMetricsWatch<P>, sender: SenderOf<P, SoftState>) {
+async fn publish_soft_states(mut metrics: ServerMetricsWatch, sender: SenderOf<SoftState>) {
     loop {
         let state = SoftState::new(&*metrics.borrow_and_update());
         sender.send_if_different(state);
@@ -433,9 +432,9 @@ async fn publish_soft_states<P: Platform>(mut metrics: ServerMetricsWatch<P>, se
 }
 
 /// Watches the [`SoftState`].
-pub(crate) struct SoftStateWatch<P: Platform>(WatchReceiverOf<TypesOf<P>, SoftState>);
+pub(crate) struct SoftStateWatch(WatchReceiverOf<Types, SoftState>);
 
-impl<P: Platform> SoftStateWatch<P> {
+impl SoftStateWatch {
     pub(crate) fn current(&self) -> SoftState {
         self.0.borrow_watched().clone()
     }
@@ -460,9 +459,9 @@ impl<P: Platform> SoftStateWatch<P> {
 }
 
 /// Watches the last index of the newest snapshot.
-pub(crate) struct SnapshotWatch<P: Platform>(WatchReceiverOf<TypesOf<P>, RaftMetrics<TypesOf<P>>>);
+pub(crate) struct SnapshotWatch(WatchReceiverOf<Types, RaftMetrics<Types>>);
 
-impl<P: Platform> SnapshotWatch<P> {
+impl SnapshotWatch {
     /// Waits until a snapshot covers `index`.
     pub(crate) async fn wait_for(&mut self, index: Option<u64>) -> Result<(), RaftStopped> {
         let reached = self.0.wait_until(|metrics| metrics.snapshot.as_ref().map(|id| id.index) >= index);
@@ -471,9 +470,9 @@ impl<P: Platform> SnapshotWatch<P> {
 }
 
 /// A snapshot of Raft's progress, including the followers' on a leader.
-pub(crate) struct RaftProgress<P: Platform>(RaftMetrics<TypesOf<P>>);
+pub(crate) struct RaftProgress(RaftMetrics<Types>);
 
-impl<P: Platform> RaftProgress<P> {
+impl RaftProgress {
     /// The highest term that this node has seen.
     pub(crate) fn term(&self) -> u64 {
         self.0.current_term
@@ -522,17 +521,17 @@ impl<P: Platform> RaftProgress<P> {
     }
 
     /// When the last request that a follower acknowledged was sent.
-    pub(crate) fn last_acked(&self, follower: NodeId) -> Option<Moment<P>> {
+    pub(crate) fn last_acked(&self, follower: NodeId) -> Option<Moment> {
         self.0.heartbeat.as_ref()?.get(&follower)?.as_deref().copied()
     }
 
     /// The term in which this node leads, and when a quorum last confirmed that.
-    pub(crate) fn quorum_acked(&self) -> Option<(u64, Moment<P>)> {
+    pub(crate) fn quorum_acked(&self) -> Option<(u64, Moment)> {
         if self.0.state != ServerState::Leader {
             return None;
         }
         let is_single_node = self.0.membership_config.voter_ids().eq([self.0.id]);
-        let now = <Moment<P> as crate::platform::Instant>::now();
+        let now = <Moment as crate::platform::Instant>::now();
         Some((self.0.current_term, if is_single_node { now } else { self.0.last_quorum_acked?.into_inner() }))
     }
 }

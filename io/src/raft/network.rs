@@ -35,9 +35,9 @@ use quorate_core::{LogId, NodeId, Vote};
 use super::state_machine::{Snapshot, StateMachineStore};
 use super::streams::AppendStreams;
 use super::types::{
-    SharedMember, Types, TypesOf, entry_from, log_id_from, log_id_to, raft, stored_membership_from, vote_from, vote_to,
+    SharedMember, Types, entry_from, log_id_from, log_id_to, raft, stored_membership_from, vote_from, vote_to,
 };
-use crate::platform::Platform;
+use crate::platform::Runtime;
 use crate::snapshot::transfer::{SendGuard, SnapshotSends, TransferProgress};
 use crate::snapshot::{ChunkReader, SnapshotData};
 use crate::store::ApplyState;
@@ -46,24 +46,24 @@ use crate::transport::{
 };
 
 /// Creates openraft's clients for other members.
-pub(crate) struct NetworkFactory<P: Platform> {
-    peers: PeerClient<P>,
-    sending: SnapshotSends<P::Runtime>,
-    streams: AppendStreams<P::Runtime>,
+pub(crate) struct NetworkFactory {
+    peers: PeerClient,
+    sending: SnapshotSends,
+    streams: AppendStreams,
 }
 
-impl<P: Platform> NetworkFactory<P> {
+impl NetworkFactory {
     /// The clients share the connections of `peers` and send snapshots of `store`. `heartbeat` is the interval.
-    pub(crate) fn new(peers: PeerClient<P>, store: &StateMachineStore<P>, heartbeat: Duration) -> Self {
+    pub(crate) fn new(peers: PeerClient, store: &StateMachineStore, heartbeat: Duration) -> Self {
         Self { peers, sending: store.sending().clone(), streams: AppendStreams::new(heartbeat) }
     }
 
     /// The append streams of all clients.
-    pub(crate) fn streams(&self) -> &AppendStreams<P::Runtime> {
+    pub(crate) fn streams(&self) -> &AppendStreams {
         &self.streams
     }
 
-    fn client(&self, target: NodeId, node: &SharedMember, heartbeat: bool) -> RaftClient<P> {
+    fn client(&self, target: NodeId, node: &SharedMember, heartbeat: bool) -> RaftClient {
         RaftClient {
             peers: self.peers.clone(),
             sending: self.sending.clone(),
@@ -77,8 +77,8 @@ impl<P: Platform> NetworkFactory<P> {
     }
 }
 
-impl<P: Platform> RaftNetworkFactory<Types<P::Runtime>> for NetworkFactory<P> {
-    type Network = RaftClient<P>;
+impl RaftNetworkFactory<Types> for NetworkFactory {
+    type Network = RaftClient;
 
     async fn new_client(&mut self, target: NodeId, node: &SharedMember) -> Self::Network {
         self.client(target, node, false)
@@ -90,10 +90,10 @@ impl<P: Platform> RaftNetworkFactory<Types<P::Runtime>> for NetworkFactory<P> {
 }
 
 /// openraft's client for one member. All clients of a member share its connections.
-pub(crate) struct RaftClient<P: Platform> {
-    peers: PeerClient<P>,
-    sending: SnapshotSends<P::Runtime>,
-    streams: AppendStreams<P::Runtime>,
+pub(crate) struct RaftClient {
+    peers: PeerClient,
+    sending: SnapshotSends,
+    streams: AppendStreams,
     id: NodeId,
     target: PeerTarget,
     target_id: NodeId,
@@ -103,13 +103,13 @@ pub(crate) struct RaftClient<P: Platform> {
     snapshot_error: Option<WriteError>,
 }
 
-type RpcError<P> = RPCError<TypesOf<P>>;
-type VoteResult<P> = Result<VoteResponse<TypesOf<P>>, RpcError<P>>;
-type AppendRpcResult<R> = Result<AppendResult<Types<R>>, RPCError<Types<R>>>;
+type RpcError = RPCError<Types>;
+type VoteResult = Result<VoteResponse<Types>, RpcError>;
+type AppendRpcResult = Result<AppendResult<Types>, RPCError<Types>>;
 
-impl<P: Platform> RaftClient<P> {
+impl RaftClient {
     /// Converts an error. openraft treats every outcome as unknown, so the kind only affects its retry delay.
-    fn error(&self, e: &CallError, action: RPCTypes, timeout: Duration) -> RpcError<P> {
+    fn error(&self, e: &CallError, action: RPCTypes, timeout: Duration) -> RpcError {
         match e {
             CallError::NotSent(NotSentReason::Timeout) | CallError::Unknown(UnknownReason::Timeout) => {
                 RPCError::Timeout(Timeout { action, id: self.id, target: self.target_id, timeout })
@@ -119,7 +119,7 @@ impl<P: Platform> RaftClient<P> {
         }
     }
 
-    async fn call(&self, request: Request, action: RPCTypes, timeout: Duration) -> Result<Response, RpcError<P>> {
+    async fn call(&self, request: Request, action: RPCTypes, timeout: Duration) -> Result<Response, RpcError> {
         match self.peers.call(&self.target, &request, timeout).await {
             Ok(Response::Failed(failure)) => Err(RPCError::Unreachable(Unreachable::new(&failure))),
             Ok(response) => Ok(response),
@@ -134,7 +134,7 @@ impl<P: Platform> RaftClient<P> {
         self.peers.identity().known().record_promise(self.target_id, promises);
     }
 
-    async fn request_vote(&self, rpc: VoteRequest<TypesOf<P>>, option: RPCOption, pre: bool) -> VoteResult<P> {
+    async fn request_vote(&self, rpc: VoteRequest<Types>, option: RPCOption, pre: bool) -> VoteResult {
         let request = WireVoteRequest {
             vote: vote_from(&rpc.vote),
             last_log_id: rpc.last_log_id.as_ref().map(log_id_from),
@@ -155,12 +155,12 @@ impl<P: Platform> RaftClient<P> {
     }
 }
 
-fn unexpected<R: AsyncRuntime>() -> RPCError<Types<R>> {
+fn unexpected() -> RPCError<Types> {
     RPCError::Network(NetworkError::from_string("a response to another request"))
 }
 
 /// Converts openraft's request to ours. Copies no command bytes.
-fn append_from<R: AsyncRuntime>(rpc: &AppendEntriesRequest<Types<R>>) -> AppendRequest {
+fn append_from(rpc: &AppendEntriesRequest<Types>) -> AppendRequest {
     AppendRequest {
         vote: vote_from(&rpc.vote),
         prev: rpc.prev_log_id.as_ref().map(log_id_from),
@@ -169,11 +169,11 @@ fn append_from<R: AsyncRuntime>(rpc: &AppendEntriesRequest<Types<R>>) -> AppendR
     }
 }
 
-fn read_snapshot<R: AsyncRuntime>(e: io::Error) -> StorageError<Types<R>> {
-    StorageError::read_snapshot(None, <Types<R> as openraft::RaftTypeConfig>::ErrorSource::from_error(&e))
+fn read_snapshot(e: io::Error) -> StorageError<Types> {
+    StorageError::read_snapshot(None, <Types as openraft::RaftTypeConfig>::ErrorSource::from_error(&e))
 }
 
-fn append_result<R: AsyncRuntime>(response: AppendResponse) -> AppendRpcResult<R> {
+fn append_result(response: AppendResponse) -> AppendRpcResult {
     match response {
         AppendResponse::Success(matching) => Ok(Ok(matching.map(log_id_to))),
         AppendResponse::Conflict(id) => Ok(Err(AppendError::Conflict { log_id: log_id_to(id), hint: None })),
@@ -183,22 +183,22 @@ fn append_result<R: AsyncRuntime>(response: AppendResponse) -> AppendRpcResult<R
 }
 
 /// An error that makes openraft back off before resending the entries. Heartbeats continue.
-fn disk_full<R: AsyncRuntime>() -> RPCError<Types<R>> {
+fn disk_full() -> RPCError<Types> {
     RPCError::Unreachable(Unreachable::new(&WriteError::NotApplied(Reason::DiskFull(String::new()))))
 }
 
-fn too_slow<R: AsyncRuntime>() -> RPCError<Types<R>> {
+fn too_slow() -> RPCError<Types> {
     RPCError::Network(NetworkError::from_string("the log must purge what this follower needs: it gets a snapshot"))
 }
 
 /// Passes on `results` until `ended` completes. Then drops them, and ends with one error.
-fn until_ended<R: AsyncRuntime>(
-    results: BoxStream<'_, AppendRpcResult<R>>,
+fn until_ended(
+    results: BoxStream<'_, AppendRpcResult>,
     ended: oneshot::Receiver<()>,
-) -> BoxStream<'_, AppendRpcResult<R>> {
+) -> BoxStream<'_, AppendRpcResult> {
     let results = unfold(Some((results, ended)), |open| async move {
         let (mut results, mut ended) = open?;
-        match R::select2(&mut ended, results.next()).await {
+        match Runtime::select2(&mut ended, results.next()).await {
             Select2::First(_) => Some((Err(too_slow()), None)),
             Select2::Second(result) => Some((result?, Some((results, ended)))),
         }
@@ -206,14 +206,10 @@ fn until_ended<R: AsyncRuntime>(
     results.boxed()
 }
 
-impl<P: Platform> RaftNetworkV2<Types<P::Runtime>> for RaftClient<P> {
+impl RaftNetworkV2<Types> for RaftClient {
     type SnapshotData = SnapshotData;
 
-    async fn append_entries(
-        &mut self,
-        rpc: AppendEntriesRequest<Types<P::Runtime>>,
-        option: RPCOption,
-    ) -> AppendRpcResult<P::Runtime> {
+    async fn append_entries(&mut self, rpc: AppendEntriesRequest<Types>, option: RPCOption) -> AppendRpcResult {
         let request = append_from(&rpc);
         let (prev, last, term) = (request.prev, request.last(), request.vote.term);
         let response = self.call(Request::Append(request), RPCTypes::AppendEntries, option.hard_ttl()).await?;
@@ -230,9 +226,9 @@ impl<P: Platform> RaftNetworkV2<Types<P::Runtime>> for RaftClient<P> {
         &'s mut self,
         mut input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, AppendRpcResult<P::Runtime>>, RpcError<P>>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, AppendRpcResult>, RpcError>>
     where
-        S: Stream<Item = AppendEntriesRequest<Types<P::Runtime>>> + Send + Unpin + 'static,
+        S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
         if self.heartbeat {
             return stream_append_sequential(self, input, option);
@@ -248,7 +244,7 @@ impl<P: Platform> RaftNetworkV2<Types<P::Runtime>> for RaftClient<P> {
             let (progress, mut ended) = self.streams.open(self.target_id, first.prev_log_id.as_ref().map(log_id_from));
             let input = futures_util::stream::iter([first]).chain(input).map(|rpc| append_from(&rpc));
             let opening = self.peers.open_append_stream(&self.target, input, dial);
-            let stream = match P::Runtime::select2(&mut ended, opening).await {
+            let stream = match Runtime::select2(&mut ended, opening).await {
                 Select2::First(_) => return Err(too_slow()),
                 Select2::Second(stream) => stream.map_err(|e| self.error(&e, RPCTypes::AppendEntries, dial))?,
             };
@@ -263,15 +259,15 @@ impl<P: Platform> RaftNetworkV2<Types<P::Runtime>> for RaftClient<P> {
                 }
                 Err(e) => Err(this.error(&e, RPCTypes::AppendEntries, idle)),
             });
-            Ok(until_ended::<P::Runtime>(results.boxed(), ended))
+            Ok(until_ended(results.boxed(), ended))
         })
     }
 
-    async fn vote(&mut self, rpc: VoteRequest<TypesOf<P>>, option: RPCOption) -> VoteResult<P> {
+    async fn vote(&mut self, rpc: VoteRequest<Types>, option: RPCOption) -> VoteResult {
         self.request_vote(rpc, option, false).await
     }
 
-    async fn pre_vote(&mut self, rpc: VoteRequest<TypesOf<P>>, option: RPCOption) -> VoteResult<P> {
+    async fn pre_vote(&mut self, rpc: VoteRequest<Types>, option: RPCOption) -> VoteResult {
         self.request_vote(rpc, option, true).await
     }
 
@@ -281,7 +277,7 @@ impl<P: Platform> RaftNetworkV2<Types<P::Runtime>> for RaftClient<P> {
         snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
-    ) -> Result<SnapshotResponse<Types<P::Runtime>>, StreamingError<Types<P::Runtime>>> {
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let meta = SnapshotMeta {
             last_log_id: snapshot.meta.last_log_id.as_ref().map(log_id_from),
             last_membership: stored_membership_from(&snapshot.meta.last_membership),
@@ -290,10 +286,10 @@ impl<P: Platform> RaftNetworkV2<Types<P::Runtime>> for RaftClient<P> {
         let last = meta.last_log_id;
         let membership = Arc::new(meta.last_membership.clone());
         let position = ApplyState { applied: meta.last_log_id, membership, digest: meta.digest };
-        let chunks = snapshot.snapshot.chunks().map_err(read_snapshot::<P::Runtime>)?;
+        let chunks = snapshot.snapshot.chunks().map_err(read_snapshot)?;
         let sending = self.sending.start(self.target_id, position, chunks.base().clone());
         let send = self.send_snapshot(SnapshotPart::Begin { vote: vote_from(&leader), meta }, chunks, &sending);
-        match P::Runtime::select2(cancel.boxed(), send).await {
+        match Runtime::select2(cancel.boxed(), send).await {
             Select2::First(closed) => Err(StreamingError::Closed(closed)),
             Select2::Second(Ok(vote)) => {
                 self.peers.identity().traffic().of(self.target_id).snapshots_sent.fetch_add(1, Ordering::Relaxed);
@@ -309,9 +305,9 @@ impl<P: Platform> RaftNetworkV2<Types<P::Runtime>> for RaftClient<P> {
 
     async fn transfer_leader(
         &mut self,
-        req: TransferLeaderRequest<Types<P::Runtime>>,
+        req: TransferLeaderRequest<Types>,
         option: RPCOption,
-    ) -> Result<TransferLeaderResponse<Types<P::Runtime>>, RpcError<P>> {
+    ) -> Result<TransferLeaderResponse<Types>, RpcError> {
         let request = Request::TransferLeader(TransferLeader {
             from: vote_from(req.from_leader()),
             to: *req.to_node_id(),
@@ -338,8 +334,8 @@ impl<P: Platform> RaftNetworkV2<Types<P::Runtime>> for RaftClient<P> {
     }
 }
 
-impl<P: Platform> RaftClient<P> {
-    fn streaming_error(&self, error: &CallError) -> StreamingError<Types<P::Runtime>> {
+impl RaftClient {
+    fn streaming_error(&self, error: &CallError) -> StreamingError<Types> {
         let silence = Duration::from_millis(self.peers.config().snapshot_silence_ms);
         self.error(error, RPCTypes::InstallSnapshot, silence).into()
     }
@@ -349,8 +345,8 @@ impl<P: Platform> RaftClient<P> {
         &mut self,
         begin: SnapshotPart,
         mut chunks: ChunkReader,
-        sending: &SendGuard<P::Runtime>,
-    ) -> Result<Vote, StreamingError<Types<P::Runtime>>> {
+        sending: &SendGuard,
+    ) -> Result<Vote, StreamingError<Types>> {
         let config = self.peers.config();
         let dial = Duration::from_millis(config.connect_ms + config.handshake_ms);
         let stream = self.peers.open_snapshot_stream(&self.target, dial).await;
@@ -384,14 +380,14 @@ impl<P: Platform> RaftClient<P> {
     }
 
     async fn send_chunks(
-        mut stream: SnapshotStream<P::Runtime>,
+        mut stream: SnapshotStream,
         mut chunks: ChunkReader,
-        sending: &SendGuard<P::Runtime>,
-        progress: &mut TransferProgress<P::Runtime>,
+        sending: &SendGuard,
+        progress: &mut TransferProgress,
     ) -> Result<Vote, SnapshotSendError> {
         loop {
             let chunk;
-            (chunk, chunks) = chunks.read::<P::Runtime>().await?;
+            (chunk, chunks) = chunks.read().await?;
             sending.record_sent(chunks.trailer().bytes);
             let bytes = chunk.as_ref().map_or(0, Bytes::len);
             let part = chunk.map_or_else(|| SnapshotPart::End(chunks.trailer().encode()), SnapshotPart::Chunk);
@@ -422,13 +418,12 @@ enum SnapshotSendError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tokio::TokioRuntime;
 
     /// openraft reads a closed stream to its end, without a pause.
     #[test]
     fn ended_stream_yields_one_error_and_ends() {
         let (end, ended) = oneshot::channel();
-        let mut results = until_ended::<TokioRuntime>(futures_util::stream::pending().boxed(), ended);
+        let mut results = until_ended(futures_util::stream::pending().boxed(), ended);
         assert!(results.next().now_or_never().is_none());
         drop(end);
         assert!(matches!(results.next().now_or_never(), Some(Some(Err(_)))));

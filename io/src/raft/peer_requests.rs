@@ -17,10 +17,9 @@ use quorate_core::wire::{
 
 use super::consensus::Consensus;
 use super::types::{Types, entry_to, log_id_from, log_id_to, raft, stored_membership_to, vote_from, vote_to};
-use crate::platform::{AsyncRuntime, Platform};
 use crate::snapshot::SnapshotData;
 
-impl<P: Platform> Consensus<P> {
+impl Consensus {
     /// Handles a vote or pre-vote request.
     pub(crate) async fn vote(&self, request: VoteRequest, pre: bool) -> Result<VoteResponse, WriteError> {
         // openraft overrides a lease only for a transfer by the leader that holds it. The request does not name that
@@ -93,7 +92,7 @@ fn stopped_error(error: impl fmt::Display) -> WriteError {
 }
 
 /// Converts a request to openraft's type. Copies no command bytes.
-fn append_to<R: AsyncRuntime>(request: AppendRequest) -> Result<AppendEntriesRequest<Types<R>>, String> {
+fn append_to(request: AppendRequest) -> Result<AppendEntriesRequest<Types>, String> {
     let entries: Result<Vec<_>, _> = request.entries.into_iter().map(entry_to).collect();
     Ok(AppendEntriesRequest {
         vote: vote_to(&request.vote),
@@ -103,7 +102,7 @@ fn append_to<R: AsyncRuntime>(request: AppendRequest) -> Result<AppendEntriesReq
     })
 }
 
-fn append_response<R: AsyncRuntime>(result: AppendResult<Types<R>>) -> AppendResponse {
+fn append_response(result: AppendResult<Types>) -> AppendResponse {
     match result {
         Ok(matching) => AppendResponse::Success(matching.as_ref().map(log_id_from)),
         // The wire format has no field for the hint, so the leader searches for the last common entry.

@@ -9,9 +9,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_channel::oneshot;
-use openraft_rt::{AsyncRuntime, Instant};
+use openraft_rt::Instant;
 use quorate_core::{LogId, NodeId};
 
+use crate::platform::Moment;
 use crate::sync::lock;
 
 /// The minimum retention of a follower's entries after its stream ends: it may only have lost its connection.
@@ -20,17 +21,17 @@ const RETAIN_FOR: Duration = Duration::from_millis(500);
 const HEARTBEATS: u32 = 3;
 
 /// The append streams of a node. Clones share them.
-pub(crate) struct AppendStreams<R: AsyncRuntime>(Arc<Mutex<FollowerTable<R>>>);
+pub(crate) struct AppendStreams(Arc<Mutex<FollowerTable>>);
 
-struct FollowerTable<R: AsyncRuntime> {
+struct FollowerTable {
     retain_for: Duration,
     /// The number of streams opened so far.
     opened: u64,
-    by_id: BTreeMap<NodeId, FollowerProgress<R>>,
+    by_id: BTreeMap<NodeId, FollowerProgress>,
 }
 
 /// The state of a follower and of its last stream.
-struct FollowerProgress<R: AsyncRuntime> {
+struct FollowerProgress {
     /// The first index that the follower needs.
     next: u64,
     stream_id: u64,
@@ -39,23 +40,23 @@ struct FollowerProgress<R: AsyncRuntime> {
     /// Whether the follower has responded on this stream.
     has_responded: bool,
     /// The time of the last heartbeat response, of the end of a stream with responses, or of the first stream's start.
-    last_contact: R::Instant,
+    last_contact: Moment,
 }
 
-impl<R: AsyncRuntime> FollowerProgress<R> {
+impl FollowerProgress {
     fn is_active(&self) -> bool {
         self.end.is_some() && self.has_responded
     }
 }
 
 /// Marks a stream as open until it is dropped.
-pub(crate) struct AppendStreamGuard<R: AsyncRuntime> {
-    all: AppendStreams<R>,
+pub(crate) struct AppendStreamGuard {
+    all: AppendStreams,
     to: NodeId,
     stream_id: u64,
 }
 
-impl<R: AsyncRuntime> Clone for AppendStreams<R> {
+impl Clone for AppendStreams {
     fn clone(&self) -> Self {
         Self(self.0.clone())
     }
@@ -65,7 +66,7 @@ fn next_index(last: Option<LogId>) -> u64 {
     last.map_or(0, |last| last.index.saturating_add(1))
 }
 
-impl<R: AsyncRuntime> AppendStreams<R> {
+impl AppendStreams {
     /// `heartbeat` is the leader's heartbeat interval.
     pub(crate) fn new(heartbeat: Duration) -> Self {
         let retain_for = RETAIN_FOR.max(heartbeat.saturating_mul(HEARTBEATS));
@@ -75,17 +76,17 @@ impl<R: AsyncRuntime> AppendStreams<R> {
     /// Records a heartbeat response. The follower is alive, even if a full disk or a backlog keeps it from appending.
     pub(crate) fn record_contact(&self, follower: NodeId) {
         if let Some(progress) = lock(&self.0).by_id.get_mut(&follower) {
-            progress.last_contact = R::Instant::now();
+            progress.last_contact = Moment::now();
         }
     }
 
     /// Registers a stream that starts after `prev`. The stream must end when the returned receiver completes.
-    pub(crate) fn open(&self, to: NodeId, prev: Option<LogId>) -> (AppendStreamGuard<R>, oneshot::Receiver<()>) {
+    pub(crate) fn open(&self, to: NodeId, prev: Option<LogId>) -> (AppendStreamGuard, oneshot::Receiver<()>) {
         let (end, ended) = oneshot::channel();
         let mut followers = lock(&self.0);
         followers.opened += 1;
         let stream_id = followers.opened;
-        let last_contact = followers.by_id.get(&to).map_or_else(R::Instant::now, |before| before.last_contact);
+        let last_contact = followers.by_id.get(&to).map_or_else(Moment::now, |before| before.last_contact);
         let (next, end) = (next_index(prev), Some(end));
         followers.by_id.insert(to, FollowerProgress { next, stream_id, end, has_responded: false, last_contact });
         (AppendStreamGuard { all: self.clone(), to, stream_id }, ended)
@@ -94,7 +95,7 @@ impl<R: AsyncRuntime> AppendStreams<R> {
     /// The first index after `purged` that a live or recently seen follower needs.
     pub(crate) fn first_needed(&self, purged: Option<u64>) -> Option<u64> {
         let followers = lock(&self.0);
-        let is_alive = |it: &&FollowerProgress<R>| it.is_active() || it.last_contact.elapsed() < followers.retain_for;
+        let is_alive = |it: &&FollowerProgress| it.is_active() || it.last_contact.elapsed() < followers.retain_for;
         followers.by_id.values().filter(is_alive).map(|it| it.next).filter(|next| Some(*next) > purged).min()
     }
 
@@ -116,7 +117,7 @@ impl<R: AsyncRuntime> AppendStreams<R> {
     }
 }
 
-impl<R: AsyncRuntime> AppendStreamGuard<R> {
+impl AppendStreamGuard {
     /// Records that the follower has the log up to `last`.
     pub(crate) fn record_match(&self, last: Option<LogId>) {
         if let Some(progress) = lock(&self.all.0).by_id.get_mut(&self.to).filter(|it| it.stream_id == self.stream_id) {
@@ -126,12 +127,12 @@ impl<R: AsyncRuntime> AppendStreamGuard<R> {
     }
 }
 
-impl<R: AsyncRuntime> Drop for AppendStreamGuard<R> {
+impl Drop for AppendStreamGuard {
     fn drop(&mut self) {
         if let Some(progress) = lock(&self.all.0).by_id.get_mut(&self.to).filter(|it| it.stream_id == self.stream_id) {
             progress.end = None;
             if progress.has_responded {
-                progress.last_contact = R::Instant::now();
+                progress.last_contact = Moment::now();
             }
         }
     }
@@ -140,7 +141,6 @@ impl<R: AsyncRuntime> Drop for AppendStreamGuard<R> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tokio::TokioRuntime;
 
     const FOLLOWER: NodeId = NodeId(2);
 
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn entries_are_retained_only_for_active_followers() {
-        let streams = AppendStreams::<TokioRuntime>::new(Duration::ZERO);
+        let streams = AppendStreams::new(Duration::ZERO);
         let (open, mut ended) = streams.open(FOLLOWER, at(4));
         open.record_match(at(7));
         std::thread::sleep(RETAIN_FOR);
@@ -169,7 +169,7 @@ mod tests {
 
     #[test]
     fn purge_ends_only_streams_that_need_purged_entries() {
-        let streams = AppendStreams::<TokioRuntime>::new(Duration::ZERO);
+        let streams = AppendStreams::new(Duration::ZERO);
         let (open, mut ended) = streams.open(FOLLOWER, at(4));
         open.record_match(at(4));
         assert_eq!((streams.end(None, 4), streams.end(Some(5), 9)), (vec![], vec![]), "it needs entry 5");

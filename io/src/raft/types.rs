@@ -1,20 +1,15 @@
 //! openraft's type configuration, and conversions between its structs and ours.
 
-use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::marker::PhantomData;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use openraft::vote::leader_id_std::CommittedLeaderId;
-use openraft_rt::{AsyncRuntime, OptionalSend};
+use openraft_rt::OptionalSend;
 use quorate_core::{Command, Entry, LogId, Member, Membership, NodeId, Payload, StoredMembership, Vote};
 
-use crate::platform::Platform;
-
-/// openraft's type configuration for a platform.
-pub(super) type TypesOf<P> = Types<<P as Platform>::Runtime>;
+use crate::platform::Runtime;
 
 /// The state machine's response; `None` if the entry has no command, or is a duplicate.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -32,43 +27,11 @@ impl fmt::Debug for ApplyResponse {
 /// openraft's node type. Shared, because openraft clones it with every membership.
 pub type SharedMember = Arc<Member>;
 
-/// openraft's type configuration over a runtime.
-pub struct Types<R>(PhantomData<fn() -> R>);
+/// openraft's type configuration.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Types;
 
-impl<R> Clone for Types<R> {
-    fn clone(&self) -> Self {
-        *self
-    }
-}
-impl<R> Copy for Types<R> {}
-impl<R> Default for Types<R> {
-    fn default() -> Self {
-        Self(PhantomData)
-    }
-}
-impl<R> fmt::Debug for Types<R> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Types")
-    }
-}
-impl<R> PartialEq for Types<R> {
-    fn eq(&self, _: &Self) -> bool {
-        true
-    }
-}
-impl<R> Eq for Types<R> {}
-impl<R> PartialOrd for Types<R> {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-impl<R> Ord for Types<R> {
-    fn cmp(&self, _: &Self) -> Ordering {
-        Ordering::Equal
-    }
-}
-
-impl<R: AsyncRuntime> openraft::RaftTypeConfig for Types<R> {
+impl openraft::RaftTypeConfig for Types {
     type D = Command;
     type R = ApplyResponse;
     type NodeId = NodeId;
@@ -80,7 +43,7 @@ impl<R: AsyncRuntime> openraft::RaftTypeConfig for Types<R> {
     type MembershipEdit = openraft::ChangeMembers<NodeId, SharedMember>;
     type Payload = raft::Payload;
     type Entry = openraft::Entry<CommittedLeaderId<u64>, Self::Payload>;
-    type AsyncRuntime = R;
+    type AsyncRuntime = Runtime;
     type Responder<T: OptionalSend + 'static> = openraft::impls::OneshotResponder<Self, T>;
     type Batch<T: OptionalSend + 'static> = openraft::impls::InlineBatch<T>;
     type ErrorSource = openraft::impls::BoxedErrorSource;

@@ -2,25 +2,26 @@
 
 use std::io;
 
-use quorate_core::disk::{Disk, File};
+use quorate_core::disk::File;
 
 use super::Reserve;
+use crate::platform::DynFile;
 
 /// A file that never consumes the reserve. On a volume that reserves nothing, a write fails if it would leave less free
 /// space than the remaining reserve.
 #[derive(Debug)]
-pub(crate) struct DeferrableFile<D: Disk> {
-    file: D::File,
-    reserve: Option<Reserve<D>>,
+pub(crate) struct DeferrableFile {
+    file: DynFile,
+    reserve: Option<Reserve>,
 }
 
-impl<D: Disk> DeferrableFile<D> {
-    pub(crate) fn new(file: D::File, reserve: Option<Reserve<D>>) -> Self {
+impl DeferrableFile {
+    pub(crate) fn new(file: DynFile, reserve: Option<Reserve>) -> Self {
         Self { file, reserve }
     }
 }
 
-impl<D: Disk> File for DeferrableFile<D> {
+impl File for DeferrableFile {
     fn read_cached(&self, offset: u64, buf: &mut [u8]) -> usize {
         self.file.read_cached(offset, buf)
     }
@@ -75,18 +76,21 @@ impl<D: Disk> File for DeferrableFile<D> {
 
 #[cfg(test)]
 mod tests {
-    use quorate_core::disk::OpenMode;
+    use quorate_core::disk::{Disk, OpenMode};
 
     use super::*;
+    use crate::platform::DynDisk;
     use crate::tokio::RealDisk;
 
     #[test]
     fn deferrable_write_cannot_take_space_released_from_the_reserve() {
         let dir = std::env::temp_dir().join(format!("quorate-patient-{}", std::process::id()));
         std::fs::create_dir_all(&dir).unwrap();
-        let reserve = Reserve::open(&RealDisk, &dir, 1 << 20, 0).unwrap();
-        let file =
-            DeferrableFile::new(RealDisk.open(&dir.join("file"), OpenMode::Create).unwrap(), Some(reserve.clone()));
+        let reserve = Reserve::open(&DynDisk::new(RealDisk), &dir, 1 << 20, 0).unwrap();
+        let file = DeferrableFile::new(
+            DynDisk::new(RealDisk).open(&dir.join("file"), OpenMode::Create).unwrap(),
+            Some(reserve.clone()),
+        );
         let write = || file.write_at(0, b"x").map_err(|error| error.kind());
         let mut attempts = Vec::new();
         let operation = || {

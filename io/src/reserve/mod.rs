@@ -21,6 +21,7 @@ use std::{fmt, io};
 
 use quorate_core::disk::{Disk, File, OpenMode};
 
+use crate::platform::{DynDisk, DynFile};
 use crate::sync::{CountGuard, lock};
 pub(crate) use deferrable::DeferrableFile;
 
@@ -35,7 +36,7 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
 }
 
 /// Runs an operation that must not fail for lack of space, spending the reserve if necessary.
-fn with_reserve<D: Disk, T>(reserve: Option<&Reserve<D>>, mut op: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+fn with_reserve<T>(reserve: Option<&Reserve>, mut op: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     match reserve {
         Some(reserve) => reserve.spend(op),
         None => op(),
@@ -43,9 +44,9 @@ fn with_reserve<D: Disk, T>(reserve: Option<&Reserve<D>>, mut op: impl FnMut() -
 }
 
 /// Like `replace_file` of the disk seam, with space from the reserve. A failed sync is never retried.
-pub(crate) fn replace_file_reserved<D: Disk>(
-    disk: &D,
-    reserve: Option<&Reserve<D>>,
+pub(crate) fn replace_file_reserved(
+    disk: &DynDisk,
+    reserve: Option<&Reserve>,
     path: &Path,
     content: &[u8],
 ) -> io::Result<()> {
@@ -62,13 +63,13 @@ pub(crate) fn replace_file_reserved<D: Disk>(
     disk.sync_dir(path.parent().unwrap_or(Path::new(".")))
 }
 
-struct ReserveState<D: Disk> {
-    disk: D,
+struct ReserveState {
+    disk: DynDisk,
     path: PathBuf,
     bytes: u64,
     /// The free space needed besides the reserve, which would otherwise be spent again at once.
     margin: u64,
-    file: Mutex<D::File>,
+    file: Mutex<DynFile>,
     /// Length of the reserve's file.
     remaining: AtomicU64,
     full: AtomicBool,
@@ -84,23 +85,23 @@ struct ReserveState<D: Disk> {
 /// The reserve of one data directory. Cheap to clone; clones share the reserve. Every method except
 /// [`is_full`](Self::is_full) and [`mark_full`](Self::mark_full) may do I/O, and must run in a worker's step.
 #[derive(Clone)]
-pub struct Reserve<D: Disk> {
-    inner: Arc<ReserveState<D>>,
+pub struct Reserve {
+    inner: Arc<ReserveState>,
 }
 
-impl<D: Disk> fmt::Debug for Reserve<D> {
+impl fmt::Debug for Reserve {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Reserve({}, {} bytes)", self.inner.path.display(), self.inner.bytes)
     }
 }
 
-impl<D: Disk> Reserve<D> {
+impl Reserve {
     /// Opens the reserve of `dir`, and fills it to `bytes` if that leaves `margin` free. Otherwise the disk counts as
     /// full from the start.
     ///
     /// # Errors
     /// Any I/O error except a lack of space.
-    pub fn open(disk: &D, dir: &Path, bytes: u64, margin: u64) -> io::Result<Self> {
+    pub fn open(disk: &DynDisk, dir: &Path, bytes: u64, margin: u64) -> io::Result<Self> {
         let path = dir.join(FILE_NAME);
         let file = disk.open(&path, OpenMode::Create)?;
         let inner = ReserveState {

@@ -6,12 +6,11 @@ use std::sync::{Arc, Mutex};
 use std::{fmt, io};
 
 use bytes::Bytes;
-use quorate_core::disk::Disk;
 use quorate_core::snapshot::{ChunkVerifier, ChunkWriter, Manifest, ResumePoint, Trailer};
 use quorate_core::state_keys::is_machine_key;
 use quorate_core::{Digest, Layout};
 
-use crate::platform::{AsyncRuntime, Platform};
+use crate::platform::{AsyncRuntime, Runtime};
 use crate::store::{
     BaseScan, BaseView, BuiltGeneration, GenerationBuilder, MemoryBase, StoreDirectory, StoreError, StoreFault,
     layout_for,
@@ -114,8 +113,8 @@ impl ChunkReader {
     }
 
     /// Like [`next_chunk`](Self::next_chunk), on a blocking thread: the caller's thread sends heartbeats.
-    pub(crate) async fn read<R: AsyncRuntime>(mut self) -> io::Result<(Option<Bytes>, Self)> {
-        R::spawn_blocking(move || Ok((self.next_chunk()?, self))).await?
+    pub(crate) async fn read(mut self) -> io::Result<(Option<Bytes>, Self)> {
+        Runtime::spawn_blocking(move || Ok((self.next_chunk()?, self))).await?
     }
 
     /// The trailer for the chunks so far: send it when [`ChunkReader::next_chunk`] has returned `None`.
@@ -169,24 +168,24 @@ impl SnapshotParts {
 }
 
 /// The destination of a received snapshot's pairs.
-enum Staging<P: Platform> {
+enum Staging {
     Memory(MemoryBase),
     Disk {
-        store_dir: StoreDirectory<P::Disk>,
+        store_dir: StoreDirectory,
         generation: u64,
         layout: Option<Layout>,
         /// Shared with the jobs, so that it survives a cancelled caller.
-        file: Arc<Mutex<StagedFile<P::Disk>>>,
+        file: Arc<Mutex<StagedFile>>,
     },
 }
 
 /// The state of a store file that is being received.
-enum StagedFile<D: Disk> {
+enum StagedFile {
     /// The first chunk creates the file.
     Absent,
     /// Lost after an error, possibly unreported, or already handed over. No transfer can resume from it.
     Lost,
-    Writing(Box<GenerationBuilder<D>>),
+    Writing(Box<GenerationBuilder>),
     Complete(Box<BuiltGeneration>),
 }
 
@@ -197,21 +196,21 @@ enum StagedFile<D: Disk> {
 /// transfer, and leaves nothing behind.
 ///
 /// All its futures are cancel safe: another attempt can continue from [`SnapshotReceiver::resume`].
-pub struct SnapshotReceiver<P: Platform> {
-    staging: Staging<P>,
+pub struct SnapshotReceiver {
+    staging: Staging,
     verifier: ChunkVerifier,
     manifest: Manifest,
     /// The received data is no longer usable: there was an error, or it was handed over.
     is_consumed: bool,
 }
 
-impl<P: Platform> fmt::Debug for SnapshotReceiver<P> {
+impl fmt::Debug for SnapshotReceiver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SnapshotReceiver").field("manifest", &self.manifest).finish_non_exhaustive()
     }
 }
 
-impl<P: Platform> SnapshotReceiver<P> {
+impl SnapshotReceiver {
     /// Receives a snapshot into a map.
     pub(crate) fn into_memory(manifest: Manifest) -> Self {
         Self::into(Staging::Memory(MemoryBase::default()), manifest)
@@ -219,7 +218,7 @@ impl<P: Platform> SnapshotReceiver<P> {
 
     /// Receives a snapshot into a new generation. Without a layout it has format 1, which the node converts later.
     pub(crate) fn into_file(
-        store_dir: StoreDirectory<P::Disk>,
+        store_dir: StoreDirectory,
         generation: u64,
         manifest: Manifest,
         layout: Option<Layout>,
@@ -229,7 +228,7 @@ impl<P: Platform> SnapshotReceiver<P> {
         Self::into(Staging::Disk { store_dir, generation, layout, file }, manifest)
     }
 
-    fn into(staging: Staging<P>, manifest: Manifest) -> Self {
+    fn into(staging: Staging, manifest: Manifest) -> Self {
         Self { staging, verifier: ChunkVerifier::default(), manifest, is_consumed: false }
     }
 

@@ -18,11 +18,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_channel::oneshot;
-use openraft_rt::{AsyncRuntime, Instant};
+use openraft_rt::Instant;
 use quorate_core::snapshot::{Manifest, ResumePoint};
 use quorate_core::{LogId, NodeId};
 
-use crate::platform::{Moment, Platform};
+use crate::platform::Moment;
 use crate::snapshot::SnapshotReceiver;
 use crate::store::{ApplyState, BaseView};
 use crate::sync::lock;
@@ -38,33 +38,33 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The snapshots that are being sent, or were recently interrupted. Clones share them.
 #[derive(Debug)]
-pub(crate) struct SnapshotSends<R: AsyncRuntime> {
-    snapshots: Arc<Mutex<Vec<SentSnapshot<R>>>>,
-    offered: Arc<Mutex<Option<SnapshotOffer<R>>>>,
+pub(crate) struct SnapshotSends {
+    snapshots: Arc<Mutex<Vec<SentSnapshot>>>,
+    offered: Arc<Mutex<Option<SnapshotOffer>>>,
     /// See [`credit`](Self::credit).
     credit: Arc<AtomicU64>,
 }
 
 /// When openraft last requested a snapshot or one last arrived, and the index after that snapshot.
-type SnapshotOffer<R> = (<R as AsyncRuntime>::Instant, u64);
+type SnapshotOffer = (Moment, u64);
 
 #[derive(Debug)]
-struct SentSnapshot<R: AsyncRuntime> {
+struct SentSnapshot {
     number: u64,
     to: NodeId,
     position: ApplyState,
     base: BaseView,
     /// When the transfer was interrupted; `None` while it runs.
-    interrupted_at: Option<R::Instant>,
+    interrupted_at: Option<Moment>,
     /// When an earlier attempt last reached the receiver.
-    reached_at: Option<R::Instant>,
+    reached_at: Option<Moment>,
     /// The current attempt has reached the receiver.
     is_reached: bool,
     /// The log has purged entries after this snapshot.
     overtaken: bool,
 }
 
-impl<R: AsyncRuntime> SentSnapshot<R> {
+impl SentSnapshot {
     fn first_needed(&self) -> u64 {
         self.position.applied.map_or(0, |last| last.index.saturating_add(1))
     }
@@ -72,29 +72,28 @@ impl<R: AsyncRuntime> SentSnapshot<R> {
 
 /// A snapshot that is being sent. Dropping the guard marks the transfer as interrupted.
 #[derive(Debug)]
-pub(crate) struct SendGuard<R: AsyncRuntime> {
-    all: SnapshotSends<R>,
+pub(crate) struct SendGuard {
+    all: SnapshotSends,
     number: u64,
 }
 
-impl<R: AsyncRuntime> Clone for SnapshotSends<R> {
+impl Clone for SnapshotSends {
     fn clone(&self) -> Self {
         Self { snapshots: self.snapshots.clone(), offered: self.offered.clone(), credit: self.credit.clone() }
     }
 }
 
-impl<R: AsyncRuntime> Default for SnapshotSends<R> {
+impl Default for SnapshotSends {
     fn default() -> Self {
         Self { snapshots: Arc::default(), offered: Arc::default(), credit: Arc::default() }
     }
 }
 
-impl<R: AsyncRuntime> SnapshotSends<R> {
+impl SnapshotSends {
     /// Registers a transfer to a node. It replaces an interrupted attempt with the same snapshot.
-    pub(crate) fn start(&self, to: NodeId, position: ApplyState, base: BaseView) -> SendGuard<R> {
+    pub(crate) fn start(&self, to: NodeId, position: ApplyState, base: BaseView) -> SendGuard {
         let mut all = lock(&self.snapshots);
-        let is_same =
-            |sent: &SentSnapshot<R>| sent.interrupted_at.is_some() && sent.position.applied == position.applied;
+        let is_same = |sent: &SentSnapshot| sent.interrupted_at.is_some() && sent.position.applied == position.applied;
         let reached_at = all.iter().filter(|sent| is_same(sent)).filter_map(|sent| sent.reached_at).max();
         all.retain(|sent| !is_same(sent));
         let number = all.iter().map(|sent| sent.number).max().unwrap_or(0) + 1;
@@ -133,7 +132,7 @@ impl<R: AsyncRuntime> SnapshotSends<R> {
     }
 
     fn retain_from(&self, next: u64) {
-        *lock(&self.offered) = Some((R::Instant::now(), next));
+        *lock(&self.offered) = Some((Moment::now(), next));
     }
 
     /// The first entry after `purged` that a receiver of one of these snapshots needs, or may still need.
@@ -176,7 +175,7 @@ impl<R: AsyncRuntime> SnapshotSends<R> {
     }
 }
 
-impl<R: AsyncRuntime> SendGuard<R> {
+impl SendGuard {
     /// The receiver has responded, and may keep what it receives.
     pub(crate) fn mark_reached(&self) {
         let mut all = lock(&self.all.snapshots);
@@ -201,14 +200,14 @@ impl<R: AsyncRuntime> SendGuard<R> {
     }
 }
 
-impl<R: AsyncRuntime> Drop for SendGuard<R> {
+impl Drop for SendGuard {
     fn drop(&mut self) {
         let mut all = lock(&self.all.snapshots);
         // A receiver that was never reached has nothing to resume. Otherwise its part dates from the last contact.
-        let is_resumable = |sent: &SentSnapshot<R>| !sent.overtaken && (sent.is_reached || sent.reached_at.is_some());
+        let is_resumable = |sent: &SentSnapshot| !sent.overtaken && (sent.is_reached || sent.reached_at.is_some());
         all.retain(|sent| sent.number != self.number || is_resumable(sent));
         if let Some(sent) = all.iter_mut().find(|sent| sent.number == self.number) {
-            let reached_at = sent.reached_at.unwrap_or_else(R::Instant::now);
+            let reached_at = sent.reached_at.unwrap_or_else(Moment::now);
             (sent.interrupted_at, sent.reached_at) = (Some(reached_at), Some(reached_at));
         }
     }
@@ -216,29 +215,29 @@ impl<R: AsyncRuntime> Drop for SendGuard<R> {
 
 /// A store's partially received snapshot. Clones share it.
 #[derive(Clone)]
-pub(crate) struct PartialSnapshots<P: Platform>(Arc<Mutex<PartialState<P>>>);
+pub(crate) struct PartialSnapshots(Arc<Mutex<PartialState>>);
 
-struct PartialState<P: Platform> {
-    partial: Option<PartialSnapshot<P>>,
+struct PartialState {
+    partial: Option<PartialSnapshot>,
     /// The nodes that are sending a snapshot to this one, and how to cancel each transfer.
     senders: Vec<(NodeId, oneshot::Sender<()>)>,
     /// The store is releasing its directory, so nothing is kept.
     is_closed: bool,
 }
 
-struct PartialSnapshot<P: Platform> {
+struct PartialSnapshot {
     from: NodeId,
-    receiver: SnapshotReceiver<P>,
-    since: Moment<P>,
+    receiver: SnapshotReceiver,
+    since: Moment,
 }
 
-impl<P: Platform> Default for PartialSnapshots<P> {
+impl Default for PartialSnapshots {
     fn default() -> Self {
         Self(Arc::new(Mutex::new(PartialState { partial: None, senders: Vec::new(), is_closed: false })))
     }
 }
 
-impl<P: Platform> PartialSnapshots<P> {
+impl PartialSnapshots {
     /// The resume point for the snapshot that `from` starts to send.
     pub(crate) fn resume_point(&self, from: NodeId, manifest: &Manifest) -> Option<ResumePoint> {
         let mut state = lock(&self.0);
@@ -248,15 +247,15 @@ impl<P: Platform> PartialSnapshots<P> {
     }
 
     /// Takes the receiver of this snapshot if there is one, and abandons any other.
-    pub(crate) fn take(&self, from: NodeId, manifest: &Manifest) -> Option<SnapshotReceiver<P>> {
+    pub(crate) fn take(&self, from: NodeId, manifest: &Manifest) -> Option<SnapshotReceiver> {
         let partial = lock(&self.0).partial.take()?;
         (partial.from == from && partial.receiver.manifest() == manifest).then_some(partial.receiver)
     }
 
     /// Keeps a resumable receiver for up to [`RESUME_TTL`].
-    fn park(&self, from: NodeId, mut receiver: SnapshotReceiver<P>) {
+    fn park(&self, from: NodeId, mut receiver: SnapshotReceiver) {
         if receiver.resume().is_some() {
-            let partial = PartialSnapshot { from, receiver, since: Moment::<P>::now() };
+            let partial = PartialSnapshot { from, receiver, since: Moment::now() };
             let mut state = lock(&self.0);
             let unwanted = if state.is_closed { Some(partial) } else { state.partial.replace(partial) };
             drop(state);
@@ -299,23 +298,23 @@ impl<P: Platform> PartialSnapshots<P> {
 }
 
 /// A snapshot that is being received. Dropping the guard keeps the received part for the next attempt.
-pub(crate) struct ReceiveGuard<P: Platform> {
+pub(crate) struct ReceiveGuard {
     from: NodeId,
-    receiver: Option<SnapshotReceiver<P>>,
-    partial_snapshots: PartialSnapshots<P>,
+    receiver: Option<SnapshotReceiver>,
+    partial_snapshots: PartialSnapshots,
 }
 
-impl<P: Platform> ReceiveGuard<P> {
-    pub(crate) fn new(partial_snapshots: &PartialSnapshots<P>, from: NodeId, receiver: SnapshotReceiver<P>) -> Self {
+impl ReceiveGuard {
+    pub(crate) fn new(partial_snapshots: &PartialSnapshots, from: NodeId, receiver: SnapshotReceiver) -> Self {
         Self { from, receiver: Some(receiver), partial_snapshots: partial_snapshots.clone() }
     }
 
-    pub(crate) fn receiver(&mut self) -> &mut SnapshotReceiver<P> {
+    pub(crate) fn receiver(&mut self) -> &mut SnapshotReceiver {
         self.receiver.as_mut().expect("only drop takes it")
     }
 }
 
-impl<P: Platform> Drop for ReceiveGuard<P> {
+impl Drop for ReceiveGuard {
     fn drop(&mut self) {
         if let Some(receiver) = self.receiver.take() {
             self.partial_snapshots.park(self.from, receiver);
@@ -325,11 +324,11 @@ impl<P: Platform> Drop for ReceiveGuard<P> {
 
 /// Logs the progress of a transfer at intervals. Dropping it before completion logs an abort.
 #[derive(Debug)]
-pub(crate) struct TransferProgress<R: AsyncRuntime> {
+pub(crate) struct TransferProgress {
     /// Direction and peer, as in "from node 1".
     direction: String,
-    started: R::Instant,
-    logged_at: R::Instant,
+    started: Moment,
+    logged_at: Moment,
     /// Bytes of this attempt.
     bytes: u64,
     /// Bytes of earlier attempts.
@@ -341,14 +340,14 @@ pub(crate) struct TransferProgress<R: AsyncRuntime> {
 
 const MIB: u64 = 1 << 20;
 
-impl<R: AsyncRuntime> TransferProgress<R> {
+impl TransferProgress {
     /// `resumed_bytes` were transferred by earlier attempts.
     pub(crate) fn start(direction: String, resumed_bytes: u64) -> Self {
         match resumed_bytes {
             0 => tracing::info!("a snapshot {direction} begins"),
             _ => tracing::info!(mib = resumed_bytes / MIB, "a snapshot {direction} resumes where it was interrupted"),
         }
-        let now = R::Instant::now();
+        let now = Moment::now();
         Self { direction, started: now, logged_at: now, bytes: 0, resumed_bytes, total: None, is_finished: false }
     }
 
@@ -364,7 +363,7 @@ impl<R: AsyncRuntime> TransferProgress<R> {
     pub(crate) fn add(&mut self, bytes: usize) {
         self.bytes += bytes as u64;
         if self.logged_at.elapsed() >= LOG_INTERVAL {
-            self.logged_at = R::Instant::now();
+            self.logged_at = Moment::now();
             let percent = self.total.map(|total| (self.bytes() * 100 / total.max(1)).min(99));
             let (mib, mib_per_s) = (self.mib(), self.rate());
             tracing::info!(mib, percent, mib_per_s, "a snapshot {} is on its way", self.direction);
@@ -403,7 +402,7 @@ impl<R: AsyncRuntime> TransferProgress<R> {
     }
 }
 
-impl<R: AsyncRuntime> Drop for TransferProgress<R> {
+impl Drop for TransferProgress {
     fn drop(&mut self) {
         self.abort(&"the connection is lost, or the snapshot is no longer needed");
     }

@@ -18,6 +18,7 @@ use super::tail::split_tail;
 use super::transaction::IndexTxn;
 use super::values::ValueAppender;
 use super::{FORMAT_2, Result, StoreError};
+use crate::platform::DynDisk;
 use crate::reserve::DeferrableFile;
 
 /// The `layout` argument of [`GenerationBuilder::start`]: `None` while some member's binary reads only format 1.
@@ -31,7 +32,7 @@ const CHECKPOINT_STEPS: u64 = 8;
 
 /// A generation under construction. Dropping it removes its files; after an error it must be dropped. A full disk is an
 /// error here, but does not affect the current store.
-pub(crate) struct GenerationBuilder<D: Disk> {
+pub(crate) struct GenerationBuilder {
     // Must be dropped before `file`, which it writes to. `None` after an error.
     transaction: Option<IndexTxn>,
     /// The size of all changed rows.
@@ -39,17 +40,17 @@ pub(crate) struct GenerationBuilder<D: Disk> {
     /// [`Self::work_bytes`] at the start of the transaction.
     checkpoint_bytes: u64,
     file: IndexFile,
-    store_dir: StoreDirectory<D>,
+    store_dir: StoreDirectory,
     /// `None` in format 1.
     layout: Option<Layout>,
     appender: ValueAppender,
 }
 
-impl<D: Disk> GenerationBuilder<D> {
+impl GenerationBuilder {
     /// Creates the index of a new or unused `generation`: in format 2 with a `layout`, otherwise in format 1.
     pub(crate) fn start(
-        disk: &D,
-        store_dir: &StoreDirectory<D>,
+        disk: &DynDisk,
+        store_dir: &StoreDirectory,
         generation: u64,
         layout: Option<Layout>,
     ) -> Result<Self> {
@@ -63,10 +64,10 @@ impl<D: Disk> GenerationBuilder<D> {
         made
     }
 
-    fn make(disk: &D, store_dir: &StoreDirectory<D>, generation: u64, layout: Option<Layout>) -> Result<Self> {
+    fn make(disk: &DynDisk, store_dir: &StoreDirectory, generation: u64, layout: Option<Layout>) -> Result<Self> {
         let path = store_dir.path(generation);
         let file = disk.open(&path, OpenMode::CreateNew).map_err(|e| StoreError::io(&path, e))?;
-        let file = DeferrableFile::<D>::new(file, store_dir.reserve.clone());
+        let file = DeferrableFile::new(file, store_dir.reserve.clone());
         let file = open_database(store_dir, BlockFile::create(Box::new(file), generation))?;
         file.set_obsolete(true);
         let writing = file.backing.blocks.write_guard();
@@ -79,13 +80,13 @@ impl<D: Disk> GenerationBuilder<D> {
     }
 
     /// Adds whole values.
-    pub(crate) fn add(&mut self, disk: &D, pairs: Vec<(Bytes, Bytes)>) -> Result<()> {
+    pub(crate) fn add(&mut self, disk: &DynDisk, pairs: Vec<(Bytes, Bytes)>) -> Result<()> {
         self.change(disk, pairs.into_iter().map(|(key, value)| (key, Some(value.into()))).collect())?;
         self.checkpoint_if_due()
     }
 
     /// Writes rows in ascending key order; `None` deletes. A row keeps its tail if it has one, or else may be split.
-    pub(super) fn change(&mut self, disk: &D, mut rows: Vec<(Bytes, Option<IndexRow>)>) -> Result<()> {
+    pub(super) fn change(&mut self, disk: &DynDisk, mut rows: Vec<(Bytes, Option<IndexRow>)>) -> Result<()> {
         let transaction = self.transaction.as_mut().ok_or(StoreError::Stopped)?;
         let (store_dir, value_bytes) = (&self.store_dir, transaction.value_bytes());
         for (key, row) in &mut rows {
@@ -145,7 +146,7 @@ impl BuiltGeneration {
     }
 
     /// Makes this the current generation. After an error, only the next start can tell which one is current.
-    pub(crate) fn install<D: Disk>(self, disk: &D, store_dir: &StoreDirectory<D>) -> Result<IndexView> {
+    pub(crate) fn install(self, disk: &DynDisk, store_dir: &StoreDirectory) -> Result<IndexView> {
         let Self { file, manifest, summary, is_fresh, .. } = self;
         file.set_obsolete(false);
         summary.iter().flat_map(|summary| summary.files.values()).for_each(|used| used.file.set_obsolete(false));

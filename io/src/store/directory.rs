@@ -18,6 +18,7 @@ use super::thresholds::Thresholds;
 use super::{Result, StoreError};
 use crate::disk::jobs::Jobs;
 use crate::disk::reread::read_decoded;
+use crate::platform::DynDisk;
 use crate::reserve::{Reserve, replace_file_reserved};
 
 pub(super) const FIRST_GENERATION: u64 = 1;
@@ -25,24 +26,24 @@ pub(super) const CURRENT: &str = "CURRENT";
 
 /// A store's directory and the disk worker that writes to it.
 #[derive(Clone, Debug)]
-pub struct StoreDirectory<D: Disk> {
+pub struct StoreDirectory {
     /// Runs all jobs that write to the directory.
-    pub jobs: Jobs<D>,
+    pub jobs: Jobs,
     /// The path, which is created if it is missing.
     pub dir: PathBuf,
     /// Reserved space for writes that must succeed on a full disk.
-    pub reserve: Option<Reserve<D>>,
+    pub reserve: Option<Reserve>,
     /// redb's cache in bytes.
     pub cache_bytes: usize,
     /// See [`Thresholds`].
     pub thresholds: Thresholds,
 }
 
-impl<D: Disk> StoreDirectory<D> {
+impl StoreDirectory {
     /// Runs `job` with this directory on its worker.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
-        job: impl FnOnce(&D, &Self) -> Result<T> + Send + 'static,
+        job: impl FnOnce(&DynDisk, &Self) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let dir = self.clone();
         self.jobs.run(move |disk| job(disk, &dir)).await?
@@ -68,12 +69,12 @@ impl<D: Disk> StoreDirectory<D> {
         }
     }
 
-    fn replace(&self, disk: &D, path: &Path, content: &[u8]) -> Result<()> {
+    fn replace(&self, disk: &DynDisk, path: &Path, content: &[u8]) -> Result<()> {
         replace_file_reserved(disk, self.reserve.as_ref(), path, content).map_err(|e| StoreError::io(path, e))
     }
 
     /// Makes `generation` the current one, atomically and durably.
-    pub(super) fn switch(&self, disk: &D, generation: u64) -> Result<()> {
+    pub(super) fn switch(&self, disk: &DynDisk, generation: u64) -> Result<()> {
         disk.sync_dir(&self.dir).map_err(|e| StoreError::io(&self.dir, e))?;
         self.replace(disk, &self.dir.join(CURRENT), &encode_current(generation))
     }
@@ -82,12 +83,12 @@ impl<D: Disk> StoreDirectory<D> {
         self.dir.join(store_name(generation))
     }
 
-    pub(super) fn list(&self, disk: &D) -> Result<Vec<String>> {
+    pub(super) fn list(&self, disk: &DynDisk) -> Result<Vec<String>> {
         disk.list(&self.dir).map_err(|e| StoreError::io(&self.dir, e))
     }
 
     /// The generation in `CURRENT`, if `names` includes that file.
-    pub(super) fn read_current(&self, disk: &D, names: &[String]) -> Result<Option<u64>> {
+    pub(super) fn read_current(&self, disk: &DynDisk, names: &[String]) -> Result<Option<u64>> {
         if !names.iter().any(|name| name == CURRENT) {
             return Ok(None);
         }
@@ -97,7 +98,7 @@ impl<D: Disk> StoreDirectory<D> {
     }
 
     /// Durably marks a generation as corrupt, so that the next start fails with `what`.
-    pub(super) fn mark_corrupt(&self, disk: &D, generation: u64, what: &str) -> Result<()> {
+    pub(super) fn mark_corrupt(&self, disk: &DynDisk, generation: u64, what: &str) -> Result<()> {
         self.replace(disk, &self.dir.join(marker_name(generation)), what.as_bytes())
     }
 }
@@ -121,7 +122,7 @@ pub(super) fn generation_of(name: &str) -> Option<u64> {
 }
 
 /// An unused generation number, for a store that replaces a corrupt one.
-pub(crate) fn next_generation<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>) -> Result<u64> {
+pub(crate) fn next_generation(disk: &DynDisk, store_dir: &StoreDirectory) -> Result<u64> {
     let names = store_dir.list(disk)?;
     // `CURRENT` itself may be corrupt; then the file names decide.
     let current = store_dir.read_current(disk, &names).ok().flatten();
@@ -135,7 +136,7 @@ fn creator_of(name: &str) -> Option<u64> {
 }
 
 /// Removes the files of all generations except `keep`: they are corrupt, and their space is needed.
-pub(crate) fn remove_others<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>, keep: u64) -> Result<()> {
+pub(crate) fn remove_others(disk: &DynDisk, store_dir: &StoreDirectory, keep: u64) -> Result<()> {
     let names = store_dir.list(disk)?;
     let is_other = |name: &&String| match creator_of(name) {
         Some(generation) => generation != keep,
@@ -158,7 +159,7 @@ pub(super) fn decode_error(path: &Path, error: StoreFileError) -> StoreError {
 }
 
 /// Removes a file that may not exist.
-pub(super) fn remove_if_exists<D: Disk>(disk: &D, path: &Path) -> Result<()> {
+pub(super) fn remove_if_exists(disk: &DynDisk, path: &Path) -> Result<()> {
     match disk.remove(path) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => Err(StoreError::io(path, e)),
         _ => Ok(()),

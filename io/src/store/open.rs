@@ -20,12 +20,13 @@ use super::redb::{IndexFile, RedbResultExt, StoreFile, open_blocks, open_databas
 use super::values::ValueFile;
 use super::{Result, StoreError};
 use crate::disk::reread::drop_cached;
+use crate::platform::DynDisk;
 
 const INSPECT_CACHE_BYTES: usize = 16 << 20;
 
 /// Opens the current generation, or creates the first. Removes the leftovers of interrupted commits, transfers and
 /// rewrites.
-pub(crate) fn open<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>) -> Result<IndexView> {
+pub(crate) fn open(disk: &DynDisk, store_dir: &StoreDirectory) -> Result<IndexView> {
     let dir = &store_dir.dir;
     disk.create_dir_all(dir).map_err(|e| StoreError::io(dir, e))?;
     let current = store_dir.read_current(disk, &store_dir.list(disk)?)?;
@@ -62,7 +63,7 @@ pub(crate) fn open<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>) -> Result<I
     Ok(view)
 }
 
-fn open_existing<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>, generation: u64) -> Result<IndexView> {
+fn open_existing(disk: &DynDisk, store_dir: &StoreDirectory, generation: u64) -> Result<IndexView> {
     let path = store_dir.path(generation);
     let blocks = open_blocks(disk, &path, generation, OpenMode::Existing, store_dir.reserve.clone())?;
     let synced = match &store_dir.reserve {
@@ -84,7 +85,7 @@ pub(crate) struct StoreInspection {
 
 /// Verifies every live block and value of the store in `dir`; `None` if there is no store. Read-only: redb's writes
 /// stay in memory.
-pub(crate) fn inspect<D: Disk>(disk: &D, dir: &Path) -> Result<Option<StoreInspection>> {
+pub(crate) fn inspect(disk: &DynDisk, dir: &Path) -> Result<Option<StoreInspection>> {
     let current = dir.join(CURRENT);
     let bytes = match read_file(disk, &current) {
         Ok(bytes) => bytes,
@@ -103,7 +104,7 @@ pub(crate) fn inspect<D: Disk>(disk: &D, dir: &Path) -> Result<Option<StoreInspe
 
 /// Rereads all live data from the disk after [`open`] reported corruption. If it is intact, removes the corruption
 /// marker, so that the next open succeeds.
-pub(crate) fn is_intact<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>) -> Result<bool> {
+pub(crate) fn is_intact(disk: &DynDisk, store_dir: &StoreDirectory) -> Result<bool> {
     let names = store_dir.list(disk)?;
     let Ok(Some(generation)) = store_dir.read_current(disk, &names) else { return Ok(false) };
     let mut files = names.iter().filter(|name| **name == store_name(generation) || FileId::parse(name).is_some());
@@ -116,7 +117,7 @@ pub(crate) fn is_intact<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>) -> Res
     remove_if_exists(disk, &store_dir.dir.join(marker_name(generation))).map(|()| true)
 }
 
-fn check<D: Disk>(disk: &D, dir: &Path, generation: u64) -> Result<StoreInspection> {
+fn check(disk: &DynDisk, dir: &Path, generation: u64) -> Result<StoreInspection> {
     let path = dir.join(store_name(generation));
     let blocks = open_blocks(disk, &path, generation, OpenMode::Read, None)?;
     let backing = StoreFile { path: path.clone(), blocks: Arc::new(blocks) };

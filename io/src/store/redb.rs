@@ -27,6 +27,7 @@ use super::blocks::{BlockFile, OpenBlocksError, RedbBackend};
 use super::directory::{CURRENT, StoreDirectory, decode_error};
 use super::removal::FileRemover;
 use super::{Result, StoreError};
+use crate::platform::DynDisk;
 use crate::reserve::{DeferrableFile, Reserve};
 
 pub(super) const STATE: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("state");
@@ -130,7 +131,7 @@ pub(super) fn start_redb(backing: &StoreFile, cache_bytes: usize) -> Result<Data
 }
 
 /// Opens a database that the disk worker will close.
-pub(super) fn open_database<D: Disk>(store_dir: &StoreDirectory<D>, blocks: BlockFile) -> Result<IndexFile> {
+pub(super) fn open_database(store_dir: &StoreDirectory, blocks: BlockFile) -> Result<IndexFile> {
     let generation = blocks.generation;
     let backing = StoreFile { path: store_dir.path(generation), blocks: Arc::new(blocks) };
     let database = start_redb(&backing, store_dir.cache_bytes)?;
@@ -151,12 +152,12 @@ pub(super) fn open_database<D: Disk>(store_dir: &StoreDirectory<D>, blocks: Bloc
     Ok(IndexFile { backing, generation, database: Some(database), obsolete: AtomicBool::new(false), close })
 }
 
-pub(super) fn open_blocks<D: Disk>(
-    disk: &D,
+pub(super) fn open_blocks(
+    disk: &DynDisk,
     path: &Path,
     generation: u64,
     mode: OpenMode,
-    reserve: Option<Reserve<D>>,
+    reserve: Option<Reserve>,
 ) -> Result<BlockFile> {
     let file = match disk.open(path, mode) {
         Ok(file) => file,
@@ -165,7 +166,7 @@ pub(super) fn open_blocks<D: Disk>(
         }
         Err(e) => return Err(StoreError::io(path, e)),
     };
-    BlockFile::open(Box::new(DeferrableFile::<D>::new(file, reserve)), generation).map_err(|error| match error {
+    BlockFile::open(Box::new(DeferrableFile::new(file, reserve)), generation).map_err(|error| match error {
         OpenBlocksError::Io(e) => StoreError::io(path, e),
         OpenBlocksError::Header(StoreFileError::Damaged) => {
             StoreError::corrupt(path, "the header at offset 0: neither copy is valid")

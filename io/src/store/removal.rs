@@ -12,14 +12,14 @@ use crate::disk::jobs::{Jobs, Priority};
 /// The size of a slice, as a multiple of [`Thresholds::step_bytes`](super::Thresholds::step_bytes).
 const SLICE_STEPS: u64 = 16;
 
-pub(super) struct FileRemover<D: Disk> {
+pub(super) struct FileRemover {
     /// Low priority: a rewrite can free most files at once, and commits must not wait for that.
-    pub(super) jobs: Jobs<D>,
+    pub(super) jobs: Jobs,
     slice_bytes: u64,
 }
 
-impl<D: Disk> FileRemover<D> {
-    pub(super) fn new(store_dir: &StoreDirectory<D>) -> Self {
+impl FileRemover {
+    pub(super) fn new(store_dir: &StoreDirectory) -> Self {
         let slice_bytes = store_dir.thresholds.step_bytes.max(BLOCK_BYTES as u64).saturating_mul(SLICE_STEPS);
         Self { jobs: store_dir.jobs.with_priority(Priority::Low), slice_bytes }
     }

@@ -8,7 +8,6 @@
 use std::ops::Bound::{Excluded, Unbounded};
 
 use bytes::Bytes;
-use quorate_core::disk::Disk;
 
 use super::builder::GenerationBuilder;
 use super::gc::GcPlan;
@@ -16,6 +15,7 @@ use super::index::{IndexRow, IndexView};
 use super::layer::{MemLayer, ROW_BYTES};
 use super::values::ValuePointer;
 use super::{Result, StoreError};
+use crate::platform::DynDisk;
 
 /// Why a rewrite failed.
 #[derive(Debug)]
@@ -29,8 +29,8 @@ pub(super) enum RewriteError {
 type RowChange = (Bytes, Option<IndexRow>);
 
 /// A rewrite in progress.
-pub(super) struct Rewrite<D: Disk> {
-    pub(super) copy: GenerationBuilder<D>,
+pub(super) struct Rewrite {
+    pub(super) copy: GenerationBuilder,
     pub(super) plan: GcPlan,
     /// Whether a commit has been replayed, which may have created more garbage.
     pub(super) has_replayed: bool,
@@ -42,13 +42,13 @@ pub(super) struct Rewrite<D: Disk> {
     added_bytes: u64,
 }
 
-impl<D: Disk> Rewrite<D> {
-    pub(super) fn new(copy: GenerationBuilder<D>, plan: GcPlan, step_bytes: u64) -> Self {
+impl Rewrite {
+    pub(super) fn new(copy: GenerationBuilder, plan: GcPlan, step_bytes: u64) -> Self {
         Self { copy, plan, has_replayed: false, last: None, step_bytes, added_bytes: 0 }
     }
 
     /// Copies the next rows of the newest commit. Returns whether the copy is complete.
-    pub(super) fn step(&mut self, disk: &D, newest: &IndexView) -> Result<bool, RewriteError> {
+    pub(super) fn step(&mut self, disk: &DynDisk, newest: &IndexView) -> Result<bool, RewriteError> {
         for _ in 0..=std::mem::take(&mut self.added_bytes).div_ceil(self.step_bytes) {
             if self.copy_next(disk, newest)? {
                 return Ok(true);
@@ -57,7 +57,7 @@ impl<D: Disk> Rewrite<D> {
         Ok(false)
     }
 
-    fn copy_next(&mut self, disk: &D, newest: &IndexView) -> Result<bool, RewriteError> {
+    fn copy_next(&mut self, disk: &DynDisk, newest: &IndexView) -> Result<bool, RewriteError> {
         let from = self.last.clone();
         let mut source =
             newest.rows(from.as_deref().map_or(Unbounded, Excluded), Unbounded).map_err(RewriteError::Source)?;
@@ -69,7 +69,7 @@ impl<D: Disk> Rewrite<D> {
     }
 
     /// Replays the newest commit, which wrote `layer`, on the copy.
-    pub(super) fn replay(&mut self, disk: &D, newest: &IndexView, layer: &MemLayer) -> Result<(), RewriteError> {
+    pub(super) fn replay(&mut self, disk: &DynDisk, newest: &IndexView, layer: &MemLayer) -> Result<(), RewriteError> {
         let added = layer.iter().filter_map(|(key, value)| Some(key.len() + value?.head().len()));
         self.added_bytes += added.map(|bytes| ROW_BYTES + bytes as u64).sum::<u64>();
         self.has_replayed = true;

@@ -19,6 +19,7 @@ use super::directory::{StoreDirectory, remove_if_exists};
 use super::removal::FileRemover;
 use super::{Result, StoreError};
 use crate::disk::reread::read_checked;
+use crate::platform::DynDisk;
 use crate::reserve::DeferrableFile;
 
 /// The size of the write buffer.
@@ -45,7 +46,7 @@ pub(crate) struct ValueFile {
 
 impl ValueFile {
     /// Opens a file that the index references, for reading.
-    pub(super) fn open<D: Disk>(disk: &D, dir: &Path, id: FileId) -> Result<Self> {
+    pub(super) fn open(disk: &DynDisk, dir: &Path, id: FileId) -> Result<Self> {
         let path = dir.join(id.name());
         match disk.open(&path, OpenMode::Read).and_then(|file| Ok((file.len()?, file))) {
             Ok((len, file)) => Ok(Self::new(id, path, Box::new(file), len)),
@@ -56,11 +57,11 @@ impl ValueFile {
         }
     }
 
-    fn create<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>, id: FileId) -> Result<Self> {
+    fn create(disk: &DynDisk, store_dir: &StoreDirectory, id: FileId) -> Result<Self> {
         let path = store_dir.dir.join(id.name());
         remove_if_exists(disk, &path)?;
         let file = disk.open(&path, OpenMode::CreateNew).map_err(|e| StoreError::io(&path, e))?;
-        let file = Self::new(id, path, Box::new(DeferrableFile::<D>::new(file, store_dir.reserve.clone())), 0);
+        let file = Self::new(id, path, Box::new(DeferrableFile::new(file, store_dir.reserve.clone())), 0);
         file.set_obsolete(true);
         Ok(file.removed_by(store_dir))
     }
@@ -70,7 +71,7 @@ impl ValueFile {
     }
 
     /// Delegates the file's removal to the directory's worker.
-    pub(super) fn removed_by<D: Disk>(mut self, store_dir: &StoreDirectory<D>) -> Self {
+    pub(super) fn removed_by(mut self, store_dir: &StoreDirectory) -> Self {
         let remover = FileRemover::new(store_dir);
         self.remove = Some(Box::new(move |path, len| remover.remove(path, len)));
         self
@@ -171,10 +172,10 @@ impl ValueAppender {
     }
 
     /// The tail can be read after [`finish`](Self::finish). `store_bytes` is the size of all value files.
-    pub(super) fn append<D: Disk>(
+    pub(super) fn append(
         &mut self,
-        disk: &D,
-        store_dir: &StoreDirectory<D>,
+        disk: &DynDisk,
+        store_dir: &StoreDirectory,
         store_bytes: u64,
         (bytes, crc): (&[u8], u32),
     ) -> Result<ValuePointer> {

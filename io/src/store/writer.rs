@@ -24,6 +24,7 @@ use super::tail::split_tail;
 use super::transaction::IndexTxn;
 use super::values::{ValueAppender, ValueFile, ValuePointer};
 use super::{Result, StoreError};
+use crate::platform::DynDisk;
 
 /// How a commit ended.
 #[derive(Debug)]
@@ -82,8 +83,8 @@ impl StagedRow {
 }
 
 /// The single writer of a store's files.
-pub(crate) struct StoreWriter<D: Disk> {
-    store_dir: StoreDirectory<D>,
+pub(crate) struct StoreWriter {
+    store_dir: StoreDirectory,
     layout: Layout,
     /// The next generation number. Numbers are never reused.
     next_generation: Arc<AtomicU64>,
@@ -98,16 +99,16 @@ pub(crate) struct StoreWriter<D: Disk> {
     staged: Vec<StagedRow>,
     /// Files that the newest commit no longer references. They are removed once it is durable.
     retired: Vec<Arc<ValueFile>>,
-    rewrite: Option<Rewrite<D>>,
+    rewrite: Option<Rewrite>,
     /// The last generation that was built without garbage.
     defragmented: u64,
     /// The budget with which a conversion ran out of space. Its needs are unknown, so it is retried only with more.
     failed_budget: Option<u64>,
 }
 
-impl<D: Disk> StoreWriter<D> {
+impl StoreWriter {
     pub(crate) fn new(
-        store_dir: StoreDirectory<D>,
+        store_dir: StoreDirectory,
         layout: Layout,
         next_generation: Arc<AtomicU64>,
         opened: Arc<IndexView>,
@@ -136,7 +137,7 @@ impl<D: Disk> StoreWriter<D> {
     /// long it paused.
     pub(crate) fn commit_paced(
         &mut self,
-        disk: &D,
+        disk: &DynDisk,
         freeze: &FrozenLayer,
         schedule: PacerSchedule,
     ) -> Result<(CommitResult, Duration)> {
@@ -150,7 +151,7 @@ impl<D: Disk> StoreWriter<D> {
     }
 
     /// Writes a frozen layer and its manifest, durably.
-    pub(crate) fn commit(&mut self, disk: &D, freeze: &FrozenLayer) -> Result<CommitResult> {
+    pub(crate) fn commit(&mut self, disk: &DynDisk, freeze: &FrozenLayer) -> Result<CommitResult> {
         let file = self.newest.file.clone();
         if freeze.epoch != self.epoch {
             return Ok(CommitResult::Superseded);
@@ -167,7 +168,7 @@ impl<D: Disk> StoreWriter<D> {
         committed
     }
 
-    fn write(&mut self, disk: &D, freeze: &FrozenLayer) -> Result<CommitResult> {
+    fn write(&mut self, disk: &DynDisk, freeze: &FrozenLayer) -> Result<CommitResult> {
         // No commit may build on one that is not durable, including redb's own writes at open.
         if !self.flush()? {
             return Ok(CommitResult::Full);
@@ -195,7 +196,7 @@ impl<D: Disk> StoreWriter<D> {
     }
 
     /// Makes a layer's tails durable and collects its rows in `staged`. Resumes after a full disk.
-    fn write_tails(&mut self, disk: &D, freeze: &FrozenLayer) -> Result<()> {
+    fn write_tails(&mut self, disk: &DynDisk, freeze: &FrozenLayer) -> Result<()> {
         let store_bytes = self.newest.file_bytes();
         for (key, change) in freeze.layer.iter().skip(self.staged.len()) {
             let row = change.map_or(Ok(StagedRow::Whole), |value| self.stage_row(disk, store_bytes, key, value))?;
@@ -211,7 +212,7 @@ impl<D: Disk> StoreWriter<D> {
     }
 
     /// Appends the tail of a value, unless a file of this store already holds it.
-    fn stage_row(&mut self, disk: &D, store_bytes: u64, key: &[u8], value: RowValue<'_>) -> Result<StagedRow> {
+    fn stage_row(&mut self, disk: &DynDisk, store_bytes: u64, key: &[u8], value: RowValue<'_>) -> Result<StagedRow> {
         let (store_dir, is_split, head) = (&self.store_dir, self.newest.summary.is_some(), value.head());
         Ok(match value.tail() {
             Some(tail) if is_split => {
@@ -247,7 +248,7 @@ impl<D: Disk> StoreWriter<D> {
         used.is_some_and(|used| Arc::ptr_eq(&used.file, &tail.file)) || self.appender.has_created(&tail.file)
     }
 
-    fn write_rows(&mut self, disk: &D, freeze: &FrozenLayer) -> Result<()> {
+    fn write_rows(&mut self, disk: &DynDisk, freeze: &FrozenLayer) -> Result<()> {
         let (old, rows) = (self.newest.clone(), std::mem::take(&mut self.staged));
         // No reader may end during the commit. redb would then free its pages in a second, non-durable commit, after
         // which readers use the write buffer and so wait for the next commit's pauses.
@@ -294,7 +295,7 @@ impl<D: Disk> StoreWriter<D> {
     }
 
     /// Replaces the state with a snapshot and returns its view, whose generation is the new [`FrozenLayer::epoch`].
-    pub(crate) fn install(&mut self, disk: &D, built: BuiltGeneration) -> Result<Arc<IndexView>> {
+    pub(crate) fn install(&mut self, disk: &DynDisk, built: BuiltGeneration) -> Result<Arc<IndexView>> {
         self.switch(disk, built)?;
         self.epoch = self.newest.generation();
         self.defragmented = self.defragmented.max(self.epoch);
@@ -302,7 +303,7 @@ impl<D: Disk> StoreWriter<D> {
     }
 
     /// Atomically switches to another generation.
-    fn switch(&mut self, disk: &D, built: BuiltGeneration) -> Result<()> {
+    fn switch(&mut self, disk: &DynDisk, built: BuiltGeneration) -> Result<()> {
         let appender = ValueAppender::new(built.next_file);
         let installed = built.install(disk, &self.store_dir);
         // Even if the switch failed: the current generation is then unknown until the next start, so neither may
@@ -317,7 +318,7 @@ impl<D: Disk> StoreWriter<D> {
     }
 
     /// Runs one step of the rewrite in progress, or starts a rewrite if the goal needs one.
-    pub(crate) fn rewrite(&mut self, disk: &D, goal: RewriteGoal) -> Result<RewriteResult> {
+    pub(crate) fn rewrite(&mut self, disk: &DynDisk, goal: RewriteGoal) -> Result<RewriteResult> {
         let blocks = &self.newest.file.backing.blocks;
         if blocks.is_fenced() {
             return Err(StoreError::Stopped);
@@ -350,7 +351,7 @@ impl<D: Disk> StoreWriter<D> {
     }
 
     /// Returns the copy once it is complete, and whether it is a full defragmentation.
-    fn step(&mut self, disk: &D, goal: RewriteGoal) -> Result<Option<(BuiltGeneration, bool)>, RewriteError> {
+    fn step(&mut self, disk: &DynDisk, goal: RewriteGoal) -> Result<Option<(BuiltGeneration, bool)>, RewriteError> {
         let mut rewrite = match (self.rewrite.take(), self.gc_mode_for(goal)) {
             (Some(rewrite), _) => rewrite,
             (None, Some(mode)) => self.start_rewrite(disk, goal, mode).map_err(RewriteError::Copy)?,
@@ -370,7 +371,7 @@ impl<D: Disk> StoreWriter<D> {
         Ok(Some((built, is_complete && mode == GcMode::Thorough)))
     }
 
-    fn start_rewrite(&mut self, disk: &D, goal: RewriteGoal, mode: GcMode) -> Result<Rewrite<D>> {
+    fn start_rewrite(&mut self, disk: &DynDisk, goal: RewriteGoal, mode: GcMode) -> Result<Rewrite> {
         let (thresholds, budget) = (self.store_dir.thresholds, self.budget_bytes(disk)?);
         let is_format_1 = self.newest.summary.is_none();
         let is_futile = self.failed_budget.is_some_and(|failed| budget / 9 * 8 <= failed);
@@ -387,7 +388,7 @@ impl<D: Disk> StoreWriter<D> {
     }
 
     /// How much a rewrite may still write. It leaves space for the log, so that it does not fill the disk.
-    fn budget_bytes(&self, disk: &D) -> Result<u64> {
+    fn budget_bytes(&self, disk: &DynDisk) -> Result<u64> {
         let reserved = self.store_dir.reserve.as_ref().map_or(0, |reserve| reserve.missing_bytes());
         let free = disk.free_bytes(&self.store_dir.dir).unwrap_or(u64::MAX);
         free.checked_sub(reserved + 2 * self.store_dir.thresholds.step_bytes).ok_or_else(|| self.no_space())
@@ -407,7 +408,7 @@ impl<D: Disk> StoreWriter<D> {
     }
 
     /// Durably marks the store as corrupt.
-    pub(crate) fn mark_corrupt(&self, disk: &D, what: &str) -> Result<()> {
+    pub(crate) fn mark_corrupt(&self, disk: &DynDisk, what: &str) -> Result<()> {
         self.store_dir.mark_corrupt(disk, self.newest.generation(), what)
     }
 

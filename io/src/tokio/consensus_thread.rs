@@ -9,21 +9,25 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 
 use ::tokio::runtime::{Builder, Handle};
+use ::tokio::task::JoinSet;
 use futures_channel::oneshot;
-use futures_util::future::{FutureExt, Shared};
+use futures_util::future::{BoxFuture, FutureExt, Shared};
 use tracing::dispatcher;
 use tracing::subscriber::NoSubscriber;
 
-/// A handle to the thread. Clones share it.
-#[derive(Clone, Debug)]
+use crate::platform::Spawner;
+use crate::runtime::TaskOutput;
+
+/// A handle to the thread.
+#[derive(Debug)]
 pub(super) struct ConsensusThread {
-    pub(super) runtime: Handle,
-    pub(super) host: Handle,
+    runtime: Handle,
+    host: Handle,
     has_ended: Arc<AtomicBool>,
     /// Completes when the host and all tasks of the node have ended.
     ended: Shared<oneshot::Receiver<()>>,
-    /// Dropping the last clone ends the thread.
-    _used: Arc<oneshot::Sender<()>>,
+    /// Dropping the handle ends the thread.
+    _used: oneshot::Sender<()>,
 }
 
 impl ConsensusThread {
@@ -52,15 +56,33 @@ impl ConsensusThread {
             let _ = unused.await;
             guard.thread = None;
         }));
-        Ok(Self { runtime, host, has_ended, ended: ended.shared(), _used: Arc::new(used) })
+        Ok(Self { runtime, host, has_ended, ended: ended.shared(), _used: used })
+    }
+}
+
+impl Spawner for ConsensusThread {
+    fn spawn(&self, task: BoxFuture<'static, ()>) {
+        if !self.has_ended() {
+            drop(self.runtime.spawn(task));
+        } else if let Ok(here) = Handle::try_current() {
+            drop(here.spawn(task));
+        }
+        // Without a runtime no task can run, and none waits.
     }
 
-    pub(super) fn has_ended(&self) -> bool {
+    fn on_host(&self, task: BoxFuture<'static, TaskOutput>) -> BoxFuture<'_, Option<TaskOutput>> {
+        // Dropping a `JoinSet` cancels its tasks.
+        let mut tasks = JoinSet::new();
+        tasks.spawn_on(task, &self.host);
+        Box::pin(async move { tasks.join_next().await?.ok() })
+    }
+
+    fn has_ended(&self) -> bool {
         self.has_ended.load(Ordering::Acquire)
     }
 
-    pub(super) async fn ended(&self) {
-        let _ = self.ended.clone().await;
+    fn ended(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.ended.clone().map(drop))
     }
 }
 

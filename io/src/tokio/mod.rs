@@ -1,4 +1,4 @@
-//! The production implementation of the three seams: tokio, files and TCP.
+//! The production implementation of the disk and network seams, and the threads of a node.
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,
@@ -9,7 +9,6 @@ mod consensus_thread;
 mod disk;
 mod net;
 mod protect;
-mod runtime;
 #[cfg(test)]
 pub(crate) mod small_disk;
 mod stream;
@@ -18,20 +17,19 @@ mod token_file;
 mod worker;
 
 use std::io;
+use std::sync::Arc;
 use std::thread;
 
 use ::tokio::runtime::Handle;
-use ::tokio::task::JoinSet;
 
 use self::consensus_thread::ConsensusThread;
-use crate::platform::Platform;
+use crate::platform::{Platform, Spawner};
 
 pub(crate) use disk::warn_if_accessible;
 pub use disk::{RealDisk, RealFile};
 pub(crate) use net::BoundListener;
 pub use net::{TcpListener, TcpNet, connect, listen};
 pub(crate) use protect::Protection;
-pub use runtime::TokioRuntime;
 pub use stream::{PeerRead, PeerWrite};
 
 /// The production platform: tokio, files and TCP.
@@ -39,58 +37,24 @@ pub use stream::{PeerRead, PeerWrite};
 pub struct TokioPlatform {
     disk: RealDisk,
     net: TcpNet,
-    consensus: Option<ConsensusThread>,
 }
 
 impl TokioPlatform {
     /// A platform for a node whose listener may already be bound.
     pub(crate) fn listening(listener: Option<BoundListener>, protection: Protection) -> Self {
-        Self { net: TcpNet::listening(listener, protection), ..Self::default() }
+        Self { disk: RealDisk, net: TcpNet::listening(listener, protection) }
     }
 }
 
 impl Platform for TokioPlatform {
-    type Runtime = TokioRuntime;
     type Disk = RealDisk;
     type Net = TcpNet;
 
-    fn with_node_runtime(self) -> io::Result<Self> {
-        Ok(Self { consensus: Handle::try_current().ok().map(ConsensusThread::start).transpose()?, ..self })
-    }
-
-    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        match &self.consensus {
-            Some(consensus) if !self.has_ended() => drop(consensus.runtime.spawn(task)),
-            _ => {
-                // Without a runtime no task can run, and none waits.
-                if let Ok(here) = Handle::try_current() {
-                    drop(here.spawn(task));
-                }
-            }
-        }
-    }
-
-    async fn on_host<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> Option<T> {
-        let Some(consensus) = &self.consensus else { return Some(task.await) };
-        // Dropping a `JoinSet` cancels its tasks.
-        let mut tasks = JoinSet::new();
-        tasks.spawn_on(task, &consensus.host);
-        tasks.join_next().await?.ok()
-    }
-
-    async fn yield_now() {
-        ::tokio::task::yield_now().await;
-    }
-
-    fn has_ended(&self) -> bool {
-        self.consensus.as_ref().is_some_and(ConsensusThread::has_ended)
-    }
-
-    async fn ended(&self) {
-        match &self.consensus {
-            Some(consensus) => consensus.ended().await,
-            None => std::future::pending().await,
-        }
+    fn start_spawner(&self) -> io::Result<Arc<dyn Spawner>> {
+        let host = Handle::try_current().map_err(|_| io::Error::other("start the node inside a tokio runtime"))?;
+        let thread = ConsensusThread::start(host)
+            .map_err(|error| io::Error::new(error.kind(), format!("{error}; raise the limits of this process")))?;
+        Ok(Arc::new(thread))
     }
 
     fn disk(&self) -> &RealDisk {

@@ -9,7 +9,7 @@ use quorate_core::disk::{Disk, File, OpenMode, Worker};
 
 use crate::platform::Platform;
 use crate::sync::lock;
-use crate::tokio::{RealDisk, RealFile, TcpNet, TokioRuntime};
+use crate::tokio::{RealDisk, RealFile, TcpNet};
 
 #[derive(Debug)]
 struct SmallDiskState {
@@ -235,7 +235,6 @@ impl SmallPlatform {
 }
 
 impl Platform for SmallPlatform {
-    type Runtime = TokioRuntime;
     type Disk = SmallDisk;
     type Net = TcpNet;
 

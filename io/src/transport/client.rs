@@ -22,7 +22,7 @@ use super::resolver::Resolver;
 use super::snapshot::{PullStream, SnapshotStream};
 use super::{CallError, NotSentReason};
 use crate::platform::net::Net;
-use crate::platform::{Moment, Platform};
+use crate::platform::{DynPlatform, Moment, Runtime};
 use crate::sync::lock;
 
 /// A peer to reach, and its addresses.
@@ -55,25 +55,25 @@ const HINTS_MAX: usize = 8;
 
 /// Sends requests and streams to peers. Clones share the connections; dropping the last clone closes them.
 #[derive(Clone)]
-pub struct PeerClient<P: Platform>(Arc<PeerClientInner<P>>);
+pub struct PeerClient(Arc<PeerClientInner>);
 
-struct PeerClientInner<P: Platform> {
-    platform: P,
-    dialler: Arc<Dialler<P>>,
-    slots: Mutex<BTreeMap<PeerKey, Arc<PeerSlot<P>>>>,
+struct PeerClientInner {
+    platform: DynPlatform,
+    dialler: Arc<Dialler>,
+    slots: Mutex<BTreeMap<PeerKey, Arc<PeerSlot>>>,
     hints: Mutex<AddressHints>,
     stopped: Arc<AtomicBool>,
 }
 
 /// The state of the connection to one peer.
-struct PeerSlot<P: Platform> {
+struct PeerSlot {
     purpose: Purpose,
-    state: Mutex<SlotState<P>>,
+    state: Mutex<SlotState>,
     stopped: Arc<AtomicBool>,
 }
 
-struct SlotState<P: Platform> {
-    phase: DialState<P>,
+struct SlotState {
+    phase: DialState,
     /// Consecutive failed dials.
     failures: u32,
     /// The address of the last successful dial.
@@ -85,7 +85,7 @@ struct SlotState<P: Platform> {
 type Connected = Result<Arc<PeerConnection>, CallError>;
 type DialWaiter = oneshot::Sender<Result<Arc<PeerConnection>, NotSentReason>>;
 
-enum DialState<P: Platform> {
+enum DialState {
     /// No call has needed a connection yet.
     Idle,
     /// A task is dialling; these callers wait for it.
@@ -93,16 +93,16 @@ enum DialState<P: Platform> {
     /// Connected, unless the connection has broken since.
     Up(Arc<PeerConnection>),
     /// The last dial failed; all calls fail immediately until this time.
-    Backoff(Moment<P>, NotSentReason),
+    Backoff(Moment, NotSentReason),
 }
 
-impl<P: Platform> Drop for PeerClientInner<P> {
+impl Drop for PeerClientInner {
     fn drop(&mut self) {
         self.stop();
     }
 }
 
-impl<P: Platform> PeerClientInner<P> {
+impl PeerClientInner {
     fn stop(&self) {
         self.stopped.store(true, Ordering::SeqCst);
         let slots = std::mem::take(&mut *lock(&self.slots));
@@ -112,9 +112,9 @@ impl<P: Platform> PeerClientInner<P> {
     }
 }
 
-impl<P: Platform> PeerClient<P> {
+impl PeerClient {
     /// Creates a client without dialling.
-    pub fn new(platform: P, identity: SharedIdentity, config: TransportConfig) -> Self {
+    pub fn new(platform: DynPlatform, identity: SharedIdentity, config: TransportConfig) -> Self {
         let (net, resolver) = (platform.net().clone(), Resolver::new(platform.clone()));
         let dialler = Arc::new(Dialler { net, resolver, identity, config });
         let (slots, hints, stopped) = Default::default();
@@ -183,9 +183,9 @@ impl<P: Platform> PeerClient<P> {
         request: &Request,
         timeout: Duration,
     ) -> Result<ResponseEnvelope, CallError> {
-        let start = Moment::<P>::now();
+        let start = Moment::now();
         let connection = self.connection(target, Purpose::Control, timeout).await?;
-        let response = connection.call::<P::Runtime>(request, timeout.saturating_sub(start.elapsed())).await;
+        let response = connection.call(request, timeout.saturating_sub(start.elapsed())).await;
         response.inspect_err(|_| self.count_failure(target))
     }
 
@@ -199,7 +199,7 @@ impl<P: Platform> PeerClient<P> {
         target: &PeerTarget,
         input: S,
         timeout: Duration,
-    ) -> Result<AppendStream<P::Runtime, S>, CallError> {
+    ) -> Result<AppendStream<S>, CallError> {
         let connection = self.connection(target, Purpose::Control, timeout).await?;
         Ok(AppendStream::new(connection.open_stream()?, input, self.config()))
     }
@@ -212,7 +212,7 @@ impl<P: Platform> PeerClient<P> {
         &self,
         target: &PeerTarget,
         timeout: Duration,
-    ) -> Result<SnapshotStream<P::Runtime>, CallError> {
+    ) -> Result<SnapshotStream, CallError> {
         let connection = self.connection(target, Purpose::Bulk, timeout).await?;
         Ok(SnapshotStream::new(connection.open_stream()?, self.config()))
     }
@@ -228,7 +228,7 @@ impl<P: Platform> PeerClient<P> {
         at_least: LogId,
         resume: Option<PullProgress>,
         timeout: Duration,
-    ) -> Result<PullStream<P::Runtime>, CallError> {
+    ) -> Result<PullStream, CallError> {
         let connection = self.connection(target, Purpose::Bulk, timeout).await?;
         PullStream::begin(connection.open_stream()?, self.config(), at_least, resume)
     }
@@ -278,13 +278,13 @@ impl<P: Platform> PeerClient<P> {
         for name in &names {
             let known = match resolver.cached(name) {
                 Some(known) => known,
-                None => match P::Runtime::timeout(within, resolver.resolve(name)).await {
+                None => match Runtime::timeout(within, resolver.resolve(name)).await {
                     Ok(found) => found.unwrap_or_default(),
                     Err(_) => return false,
                 },
             };
             for addr in &known {
-                match P::Runtime::timeout(within, net.connect(addr)).await {
+                match Runtime::timeout(within, net.connect(addr)).await {
                     Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => {}
                     _ => return false,
                 }
@@ -330,7 +330,7 @@ impl<P: Platform> PeerClient<P> {
             }
             let (sender, receiver) = oneshot::channel();
             match &mut state.phase {
-                DialState::Backoff(until, e) if Moment::<P>::now() < *until => {
+                DialState::Backoff(until, e) if Moment::now() < *until => {
                     return Err(CallError::NotSent(e.clone()));
                 }
                 DialState::Dialling(waiters) => {
@@ -346,14 +346,14 @@ impl<P: Platform> PeerClient<P> {
             }
             receiver
         };
-        match P::Runtime::timeout(timeout, waiting).await {
+        match Runtime::timeout(timeout, waiting).await {
             Ok(Ok(result)) => result.map_err(CallError::NotSent),
             Ok(Err(oneshot::Canceled)) => Err(CallError::NotSent(NotSentReason::Stopped)),
             Err(_) => Err(CallError::NotSent(NotSentReason::Timeout)),
         }
     }
 
-    fn slot(&self, target: &PeerTarget, purpose: Purpose) -> Result<Arc<PeerSlot<P>>, CallError> {
+    fn slot(&self, target: &PeerTarget, purpose: Purpose) -> Result<Arc<PeerSlot>, CallError> {
         let key = match (target.node, target.addrs.first()) {
             (Some(node), _) => PeerKey::Node(node, purpose),
             (None, Some(addr)) => PeerKey::Address(addr.clone(), purpose),
@@ -373,7 +373,7 @@ impl<P: Platform> PeerClient<P> {
     }
 }
 
-impl<P: Platform> PeerSlot<P> {
+impl PeerSlot {
     /// Closes the connection and fails the callers that wait for one.
     fn close(&self, reason: &str) {
         let phase = std::mem::replace(&mut lock(&self.state).phase, DialState::Idle);
@@ -383,7 +383,7 @@ impl<P: Platform> PeerSlot<P> {
     }
 
     /// Dials the peer and sends the result to all waiting callers.
-    async fn dial(self: Arc<Self>, dialler: Arc<Dialler<P>>, to: PeerTarget) {
+    async fn dial(self: Arc<Self>, dialler: Arc<Dialler>, to: PeerTarget) {
         let avoided = lock(&self.state).avoided.clone();
         let connection = dialler.dial(&to, self.purpose, &avoided).await.map(|(addr, dialled)| {
             let mut state = lock(&self.state);
@@ -393,7 +393,7 @@ impl<P: Platform> PeerSlot<P> {
             }
             state.last_addr = Some(addr);
             drop(state);
-            PeerConnection::start::<P::Runtime, P::Net>(dialled, &dialler.config)
+            PeerConnection::start(dialled, &dialler.config)
         });
         self.finish_dial(connection, &dialler.config);
     }
@@ -420,8 +420,8 @@ impl<P: Platform> PeerSlot<P> {
             Err(e) => {
                 let doubled = config.backoff_min_ms.saturating_mul(1 << state.failures.min(20));
                 let delay_us = 1000 * doubled.min(config.backoff_max_ms);
-                let jitter_us = P::Runtime::thread_rng().next_u64() % (delay_us / 2 + 1);
-                let until = Moment::<P>::now() + Duration::from_micros(delay_us - jitter_us);
+                let jitter_us = Runtime::thread_rng().next_u64() % (delay_us / 2 + 1);
+                let until = Moment::now() + Duration::from_micros(delay_us - jitter_us);
                 state.failures = state.failures.saturating_add(1);
                 state.phase = DialState::Backoff(until, e.clone());
             }
@@ -439,7 +439,7 @@ mod tests {
     use super::*;
     use crate::transport::PeerIdentity;
 
-    impl<P: Platform> PeerClient<P> {
+    impl PeerClient {
         /// The identity from the peer's handshake, if a control connection is up.
         pub(in crate::transport) fn peer_identity(&self, node: NodeId) -> Option<PeerIdentity> {
             let slot = lock(&self.0.slots).get(&PeerKey::Node(node, Purpose::Control)).cloned()?;

@@ -19,7 +19,8 @@ use super::handshake::{DialledConnection, small_frame};
 use super::known_peers::PresenceGuard;
 use super::queue::{BoundedQueue, Latch, PushError, detach};
 use super::{CallError, NotSentReason, UnknownReason};
-use crate::platform::net::{Net, ReadHalf, WriteHalf};
+use crate::platform::Runtime;
+use crate::platform::net::{ReadHalf, WriteHalf};
 use crate::sync::lock;
 
 /// The largest response that this node accepts.
@@ -80,7 +81,7 @@ type ReplyQueue = BoundedQueue<(u8, Bytes)>;
 
 impl PeerConnection {
     /// Starts the tasks of a connection. They end when it breaks or is [closed](Self::close).
-    pub(super) fn start<R: AsyncRuntime, N: Net>(dialled: DialledConnection<N>, config: &TransportConfig) -> Arc<Self> {
+    pub(super) fn start(dialled: DialledConnection, config: &TransportConfig) -> Arc<Self> {
         let DialledConnection { read, write, buf, peer, local_cluster, sent_wanted, presence } = dialled;
         let connection = Arc::new(Self {
             peer,
@@ -94,14 +95,14 @@ impl PeerConnection {
             has_sent: AtomicBool::new(false),
             stream_requests_max: config.stream_requests_max,
         });
-        detach::<R>(connection.clone().read_frames::<R>(read, buf));
+        detach(connection.clone().read_frames(read, buf));
         let writer = connection.clone();
-        detach::<R>(async move {
-            if let Err(e) = write_frames::<R>(&writer.outbox, &writer.closed, write).await {
+        detach(async move {
+            if let Err(e) = write_frames(&writer.outbox, &writer.closed, write).await {
                 writer.close(&e);
             }
         });
-        detach::<R>(connection.clone().keep_alive::<R>(ms(config.ping_ms), ms(config.silence_ms_max)));
+        detach(connection.clone().keep_alive(ms(config.ping_ms), ms(config.silence_ms_max)));
         connection
     }
 
@@ -155,11 +156,7 @@ impl PeerConnection {
     }
 
     /// Sends a request and waits for its response.
-    pub(super) async fn call<R: AsyncRuntime>(
-        &self,
-        request: &Request,
-        timeout: Duration,
-    ) -> Result<ResponseEnvelope, CallError> {
+    pub(super) async fn call(&self, request: &Request, timeout: Duration) -> Result<ResponseEnvelope, CallError> {
         let (sender, receiver) = oneshot::channel();
         let id = {
             let mut table = lock(&self.table);
@@ -171,7 +168,7 @@ impl PeerConnection {
         let _forget = RemoveOnDrop { connection: self, id };
         let (what, payload) = request.encode();
         self.push(encode_frame(FrameKind::Request, what, id, payload))?;
-        match R::timeout(timeout, receiver).await {
+        match Runtime::timeout(timeout, receiver).await {
             Ok(Ok(result)) => result,
             Ok(Err(oneshot::Canceled)) => Err(CallError::Unknown(UnknownReason::Disconnected(self.down_reason()))),
             Err(_) => Err(CallError::Unknown(UnknownReason::Timeout)),
@@ -187,7 +184,7 @@ impl PeerConnection {
         Ok(OutboundStream { connection: self.clone(), id, replies, used: false })
     }
 
-    async fn read_frames<R: AsyncRuntime>(self: Arc<Self>, mut read: impl ReadHalf, mut buf: BytesMut) {
+    async fn read_frames(self: Arc<Self>, mut read: impl ReadHalf, mut buf: BytesMut) {
         let mut closed = self.closed.subscribe();
         let reason = loop {
             match decode_frame(&mut buf, FRAME_BYTES_MAX) {
@@ -198,7 +195,7 @@ impl PeerConnection {
                 Ok(None) => {}
                 Err(e) => break e.to_string(),
             }
-            match R::select2(&mut closed, read.read(&mut buf)).await {
+            match Runtime::select2(&mut closed, read.read(&mut buf)).await {
                 Select2::First(_) => return,
                 Select2::Second(Ok(0)) => break "closed by the peer".to_owned(),
                 Select2::Second(Ok(_)) => self.has_received.store(true, Ordering::Relaxed),
@@ -256,11 +253,11 @@ impl PeerConnection {
     }
 
     /// Pings a silent peer, and closes the connection if it stays silent. This detects half-open connections.
-    async fn keep_alive<R: AsyncRuntime>(self: Arc<Self>, ping: Duration, silence_max: Duration) {
+    async fn keep_alive(self: Arc<Self>, ping: Duration, silence_max: Duration) {
         let mut closed = self.closed.subscribe();
         let mut silence = Duration::ZERO;
         loop {
-            if let Select2::First(_) = R::select2(&mut closed, R::sleep(ping)).await {
+            if let Select2::First(_) = Runtime::select2(&mut closed, Runtime::sleep(ping)).await {
                 return;
             }
             silence = if self.has_received.swap(false, Ordering::Relaxed) { Duration::ZERO } else { silence + ping };
@@ -348,14 +345,10 @@ impl Drop for OutboundStream {
 }
 
 /// Writes the queued frames in batches until `closed` is set.
-pub(super) async fn write_frames<R: AsyncRuntime>(
-    outbox: &Outbox,
-    closed: &Latch,
-    mut write: impl WriteHalf,
-) -> Result<(), String> {
+pub(super) async fn write_frames(outbox: &Outbox, closed: &Latch, mut write: impl WriteHalf) -> Result<(), String> {
     let mut closed = closed.subscribe();
     while let Some(frames) = outbox.pop_all().await {
-        match R::select2(&mut closed, write.write(coalesce(frames))).await {
+        match Runtime::select2(&mut closed, write.write(coalesce(frames))).await {
             Select2::First(_) => return Ok(()),
             Select2::Second(result) => result.map_err(|e| e.to_string())?,
         }

@@ -16,21 +16,21 @@ use super::config::{TransportConfig, ms};
 use super::handshake::{DialledConnection, SharedIdentity, handshake};
 use super::resolver::Resolver;
 use super::{NotSentReason, PeerTarget};
-use crate::platform::Platform;
 use crate::platform::net::Net;
+use crate::platform::{DynNet, Runtime};
 
 /// After this long without a result the next address is tried, too (RFC 8305 §5).
 const STAGGER_MS: u64 = 250;
 
 /// The shared state for dialling.
-pub(super) struct Dialler<P: Platform> {
-    pub(super) net: P::Net,
-    pub(super) resolver: Resolver<P>,
+pub(super) struct Dialler {
+    pub(super) net: DynNet,
+    pub(super) resolver: Resolver,
     pub(super) identity: SharedIdentity,
     pub(super) config: TransportConfig,
 }
 
-type DialOutcome<P> = (String, Result<DialledConnection<<P as Platform>::Net>, NotSentReason>);
+type DialOutcome = (String, Result<DialledConnection, NotSentReason>);
 
 /// The addresses still to try, in order of preference.
 #[derive(Default)]
@@ -57,7 +57,7 @@ impl DialQueue {
     }
 }
 
-impl<P: Platform> Dialler<P> {
+impl Dialler {
     /// Connects to the expected peer, and returns the address and the connection. Addresses in `avoided` are tried
     /// last. A lookup that is still pending when everything else has failed is left for the next call.
     pub(super) async fn dial(
@@ -65,13 +65,13 @@ impl<P: Platform> Dialler<P> {
         to: &PeerTarget,
         purpose: Purpose,
         avoided: &BTreeSet<String>,
-    ) -> Result<(String, DialledConnection<P::Net>), NotSentReason> {
+    ) -> Result<(String, DialledConnection), NotSentReason> {
         let lookup = |(name, addr): (usize, &String)| {
             let (resolver, addr) = (self.resolver.clone(), addr.clone());
             async move { (name, resolver.resolve(&addr).await.map_err(|why| format!("{addr}: {why}"))) }.boxed()
         };
         let mut lookups: FuturesUnordered<_> = to.addrs.iter().enumerate().map(lookup).collect();
-        let mut attempts: FuturesUnordered<BoxFuture<'_, DialOutcome<P>>> = FuturesUnordered::new();
+        let mut attempts: FuturesUnordered<BoxFuture<'_, DialOutcome>> = FuturesUnordered::new();
         let mut waiting = DialQueue { is_protected: self.net.is_secure(), ..DialQueue::default() };
         let mut failed = DialErrors(None);
         let mut is_due = true;
@@ -84,7 +84,7 @@ impl<P: Platform> Dialler<P> {
                 return Err(failed.into_error());
             }
             let wait_ms = if attempts.is_empty() { self.config.connect_ms } else { STAGGER_MS };
-            match P::Runtime::select3(next(&mut attempts), next(&mut lookups), P::Runtime::sleep(ms(wait_ms))).await {
+            match Runtime::select3(next(&mut attempts), next(&mut lookups), Runtime::sleep(ms(wait_ms))).await {
                 Select3::First((addr, Ok(dialled))) => return Ok((addr, dialled)),
                 Select3::First((addr, Err(error))) => {
                     tracing::debug!(addr, %error, "dial failed");
@@ -107,10 +107,10 @@ impl<P: Platform> Dialler<P> {
         }
     }
 
-    async fn attempt(&self, name: &str, addr: String, to: &PeerTarget, purpose: Purpose) -> DialOutcome<P> {
+    async fn attempt(&self, name: &str, addr: String, to: &PeerTarget, purpose: Purpose) -> DialOutcome {
         let Self { net, identity, config, .. } = self;
         let expected = (to.node, identity.wanted(to.node, &to.addrs));
-        let dialled = handshake::<P::Runtime, P::Net>(net, identity, config, (name, &addr), expected, purpose).await;
+        let dialled = handshake(net, identity, config, (name, &addr), expected, purpose).await;
         (addr, dialled)
     }
 }

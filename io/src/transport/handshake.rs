@@ -20,6 +20,7 @@ use super::known_peers::{KnownPeers, PresenceGuard};
 use super::queue::Latch;
 use super::traffic::{MeteredHalf, TrafficStats};
 use crate::platform::net::{Net, PeerCredential, ReadHalf, WriteHalf};
+use crate::platform::{DynNet, DynRead, DynWrite, Runtime};
 use crate::sync::lock;
 
 /// This node's identity.
@@ -162,9 +163,9 @@ pub(super) async fn read_handshake(read: &mut impl ReadHalf, buf: &mut BytesMut)
 }
 
 /// An outbound connection after a successful handshake.
-pub(super) struct DialledConnection<N: Net> {
-    pub(super) read: MeteredHalf<N::Read>,
-    pub(super) write: MeteredHalf<N::Write>,
+pub(super) struct DialledConnection {
+    pub(super) read: MeteredHalf<DynRead>,
+    pub(super) write: MeteredHalf<DynWrite>,
     /// Bytes received after the welcome.
     pub(super) buf: BytesMut,
     pub(super) peer: PeerIdentity,
@@ -176,16 +177,16 @@ pub(super) struct DialledConnection<N: Net> {
 }
 
 /// Connects to `addr`, which `host` resolved to, and performs the handshake. `wanted` describes the expected node.
-pub(super) async fn handshake<R: AsyncRuntime, N: Net>(
-    net: &N,
+pub(super) async fn handshake(
+    net: &DynNet,
     identity: &SharedIdentity,
     config: &TransportConfig,
     (host, addr): (&str, &str),
     (expect, wanted): (Option<NodeId>, Option<DialTarget>),
     purpose: Purpose,
-) -> Result<DialledConnection<N>, NotSentReason> {
+) -> Result<DialledConnection, NotSentReason> {
     let unreachable = |e: &dyn std::fmt::Display| NotSentReason::Unreachable(format!("{addr}: {e}"));
-    let (read, write) = R::timeout(ms(config.connect_ms), net.connect(addr))
+    let (read, write) = Runtime::timeout(ms(config.connect_ms), net.connect(addr))
         .await
         .map_err(|_| unreachable(&"timeout while connecting"))?
         .map_err(|e| unreachable(&e))?;
@@ -210,7 +211,7 @@ pub(super) async fn handshake<R: AsyncRuntime, N: Net>(
         let frame = read_handshake(&mut read, &mut buf).await?;
         io::Result::Ok((read, write, frame, buf))
     };
-    let (read, write, frame, buf) = R::timeout(ms(config.handshake_ms), exchange)
+    let (read, write, frame, buf) = Runtime::timeout(ms(config.handshake_ms), exchange)
         .await
         .map_err(|_| unreachable(&"timeout in the handshake"))?
         .map_err(|e| match e.kind() {

@@ -7,11 +7,12 @@ use std::task::{Context, Poll, Waker};
 use futures_channel::oneshot;
 use openraft_rt::AsyncRuntime;
 
+use crate::platform::Runtime;
 use crate::sync::{Mutex, MutexGuard, lock};
 
 /// Spawns a background task that ends with its connection.
-pub(super) fn detach<R: AsyncRuntime>(task: impl Future<Output = ()> + Send + 'static) {
-    drop(R::spawn(task));
+pub(super) fn detach(task: impl Future<Output = ()> + Send + 'static) {
+    drop(Runtime::spawn(task));
 }
 
 /// Why a push failed.

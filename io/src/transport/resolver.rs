@@ -10,7 +10,7 @@ use openraft_rt::{AsyncRuntime, Instant};
 
 use super::config::ms;
 use crate::platform::net::Net;
-use crate::platform::{Moment, Platform};
+use crate::platform::{DynPlatform, Moment, Runtime};
 use crate::sync::lock;
 
 /// How long a lookup may take before the cached result is used.
@@ -29,11 +29,11 @@ type LookupResult = Result<Vec<String>, String>;
 
 /// Resolves names. Clones share the cache.
 #[derive(Clone)]
-pub(super) struct Resolver<P: Platform>(Arc<ResolverState<P>>);
+pub(super) struct Resolver(Arc<ResolverState>);
 
-struct ResolverState<P: Platform> {
-    platform: P,
-    names: Mutex<BTreeMap<String, DnsEntry<Moment<P>>>>,
+struct ResolverState {
+    platform: DynPlatform,
+    names: Mutex<BTreeMap<String, DnsEntry<Moment>>>,
 }
 
 struct DnsEntry<I> {
@@ -53,8 +53,8 @@ impl<I> Default for DnsEntry<I> {
     }
 }
 
-impl<P: Platform> Resolver<P> {
-    pub(super) fn new(platform: P) -> Self {
+impl Resolver {
+    pub(super) fn new(platform: DynPlatform) -> Self {
         Self(Arc::new(ResolverState { platform, names: Mutex::default() }))
     }
 
@@ -62,7 +62,7 @@ impl<P: Platform> Resolver<P> {
     pub(super) async fn resolve(&self, addr: &str) -> LookupResult {
         let (cached, fresh) = (self.cached(addr), self.subscribe(addr));
         let Some(cached) = cached else { return self.wait_for(addr, fresh).await };
-        match P::Runtime::timeout(ms(FRESH_WITHIN_MS), fresh).await {
+        match Runtime::timeout(ms(FRESH_WITHIN_MS), fresh).await {
             Ok(Ok(Ok(fresh))) => Ok(fresh),
             // A name may also be missing while its node is not ready.
             _ => Ok(cached),
@@ -77,7 +77,7 @@ impl<P: Platform> Resolver<P> {
     /// Waits for a result, starting further lookups meanwhile.
     async fn wait_for(&self, addr: &str, mut fresh: oneshot::Receiver<LookupResult>) -> LookupResult {
         loop {
-            match P::Runtime::timeout(ms(FRESH_WITHIN_MS), &mut fresh).await {
+            match Runtime::timeout(ms(FRESH_WITHIN_MS), &mut fresh).await {
                 Ok(found) => return found.unwrap_or_else(|_| Err("the DNS lookup was cancelled".to_owned())),
                 Err(_) => self.start_lookup(addr),
             }
@@ -105,8 +105,8 @@ impl<P: Platform> Resolver<P> {
         let started = {
             let mut names = lock(&self.0.names);
             let Some(name) = names.get_mut(addr) else { return };
-            let now = Moment::<P>::now();
-            let is_recent = |started: &Moment<P>| now.saturating_duration_since(*started) < ms(SHARED_FOR_MS);
+            let now = Moment::now();
+            let is_recent = |started: &Moment| now.saturating_duration_since(*started) < ms(SHARED_FOR_MS);
             if name.in_flight.last().is_some_and(is_recent) || name.in_flight.len() >= IN_FLIGHT_MAX {
                 return;
             }
@@ -115,7 +115,7 @@ impl<P: Platform> Resolver<P> {
         };
         let (names, addr) = (self.clone(), addr.to_owned());
         self.0.platform.spawn(async move {
-            let found = match P::Runtime::timeout(ms(LOOKUP_TIMEOUT_MS), names.0.platform.net().resolve(&addr)).await {
+            let found = match Runtime::timeout(ms(LOOKUP_TIMEOUT_MS), names.0.platform.net().resolve(&addr)).await {
                 Ok(Ok(found)) if found.is_empty() => Err("this name has no address".to_owned()),
                 Ok(found) => found.map_err(|error| error.to_string()),
                 Err(_) => Err("the DNS lookup timed out".to_owned()),
@@ -125,7 +125,7 @@ impl<P: Platform> Resolver<P> {
     }
 
     /// Caches the result of a lookup and sends it to the waiters, unless a later lookup has already succeeded.
-    fn finish_lookup(&self, addr: &str, started: Moment<P>, found: &LookupResult) {
+    fn finish_lookup(&self, addr: &str, started: Moment, found: &LookupResult) {
         let mut names = lock(&self.0.names);
         let Some(name) = names.get_mut(addr) else { return };
         name.in_flight.retain(|other| *other != started);

@@ -25,7 +25,7 @@ use super::handshake_limit::{HandshakeLimit, RejectionLog};
 use super::known_peers::PresenceGuard;
 use super::queue::{BoundedQueue, Latch, PushError, detach};
 use crate::platform::net::{Listener, Net, PeerCredential, ReadHalf, WriteHalf};
-use crate::platform::{Moment, Platform};
+use crate::platform::{DynListener, DynNet, DynPlatform, DynRead, DynWrite, Moment, Runtime};
 use crate::sync::lock;
 
 /// Larger payloads are not copied out of the receive buffer, which is not much larger than they are.
@@ -118,8 +118,8 @@ impl PeerServer {
     ///
     /// # Errors
     /// The address cannot be bound.
-    pub(crate) async fn start<P: Platform, S: PeerService>(
-        platform: &P,
+    pub(crate) async fn start<S: PeerService>(
+        platform: &DynPlatform,
         addr: &str,
         identity: SharedIdentity,
         config: TransportConfig,
@@ -131,7 +131,7 @@ impl PeerServer {
         let handshakes = HandshakeLimit::new(config.handshakes_max, platform.net().is_secure());
         let shared = Arc::new(PeerServerState { closed: Latch::new(), identity, handshakes, connections });
         let acceptor = Arc::new(Acceptor { config, service, shared: shared.clone() });
-        detach::<P::Runtime>(acceptor.accept::<P>(platform.net().clone(), listener));
+        detach(acceptor.accept(platform.net().clone(), listener));
         Ok(Self { addr, shared })
     }
 
@@ -182,27 +182,27 @@ impl Drop for InFlightGuard<'_> {
 }
 
 /// A connection after the handshake.
-struct Admitted<R, W> {
-    read: R,
-    write: W,
+struct Admitted {
+    read: DynRead,
+    write: DynWrite,
     buf: BytesMut,
     peer: PeerIdentity,
     presence: PresenceGuard,
 }
 
 impl<S: PeerService> Acceptor<S> {
-    async fn accept<P: Platform>(self: Arc<Self>, net: P::Net, mut listener: <P::Net as Net>::Listener) {
+    async fn accept(self: Arc<Self>, net: DynNet, mut listener: DynListener) {
         /// Time for file descriptors to become free.
         const PAUSE_MS: u64 = 50;
         let mut closed = self.shared.closed.subscribe();
-        let rejections = Arc::new(RejectionLog::<Moment<P>>::new());
+        let rejections = Arc::new(RejectionLog::<Moment>::new());
         loop {
-            let (read, write, from) = match P::Runtime::select2(&mut closed, listener.accept()).await {
+            let (read, write, from) = match Runtime::select2(&mut closed, listener.accept()).await {
                 Select2::First(_) => return,
                 Select2::Second(Ok(accepted)) => accepted,
                 Select2::Second(Err(e)) => {
                     tracing::warn!(error = %e, "cannot accept connections at the peer address");
-                    P::Runtime::sleep(ms(PAUSE_MS)).await;
+                    Runtime::sleep(ms(PAUSE_MS)).await;
                     continue;
                 }
             };
@@ -212,14 +212,14 @@ impl<S: PeerService> Acceptor<S> {
                 continue;
             };
             let (this, net, rejections) = (self.clone(), net.clone(), rejections.clone());
-            detach::<P::Runtime>(async move {
+            detach(async move {
                 let mut closed = this.shared.closed.subscribe();
                 let handshake = async {
                     let (read, write) = net.secure_inbound(read, write).await?;
                     this.handshake(read, write).await
                 };
-                let handshake = P::Runtime::timeout(ms(this.config.handshake_ms), handshake);
-                let admitted = match P::Runtime::select3(&mut closed, permit.evicted(), handshake).await {
+                let handshake = Runtime::timeout(ms(this.config.handshake_ms), handshake);
+                let admitted = match Runtime::select3(&mut closed, permit.evicted(), handshake).await {
                     Select3::First(_) => return,
                     Select3::Second(()) => return rejections.log(&from, "too many handshakes are in flight"),
                     Select3::Third(Ok(Ok(admitted))) => admitted,
@@ -230,13 +230,13 @@ impl<S: PeerService> Acceptor<S> {
                     Select3::Third(Err(_)) => return tracing::debug!(from, "no handshake in time"),
                 };
                 drop(permit);
-                this.serve::<P::Runtime>(admitted, from).await;
+                this.serve(admitted, from).await;
             });
         }
     }
 
     /// Fails with [`PermissionDenied`](io::ErrorKind::PermissionDenied) if the certificate is not the peer's.
-    async fn handshake<R: ReadHalf, W: WriteHalf>(&self, mut read: R, mut write: W) -> io::Result<Admitted<R, W>> {
+    async fn handshake(&self, mut read: DynRead, mut write: DynWrite) -> io::Result<Admitted> {
         let mut buf = BytesMut::new();
         let frame = read_handshake(&mut read, &mut buf).await?;
         if frame.kind != FrameKind::Hello {
@@ -298,7 +298,7 @@ impl<S: PeerService> Acceptor<S> {
         Ok((version, presence))
     }
 
-    async fn serve<R: AsyncRuntime>(self: Arc<Self>, admitted: Admitted<impl ReadHalf, impl WriteHalf>, from: String) {
+    async fn serve(self: Arc<Self>, admitted: Admitted, from: String) {
         let Admitted { read, write, buf, peer, presence } = admitted;
         let (node_id, credential) = (peer.node_id, read.credential());
         let (read, write) = self.shared.identity.traffic().meter(node_id, read, write);
@@ -324,13 +324,13 @@ impl<S: PeerService> Acceptor<S> {
             connection.close();
         }
         let writer = connection.clone();
-        detach::<R>(async move {
+        detach(async move {
             // The reader logs why the connection broke.
-            let _ = write_frames::<R>(&writer.outbox, &writer.closed, write).await;
+            let _ = write_frames(&writer.outbox, &writer.closed, write).await;
             writer.close();
         });
         let dispatcher = Arc::new(Dispatcher { server: self.clone(), connection: connection.clone() });
-        if let Err(reason) = dispatcher.receive::<R>(read, buf).await {
+        if let Err(reason) = dispatcher.receive(read, buf).await {
             tracing::debug!(from, peer = %node_id, reason, "connection closed");
         }
         connection.close();
@@ -405,7 +405,7 @@ impl InboundConnection {
     }
 
     /// Sends a response. Other frames may be interleaved with the parts of a large one.
-    async fn respond_in_parts<R: AsyncRuntime>(&self, id: u64, response: &ResponseEnvelope) {
+    async fn respond_in_parts(&self, id: u64, response: &ResponseEnvelope) {
         let (what, mut payload) = response.encode();
         let mut left: usize = payload.iter().map(Bytes::len).sum();
         while left > PART_BYTES_MAX {
@@ -413,7 +413,7 @@ impl InboundConnection {
             left -= PART_BYTES_MAX;
             self.push(small_frame(FrameKind::ResponsePart, what, id, part));
             while !self.outbox.is_empty() && !self.closed.is_set() {
-                R::sleep(BETWEEN_PARTS).await;
+                Runtime::sleep(BETWEEN_PARTS).await;
             }
         }
         self.push(small_frame(FrameKind::Response, what, id, payload));
@@ -461,18 +461,14 @@ struct Dispatcher<S> {
 
 impl<S: PeerService> Dispatcher<S> {
     /// Reads frames until the connection closes. The error is the reason why it broke.
-    async fn receive<R: AsyncRuntime>(
-        self: Arc<Self>,
-        mut read: impl ReadHalf,
-        mut buf: BytesMut,
-    ) -> Result<(), String> {
+    async fn receive(self: Arc<Self>, mut read: impl ReadHalf, mut buf: BytesMut) -> Result<(), String> {
         let mut closed = self.connection.closed.subscribe();
         let idle_max = ms(self.server.config.idle_ms_max);
         loop {
             while let Some(frame) = decode_frame(&mut buf, FRAME_BYTES_MAX).map_err(|e| e.to_string())? {
-                self.handle::<R>(frame)?;
+                self.handle(frame)?;
             }
-            match R::select2(&mut closed, R::timeout(idle_max, read.read(&mut buf))).await {
+            match Runtime::select2(&mut closed, Runtime::timeout(idle_max, read.read(&mut buf))).await {
                 Select2::First(_) => return Ok(()),
                 Select2::Second(Ok(Ok(0))) => return Err("closed by the peer".to_owned()),
                 Select2::Second(Ok(Ok(_))) => {}
@@ -482,12 +478,12 @@ impl<S: PeerService> Dispatcher<S> {
         }
     }
 
-    fn handle<R: AsyncRuntime>(self: &Arc<Self>, frame: Frame) -> Result<(), String> {
+    fn handle(self: &Arc<Self>, frame: Frame) -> Result<(), String> {
         let (connection, frame) = (&self.connection, Frame { payload: copy_if_small(frame.payload), ..frame });
         match frame.kind {
             FrameKind::Ping => connection.push(small_frame(FrameKind::Pong, 0, frame.id, vec![])),
             FrameKind::Request => match Request::decode(frame.what, frame.payload) {
-                Ok(request) => self.start_call::<R>(frame.id, request),
+                Ok(request) => self.start_call(frame.id, request),
                 Err(e) => {
                     tracing::warn!(peer = %connection.peer.node_id, error = %e, "a peer sent an invalid request");
                     let failure = WriteError::NotApplied(Reason::Invalid(e.to_string()));
@@ -495,7 +491,7 @@ impl<S: PeerService> Dispatcher<S> {
                 }
             },
             FrameKind::StreamItem => {
-                let Some(stream) = self.stream_for::<R>(&frame) else { return Ok(()) };
+                let Some(stream) = self.stream_for(&frame) else { return Ok(()) };
                 let bytes = frame.payload.len();
                 if stream.items.push((frame.what, frame.payload), bytes) == Err(PushError::Full) {
                     return Err("a stream has more requests in flight than its window allows".to_owned());
@@ -512,7 +508,7 @@ impl<S: PeerService> Dispatcher<S> {
         Ok(())
     }
 
-    fn start_call<R: AsyncRuntime>(&self, id: u64, request: Request) {
+    fn start_call(&self, id: u64, request: Request) {
         // Raft's own requests are few, and must not starve behind client requests.
         let is_raft =
             !matches!(request, Request::Write(_) | Request::ReadIndex | Request::Bootstrap(_) | Request::Member(_));
@@ -522,19 +518,19 @@ impl<S: PeerService> Dispatcher<S> {
             return self.connection.respond(id, &Response::Failed(WriteError::NotApplied(Reason::Overloaded)));
         }
         let (server, connection) = (self.server.clone(), self.connection.clone());
-        detach::<R>(async move {
+        detach(async move {
             let _guard = InFlightGuard(&connection.in_flight);
             let mut closed = connection.closed.subscribe();
             // Boxed: the future takes kilobytes, which would be copied whenever the task is moved.
             let call = Box::pin(server.service.call(connection.peer.clone(), request));
-            if let Select2::Second(response) = R::select2(&mut closed, call).await {
-                connection.respond_in_parts::<R>(id, &response).await;
+            if let Select2::Second(response) = Runtime::select2(&mut closed, call).await {
+                connection.respond_in_parts(id, &response).await;
             }
         });
     }
 
     /// The stream that a frame belongs to; its first frame opens it. `None` if the stream has ended.
-    fn stream_for<R: AsyncRuntime>(self: &Arc<Self>, frame: &Frame) -> Option<Arc<InboundStream>> {
+    fn stream_for(self: &Arc<Self>, frame: &Frame) -> Option<Arc<InboundStream>> {
         let (id, config) = (frame.id, &self.server.config);
         let mut streams = lock(&self.connection.streams);
         if id <= streams.id_last {
@@ -552,16 +548,16 @@ impl<S: PeerService> Dispatcher<S> {
         streams.open.insert(id, stream.clone());
         drop(streams);
         let (this, source, what) = (self.clone(), stream.clone(), frame.what);
-        detach::<R>(async move {
+        detach(async move {
             let (closed, ended) = (this.connection.closed.subscribe(), source.ended.subscribe());
             let work = async {
                 match what {
                     0 => this.serve_appends(id, source).await,
                     what if PullRequest::opens(what) => this.serve_pull(id, source).await,
-                    _ => this.serve_snapshot::<R>(id, source).await,
+                    _ => this.serve_snapshot(id, source).await,
                 }
             };
-            R::select3(closed, ended, work).await;
+            Runtime::select3(closed, ended, work).await;
             this.connection.end_stream(id);
         });
         Some(stream)
@@ -581,7 +577,7 @@ impl<S: PeerService> Dispatcher<S> {
         }
     }
 
-    async fn serve_snapshot<R: AsyncRuntime>(self: &Arc<Self>, id: u64, source: Arc<InboundStream>) {
+    async fn serve_snapshot(self: &Arc<Self>, id: u64, source: Arc<InboundStream>) {
         let peer = self.connection.peer.node_id;
         let parts = unfold((source, self.clone(), None), move |(source, this, response)| async move {
             if let Some(response) = response {
@@ -605,7 +601,7 @@ impl<S: PeerService> Dispatcher<S> {
         });
         let mut received = Box::pin(self.server.service.snapshot(self.connection.peer.clone(), parts.boxed()));
         let last = loop {
-            match R::select2(&mut received, R::sleep(ms(self.server.config.ping_ms))).await {
+            match Runtime::select2(&mut received, Runtime::sleep(ms(self.server.config.ping_ms))).await {
                 Select2::First(Ok(vote)) => break SnapshotReply::Installed(vote),
                 Select2::First(Err(failure)) => break SnapshotReply::Failed(failure),
                 Select2::Second(()) => self.connection.reply_to_snapshot(id, SnapshotReply::Working),

@@ -1,7 +1,5 @@
 //! The dialling side of snapshot transfers: pushing and pulling.
 
-use std::marker::PhantomData;
-
 use openraft_rt::AsyncRuntime;
 use quorate_core::wire::{PullProgress, PullRequest, PulledPart, SnapshotPart, SnapshotReply, WriteError};
 use quorate_core::{LogId, Vote};
@@ -9,6 +7,7 @@ use quorate_core::{LogId, Vote};
 use super::config::{TransportConfig, ms};
 use super::connection::OutboundStream;
 use super::{CallError, UnknownReason};
+use crate::platform::Runtime;
 
 /// Sends one snapshot: see [`PeerClient::open_snapshot_stream`](super::PeerClient::open_snapshot_stream). Call
 /// [`SnapshotStream::begin`], send the chunks and [`SnapshotPart::End`], then call [`SnapshotStream::finish`]. A few
@@ -16,16 +15,15 @@ use super::{CallError, UnknownReason};
 ///
 /// There is no overall time limit, because the peer sends keepalives. Every wait fails after
 /// [`TransportConfig::snapshot_silence_ms`] of silence, or when the connection breaks.
-pub(crate) struct SnapshotStream<R: AsyncRuntime> {
+pub(crate) struct SnapshotStream {
     outbound: OutboundStream,
     unacknowledged: usize,
     config: TransportConfig,
-    runtime: PhantomData<fn() -> R>,
 }
 
-impl<R: AsyncRuntime> SnapshotStream<R> {
+impl SnapshotStream {
     pub(super) fn new(outbound: OutboundStream, config: &TransportConfig) -> Self {
-        Self { outbound, unacknowledged: 0, config: config.clone(), runtime: PhantomData }
+        Self { outbound, unacknowledged: 0, config: config.clone() }
     }
 
     /// Sends [`SnapshotPart::Begin`] and waits for the reply. After [`SnapshotReply::Taken`] send all chunks, after
@@ -77,7 +75,7 @@ impl<R: AsyncRuntime> SnapshotStream<R> {
     /// The next reply other than a keepalive.
     async fn reply(&mut self) -> Result<SnapshotReply, CallError> {
         loop {
-            let received = R::timeout(ms(self.config.snapshot_silence_ms), self.outbound.recv()).await;
+            let received = Runtime::timeout(ms(self.config.snapshot_silence_ms), self.outbound.recv()).await;
             let (what, payload) = received.map_err(|_| CallError::Unknown(UnknownReason::Timeout))??;
             let reply = SnapshotReply::decode(what, payload).map_err(CallError::malformed)?;
             match &reply {
@@ -96,20 +94,19 @@ impl<R: AsyncRuntime> SnapshotStream<R> {
 
 /// Pulls one snapshot: see [`PeerClient::open_pull_stream`](super::PeerClient::open_pull_stream). A few parts are in
 /// flight at a time.
-pub(crate) struct PullStream<R: AsyncRuntime> {
+pub(crate) struct PullStream {
     outbound: OutboundStream,
     part_ms: u64,
-    runtime: PhantomData<fn() -> R>,
 }
 
-impl<R: AsyncRuntime> PullStream<R> {
+impl PullStream {
     pub(super) fn begin(
         outbound: OutboundStream,
         config: &TransportConfig,
         at_least: LogId,
         resume: Option<PullProgress>,
     ) -> Result<Self, CallError> {
-        let mut stream = Self { outbound, part_ms: config.snapshot_silence_ms, runtime: PhantomData };
+        let mut stream = Self { outbound, part_ms: config.snapshot_silence_ms };
         stream.send(PullRequest::Begin { at_least, begun: resume })?;
         for _ in 1..config.chunks_max {
             stream.send(PullRequest::Next)?;
@@ -127,7 +124,7 @@ impl<R: AsyncRuntime> PullStream<R> {
     /// # Errors
     /// No part arrived within [`TransportConfig::snapshot_silence_ms`], or the connection broke.
     pub(crate) async fn next(&mut self) -> Result<PulledPart, CallError> {
-        let received = R::timeout(ms(self.part_ms), self.outbound.recv()).await;
+        let received = Runtime::timeout(ms(self.part_ms), self.outbound.recv()).await;
         let (what, payload) = received.map_err(|_| CallError::Unknown(UnknownReason::Timeout))??;
         let part = PulledPart::decode(what, payload).map_err(CallError::malformed)?;
         if !part.is_last() {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
-use quorate::inside::tokio::TokioRuntime;
+use quorate::inside::Runtime;
 use quorate::{Consistency, InitialState, Node, StartError, Storage, exit_code};
 use quorate_core::ClusterId;
 use quorate_core::bootstrap::{Announcement, Bootstrap, Decision, PROMISE_FILE_NAME};
@@ -54,7 +54,7 @@ fn bootstrap_waits_for_all_members_during_the_grace_period() {
         let addrs = addrs(3);
         // Long enough for a busy machine.
         let mut nodes = vec![start(0, &addrs, &dir, 60_000).await, start(1, &addrs, &dir, 60_000).await];
-        TokioRuntime::sleep(Duration::from_secs(1)).await;
+        Runtime::sleep(Duration::from_secs(1)).await;
         assert!(nodes.iter().all(|node| node.cluster().cluster_id == ClusterId::NONE));
         // Restart during the bootstrap.
         nodes.remove(0).stop().await.unwrap();
@@ -75,7 +75,7 @@ fn four_of_five_nodes_bootstrap_but_two_do_not() {
         let addrs = addrs(5);
         let mut nodes = vec![start(4, &addrs, &dir, 200).await, start(1, &addrs, &dir, 200).await];
         // Many times the grace period.
-        TokioRuntime::sleep(Duration::from_secs(4)).await;
+        Runtime::sleep(Duration::from_secs(4)).await;
         for node in &nodes {
             assert!(node.cluster().cluster_id == ClusterId::NONE && node.health().ready.is_err());
         }
@@ -104,7 +104,7 @@ fn in_memory_bootstrap_requires_all_members() {
             Node::start(config, Pairs).await.unwrap()
         };
         let mut nodes = vec![in_memory(0).await, in_memory(1).await];
-        TokioRuntime::sleep(Duration::from_secs(4)).await;
+        Runtime::sleep(Duration::from_secs(4)).await;
         assert!(nodes.iter().all(|node| node.cluster().cluster_id == ClusterId::NONE));
         nodes.push(in_memory(2).await);
         wait_for_voters(&nodes).await;

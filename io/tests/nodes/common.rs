@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft_rt::AsyncRuntime;
-use quorate::inside::tokio::TokioRuntime;
+use quorate::inside::Runtime;
 use quorate::{Node, NodeConfig, StartError};
 use quorate_core::bootstrap::InitialCluster;
 use quorate_core::{Context, LogId, NodeId, StateMachine, StateMut};
@@ -60,7 +60,7 @@ pub async fn until(what: &str, mut done: impl AsyncFnMut() -> bool) {
         if done().await {
             return;
         }
-        TokioRuntime::sleep(Duration::from_millis(50)).await;
+        Runtime::sleep(Duration::from_millis(50)).await;
     }
     panic!("never: {what}");
 }

@@ -7,15 +7,16 @@ mod disk;
 mod net;
 
 use openraft_rt::AsyncRuntime;
-use quorate::inside::tokio::{RealDisk, TcpNet, TokioRuntime};
+use quorate::inside::Runtime;
+use quorate::inside::tokio::{RealDisk, TcpNet};
 
 #[test]
 fn real_disk_passes_the_conformance_suite() {
     let dir = tempfile::tempdir().unwrap();
-    TokioRuntime::run(disk::suite(RealDisk, dir.path().to_owned()));
+    Runtime::run(disk::suite(RealDisk, dir.path().to_owned()));
 }
 
 #[test]
 fn tcp_passes_the_conformance_suite() {
-    TokioRuntime::run(net::suite::<_, TokioRuntime>(TcpNet::default(), TcpNet::default(), "127.0.0.1:0"));
+    Runtime::run(net::suite::<_, Runtime>(TcpNet::default(), TcpNet::default(), "127.0.0.1:0"));
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft_rt::AsyncRuntime;
-use quorate::inside::tokio::TokioRuntime;
+use quorate::inside::Runtime;
 use quorate::{Node, StopError, Storage, exit_code};
 use tempfile::TempDir;
 
@@ -46,7 +46,7 @@ async fn wait_for_same_state(nodes: &[&TestNode]) {
 }
 
 async fn stop_error(node: &TestNode) -> StopError {
-    TokioRuntime::timeout(Duration::from_secs(30), node.stopped()).await.expect("it stops by itself").unwrap_err()
+    Runtime::timeout(Duration::from_secs(30), node.stopped()).await.expect("it stops by itself").unwrap_err()
 }
 
 /// Starts a copy of the disk of node `n` elsewhere, with the same flags.
@@ -147,7 +147,7 @@ async fn check_rollback_is_rejected(leader: bool) {
     }
     wait_for_same_state(&nodes.iter().collect::<Vec<_>>()).await;
     // Followers learn the leader's durable state from pings.
-    TokioRuntime::sleep(Duration::from_millis(2_100)).await;
+    Runtime::sleep(Duration::from_millis(2_100)).await;
     let id = nodes[n].node_id();
     nodes.remove(n).stop().await.unwrap();
     std::fs::remove_dir_all(dir.path().join(format!("n{n}"))).unwrap();

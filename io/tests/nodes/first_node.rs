@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use openraft_rt::AsyncRuntime;
-use quorate::inside::tokio::TokioRuntime;
+use quorate::inside::Runtime;
 use quorate::{Consistency, Node, NodeConfig, StartError, StopError, WriteError};
 use quorate_core::bootstrap::BootstrapError;
 use quorate_core::process::Process;
@@ -46,7 +46,7 @@ async fn cluster(addrs: &[String], dir: &TempDir) -> Vec<TestNode> {
 }
 
 async fn stop_error(node: TestNode) -> StopError {
-    TokioRuntime::timeout(Duration::from_secs(30), node.stopped()).await.expect("it stops").unwrap_err()
+    Runtime::timeout(Duration::from_secs(30), node.stopped()).await.expect("it stops").unwrap_err()
 }
 
 async fn has_the_value(node: &TestNode) -> bool {
@@ -167,7 +167,7 @@ fn cluster_wiped_node_by_node_bootstraps_again() {
             async || first.health().ready.is_err_and(|why| why.contains("no longer exists, start this node once"));
         until("it says what it waits for", waits).await;
         // Longer than the grace period: silence proves nothing.
-        TokioRuntime::sleep(Duration::from_secs(3)).await;
+        Runtime::sleep(Duration::from_secs(3)).await;
         assert!(waits().await);
         let others = start_others_without_data(&addrs, &dir).await;
         for node in others.iter().chain([&first]) {
@@ -273,7 +273,7 @@ fn single_node_ignores_foreign_probes_for_a_live_member() {
         // Several times what a member needs to consider another one lost.
         for _ in 0..10 {
             production.write([KEY, b"value"].concat().into()).await.unwrap();
-            TokioRuntime::sleep(Duration::from_secs(1)).await;
+            Runtime::sleep(Duration::from_secs(1)).await;
         }
         assert!(production.health().ready.is_ok());
         for node in [production, second, first] {

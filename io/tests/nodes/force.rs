@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use quorate::inside::tokio::TokioPlatform;
+use quorate::inside::DynPlatform;
+use quorate::inside::tokio::{RealDisk, TcpNet};
 use quorate::inside::transport::{LocalIdentity, PeerClient, PeerTarget, SharedIdentity, TransportConfig};
 use quorate::{Consistency, Node, NodeConfig, StartError, Storage, exit_code};
 use quorate_core::bootstrap::{BootstrapRecord, FILE_NAME};
@@ -60,7 +61,11 @@ async fn wait_for_voters(nodes: &[&TestNode], names: &[&str]) {
 async fn handshake_error(addr: &str, node_id: NodeId, cluster_id: ClusterId) -> (RejectCode, String) {
     let process = Process { boot_epoch: 100, run: 1, term: 1_000, last: Some(LogId::new(1_000, 1_000_000)) };
     let identity = LocalIdentity { cluster_id, node_id, process, name: "n1".to_owned(), membership: None };
-    let peers = PeerClient::new(TokioPlatform::default(), SharedIdentity::new(identity), TransportConfig::default());
+    let peers = PeerClient::new(
+        DynPlatform::new(RealDisk, TcpNet::default()),
+        SharedIdentity::new(identity),
+        TransportConfig::default(),
+    );
     let target = PeerTarget { node: None, addrs: vec![addr.to_owned()] };
     let request = Request::Bootstrap(Default::default());
     let error = peers.call(&target, &request, Duration::from_secs(5)).await.unwrap_err();

@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use futures_util::stream;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft_rt::AsyncRuntime;
-use quorate::inside::tokio::TokioRuntime;
+use quorate::inside::Runtime;
 use quorate::{
     Consistency, InitialState, MemberError, NewMember, Node, NodeConfig, StopError, WriteError, exit_code, restore,
 };
@@ -60,7 +60,7 @@ fn ids(nodes: &[&TestNode]) -> BTreeSet<NodeId> {
 }
 
 async fn assert_removed(node: &TestNode) {
-    let error = TokioRuntime::timeout(Duration::from_secs(20), node.stopped()).await.unwrap().unwrap_err();
+    let error = Runtime::timeout(Duration::from_secs(20), node.stopped()).await.unwrap().unwrap_err();
     assert!(matches!(error, StopError::Removed(_)), "{error}");
     assert_eq!(error.exit_code(), exit_code::NOT_A_MEMBER);
     assert!(error.to_string().contains("empty data directory"), "{error}");
@@ -85,7 +85,7 @@ impl Writer {
                     Ok(_) => _ = count.fetch_add(1, Ordering::Relaxed),
                     Err(WriteError::NotApplied(_) | WriteError::Unknown(_)) => {}
                 }
-                TokioRuntime::sleep(Duration::from_millis(1)).await;
+                Runtime::sleep(Duration::from_millis(1)).await;
             }
         });
         Self { ends, written, task }
@@ -274,7 +274,7 @@ fn node_removed_while_down_reports_removal_at_every_start() {
         ];
         for config in wiped {
             let node = start(config).await;
-            let error = TokioRuntime::timeout(Duration::from_secs(20), node.stopped()).await.unwrap().unwrap_err();
+            let error = Runtime::timeout(Duration::from_secs(20), node.stopped()).await.unwrap().unwrap_err();
             assert!(matches!(error, StopError::Bootstrap(_)), "{error}");
             assert_eq!(error.exit_code(), exit_code::NOT_A_MEMBER);
             let _ = node.stop().await;
@@ -421,7 +421,7 @@ fn lost_in_memory_majority_is_not_replaced() {
             restarted.push(start(in_memory(&name, &list.members[&name][0], &list)).await);
         }
         // Long enough for elections, and for a wrongful bootstrap.
-        TokioRuntime::sleep(Duration::from_secs(4)).await;
+        Runtime::sleep(Duration::from_secs(4)).await;
         let three = voters(&survivor);
         assert!(three.len() == 3 && three.contains(&survivor.node_id()));
         for node in &restarted {
@@ -505,7 +505,7 @@ fn learner_can_take_leadership_only_after_promotion() {
         one.add_member(NewMember { learner: true, ..member("b", &addrs[1]) }).await.unwrap();
         one.write(0_u64.to_be_bytes().to_vec().into()).await.unwrap();
         until("caught up", async || two.store().applied() == one.store().applied()).await;
-        TokioRuntime::sleep(Duration::from_secs(1)).await;
+        Runtime::sleep(Duration::from_secs(1)).await;
         assert_eq!(voters(&one), ids(&[&one]));
         assert!(two.health().ready.is_ok(), "a permanent learner is ready");
         assert!(matches!(one.transfer_leadership(Some("b")).await, Err(MemberError::Conflict(_))));

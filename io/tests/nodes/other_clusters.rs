@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
-use quorate::inside::tokio::TokioRuntime;
+use quorate::inside::Runtime;
 use quorate::{MemberError, NewMember, Node, NodeConfig, StopError};
 use quorate_core::bootstrap::BootstrapError;
 use tempfile::TempDir;
@@ -28,7 +28,7 @@ fn unlisted_node_joins_only_when_added() {
         until("ready", async || production.health().ready.is_ok()).await;
         let staging = start(1, &addrs, dir.path()).await.unwrap();
         // Many times the duration of a join.
-        TokioRuntime::sleep(Duration::from_secs(2)).await;
+        Runtime::sleep(Duration::from_secs(2)).await;
         assert_eq!(names(&production), ["n0"]);
         assert!(staging.health().ready.is_err() && staging.health().live.is_ok());
 
@@ -50,7 +50,7 @@ fn different_cluster_token_blocks_join_and_add() {
         let mut joins = with(config(1, &addrs, dir.path()), |config| config.join = vec![addrs[0].clone()]);
         joins.initial_cluster.token = "staging".to_owned();
         let joins = start_with(joins).await;
-        let error = TokioRuntime::timeout(Duration::from_secs(20), joins.stopped())
+        let error = Runtime::timeout(Duration::from_secs(20), joins.stopped())
             .await
             .expect("the node is rejected")
             .unwrap_err();

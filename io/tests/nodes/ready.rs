@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
-use quorate::inside::tokio::TokioRuntime;
+use quorate::inside::Runtime;
 use quorate::{Consistency, Node, NodeConfig, Reason, WriteError};
 use quorate_core::{NodeStatus, StateRef};
 use tempfile::TempDir;
@@ -58,7 +58,7 @@ fn unreachable_node_is_not_ready_until_it_reports_its_listen_address() {
         nodes[0].write("deafnews".into()).await.unwrap();
         for _ in 0..40 {
             assert!(unreachable.health().ready.is_err() && unreachable.health().live.is_ok());
-            TokioRuntime::sleep(Duration::from_millis(100)).await;
+            Runtime::sleep(Duration::from_millis(100)).await;
         }
         assert!(!unreachable.has_leader() && !holds(&unreachable, b"deaf"), "the node should be unreachable");
         unreachable.stop().await.unwrap();
@@ -197,13 +197,13 @@ fn removed_node_drains_in_flight_requests_and_reports_its_removal() {
                     if let Err(error) = node.read(Consistency::Linearizable).await {
                         rejected.push(WriteError::NotApplied(error.0));
                     }
-                    TokioRuntime::sleep(Duration::from_millis(20)).await;
+                    Runtime::sleep(Duration::from_millis(20)).await;
                 }
                 rejected
             })
         });
         let clients: Vec<_> = clients.collect();
-        TokioRuntime::sleep(Duration::from_millis(200)).await;
+        Runtime::sleep(Duration::from_millis(200)).await;
         nodes[0].remove_member(&gone.node_id().to_string(), false).await.unwrap();
         let mut reasons = BTreeSet::new();
         for client in clients {

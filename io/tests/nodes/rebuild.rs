@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft_rt::AsyncRuntime;
+use quorate::inside::Runtime;
 use quorate::inside::store::store_name;
-use quorate::inside::tokio::TokioRuntime;
 use quorate::{Consistency, StartError, StopError, exit_code};
 use quorate_core::store_file::decode_current;
 use tempfile::TempDir;
@@ -87,7 +87,7 @@ fn member_rebuilds_a_corrupt_store_from_a_peer_and_keeps_its_id() {
         let view = reader.read(Consistency::Stale).await.unwrap();
         let unread = (0..PAIRS).filter(|n| view.get(n.to_be_bytes()).is_err()).count();
         assert!(unread > 0, "corrupt data never appears absent");
-        let stopped = TokioRuntime::timeout(Duration::from_secs(10), victim.stopped()).await.unwrap().unwrap_err();
+        let stopped = Runtime::timeout(Duration::from_secs(10), victim.stopped()).await.unwrap().unwrap_err();
         assert_eq!(stopped.exit_code(), exit_code::STORE_DAMAGED, "{stopped}");
         assert_eq!(victim.stop().await.unwrap_err(), stopped);
         drop((view, reader, victim));
@@ -176,7 +176,7 @@ fn a_node_that_has_lost_the_lock_of_its_directory_stops() {
         let node = start(0, &addrs, dir.path()).await.unwrap();
         write_all(&node, 1).await;
         std::fs::write(dir.path().join("n0/lock"), "the token of another process").unwrap();
-        let stopped = TokioRuntime::timeout(Duration::from_secs(10), node.stopped()).await.unwrap().unwrap_err();
+        let stopped = Runtime::timeout(Duration::from_secs(10), node.stopped()).await.unwrap().unwrap_err();
         assert_eq!(stopped, StopError::LockLost(dir.path().join("n0")));
         assert_eq!(stopped.exit_code(), exit_code::FAILED);
         node.write(b"after the end".as_slice().into()).await.unwrap_err();
@@ -196,7 +196,7 @@ fn a_leader_whose_directory_is_deleted_stops() {
         let node = start(0, &addrs, dir.path()).await.unwrap();
         write_all(&node, 1).await;
         std::fs::remove_dir_all(dir.path().join("n0")).unwrap();
-        let stopped = TokioRuntime::timeout(Duration::from_secs(10), node.stopped()).await.unwrap().unwrap_err();
+        let stopped = Runtime::timeout(Duration::from_secs(10), node.stopped()).await.unwrap().unwrap_err();
         assert_eq!(stopped, StopError::DirectoryGone(dir.path().join("n0")));
         assert_eq!(stopped.exit_code(), exit_code::DISK_FAILED);
         node.write(b"after the end".as_slice().into()).await.unwrap_err();

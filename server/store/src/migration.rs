@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::{fmt, io};
 
 use openraft_rt::AsyncRuntime;
-use quorate::inside::{BackupPieces, InitialData, Jobs, Platform, discard_data_on, has_data_on};
+use quorate::inside::{BackupPieces, DynDisk, InitialData, Jobs, Runtime, discard_data_on, has_data_on};
 use quorate::{InitialCluster, InitialState, NodeConfig, StartError, Storage};
 use quorate_core::admission;
 use quorate_core::bootstrap::{self, DEFAULT_TOKEN, DataCopy};
@@ -39,11 +39,7 @@ impl Migration {
     ///
     /// # Errors
     /// The files cannot be migrated, or not without the operator's consent. They are unchanged.
-    pub async fn prepare<P: Platform>(
-        &self,
-        disk: &P::Disk,
-        config: &mut NodeConfig,
-    ) -> Result<Option<EtcdSeal>, StartError> {
+    pub async fn prepare(&self, disk: &DynDisk, config: &mut NodeConfig) -> Result<Option<EtcdSeal>, StartError> {
         let Storage::Dir(dir) = config.storage.clone() else { return Ok(None) };
         let files = EtcdDirectory::new(disk.clone(), &dir, self.wal_dir.as_deref());
         let (jobs, is_enabled) = (Jobs::start(disk, "migration"), self.is_enabled);
@@ -68,7 +64,7 @@ impl Migration {
                 return Ok(None);
             }
         };
-        configure::<P>(config, data, disk, &dir).map_err(|why| refusal(&dir, &why))?;
+        configure(config, data, disk, &dir).map_err(|why| refusal(&dir, &why))?;
         Ok(Some(Arc::new(move || {
             let (jobs, files) = (jobs.clone(), files.clone());
             Box::pin(async move { jobs.run(move |_| files.seal()).await.map_err(io::Error::other)? })
@@ -76,7 +72,7 @@ impl Migration {
     }
 }
 
-fn own_data(disk: &impl Disk, dir: &Path) -> io::Result<OwnData> {
+fn own_data(disk: &DynDisk, dir: &Path) -> io::Result<OwnData> {
     if !has_data_on(disk, dir)? {
         return Ok(OwnData::None);
     }
@@ -85,7 +81,7 @@ fn own_data(disk: &impl Disk, dir: &Path) -> io::Result<OwnData> {
 }
 
 /// etcd's members replace the configured list, which etcd ignores after its first start.
-fn configure<P: Platform>(config: &mut NodeConfig, data: MemberData, disk: &P::Disk, dir: &Path) -> Result<(), String> {
+fn configure(config: &mut NodeConfig, data: MemberData, disk: &DynDisk, dir: &Path) -> Result<(), String> {
     let own = data.own().ok_or("etcd has removed this member; move the directory away")?;
     if own.is_learner {
         tracing::info!("this member of etcd is a learner: it joins with an empty store once the voters have migrated");
@@ -107,8 +103,8 @@ fn configure<P: Platform>(config: &mut NodeConfig, data: MemberData, disk: &P::D
         );
     }
     let (copy, mut secret) = (DataCopy { id: data.fingerprint(), term, index }, [0; 32]);
-    P::Runtime::thread_rng().fill_bytes(&mut secret);
-    let scratch = Scratch::in_directory(disk.clone(), dir.to_owned(), P::Runtime::thread_rng().next_u64());
+    Runtime::thread_rng().fill_bytes(&mut secret);
+    let scratch = Scratch::in_directory(disk.clone(), dir.to_owned(), Runtime::thread_rng().next_u64());
     config.initial_data = Some(InitialData::new(list, copy, move |cluster, membership| {
         let (state, summary, entries) = data.convert(cluster, membership, secret, &scratch)?;
         tracing::info!(

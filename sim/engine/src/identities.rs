@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use openraft::RaftMetrics;
 use quorate::inside::raft::types::{Types, log_id_from, membership_from};
 
-use crate::platform::{SimRuntime, global_now};
+use crate::platform::global_now;
 
 /// A generation is the machine's number, plus the count of its earlier generations shifted by this many bits.
 const GENERATION_SHIFT: u32 = 32;
@@ -153,7 +153,7 @@ impl Identities {
     }
 
     /// Records the membership that a machine's node reports. Returns only what is new.
-    pub(crate) fn observe(&self, machine: u32, metrics: &RaftMetrics<Types<SimRuntime>>) -> ConfigUpdate {
+    pub(crate) fn observe(&self, machine: u32, metrics: &RaftMetrics<Types>) -> ConfigUpdate {
         let mut state = self.lock();
         let mut update = ConfigUpdate::default();
         let key = |stored: &quorate::inside::raft::types::raft::StoredMembership| {

@@ -10,7 +10,7 @@ use quorate_sim::platform::SimRuntime;
 
 use super::content::CrashImage;
 use super::disk::RecordingDisk;
-use super::node::{CrashPlatform, NodeStorage, OpenFailure, RecoveredState, data_dir, fresh_identity};
+use super::node::{NodeStorage, OpenFailure, RecoveredState, data_dir, fresh_identity};
 use super::script::{CrashHistory, record};
 use super::{CrashEffort, PlantedBug};
 
@@ -75,7 +75,7 @@ pub(super) async fn corrupt(
 
 async fn open(image: &CrashImage, with_store: bool, n: u64) -> Result<RecoveredState, OpenFailure> {
     let disk = RecordingDisk::new(image, None);
-    let opened = NodeStorage::open(CrashPlatform::new(disk.clone()), with_store, fresh_identity(n)).await;
+    let opened = NodeStorage::open(&disk, with_store, fresh_identity(n)).await;
     let result = match opened {
         // Corruption in data that opening does not read may be detected on the first read instead.
         Ok(storage) => storage.recovered().await.map_err(|text| OpenFailure { text, corruption: None }),

@@ -5,6 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
+use quorate::inside::DynDisk;
 use quorate_sim::SplitMix;
 use quorate_sim::platform::SimRuntime;
 
@@ -12,7 +13,7 @@ use super::content::CrashImage;
 use super::disk::{PowerLossPoint, RecordingDisk};
 use super::medium::CrashChoices;
 use super::model::DurabilityModel;
-use super::node::{CrashPlatform, NodeStorage, RecoveredState, fresh_identity};
+use super::node::{NodeStorage, RecoveredState, fresh_identity};
 use super::script::{CrashHistory, record, write_more};
 use super::{CrashEffort, PlantedBug};
 
@@ -154,17 +155,13 @@ impl Explorer {
         Ok(())
     }
 
-    fn platform(disk: &RecordingDisk) -> CrashPlatform {
-        CrashPlatform::new(disk.clone())
-    }
-
     async fn start(&mut self, disk: &RecordingDisk) -> Result<(NodeStorage, RecoveredState), String> {
         self.starts += 1;
         if self.starts.is_multiple_of(64) {
             // Lets the tasks and timers of dropped nodes end.
             SimRuntime::sleep(Duration::from_millis(50)).await;
         }
-        let opened = NodeStorage::open(Self::platform(disk), self.with_store, fresh_identity(self.starts)).await;
+        let opened = NodeStorage::open(disk, self.with_store, fresh_identity(self.starts)).await;
         let storage = opened.map_err(|error| format!("the node fails to start: {}", error.text))?;
         let recovered = storage.recovered().await?;
         Ok((storage, recovered))
@@ -179,7 +176,8 @@ impl Explorer {
             disk.record();
         }
         if self.with_store
-            && let Ok(inspection) = quorate::inside::inspect_on(&disk, super::node::data_dir(), false)
+            && let Ok(inspection) =
+                quorate::inside::inspect_on(&DynDisk::new(disk.clone()), super::node::data_dir(), false)
             && let Some(corruption) = inspection.damage
         {
             return Err(format!("`quorate inspect` reports corruption: {corruption}"));

@@ -17,22 +17,19 @@ use quorate::inside::raft::state_machine::{Snapshot, StateMachineStore, StoreLoc
 use quorate::inside::raft::types::{
     Types, entry_from, entry_to, log_id_from, log_id_to, raft, stored_membership_from, vote_from, vote_to,
 };
-use quorate::inside::read_bootstrap;
 use quorate::inside::reserve::Reserve;
 use quorate::inside::store::{StoreDirectory, Thresholds};
-use quorate::inside::{Jobs, Platform};
+use quorate::inside::{DynDisk, Jobs, read_bootstrap};
 use quorate_core::bootstrap::BootstrapRecord;
 use quorate_core::disk::{Disk, replace_file};
 use quorate_core::log::format::{BLOCK_BYTES, LogIdentity};
 use quorate_core::log::writer::LogOptions;
 use quorate_core::snapshot::Manifest;
 use quorate_core::{Context, Entry, LogId, NodeId, StateMachine, StateMut, StateRef, StoredMembership, Vote};
-use quorate_sim::Trace;
-use quorate_sim::platform::{Network, SimNet, SimRuntime};
 
 use super::disk::RecordingDisk;
 
-type C = Types<SimRuntime>;
+type C = Types;
 
 /// One block: the reserve exists, but no history needs it.
 const RESERVE_BYTES: u64 = BLOCK_BYTES;
@@ -49,34 +46,6 @@ pub(crate) fn data_dir() -> &'static Path {
 
 fn store_dir() -> PathBuf {
     data_dir().join("store")
-}
-
-/// The platform of production code on a [`RecordingDisk`].
-#[derive(Clone, Debug)]
-pub(crate) struct CrashPlatform {
-    disk: RecordingDisk,
-    net: SimNet,
-}
-
-impl Platform for CrashPlatform {
-    type Runtime = SimRuntime;
-    type Disk = RecordingDisk;
-    type Net = SimNet;
-
-    fn disk(&self) -> &RecordingDisk {
-        &self.disk
-    }
-
-    fn net(&self) -> &SimNet {
-        &self.net
-    }
-}
-
-impl CrashPlatform {
-    /// Every platform has a network, but this one is not used.
-    pub(crate) fn new(disk: RecordingDisk) -> Self {
-        Self { disk, net: Network::new(0, Trace::new(0)).boot(1) }
-    }
 }
 
 /// A command is a list of `key=value` and `-key`, separated by `;`.
@@ -161,9 +130,9 @@ impl OpenFailure {
 /// A node's storage.
 #[derive(Clone)]
 pub(crate) struct NodeStorage {
-    log: LogStore<CrashPlatform>,
-    store: Option<StateMachineStore<CrashPlatform>>,
-    jobs: Jobs<RecordingDisk>,
+    log: LogStore,
+    store: Option<StateMachineStore>,
+    jobs: Jobs,
     identity: LogIdentity,
     boot_epoch: u64,
     bootstrap: Option<BootstrapRecord>,
@@ -174,12 +143,8 @@ impl NodeStorage {
     ///
     /// # Errors
     /// Why the node fails to start.
-    pub(crate) async fn open(
-        platform: CrashPlatform,
-        with_store: bool,
-        fresh: LogIdentity,
-    ) -> Result<Self, OpenFailure> {
-        let disk = platform.disk().clone();
+    pub(crate) async fn open(disk: &RecordingDisk, with_store: bool, fresh: LogIdentity) -> Result<Self, OpenFailure> {
+        let disk = DynDisk::new(disk.clone());
         let jobs = Jobs::start(&disk, "store");
         let locked = jobs.run(|disk| {
             disk.create_dir_all(data_dir())?;
@@ -188,7 +153,7 @@ impl NodeStorage {
         locked.await.map_err(OpenFailure::new)?.map_err(OpenFailure::new)?;
         let reserve = jobs.run(|disk| Reserve::open(disk, data_dir(), RESERVE_BYTES, RESERVE_BYTES)).await;
         let reserve = reserve.map_err(OpenFailure::new)?.map_err(OpenFailure::new)?;
-        let bootstrap = read_bootstrap::<CrashPlatform>(&jobs, data_dir(), &reserve).await;
+        let bootstrap = read_bootstrap(&jobs, data_dir(), &reserve).await;
         let bootstrap = bootstrap.map_err(OpenFailure::new)?;
         let (durable, watch) = C::watch_channel(None::<LogId>);
         let store = if with_store {
@@ -215,7 +180,7 @@ impl NodeStorage {
         let readers = Jobs::start(&disk, "log reads");
         let applied = store.as_ref().and_then(StateMachineStore::durable);
         let dir = LogDir { disk: &disk, jobs: &readers, path: data_dir(), reserve: &reserve };
-        let opened = log_store::open::<CrashPlatform>(dir, log_config(), fresh, applied, durable);
+        let opened = log_store::open(dir, log_config(), fresh, applied, durable);
         let opened = opened.await.map_err(|error| match &error {
             OpenError::Damage { damage: corruption, .. } => {
                 OpenFailure { text: error.to_string(), corruption: Some((corruption.segment, corruption.offset)) }
@@ -324,7 +289,7 @@ fn text(error: impl std::fmt::Display) -> String {
     error.to_string()
 }
 
-fn store_state(store: &StateMachineStore<CrashPlatform>) -> Result<StoreContent, String> {
+fn store_state(store: &StateMachineStore) -> Result<StoreContent, String> {
     let view = store.view();
     let mut pairs = Pairs::new();
     view.range(Bound::Unbounded, Bound::Unbounded, &mut |key, value| {
@@ -335,14 +300,14 @@ fn store_state(store: &StateMachineStore<CrashPlatform>) -> Result<StoreContent,
     Ok(StoreContent { applied: view.applied(), membership: view.membership().clone(), pairs })
 }
 
-async fn apply_to(store: &mut StateMachineStore<CrashPlatform>, entries: Vec<Entry>) -> io::Result<()> {
+async fn apply_to(store: &mut StateMachineStore, entries: Vec<Entry>) -> io::Result<()> {
     let entries: Result<Vec<raft::Entry>, String> = entries.into_iter().map(entry_to).collect();
     let entries = entries.map_err(io::Error::other)?.into_iter().map(|entry| Ok((entry, None)));
     store.apply(futures_util::stream::iter(entries)).await
 }
 
 /// A snapshot that another node has built.
-async fn peer_snapshot(applier: Jobs<RecordingDisk>, entries: Vec<Entry>) -> io::Result<Snapshot> {
+async fn peer_snapshot(applier: Jobs, entries: Vec<Entry>) -> io::Result<Snapshot> {
     let (durable, watch) = C::watch_channel(Some(LogId::new(u64::MAX, u64::MAX)));
     let opened = StateMachineStore::open(applier, StoreLocation::Memory, DIRTY_BYTES_MAX, Arc::new(PairMachine), watch);
     let mut store = opened.await.map_err(io::Error::other)?;

@@ -18,7 +18,7 @@ use super::PlantedBug;
 use super::content::CrashImage;
 use super::disk::{PowerLossPoint, RecordingDisk};
 use super::model::{DurabilityModel, ScriptMark, apply_entry};
-use super::node::{CrashPlatform, NodeStorage, RecoveredState, StoreContent, fresh_identity};
+use super::node::{NodeStorage, RecoveredState, StoreContent, fresh_identity};
 
 /// How a process ends before the next one starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -174,8 +174,7 @@ pub(crate) async fn record(history: &CrashHistory, bug: Option<PlantedBug>) -> R
 impl ScriptDriver {
     async fn start(&mut self) -> Result<(), String> {
         self.starts += 1;
-        let platform = CrashPlatform::new(self.disk.clone());
-        let storage = NodeStorage::open(platform, self.with_store, fresh_identity(self.starts)).await;
+        let storage = NodeStorage::open(&self.disk, self.with_store, fresh_identity(self.starts)).await;
         let storage = storage.map_err(|e| format!("start {}: {}", self.starts, e.text))?;
         let recovered = storage.recovered().await?;
         self.model.check(&recovered).map_err(|e| format!("start {}: {e}", self.starts))?;

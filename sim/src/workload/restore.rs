@@ -11,7 +11,7 @@ use model::api::{ByteString, Response};
 use model::call::Call;
 use model::raft::{Configuration, Raft};
 use openraft_rt::AsyncRuntime;
-use quorate::inside::restore_on;
+use quorate::inside::{DynDisk, Platform, restore_on};
 use quorate::{Node, NodeConfig, RestoreError};
 use quorate_check::history::Violation;
 use quorate_core::{Context, Layout, StateMachine, StateMut, StateRef};
@@ -85,7 +85,9 @@ async fn restore(machine: &Machine, file: &[u8], sync_us_max: u64, rng: &mut Spl
     let pieces: Vec<_> = pieces.map(Bytes::copy_from_slice).collect();
     let attempt = || {
         let backup = stream::iter(pieces.clone().into_iter().map(Ok));
-        machine.boot(move |platform| async move { restore_on(&platform, &config(), layout, backup).await })
+        machine.boot(move |platform| async move {
+            restore_on(&DynDisk::new(platform.disk().clone()), &config(), layout, backup).await
+        })
     };
     let is_second = rng.chance(500);
     if is_second {

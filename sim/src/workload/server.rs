@@ -22,7 +22,7 @@ pub struct Server {
 impl Server {
     pub(super) fn new(node: Node<SimPlatform>, setup: Arc<Setup>) -> Self {
         let (limits, options) = options::of_node(&setup, node.node_id().0);
-        let (router, tasks) = sim_server::app(node.clone(), limits, options, None);
+        let (router, tasks) = quorate_store::api::app_with_seal(node.clone().erase(), limits, options, None);
         Self { node, router, setup, tasks: Arc::new(Mutex::new(Some(tasks))) }
     }
 

@@ -21,7 +21,7 @@ struct SimInstance {
 
 /// A handle, and the store's background tasks.
 pub(crate) fn attach(node: &Node<SimPlatform>, finished: Option<Finished>) -> (Store, BoxFuture<'static, ()>) {
-    inside::attach(node.clone(), Arc::new(SimInstance { node: node.clone(), finished }))
+    inside::attach(node.clone().erase(), Arc::new(SimInstance { node: node.clone(), finished }))
 }
 
 impl Instance for SimInstance {

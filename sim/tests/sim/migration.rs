@@ -16,7 +16,7 @@ use base64::engine::general_purpose::STANDARD;
 use futures_util::stream;
 use http_body_util::BodyExt;
 use openraft_rt::AsyncRuntime;
-use quorate::inside::{Jobs, Platform, discard_data_on, restore_copy_on};
+use quorate::inside::{DynDisk, Jobs, Platform, discard_data_on, restore_copy_on};
 use quorate::{InitialState, NodeConfig};
 use quorate_core::disk::{Disk, replace_file};
 use quorate_core::{Context, LogId, StateMachine};
@@ -24,7 +24,7 @@ use quorate_kv::api::PutRequest;
 use quorate_kv::etcd::{Scratch, StateBuilder, is_etcd_snapshot};
 use quorate_kv::{Kv, KvCommand, SKIPPED_BY_NEW_CLUSTER};
 use quorate_sim::SplitMix;
-use quorate_sim::platform::{Machine, SimDisk, SimPlatform, SimRuntime, World, WorldConfig, global_now, run, start};
+use quorate_sim::platform::{Machine, SimDisk, SimRuntime, World, WorldConfig, global_now, run, start};
 use quorate_store::inside::Migration;
 use serde_json::{Value, json};
 use tower::ServiceExt;
@@ -82,7 +82,7 @@ async fn migrate(seed: u64) {
     let wiped = cluster.machines[0].boot(|platform| async move {
         let mut config = config;
         on_disk(platform.disk(), |disk| discard_data_on(disk, Path::new(DIR))).await;
-        let seal = MIGRATION.prepare::<SimPlatform>(platform.disk(), &mut config).await;
+        let seal = MIGRATION.prepare(&DynDisk::new(platform.disk().clone()), &mut config).await;
         (seal.expect("it starts").is_none(), config.initial_data.is_none(), config.initial_state)
     });
     assert_eq!(wiped.await.expect("nothing kills it"), (true, true, InitialState::Existing), "seed {seed}");
@@ -228,8 +228,9 @@ impl Cluster {
         rows.extend(state_of(keys, false)).expect("it is in memory");
         let backup = stream::iter(rows.finish().expect("it is in memory").into_backup());
         self.machines[index].wipe();
-        let restored =
-            self.machines[index].boot(move |on| async move { restore_copy_on(&on, &config, id, backup).await });
+        let restored = self.machines[index].boot(move |on| async move {
+            restore_copy_on(&DynDisk::new(on.disk().clone()), &config, id, backup).await
+        });
         restored.await.expect("nothing kills it").expect("the disk is empty");
         self.machines[index].power_loss();
     }
@@ -239,9 +240,10 @@ impl Cluster {
         self.processes[index] = started.clone();
         drop(self.machines[index].boot(|platform| async move {
             let router = async {
-                let seal = MIGRATION.prepare::<SimPlatform>(platform.disk(), &mut config).await?;
+                let seal = MIGRATION.prepare(&DynDisk::new(platform.disk().clone()), &mut config).await?;
                 let node = start(platform, config, Arc::new(Kv)).await?;
-                let (router, tasks) = sim_server::app(node, Default::default(), Default::default(), seal);
+                let (router, tasks) =
+                    quorate_store::api::app_with_seal(node.erase(), Default::default(), Default::default(), seal);
                 drop(SimRuntime::spawn(tasks));
                 Ok::<_, quorate::StartError>(router)
             };
@@ -370,8 +372,8 @@ impl Drop for Cluster {
     }
 }
 
-async fn on_disk(disk: &SimDisk, job: impl FnOnce(&SimDisk) -> std::io::Result<()> + Send + 'static) {
-    Jobs::start(disk, "test").run(job).await.expect("it runs").expect("the disk has no faults");
+async fn on_disk(disk: &SimDisk, job: impl FnOnce(&DynDisk) -> std::io::Result<()> + Send + 'static) {
+    Jobs::start(&DynDisk::new(disk.clone()), "test").run(job).await.expect("it runs").expect("the disk has no faults");
 }
 
 fn name(index: usize) -> String {

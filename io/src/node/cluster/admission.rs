@@ -25,7 +25,7 @@ use crate::disk::jobs::Jobs;
 use crate::node::context::{UNEXPECTED_RESPONSE, not_ready};
 use crate::node::tracker::missing::call_reason;
 use crate::node::{StartError, StopError};
-use crate::platform::{AsyncRuntime, Platform};
+use crate::platform::{AsyncRuntime, Runtime};
 use crate::reserve::Reserve;
 use crate::sync::lock;
 use crate::transport::PeerTarget;
@@ -50,22 +50,17 @@ pub(crate) struct ClusterRecords {
 
 impl ClusterRecords {
     /// Reads the records, and rewrites them unchanged: see [`read_record`]. `names` lists the directory.
-    pub(crate) async fn read<P: Platform>(
-        jobs: &Jobs<P::Disk>,
-        dir: &Path,
-        names: &[String],
-        reserve: &Reserve<P::Disk>,
-    ) -> Result<Self, StartError> {
-        let bootstrap = read_bootstrap::<P>(jobs, dir, reserve).await?;
-        let admission = read_record::<P, _>(jobs, dir.join(FILE_NAME), reserve, Admission::from_file).await?;
+    pub(crate) async fn read(jobs: &Jobs, dir: &Path, names: &[String], reserve: &Reserve) -> Result<Self, StartError> {
+        let bootstrap = read_bootstrap(jobs, dir, reserve).await?;
+        let admission = read_record(jobs, dir.join(FILE_NAME), reserve, Admission::from_file).await?;
         let mut records = Self { bootstrap, promise: None, admission, restored: None };
         if names.iter().any(|name| name == RESTORED_FILE_NAME) {
             let path = dir.join(RESTORED_FILE_NAME);
-            records.restored = read_record::<P, _>(jobs, path, reserve, RestoredCopy::from_file).await?;
+            records.restored = read_record(jobs, path, reserve, RestoredCopy::from_file).await?;
         }
         if records.cluster() == ClusterId::NONE {
             let path = dir.join(PROMISE_FILE_NAME);
-            records.promise = read_record::<P, _>(jobs, path, reserve, Promise::from_file).await?;
+            records.promise = read_record(jobs, path, reserve, Promise::from_file).await?;
         }
         Ok(records)
     }
@@ -87,13 +82,13 @@ impl ClusterRecords {
     }
 }
 
-impl<P: Platform> ClusterFormation<P> {
+impl ClusterFormation {
     /// Sends join requests to `addrs` until one is accepted or permanently rejected. `bootstrapped` names a peer of the
     /// initial cluster that already belongs to a cluster, and that cluster.
     pub(crate) async fn join(self: &Arc<Self>, addrs: Vec<Vec<String>>, bootstrapped: Option<(String, ClusterId)>) {
         let request = self.join_request();
         while self.awaits_admission() && self.try_join_each(&addrs, &request, bootstrapped.as_ref()).await {
-            P::Runtime::sleep(JOIN_INTERVAL).await;
+            Runtime::sleep(JOIN_INTERVAL).await;
         }
     }
 
@@ -204,11 +199,11 @@ impl<P: Platform> ClusterFormation<P> {
         }
         let persisted = async {
             while self.ctx.identity.cluster() == ClusterId::NONE && self.life.failure().is_none() {
-                P::Runtime::sleep(Duration::from_millis(5)).await;
+                Runtime::sleep(Duration::from_millis(5)).await;
             }
         };
         // After a timeout the leader repeats its notification.
-        let _ = P::Runtime::timeout(PERSIST_TIMEOUT, persisted).await;
+        let _ = Runtime::timeout(PERSIST_TIMEOUT, persisted).await;
     }
 }
 

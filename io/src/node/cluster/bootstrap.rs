@@ -23,7 +23,7 @@ use crate::disk::reread::read_decoded;
 use crate::node::context::{PingError, run_io};
 use crate::node::tracker::missing::call_reason;
 use crate::node::{StartError, StopError};
-use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
+use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
 use crate::reserve::{Reserve, replace_file_reserved};
 use crate::sync::lock;
 use crate::transport::{PeerIdentity, PeerTarget};
@@ -37,10 +37,10 @@ const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Reads a record from the data directory, and rewrites it unchanged: if an earlier process failed to sync the file,
 /// the content may be only in the page cache.
-pub(crate) async fn read_record<P: Platform, R: Send + 'static>(
-    jobs: &Jobs<P::Disk>,
+pub(crate) async fn read_record<R: Send + 'static>(
+    jobs: &Jobs,
     path: PathBuf,
-    reserve: &Reserve<P::Disk>,
+    reserve: &Reserve,
     decode: fn(&[u8]) -> Result<R, RecordFileError>,
 ) -> Result<Option<R>, StartError> {
     let reserve = reserve.clone();
@@ -60,16 +60,12 @@ pub(crate) async fn read_record<P: Platform, R: Send + 'static>(
 /// Reads the bootstrap record of a data directory. The first release (f27805c) used another file name, which is
 /// migrated before any other change. The file is copied, because a power loss during a rename can lose both names.
 #[doc(hidden)]
-pub async fn read_bootstrap<P: Platform>(
-    jobs: &Jobs<P::Disk>,
-    dir: &Path,
-    reserve: &Reserve<P::Disk>,
-) -> Result<Option<BootstrapRecord>, StartError> {
+pub async fn read_bootstrap(jobs: &Jobs, dir: &Path, reserve: &Reserve) -> Result<Option<BootstrapRecord>, StartError> {
     let (path, former) = (dir.join(FILE_NAME), dir.join(FORMER_FILE_NAME));
-    if let Some(record) = read_record::<P, _>(jobs, path.clone(), reserve, BootstrapRecord::from_file).await? {
+    if let Some(record) = read_record(jobs, path.clone(), reserve, BootstrapRecord::from_file).await? {
         return Ok(Some(record));
     }
-    let Some(record) = read_record::<P, _>(jobs, former.clone(), reserve, BootstrapRecord::from_file).await? else {
+    let Some(record) = read_record(jobs, former.clone(), reserve, BootstrapRecord::from_file).await? else {
         return Ok(None);
     };
     let dir = dir.display();
@@ -83,7 +79,7 @@ pub async fn read_bootstrap<P: Platform>(
     copied.await.map(|()| Some(record))
 }
 
-impl<P: Platform> ClusterFormation<P> {
+impl ClusterFormation {
     /// Responds to a ping with this node's announcement. Records the addresses that a member announces.
     pub(crate) fn handle_bootstrap(&self, from: &PeerIdentity, announced: Bytes) -> Bytes {
         if let Ok(announced) = Announcement::decode(announced)
@@ -120,7 +116,7 @@ impl<P: Platform> ClusterFormation<P> {
         if self.try_rejoin(&mut bootstrap).await {
             return;
         }
-        let started = Moment::<P>::now();
+        let started = Moment::now();
         let (mut waiting_for, mut pause) = (Vec::new(), PAUSE_MIN);
         while !self.life.is_stopping() {
             bootstrap.handle_time(started.elapsed());
@@ -134,7 +130,7 @@ impl<P: Platform> ClusterFormation<P> {
                         (waiting_for, pause) = (missing, PAUSE_MIN);
                     }
                     let result = self.poll_peers(&mut bootstrap).await;
-                    P::Runtime::sleep(pause).await;
+                    Runtime::sleep(pause).await;
                     pause = if waiting_for.is_empty() { PAUSE_MIN } else { PAUSE_MAX.min(pause * 2) };
                     result
                 }
@@ -224,7 +220,7 @@ impl<P: Platform> ClusterFormation<P> {
             if all_can {
                 return self.ctx.consensus.campaign().await;
             }
-            P::Runtime::sleep(PAUSE_MIN).await;
+            Runtime::sleep(PAUSE_MIN).await;
         }
     }
 

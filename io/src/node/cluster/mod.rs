@@ -14,11 +14,10 @@ use super::context::NodeContext;
 use super::disk::{LogCompactor, SpaceTracker};
 use super::lifecycle::Lifecycle;
 use super::tracker::PeerTracker;
-use crate::platform::Platform;
 use rejoin::RejoinState;
 
 /// A node's state for bootstrapping, joining and rejoining.
-pub(crate) struct ClusterFormation<P: Platform> {
+pub(crate) struct ClusterFormation {
     /// What this node tells peers about itself in pings.
     pub(crate) announcement: Mutex<Announcement>,
     /// Evidence that this node is a member that has lost its data.
@@ -27,20 +26,20 @@ pub(crate) struct ClusterFormation<P: Platform> {
     awaits_admission: AtomicBool,
     /// Whether most nodes of this node's list were in another cluster at the last probe. It then accepts no writes.
     pub(crate) is_in_wrong_cluster: AtomicBool,
-    ctx: Arc<NodeContext<P>>,
-    life: Arc<Lifecycle<P>>,
-    tracker: Arc<PeerTracker<P>>,
-    space: Arc<SpaceTracker<P>>,
-    compaction: Arc<LogCompactor<P>>,
+    ctx: Arc<NodeContext>,
+    life: Arc<Lifecycle>,
+    tracker: Arc<PeerTracker>,
+    space: Arc<SpaceTracker>,
+    compaction: Arc<LogCompactor>,
 }
 
-impl<P: Platform> ClusterFormation<P> {
+impl ClusterFormation {
     pub(crate) fn new(
-        ctx: &Arc<NodeContext<P>>,
-        life: &Arc<Lifecycle<P>>,
-        tracker: &Arc<PeerTracker<P>>,
-        space: &Arc<SpaceTracker<P>>,
-        compaction: &Arc<LogCompactor<P>>,
+        ctx: &Arc<NodeContext>,
+        life: &Arc<Lifecycle>,
+        tracker: &Arc<PeerTracker>,
+        space: &Arc<SpaceTracker>,
+        compaction: &Arc<LogCompactor>,
         announcement: Announcement,
     ) -> Self {
         Self {

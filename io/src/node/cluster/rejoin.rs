@@ -20,7 +20,7 @@ use crate::node::StopError;
 use crate::node::context::NodeContext;
 use crate::node::tracker::{PING_INTERVAL, PeerState};
 use crate::platform::net::Net;
-use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
+use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
 use crate::sync::lock;
 use crate::transport::PeerTarget;
 
@@ -119,7 +119,7 @@ pub(crate) fn claimed_error(claim: &Claim) -> BootstrapError {
     BootstrapError::InPlaceOfAnother { member: claim.member.clone(), cluster: claim.cluster_id() }
 }
 
-impl<P: Platform> ClusterFormation<P> {
+impl ClusterFormation {
     /// Handles a handshake from a member of another cluster that expects a different node at this address.
     pub(crate) fn handle_probe(self: &Arc<Self>, hello: &Hello, wanted: Option<&DialTarget>) {
         let NodeContext { config, identity, .. } = &*self.ctx;
@@ -160,7 +160,7 @@ impl<P: Platform> ClusterFormation<P> {
             if decision == Verdict::Refuse {
                 return this.watch_claim().await;
             }
-            P::Runtime::sleep(FOUND_TTL).await;
+            Runtime::sleep(FOUND_TTL).await;
             lock(&this.rejoin).found_by.take_if(|by| *by == claim);
         });
     }
@@ -229,7 +229,7 @@ impl<P: Platform> ClusterFormation<P> {
         lock(&self.rejoin).doubt = Some(doubt);
         self.life.spawn(async move {
             while lock(&this.rejoin).doubt.is_some() {
-                P::Runtime::sleep(HOUR).await;
+                Runtime::sleep(HOUR).await;
                 {
                     let mut state = lock(&this.rejoin);
                     state.doubt = state.doubt.take().and_then(Doubt::after_an_hour);
@@ -285,7 +285,7 @@ impl<P: Platform> ClusterFormation<P> {
     async fn watch_claim(&self) {
         let mut gone_since = None;
         loop {
-            P::Runtime::sleep(PING_INTERVAL).await;
+            Runtime::sleep(PING_INTERVAL).await;
             let claim = lock(&self.rejoin).claim().cloned();
             let Some(claim) = claim.filter(|claim| !claim.peer_addrs.is_empty()) else { return };
             if self.is_cluster_gone(&claim, &mut gone_since).await {
@@ -299,7 +299,7 @@ impl<P: Platform> ClusterFormation<P> {
     }
 
     /// Whether the claiming cluster has been gone for the grace period; `since` tracks when it disappeared.
-    async fn is_cluster_gone(&self, claim: &Claim, since: &mut Option<Moment<P>>) -> bool {
+    async fn is_cluster_gone(&self, claim: &Claim, since: &mut Option<Moment>) -> bool {
         let own = &self.own_announcement();
         let responses = claim.peer_addrs.iter().map(|addr| async move {
             let target = PeerTarget { node: None, addrs: vec![addr.clone()] };
@@ -308,7 +308,7 @@ impl<P: Platform> ClusterFormation<P> {
                 Err(error) => error.has_code(RejectCode::OtherCluster).then(|| claim.cluster_id()),
             }
         });
-        let now = Moment::<P>::now();
+        let now = Moment::now();
         *since = is_gone(&join_all(responses).await).then(|| since.unwrap_or(now));
         since.is_some_and(|since| now.saturating_duration_since(since) >= self.ctx.config.bootstrap_grace)
     }
@@ -366,7 +366,7 @@ impl<P: Platform> ClusterFormation<P> {
                 self.tracker.retain_missing(|_| false);
                 return Ok(true);
             }
-            P::Runtime::sleep(JOIN_INTERVAL).await;
+            Runtime::sleep(JOIN_INTERVAL).await;
         }
         Ok(false)
     }
@@ -377,14 +377,14 @@ impl<P: Platform> ClusterFormation<P> {
         let round_trip = Duration::from_millis(config.timing.rpc_timeout_ms());
         let timeout = PING_INTERVAL + Duration::from_millis(config.transport.backoff_max_ms) + round_trip;
         lock(rejoin).listening = Some(Listening::new(timeout));
-        let mut started = Moment::<P>::now();
+        let mut started = Moment::now();
         if self.wait_for_dns().await {
             // Members need up to one ping round, prolonged by slow lookups, to notice that DNS is back.
-            started = Moment::<P>::now() + PING_INTERVAL * 2;
+            started = Moment::now() + PING_INTERVAL * 2;
         }
         loop {
-            P::Runtime::sleep(POLL_INTERVAL).await;
-            let after = Moment::<P>::now().saturating_duration_since(started);
+            Runtime::sleep(POLL_INTERVAL).await;
+            let after = Moment::now().saturating_duration_since(started);
             let mut state = lock(rejoin);
             let outcome = state.listening.as_ref().map_or(ListenResult::Nobody, |listening| listening.decide(after));
             if outcome != ListenResult::NotYet {
@@ -400,7 +400,7 @@ impl<P: Platform> ClusterFormation<P> {
         let addrs = &self.ctx.config.peer_addrs;
         let lookups = join_all(addrs.iter().map(|addr| self.until_dns_responds(addr)));
         let mut lookups = pin!(lookups);
-        if P::Runtime::timeout(DNS_SLOW_AFTER, lookups.as_mut()).await.is_ok() {
+        if Runtime::timeout(DNS_SLOW_AFTER, lookups.as_mut()).await.is_ok() {
             return false;
         }
         tracing::warn!(
@@ -413,18 +413,18 @@ impl<P: Platform> ClusterFormation<P> {
         let is_claimed = |listening: &Listening| matches!(listening.decide(Duration::ZERO), ListenResult::Join(_));
         let claimed = async {
             while !lock(&self.rejoin).listening.as_ref().is_some_and(is_claimed) {
-                P::Runtime::sleep(POLL_INTERVAL).await;
+                Runtime::sleep(POLL_INTERVAL).await;
             }
         };
         // After the timeout the node continues without DNS.
-        let _ = P::Runtime::timeout(DNS_TIMEOUT, P::Runtime::select2(lookups, claimed)).await;
+        let _ = Runtime::timeout(DNS_TIMEOUT, Runtime::select2(lookups, claimed)).await;
         true
     }
 
     /// "No such host" is a response, too: a name may exist only once its node is ready.
     async fn until_dns_responds(&self, addr: &str) {
         while self.ctx.platform.net().resolve(addr).await.is_err_and(|error| error.kind() == ErrorKind::TimedOut) {
-            P::Runtime::sleep(DNS_SLOW_AFTER).await;
+            Runtime::sleep(DNS_SLOW_AFTER).await;
         }
     }
 

@@ -10,7 +10,7 @@ use quorate_core::log::purge::Purgeable;
 use super::SpaceTracker;
 use super::slow_followers::SlowFollowers;
 use crate::node::context::NodeContext;
-use crate::platform::{AsyncRuntime, Moment, Platform, WatchReceiver};
+use crate::platform::{AsyncRuntime, Moment, Runtime, WatchReceiver};
 use crate::raft::consensus::RaftStopped;
 use crate::raft::streams::AppendStreams;
 
@@ -22,22 +22,18 @@ const VOLUME_DIVISOR: u64 = 4;
 const LAG_DIVISOR: usize = 4;
 
 /// Limits the size of the log, and tracks which entries followers need.
-pub(crate) struct LogCompactor<P: Platform> {
+pub(crate) struct LogCompactor {
     /// The log is purged above this size. Writes wait above twice this size.
     bytes_max: AtomicUsize,
     /// The replication streams, which know the entries that followers still need.
-    streams: AppendStreams<P::Runtime>,
-    pub(crate) slow_followers: SlowFollowers<Moment<P>>,
-    ctx: Arc<NodeContext<P>>,
-    space: Arc<SpaceTracker<P>>,
+    streams: AppendStreams,
+    pub(crate) slow_followers: SlowFollowers<Moment>,
+    ctx: Arc<NodeContext>,
+    space: Arc<SpaceTracker>,
 }
 
-impl<P: Platform> LogCompactor<P> {
-    pub(crate) fn new(
-        ctx: Arc<NodeContext<P>>,
-        space: Arc<SpaceTracker<P>>,
-        streams: AppendStreams<P::Runtime>,
-    ) -> Self {
+impl LogCompactor {
+    pub(crate) fn new(ctx: Arc<NodeContext>, space: Arc<SpaceTracker>, streams: AppendStreams) -> Self {
         let bytes_max = AtomicUsize::new(ctx.config.compaction.log_bytes_max);
         Self { bytes_max, streams, slow_followers: SlowFollowers::new(), ctx, space }
     }
@@ -55,7 +51,7 @@ impl<P: Platform> LogCompactor<P> {
         let (consensus, log, store) = (&self.ctx.consensus, &self.ctx.log, &self.ctx.store);
         let (mut pressure, mut requested) = (store.pressure(), None);
         loop {
-            let has_pressure = P::Runtime::timeout(PURGE_INTERVAL, pressure.wait_until(|high| *high)).await.is_ok();
+            let has_pressure = Runtime::timeout(PURGE_INTERVAL, pressure.wait_until(|high| *high)).await.is_ok();
             store.sending().expire();
             store.partial_snapshots().expire(self.space.disk_full());
             let snapshot = consensus.progress().snapshot();
@@ -75,7 +71,7 @@ impl<P: Platform> LogCompactor<P> {
             self.update_slow_followers(bytes_max);
             if has_pressure {
                 // The pressure outlasts a snapshot if the writes during its commit need another one.
-                let _ = P::Runtime::timeout(PURGE_INTERVAL, pressure.wait_until(|high| !*high)).await;
+                let _ = Runtime::timeout(PURGE_INTERVAL, pressure.wait_until(|high| !*high)).await;
             }
         }
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::node::context::NodeContext;
-use crate::platform::{AsyncRuntime, Platform, WatchReceiver};
+use crate::platform::{AsyncRuntime, Runtime, WatchReceiver};
 use crate::store::RowSizeEstimate;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -17,14 +17,14 @@ const QUIET_ENTRIES_MAX: u64 = 100;
 const WORST_CASE_EVERY: u64 = 30;
 
 /// Rewrites the store whenever a rewrite is due.
-pub(crate) async fn reclaim<P: Platform>(ctx: &NodeContext<P>) {
+pub(crate) async fn reclaim(ctx: &NodeContext) {
     let (store, mut retry, mut last) = (&ctx.store, RETRY_MIN, 0);
     for round in 1.. {
         if store.may_convert() {
-            P::Runtime::sleep(POLL_INTERVAL).await;
+            Runtime::sleep(POLL_INTERVAL).await;
         } else {
             // A new cluster converts its stores while they are empty.
-            let _ = P::Runtime::timeout(POLL_INTERVAL, store.applied_watch().wait_until(|_| store.may_convert())).await;
+            let _ = Runtime::timeout(POLL_INTERVAL, store.applied_watch().wait_until(|_| store.may_convert())).await;
         }
         let applied = store.applied().map_or(0, |last| last.index);
         let is_quiet = applied.saturating_sub(std::mem::replace(&mut last, applied)) < QUIET_ENTRIES_MAX;
@@ -45,7 +45,7 @@ pub(crate) async fn reclaim<P: Platform>(ctx: &NodeContext<P>) {
                     "the store cannot be rewritten, so it neither shrinks nor gets the newest format: check the disk \
                      and its free space"
                 );
-                P::Runtime::sleep(retry).await;
+                Runtime::sleep(retry).await;
                 retry = (2 * retry).min(RETRY_MAX);
             }
         }

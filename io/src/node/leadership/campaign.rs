@@ -3,21 +3,21 @@
 use std::time::Duration;
 
 use super::LeaderState;
-use crate::platform::{AsyncRuntime, Platform};
+use crate::platform::{AsyncRuntime, Runtime};
 
 /// How often a node checks whether its peers have accepted its disk.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// After this many maximum election timeouts without a leader, a node with a full disk campaigns.
 const FULL_DISK_TIMEOUTS: u32 = 4;
 
-impl<P: Platform> LeaderState<P> {
+impl LeaderState {
     /// Enables and disables campaigning. It is off for the first `quiet` (a restarted voter does not remember whose
     /// lease it acknowledged), and while the disk is full and there is a leader or may soon be one.
     pub(crate) async fn control_campaigning(&self, quiet: Option<Duration>) {
         if let Some(quiet) = quiet {
-            P::Runtime::sleep(quiet).await;
+            Runtime::sleep(quiet).await;
             while !self.tracker.is_disk_accepted() {
-                P::Runtime::sleep(POLL_INTERVAL).await;
+                Runtime::sleep(POLL_INTERVAL).await;
             }
         }
         let timeout = self.ctx.election_timeout();
@@ -29,7 +29,7 @@ impl<P: Platform> LeaderState<P> {
                 self.ctx.consensus.enable_elections(may);
                 campaigns = may;
             }
-            P::Runtime::sleep(timeout).await;
+            Runtime::sleep(timeout).await;
         }
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use super::LeaderState;
-use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
+use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
 use crate::sync::lock;
 
 /// How often a waiting change polls for the permit.
@@ -28,9 +28,9 @@ impl Drop for ChangePermit<'_> {
     }
 }
 
-impl<P: Platform> LeaderState<P> {
+impl LeaderState {
     /// Acquires the permit; `None` if another change is in flight.
-    pub(crate) async fn change_permit(&self, origin: ChangeOrigin, deadline: Moment<P>) -> Option<ChangePermit<'_>> {
+    pub(crate) async fn change_permit(&self, origin: ChangeOrigin, deadline: Moment) -> Option<ChangePermit<'_>> {
         loop {
             let holder = {
                 let mut changing = lock(&self.change_origin);
@@ -41,10 +41,10 @@ impl<P: Platform> LeaderState<P> {
                 *changing
             };
             let conflicts = origin == ChangeOrigin::Operator && holder == Some(ChangeOrigin::Operator);
-            if conflicts || Moment::<P>::now() >= deadline {
+            if conflicts || Moment::now() >= deadline {
                 return None;
             }
-            P::Runtime::sleep(POLL_INTERVAL).await;
+            Runtime::sleep(POLL_INTERVAL).await;
         }
     }
 }

@@ -16,7 +16,7 @@ use quorate_core::{ClusterId, Membership, NodeId, Vote};
 
 use super::LeaderState;
 use crate::node::Node;
-use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
+use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Runtime};
 use crate::sync::lock;
 use LeaderChangeCause::{ProcessEnded, TakenOver, Transferred};
 
@@ -60,7 +60,7 @@ impl<P: Platform> Node<P> {
     }
 }
 
-impl<P: Platform> LeaderState<P> {
+impl LeaderState {
     pub(crate) fn contact_timeout(&self) -> Duration {
         self.ctx.election_timeout() * CONTACT_TIMEOUTS
     }
@@ -90,7 +90,7 @@ impl<P: Platform> LeaderState<P> {
 
     /// Records contact with `leader`, which may be this node, and logs a change of leader.
     pub(crate) fn record_contact(&self, leader: NodeId, term: u64) {
-        let now = Moment::<P>::now();
+        let now = Moment::now();
         let (before, silence, cause) = {
             let mut contact = lock(&self.contact);
             let silence = now.saturating_duration_since(std::mem::replace(&mut contact.last_contact, now));
@@ -121,12 +121,12 @@ impl<P: Platform> LeaderState<P> {
         let mut contact = lock(&self.contact);
         // A failover requests votes as a transfer does: keep the known cause.
         if self.recent(contact.change_cause) != Some(ProcessEnded) {
-            contact.change_cause = Some((cause, Moment::<P>::now()));
+            contact.change_cause = Some((cause, Moment::now()));
         }
     }
 
     /// Discards a cause that has expired: an expected change that did not happen in time explains no later change.
-    fn recent(&self, cause: Option<(LeaderChangeCause, Moment<P>)>) -> Option<LeaderChangeCause> {
+    fn recent(&self, cause: Option<(LeaderChangeCause, Moment)>) -> Option<LeaderChangeCause> {
         cause.filter(|(_, at)| at.elapsed() <= self.contact_timeout()).map(|(cause, _)| cause)
     }
 
@@ -162,7 +162,7 @@ impl<P: Platform> LeaderState<P> {
         loop {
             // A follower records contact on appends.
             self.record_self_contact();
-            let now = Moment::<P>::now();
+            let now = Moment::now();
             if !self.is_member() {
                 // There is no leader to expect yet.
                 lock(&self.contact).last_contact = now;
@@ -180,7 +180,7 @@ impl<P: Platform> LeaderState<P> {
                 }
                 _ => {}
             }
-            if let Ok(Err(_)) = P::Runtime::timeout(self.ctx.election_timeout(), watch.changed()).await {
+            if let Ok(Err(_)) = Runtime::timeout(self.ctx.election_timeout(), watch.changed()).await {
                 // Consensus has stopped.
                 return;
             }
@@ -189,8 +189,8 @@ impl<P: Platform> LeaderState<P> {
 
     /// Whether a quorum responds to this leader.
     fn check_quorum(&self) -> Result<(), String> {
-        let (now, timeout) = (Moment::<P>::now(), self.contact_timeout());
-        let is_late = |at: Moment<P>| now.saturating_duration_since(at) > timeout;
+        let (now, timeout) = (Moment::now(), self.contact_timeout());
+        let is_late = |at: Moment| now.saturating_duration_since(at) > timeout;
         let has_led = lock(&self.contact).leader.filter(|(id, ..)| *id == self.ctx.node_id());
         if has_led.is_none_or(|(.., since)| !is_late(since)) {
             // Too early in this leadership to decide.

@@ -15,7 +15,7 @@ use quorate_core::{NodeId, Vote};
 
 use super::LeaderState;
 use super::contact::LeaderChangeCause;
-use crate::platform::{AsyncRuntime, Platform};
+use crate::platform::{AsyncRuntime, Runtime};
 use crate::transport::PeerTarget;
 
 /// How many heartbeat intervals a candidate has to win before the next follower campaigns.
@@ -32,7 +32,7 @@ struct FollowedLeader {
     rank: u32,
 }
 
-impl<P: Platform> LeaderState<P> {
+impl LeaderState {
     /// Called when all inbound connections from `peer` have closed. Campaigns if it was the leader and has exited.
     pub(crate) async fn on_peer_disconnect(&self, peer: NodeId) {
         let Some(FollowedLeader { vote, target, rank }) = self.followed_leader(peer) else { return };
@@ -42,10 +42,10 @@ impl<P: Platform> LeaderState<P> {
                 return;
             }
             probes += 1;
-            P::Runtime::sleep(PROBE_INTERVAL).await;
+            Runtime::sleep(PROBE_INTERVAL).await;
         }
         self.record_change_cause(LeaderChangeCause::ProcessEnded);
-        P::Runtime::sleep(self.ctx.heartbeat() * STAGGER_HEARTBEATS * rank).await;
+        Runtime::sleep(self.ctx.heartbeat() * STAGGER_HEARTBEATS * rank).await;
         if self.followed_leader(peer).is_none_or(|now| now.vote != vote) {
             return;
         }

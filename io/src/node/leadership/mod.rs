@@ -20,33 +20,33 @@ use super::context::NodeContext;
 use super::disk::SpaceTracker;
 use super::lifecycle::Lifecycle;
 use super::tracker::PeerTracker;
-use crate::platform::{AsyncRuntime, Moment, Platform};
+use crate::platform::{AsyncRuntime, Moment, Runtime};
 use crate::raft::consensus::SoftState;
 use contact::LeaderContact;
 use time::LeaderTime;
 
 /// A node's state about leaders, including itself.
-pub(crate) struct LeaderState<P: Platform> {
-    contact: Mutex<LeaderContact<Moment<P>>>,
-    time: LeaderTime<Moment<P>>,
+pub(crate) struct LeaderState {
+    contact: Mutex<LeaderContact<Moment>>,
+    time: LeaderTime<Moment>,
     /// How many [`while_leader`](crate::Node::while_leader) tasks are running.
     tasks: AtomicUsize,
     /// Who holds the permit for the membership change in flight.
     change_origin: Mutex<Option<ChangeOrigin>>,
-    ctx: Arc<NodeContext<P>>,
-    life: Arc<Lifecycle<P>>,
-    tracker: Arc<PeerTracker<P>>,
-    space: Arc<SpaceTracker<P>>,
-    cluster: Arc<ClusterFormation<P>>,
+    ctx: Arc<NodeContext>,
+    life: Arc<Lifecycle>,
+    tracker: Arc<PeerTracker>,
+    space: Arc<SpaceTracker>,
+    cluster: Arc<ClusterFormation>,
 }
 
-impl<P: Platform> LeaderState<P> {
+impl LeaderState {
     pub(crate) fn new(
-        ctx: &Arc<NodeContext<P>>,
-        life: &Arc<Lifecycle<P>>,
-        tracker: &Arc<PeerTracker<P>>,
-        space: &Arc<SpaceTracker<P>>,
-        cluster: &Arc<ClusterFormation<P>>,
+        ctx: &Arc<NodeContext>,
+        life: &Arc<Lifecycle>,
+        tracker: &Arc<PeerTracker>,
+        space: &Arc<SpaceTracker>,
+        cluster: &Arc<ClusterFormation>,
     ) -> Self {
         Self {
             contact: Mutex::new(LeaderContact::new()),
@@ -66,7 +66,7 @@ impl<P: Platform> LeaderState<P> {
         let mut watch = self.ctx.consensus.watch();
         let leads = |state: &SoftState| state.is_leader && state.others().next().is_some();
         while watch.wait_until(leads).await.is_ok() && self.ctx.consensus.send_heartbeat().await.is_ok() {
-            P::Runtime::sleep(self.ctx.heartbeat()).await;
+            Runtime::sleep(self.ctx.heartbeat()).await;
         }
     }
 }

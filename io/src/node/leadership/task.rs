@@ -16,7 +16,7 @@ use quorate_core::fenced;
 
 use super::LeaderState;
 use crate::node::{Node, StopError};
-use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Select2};
+use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Runtime, Select2};
 use crate::sync::CountGuard;
 
 /// A fencing token, which identifies a leadership to external systems.
@@ -65,21 +65,21 @@ impl<P: Platform> Node<P> {
         loop {
             let fence = self.inner.leaders.wait_for_lease().await?;
             let _running = CountGuard::new(&self.inner.leaders.tasks);
-            if let Select2::First(done) = P::Runtime::select2(task(fence), self.inner.leaders.lease_lost(fence)).await {
+            if let Select2::First(done) = Runtime::select2(task(fence), self.inner.leaders.lease_lost(fence)).await {
                 return Ok(done);
             }
         }
     }
 }
 
-impl<P: Platform> LeaderState<P> {
+impl LeaderState {
     /// Waits up to two heartbeat intervals for the [`while_leader`](Node::while_leader) tasks to end.
     pub(crate) async fn await_leader_tasks(&self) {
         for _ in 0..8 {
             if self.tasks.load(Ordering::Acquire) == 0 {
                 return;
             }
-            P::Runtime::sleep(self.ctx.heartbeat() / 4).await;
+            Runtime::sleep(self.ctx.heartbeat() / 4).await;
         }
     }
 
@@ -89,7 +89,7 @@ impl<P: Platform> LeaderState<P> {
             && now == fence
             && !left.is_zero()
         {
-            P::Runtime::sleep(left.min(self.ctx.heartbeat())).await;
+            Runtime::sleep(left.min(self.ctx.heartbeat())).await;
         }
     }
 
@@ -107,7 +107,7 @@ impl<P: Platform> LeaderState<P> {
         state.applied().filter(|applied| applied.term == term)?;
         let token = fenced(state.restores(), term);
         let until = confirmed + Duration::from_millis(lease);
-        Some((Fence { token }, until.saturating_duration_since(Moment::<P>::now())))
+        Some((Fence { token }, until.saturating_duration_since(Moment::now())))
     }
 
     /// Waits until this node holds the leader lease.
@@ -119,8 +119,8 @@ impl<P: Platform> LeaderState<P> {
             {
                 return Ok(fence);
             }
-            let pause = P::Runtime::sleep(self.ctx.heartbeat());
-            if let Select2::Second(ended) = P::Runtime::select2(pause, stopped.as_mut()).await {
+            let pause = Runtime::sleep(self.ctx.heartbeat());
+            if let Select2::Second(ended) = Runtime::select2(pause, stopped.as_mut()).await {
                 return ended.and(Err(StopError::Stopped));
             }
         }

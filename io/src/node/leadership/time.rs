@@ -11,7 +11,7 @@ use quorate_core::cluster_time::LeaderClock;
 use quorate_core::wire::{Response, ResponseEnvelope};
 
 use super::LeaderState;
-use crate::platform::{Instant, Platform};
+use crate::platform::Instant;
 use crate::request::view::View;
 use crate::store::StoreView;
 use crate::sync::lock;
@@ -34,7 +34,7 @@ impl<I: Instant> LeaderTime<I> {
     }
 }
 
-impl<P: Platform> LeaderState<P> {
+impl LeaderState {
     /// Adds the current time of the leader of `term` to a command.
     pub(crate) fn with_leader_time(&self, term: u64, command: Command) -> Command {
         Command { led_ns: self.has_cluster_time().then(|| self.read_clock_ns(term)), ..command }

@@ -8,7 +8,7 @@ use quorate_core::NodeId;
 use super::contact::LeaderChangeCause;
 use super::{ChangeOrigin, LeaderState};
 use crate::node::tracker::PeerState;
-use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
+use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
 use crate::transport::PeerTarget;
 
 /// How long a stopping leader waits for another node to take over.
@@ -16,12 +16,12 @@ pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often the leader polls for a follower that has caught up.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-impl<P: Platform> LeaderState<P> {
+impl LeaderState {
     /// Transfers leadership before this node stops. Then lingers, so that nodes that still forward to this one are told
     /// to retry.
     pub(crate) async fn resign(&self, eligible: impl Fn(&NodeId, &PeerState, bool) -> bool) {
         if self.transfer_to_best(eligible).await {
-            P::Runtime::sleep(2 * self.ctx.heartbeat()).await;
+            Runtime::sleep(2 * self.ctx.heartbeat()).await;
         }
     }
 
@@ -30,9 +30,9 @@ impl<P: Platform> LeaderState<P> {
     pub(crate) async fn step_down(&self) {
         let eligible = |_: &NodeId, peer: &PeerState, caught_up: bool| peer.reachable && !peer.disk_full && caught_up;
         // Under load, a follower has the whole log only intermittently.
-        let until = Moment::<P>::now() + TRANSFER_TIMEOUT / 2;
-        while self.pick_transferee(eligible).is_none() && self.ctx.is_leader() && Moment::<P>::now() < until {
-            P::Runtime::sleep(POLL_INTERVAL).await;
+        let until = Moment::now() + TRANSFER_TIMEOUT / 2;
+        while self.pick_transferee(eligible).is_none() && self.ctx.is_leader() && Moment::now() < until {
+            Runtime::sleep(POLL_INTERVAL).await;
         }
         self.transfer_to_best(eligible).await;
     }
@@ -64,18 +64,18 @@ impl<P: Platform> LeaderState<P> {
             let mut watch = consensus.watch();
             while consensus.transfer_leader(next).await.is_ok() {
                 let gone = watch.wait_until(|state| state.leader != Some(own));
-                if P::Runtime::timeout(TRANSFER_TIMEOUT / 5, gone).await.is_ok() {
+                if Runtime::timeout(TRANSFER_TIMEOUT / 5, gone).await.is_ok() {
                     return;
                 }
             }
         };
-        let _ = P::Runtime::timeout(timeout, transfer).await;
+        let _ = Runtime::timeout(timeout, transfer).await;
     }
 
     /// Transfers leadership to the [best voter](Self::pick_transferee), and returns whether there was one. Waits for a
     /// membership change in flight, which might remove that voter.
     async fn transfer_to_best(&self, eligible: impl Fn(&NodeId, &PeerState, bool) -> bool) -> bool {
-        let Some(_permit) = self.change_permit(ChangeOrigin::Node, Moment::<P>::now() + TRANSFER_TIMEOUT).await else {
+        let Some(_permit) = self.change_permit(ChangeOrigin::Node, Moment::now() + TRANSFER_TIMEOUT).await else {
             return false;
         };
         // A node that has just stopped cannot take over.

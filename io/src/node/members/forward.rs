@@ -4,6 +4,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use quorate_core::NodeId;
 use quorate_core::membership::{find, retry};
 use quorate_core::wire::{
@@ -13,15 +14,15 @@ use quorate_core::wire::{
 use super::{ChangeAttempt, MemberChangeError, MemberChanges, MemberError};
 use crate::node::context::UNEXPECTED_RESPONSE;
 use crate::node::requests::RequestRetry;
-use crate::platform::{AsyncRuntime, Platform};
+use crate::platform::{AsyncRuntime, Runtime};
 use crate::raft::consensus::AttemptResult;
 use crate::request::Consistency;
 use crate::store::StoreView;
 use crate::transport::CallError;
 
-impl<P: Platform> MemberChanges<P> {
-    pub(crate) async fn change(&self, action: MemberAction) -> Result<NodeId, MemberError> {
-        Ok(self.submit_change(action).await?.node)
+impl MemberChanges {
+    pub(crate) fn change(&self, action: MemberAction) -> BoxFuture<'_, Result<NodeId, MemberError>> {
+        Box::pin(async move { Ok(self.submit_change(action).await?.node) })
     }
 
     /// Submits a change to the leader, which may be this node.
@@ -63,7 +64,7 @@ impl<P: Platform> MemberChanges<P> {
     /// A view that includes every membership change committed before this call.
     async fn newest_state(&self, timeout: Duration) -> Option<StoreView> {
         let read = self.reads.read(Consistency::Linearizable);
-        P::Runtime::timeout(timeout, read).await.ok()?.ok()?;
+        Runtime::timeout(timeout, read).await.ok()?.ok()?;
         Some(self.ctx.store.view())
     }
 
@@ -71,7 +72,7 @@ impl<P: Platform> MemberChanges<P> {
     async fn retry_unknown(
         &self,
         action: &MemberAction,
-        mut retry: RequestRetry<'_, P>,
+        mut retry: RequestRetry<'_>,
         uncertain: Reason,
     ) -> Result<MemberDone, MemberChangeError> {
         let mut reason = uncertain.clone();

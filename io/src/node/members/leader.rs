@@ -18,7 +18,7 @@ use crate::node::cluster::announced_member;
 use crate::node::leadership::ChangeOrigin;
 use crate::node::peers::PING_TIMEOUT;
 use crate::node::tracker::PeerState;
-use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
+use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
 use crate::raft::consensus::{AttemptResult, ConfChangeResult};
 use crate::sync::lock;
 use crate::transport::PeerTarget;
@@ -30,10 +30,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The timeout for the requests to a new member: its ping, and the notification of its admission.
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 
-impl<P: Platform> MemberChanges<P> {
+impl MemberChanges {
     /// Makes a change, if this node leads.
     pub(crate) async fn lead_change(&self, action: &MemberAction, timeout: Duration) -> ChangeAttempt {
-        let deadline = Moment::<P>::now() + timeout;
+        let deadline = Moment::now() + timeout;
         let at = self.ctx.consensus.members().log_id();
         let done = match action {
             MemberAction::Transfer { to } => self.lead_transfer(to.as_deref(), deadline).await,
@@ -58,7 +58,7 @@ impl<P: Platform> MemberChanges<P> {
     /// The reconciliation loop: completes interrupted changes and promotes learners until the node stops.
     pub(crate) async fn reconcile(&self) {
         loop {
-            P::Runtime::sleep(RECONCILE_INTERVAL).await;
+            Runtime::sleep(RECONCILE_INTERVAL).await;
             self.reconcile_once().await;
             self.update_own_member().await;
         }
@@ -74,13 +74,8 @@ impl<P: Platform> MemberChanges<P> {
 
     /// A deposed leader may reject what its successor would accept, and a rejected joiner stops. So before rejecting, a
     /// leader confirms that it still leads, and that it used the latest membership.
-    async fn confirm_rejection(
-        &self,
-        error: MemberChangeError,
-        at: Option<LogId>,
-        deadline: Moment<P>,
-    ) -> ChangeAttempt {
-        let left = time_left::<P>(deadline);
+    async fn confirm_rejection(&self, error: MemberChangeError, at: Option<LogId>, deadline: Moment) -> ChangeAttempt {
+        let left = time_left(deadline);
         if left.is_zero() {
             return AttemptResult::Failed(error);
         }
@@ -92,7 +87,7 @@ impl<P: Platform> MemberChanges<P> {
         }
     }
 
-    async fn lead_members(&self, action: &MemberAction, deadline: Moment<P>) -> ChangeResult<ChangeAttempt> {
+    async fn lead_members(&self, action: &MemberAction, deadline: Moment) -> ChangeResult<ChangeAttempt> {
         let added = match action {
             MemberAction::Add { name, peer_addrs, stays_learner } => {
                 Some(self.probe_new_member(Some(name), peer_addrs, *stays_learner).await?)
@@ -137,7 +132,7 @@ impl<P: Platform> MemberChanges<P> {
             };
             let finishes = matches!(proposal, Some(Proposal::Finish));
             let proposed = match proposal {
-                Some(proposal) => self.propose_members(&proposal, seen.at, time_left::<P>(deadline)).await,
+                Some(proposal) => self.propose_members(&proposal, seen.at, time_left(deadline)).await,
                 None => ConfChangeResult::Outdated,
             };
             match proposed {
@@ -151,8 +146,8 @@ impl<P: Platform> MemberChanges<P> {
                 }
                 ConfChangeResult::Retry(reason) => return Ok(AttemptResult::Retry(reason)),
                 ConfChangeResult::Failed(error) => return Err(error.into()),
-                ConfChangeResult::Outdated if time_left::<P>(deadline).is_zero() => return Err(self.in_flight_error()),
-                ConfChangeResult::Outdated => P::Runtime::sleep(POLL_INTERVAL).await,
+                ConfChangeResult::Outdated if time_left(deadline).is_zero() => return Err(self.in_flight_error()),
+                ConfChangeResult::Outdated => Runtime::sleep(POLL_INTERVAL).await,
             }
         }
     }
@@ -194,7 +189,7 @@ impl<P: Platform> MemberChanges<P> {
     fn member_view(&self) -> Option<MembershipView> {
         // A follower acknowledges every heartbeat, so a longer silence means that it is down.
         let silence_max = 2 * self.ctx.election_timeout();
-        let (now, full, own) = (Moment::<P>::now(), self.space.full_members(), self.ctx.node_id());
+        let (now, full, own) = (Moment::now(), self.space.full_members(), self.ctx.node_id());
         let progress = self.ctx.consensus.progress();
         if !progress.replicates() {
             return None;
@@ -224,7 +219,7 @@ impl<P: Platform> MemberChanges<P> {
         let description = self.describe(proposal);
         tracing::debug!("changing the membership: {description}");
         let proposed = self.ctx.consensus.change_members(proposal, at);
-        let changed = P::Runtime::timeout(timeout, proposed).await;
+        let changed = Runtime::timeout(timeout, proposed).await;
         if let Ok(ConfChangeResult::Committed(_)) = changed {
             tracing::info!("the membership has changed: {description}");
         }
@@ -312,7 +307,7 @@ impl<P: Platform> MemberChanges<P> {
         if seen.view().next_step().is_none() {
             return;
         }
-        let Some(_permit) = self.leaders.change_permit(ChangeOrigin::Node, Moment::<P>::now() + timeout).await else {
+        let Some(_permit) = self.leaders.change_permit(ChangeOrigin::Node, Moment::now() + timeout).await else {
             return;
         };
         // Re-read under the permit. A member that has just died must not become a voter or count as one.
@@ -327,7 +322,7 @@ impl<P: Platform> MemberChanges<P> {
     }
 
     /// Transfers leadership, and waits until another node leads.
-    async fn lead_transfer(&self, to: Option<&str>, deadline: Moment<P>) -> ChangeResult<ChangeAttempt> {
+    async fn lead_transfer(&self, to: Option<&str>, deadline: Moment) -> ChangeResult<ChangeAttempt> {
         // A change in flight may remove the new leader, and consensus would wait for it forever.
         let _permit =
             self.leaders.change_permit(ChangeOrigin::Node, deadline).await.ok_or_else(|| self.in_flight_error())?;
@@ -359,11 +354,11 @@ impl<P: Platform> MemberChanges<P> {
         if state.behind.is_some_and(|entries| entries > CAUGHT_UP_ENTRIES) {
             return Err(rejected(Conflict, format!("{name:?} has not caught up; try again later")));
         }
-        self.leaders.transfer_to(next, time_left::<P>(deadline)).await;
+        self.leaders.transfer_to(next, time_left(deadline)).await;
         let mut watch = self.ctx.consensus.watch();
         let follows = watch.wait_until(|roles| roles.other_leader().is_some());
         // The election may take a moment longer.
-        let _ = P::Runtime::timeout(time_left::<P>(deadline).max(POLL_INTERVAL), follows).await;
+        let _ = Runtime::timeout(time_left(deadline).max(POLL_INTERVAL), follows).await;
         match watch.current().other_leader() {
             Some(node) => Ok(AttemptResult::Done(MemberDone { cluster, node, at })),
             None => Err(WriteError::Unknown(Reason::Timeout).into()),
@@ -389,8 +384,8 @@ impl MembershipView {
     }
 }
 
-fn time_left<P: Platform>(deadline: Moment<P>) -> Duration {
-    deadline.saturating_duration_since(Moment::<P>::now())
+fn time_left(deadline: Moment) -> Duration {
+    deadline.saturating_duration_since(Moment::now())
 }
 
 /// The membership change that an action requests.

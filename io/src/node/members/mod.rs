@@ -24,7 +24,7 @@ use super::peers::PeerProber;
 use super::reads::ReadPath;
 use super::requests::RequestContext;
 use super::writes::WritePath;
-use crate::platform::{AsyncRuntime, Platform};
+use crate::platform::{AsyncRuntime, Platform, Runtime};
 use crate::raft::consensus::{AttemptResult, MemberConfig};
 use crate::sync::lock;
 use crate::transport::PeerIdentity;
@@ -210,19 +210,19 @@ impl<P: Platform> Node<P> {
 }
 
 /// Executes membership changes, and reacts to them.
-pub(crate) struct MemberChanges<P: Platform> {
-    pub(super) ctx: Arc<NodeContext<P>>,
-    pub(super) life: Arc<Lifecycle<P>>,
-    pub(super) space: Arc<SpaceTracker<P>>,
-    pub(super) cluster: Arc<ClusterFormation<P>>,
-    pub(super) leaders: Arc<LeaderState<P>>,
-    pub(super) requests: Arc<RequestContext<P>>,
-    pub(super) reads: Arc<ReadPath<P>>,
-    pub(super) writes: Arc<WritePath<P>>,
-    pub(super) peers: Arc<PeerProber<P>>,
+pub(crate) struct MemberChanges {
+    pub(super) ctx: Arc<NodeContext>,
+    pub(super) life: Arc<Lifecycle>,
+    pub(super) space: Arc<SpaceTracker>,
+    pub(super) cluster: Arc<ClusterFormation>,
+    pub(super) leaders: Arc<LeaderState>,
+    pub(super) requests: Arc<RequestContext>,
+    pub(super) reads: Arc<ReadPath>,
+    pub(super) writes: Arc<WritePath>,
+    pub(super) peers: Arc<PeerProber>,
 }
 
-impl<P: Platform> MemberChanges<P> {
+impl MemberChanges {
     /// Handles a peer's membership request. Only the leader handles a member's request; an uninitialized node may send
     /// its join request to any member.
     pub(crate) async fn handle_member(&self, from: &PeerIdentity, request: MemberRequest) -> Response {
@@ -324,7 +324,7 @@ impl<P: Platform> MemberChanges<P> {
                 // As in a graceful stop: finish the requests in flight, and accept no new ones.
                 self.life.mark_leaving();
                 tracing::info!("this node was removed from its cluster: it finishes the requests in flight, and stops");
-                P::Runtime::sleep(REMOVAL_GRACE).await;
+                Runtime::sleep(REMOVAL_GRACE).await;
                 self.writes.drain().await;
                 return self.life.leave().await;
             }
@@ -367,7 +367,7 @@ impl<P: Platform> MemberChanges<P> {
     fn disconnect_later(self: &Arc<Self>, id: NodeId) {
         let this = self.clone();
         self.life.spawn(async move {
-            P::Runtime::sleep(REMOVAL_GRACE).await;
+            Runtime::sleep(REMOVAL_GRACE).await;
             if let Some(server) = &*lock(&this.ctx.server) {
                 server.disconnect(id);
             }

@@ -8,10 +8,9 @@ use quorate_core::{ClusterId, LogId, Member, NodeId};
 
 use super::{MemberChanges, MemberError};
 use crate::node::StopError;
-use crate::platform::Platform;
 use crate::transport::PeerTarget;
 
-impl<P: Platform> MemberChanges<P> {
+impl MemberChanges {
     /// Sends this node's addresses, name and versions to the leader, if the membership has different ones.
     pub(super) async fn update_own_member(&self) {
         let config = &self.ctx.config;

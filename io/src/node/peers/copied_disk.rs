@@ -9,7 +9,7 @@ use quorate_core::{LogId, NodeId, Vote};
 
 use super::PeerProber;
 use crate::node::StopError;
-use crate::platform::{AsyncRuntime, Platform};
+use crate::platform::{AsyncRuntime, Runtime};
 use crate::sync::lock;
 use crate::transport::PeerTarget;
 
@@ -24,7 +24,7 @@ fn disk_stop_error(error: HandshakeError) -> StopError {
     }
 }
 
-impl<P: Platform> PeerProber<P> {
+impl PeerProber {
     /// Stops this node when a peer reports its disk as a copy or a rollback.
     pub(crate) async fn watch_identity(&self) {
         let error = self.ctx.identity.disk_rejection().await;
@@ -35,7 +35,7 @@ impl<P: Platform> PeerProber<P> {
     /// follower learns the leader's durable state only from pings, and would accept a copy that lacks later commits.
     async fn report_promises(&self) {
         // After the shutdown this node's promises are final. A stalled disk can block the shutdown.
-        let _ = P::Runtime::timeout(RPC_TIMEOUT, self.ctx.consensus.shutdown()).await;
+        let _ = Runtime::timeout(RPC_TIMEOUT, self.ctx.consensus.shutdown()).await;
         self.ping_members(|id| self.ctx.identity.known().is_known(id)).await;
     }
 

@@ -20,7 +20,7 @@ use super::leadership::LeaderState;
 use super::lifecycle::Lifecycle;
 use super::tracker::missing::call_reason;
 use super::tracker::{MissingPeer, PING_INTERVAL, PeerTracker};
-use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
+use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
 use crate::transport::{CallError, PeerTarget};
 
 /// How long a live member may take to respond.
@@ -33,15 +33,15 @@ const SLOW_PINGS_MAX: u32 = 5;
 const UNREACHABLE_ROUNDS: u32 = 3;
 
 /// Pings the members, and the other nodes that the configuration names.
-pub(crate) struct PeerProber<P: Platform> {
-    pub(super) ctx: Arc<NodeContext<P>>,
-    pub(super) life: Arc<Lifecycle<P>>,
-    pub(super) tracker: Arc<PeerTracker<P>>,
-    pub(super) cluster: Arc<ClusterFormation<P>>,
-    pub(super) leaders: Arc<LeaderState<P>>,
+pub(crate) struct PeerProber {
+    pub(super) ctx: Arc<NodeContext>,
+    pub(super) life: Arc<Lifecycle>,
+    pub(super) tracker: Arc<PeerTracker>,
+    pub(super) cluster: Arc<ClusterFormation>,
+    pub(super) leaders: Arc<LeaderState>,
 }
 
-impl<P: Platform> PeerProber<P> {
+impl PeerProber {
     pub(crate) async fn ping_peers(&self) {
         let mut watch = self.ctx.consensus.watch();
         let mut missed = 0;
@@ -55,7 +55,7 @@ impl<P: Platform> PeerProber<P> {
             // Every node responds with its announcement. The request announces this node's current addresses.
             let ping = Request::Bootstrap(self.cluster.own_announcement());
             let pings = peers.iter().map(|(id, target)| async {
-                let sent = Moment::<P>::now();
+                let sent = Moment::now();
                 let response = self.ctx.transport.call(target, &ping, PING_TIMEOUT).await;
                 let took = sent.elapsed();
                 // Recorded at once, because another peer may delay the end of this round.
@@ -86,13 +86,13 @@ impl<P: Platform> PeerProber<P> {
             let is_peer = |id: &NodeId| peers.iter().any(|(peer, _)| peer == id);
             self.tracker.members().retain(|id, _| is_peer(id));
             self.ctx.identity.traffic().retain(is_peer);
-            P::Runtime::sleep(PING_PAUSE_MIN).await;
+            Runtime::sleep(PING_PAUSE_MIN).await;
             // Ping a new member or leader early: this node is not ready until the leader has responded.
             let is_missed = watch.wait_until(|state| {
                 state.others().any(|(id, _)| !is_peer(&id))
                     || state.other_leader().is_some_and(|id| is_peer(&id) && !self.tracker.has_responded(id))
             });
-            if let Ok(Err(_)) = P::Runtime::timeout(PING_INTERVAL - PING_PAUSE_MIN, is_missed).await {
+            if let Ok(Err(_)) = Runtime::timeout(PING_INTERVAL - PING_PAUSE_MIN, is_missed).await {
                 // Consensus has stopped.
                 return;
             }

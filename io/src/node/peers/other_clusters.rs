@@ -17,7 +17,7 @@ use tracing::Level;
 use super::PeerProber;
 use crate::node::tracker::ForeignPeer;
 use crate::node::tracker::missing::call_reason;
-use crate::platform::{AsyncRuntime, Platform};
+use crate::platform::{AsyncRuntime, Runtime};
 use crate::transport::{CallError, PeerTarget};
 
 /// The initial and the maximum interval between probe rounds. There is no backoff while a node is in another cluster,
@@ -30,7 +30,7 @@ const COPY_ADVICE: &str = "one of the two runs on a copy of the other's data dir
                            made from one image. Each is a cluster of its own. Find out which has the data that is \
                            needed, stop the other one, move its data directory away, and start it again";
 
-impl<P: Platform> PeerProber<P> {
+impl PeerProber {
     /// Finds and logs the addresses in the initial cluster or `join` that belong to another cluster.
     pub(crate) async fn watch_cluster_ids(&self) {
         let mut pause = PROBE_INTERVAL;
@@ -44,7 +44,7 @@ impl<P: Platform> PeerProber<P> {
             }
             let mut waited = Duration::ZERO;
             while waited < pause {
-                P::Runtime::sleep(PROBE_INTERVAL).await;
+                Runtime::sleep(PROBE_INTERVAL).await;
                 waited = if self.cluster.lists_removed_peer() { pause } else { waited + PROBE_INTERVAL };
             }
         }

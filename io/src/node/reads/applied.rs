@@ -1,9 +1,11 @@
 //! A watch on the applied index.
 
+use std::marker::PhantomData;
+
 use quorate_core::LogId;
 
 use crate::node::Node;
-use crate::platform::{AsyncRuntime, Platform, Select2, WatchReceiver};
+use crate::platform::{AsyncRuntime, Platform, Runtime, Select2, WatchReceiver};
 use crate::raft::consensus::SoftStateWatch;
 use crate::raft::state_machine::AppliedWatch;
 
@@ -38,10 +40,11 @@ use crate::raft::state_machine::AppliedWatch;
 /// # }
 /// ```
 pub struct Applied<P: Platform> {
-    applied: AppliedWatch<P>,
+    applied: AppliedWatch,
     seen: Option<LogId>,
     /// Closes when consensus stops.
-    soft_state: SoftStateWatch<P>,
+    soft_state: SoftStateWatch,
+    platform: PhantomData<fn() -> P>,
 }
 
 impl<P: Platform> Applied<P> {
@@ -51,7 +54,7 @@ impl<P: Platform> Applied<P> {
         let seen = self.seen;
         let changed = self.applied.wait_until(|applied| *applied != seen);
         let ended = async { while self.soft_state.changed().await.is_ok() {} };
-        match P::Runtime::select2(changed, ended).await {
+        match Runtime::select2(changed, ended).await {
             Select2::First(Ok(applied)) => self.seen = applied,
             _ => return None,
         }
@@ -66,6 +69,7 @@ impl<P: Platform> Node<P> {
             applied: self.inner.ctx.store.applied_watch(),
             seen: None,
             soft_state: self.inner.ctx.consensus.watch(),
+            platform: PhantomData,
         }
     }
 }

@@ -7,6 +7,7 @@ mod single_flight;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use quorate_core::wire::{Reason, Request, Response, ResponseEnvelope, WriteError};
 use quorate_core::{LogId, StateRef};
 
@@ -18,7 +19,7 @@ use super::leadership::LeaderState;
 use super::lifecycle::Lifecycle;
 use super::requests::RequestContext;
 use super::siblings::{SIBLINGS_MIN, wait_for_siblings};
-use crate::platform::{AsyncRuntime, Platform};
+use crate::platform::{AsyncRuntime, Platform, Runtime};
 use crate::raft::consensus::AttemptResult;
 use crate::request::view::View;
 use crate::request::{Consistency, ReadError};
@@ -39,13 +40,13 @@ enum RoundKind {
 }
 
 /// Batches concurrent reads into shared read index rounds.
-pub(crate) struct ReadPath<P: Platform> {
+pub(crate) struct ReadPath {
     local: ReadRounds,
     forwarded: ReadRounds,
-    ctx: Arc<NodeContext<P>>,
-    life: Arc<Lifecycle<P>>,
-    leaders: Arc<LeaderState<P>>,
-    requests: Arc<RequestContext<P>>,
+    ctx: Arc<NodeContext>,
+    life: Arc<Lifecycle>,
+    leaders: Arc<LeaderState>,
+    requests: Arc<RequestContext>,
 }
 
 impl<P: Platform> Node<P> {
@@ -89,7 +90,7 @@ impl<P: Platform> Node<P> {
         query: impl FnOnce(&dyn StateRef) -> T + Send + 'static,
     ) -> Result<T, ReadError> {
         let view = view.clone();
-        let found = P::Runtime::spawn_blocking(move || view.query(query)).await;
+        let found = Runtime::spawn_blocking(move || view.query(query)).await;
         found.map_err(|error| ReadError(Reason::Failed(format!("the query did not complete: {error}"))))?
     }
 
@@ -113,34 +114,36 @@ impl<P: Platform> Node<P> {
     }
 }
 
-impl<P: Platform> ReadPath<P> {
-    pub(crate) fn new(leaders: Arc<LeaderState<P>>, requests: Arc<RequestContext<P>>) -> Self {
+impl ReadPath {
+    pub(crate) fn new(leaders: Arc<LeaderState>, requests: Arc<RequestContext>) -> Self {
         let (ctx, life) = (requests.ctx.clone(), requests.life.clone());
         Self { local: SingleFlight::default(), forwarded: SingleFlight::default(), ctx, life, leaders, requests }
     }
 
     /// See [`Node::read`].
-    pub(crate) async fn read(self: &Arc<Self>, consistency: Consistency) -> Result<View, ReadError> {
-        if let Some(reason) = self.requests.unavailable_reason() {
-            return Err(ReadError(reason));
-        }
-        if consistency == Consistency::Stale {
-            return Ok(View::new(self.ctx.store.view()));
-        }
-        let error = |e: WriteError| ReadError(self.requests.stop_reason(e.reason().clone()));
-        let mut retry = self.requests.retry().map_err(error)?;
-        loop {
-            let kind = if self.ctx.is_leader() { RoundKind::Local } else { RoundKind::Forwarded };
-            match self.join_round(kind, retry.left()).await {
-                AttemptResult::Done(index) => {
-                    let applied = self.ctx.wait_applied(index, retry.left()).await;
-                    applied.map_err(|reason| ReadError(self.requests.stop_reason(reason)))?;
-                    return Ok(self.leaders.with_time(index.term, self.ctx.store.view()));
-                }
-                AttemptResult::Failed(failed) => return Err(error(failed)),
-                AttemptResult::Retry(reason) => retry.pause(reason).await.map_err(error)?,
+    pub(crate) fn read(self: &Arc<Self>, consistency: Consistency) -> BoxFuture<'_, Result<View, ReadError>> {
+        Box::pin(async move {
+            if let Some(reason) = self.requests.unavailable_reason() {
+                return Err(ReadError(reason));
             }
-        }
+            if consistency == Consistency::Stale {
+                return Ok(View::new(self.ctx.store.view()));
+            }
+            let error = |e: WriteError| ReadError(self.requests.stop_reason(e.reason().clone()));
+            let mut retry = self.requests.retry().map_err(error)?;
+            loop {
+                let kind = if self.ctx.is_leader() { RoundKind::Local } else { RoundKind::Forwarded };
+                match self.join_round(kind, retry.left()).await {
+                    AttemptResult::Done(index) => {
+                        let applied = self.ctx.wait_applied(index, retry.left()).await;
+                        applied.map_err(|reason| ReadError(self.requests.stop_reason(reason)))?;
+                        return Ok(self.leaders.with_time(index.term, self.ctx.store.view()));
+                    }
+                    AttemptResult::Failed(failed) => return Err(error(failed)),
+                    AttemptResult::Retry(reason) => retry.pause(reason).await.map_err(error)?,
+                }
+            }
+        })
     }
 
     /// Handles a peer's read index request.
@@ -177,7 +180,7 @@ impl<P: Platform> ReadPath<P> {
                 this.rounds(kind).work(gather, |callers| this.run_round(kind, callers)).await;
             });
         }
-        match P::Runtime::timeout(timeout, found).await {
+        match Runtime::timeout(timeout, found).await {
             Err(_) => AttemptResult::Retry(Reason::Timeout),
             // The round's task was stopped with the node.
             Ok(found) => found.unwrap_or(AttemptResult::Retry(Reason::Stopping)),
@@ -202,14 +205,14 @@ impl<P: Platform> ReadPath<P> {
                 RoundKind::Forwarded => this.forward_read_index().await,
             });
         });
-        if P::Runtime::timeout(OVERLAP_AFTER, &mut round).await.is_err() {
+        if Runtime::timeout(OVERLAP_AFTER, &mut round).await.is_err() {
             self.life.spawn(round);
         }
     }
 
     async fn confirm_leadership(&self) -> AttemptResult<LogId> {
         // After an election timeout there may be a new leader.
-        let round = P::Runtime::timeout(self.ctx.election_timeout(), self.ctx.consensus.read_index());
+        let round = Runtime::timeout(self.ctx.election_timeout(), self.ctx.consensus.read_index());
         round.await.unwrap_or(AttemptResult::Retry(Reason::Timeout))
     }
 

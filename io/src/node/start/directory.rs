@@ -15,7 +15,7 @@ use crate::disk::jobs::Jobs;
 use crate::node::cluster::admission::ClusterRecords;
 use crate::node::context::{DataDir, DirLock, run_io};
 use crate::node::{NodeConfig, StartError};
-use crate::platform::{AsyncRuntime, Platform};
+use crate::platform::{AsyncRuntime, DynLock, DynPlatform, Runtime};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::StateMachineStore;
 use crate::request::local_writes::LocalWrites;
@@ -30,40 +30,37 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A node's storage at startup: recovered from its data directory, or new in memory mode.
-pub(crate) struct OpenedStorage<P: Platform> {
-    pub(crate) log: LogStore<P>,
-    pub(crate) store: StateMachineStore<P>,
+pub(crate) struct OpenedStorage {
+    pub(crate) log: LogStore,
+    pub(crate) store: StateMachineStore,
     pub(crate) local_writes: Arc<LocalWrites>,
     pub(crate) identity: LogIdentity,
     pub(crate) process: Process,
     pub(crate) has_history: bool,
     pub(crate) records: ClusterRecords,
-    pub(crate) dir: DataDir<P>,
+    pub(crate) dir: DataDir,
 }
 
 /// A locked data directory whose store and log are about to be opened, or whose store must be rebuilt first.
-pub(crate) struct Recovery<'a, P: Platform> {
-    pub(crate) platform: &'a P,
+pub(crate) struct Recovery<'a> {
+    pub(crate) platform: &'a DynPlatform,
     pub(crate) config: &'a NodeConfig,
     pub(crate) dir: &'a Path,
-    pub(crate) store_dir: StoreDirectory<P::Disk>,
+    pub(crate) store_dir: StoreDirectory,
     pub(crate) machine: Arc<dyn StateMachine>,
     pub(crate) records: ClusterRecords,
     /// The worker that reads the log.
-    pub(crate) readers: Jobs<P::Disk>,
+    pub(crate) readers: Jobs,
 }
 
 /// The lock and the workers of a data directory. The directory is in use until all of them have ended.
-pub(crate) struct DirHandles<P: Platform> {
-    pub(crate) lock: DirLock<P>,
-    pub(crate) jobs: Vec<Jobs<P::Disk>>,
+pub(crate) struct DirHandles {
+    pub(crate) lock: DirLock,
+    pub(crate) jobs: Vec<Jobs>,
 }
 
 /// Locks a data directory, retrying for a few seconds: during a restart the old process may still be stopping.
-pub(crate) async fn lock_dir<P: Platform>(
-    jobs: &Jobs<P::Disk>,
-    dir: &Path,
-) -> Result<<P::Disk as Disk>::Lock, StartError> {
+pub(crate) async fn lock_dir(jobs: &Jobs, dir: &Path) -> Result<DynLock, StartError> {
     let mut waited = Duration::ZERO;
     loop {
         let path = dir.to_owned();
@@ -83,28 +80,19 @@ pub(crate) async fn lock_dir<P: Platform>(
         if waited.is_zero() {
             tracing::info!("waiting for the process that uses {}", dir.display());
         }
-        P::Runtime::sleep(LOCK_RETRY_INTERVAL).await;
+        Runtime::sleep(LOCK_RETRY_INTERVAL).await;
         waited += LOCK_RETRY_INTERVAL;
     }
 }
 
-pub(crate) async fn open_reserve<P: Platform>(
-    jobs: &Jobs<P::Disk>,
-    dir: &Path,
-    config: &NodeConfig,
-) -> Result<Reserve<P::Disk>, StartError> {
+pub(crate) async fn open_reserve(jobs: &Jobs, dir: &Path, config: &NodeConfig) -> Result<Reserve, StartError> {
     let (path, job_dir) = (dir.join(reserve::FILE_NAME), dir.to_owned());
     let (bytes, segment_bytes) = (config.reserve_bytes, config.log.options.segment_bytes);
     run_io(jobs, &path, move |disk, _| Reserve::open(disk, &job_dir, bytes, segment_bytes)).await
 }
 
 /// The directory of the state machine's store.
-pub(crate) fn store_directory<D: Disk>(
-    jobs: &Jobs<D>,
-    dir: &Path,
-    reserve: &Reserve<D>,
-    config: &NodeConfig,
-) -> StoreDirectory<D> {
+pub(crate) fn store_directory(jobs: &Jobs, dir: &Path, reserve: &Reserve, config: &NodeConfig) -> StoreDirectory {
     StoreDirectory {
         jobs: jobs.clone(),
         dir: dir.join("store"),
@@ -115,8 +103,8 @@ pub(crate) fn store_directory<D: Disk>(
 }
 
 /// A new random identity: never derived from a name, and never reused.
-pub(crate) fn fresh_identity<P: Platform>() -> LogIdentity {
-    let mut rng = P::Runtime::thread_rng();
+pub(crate) fn fresh_identity() -> LogIdentity {
+    let mut rng = Runtime::thread_rng();
     let uuid = u128::from(rng.next_u64()) << 64 | u128::from(rng.next_u64());
     LogIdentity { uuid, node_id: NodeId(rng.next_u64().max(1)) }
 }

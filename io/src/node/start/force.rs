@@ -19,7 +19,7 @@ use super::directory::OpenedStorage;
 use crate::node::cluster::admission::ClusterRecords;
 use crate::node::context::run_io;
 use crate::node::{Node, NodeConfig, StartError, Storage};
-use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
+use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
 use crate::reserve::replace_file_reserved;
 
 fn decide(config: &NodeConfig, records: &ClusterRecords) -> Forcing {
@@ -45,7 +45,7 @@ pub(crate) fn check(config: &NodeConfig, dir: &Path, records: &ClusterRecords) -
 }
 
 /// Makes this node the only member of a new cluster. Consensus must not have started.
-pub(crate) async fn apply<P: Platform>(config: &NodeConfig, opened: &mut OpenedStorage<P>) -> Result<(), StartError> {
+pub(crate) async fn apply(config: &NodeConfig, opened: &mut OpenedStorage) -> Result<(), StartError> {
     let Storage::Dir(dir) = &config.storage else { return Ok(()) };
     let (from, node) = (opened.records.cluster(), opened.identity.node_id);
     let record = match decide(config, &opened.records) {
@@ -60,7 +60,7 @@ pub(crate) async fn apply<P: Platform>(config: &NodeConfig, opened: &mut OpenedS
         }
         Forcing::Arm(record) => return persist(dir, opened, record).await,
         Forcing::Begin => {
-            let (token, nonce) = (&config.initial_cluster.token, P::Runtime::thread_rng().next_u64());
+            let (token, nonce) = (&config.initial_cluster.token, Runtime::thread_rng().next_u64());
             let record = BootstrapRecord::forced(from, nonce, token, &config.name, node, &config.peer_addrs);
             let record = record.with_versions(opened.store.machine_version(), config.feature_level);
             persist(dir, opened, record.clone()).await?;
@@ -82,11 +82,7 @@ pub(crate) async fn apply<P: Platform>(config: &NodeConfig, opened: &mut OpenedS
 }
 
 /// Persists the record. It supersedes an admission record of the old cluster, which is then deleted.
-async fn persist<P: Platform>(
-    dir: &Path,
-    opened: &mut OpenedStorage<P>,
-    record: BootstrapRecord,
-) -> Result<(), StartError> {
+async fn persist(dir: &Path, opened: &mut OpenedStorage, record: BootstrapRecord) -> Result<(), StartError> {
     let Some(jobs) = &opened.dir.jobs else { return Ok(()) };
     let admitted = opened.records.admission.is_some().then(|| dir.join(admission::FILE_NAME));
     let (path, bytes, reserve) = (dir.join(bootstrap::FILE_NAME), record.to_file(), opened.dir.reserve.clone());
@@ -102,12 +98,12 @@ async fn persist<P: Platform>(
 /// The interval between probes of the old cluster's members.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-impl<P: Platform> Node<P> {
+impl Node {
     /// Whether the old cluster, including this node, has a quorum. Probes for as long as all its members may need to
     /// start ([`NodeConfig::bootstrap_grace`]).
     pub(crate) async fn should_skip_force(&self) -> Result<bool, StartError> {
         let grace = self.inner.ctx.config.bootstrap_grace;
-        let until = Moment::<P>::now() + grace;
+        let until = Moment::now() + grace;
         let seconds = grace.as_secs();
         tracing::warn!("force a new cluster: probing the members of the old cluster first, for {seconds} s");
         loop {
@@ -132,7 +128,7 @@ impl<P: Platform> Node<P> {
                 let _ = self.stop().await;
                 return Err(StartError::ForcedBefore(name));
             }
-            if Moment::<P>::now() >= until {
+            if Moment::now() >= until {
                 let is_empty = self.inner.ctx.log.last_index().is_none() && self.inner.ctx.store.durable().is_none();
                 if is_empty {
                     tracing::error!(
@@ -143,7 +139,7 @@ impl<P: Platform> Node<P> {
                 }
                 return Ok(is_empty);
             }
-            P::Runtime::sleep(POLL_INTERVAL).await;
+            Runtime::sleep(POLL_INTERVAL).await;
         }
     }
 

@@ -17,20 +17,20 @@ use crate::node::context::NodeContext;
 use crate::node::import::{ImportError, import_backup};
 use crate::node::initial_data::{BackupPieces, RESTORED_BACKUP};
 use crate::node::{NodeConfig, StartError};
-use crate::platform::{Platform, WatchReceiver};
+use crate::platform::WatchReceiver;
 
 /// The record of the cluster whose data this node still has to install.
-pub(super) fn pending<P: Platform>(opened: &OpenedStorage<P>) -> Option<&BootstrapRecord> {
+pub(super) fn pending(opened: &OpenedStorage) -> Option<&BootstrapRecord> {
     let record = opened.records.bootstrap.as_ref().filter(|record| record.source() == Some(opened.identity.node_id));
     record.filter(|_| opened.store.durable().is_none() && opened.log.last_index().is_none())
 }
 
 /// `reader` is a worker of its own: the store's worker writes one piece while the next is read.
-pub(super) async fn install<P: Platform>(
+pub(super) async fn install(
     config: &NodeConfig,
-    opened: &OpenedStorage<P>,
+    opened: &OpenedStorage,
     record: &BootstrapRecord,
-    reader: Jobs<P::Disk>,
+    reader: Jobs,
 ) -> Result<(), StartError> {
     let failed = |why: &dyn std::fmt::Display| StartError::InitialData(why.to_string());
     let Some(data) = config.initial_data.clone() else {
@@ -54,7 +54,7 @@ pub(super) async fn install<P: Platform>(
     Ok(opened.store.install_initial(received).await?)
 }
 
-fn read_ahead<D: Disk>(reader: Jobs<D>, pieces: BackupPieces) -> impl Stream<Item = io::Result<Bytes>> {
+fn read_ahead(reader: Jobs, pieces: BackupPieces) -> impl Stream<Item = io::Result<Bytes>> {
     let read = move |mut pieces: BackupPieces| -> BoxFuture<'static, _> {
         let reader = reader.clone();
         let mut next = Box::pin(maybe_done(async move { reader.run(move |_| (pieces.next(), pieces)).await }));
@@ -73,7 +73,7 @@ fn read_ahead<D: Disk>(reader: Jobs<D>, pieces: BackupPieces) -> impl Stream<Ite
 }
 
 /// Removes a restored backup once this node has the cluster's state. A crash may leave it until the next start.
-pub(super) async fn remove_restored<P: Platform>(ctx: &NodeContext<P>) {
+pub(super) async fn remove_restored(ctx: &NodeContext) {
     let (Some(dir), Some(jobs)) = (ctx.config.storage.dir().map(Path::to_owned), &ctx.dir.jobs) else { return };
     if ctx.store.applied_watch().wait_until(Option::is_some).await.is_ok() {
         jobs.post(move |disk| {

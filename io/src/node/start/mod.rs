@@ -24,7 +24,7 @@ use super::peer_handler::PeerHandler;
 use super::stop::close_storage;
 use super::{InitialState, Node, NodeConfig, NodeOwner, StartError, StopError, Storage};
 use crate::disk::jobs::Jobs;
-use crate::platform::{AsyncRuntime, Platform, Select2};
+use crate::platform::{AsyncRuntime, DynPlatform, Runtime, Select2};
 use crate::raft::config::raft_config;
 use crate::raft::consensus::Consensus;
 use crate::raft::log_store::LogStore;
@@ -41,13 +41,13 @@ const COMMAND_OVERHEAD_BYTES: usize = 64 << 10;
 
 /// What startup has acquired. All of it is shut down before the data directory is released, even if the caller was
 /// cancelled.
-struct StartupResources<P: Platform> {
-    handles: DirHandles<P>,
-    data: Option<(LogStore<P>, StateMachineStore<P>)>,
-    node: Option<Node<P>>,
+struct StartupResources {
+    handles: DirHandles,
+    data: Option<(LogStore, StateMachineStore)>,
+    node: Option<Node>,
 }
 
-impl<P: Platform> StartupResources<P> {
+impl StartupResources {
     fn new() -> Self {
         Self { handles: DirHandles { lock: Arc::default(), jobs: Vec::new() }, data: None, node: None }
     }
@@ -69,17 +69,17 @@ impl<P: Platform> StartupResources<P> {
 }
 
 /// Starts a node in a separate task, which cleans up if the caller is cancelled.
-pub(crate) async fn start<P: Platform>(
-    platform: P,
+pub(crate) fn start(
+    platform: DynPlatform,
     config: NodeConfig,
     machine: Arc<dyn StateMachine>,
-) -> Result<Node<P>, StartError> {
+) -> impl Future<Output = Result<Node, StartError>> {
     let (mut sender, receiver) = oneshot::channel();
     platform.clone().spawn(async move {
         let mut resources = StartupResources::new();
         // The platform outlives the cleanup: its thread ends with the last clone.
         let starting = run_startup(platform.clone(), config, machine, &mut resources);
-        match P::Runtime::select2(starting, sender.cancellation()).await {
+        match Runtime::select2(starting, sender.cancellation()).await {
             Select2::First(Ok(node)) => {
                 drop(resources);
                 // `NodeOwner` stops the node if the caller cancels at the last moment.
@@ -93,16 +93,18 @@ pub(crate) async fn start<P: Platform>(
         }
     });
     let gone = || StartError::Config("the runtime that this node was started in has ended".to_owned());
-    let started = receiver.await.unwrap_or_else(|_| Err(gone()));
-    started.and_then(|mut owner| owner.0.take().ok_or_else(gone))
+    async move {
+        let started = receiver.await.unwrap_or_else(|_| Err(gone()));
+        started.and_then(|mut owner| owner.0.take().ok_or_else(gone))
+    }
 }
 
-async fn run_startup<P: Platform>(
-    platform: P,
+async fn run_startup(
+    platform: DynPlatform,
     config: NodeConfig,
     machine: Arc<dyn StateMachine>,
-    resources: &mut StartupResources<P>,
-) -> Result<Node<P>, StartError> {
+    resources: &mut StartupResources,
+) -> Result<Node, StartError> {
     let mut config = config.with_defaults()?;
     config.check_addresses()?;
     let bytes_max = FRAME_BYTES_MAX - COMMAND_OVERHEAD_BYTES;
@@ -116,7 +118,7 @@ async fn run_startup<P: Platform>(
         let why = "force a new cluster: a node in memory has no data after a restart; restore a backup instead";
         return Err(StartError::Config(why.to_owned()));
     }
-    let run = P::Runtime::thread_rng().next_u64().max(1);
+    let run = Runtime::thread_rng().next_u64().max(1);
     // Each of these takes one more attempt, once: a rebuild of a corrupt store, forcing a new cluster, the bootstrap
     // that makes this node the source of the initial data, and the installation of that data.
     let (mut has_rebuilt, mut is_forced, mut has_installed) = (false, false, false);
@@ -200,12 +202,12 @@ enum StartMode {
     Wait(Vec<Vec<String>>),
 }
 
-async fn assemble<P: Platform>(
-    platform: P,
+async fn assemble(
+    platform: DynPlatform,
     config: NodeConfig,
-    mut opened: OpenedStorage<P>,
+    mut opened: OpenedStorage,
     probes_first: bool,
-) -> Result<(Node<P>, LaunchPlan), StartError> {
+) -> Result<(Node, LaunchPlan), StartError> {
     if let Storage::Dir(dir) = &config.storage
         && !opened.records.belong_to(&opened.identity)
     {
@@ -251,10 +253,10 @@ async fn assemble<P: Platform>(
         server: Mutex::new(None),
     };
     let inner = NodeInner::new(ctx, announcement, streams, opened.local_writes, quiet.is_none() && !is_admitted);
-    Ok((Node { inner: Arc::new(inner), _owner: None }, LaunchPlan { quiet, mode, has_restored_backup }))
+    Ok((Node::new(Arc::new(inner)), LaunchPlan { quiet, mode, has_restored_backup }))
 }
 
-impl<P: Platform> Node<P> {
+impl Node {
     async fn launch(&self, plan: LaunchPlan) -> Result<Launched, StartError> {
         match &plan.mode {
             StartMode::Bootstrapped(record) => self.inner.cluster.enter_cluster(record).await,
@@ -297,7 +299,7 @@ impl<P: Platform> Node<P> {
     }
 }
 
-async fn listen<P: Platform>(node: &Node<P>, quiet: Option<Duration>) -> Result<(), StartError> {
+async fn listen(node: &Node, quiet: Option<Duration>) -> Result<(), StartError> {
     let ctx = &node.inner.ctx;
     let addr = ctx.config.peer_listen.clone().unwrap_or_default();
     ctx.bind_certificates(&ctx.consensus.members());
@@ -308,7 +310,7 @@ async fn listen<P: Platform>(node: &Node<P>, quiet: Option<Duration>) -> Result<
     Ok(())
 }
 
-fn own_announcement<P: Platform>(config: &NodeConfig, opened: &OpenedStorage<P>) -> Announcement {
+fn own_announcement(config: &NodeConfig, opened: &OpenedStorage) -> Announcement {
     Announcement {
         name: config.name.clone(),
         node_id: opened.identity.node_id.0,
@@ -322,7 +324,7 @@ fn own_announcement<P: Platform>(config: &NodeConfig, opened: &OpenedStorage<P>)
     }
 }
 
-fn start_mode<P: Platform>(config: &NodeConfig, opened: &OpenedStorage<P>) -> Result<StartMode, StartError> {
+fn start_mode(config: &NodeConfig, opened: &OpenedStorage) -> Result<StartMode, StartError> {
     match &opened.records.bootstrap {
         Some(record) if record.bootstrapped => return Ok(StartMode::Bootstrapped(record.clone())),
         _ if opened.records.admission.is_some() => return Ok(StartMode::Admitted),

@@ -16,7 +16,7 @@ use crate::disk::jobs::Jobs;
 use crate::node::cluster::admission::ClusterRecords;
 use crate::node::context::{DataDir, run_io};
 use crate::node::{NodeConfig, StartError};
-use crate::platform::{Platform, Watch, WatchOf};
+use crate::platform::{DynPlatform, OrderedWatch, Watch};
 use crate::raft::log_store::{self, LogDir, LogStore, OpenError, OpenedLog};
 use crate::raft::state_machine::{OpenedStore, StoreLocation, StoreOwner};
 use crate::request::local_writes::LocalWrites;
@@ -27,25 +27,25 @@ use crate::sync::lock;
 /// The limit on rebuilds per start: a disk that corrupts the store every time is unreliable.
 const REBUILDS_MAX: u32 = 3;
 
-pub(crate) async fn open_dir<P: Platform>(
-    platform: &P,
+pub(crate) async fn open_dir(
+    platform: &DynPlatform,
     dir: &Path,
     config: &NodeConfig,
     machine: Arc<dyn StateMachine>,
     run: u64,
-    handles: &mut DirHandles<P>,
-) -> Result<OpenedStorage<P>, StartError> {
+    handles: &mut DirHandles,
+) -> Result<OpenedStorage, StartError> {
     let disk = platform.disk();
     let jobs = Jobs::start(disk, "store");
     handles.jobs.push(jobs.clone());
-    let locked = lock_dir::<P>(&jobs, dir).await?;
+    let locked = lock_dir(&jobs, dir).await?;
     *lock(&handles.lock) = Some(locked);
     let names = run_io(&jobs, dir, |disk, dir| disk.list(dir)).await?;
     if names.iter().any(|name| name == RESTORE_MARKER) {
         return Err(StartError::HalfRestored(dir.to_owned()));
     }
-    let reserve = open_reserve::<P>(&jobs, dir, config).await?;
-    let records = ClusterRecords::read::<P>(&jobs, dir, &names, &reserve).await?;
+    let reserve = open_reserve(&jobs, dir, config).await?;
+    let records = ClusterRecords::read(&jobs, dir, &names, &reserve).await?;
     force::check(config, dir, &records)?;
     let store_dir = store_directory(&jobs, dir, &reserve, config);
     let readers = Jobs::start(disk, "log reads");
@@ -91,17 +91,17 @@ pub(crate) async fn open_dir<P: Platform>(
     })
 }
 
-pub(crate) async fn open_memory<P: Platform>(
-    platform: &P,
+pub(crate) async fn open_memory(
+    platform: &DynPlatform,
     config: &NodeConfig,
     machine: Arc<dyn StateMachine>,
     run: u64,
-) -> Result<OpenedStorage<P>, StartError> {
-    let (durable, durable_watch) = WatchOf::<P>::channel(None::<LogId>);
+) -> Result<OpenedStorage, StartError> {
+    let (durable, durable_watch) = OrderedWatch::channel(None::<LogId>);
     let log = LogStore::in_memory(config.log, durable);
     let (applier, dirty_bytes_max) = (Jobs::start(platform.disk(), "apply"), config.store.dirty_bytes_max);
     let store = OpenedStore::open(applier, StoreLocation::Memory, dirty_bytes_max, machine, durable_watch).await?;
-    let identity = fresh_identity::<P>();
+    let identity = fresh_identity();
     let process = Process { boot_epoch: 1, run, ..Process::default() };
     let local_writes = LocalWrites::new(identity.node_id, process.boot_epoch, run);
     let owner = StoreOwner { log: None, own_writes: Some(local_writes.clone()), feature_level: config.feature_level };
@@ -130,16 +130,16 @@ fn store_corruption(error: StartError, store_dir: &Path) -> Result<StoreError, S
     }
 }
 
-impl<P: Platform> Recovery<'_, P> {
+impl Recovery<'_> {
     /// Opens the store, then the log.
-    async fn open_data(&self, reserve: &Reserve<P::Disk>) -> Result<(OpenedStore<P>, OpenedLog<P>), StartError> {
-        let (durable, durable_watch) = WatchOf::<P>::channel(None::<LogId>);
+    async fn open_data(&self, reserve: &Reserve) -> Result<(OpenedStore, OpenedLog), StartError> {
+        let (durable, durable_watch) = OrderedWatch::channel(None::<LogId>);
         let (disk, location) = (self.platform.disk(), StoreLocation::Dir(self.store_dir.clone()));
         let (applier, dirty_bytes_max) = (Jobs::start(disk, "apply"), self.config.store.dirty_bytes_max);
         let store = OpenedStore::open(applier, location, dirty_bytes_max, self.machine.clone(), durable_watch).await?;
-        let fresh = fresh_identity::<P>();
+        let fresh = fresh_identity();
         let log_dir = LogDir { disk, jobs: &self.readers, path: self.dir, reserve };
-        match log_store::open::<P>(log_dir, self.config.log, fresh, store.durable(), durable).await {
+        match log_store::open(log_dir, self.config.log, fresh, store.durable(), durable).await {
             Ok(log) => Ok((store, log)),
             Err(error) => {
                 store.close().await;

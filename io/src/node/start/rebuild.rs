@@ -37,7 +37,7 @@ use super::directory::Recovery;
 use super::force;
 use crate::node::context::{NodeContext, not_ready};
 use crate::node::{StartError, StopError};
-use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
+use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
 use crate::raft::log_store::{self, LogSummary};
 use crate::snapshot::transfer::{SendGuard, TransferProgress};
 use crate::snapshot::{EncodedPart, ReceivedSnapshot, SnapshotParts, SnapshotReceiver};
@@ -49,7 +49,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long an interrupted transfer is resumed from the same peer, before starting over with another.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(3);
 
-impl<P: Platform> Recovery<'_, P> {
+impl Recovery<'_> {
     /// Replaces a corrupt store with a new one. Waits indefinitely for a peer that has the state.
     pub(crate) async fn rebuild(&self, corruption: StoreError) -> Result<(), StartError> {
         let Some(log) = log_store::peek(&self.readers, self.dir).await? else {
@@ -114,7 +114,7 @@ impl<P: Platform> Recovery<'_, P> {
         at_least: LogId,
         generation: u64,
     ) -> Result<bool, StartError> {
-        let started = Moment::<P>::now();
+        let started = Moment::now();
         let may_give_up = force::is_pending(self.config, &self.records);
         let identity = SharedIdentity::new(LocalIdentity {
             cluster_id: self.records.cluster(),
@@ -127,8 +127,8 @@ impl<P: Platform> Recovery<'_, P> {
         let peers = PeerClient::new(self.platform.clone(), identity, self.config.transport.clone());
         loop {
             for source in sources {
-                let mut partial: Option<SnapshotReceiver<P>> = None;
-                let (mut bytes, mut interrupted_at) = (0, Moment::<P>::now());
+                let mut partial: Option<SnapshotReceiver> = None;
+                let (mut bytes, mut interrupted_at) = (0, Moment::now());
                 loop {
                     match self.pull(&peers, source, at_least, generation, &mut partial).await {
                         Ok(()) => {
@@ -146,29 +146,29 @@ impl<P: Platform> Recovery<'_, P> {
                     partial = partial.and_then(|mut part| part.resume().is_some().then_some(part));
                     let reached = partial.as_ref().map_or(0, SnapshotReceiver::bytes);
                     if reached > bytes {
-                        (bytes, interrupted_at) = (reached, Moment::<P>::now());
+                        (bytes, interrupted_at) = (reached, Moment::now());
                     }
                     if reached == 0 || interrupted_at.elapsed() >= RESUME_TIMEOUT {
                         break;
                     }
-                    P::Runtime::sleep(RETRY_INTERVAL / 4).await;
+                    Runtime::sleep(RETRY_INTERVAL / 4).await;
                 }
             }
             if may_give_up && started.elapsed() >= self.config.bootstrap_grace {
                 return Ok(false);
             }
-            P::Runtime::sleep(RETRY_INTERVAL).await;
+            Runtime::sleep(RETRY_INTERVAL).await;
         }
     }
 
     /// Pulls a snapshot from a peer. After an interruption the received part stays in `partial`.
     async fn pull(
         &self,
-        peers: &PeerClient<P>,
+        peers: &PeerClient,
         source: &PeerTarget,
         at_least: LogId,
         generation: u64,
-        partial: &mut Option<SnapshotReceiver<P>>,
+        partial: &mut Option<SnapshotReceiver>,
     ) -> Result<(), PullError> {
         let config = peers.config();
         let dial = Duration::from_millis(config.connect_ms + config.handshake_ms);
@@ -205,10 +205,10 @@ impl<P: Platform> Recovery<'_, P> {
 }
 
 /// Receives everything after the manifest.
-async fn receive<P: Platform>(
-    stream: &mut PullStream<P::Runtime>,
-    receiver: &mut SnapshotReceiver<P>,
-    progress: &mut TransferProgress<P::Runtime>,
+async fn receive(
+    stream: &mut PullStream,
+    receiver: &mut SnapshotReceiver,
+    progress: &mut TransferProgress,
 ) -> Result<ReceivedSnapshot, PullError> {
     let trailer = loop {
         match next_part(stream).await? {
@@ -256,7 +256,7 @@ impl From<StoreError> for PullError {
     }
 }
 
-async fn next_part<R: AsyncRuntime>(stream: &mut PullStream<R>) -> Result<PulledPart, PullError> {
+async fn next_part(stream: &mut PullStream) -> Result<PulledPart, PullError> {
     match stream.next().await.map_err(peer_error)? {
         PulledPart::Failed(failure) => Err(peer_error(failure)),
         part => Ok(part),
@@ -264,14 +264,14 @@ async fn next_part<R: AsyncRuntime>(stream: &mut PullStream<R>) -> Result<Pulled
 }
 
 /// A snapshot that a peer pulls from this node.
-struct PullSender<R: AsyncRuntime> {
+struct PullSender {
     parts: SnapshotParts,
-    progress: TransferProgress<R>,
+    progress: TransferProgress,
     /// Dropped when the last part has been sent.
-    sending: Option<SendGuard<R>>,
+    sending: Option<SendGuard>,
 }
 
-impl<R: AsyncRuntime> PullSender<R> {
+impl PullSender {
     /// The next part to send; `None` after the last. Blocks on the disk.
     fn next(mut self) -> Option<(PulledPart, Self)> {
         let part = match self.parts.next() {
@@ -301,7 +301,7 @@ impl<R: AsyncRuntime> PullSender<R> {
     }
 }
 
-impl<P: Platform> NodeContext<P> {
+impl NodeContext {
     /// Sends this node's durable state to a member that has lost its own.
     pub(crate) fn serve_pull(
         self: &Arc<Self>,
@@ -313,8 +313,7 @@ impl<P: Platform> NodeContext<P> {
         let parts = async move {
             match node.start_pull(&from, at_least, partial).await {
                 Ok(sender) => {
-                    let next =
-                        |sender: PullSender<_>| async { P::Runtime::spawn_blocking(|| sender.next()).await.ok()? };
+                    let next = |sender: PullSender| async { Runtime::spawn_blocking(|| sender.next()).await.ok()? };
                     stream::unfold(sender, next).boxed()
                 }
                 Err(failure) => stream::iter([PulledPart::Failed(failure)]).boxed(),
@@ -328,7 +327,7 @@ impl<P: Platform> NodeContext<P> {
         from: &PeerIdentity,
         at_least: LogId,
         partial: Option<PullProgress>,
-    ) -> Result<PullSender<P::Runtime>, WriteError> {
+    ) -> Result<PullSender, WriteError> {
         self.check_same_cluster(from.cluster_id)?;
         let store = &self.store;
         let rest = partial.and_then(|partial| {

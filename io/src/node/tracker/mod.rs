@@ -15,7 +15,7 @@ use tracing::Level;
 pub use missing::MissingPeer;
 
 use super::context::NodeContext;
-use crate::platform::{Instant, Moment, Platform};
+use crate::platform::{Instant, Moment};
 use crate::sync::lock;
 use missing::{Absence, AbsenceEvent};
 
@@ -27,14 +27,14 @@ const LOST_AFTER: u32 = 3;
 const SILENT_ROUNDS_MAX: u32 = 10;
 
 /// The state of the members, and of the configured peers that are not members.
-pub(crate) struct PeerTracker<P: Platform> {
-    started: Moment<P>,
+pub(crate) struct PeerTracker {
+    started: Moment,
     members: Mutex<BTreeMap<NodeId, PeerState>>,
     /// Configured peers that are not members, by name or address.
     listed: Mutex<BTreeMap<String, ListedPeer>>,
     /// Whether every member that was reachable since startup has accepted this node's process.
     is_disk_accepted: AtomicBool,
-    ctx: Arc<NodeContext<P>>,
+    ctx: Arc<NodeContext>,
 }
 
 /// The known state of a member, mostly from its last ping response.
@@ -101,10 +101,10 @@ impl PeerState {
     }
 }
 
-impl<P: Platform> PeerTracker<P> {
+impl PeerTracker {
     /// `is_disk_accepted`: no member can know of another process with this node's disk.
-    pub(crate) fn new(ctx: &Arc<NodeContext<P>>, is_disk_accepted: bool) -> Self {
-        let (started, is_disk_accepted) = (Moment::<P>::now(), AtomicBool::new(is_disk_accepted));
+    pub(crate) fn new(ctx: &Arc<NodeContext>, is_disk_accepted: bool) -> Self {
+        let (started, is_disk_accepted) = (Moment::now(), AtomicBool::new(is_disk_accepted));
         Self { started, members: Mutex::default(), listed: Mutex::default(), is_disk_accepted, ctx: ctx.clone() }
     }
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 use quorate_core::wire::AppendRequest;
 
 use super::WritePath;
-use crate::platform::{AsyncRuntime, Platform, WatchReceiver};
+use crate::platform::{AsyncRuntime, Runtime, WatchReceiver};
 use crate::raft::log_store::LogSize;
 
 /// A follower's backlog limit as a multiple of the leader's. So a follower that applies as fast as the leader never
@@ -38,7 +38,7 @@ impl UncheckedAppends {
     }
 }
 
-impl<P: Platform> WritePath<P> {
+impl WritePath {
     /// A leader's backlog limit, equal to the limit on writes in flight.
     pub(crate) fn unapplied_max(&self) -> LogSize {
         let config = &self.ctx.config;
@@ -66,6 +66,6 @@ impl<P: Platform> WritePath<P> {
         // Shorter than the leader's stream timeout: otherwise it would open more streams, each holding its entries.
         let timeout = Duration::from_millis(self.ctx.config.transport.append_idle_ms / 2);
         let caught_up = applied.wait_until(|applied| keeps_up(*applied));
-        matches!(P::Runtime::timeout(timeout, caught_up).await, Ok(Ok(_)))
+        matches!(Runtime::timeout(timeout, caught_up).await, Ok(Ok(_)))
     }
 }

@@ -8,7 +8,7 @@ use quorate_core::wire::{Reason, WriteError};
 use super::WritePath;
 use super::limit::WritePermit;
 use crate::node::requests::RequestRetry;
-use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
+use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
 use crate::sync::lock;
 
 /// How often an overloaded node logs that it rejects writes.
@@ -23,9 +23,9 @@ pub(super) struct OverloadLog<I> {
     pub(super) logged_at: Option<I>,
 }
 
-impl<P: Platform> WritePath<P> {
+impl WritePath {
     /// Admits a local client's write. Its request timeout starts now.
-    pub(crate) async fn admit_local(&self, bytes: usize) -> Result<(WritePermit, RequestRetry<'_, P>), WriteError> {
+    pub(crate) async fn admit_local(&self, bytes: usize) -> Result<(WritePermit, RequestRetry<'_>), WriteError> {
         self.check_write(bytes)?;
         let mut retry = self.requests.retry()?;
         let permit = self.permit(bytes, retry.left()).await?;
@@ -48,7 +48,7 @@ impl<P: Platform> WritePath<P> {
 
     /// Logs rejected writes, at most once a minute.
     pub(crate) fn log_overload(&self) {
-        let now = Moment::<P>::now();
+        let now = Moment::now();
         let mut overload = lock(&self.overload);
         overload.rejected += 1;
         if overload.logged_at.is_none_or(|at| now.saturating_duration_since(at) >= OVERLOAD_LOG_INTERVAL) {
@@ -74,11 +74,11 @@ impl<P: Platform> WritePath<P> {
     async fn permit(&self, bytes: usize, timeout: Duration) -> Result<WritePermit, WriteError> {
         let permit = match self.limit.try_acquire(bytes) {
             Some(permit) => Ok(permit),
-            None => Box::pin(P::Runtime::timeout(timeout, self.limit.acquire(bytes))).await,
+            None => Box::pin(Runtime::timeout(timeout, self.limit.acquire(bytes))).await,
         };
         let delay = commit_delay(self.ctx.store.dirty_bytes(), self.ctx.config.store.dirty_bytes_max);
         if permit.is_ok() && !delay.is_zero() {
-            P::Runtime::sleep(delay.min(timeout / 8)).await;
+            Runtime::sleep(delay.min(timeout / 8)).await;
         }
         match self.life.is_stopping() {
             true => Err(WriteError::NotApplied(Reason::Stopping)),

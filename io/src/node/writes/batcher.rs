@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::node::context::NodeContext;
 use crate::node::siblings::{FULL_LEN, SIBLINGS_MIN, wait_for_siblings};
-use crate::platform::{AsyncRuntime, Platform, WatchReceiver};
+use crate::platform::{AsyncRuntime, Runtime, WatchReceiver};
 use crate::raft::consensus::PreparedProposal;
 use crate::sync::lock;
 
@@ -18,23 +18,23 @@ const IN_FLIGHT_MIN: usize = 16;
 const IN_FLIGHT_DELAY_MAX: Duration = Duration::from_millis(4);
 
 /// Collects proposals into the next batch.
-pub(super) struct Batcher<P: Platform> {
-    ctx: Arc<NodeContext<P>>,
-    next: Mutex<ProposalBatch<P>>,
+pub(super) struct Batcher {
+    ctx: Arc<NodeContext>,
+    next: Mutex<ProposalBatch>,
 }
 
-struct ProposalBatch<P: Platform> {
-    proposals: Vec<PreparedProposal<P>>,
+struct ProposalBatch {
+    proposals: Vec<PreparedProposal>,
     previous_len: usize,
 }
 
-impl<P: Platform> Batcher<P> {
-    pub(super) fn new(ctx: Arc<NodeContext<P>>) -> Arc<Self> {
+impl Batcher {
+    pub(super) fn new(ctx: Arc<NodeContext>) -> Arc<Self> {
         Arc::new(Self { ctx, next: Mutex::new(ProposalBatch { proposals: Vec::new(), previous_len: 0 }) })
     }
 
     /// Adds a proposal to the next batch.
-    pub(super) fn add(self: &Arc<Self>, proposal: PreparedProposal<P>) {
+    pub(super) fn add(self: &Arc<Self>, proposal: PreparedProposal) {
         let mut next = lock(&self.next);
         next.proposals.push(proposal);
         if next.proposals.len() == 1 {
@@ -52,7 +52,7 @@ impl<P: Platform> Batcher<P> {
         let mut applied = store.applied_watch();
         let is_due = applied.wait_until(|applied| in_flight(*applied) < self.len().max(IN_FLIGHT_MIN));
         // The batch is submitted whatever the result.
-        let _ = P::Runtime::timeout(IN_FLIGHT_DELAY_MAX, is_due).await;
+        let _ = Runtime::timeout(IN_FLIGHT_DELAY_MAX, is_due).await;
         let this = self.clone();
         wait_for_siblings(platform, move || this.len()).await;
     }
@@ -61,7 +61,7 @@ impl<P: Platform> Batcher<P> {
         lock(&self.next).proposals.len()
     }
 
-    fn take(&self) -> Vec<PreparedProposal<P>> {
+    fn take(&self) -> Vec<PreparedProposal> {
         let mut next = lock(&self.next);
         next.previous_len = next.proposals.len();
         let empty = Vec::with_capacity(next.previous_len.min(FULL_LEN));
@@ -70,9 +70,9 @@ impl<P: Platform> Batcher<P> {
 }
 
 /// A batch that is not submitted yet. If the node's runtime ends first, dropping it notifies the proposers.
-struct PendingBatch<P: Platform>(Option<Arc<Batcher<P>>>);
+struct PendingBatch(Option<Arc<Batcher>>);
 
-impl<P: Platform> PendingBatch<P> {
+impl PendingBatch {
     async fn submit(mut self) {
         if let Some(batcher) = &self.0 {
             batcher.wait().await;
@@ -83,7 +83,7 @@ impl<P: Platform> PendingBatch<P> {
     }
 }
 
-impl<P: Platform> Drop for PendingBatch<P> {
+impl Drop for PendingBatch {
     fn drop(&mut self) {
         drop(self.0.as_deref().map(Batcher::take));
     }

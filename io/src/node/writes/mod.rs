@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use quorate_core::Command;
 use quorate_core::wire::{ForwardWrite, Reason, Request, Response, WriteError};
 
@@ -29,7 +30,7 @@ use super::disk::{LogCompactor, SpaceTracker};
 use super::leadership::LeaderState;
 use super::lifecycle::Lifecycle;
 use super::requests::{RequestContext, RequestRetry};
-use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Select2};
+use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Runtime, Select2};
 use crate::raft::consensus::{AppliedCommand, AttemptResult, Consensus};
 use crate::request::Written;
 use crate::request::local_writes::{LocalWrite, LocalWrites};
@@ -46,24 +47,24 @@ const STAMP_LEVEL: u32 = 1;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The writes in flight.
-pub(crate) struct WritePath<P: Platform> {
+pub(crate) struct WritePath {
     /// Limits both local and forwarded writes.
     limit: Arc<WriteLimit>,
-    batcher: Arc<Batcher<P>>,
+    batcher: Arc<Batcher>,
     /// The writes of this node's own clients.
     local: Arc<LocalWrites>,
     /// How many local writes have failed.
     failed: AtomicU64,
     slow_forwarded: SlowForwarded,
-    overload: Mutex<OverloadLog<Moment<P>>>,
+    overload: Mutex<OverloadLog<Moment>>,
     /// Whether a tick is in flight. There is at most one, however slowly it is applied.
     is_ticking: AtomicBool,
-    ctx: Arc<NodeContext<P>>,
-    life: Arc<Lifecycle<P>>,
-    space: Arc<SpaceTracker<P>>,
-    compaction: Arc<LogCompactor<P>>,
-    leaders: Arc<LeaderState<P>>,
-    requests: Arc<RequestContext<P>>,
+    ctx: Arc<NodeContext>,
+    life: Arc<Lifecycle>,
+    space: Arc<SpaceTracker>,
+    compaction: Arc<LogCompactor>,
+    leaders: Arc<LeaderState>,
+    requests: Arc<RequestContext>,
 }
 
 impl<P: Platform> Node<P> {
@@ -93,13 +94,13 @@ impl<P: Platform> Node<P> {
 
     /// Like [`Node::write`]. [`Node::write_times`] then returns the latency breakdown, even if the future is dropped.
     #[doc(hidden)]
-    pub async fn write_timed(&self, command: Bytes, stopwatch: &mut Stopwatch<P>) -> Result<Written, WriteError> {
+    pub async fn write_timed(&self, command: Bytes, stopwatch: &mut Stopwatch) -> Result<Written, WriteError> {
         self.inner.writes.write(command, stopwatch).await
     }
 
     /// Reads a stopwatch. Takes locks.
     #[doc(hidden)]
-    pub fn write_times(&self, stopwatch: &Stopwatch<P>) -> WriteTimes {
+    pub fn write_times(&self, stopwatch: &Stopwatch) -> WriteTimes {
         stopwatch.read(&self.inner.ctx)
     }
 
@@ -110,14 +111,14 @@ impl<P: Platform> Node<P> {
     }
 }
 
-impl<P: Platform> WritePath<P> {
+impl WritePath {
     pub(crate) fn new(
-        ctx: &Arc<NodeContext<P>>,
-        life: &Arc<Lifecycle<P>>,
-        space: &Arc<SpaceTracker<P>>,
-        compaction: &Arc<LogCompactor<P>>,
-        leaders: &Arc<LeaderState<P>>,
-        requests: &Arc<RequestContext<P>>,
+        ctx: &Arc<NodeContext>,
+        life: &Arc<Lifecycle>,
+        space: &Arc<SpaceTracker>,
+        compaction: &Arc<LogCompactor>,
+        leaders: &Arc<LeaderState>,
+        requests: &Arc<RequestContext>,
         local: Arc<LocalWrites>,
     ) -> Self {
         Self {
@@ -138,15 +139,21 @@ impl<P: Platform> WritePath<P> {
     }
 
     /// See [`Node::write`].
-    pub(crate) async fn write(&self, command: Bytes, stopwatch: &mut Stopwatch<P>) -> Result<Written, WriteError> {
-        let written = self.write_with_retries(command, stopwatch).await;
-        if let Err(WriteError::NotApplied(Reason::Overloaded)) = written {
-            self.log_overload();
-        }
-        if written.is_err() {
-            self.failed.fetch_add(1, Ordering::Relaxed);
-        }
-        written
+    pub(crate) fn write<'a>(
+        &'a self,
+        command: Bytes,
+        stopwatch: &'a mut Stopwatch,
+    ) -> BoxFuture<'a, Result<Written, WriteError>> {
+        Box::pin(async move {
+            let written = self.write_with_retries(command, stopwatch).await;
+            if let Err(WriteError::NotApplied(Reason::Overloaded)) = written {
+                self.log_overload();
+            }
+            if written.is_err() {
+                self.failed.fetch_add(1, Ordering::Relaxed);
+            }
+            written
+        })
     }
 
     /// The number of writes in flight.
@@ -162,7 +169,7 @@ impl<P: Platform> WritePath<P> {
     /// Handles a write that another node forwarded. It is not forwarded again.
     pub(crate) async fn handle_write(&self, forwarded: ForwardWrite) -> Response {
         let timeout = Duration::from_millis(forwarded.deadline_ms).min(self.ctx.config.request_timeout);
-        let started = Moment::<P>::now();
+        let started = Moment::now();
         // Half of the timeout, so that the sender learns of a rejection before its own deadline.
         let _permit = match self.admit_forwarded(forwarded.command.bytes.len(), timeout / 2).await {
             Ok(permit) => permit,
@@ -208,7 +215,7 @@ impl<P: Platform> WritePath<P> {
     }
 
     pub(crate) async fn drain(&self) {
-        if P::Runtime::timeout(DRAIN_TIMEOUT, self.idle()).await.is_err() {
+        if Runtime::timeout(DRAIN_TIMEOUT, self.idle()).await.is_err() {
             tracing::warn!("this node stops while writes are in flight: their clients do not learn the outcome");
         }
     }
@@ -216,11 +223,11 @@ impl<P: Platform> WritePath<P> {
     /// Returns when no write is in flight.
     pub(crate) async fn idle(&self) {
         while self.limit.writes() > 0 {
-            P::Runtime::sleep(Duration::from_millis(5)).await;
+            Runtime::sleep(Duration::from_millis(5)).await;
         }
     }
 
-    async fn write_with_retries(&self, command: Bytes, stopwatch: &mut Stopwatch<P>) -> Result<Written, WriteError> {
+    async fn write_with_retries(&self, command: Bytes, stopwatch: &mut Stopwatch) -> Result<Written, WriteError> {
         let (_permit, mut retry) = self.admit_local(command.len()).await?;
         // While a member does not support stamps, an unknown outcome is not retried.
         let local = (self.ctx.store.feature_level() >= STAMP_LEVEL).then(|| self.local.register());
@@ -254,9 +261,9 @@ impl<P: Platform> WritePath<P> {
         &self,
         local: &LocalWrite,
         command: Command,
-        mut retry: RequestRetry<'_, P>,
+        mut retry: RequestRetry<'_>,
         uncertain: Reason,
-        stopwatch: &mut Stopwatch<P>,
+        stopwatch: &mut Stopwatch,
     ) -> Result<Written, WriteError> {
         let propose = async {
             let mut reason = uncertain.clone();
@@ -275,7 +282,7 @@ impl<P: Platform> WritePath<P> {
             }
             None
         };
-        match P::Runtime::select2(local.wait_applied(), propose).await {
+        match Runtime::select2(local.wait_applied(), propose).await {
             Select2::First(written) | Select2::Second(Some(written)) => Ok(written),
             // The write may have been applied at the last moment.
             Select2::Second(None) => {
@@ -289,8 +296,8 @@ impl<P: Platform> WritePath<P> {
     async fn attempt_write(
         &self,
         command: &Command,
-        retry: &RequestRetry<'_, P>,
-        stopwatch: &mut Stopwatch<P>,
+        retry: &RequestRetry<'_>,
+        stopwatch: &mut Stopwatch,
     ) -> AttemptResult<AppliedCommand> {
         let leads_in = self.ctx.leader_term();
         stopwatch.start_attempt(leads_in.is_some());

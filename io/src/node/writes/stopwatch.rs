@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_core::wire::{Reason, WriteError};
 
 use crate::node::context::NodeContext;
-use crate::platform::{Instant, Moment, Platform};
+use crate::platform::{Instant, Moment};
 use crate::raft::consensus::{AppliedCommand, AttemptResult};
 
 /// The stages of a write's latency. They do not overlap.
@@ -27,10 +27,10 @@ pub struct WriteTimes {
 }
 
 /// Times one write. The default stopwatch is disabled, and reads no clock.
-pub struct Stopwatch<P: Platform> {
+pub struct Stopwatch {
     stage: WriteStage,
     /// When the stage began.
-    since: Option<Moment<P>>,
+    since: Option<Moment>,
     /// The totals of the earlier stages.
     times: WriteTimes,
     index: Option<u64>,
@@ -44,15 +44,15 @@ enum WriteStage {
     Forwarded,
 }
 
-impl<P: Platform> Default for Stopwatch<P> {
+impl Default for Stopwatch {
     fn default() -> Self {
         Self { stage: WriteStage::Queue, since: None, times: WriteTimes::default(), index: None }
     }
 }
 
-impl<P: Platform> Stopwatch<P> {
+impl Stopwatch {
     /// A stopwatch that has been running since `started`.
-    pub fn since(started: Moment<P>) -> Self {
+    pub fn since(started: Moment) -> Self {
         Self { since: Some(started), ..Self::default() }
     }
 
@@ -63,7 +63,7 @@ impl<P: Platform> Stopwatch<P> {
 
     pub(super) fn start_attempt(&mut self, is_local: bool) {
         let Some(since) = &mut self.since else { return };
-        let now = Moment::<P>::now();
+        let now = Moment::now();
         *self.times.stage_mut(self.stage) += now.saturating_duration_since(std::mem::replace(since, now));
         self.stage = if is_local { WriteStage::Proposed } else { WriteStage::Forwarded };
     }
@@ -79,8 +79,8 @@ impl<P: Platform> Stopwatch<P> {
     }
 
     /// The times so far, even if the write is still in flight.
-    pub(super) fn read(&self, NodeContext { log, store, .. }: &NodeContext<P>) -> WriteTimes {
-        let (mut times, now) = (self.times, Moment::<P>::now());
+    pub(super) fn read(&self, NodeContext { log, store, .. }: &NodeContext) -> WriteTimes {
+        let (mut times, now) = (self.times, Moment::now());
         let Some(since) = self.since else { return times };
         let mut until = now;
         if let WriteStage::Proposed = self.stage {

@@ -6,12 +6,12 @@ use std::sync::atomic::Ordering;
 use quorate_core::Command;
 
 use super::WritePath;
-use crate::platform::{AsyncRuntime, Platform};
+use crate::platform::{AsyncRuntime, Runtime};
 
 /// While the store's commits lag, a tick is postponed by this many heartbeat intervals.
 const POSTPONED_MAX: u32 = 16;
 
-impl<P: Platform> WritePath<P> {
+impl WritePath {
     /// While this node leads: records quorum confirmations, and proposes a tick when one is due.
     pub(crate) async fn run_ticker(self: &Arc<Self>) {
         let mut watch = self.ctx.consensus.watch();
@@ -29,7 +29,7 @@ impl<P: Platform> WritePath<P> {
                     this.is_ticking.store(false, Ordering::Release);
                 });
             }
-            P::Runtime::sleep(self.ctx.heartbeat()).await;
+            Runtime::sleep(self.ctx.heartbeat()).await;
         }
     }
 

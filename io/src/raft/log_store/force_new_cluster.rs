@@ -6,10 +6,9 @@ use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use quorate_core::{Entry, LogId, Membership, NodeId, Payload, Vote};
 
 use super::LogStore;
-use crate::platform::Platform;
 use crate::raft::types::{entry_to, log_id_from, log_id_to, vote_from, vote_to};
 
-impl<P: Platform> LogStore<P> {
+impl LogStore {
     /// Appends a membership of only this node, in a new highest term, and marks it as committed: in a single-node
     /// cluster, a durable entry and all before it are committed. Consensus must not have started.
     ///

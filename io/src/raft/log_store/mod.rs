@@ -28,7 +28,7 @@ use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::alias::WatchSenderOf;
 use openraft_rt::AsyncRuntime;
-use quorate_core::disk::{Disk, Wake};
+use quorate_core::disk::Wake;
 use quorate_core::log::record::{Base, Record};
 use quorate_core::log::writer::{LogOptions, RecordLocation};
 use quorate_core::process::Promises;
@@ -37,7 +37,7 @@ use quorate_core::{LogId, Vote};
 use self::timeline::LogTimeline;
 use self::worker::SegmentPin;
 use crate::disk::jobs::Jobs;
-use crate::platform::{Instant, Moment, Platform};
+use crate::platform::{DynWake, Instant, Moment, Runtime};
 use crate::raft::types::{Types, entry_from, log_id_from, log_id_to, raft, vote_from};
 use crate::sync::first_error::FirstError;
 use crate::sync::lock;
@@ -79,12 +79,12 @@ impl Default for LogConfig {
 }
 
 /// Waits for a record to become durable.
-enum FlushWaiter<R: AsyncRuntime> {
-    Append(IOFlushed<Types<R>>),
+enum FlushWaiter {
+    Append(IOFlushed<Types>),
     Record(futures_channel::oneshot::Sender<io::Result<()>>),
 }
 
-impl<R: AsyncRuntime> FlushWaiter<R> {
+impl FlushWaiter {
     fn notify(self, result: io::Result<()>) {
         match self {
             Self::Append(callback) => callback.io_completed(result),
@@ -140,7 +140,7 @@ fn entry_bytes(entry: &raft::Entry) -> usize {
 }
 
 /// The log's current content, durable or not.
-struct LogStoreState<R: AsyncRuntime> {
+struct LogStoreState {
     vote: Option<Vote>,
     /// The term of the last durable vote.
     durable_term: u64,
@@ -158,7 +158,7 @@ struct LogStoreState<R: AsyncRuntime> {
     /// The size of the entries that are not durable yet.
     unflushed_bytes: usize,
     /// Records that the worker has not taken yet, each with its waiter.
-    inbox: Vec<(Record, Option<FlushWaiter<R>>)>,
+    inbox: Vec<(Record, Option<FlushWaiter>)>,
     /// Ticket of the last record.
     last_ticket: u64,
     seal: bool,
@@ -169,7 +169,7 @@ struct LogStoreState<R: AsyncRuntime> {
     segments: BTreeMap<u64, SegmentPin>,
 }
 
-impl<R: AsyncRuntime> LogStoreState<R> {
+impl LogStoreState {
     /// The state of a recovered log: all `slots` are on disk and none is cached.
     fn recovered(base: &Base, mut slots: VecDeque<EntrySlot>, segments: BTreeMap<u64, SegmentPin>) -> Self {
         let mut bytes = 0;
@@ -225,7 +225,7 @@ impl<R: AsyncRuntime> LogStoreState<R> {
         }
     }
 
-    fn push(&mut self, record: Record, waiter: Option<FlushWaiter<R>>) -> u64 {
+    fn push(&mut self, record: Record, waiter: Option<FlushWaiter>) -> u64 {
         self.inbox.push((record, waiter));
         self.last_ticket += 1;
         self.last_ticket
@@ -265,33 +265,32 @@ impl<R: AsyncRuntime> LogStoreState<R> {
     }
 }
 
-impl<P: Platform> Drop for LogStoreInner<P> {
+impl Drop for LogStoreInner {
     fn drop(&mut self) {
         // The worker stops when it finds no handle left.
         self.wake();
     }
 }
 
-type LogStoreStateOf<P> = LogStoreState<<P as Platform>::Runtime>;
 /// Publishes the last durable entry of the local log.
-pub type DurableSender<P> = WatchSenderOf<Types<<P as Platform>::Runtime>, Option<LogId>>;
+pub type DurableSender = WatchSenderOf<Types, Option<LogId>>;
 
-struct LogStoreInner<P: Platform> {
-    state: Mutex<LogStoreStateOf<P>>,
+struct LogStoreInner {
+    state: Mutex<LogStoreState>,
     config: LogConfig,
     /// Updated only under the state's lock, so that no race moves it back. (A watch sender need not be `Sync`.) `None`
     /// once the log has failed, so that waiters get an error.
-    durable: Mutex<Option<DurableSender<P>>>,
+    durable: Mutex<Option<DurableSender>>,
     /// Ticket of the last unsealed flush; 0 when sealed.
-    unsealed: Mutex<WatchSenderOf<Types<P::Runtime>, u64>>,
+    unsealed: Mutex<WatchSenderOf<Types, u64>>,
     flushes: Histogram,
-    timeline: Mutex<LogTimeline<Moment<P>>>,
-    wake: OnceLock<<P::Disk as Disk>::Wake>,
+    timeline: Mutex<LogTimeline<Moment>>,
+    wake: OnceLock<DynWake>,
     /// The worker that reads evicted entries, and the directory; `None` in memory mode.
-    on_disk: Option<(Jobs<P::Disk>, PathBuf)>,
+    on_disk: Option<(Jobs, PathBuf)>,
 }
 
-impl<P: Platform> LogStoreInner<P> {
+impl LogStoreInner {
     fn wake(&self) {
         if let Some(wake) = self.wake.get() {
             wake.wake();
@@ -299,14 +298,14 @@ impl<P: Platform> LogStoreInner<P> {
     }
 
     /// Publishes the durable id; call it with the state locked.
-    fn publish(&self, state: &LogStoreStateOf<P>) {
+    fn publish(&self, state: &LogStoreState) {
         if let Some(durable) = &*lock(&self.durable) {
             durable.send_if_different(state.durable_id());
         }
     }
 
     /// In memory mode there is no worker, and everything counts as durable at once.
-    fn flush_in_memory(&self, state: &mut LogStoreStateOf<P>) -> Vec<FlushWaiter<P::Runtime>> {
+    fn flush_in_memory(&self, state: &mut LogStoreState) -> Vec<FlushWaiter> {
         if self.on_disk.is_some() {
             return Vec::new();
         }
@@ -319,25 +318,20 @@ impl<P: Platform> LogStoreInner<P> {
 
 /// The log store. Cheap to clone; all clones are the same log.
 #[derive(Clone)]
-pub struct LogStore<P: Platform> {
-    shared: Arc<LogStoreInner<P>>,
+pub struct LogStore {
+    shared: Arc<LogStoreInner>,
 }
 
-impl<P: Platform> Debug for LogStore<P> {
+impl Debug for LogStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("LogStore")
     }
 }
 
-impl<P: Platform> LogStore<P> {
-    fn new(
-        state: LogStoreStateOf<P>,
-        config: LogConfig,
-        on_disk: Option<(Jobs<P::Disk>, PathBuf)>,
-        durable: DurableSender<P>,
-    ) -> Self {
+impl LogStore {
+    fn new(state: LogStoreState, config: LogConfig, on_disk: Option<(Jobs, PathBuf)>, durable: DurableSender) -> Self {
         durable.send_if_different(state.durable_id());
-        let (unsealed, _) = Types::<P::Runtime>::watch_channel(0);
+        let (unsealed, _) = Types::watch_channel(0);
         let shared = LogStoreInner {
             state: Mutex::new(state),
             config,
@@ -352,7 +346,7 @@ impl<P: Platform> LogStore<P> {
     }
 
     /// An in-memory log. It loses its vote with the process, so the node needs a new identity at every start.
-    pub fn in_memory(config: LogConfig, durable: DurableSender<P>) -> Self {
+    pub fn in_memory(config: LogConfig, durable: DurableSender) -> Self {
         let state = LogStoreState::recovered(&Base::default(), VecDeque::new(), BTreeMap::new());
         Self::new(state, config, None, durable)
     }
@@ -384,7 +378,7 @@ impl<P: Platform> LogStore<P> {
     }
 
     /// When the latest entries became durable and committed.
-    pub(crate) fn timeline(&self) -> MutexGuard<'_, LogTimeline<Moment<P>>> {
+    pub(crate) fn timeline(&self) -> MutexGuard<'_, LogTimeline<Moment>> {
         lock(&self.shared.timeline)
     }
 
@@ -426,7 +420,7 @@ impl<P: Platform> LogStore<P> {
     }
 
     /// The worker for disk reads; `None` in memory mode.
-    pub(crate) fn jobs(&self) -> Option<&Jobs<P::Disk>> {
+    pub(crate) fn jobs(&self) -> Option<&Jobs> {
         self.shared.on_disk.as_ref().map(|(jobs, _)| jobs)
     }
 
@@ -462,7 +456,7 @@ impl<P: Platform> LogStore<P> {
     }
 
     /// Waits until a record is durable. `update` makes the same change in memory.
-    async fn write_durably(&self, record: Record, update: impl FnOnce(&mut LogStoreStateOf<P>)) -> io::Result<()> {
+    async fn write_durably(&self, record: Record, update: impl FnOnce(&mut LogStoreState)) -> io::Result<()> {
         let (sender, receiver) = futures_channel::oneshot::channel();
         let flushed = {
             let mut state = lock(&self.shared.state);
@@ -503,9 +497,9 @@ impl<P: Platform> LogStore<P> {
         let shared = Arc::downgrade(&self.shared);
         let mut unsealed = lock(&self.shared.unsealed).subscribe();
         let seal_after = self.shared.config.seal_after;
-        drop(P::Runtime::spawn(async move {
+        drop(Runtime::spawn(async move {
             while let Ok(ticket) = unsealed.wait_until(|ticket| *ticket != 0).await {
-                P::Runtime::sleep(seal_after).await;
+                Runtime::sleep(seal_after).await;
                 if *unsealed.borrow_watched() != ticket {
                     continue;
                 }
@@ -548,15 +542,15 @@ impl<P: Platform> LogStore<P> {
     }
 }
 
-impl<P: Platform> RaftLogStorage<Types<P::Runtime>> for LogStore<P> {
-    type LogReader = LogReader<P>;
+impl RaftLogStorage<Types> for LogStore {
+    type LogReader = LogReader;
 
-    async fn get_log_state(&mut self) -> io::Result<LogState<Types<P::Runtime>>> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
         let state = lock(&self.shared.state);
         Ok(LogState { last_purged_log_id: state.purged.map(log_id_to), last_log_id: state.last().map(log_id_to) })
     }
 
-    async fn get_log_reader(&mut self) -> LogReader<P> {
+    async fn get_log_reader(&mut self) -> LogReader {
         LogReader { shared: self.shared.clone() }
     }
 
@@ -576,7 +570,7 @@ impl<P: Platform> RaftLogStorage<Types<P::Runtime>> for LogStore<P> {
             return Ok(());
         }
         state.committed = Some(committed);
-        self.timeline().record_commit(committed.index, Moment::<P>::now());
+        self.timeline().record_commit(committed.index, Moment::now());
         // Needs no flush of its own: it is written with the next one.
         state.push(Record::Committed(committed), None);
         let flushed = self.shared.flush_in_memory(&mut state);
@@ -588,7 +582,7 @@ impl<P: Platform> RaftLogStorage<Types<P::Runtime>> for LogStore<P> {
         Ok(lock(&self.shared.state).committed.map(log_id_to))
     }
 
-    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types<P::Runtime>>) -> io::Result<()>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> io::Result<()>
     where
         I: IntoIterator<Item = raft::Entry> + OptionalSend,
         I::IntoIter: OptionalSend,

@@ -21,7 +21,7 @@ use super::worker::{LogWorker, SegmentFiles, SegmentPin};
 use super::{DurableSender, EntrySlot, LogConfig, LogStore, LogStoreState};
 use crate::disk::jobs::Jobs;
 use crate::disk::reread::{drop_cached, read_checked, read_decoded};
-use crate::platform::Platform;
+use crate::platform::DynDisk;
 use crate::reserve::{Reserve, replace_file_reserved};
 
 /// Why a log cannot be opened.
@@ -66,9 +66,9 @@ fn recovery_advice(damage: &LogCorruption) -> &'static str {
 
 /// An opened log, and what recovery found in it.
 #[derive(Debug)]
-pub struct OpenedLog<P: Platform> {
+pub struct OpenedLog {
     /// The log store.
-    pub store: LogStore<P>,
+    pub store: LogStore,
     /// The identity of the node that the directory belongs to.
     pub identity: LogIdentity,
     /// The number of starts on this directory, including this one.
@@ -83,15 +83,15 @@ pub struct OpenedLog<P: Platform> {
 
 /// The location of a log.
 #[derive(Debug)]
-pub struct LogDir<'a, D: Disk> {
+pub struct LogDir<'a> {
     /// The disk.
-    pub disk: &'a D,
+    pub disk: &'a DynDisk,
     /// The worker that reads entries.
-    pub jobs: &'a Jobs<D>,
+    pub jobs: &'a Jobs,
     /// The data directory, which exists and is locked by this process.
     pub path: &'a Path,
     /// Reserved space for segments on a full disk.
-    pub reserve: &'a Reserve<D>,
+    pub reserve: &'a Reserve,
 }
 
 /// Opens the log in a directory. An empty log gets the identity `fresh`. `applied` is the store's last durable entry,
@@ -99,23 +99,23 @@ pub struct LogDir<'a, D: Disk> {
 ///
 /// # Errors
 /// See [`OpenError`].
-pub async fn open<P: Platform>(
-    location: LogDir<'_, P::Disk>,
+pub async fn open(
+    location: LogDir<'_>,
     config: LogConfig,
     fresh: LogIdentity,
     applied: Option<LogId>,
-    durable: DurableSender<P>,
-) -> Result<OpenedLog<P>, OpenError> {
+    durable: DurableSender,
+) -> Result<OpenedLog, OpenError> {
     let LogDir { disk, jobs, path: dir, reserve } = location;
     let (job_dir, reserve) = (dir.to_owned(), reserve.clone());
-    let recovery = move |disk: &P::Disk| recover_dir::<P>(disk, &job_dir, reserve, config, fresh, applied);
+    let recovery = move |disk: &DynDisk| recover_dir(disk, &job_dir, reserve, config, fresh, applied);
     let stopped = |e| OpenError::Io { path: dir.to_owned(), error: io::Error::other(e) };
     let (state, writer, segments, identity) = jobs.run(recovery).await.map_err(stopped)??;
     let boot_epoch = writer.boot_epoch();
     let has_history = state.vote.is_some() || state.purged.is_some() || !state.slots.is_empty();
     let (term, last) = (state.durable_term, state.last().max(applied));
     let store = LogStore::new(state, config, Some((jobs.clone(), dir.to_owned())), durable);
-    let wake = disk.start("log", LogWorker::<P>::new(&store.shared, writer, segments));
+    let wake = disk.start("log", LogWorker::new(&store.shared, writer, segments));
     // No other task has the store yet, so nothing was set before.
     let _ = store.shared.wake.set(wake);
     store.start_sealer();
@@ -138,13 +138,13 @@ pub(crate) struct LogSummary {
 ///
 /// # Errors
 /// See [`OpenError`].
-pub(crate) async fn peek<D: Disk>(jobs: &Jobs<D>, dir: &Path) -> Result<Option<LogSummary>, OpenError> {
+pub(crate) async fn peek(jobs: &Jobs, dir: &Path) -> Result<Option<LogSummary>, OpenError> {
     let (job_dir, path) = (dir.to_owned(), dir.to_owned());
     let stopped = |e| OpenError::Io { path, error: io::Error::other(e) };
     jobs.run(move |disk| peek_dir(disk, &job_dir)).await.map_err(stopped)?
 }
 
-fn peek_dir<D: Disk>(disk: &D, dir: &Path) -> Result<Option<LogSummary>, OpenError> {
+fn peek_dir(disk: &DynDisk, dir: &Path) -> Result<Option<LogSummary>, OpenError> {
     let known = read_identity(disk, dir)?;
     // The store will be fetched from a peer, and will cover the purged entries.
     let recovered = recover_confirmed(disk, dir, known, |scans| {
@@ -171,16 +171,16 @@ fn peek_dir<D: Disk>(disk: &D, dir: &Path) -> Result<Option<LogSummary>, OpenErr
     Ok(Some(LogSummary { identity, boot_epoch: base.boot_epoch, snapshot: base.purged.max(installed), membership }))
 }
 
-type RecoveredLogParts<P> = (super::LogStoreStateOf<P>, LogWriter, SegmentFiles<<P as Platform>::Disk>, LogIdentity);
+type RecoveredLogParts = (super::LogStoreState, LogWriter, SegmentFiles, LogIdentity);
 
-fn recover_dir<P: Platform>(
-    disk: &P::Disk,
+fn recover_dir(
+    disk: &DynDisk,
     dir: &Path,
-    reserve: Reserve<P::Disk>,
+    reserve: Reserve,
     config: LogConfig,
     fresh: LogIdentity,
     applied: Option<LogId>,
-) -> Result<RecoveredLogParts<P>, OpenError> {
+) -> Result<RecoveredLogParts, OpenError> {
     let known = read_identity(disk, dir)?;
     let recovered = recover_confirmed(disk, dir, known, |scans| recover(scans, known, applied))?;
     let identity = known.or(recovered.log).unwrap_or(fresh);
@@ -227,7 +227,7 @@ fn recover_dir<P: Platform>(
 }
 
 /// Removes the spare segments of the previous process, whose numbers may be reused.
-fn remove_spares<D: Disk>(disk: &D, dir: &Path) -> Result<(), OpenError> {
+fn remove_spares(disk: &DynDisk, dir: &Path) -> Result<(), OpenError> {
     let names = disk.list(dir).map_err(|error| OpenError::Io { path: dir.to_owned(), error })?;
     for path in names.iter().filter(|name| parse_spare_name(name).is_some()).map(|name| dir.join(name)) {
         disk.remove(&path).map_err(|error| OpenError::Io { path, error })?;
@@ -235,7 +235,7 @@ fn remove_spares<D: Disk>(disk: &D, dir: &Path) -> Result<(), OpenError> {
     Ok(())
 }
 
-fn read_identity<D: Disk>(disk: &D, dir: &Path) -> Result<Option<LogIdentity>, OpenError> {
+fn read_identity(disk: &DynDisk, dir: &Path) -> Result<Option<LogIdentity>, OpenError> {
     let path = dir.join(identity::FILE_NAME);
     match read_decoded(disk, &path, identity::decode) {
         Ok(decoded) => decoded.map(Some).map_err(|error| OpenError::Identity { path, error }),
@@ -248,8 +248,8 @@ type SegmentScans = BTreeMap<u64, SegmentFacts>;
 
 /// Scans the log and lets `decide` interpret it. A segment is reread from the disk before its content causes the log to
 /// be rejected or truncated, or a segment to be removed.
-fn recover_confirmed<D: Disk>(
-    disk: &D,
+fn recover_confirmed(
+    disk: &DynDisk,
     dir: &Path,
     known: Option<LogIdentity>,
     decide: impl Fn(&SegmentScans) -> Result<Recovered, LogCorruption>,
@@ -284,13 +284,13 @@ fn suspect_segments(scans: &SegmentScans, decided: &Result<Recovered, LogCorrupt
 }
 
 /// Scans all segments, holding only one in memory at a time.
-pub(crate) fn scan_dir<D: Disk>(disk: &D, dir: &Path, known: Option<LogIdentity>) -> Result<SegmentScans, OpenError> {
+pub(crate) fn scan_dir(disk: &DynDisk, dir: &Path, known: Option<LogIdentity>) -> Result<SegmentScans, OpenError> {
     let names = disk.list(dir).map_err(|error| OpenError::Io { path: dir.to_owned(), error })?;
     let numbers = names.iter().filter_map(|name| parse_segment_name(name));
     numbers.map(|number| Ok((number, scan(disk, dir, number, known)?))).collect()
 }
 
-fn scan<D: Disk>(disk: &D, dir: &Path, number: u64, known: Option<LogIdentity>) -> Result<SegmentFacts, OpenError> {
+fn scan(disk: &DynDisk, dir: &Path, number: u64, known: Option<LogIdentity>) -> Result<SegmentFacts, OpenError> {
     let path = dir.join(segment_name(number));
     let io_error = |error| OpenError::Io { path: path.clone(), error };
     let len = disk.open(&path, OpenMode::Read).and_then(|file| file.len()).map_err(io_error)?;
@@ -309,8 +309,8 @@ fn is_batch(log: LogIdentity, segment: u64, offset: u64, bytes: &[u8]) -> bool {
 }
 
 /// Rereads bytes that were just verified. A mismatch is an I/O error, not corruption, as they are not written back.
-fn read_exactly<D: Disk>(
-    disk: &D,
+fn read_exactly(
+    disk: &DynDisk,
     path: &Path,
     offset: u64,
     len: u64,

@@ -19,7 +19,7 @@ use quorate_core::log::writer::RecordLocation;
 use super::worker::SegmentPin;
 use super::{LogStoreInner, entry_bytes};
 use crate::disk::reread::read_checked;
-use crate::platform::Platform;
+use crate::platform::{DynDisk, Runtime};
 use crate::raft::types::{Types, entry_to, raft, vote_to};
 use crate::sync::lock;
 
@@ -31,14 +31,14 @@ const OPEN_RETRIES_MAX: u32 = 100;
 const OPEN_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A log reader. It sees every entry as soon as it is appended, durable or not.
-pub struct LogReader<P: Platform> {
-    pub(super) shared: Arc<LogStoreInner<P>>,
+pub struct LogReader {
+    pub(super) shared: Arc<LogStoreInner>,
 }
 
 /// An entry to read from disk: its id and location.
 type UncachedEntry = (LogId, RecordLocation, SegmentPin);
 
-impl<P: Platform> LogReader<P> {
+impl LogReader {
     /// Reads `[start, end)`: at least one entry, and at most about `bytes_max` bytes of commands.
     async fn read(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<Vec<raft::Entry>> {
         let mut retries = 0;
@@ -59,7 +59,7 @@ impl<P: Platform> LogReader<P> {
             };
             if error.kind() == io::ErrorKind::ResourceBusy && retries < OPEN_RETRIES_MAX {
                 retries += 1;
-                P::Runtime::sleep(OPEN_RETRY_DELAY).await;
+                Runtime::sleep(OPEN_RETRY_DELAY).await;
                 continue;
             }
             let state = lock(&self.shared.state);
@@ -103,7 +103,7 @@ impl<P: Platform> LogReader<P> {
 }
 
 /// Opens one segment at a time.
-fn read_entries<D: Disk>(disk: &D, dir: &Path, uncached: &[UncachedEntry]) -> io::Result<Vec<raft::Entry>> {
+fn read_entries(disk: &DynDisk, dir: &Path, uncached: &[UncachedEntry]) -> io::Result<Vec<raft::Entry>> {
     let mut entries = Vec::with_capacity(uncached.len());
     for group in uncached.chunk_by(|(_, a, _), (_, b, _)| a.segment == b.segment) {
         let segment = group[0].1.segment;
@@ -144,7 +144,7 @@ fn read_entry(file: &impl File, id: LogId, location: RecordLocation) -> io::Resu
     }
 }
 
-impl<P: Platform> RaftLogReader<Types<P::Runtime>> for LogReader<P> {
+impl RaftLogReader<Types> for LogReader {
     async fn try_get_log_entries<RB>(&mut self, range: RB) -> io::Result<Vec<raft::Entry>>
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,

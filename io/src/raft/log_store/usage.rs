@@ -1,10 +1,8 @@
 //! The size of the log and of its flush and apply backlogs, for backpressure.
 
-use openraft_rt::AsyncRuntime;
 use quorate_core::LogId;
 
 use super::{LogStore, LogStoreState};
-use crate::platform::Platform;
 use crate::sync::lock;
 
 /// The number and approximate size of some entries.
@@ -36,7 +34,7 @@ pub(crate) struct LogUsage {
     pub(crate) unapplied: LogSize,
 }
 
-impl<R: AsyncRuntime> LogStoreState<R> {
+impl LogStoreState {
     /// The size of the entries in (`from`, `up_to`].
     fn between(&self, from: Option<LogId>, up_to: Option<LogId>) -> LogSize {
         let first = self.first_index();
@@ -53,7 +51,7 @@ impl<R: AsyncRuntime> LogStoreState<R> {
     }
 }
 
-impl<P: Platform> LogStore<P> {
+impl LogStore {
     /// The log's size, given the last applied entry.
     pub(crate) fn usage(&self, applied: Option<LogId>) -> LogUsage {
         let state = lock(&self.shared.state);

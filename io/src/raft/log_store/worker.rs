@@ -14,7 +14,7 @@ use quorate_core::log::{Flush, LogWriter, WriteStep};
 use super::slow_disk::{DiskSpeedChange, SlowFlushes};
 use super::{FlushWaiter, LogStoreInner};
 use crate::disk::jobs::Jobs;
-use crate::platform::{Moment, Platform};
+use crate::platform::{DynDisk, DynFile, Moment};
 use crate::reserve::Reserve;
 use crate::sync::lock;
 
@@ -36,12 +36,12 @@ fn spares_max(volume_bytes: Option<u64>, segment_bytes: u64) -> usize {
 /// recovery only deletes it, and later cleared, synced and renamed to be a new segment. So a new name never has old
 /// bytes, and recovery never resumes from a spare. Recycling avoids freeing and allocating space, which delays other
 /// files' syncs: 20 ms per segment on a file system mounted with `discard`.
-pub(super) struct SegmentFiles<D: Disk> {
-    disk: D,
+pub(super) struct SegmentFiles {
+    disk: DynDisk,
     dir: PathBuf,
-    reserve: Reserve<D>,
+    reserve: Reserve,
     segment_bytes: u64,
-    current: Option<(u64, D::File)>,
+    current: Option<(u64, DynFile)>,
     recycles: bool,
     /// Segments that the flush in flight deletes. They may be read until it completes.
     retiring: BTreeSet<u64>,
@@ -49,14 +49,14 @@ pub(super) struct SegmentFiles<D: Disk> {
     spares: Vec<(u64, SegmentPin)>,
     spares_max: usize,
     /// Unlinked files, which keep their space until they are closed.
-    deleted: Vec<D::File>,
+    deleted: Vec<DynFile>,
 }
 
 /// Held by every reader of a segment; a pinned segment is not recycled.
 pub(super) type SegmentPin = Arc<()>;
 
-impl<D: Disk> SegmentFiles<D> {
-    pub(super) fn new(disk: D, dir: PathBuf, reserve: Reserve<D>, segment_bytes: u64) -> Self {
+impl SegmentFiles {
+    pub(super) fn new(disk: DynDisk, dir: PathBuf, reserve: Reserve, segment_bytes: u64) -> Self {
         let (retiring, spares) = (BTreeSet::new(), Vec::new());
         let spares_max = spares_max(disk.volume_bytes(&dir), segment_bytes);
         Self {
@@ -127,7 +127,7 @@ impl<D: Disk> SegmentFiles<D> {
         if self.reserve.is_full() { self.segment_bytes.min(SEGMENT_BYTES_WHEN_FULL) } else { self.segment_bytes }
     }
 
-    fn file(&mut self, segment: u64) -> io::Result<&D::File> {
+    fn file(&mut self, segment: u64) -> io::Result<&DynFile> {
         let current = match self.current.take() {
             Some(current) if current.0 == segment => current,
             _ => (segment, self.disk.open(&self.path(segment), OpenMode::Existing)?),
@@ -158,7 +158,7 @@ impl<D: Disk> SegmentFiles<D> {
     }
 
     /// Creates a file and preallocates `len` bytes.
-    fn create_file(&self, path: &Path, len: u64) -> io::Result<D::File> {
+    fn create_file(&self, path: &Path, len: u64) -> io::Result<DynFile> {
         let mut file = None;
         self.reserve.spend(|| {
             if file.is_none() {
@@ -170,7 +170,7 @@ impl<D: Disk> SegmentFiles<D> {
     }
 
     /// Clears an existing file and preallocates `len` bytes.
-    fn recycle_file(&self, path: &Path, len: u64) -> io::Result<D::File> {
+    fn recycle_file(&self, path: &Path, len: u64) -> io::Result<DynFile> {
         let cleared = self.disk.open(path, OpenMode::Existing).and_then(|file| {
             self.reserve.spend(|| file.clear(len))?;
             Ok(file)
@@ -228,16 +228,16 @@ fn with_path(path: &Path, e: &io::Error) -> io::Error {
 }
 
 /// The log's [`Worker`].
-pub(super) struct LogWorker<P: Platform> {
-    shared: Weak<LogStoreInner<P>>,
+pub(super) struct LogWorker {
+    shared: Weak<LogStoreInner>,
     writer: LogWriter,
-    segments: SegmentFiles<P::Disk>,
+    segments: SegmentFiles,
     /// The waiters and their tickets, in order.
-    waiting: VecDeque<(u64, FlushWaiter<P::Runtime>)>,
+    waiting: VecDeque<(u64, FlushWaiter)>,
     failed: bool,
     /// When the flush in flight started, and when the previous one ended.
-    started: Moment<P>,
-    ended: Moment<P>,
+    started: Moment,
+    ended: Moment,
     slow: SlowFlushes,
 }
 
@@ -247,17 +247,17 @@ pub(super) struct FlushResult {
     result: io::Result<()>,
 }
 
-impl<P: Platform> LogWorker<P> {
-    pub(super) fn new(shared: &Arc<LogStoreInner<P>>, writer: LogWriter, mut segments: SegmentFiles<P::Disk>) -> Self {
+impl LogWorker {
+    pub(super) fn new(shared: &Arc<LogStoreInner>, writer: LogWriter, mut segments: SegmentFiles) -> Self {
         segments.enable_recycling();
-        let (waiting, now) = (VecDeque::new(), Moment::<P>::now());
+        let (waiting, now) = (VecDeque::new(), Moment::now());
         let (started, ended, slow) = (now, now, SlowFlushes::default());
         Self { shared: Arc::downgrade(shared), writer, segments, waiting, failed: false, started, ended, slow }
     }
 
     /// Measures flushes, and logs when they have become slow.
-    fn measure(&mut self, shared: &LogStoreInner<P>) {
-        let now = Moment::<P>::now();
+    fn measure(&mut self, shared: &LogStoreInner) {
+        let now = Moment::now();
         let before = std::mem::replace(&mut self.ended, now);
         let took = now.saturating_duration_since(self.started);
         shared.flushes.record(took);
@@ -277,7 +277,7 @@ impl<P: Platform> LogWorker<P> {
 
     /// Fails all present and future waiters: the disk's content is unknown after an I/O error, and a second sync could
     /// succeed for pages that the first one lost.
-    fn fail(&mut self, shared: &LogStoreInner<P>, error: &io::Error) {
+    fn fail(&mut self, shared: &LogStoreInner, error: &io::Error) {
         self.failed = true;
         let mut orphans: Vec<_> = self.waiting.drain(..).map(|(_, waiter)| waiter).collect();
         {
@@ -293,7 +293,7 @@ impl<P: Platform> LogWorker<P> {
 }
 
 /// Closes unlinked files to free their space, without blocking a task or the log. Queued reads run between two files.
-fn close<D: Disk>(jobs: Jobs<D>, mut deleted: Vec<D::File>) {
+fn close(jobs: Jobs, mut deleted: Vec<DynFile>) {
     let Some(file) = deleted.pop() else { return };
     jobs.clone().post(move |_| {
         drop(file);
@@ -301,7 +301,7 @@ fn close<D: Disk>(jobs: Jobs<D>, mut deleted: Vec<D::File>) {
     });
 }
 
-impl<P: Platform> Worker for LogWorker<P> {
+impl Worker for LogWorker {
     type Done = FlushResult;
 
     fn work(&mut self) -> Step<Self::Done> {
@@ -334,7 +334,7 @@ impl<P: Platform> Worker for LogWorker<P> {
         let Some(mut flush) = self.writer.next_batch() else {
             return if closing { Step::Stop } else { Step::Idle };
         };
-        self.started = Moment::<P>::now();
+        self.started = Moment::now();
         lock(&shared.timeline).start_flush(flush.placed.last().map(|(_, id, _)| id.index), self.started);
         let result = self.segments.perform(&flush.steps);
         // The bytes are no longer needed; the segment numbers in these steps are.

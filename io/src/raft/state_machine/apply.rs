@@ -12,7 +12,7 @@ use openraft::storage::{ApplyResponder, EntryResponder};
 use quorate_core::{Command, Context, LogId, StateMachine, StoredMembership};
 
 use super::StateMachineStore;
-use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
+use crate::platform::{Instant, Moment};
 use crate::raft::types::{ApplyResponse, Types, log_id_from, membership_from, raft};
 use crate::request::Written;
 use crate::store::{ApplyBatch, MemLayer, Result, StoreError};
@@ -26,11 +26,11 @@ const PUBLISH_WITHIN: Duration = Duration::from_millis(5);
 const COMPARE_EVERY: u64 = 4096;
 const COMPARED_MAX: usize = 64;
 
-impl<P: Platform> StateMachineStore<P> {
+impl StateMachineStore {
     /// Applies all entries, in batches.
     pub(super) async fn apply_all(
         &self,
-        entries: impl Stream<Item = io::Result<EntryResponder<Types<P::Runtime>>>> + Unpin,
+        entries: impl Stream<Item = io::Result<EntryResponder<Types>>> + Unpin,
     ) -> io::Result<()> {
         self.check()?;
         let mut ready = entries.ready_chunks(PUBLISH_EVERY);
@@ -38,7 +38,7 @@ impl<P: Platform> StateMachineStore<P> {
             let mut entries = entries.into_iter();
             while entries.len() > 0 {
                 let (applier, publisher) = (self.clone(), self.clone());
-                *lock(&self.inner.applying_since) = Some(Moment::<P>::now());
+                *lock(&self.inner.applying_since) = Some(Moment::now());
                 let apply = move |_: &_| applier.apply_batch(entries);
                 let publish = move |batch: io::Result<_>| batch.map(|batch| publisher.publish(batch));
                 let published = self.inner.applier.run_then(apply, publish).await;
@@ -55,7 +55,7 @@ impl<P: Platform> StateMachineStore<P> {
 
     /// Makes a batch visible, then responds to its proposers. This runs on the applier's thread, whose cache holds the
     /// rows, and which wakes the proposers without a detour through the consensus thread.
-    fn publish(&self, applied: UnpublishedBatch<P::Runtime>) -> PublishedBatch<P::Runtime> {
+    fn publish(&self, applied: UnpublishedBatch) -> PublishedBatch {
         let UnpublishedBatch { batch, responses, rest } = applied;
         let replaced = {
             let mut layers = lock(&self.inner.layers);
@@ -76,10 +76,10 @@ impl<P: Platform> StateMachineStore<P> {
     }
 
     /// Applies entries until the batch's time is up, and returns the rest. The changes are not visible yet.
-    fn apply_batch(&self, mut entries: EntriesToApply<P::Runtime>) -> io::Result<UnpublishedBatch<P::Runtime>> {
+    fn apply_batch(&self, mut entries: EntriesToApply) -> io::Result<UnpublishedBatch> {
         let (mut proposed_here, mut own_writes) = (Vec::with_capacity(entries.len()), Vec::new());
         let mut batch = ApplyBatch::new(self.view());
-        let started = Moment::<P>::now();
+        let started = Moment::now();
         for next in entries.by_ref() {
             let (entry, responder) = next?;
             let response = self.apply_entry(&mut batch, &entry)?;
@@ -191,12 +191,12 @@ impl<P: Platform> StateMachineStore<P> {
 }
 
 /// Entries to apply, each with the responder for its proposer.
-type EntriesToApply<R> = vec::IntoIter<Result<EntryResponder<Types<R>>, io::Error>>;
+type EntriesToApply = vec::IntoIter<Result<EntryResponder<Types>, io::Error>>;
 
 /// The state machine's responses to a batch.
-struct ApplyResponses<R: AsyncRuntime> {
+struct ApplyResponses {
     /// Each with the responder for its proposer.
-    proposed_here: Vec<(ApplyResponder<Types<R>>, Option<Bytes>)>,
+    proposed_here: Vec<(ApplyResponder<Types>, Option<Bytes>)>,
     /// The responses to this node's own writes, by write number.
     own_writes: Vec<(u64, Written)>,
     /// The state machine's next deadline after the batch.
@@ -204,18 +204,18 @@ struct ApplyResponses<R: AsyncRuntime> {
 }
 
 /// Entries that are applied but not visible yet.
-struct UnpublishedBatch<R: AsyncRuntime> {
+struct UnpublishedBatch {
     batch: ApplyBatch,
-    responses: ApplyResponses<R>,
+    responses: ApplyResponses,
     /// The entries that are still to be applied.
-    rest: EntriesToApply<R>,
+    rest: EntriesToApply,
 }
 
 /// What remains to be done after a batch is visible.
-struct PublishedBatch<R: AsyncRuntime> {
+struct PublishedBatch {
     /// The frozen and the active layer, if they were replaced.
     replaced: [Option<MemLayer>; 2],
-    rest: EntriesToApply<R>,
+    rest: EntriesToApply,
 }
 
 /// The context that the state machine gets for an entry.

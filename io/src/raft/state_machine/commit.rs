@@ -10,7 +10,7 @@ use quorate_core::disk::Disk;
 
 use super::{DiskStore, Snapshot, StateMachineStore};
 use crate::disk::jobs::Priority;
-use crate::platform::{AsyncRuntime, Instant, Moment, Platform, WatchReceiver};
+use crate::platform::{AsyncRuntime, DynDisk, Instant, Moment, Runtime, WatchReceiver};
 use crate::raft::types::Types;
 use crate::snapshot::SnapshotData;
 use crate::store::{ApplyState, BaseView, CommitResult, FrozenLayer, PacerSchedule, Result, StoreError, StoreWriter};
@@ -23,16 +23,16 @@ const DIRTY_FACTOR_MAX: u64 = 4;
 const FULL_RETRY: Duration = Duration::from_millis(500);
 
 /// Makes one frozen layer durable.
-pub struct SnapshotBuilder<P: Platform> {
-    store: StateMachineStore<P>,
+pub struct SnapshotBuilder {
+    store: StateMachineStore,
     freeze: Option<FrozenLayer>,
     /// The epoch and the durable state at the builder's creation.
     epoch: u64,
     previous: (ApplyState, BaseView),
 }
 
-impl<P: Platform> SnapshotBuilder<P> {
-    pub(super) fn new(store: &StateMachineStore<P>) -> Self {
+impl SnapshotBuilder {
+    pub(super) fn new(store: &StateMachineStore) -> Self {
         let mut layers = lock(&store.inner.layers);
         let freeze = layers.freeze();
         let (position, base) = layers.durable();
@@ -40,7 +40,7 @@ impl<P: Platform> SnapshotBuilder<P> {
     }
 }
 
-impl<P: Platform> RaftSnapshotBuilder<Types<P::Runtime>> for SnapshotBuilder<P> {
+impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
@@ -64,7 +64,7 @@ pub(super) enum DiskFullPolicy {
     Skip,
 }
 
-impl<P: Platform> StateMachineStore<P> {
+impl StateMachineStore {
     /// Bounds the memory of applied entries. A node cannot limit how many entries the cluster commits, so if its disk
     /// falls behind, it stops applying until some are durable.
     pub(super) async fn apply_backpressure(&self) -> Result<()> {
@@ -85,7 +85,7 @@ impl<P: Platform> StateMachineStore<P> {
         self.check()?;
         let up_to = freeze.to.applied;
         self.inner.durable.clone().wait_until(|durable| *durable >= up_to).await.map_err(|_| StoreError::Stopped)?;
-        let started = Moment::<P>::now();
+        let started = Moment::now();
         let (base, paused) = match (&self.inner.disk, &freeze.base) {
             (_, BaseView::Memory(base)) => {
                 let (mut base, layer) = (base.clone(), freeze.layer.clone());
@@ -116,7 +116,7 @@ impl<P: Platform> StateMachineStore<P> {
     /// superseded, or if the disk is full and `on_full` is `Skip`.
     async fn commit_to(
         &self,
-        disk: &DiskStore<P::Disk>,
+        disk: &DiskStore,
         freeze: &FrozenLayer,
         on_full: DiskFullPolicy,
     ) -> Result<Option<(BaseView, Duration)>> {
@@ -137,16 +137,16 @@ impl<P: Platform> StateMachineStore<P> {
             if on_full == DiskFullPolicy::Skip {
                 return Ok(None);
             }
-            P::Runtime::sleep(FULL_RETRY).await;
+            Runtime::sleep(FULL_RETRY).await;
             if self.inner.closed.load(Ordering::Acquire) {
                 return Err(StoreError::Stopped);
             }
         }
     }
 
-    async fn try_commit(&self, disk: &DiskStore<P::Disk>, freeze: FrozenLayer) -> Result<(CommitResult, Duration)> {
+    async fn try_commit(&self, disk: &DiskStore, freeze: FrozenLayer) -> Result<(CommitResult, Duration)> {
         let (store, dirty_bytes_max) = (Arc::downgrade(&self.inner), self.inner.dirty_bytes_max);
-        let commit = move |writer: &mut StoreWriter<_>, disk: &P::Disk| {
+        let commit = move |writer: &mut StoreWriter, disk: &DynDisk| {
             let throttled = disk.clone();
             let schedule = PacerSchedule {
                 frozen_bytes: freeze.layer.bytes,

@@ -9,7 +9,6 @@ use quorate_core::snapshot::Manifest;
 use super::StateMachineStore;
 use super::commit::DiskFullPolicy;
 use crate::disk::jobs::Priority;
-use crate::platform::Platform;
 use crate::snapshot::transfer::{PartialSnapshots, ReceiveGuard};
 use crate::snapshot::{ReceivedSnapshot, SnapshotData, SnapshotReceiver, SnapshotSource};
 use crate::store::{
@@ -17,9 +16,9 @@ use crate::store::{
 };
 use crate::sync::lock;
 
-impl<P: Platform> StateMachineStore<P> {
+impl StateMachineStore {
     /// Starts receiving a snapshot with this manifest.
-    pub fn stage(&self, manifest: Manifest) -> SnapshotReceiver<P> {
+    pub fn stage(&self, manifest: Manifest) -> SnapshotReceiver {
         match self.staging_dir() {
             None => SnapshotReceiver::into_memory(manifest),
             Some((store_dir, generation)) => {
@@ -29,19 +28,19 @@ impl<P: Platform> StateMachineStore<P> {
     }
 
     /// Starts or resumes receiving a snapshot.
-    pub(crate) fn receive(&self, from: NodeId, manifest: Manifest) -> ReceiveGuard<P> {
+    pub(crate) fn receive(&self, from: NodeId, manifest: Manifest) -> ReceiveGuard {
         let partial_snapshots = &self.inner.partial_snapshots;
         let receiver = partial_snapshots.take(from, &manifest).unwrap_or_else(|| self.stage(manifest));
         ReceiveGuard::new(partial_snapshots, from, receiver)
     }
 
     /// The partly received snapshots.
-    pub(crate) fn partial_snapshots(&self) -> &PartialSnapshots<P> {
+    pub(crate) fn partial_snapshots(&self) -> &PartialSnapshots {
         &self.inner.partial_snapshots
     }
 
     /// The directory and a new generation number for an incoming snapshot; `None` for an in-memory store.
-    pub(crate) fn staging_dir(&self) -> Option<(StoreDirectory<P::Disk>, u64)> {
+    pub(crate) fn staging_dir(&self) -> Option<(StoreDirectory, u64)> {
         Some((self.inner.disk.as_ref()?.store_dir.clone(), self.inner.next_generation.fetch_add(1, Ordering::Relaxed)))
     }
 

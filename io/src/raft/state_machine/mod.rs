@@ -19,14 +19,13 @@ use futures_util::Stream;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::vote::leader_id_std::CommittedLeaderId;
 use openraft_rt::OptionalSend;
-use quorate_core::disk::Disk;
 use quorate_core::snapshot::Manifest;
 use quorate_core::{Digest, FEATURE_LEVEL, LogId, StateMachine};
 
 use super::log_store::LogStore;
 use super::types::{Types, log_id_from, log_id_to, raft, stored_membership_from, stored_membership_to};
 use crate::disk::jobs::{Jobs, Priority};
-use crate::platform::{AsyncRuntime, Instant, Moment, Platform, SenderOf, Watch, WatchOf, WatchSender};
+use crate::platform::{AsyncRuntime, DynDisk, Instant, Moment, OrderedWatch, Runtime, SenderOf, Watch, WatchSender};
 use crate::request::local_writes::LocalWrites;
 use crate::snapshot::transfer::{PartialSnapshots, SnapshotSends};
 use crate::snapshot::{ChunkReader, SnapshotData, SnapshotSource};
@@ -44,24 +43,24 @@ pub(crate) use open::OpenedStore;
 const READ_GRACE_PERIOD: Duration = Duration::from_millis(100);
 
 /// Watches the last durable entry of the local log. Snapshot builds fail once its sender is dropped.
-pub type DurableWatch<P> = <WatchOf<P> as Watch>::Receiver<Option<LogId>>;
+pub type DurableWatch = <OrderedWatch as Watch>::Receiver<Option<LogId>>;
 
 /// `true` while a commit is due: at the latest with more dirty bytes than [`StoreConfig::dirty_bytes_max`].
-pub type PressureWatch<P> = <WatchOf<P> as Watch>::Receiver<bool>;
+pub type PressureWatch = <OrderedWatch as Watch>::Receiver<bool>;
 
 /// Watches the last entry that is applied and visible.
-pub(crate) type AppliedWatch<P> = <WatchOf<P> as Watch>::Receiver<Option<LogId>>;
+pub(crate) type AppliedWatch = <OrderedWatch as Watch>::Receiver<Option<LogId>>;
 
 /// openraft's snapshot type.
 pub type Snapshot = openraft::storage::Snapshot<CommittedLeaderId<u64>, raft::Membership, SnapshotData>;
 
 /// Where a store keeps its base.
 #[derive(Debug)]
-pub enum StoreLocation<D: Disk> {
+pub enum StoreLocation {
     /// In memory: lost with the process. Uses no disk.
     Memory,
     /// In a directory that only the store uses.
-    Dir(StoreDirectory<D>),
+    Dir(StoreDirectory),
 }
 
 /// The settings of the state machine store.
@@ -82,45 +81,45 @@ impl Default for StoreConfig {
 /// The node's state machine store: applies entries, serves views, and builds and installs snapshots. Clones share the
 /// store. Only openraft's state machine worker may apply, freeze and install.
 #[derive(Clone)]
-pub struct StateMachineStore<P: Platform> {
-    inner: Arc<StateMachineInner<P>>,
+pub struct StateMachineStore {
+    inner: Arc<StateMachineInner>,
 }
 
 /// The parts of the owning node that a store needs.
-pub(crate) struct StoreOwner<P: Platform> {
+pub(crate) struct StoreOwner {
     /// The log on disk. An installed snapshot is recorded there before it is acknowledged.
-    pub(crate) log: Option<LogStore<P>>,
+    pub(crate) log: Option<LogStore>,
     /// The writes that this node accepted. They get their responses when they are applied here.
     pub(crate) own_writes: Option<Arc<LocalWrites>>,
     /// This binary's [`FEATURE_LEVEL`].
     pub(crate) feature_level: u32,
 }
 
-impl<P: Platform> StoreOwner<P> {
+impl StoreOwner {
     const NONE: Self = Self { log: None, own_writes: None, feature_level: FEATURE_LEVEL };
 }
 
-struct StateMachineInner<P: Platform> {
+struct StateMachineInner {
     layers: Mutex<Layers>,
     /// `None` in memory.
-    disk: Option<DiskStore<P::Disk>>,
+    disk: Option<DiskStore>,
     setup: Arc<StoreSetup>,
     dirty_bytes_max: u64,
     machine: Arc<dyn StateMachine>,
-    durable: DurableWatch<P>,
-    owner: StoreOwner<P>,
+    durable: DurableWatch,
+    owner: StoreOwner,
     // In a mutex because a sender need not be `Sync`.
-    pressure: Mutex<SenderOf<P, bool>>,
-    applied: Mutex<SenderOf<P, Option<LogId>>>,
+    pressure: Mutex<SenderOf<bool>>,
+    applied: Mutex<SenderOf<Option<LogId>>>,
     /// The next generation number. Numbers are never reused.
     next_generation: Arc<AtomicU64>,
     /// Whether a rewrite may be in progress.
     is_rewriting: AtomicBool,
-    sending: SnapshotSends<P::Runtime>,
-    partial_snapshots: PartialSnapshots<P>,
+    sending: SnapshotSends,
+    partial_snapshots: PartialSnapshots,
     closed: AtomicBool,
     /// Runs the state machine on its own thread, so that a slow apply does not delay heartbeats.
-    applier: Jobs<P::Disk>,
+    applier: Jobs,
     /// The digests at some recent entries.
     digests: Mutex<VecDeque<(u64, Digest)>>,
     /// The [`FEATURE_LEVEL`] that all members support. It never decreases.
@@ -129,12 +128,12 @@ struct StateMachineInner<P: Platform> {
     /// has applied the first entry of its term.
     next_deadline: Mutex<Option<Duration>>,
     /// When the state machine started on the current batch.
-    applying_since: Mutex<Option<Moment<P>>>,
+    applying_since: Mutex<Option<Moment>>,
     metrics: StoreMetrics,
     fault: StoreFault,
 }
 
-impl<P: Platform> StateMachineInner<P> {
+impl StateMachineInner {
     /// Records a failure that leaves the durable state uncertain. A stopped disk worker is expected after closing.
     fn record_fault<T>(&self, result: Result<T>) -> Result<T> {
         result.inspect_err(|error| match error {
@@ -145,18 +144,18 @@ impl<P: Platform> StateMachineInner<P> {
 }
 
 /// A store's directory and its writer.
-struct DiskStore<D: Disk> {
-    store_dir: StoreDirectory<D>,
+struct DiskStore {
+    store_dir: StoreDirectory,
     /// Only the directory's worker locks it.
-    writer: Arc<Mutex<StoreWriter<D>>>,
+    writer: Arc<Mutex<StoreWriter>>,
 }
 
-impl<D: Disk> DiskStore<D> {
+impl DiskStore {
     /// Runs a job of the writer.
     async fn write<T: Send + 'static>(
         &self,
         priority: Priority,
-        job: impl FnOnce(&mut StoreWriter<D>, &D) -> Result<T> + Send + 'static,
+        job: impl FnOnce(&mut StoreWriter, &DynDisk) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let writer = self.writer.clone();
         self.store_dir.jobs.with_priority(priority).run(move |disk| job(&mut lock(&writer), disk)).await?
@@ -171,7 +170,7 @@ pub(crate) struct StoreMetrics {
     pub(crate) installs: AtomicU64,
 }
 
-impl<P: Platform> StateMachineStore<P> {
+impl StateMachineStore {
     /// An immutable view of the newest state. O(1), and never waits for the disk.
     pub fn view(&self) -> StoreView {
         lock(&self.inner.layers).newest().clone()
@@ -221,7 +220,7 @@ impl<P: Platform> StateMachineStore<P> {
     }
 
     /// Watches the last applied entry.
-    pub(crate) fn applied_watch(&self) -> AppliedWatch<P> {
+    pub(crate) fn applied_watch(&self) -> AppliedWatch {
         lock(&self.inner.applied).subscribe()
     }
 
@@ -249,7 +248,7 @@ impl<P: Platform> StateMachineStore<P> {
     }
 
     /// The outgoing snapshot transfers.
-    pub(crate) fn sending(&self) -> &SnapshotSends<P::Runtime> {
+    pub(crate) fn sending(&self) -> &SnapshotSends {
         &self.inner.sending
     }
 
@@ -273,7 +272,7 @@ impl<P: Platform> StateMachineStore<P> {
     }
 
     /// Watches whether a commit is due, for which the node should trigger a snapshot.
-    pub fn pressure(&self) -> PressureWatch<P> {
+    pub fn pressure(&self) -> PressureWatch {
         lock(&self.inner.pressure).subscribe()
     }
 
@@ -323,7 +322,7 @@ impl<P: Platform> StateMachineStore<P> {
         self.inner.partial_snapshots.close();
         self.mark_corrupt().await;
         if let Some(disk) = &self.inner.disk {
-            let close = |writer: &mut StoreWriter<_>, _: &_| {
+            let close = |writer: &mut StoreWriter, _: &_| {
                 writer.close();
                 Ok(())
             };
@@ -350,9 +349,9 @@ impl<P: Platform> StateMachineStore<P> {
     /// the writer, so the next job could only report [`StoreError::Stopped`], which hides the cause.
     async fn change_files<T: Send + 'static>(
         &self,
-        disk: &DiskStore<P::Disk>,
+        disk: &DiskStore,
         priority: Priority,
-        job: impl FnOnce(&mut StoreWriter<P::Disk>, &P::Disk) -> Result<T> + Send + 'static,
+        job: impl FnOnce(&mut StoreWriter, &DynDisk) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let inner = Arc::downgrade(&self.inner);
         let changed = disk.write(priority, move |writer, disk| {
@@ -379,8 +378,8 @@ impl<P: Platform> StateMachineStore<P> {
     fn discard_committed(&self, layer: MemLayer) {
         let Some(disk) = self.inner.disk.as_ref().filter(|_| layer.is_large()) else { return self.discard(layer) };
         let jobs = disk.store_dir.jobs.with_priority(Priority::High);
-        drop(P::Runtime::spawn(async move {
-            P::Runtime::sleep(READ_GRACE_PERIOD).await;
+        drop(Runtime::spawn(async move {
+            Runtime::sleep(READ_GRACE_PERIOD).await;
             jobs.post(move |_| drop(layer));
         }));
     }
@@ -413,9 +412,9 @@ impl<P: Platform> StateMachineStore<P> {
     }
 }
 
-impl<P: Platform> RaftStateMachine<Types<P::Runtime>> for StateMachineStore<P> {
+impl RaftStateMachine<Types> for StateMachineStore {
     type SnapshotData = SnapshotData;
-    type SnapshotBuilder = SnapshotBuilder<P>;
+    type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> io::Result<(Option<raft::LogId>, raft::StoredMembership)> {
         let view = self.view();
@@ -425,7 +424,7 @@ impl<P: Platform> RaftStateMachine<Types<P::Runtime>> for StateMachineStore<P> {
 
     async fn apply<Strm>(&mut self, entries: Strm) -> io::Result<()>
     where
-        Strm: Stream<Item = Result<EntryResponder<Types<P::Runtime>>, io::Error>> + Unpin + OptionalSend,
+        Strm: Stream<Item = Result<EntryResponder<Types>, io::Error>> + Unpin + OptionalSend,
     {
         self.apply_all(entries).await
     }

@@ -8,24 +8,24 @@ use quorate_core::{LogId, StateMachine};
 
 use super::{DiskStore, DurableWatch, StateMachineInner, StateMachineStore, StoreLocation, StoreOwner, check_version};
 use crate::disk::jobs::Jobs;
-use crate::platform::{Platform, Watch, WatchOf};
+use crate::platform::{OrderedWatch, Runtime, Watch};
 use crate::snapshot::transfer::{PartialSnapshots, SnapshotSends};
 use crate::store::{
     self, ApplyState, BaseView, Layers, MemoryBase, ReadHooks, Result, StoreFault, StoreSetup, StoreWriter, Thresholds,
 };
 use crate::sync::lock;
 
-impl<P: Platform> StateMachineStore<P> {
+impl StateMachineStore {
     /// Opens a standalone store, which responds to no writes and records snapshots in no log.
     ///
     /// # Errors
     /// The disk fails, the data is corrupt, or a newer binary wrote it.
     pub async fn open(
-        applier: Jobs<P::Disk>,
-        location: StoreLocation<P::Disk>,
+        applier: Jobs,
+        location: StoreLocation,
         dirty_bytes_max: u64,
         machine: Arc<dyn StateMachine>,
-        durable: DurableWatch<P>,
+        durable: DurableWatch,
     ) -> Result<Self> {
         let opened = OpenedStore::open(applier, location, dirty_bytes_max, machine, durable).await?;
         Ok(opened.owned_by(StoreOwner::NONE))
@@ -33,9 +33,9 @@ impl<P: Platform> StateMachineStore<P> {
 }
 
 /// An opened store that cannot apply entries until it has a [`StoreOwner`].
-pub(crate) struct OpenedStore<P: Platform>(StateMachineInner<P>);
+pub(crate) struct OpenedStore(StateMachineInner);
 
-impl<P: Platform> OpenedStore<P> {
+impl OpenedStore {
     /// Opens the store at its durable state, D; openraft replays the log above it. Commits wait for `durable`, the
     /// local log's durable entry, whose value is unused until the first snapshot. Removes the leftovers of interrupted
     /// installs and transfers. `applier` runs the state machine.
@@ -43,11 +43,11 @@ impl<P: Platform> OpenedStore<P> {
     /// # Errors
     /// The disk fails, the data is corrupt, or a newer binary wrote it.
     pub(crate) async fn open(
-        applier: Jobs<P::Disk>,
-        location: StoreLocation<P::Disk>,
+        applier: Jobs,
+        location: StoreLocation,
         dirty_bytes_max: u64,
         machine: Arc<dyn StateMachine>,
-        durable: DurableWatch<P>,
+        durable: DurableWatch,
     ) -> Result<Self> {
         let (layout, next_generation) = (machine.layout(), Arc::new(AtomicU64::new(1)));
         let (epoch, base, manifest, disk) = match location {
@@ -65,11 +65,11 @@ impl<P: Platform> OpenedStore<P> {
         check_version(&*machine, &position)?;
         let thresholds = disk.as_ref().map_or_else(Thresholds::default, |disk| disk.store_dir.thresholds);
         let fault = StoreFault::default();
-        let hooks = ReadHooks { fault: fault.clone(), meter: P::ROW_METER };
+        let hooks = ReadHooks { fault: fault.clone(), meter: Runtime::row_meter() };
         let setup = Arc::new(StoreSetup { hooks, layout, thresholds });
         Ok(Self(StateMachineInner {
-            applied: Mutex::new(WatchOf::<P>::channel(position.applied).0),
-            pressure: Mutex::new(WatchOf::<P>::channel(false).0),
+            applied: Mutex::new(OrderedWatch::channel(position.applied).0),
+            pressure: Mutex::new(OrderedWatch::channel(false).0),
             feature_level: position.membership.membership.feature_level().into(),
             layers: Mutex::new(Layers::new(epoch, base, position, setup.clone())),
             disk,
@@ -98,7 +98,7 @@ impl<P: Platform> OpenedStore<P> {
     }
 
     /// Returns the store, ready to apply entries.
-    pub(crate) fn owned_by(self, owner: StoreOwner<P>) -> StateMachineStore<P> {
+    pub(crate) fn owned_by(self, owner: StoreOwner) -> StateMachineStore {
         StateMachineStore { inner: Arc::new(StateMachineInner { owner, ..self.0 }) }
     }
 

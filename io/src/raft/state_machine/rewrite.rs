@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::StateMachineStore;
 use crate::disk::jobs::Priority;
-use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
+use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
 use crate::store::{FORMAT_2, Result, RewriteGoal, RewriteResult, RowSizeEstimate, StoreWriter};
 use crate::sync::lock;
 
@@ -15,7 +15,7 @@ const PAUSE_FACTOR: u32 = 3;
 /// each other under load, and commits wait for each step.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-impl<P: Platform> StateMachineStore<P> {
+impl StateMachineStore {
     /// Whether [`rewrite`](Self::rewrite) has work to do. Never waits for the disk.
     pub(crate) fn is_rewrite_due(&self) -> bool {
         self.inner.is_rewriting.load(Ordering::Relaxed) || lock(&self.inner.layers).is_rewrite_due(self.may_convert())
@@ -54,7 +54,7 @@ impl<P: Platform> StateMachineStore<P> {
     async fn rewrite_until(&self, defragment: Option<u64>) -> Result<()> {
         while let Some(took) = self.rewrite_step(defragment).await? {
             if defragment.is_none() {
-                P::Runtime::sleep((took * PAUSE_FACTOR).min(PAUSE_MAX)).await;
+                Runtime::sleep((took * PAUSE_FACTOR).min(PAUSE_MAX)).await;
             }
         }
         Ok(())
@@ -70,7 +70,7 @@ impl<P: Platform> StateMachineStore<P> {
         self.check()?;
         self.inner.is_rewriting.store(true, Ordering::Relaxed);
         let goal = RewriteGoal { may_convert: self.may_convert(), defragment };
-        let step = move |writer: &mut StoreWriter<_>, disk: &_| Ok((Moment::<P>::now(), writer.rewrite(disk, goal)?));
+        let step = move |writer: &mut StoreWriter, disk: &_| Ok((Moment::now(), writer.rewrite(disk, goal)?));
         let (started, rewritten) = self.change_files(disk, Priority::Low, step).await?;
         let continues = matches!(rewritten, RewriteResult::Stepped { is_done: false, .. });
         self.inner.is_rewriting.store(continues, Ordering::Relaxed);

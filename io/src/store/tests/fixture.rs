@@ -16,17 +16,16 @@ use quorate_core::snapshot::Manifest;
 use quorate_core::{Context, Layout, LogId, Member, Membership, NodeId, StateMachine, StateMut, StateRef};
 
 use crate::disk::jobs::Jobs;
-use crate::platform::Platform;
+use crate::platform::{DynDisk, OrderedWatch};
 use crate::raft::state_machine::{Snapshot, StateMachineStore, StoreConfig, StoreLocation};
 use crate::raft::types::{log_id_from, log_id_to, membership_to, raft, stored_membership_from};
 use crate::snapshot::SnapshotData;
 use crate::store::{FORMAT_2, StoreDirectory, StoreError, StoreView, Thresholds};
-use crate::tokio::{RealDisk, RealFile, TcpNet, TokioRuntime};
+use crate::tokio::{RealDisk, RealFile};
 
 pub type Pairs = BTreeMap<Vec<u8>, Vec<u8>>;
-pub type Store = StateMachineStore<TestPlatform>;
-type WatchOf = <TokioRuntime as openraft_rt::AsyncRuntime>::Watch;
-pub type DurableSender = <WatchOf as Watch>::Sender<Option<LogId>>;
+pub type Store = StateMachineStore;
+pub type DurableSender = <OrderedWatch as Watch>::Sender<Option<LogId>>;
 
 /// A directory that is removed on drop.
 pub struct TempDir(pub PathBuf);
@@ -188,22 +187,6 @@ impl Disk for CrashDisk {
     }
 }
 
-#[derive(Clone, Debug)]
-pub struct TestPlatform(CrashDisk, TcpNet);
-
-impl Platform for TestPlatform {
-    type Runtime = TokioRuntime;
-    type Disk = CrashDisk;
-    type Net = TcpNet;
-
-    fn disk(&self) -> &CrashDisk {
-        &self.0
-    }
-    fn net(&self) -> &TcpNet {
-        &self.1
-    }
-}
-
 /// One change in a command: a key and its new value, or `None` to delete it.
 pub type Change = (Vec<u8>, Option<Vec<u8>>);
 
@@ -294,9 +277,9 @@ pub const THRESHOLDS: Thresholds = Thresholds {
 };
 
 /// A store directory with its own worker.
-pub fn store_dir(disk: &CrashDisk, dir: &Path) -> StoreDirectory<CrashDisk> {
+pub fn store_dir(disk: &CrashDisk, dir: &Path) -> StoreDirectory {
     StoreDirectory {
-        jobs: Jobs::start(disk, "store"),
+        jobs: Jobs::start(&DynDisk::new(disk.clone()), "store"),
         dir: dir.to_owned(),
         reserve: None,
         cache_bytes: 1 << 20,
@@ -336,13 +319,19 @@ impl Fixture {
 
     pub async fn open_machine(
         disk: &CrashDisk,
-        location: StoreLocation<CrashDisk>,
+        location: StoreLocation,
         dirty_bytes_max: u64,
         machine: Arc<dyn StateMachine>,
     ) -> Result<Self, StoreError> {
-        let (durable, watch) = WatchOf::channel(ALL_DURABLE);
-        let store =
-            StateMachineStore::open(Jobs::start(disk, "apply"), location, dirty_bytes_max, machine, watch).await?;
+        let (durable, watch) = OrderedWatch::channel(ALL_DURABLE);
+        let store = StateMachineStore::open(
+            Jobs::start(&DynDisk::new(disk.clone()), "apply"),
+            location,
+            dirty_bytes_max,
+            machine,
+            watch,
+        )
+        .await?;
         Ok(Self { store, durable })
     }
 

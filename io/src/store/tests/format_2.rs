@@ -10,6 +10,7 @@ use super::fixture::{
     Change, CrashDisk, Fixture, Pairs, THRESHOLDS, TempDir, block_on, change_model, copy_of, encode, pairs,
 };
 use crate::disk::jobs::Priority;
+use crate::platform::DynDisk;
 use crate::raft::types::raft;
 use crate::store::{RowSizeEstimate, StoreError, open};
 use crate::tokio::RealDisk;
@@ -68,7 +69,10 @@ impl CheckedStore {
         self.fx.build().await.unwrap();
         assert!(pairs(&self.fx.store.view()) == self.model);
         self.fx.close().await;
-        assert_eq!(open::inspect(&RealDisk, &self.dir.0).unwrap().unwrap().pairs, self.model.len() as u64);
+        assert_eq!(
+            open::inspect(&DynDisk::new(RealDisk), &self.dir.0).unwrap().unwrap().pairs,
+            self.model.len() as u64
+        );
         let fx = Fixture::open(Some((&CrashDisk::healthy(), &self.dir))).await.unwrap();
         assert!(pairs(&fx.store.view()) == self.model);
         fx.close().await;
@@ -330,7 +334,7 @@ fn corrupt_truncated_or_missing_value_file_is_detected() {
                 None => std::fs::remove_file(&path).unwrap(),
             }
             let names_it = |error: Option<_>| matches!(error, Some(StoreError::Damaged { file, .. }) if file == path);
-            assert!(names_it(open::inspect(&RealDisk, &dir.0).err()));
+            assert!(names_it(open::inspect(&DynDisk::new(RealDisk), &dir.0).err()));
             let error = Fixture::open(Some((&CrashDisk::healthy(), &dir))).await.and_then(|fx| {
                 let (view, seen) = (fx.store.view(), Cell::new(false));
                 assert_eq!(view.get_value(&[1]).map(|value| value.len()), Some(VALUE_BYTES));

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use quorate_core::{LogId, StateRef};
 
 use super::fixture::{
-    Change, CrashDisk, Fixture, Pairs, TempDir, TestPlatform, block_on, change_model, copy_of, pairs, pairs_between,
+    Change, CrashDisk, Fixture, Pairs, TempDir, block_on, change_model, copy_of, pairs, pairs_between,
 };
 use crate::raft::state_machine::SnapshotBuilder;
 use crate::raft::types::log_id_from;
@@ -94,7 +94,7 @@ struct Model {
 }
 
 struct PendingBuild {
-    builder: SnapshotBuilder<TestPlatform>,
+    builder: SnapshotBuilder,
     /// The last entry of the layer that it commits.
     frozen: Option<LogId>,
     /// The last durable entry at its creation, which it reports if an install has superseded it.

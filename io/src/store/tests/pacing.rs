@@ -10,6 +10,7 @@ use bytes::Bytes;
 use quorate_core::{Layout, LogId, Value};
 
 use super::fixture::{CrashDisk, Fixture, TempDir, block_on, pairs, store_dir};
+use crate::platform::DynDisk;
 use crate::store::index::IndexView;
 use crate::store::layer::BatchRow;
 use crate::store::tail::StoreTail;
@@ -34,21 +35,19 @@ fn layer() -> MemLayer {
 }
 
 /// Runs `job` on the worker of an empty store in format 2.
-async fn with_writer(
-    dir: &TempDir,
-    job: impl FnOnce(&CrashDisk, StoreWriter<CrashDisk>, Arc<IndexView>) + Send + 'static,
-) {
+async fn with_writer(dir: &TempDir, job: impl FnOnce(&CrashDisk, StoreWriter, Arc<IndexView>) + Send + 'static) {
     let mut fx = Fixture::open(Some((&CrashDisk::healthy(), dir))).await.unwrap();
     fx.upgrade(1).await;
     fx.store.rewrite().await.unwrap();
     fx.close().await;
 
-    let mut store_dir = store_dir(&CrashDisk::healthy(), &dir.0);
+    let crash_disk = CrashDisk::healthy();
+    let mut store_dir = store_dir(&crash_disk, &dir.0);
     store_dir.thresholds = Thresholds::default();
     let jobs = store_dir.jobs.clone();
     let done = jobs.run(move |disk| {
         let base = Arc::new(open::open(disk, &store_dir).unwrap());
-        job(disk, StoreWriter::new(store_dir, Layout::default(), Arc::default(), base.clone()), base);
+        job(&crash_disk, StoreWriter::new(store_dir, Layout::default(), Arc::default(), base.clone()), base);
     });
     done.await.unwrap();
     jobs.finish().await;
@@ -78,10 +77,13 @@ async fn rows_after(fault: fn(&CrashDisk), faulty_pause: u64) -> usize {
     with_writer(&dir, move |disk, mut writer, base| {
         let (freeze, faulty) = (freeze_after(&base), disk.clone());
         let schedule = pausing(&freeze, move |pause| _ = (pause == faulty_pause).then(|| fault(&faulty)));
-        let first = writer.commit_paced(disk, &freeze, schedule);
+        let first = writer.commit_paced(&DynDisk::new(disk.clone()), &freeze, schedule);
         assert!(matches!(first, Ok((CommitResult::Full, _)) | Err(_)), "pause {faulty_pause}: {first:?}");
         disk.set_full(false);
-        assert_eq!(matches!(writer.commit(disk, &freeze), Ok(CommitResult::Done(_))), first.is_ok());
+        assert_eq!(
+            matches!(writer.commit(&DynDisk::new(disk.clone()), &freeze), Ok(CommitResult::Done(_))),
+            first.is_ok()
+        );
     })
     .await;
 
@@ -108,7 +110,7 @@ fn reads_do_not_wait_for_a_pause_after_an_old_reader_has_ended_during_a_commit()
         block_on(with_writer(&TempDir::new(), move |disk, mut writer, base| {
             let mut commit = |base: Arc<IndexView>, pause: Box<dyn Fn(u64) + Send>| {
                 let freeze = freeze_after(&base);
-                match writer.commit_paced(disk, &freeze, pausing(&freeze, pause)).unwrap().0 {
+                match writer.commit_paced(&DynDisk::new(disk.clone()), &freeze, pausing(&freeze, pause)).unwrap().0 {
                     CommitResult::Done(view) => view,
                     other => panic!("{other:?}"),
                 }

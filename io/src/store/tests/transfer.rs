@@ -18,7 +18,7 @@ async fn leader() -> Fixture {
     leader
 }
 
-async fn take(receiving: &mut ReceiveGuard<TestPlatform>, reader: &mut ChunkReader, count: usize) {
+async fn take(receiving: &mut ReceiveGuard, reader: &mut ChunkReader, count: usize) {
     for _ in 0..count {
         let Some(chunk) = reader.next_chunk().unwrap() else { return };
         receiving.receiver().chunk(chunk).await.unwrap();

@@ -22,8 +22,8 @@ use tokio::task::block_in_place;
 use self::linux as os;
 #[cfg(any(not(target_os = "linux"), quorate_portable))]
 use self::portable as os;
-use super::TokioRuntime;
 use super::worker::{self, Unpark};
+use crate::platform::Runtime;
 
 /// The workers that writes wait for. A store commit keeps a core busy, so the other workers get only the CPU time that
 /// requests leave, and at least a quarter of a core.
@@ -68,7 +68,7 @@ pub struct RealLock {
 /// Writes a new token into a lock file and reads the file back. On a full or read-only disk, that returns the token of
 /// an earlier process.
 fn write_token(file: &fs::File, path: &Path) -> io::Result<Vec<u8>> {
-    let mut rng = TokioRuntime::thread_rng();
+    let mut rng = Runtime::thread_rng();
     // All tokens have the same length, so overwriting one needs no space on most file systems.
     let token = format!("{:016x}{:016x}\n", rng.next_u64(), rng.next_u64());
     let _ = file.write_all_at(token.as_bytes(), 0).and_then(|()| file.sync_data());

@@ -43,6 +43,7 @@ pub(super) fn lower_thread_priority() {}
 mod tests {
     use quorate_core::disk::{Disk, File, OpenMode};
 
+    use crate::platform::DynDisk;
     use crate::reserve::{FILE_NAME, Reserve};
     use crate::tokio::RealDisk;
 
@@ -50,11 +51,11 @@ mod tests {
     fn sparse_reserve_detects_a_full_disk_and_segments_are_allocated() {
         let dir = std::env::temp_dir().join(format!("quorate-portable-{}", std::process::id()));
         RealDisk.create_dir_all(&dir).unwrap();
-        let reserve = Reserve::open(&RealDisk, &dir, 1 << 20, 0).unwrap();
+        let reserve = Reserve::open(&DynDisk::new(RealDisk), &dir, 1 << 20, 0).unwrap();
         assert!(reserve.is_sparse() && !reserve.is_full());
         RealDisk.remove(&dir.join(FILE_NAME)).unwrap();
         let more_than_fits = RealDisk.volume_bytes(&dir).unwrap() + 1;
-        assert!(Reserve::open(&RealDisk, &dir, more_than_fits, 0).unwrap().is_full());
+        assert!(Reserve::open(&DynDisk::new(RealDisk), &dir, more_than_fits, 0).unwrap().is_full());
 
         let segment = RealDisk.open(&dir.join("segment"), OpenMode::CreateNew).unwrap();
         segment.allocate(3 << 19).unwrap();

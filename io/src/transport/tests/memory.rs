@@ -2,19 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use openraft_rt::{AsyncRuntime, Select2};
-use openraft_rt_tokio::TokioRuntime;
-use quorate_core::disk::{Disk, File, OpenMode, Wake, Worker};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf as TokioRead, WriteHalf as TokioWrite};
 use tokio::sync::{mpsc, watch};
 
-use crate::platform::Platform;
 use crate::platform::net::{Listener, Net, ReadHalf, WriteHalf};
+use crate::platform::{DynPlatform, Runtime};
 
 type Stream = (MemoryRead, MemoryWrite);
 
@@ -88,7 +85,7 @@ impl MemoryNet {
 
 impl ReadHalf for MemoryRead {
     async fn read(&mut self, buf: &mut BytesMut) -> io::Result<usize> {
-        match TokioRuntime::select2(Box::pin(self.cut.changed()), Box::pin(self.read.read_buf(buf))).await {
+        match Runtime::select2(Box::pin(self.cut.changed()), Box::pin(self.read.read_buf(buf))).await {
             Select2::First(_) => Err(io::ErrorKind::ConnectionReset.into()),
             Select2::Second(result) => result,
         }
@@ -133,7 +130,7 @@ impl Net for MemoryNet {
     async fn resolve(&self, addr: &str) -> io::Result<Vec<String>> {
         let name = self.names.lock().unwrap().get(addr).cloned();
         let Some(FakeDnsEntry(takes, found)) = name else { return Ok(vec![addr.to_owned()]) };
-        TokioRuntime::sleep(takes).await;
+        Runtime::sleep(takes).await;
         match found.is_empty() {
             true => Err(io::Error::other("no such host")),
             false => Ok(found.into_iter().map(str::to_owned).collect()),
@@ -158,84 +155,9 @@ impl Net for MemoryNet {
     }
 }
 
-/// tokio, an in-memory network, and no disk.
-#[derive(Clone, Debug)]
-pub(super) struct TestPlatform(pub(super) MemoryNet);
-
-impl Platform for TestPlatform {
-    type Runtime = TokioRuntime;
-    type Disk = NoDisk;
-    type Net = MemoryNet;
-
-    fn disk(&self) -> &NoDisk {
-        &NoDisk
-    }
-
-    fn net(&self) -> &MemoryNet {
-        &self.0
-    }
-}
-
-/// The transport touches no disk.
-#[derive(Clone, Debug)]
-pub(super) struct NoDisk;
-
-fn none<T>() -> io::Result<T> {
-    Err(io::ErrorKind::Unsupported.into())
-}
-
-impl Wake for NoDisk {
-    fn wake(&self) {}
-}
-
-impl File for NoDisk {
-    fn read_once(&self, _: u64, _: &mut [u8]) -> io::Result<usize> {
-        none()
-    }
-    fn write_at(&self, _: u64, _: &[u8]) -> io::Result<()> {
-        none()
-    }
-    fn len(&self) -> io::Result<u64> {
-        none()
-    }
-    fn set_len(&self, _: u64) -> io::Result<()> {
-        none()
-    }
-    fn allocate(&self, _: u64) -> io::Result<()> {
-        none()
-    }
-    fn sync(&self) -> io::Result<()> {
-        none()
-    }
-}
-
-impl Disk for NoDisk {
-    type File = NoDisk;
-    type Wake = NoDisk;
-    type Lock = ();
-
-    fn open(&self, _: &Path, _: OpenMode) -> io::Result<NoDisk> {
-        none()
-    }
-    fn list(&self, _: &Path) -> io::Result<Vec<String>> {
-        none()
-    }
-    fn create_dir_all(&self, _: &Path) -> io::Result<()> {
-        none()
-    }
-    fn remove(&self, _: &Path) -> io::Result<()> {
-        none()
-    }
-    fn rename(&self, _: &Path, _: &Path) -> io::Result<()> {
-        none()
-    }
-    fn sync_dir(&self, _: &Path) -> io::Result<()> {
-        none()
-    }
-    fn lock(&self, _: &Path) -> io::Result<()> {
-        none()
-    }
-    fn start<W: Worker>(&self, _: &str, _: W) -> NoDisk {
-        NoDisk
+impl MemoryNet {
+    /// A platform with this network. The transport does not use its disk.
+    pub(super) fn platform(&self) -> DynPlatform {
+        DynPlatform::new(crate::tokio::RealDisk, self.clone())
     }
 }

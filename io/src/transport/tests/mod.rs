@@ -12,7 +12,6 @@ use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
 use futures_util::stream::{BoxStream, StreamExt};
 use openraft_rt::AsyncRuntime;
-use openraft_rt_tokio::TokioRuntime;
 use quorate_core::process::Process;
 use quorate_core::snapshot::{ResumePoint, Trailer};
 use quorate_core::wire::{
@@ -23,9 +22,10 @@ use quorate_core::wire::{
 use quorate_core::{ClusterId, LogId, NodeId, Vote};
 use tokio::sync::watch;
 
-use self::memory::{MemoryNet, TestPlatform};
+use self::memory::MemoryNet;
 use super::handshake::{read_handshake, small_frame};
 use super::*;
+use crate::platform::Runtime;
 use crate::platform::net::{Listener, Net, ReadHalf, WriteHalf};
 
 const CLUSTER: ClusterId = ClusterId(77);
@@ -34,8 +34,8 @@ const SECONDS: Duration = Duration::from_secs(10);
 
 /// Runs a test on tokio, with a timeout.
 fn run(test: impl Future<Output = ()> + Send + 'static) {
-    TokioRuntime::new(2).block_on(async {
-        TokioRuntime::timeout(Duration::from_secs(30), test).await.expect("the test hangs");
+    Runtime::new(2).block_on(async {
+        Runtime::timeout(Duration::from_secs(30), test).await.expect("the test hangs");
     });
 }
 
@@ -174,13 +174,13 @@ struct Pair {
     net: MemoryNet,
     service: Arc<TestService>,
     server: PeerServer,
-    peers: PeerClient<TestPlatform>,
+    peers: PeerClient,
     target: PeerTarget,
 }
 
 async fn pair(config: TransportConfig) -> Pair {
     let net = MemoryNet::new();
-    let platform = TestPlatform(net.clone());
+    let platform = net.platform();
     let service = TestService::new();
     let server =
         PeerServer::start(&platform, "b:1", identity(2, CLUSTER), config.clone(), service.clone()).await.unwrap();
@@ -283,7 +283,7 @@ fn a_broken_connection_leaves_the_outcome_unknown_and_is_replaced() {
 fn an_unreachable_peer_fails_fast_and_is_dialled_again() {
     run(async {
         let net = MemoryNet::new();
-        let platform = TestPlatform(net.clone());
+        let platform = net.platform();
         let peers = PeerClient::new(platform.clone(), identity(1, CLUSTER), TransportConfig::default());
         for _ in 0..3 {
             let result = peers.call(&target(), &bootstrap("x"), SECONDS).await;
@@ -293,7 +293,7 @@ fn an_unreachable_peer_fails_fast_and_is_dialled_again() {
         let _server =
             PeerServer::start(&platform, "b:1", identity(2, CLUSTER), config, TestService::new()).await.unwrap();
         while peers.call(&target(), &bootstrap("x"), SECONDS).await.is_err() {
-            TokioRuntime::sleep(Duration::from_millis(5)).await;
+            Runtime::sleep(Duration::from_millis(5)).await;
         }
     });
 }
@@ -312,8 +312,7 @@ fn handshake_rejections_carry_their_reason() {
     run(async {
         let pair = pair(TransportConfig::default()).await;
         let dial = |cluster, target: PeerTarget| {
-            let peers =
-                PeerClient::new(TestPlatform(pair.net.clone()), identity(3, cluster), TransportConfig::default());
+            let peers = PeerClient::new(pair.net.platform(), identity(3, cluster), TransportConfig::default());
             async move {
                 match peers.call(&target, &bootstrap("x"), SECONDS).await {
                     Err(CallError::NotSent(NotSentReason::Rejected(error))) => Some(error.code),
@@ -337,7 +336,7 @@ fn handshake_rejections_carry_their_reason() {
 fn older_boot_epoch_is_rejected() {
     run(async {
         let net = MemoryNet::new();
-        let platform = TestPlatform(net.clone());
+        let platform = net.platform();
         let peers = PeerClient::new(platform.clone(), identity(1, CLUSTER), TransportConfig::default());
         let mut listener = net.listen("b:1").await.unwrap();
         let epochs = async {
@@ -375,7 +374,7 @@ fn older_boot_epoch_is_rejected() {
 fn joining_a_cluster_means_a_new_handshake() {
     run(async {
         let net = MemoryNet::new();
-        let platform = TestPlatform(net.clone());
+        let platform = net.platform();
         let (service, config) = (TestService::new(), TransportConfig::default());
         let here = identity(1, ClusterId::NONE);
         let there = identity(2, ClusterId::NONE);
@@ -459,7 +458,7 @@ fn full_send_queue_rejects_requests() {
         let net = MemoryNet::new();
         let stalled = stalled_peer(&net).await;
         let config = TransportConfig { queue_frames_max: 4, ..Default::default() };
-        let peers = PeerClient::new(TestPlatform(net.clone()), identity(1, CLUSTER), config);
+        let peers = PeerClient::new(net.platform(), identity(1, CLUSTER), config);
         let calls = async {
             let request = bootstrap(&"x".repeat(10_000));
             let target = target();
@@ -486,7 +485,7 @@ fn send_queue_holds_a_response_for_every_accepted_request() {
         let (mut read, mut write) = pair.net.connect("b:1").await.unwrap();
         write.write(vec![all.into()]).await.unwrap();
         // Nothing reads until all responses are queued, and the network cannot buffer them.
-        TokioRuntime::sleep(Duration::from_millis(200)).await;
+        Runtime::sleep(Duration::from_millis(200)).await;
         let mut buf = BytesMut::new();
         assert_eq!(read_handshake(&mut read, &mut buf).await.unwrap().kind, FrameKind::Welcome);
         for _ in 0..REQUESTS {
@@ -501,7 +500,7 @@ fn silent_connection_is_closed() {
         let net = MemoryNet::new();
         let stalled = stalled_peer(&net).await;
         let config = TransportConfig { ping_ms: 20, silence_ms_max: 100, ..Default::default() };
-        let peers = PeerClient::new(TestPlatform(net.clone()), identity(1, CLUSTER), config);
+        let peers = PeerClient::new(net.platform(), identity(1, CLUSTER), config);
         let (target, request) = (target(), bootstrap("x"));
         let call = peers.call(&target, &request, SECONDS);
         let (result, _halves) = futures_util::future::join(call, stalled).await;
@@ -515,7 +514,7 @@ fn pings_keep_an_idle_connection_open() {
         let config = TransportConfig { ping_ms: 20, silence_ms_max: 200, idle_ms_max: 200, ..Default::default() };
         let pair = pair(config).await;
         pair.echo("first").await.unwrap();
-        TokioRuntime::sleep(Duration::from_millis(700)).await;
+        Runtime::sleep(Duration::from_millis(700)).await;
         pair.echo("second").await.unwrap();
         assert_eq!(pair.service.hellos.lock().unwrap().len(), 1);
     });
@@ -544,7 +543,7 @@ fn handshakes_are_limited_in_number_and_time() {
         assert_eq!(first.read(&mut buf).await.unwrap(), 0);
         // The permit is released shortly after the connection closes.
         while pair.echo("again").await.is_err() {
-            TokioRuntime::sleep(Duration::from_millis(1)).await;
+            Runtime::sleep(Duration::from_millis(1)).await;
         }
     });
 }
@@ -562,7 +561,7 @@ fn shutdown_ends_everything() {
         pair.peers.shutdown();
         assert_eq!(pair.echo("later").await, Err(CallError::NotSent(NotSentReason::Stopped)));
         while pair.net.halves() > 0 {
-            TokioRuntime::sleep(Duration::from_millis(1)).await;
+            Runtime::sleep(Duration::from_millis(1)).await;
         }
     });
 }
@@ -577,7 +576,7 @@ fn dropping_the_last_handle_ends_the_tasks() {
         peers.call(&target, &bootstrap("x"), SECONDS).await.unwrap();
         drop(peers);
         while net.halves() > 0 {
-            TokioRuntime::sleep(Duration::from_millis(1)).await;
+            Runtime::sleep(Duration::from_millis(1)).await;
         }
         drop(server);
     });

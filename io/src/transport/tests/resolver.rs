@@ -2,6 +2,7 @@
 
 use super::memory::{DEAD, FakeDnsEntry};
 use super::*;
+use crate::platform::Runtime;
 use crate::transport::resolver::Resolver;
 
 const QUICK: Duration = Duration::ZERO;
@@ -27,7 +28,7 @@ fn name_of_several_nodes_reaches_the_expected_node() {
     run(async {
         let pair = pair(TransportConfig::default()).await;
         let config = TransportConfig::default();
-        let platform = TestPlatform(pair.net.clone());
+        let platform = pair.net.platform();
         let other =
             PeerServer::start(&platform, "c:1", identity(3, CLUSTER), config, TestService::new()).await.unwrap();
         pair.net.name("all:1", FakeDnsEntry(QUICK, vec!["c:1", "b:1"]));
@@ -42,7 +43,7 @@ fn avoided_address_is_dialled_last() {
     run(async {
         let pair = pair(TransportConfig::default()).await;
         let (config, other) = (TransportConfig::default(), TestService::new());
-        let platform = TestPlatform(pair.net.clone());
+        let platform = pair.net.platform();
         let _other = PeerServer::start(&platform, "c:1", identity(3, CLUSTER), config, other.clone()).await.unwrap();
         pair.net.name("all:1", FakeDnsEntry(QUICK, vec!["c:1", "b:1"]));
         let target = PeerTarget { node: None, addrs: vec!["all:1".to_owned()] };
@@ -62,7 +63,7 @@ fn slow_lookup_continues_and_its_result_is_cached() {
         let (connect, takes) = (Duration::from_secs(1), Duration::from_millis(1_500));
         pair.net.name("slow:1", FakeDnsEntry(takes, vec!["b:1"]));
         while call_by_name(&pair, Some(SERVER), "slow:1").await.is_err() {
-            TokioRuntime::sleep(Duration::from_millis(10)).await;
+            Runtime::sleep(Duration::from_millis(10)).await;
         }
         for broken in [FakeDnsEntry(takes, vec!["b:1"]), FakeDnsEntry(QUICK, vec![])] {
             pair.net.name("slow:1", broken);
@@ -78,12 +79,12 @@ fn slow_lookup_continues_and_its_result_is_cached() {
 fn stuck_lookup_does_not_delay_callers_after_dns_recovers() {
     run(async {
         let net = MemoryNet::new();
-        let names = Resolver::new(TestPlatform(net.clone()));
+        let names = Resolver::new(net.platform());
         net.name("slow:1", FakeDnsEntry(10 * SECONDS, vec!["b:1"]));
         let mut found = Box::pin(names.resolve("slow:1"));
-        assert!(TokioRuntime::timeout(Duration::from_millis(500), &mut found).await.is_err());
+        assert!(Runtime::timeout(Duration::from_millis(500), &mut found).await.is_err());
         net.name("slow:1", FakeDnsEntry(QUICK, vec!["b:1"]));
-        let found = TokioRuntime::timeout(SECONDS, found).await.expect("another lookup has started");
+        let found = Runtime::timeout(SECONDS, found).await.expect("another lookup has started");
         assert_eq!(found, Ok(vec!["b:1".to_owned()]));
     });
 }
@@ -92,13 +93,13 @@ fn stuck_lookup_does_not_delay_callers_after_dns_recovers() {
 fn late_result_does_not_replace_a_newer_lookup() {
     run(async {
         let (net, takes) = (MemoryNet::new(), Duration::from_secs(3));
-        let names = Resolver::new(TestPlatform(net.clone()));
+        let names = Resolver::new(net.platform());
         net.name("moved:1", FakeDnsEntry(takes, vec!["old:1"]));
-        assert!(TokioRuntime::timeout(Duration::from_millis(50), names.resolve("moved:1")).await.is_err());
+        assert!(Runtime::timeout(Duration::from_millis(50), names.resolve("moved:1")).await.is_err());
         net.name("moved:1", FakeDnsEntry(QUICK, vec!["new:1"]));
         let new = vec!["new:1".to_owned()];
         assert_eq!(names.resolve("moved:1").await, Ok(new.clone()));
-        TokioRuntime::sleep(takes).await;
+        Runtime::sleep(takes).await;
         assert_eq!(names.cached("moved:1"), Some(new));
     });
 }

@@ -5,6 +5,7 @@ use quorate_core::wire::{SnapshotMeta, SnapshotReply};
 use quorate_core::{Digest, Entry, Payload, StoredMembership};
 
 use super::*;
+use crate::platform::Runtime;
 
 const VOTE: Vote = Vote { term: 1, node: NodeId(1), committed: true };
 
@@ -31,9 +32,9 @@ fn appends_are_pipelined_within_the_window_and_acked_in_order() {
             append(i)
         });
         let stream = pair.peers.open_append_stream(&pair.target, input, SECONDS).await.unwrap();
-        let responses = TokioRuntime::spawn(stream.into_stream().collect::<Vec<_>>());
+        let responses = Runtime::spawn(stream.into_stream().collect::<Vec<_>>());
         polls.wait_for(|n| *n == 64).await.unwrap();
-        TokioRuntime::sleep(Duration::from_millis(50)).await;
+        Runtime::sleep(Duration::from_millis(50)).await;
         assert_eq!(*polls.borrow(), 64, "the window is 64 requests");
         pair.service.allowed.send_replace(u64::MAX);
         let expected: Vec<_> = (0..300).map(|i| Ok(AppendResponse::Success(Some(LogId::new(1, i))))).collect();
@@ -54,7 +55,7 @@ fn response_that_also_matches_a_later_request_is_suppressed() {
         let requests = [append(0), append(1), empty(), empty(), append(2)];
         let input = stream::iter(requests).inspect(move |_| polled.send_modify(|n| *n += 1));
         let stream = pair.peers.open_append_stream(&pair.target, input, SECONDS).await.unwrap();
-        let responses = TokioRuntime::spawn(stream.into_stream().collect::<Vec<_>>());
+        let responses = Runtime::spawn(stream.into_stream().collect::<Vec<_>>());
         polls.wait_for(|n| *n == 5).await.unwrap();
         pair.service.allowed.send_replace(u64::MAX);
         // Of the responses to entry 1 and to the two empty requests, only the last is returned.
@@ -97,8 +98,8 @@ fn commit_index_is_piggybacked_or_sent_after_a_short_delay() {
         pair.service.allowed.send_replace(3);
         sender.unbounded_send(append(2)).unwrap();
         sender.unbounded_send(committed(2, 1)).unwrap();
-        let response = TokioRuntime::spawn(async move { (stream.next().await, stream) });
-        TokioRuntime::sleep(Duration::from_millis(20)).await;
+        let response = Runtime::spawn(async move { (stream.next().await, stream) });
+        Runtime::sleep(Duration::from_millis(20)).await;
         pair.service.allowed.send_replace(u64::MAX);
         let (response, mut stream) = response.await.unwrap();
         assert_eq!((response, *pair.service.taken.borrow()), (Some(success(2)), 5));
@@ -189,7 +190,7 @@ fn send_failure_in_mid_stream_is_an_unknown_outcome() {
         // The second piece is in flight. The third waits for the window, and is sent next.
         pair.net.cut_all();
         while pair.peers.peer_identity(SERVER).is_some() {
-            TokioRuntime::sleep(Duration::from_millis(1)).await;
+            Runtime::sleep(Duration::from_millis(1)).await;
         }
         let next = stream.next().await;
         assert!(matches!(next, Some(Err(CallError::Unknown(UnknownReason::Disconnected(_))))), "{next:?}");

@@ -6,8 +6,8 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use futures_util::{TryStreamExt, stream};
-use quorate::inside::tokio::TokioPlatform;
-use quorate::inside::{BackupPieces, restore_copy_on};
+use quorate::inside::tokio::RealDisk;
+use quorate::inside::{BackupPieces, DynDisk, restore_copy_on};
 use quorate::{RestoreError, StartError, StateMachine, Storage};
 use quorate_kv::etcd::{EtcdError, Revisions, Scratch, Summary};
 use quorate_store::inside::util::units;
@@ -68,7 +68,7 @@ async fn restore(path: &Path, config: &ServerConfig) -> Result<String, BackupErr
     let node_config = config.node_config(&[]);
     let mut json = json!({ "data_dir": dir.to_string_lossy() });
     let outcome = if let Some(id) = id {
-        ProgressLine::during(restore_copy_on(&TokioPlatform::default(), &node_config, id, pieces), line).await?;
+        ProgressLine::during(restore_copy_on(&DynDisk::new(RealDisk), &node_config, id, pieces), line).await?;
         let members: Vec<_> = node_config.initial_cluster.members.into_keys().collect();
         json["members"] = json!(members);
         let members = members.join(", ");

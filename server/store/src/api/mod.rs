@@ -15,6 +15,7 @@ mod ui;
 pub(crate) mod watch_format;
 
 use axum::Router;
+use futures_util::future::BoxFuture;
 use quorate::Node;
 use quorate::inside::Platform;
 use quorate_kv::Limits;
@@ -52,26 +53,26 @@ pub fn app_with_options<P: Platform>(
     node: Node<P>,
     limits: Limits,
     options: StoreOptions,
-) -> (Router, impl Future<Output = ()> + Send + 'static) {
-    app_with_seal(node, limits, options, None)
+) -> (Router, BoxFuture<'static, ()>) {
+    app_with_seal(node.erase(), limits, options, None)
 }
 
 /// Like [`app_with_options`], for a node that may have been [migrated](crate::inside::Migration) from etcd.
 #[doc(hidden)]
-pub fn app_with_seal<P: Platform>(
-    node: Node<P>,
+pub fn app_with_seal(
+    node: Node,
     limits: Limits,
     options: StoreOptions,
     seal: Option<EtcdSeal>,
-) -> (Router, impl Future<Output = ()> + Send + 'static) {
+) -> (Router, BoxFuture<'static, ()>) {
     let store = Store::with_options(node, options);
     seal.into_iter().for_each(|seal| store.set_etcd_seal(seal));
     let router = with_metrics(router(store.clone(), limits).0, &MetricsExporter::new(store.clone(), None));
-    (router, store.run_leader_tasks())
+    (router, Box::pin(store.run_leader_tasks()))
 }
 
 /// Both APIs over a store that other routers may share. Also returns the gRPC methods among them.
-pub(crate) fn router<P: Platform>(store: Store<P>, limits: Limits) -> (Router, etcd::GrpcMethods) {
+pub(crate) fn router(store: Store, limits: Limits) -> (Router, etcd::GrpcMethods) {
     store.register_diagnostics();
     store.register_health();
     store.register_cutover();

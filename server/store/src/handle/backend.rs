@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt, StreamExt, TryStreamExt};
 use openraft_rt::{AsyncRuntime, Instant};
-use quorate::inside::{Moment, Platform};
+use quorate::inside::{Moment, Runtime};
 use quorate::{Bytes, ClusterStatus, Consistency, Fence, Health, MemberError, NewMember, NodeId, Reason, StopError};
 use quorate_kv::api::{Event, KeyValue, PutRequest, RangeRequest, TxnRequest, TxnResponse};
 use quorate_kv::{KeyRange, KvError, ListPage, Listing, Retention, Settings};
@@ -76,7 +76,7 @@ pub(super) trait Backend: Send + Sync {
     fn stopwatch(&self) -> Stopwatch;
 }
 
-impl<P: Platform> Backend for service::Store<P> {
+impl Backend for service::Store {
     fn get(&self, request: RangeRequest) -> Pending<'_, Option<KeyValue>> {
         pending(self, async move {
             let consistency = if request.serializable { Consistency::Stale } else { Consistency::Linearizable };
@@ -153,7 +153,7 @@ impl<P: Platform> Backend for service::Store<P> {
     }
 
     fn observe(&self, name: Bytes) -> Items<KeyValue> {
-        let next = |mut observer: ElectionObserver<P>| async { Ok(Some((observer.next().await?.1, observer))) };
+        let next = |mut observer: ElectionObserver| async { Ok(Some((observer.next().await?.1, observer))) };
         let (winners, node) =
             (stream::try_unfold(ElectionObserver::new(self.clone(), name), next), self.node().clone());
         winners.map_err(move |error| localize(error, node.is_ending())).boxed()
@@ -229,28 +229,28 @@ impl<P: Platform> Backend for service::Store<P> {
     }
 
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
-        P::Runtime::sleep(duration).boxed()
+        Runtime::sleep(duration).boxed()
     }
 
     fn spawn(&self, task: BoxFuture<'static, ()>) {
-        drop(P::Runtime::spawn(task));
+        drop(Runtime::spawn(task));
     }
 
     fn stopwatch(&self) -> Stopwatch {
-        let started = Moment::<P>::now();
+        let started = Moment::now();
         Box::new(move || started.elapsed())
     }
 }
 
-fn pending<'a, P: Platform, T>(
-    store: &'a service::Store<P>,
+fn pending<'a, T>(
+    store: &'a service::Store,
     request: impl Future<Output = Result<T, Error>> + Send + 'a,
 ) -> Pending<'a, T> {
     Box::pin(request.map(|result| result.map_err(|error| localize(error, store.node().is_ending()))))
 }
 
 /// Unlike a remote client, the application cannot turn to another node. So its watch outlasts a time without a leader.
-async fn next_events<P: Platform>(mut watch: WatchStream<P>) -> Result<Option<(Vec<Event>, WatchStream<P>)>, Error> {
+async fn next_events(mut watch: WatchStream) -> Result<Option<(Vec<Event>, WatchStream)>, Error> {
     loop {
         if watch.wait(false).await == WatchWakeup::Stopped {
             return Err(Error::NotApplied(Reason::Stopping));
@@ -265,7 +265,7 @@ async fn next_events<P: Platform>(mut watch: WatchStream<P>) -> Result<Option<(V
 }
 
 /// etcd's error for a compacted revision does not say where the history begins.
-async fn with_oldest_revision<P: Platform>(store: &service::Store<P>, error: Error, read: Consistency) -> Error {
+async fn with_oldest_revision(store: &service::Store, error: Error, read: Consistency) -> Error {
     if error != Error::Kv(KvError::Compacted) {
         return error;
     }

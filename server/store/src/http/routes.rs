@@ -8,7 +8,6 @@ use axum::Router;
 use axum::extract::Request;
 use axum::response::Response;
 use futures_util::FutureExt;
-use quorate::inside::tokio::TokioRuntime;
 use tower::Service;
 
 use super::call::ApiKind;
@@ -16,7 +15,7 @@ use crate::api::etcd::GrpcMethods;
 use crate::observability::metrics::CountLayer;
 use crate::service::origin::ClientOrigin;
 
-type RequestCounter = CountLayer<TokioRuntime>;
+type RequestCounter = CountLayer;
 
 /// The handlers of a listener. Cheap to clone.
 #[derive(Clone)]

@@ -19,8 +19,8 @@ use std::time::Duration;
 use axum::Router;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
-use quorate::inside::lock;
-use quorate::inside::tokio::{RealDisk, TokioPlatform};
+use quorate::inside::tokio::RealDisk;
+use quorate::inside::{DynDisk, lock};
 use quorate::{Node, NodeConfig, StartError, StopError};
 use quorate_kv::Limits;
 
@@ -45,7 +45,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(19);
 /// The routes of the program that embeds the store.
 pub(crate) type AppRoutes = Router<Store>;
 
-type Service = service::Store<TokioPlatform>;
+type Service = service::Store;
 
 /// A node whose listeners are bound, and which has not started yet.
 pub struct Bound {
@@ -68,7 +68,7 @@ pub(crate) async fn bind(mut settings: Settings, routes: Option<AppRoutes>) -> R
     let tls = tls::load(&settings)?;
     let etcd_locks = etcd_files::lock(&settings).await?;
     let seal = match etcd_locks {
-        Some(_) => settings.migration.prepare::<TokioPlatform>(&RealDisk, &mut settings.node).await?,
+        Some(_) => settings.migration.prepare(&DynDisk::new(RealDisk), &mut settings.node).await?,
         None => None,
     };
     let sockets = bind_all(&settings.listeners, tls.as_ref()).await?;
@@ -183,7 +183,7 @@ impl Bound {
 struct Running {
     service: Service,
     api_urls: Vec<String>,
-    metrics: MetricsExporter<TokioPlatform>,
+    metrics: MetricsExporter,
     /// The shutdown takes them.
     resources: Mutex<Option<(Servers, Option<EtcdLocks>)>>,
     shutdown: OnceLock<Shared<BoxFuture<'static, Result<(), StopError>>>>,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::response::Response;
 use openraft_rt::AsyncRuntime;
-use quorate::inside::Platform;
+use quorate::inside::Runtime;
 use quorate::{Bytes, Reason};
 
 use super::memory::{PoolPressure, Reserved};
@@ -25,7 +25,7 @@ pub(crate) fn json_structure_bytes(text: &[u8]) -> usize {
     768 * count(b'{') + 160 * count(b'[') + 96 * count(b',')
 }
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// Decodes a request whose decoded size is about `bytes`.
     pub(crate) async fn decode<T: Send + 'static>(
         &self,
@@ -38,12 +38,12 @@ impl<P: Platform> Store<P> {
         if bytes > self.decoding.bytes() {
             return Err(Error::RequestTooComplex { bytes, bytes_max: self.decoding.bytes() });
         }
-        let memory = Box::pin(P::Runtime::timeout(MEMORY_TIMEOUT, self.decoding.reserve(bytes))).await;
+        let memory = Box::pin(Runtime::timeout(MEMORY_TIMEOUT, self.decoding.reserve(bytes))).await;
         let memory = Some(memory.map_err(|_| Error::NotApplied(Reason::Overloaded))?);
         if bytes <= INLINE_BYTES {
             return Ok(Reserved { value: decode(), memory });
         }
-        let decoded = P::Runtime::spawn_blocking(move || Reserved { value: decode(), memory }).await;
+        let decoded = Runtime::spawn_blocking(move || Reserved { value: decode(), memory }).await;
         decoded.map_err(|error| Error::NotApplied(Reason::Failed(format!("the request could not be decoded: {error}"))))
     }
 }
@@ -56,7 +56,7 @@ pub(crate) struct EncodedResponse {
 
 impl EncodedResponse {
     /// Encodes a value of about `len` bytes. `encode` gets an empty buffer.
-    pub(crate) async fn encode<P: Platform, T: Send + 'static>(
+    pub(crate) async fn encode<T: Send + 'static>(
         Reserved { value, memory }: Reserved<T>,
         len: impl FnOnce(&T) -> usize,
         encode: impl FnOnce(&T, Vec<u8>) -> Vec<u8> + Send + 'static,
@@ -79,7 +79,7 @@ impl EncodedResponse {
         if is_inline {
             return Ok(encode());
         }
-        let encoded = P::Runtime::spawn_blocking(encode).await;
+        let encoded = Runtime::spawn_blocking(encode).await;
         encoded.map_err(|error| Error::Internal(format!("the response could not be encoded: {error}")))
     }
 

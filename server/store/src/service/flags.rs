@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
-use quorate::inside::Platform;
+use quorate::inside::Runtime;
 use quorate::{Consistency, Reason, View};
 use quorate_kv::{KvCommand, MIGRATION, MemberFlags, Retention, Settings};
 
@@ -16,14 +16,14 @@ use super::{Error, Idempotency, InitialSettings, Result, Store};
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(20);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(1);
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// Retries [`report_flags`](Self::report_flags) until it succeeds. Never returns.
     pub(super) async fn run_flag_report(&self) {
         let mut applied = self.node.applied();
         while self.report_flags().await.is_err() {
-            P::Runtime::sleep(RETRY_DELAY_MIN).await;
+            Runtime::sleep(RETRY_DELAY_MIN).await;
             // A new leader, free space and the last member's upgrade are all followed by an applied entry.
-            let _ = P::Runtime::timeout(RETRY_DELAY_MAX, applied.changed()).await;
+            let _ = Runtime::timeout(RETRY_DELAY_MAX, applied.changed()).await;
         }
         std::future::pending().await
     }

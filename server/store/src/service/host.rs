@@ -1,6 +1,5 @@
 //! Facts that only a real process has: wall-clock time, disk space and certificates. A store without a host omits them.
 
-use quorate::inside::Platform;
 use quorate_kv::etcd::Scratch;
 use serde::{Deserialize, Serialize};
 
@@ -45,7 +44,7 @@ pub struct VolumeSpace {
     pub data_bytes: u64,
 }
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// Only the first call has an effect.
     pub(crate) fn set_host(&self, host: impl HostInfo + 'static) {
         self.host.get_or_init(|| Box::new(host));

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
-use quorate::inside::Platform;
+use quorate::inside::Runtime;
 use quorate::{Consistency, Reason, View};
 use quorate_kv::{KvCommand, Retention, Settings};
 
@@ -16,7 +16,7 @@ use super::{Error, Idempotency, MemberTable, RequestPhase, Result, ServiceError,
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 const READY_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// Reads a state whose history belongs to this cluster. Its revision is never 0, which means "now" to clients.
     pub(crate) async fn view(&self, consistency: Consistency) -> Result<View> {
         let last_write = self.last_write_index.load(Ordering::Acquire);
@@ -36,7 +36,7 @@ impl<P: Platform> Store<P> {
     /// Waits until the node is a member, has a leader and has caught up.
     pub(crate) async fn wait_until_ready(&self) {
         while self.node.health().ready.is_err() || self.view(Consistency::Linearizable).await.is_err() {
-            P::Runtime::sleep(READY_POLL_INTERVAL).await;
+            Runtime::sleep(READY_POLL_INTERVAL).await;
         }
     }
 
@@ -49,7 +49,7 @@ impl<P: Platform> Store<P> {
             while applied.changed().await.ok_or(Error::NotApplied(Reason::Stopping))?.index < index {}
             Ok(())
         };
-        P::Runtime::timeout(APPLY_TIMEOUT, reached).await.unwrap_or_else(|_| {
+        Runtime::timeout(APPLY_TIMEOUT, reached).await.unwrap_or_else(|_| {
             let _ = self.last_write_index.compare_exchange(index, 0, Ordering::AcqRel, Ordering::Acquire);
             Ok(())
         })
@@ -108,7 +108,7 @@ impl<P: Platform> Store<P> {
             return Ok(None);
         }
         let store = self.clone();
-        let space = P::Runtime::spawn_blocking(move || store.host()?.disk_space()).await.ok().flatten();
+        let space = Runtime::spawn_blocking(move || store.host()?.disk_space()).await.ok().flatten();
         // Other processes may have filled most of a shared volume.
         let usable = space.map(|space| space.total_bytes.min(2 * (space.free_bytes + space.data_bytes)));
         Ok(usable.map(|bytes| KvCommand::SetVolumeSize { bytes }))

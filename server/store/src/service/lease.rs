@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
-use quorate::inside::Platform;
+use quorate::inside::Runtime;
 use quorate::{Bytes, Consistency, StateRef, Work};
 use quorate_kv::api::ResponseHeader;
 use quorate_kv::auth::Caller;
@@ -33,7 +33,7 @@ pub(crate) struct LeaseDetails {
     pub(crate) keys: Vec<Bytes>,
 }
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// Grants a lease with this id, or with a new one if `id` is 0. Returns the revision, the id and the TTL.
     pub(crate) async fn grant(&self, id: i64, ttl_s: i64, idempotency: &Idempotency) -> Result<(u64, i64, i64)> {
         let id = if id == 0 { Self::new_lease_id() } else { id };
@@ -45,7 +45,7 @@ impl<P: Platform> Store<P> {
 
     /// A collision is very rare, and only causes the second grant to be rejected.
     pub(super) fn new_lease_id() -> i64 {
-        (P::Runtime::thread_rng().next_u64() >> 1).max(1).cast_signed()
+        (Runtime::thread_rng().next_u64() >> 1).max(1).cast_signed()
     }
 
     /// Renews leases. Returns the revision and the TTL of each; 0 for an unknown lease.

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
-use quorate::inside::Platform;
+use quorate::inside::Runtime;
 
 use crate::sync::{Mutex, lock};
 
@@ -31,10 +31,10 @@ impl WorkLimiter {
         Self(Arc::new(Mutex::new(LimiterState { running_max, ..LimiterState::default() })))
     }
 
-    pub(super) async fn acquire<P: Platform>(&self) -> WorkPermit {
+    pub(super) async fn acquire(&self) -> WorkPermit {
         let mut permit = self.enqueue();
         while !permit.is_held {
-            let _ = P::Runtime::timeout(POLL_INTERVAL, poll_fn(|cx| permit.poll_acquire(cx))).await;
+            let _ = Runtime::timeout(POLL_INTERVAL, poll_fn(|cx| permit.poll_acquire(cx))).await;
         }
         permit
     }

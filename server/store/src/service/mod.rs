@@ -33,7 +33,6 @@ use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use quorate::inside::Platform;
 use quorate::{Consistency, Node, View};
 use quorate_kv::api::ResponseHeader;
 use tokio::sync::{OnceCell, Semaphore};
@@ -76,16 +75,16 @@ use self::watch::WatchHub;
 
 /// A node's store, bound to one caller: see [`auth`]. Every request clones it.
 #[derive(Clone)]
-pub(crate) struct Store<P: Platform> {
-    shared: Arc<SharedStore<P>>,
+pub(crate) struct Store {
+    shared: Arc<SharedStore>,
     context: CallerContext,
 }
 
-pub(crate) struct SharedStore<P: Platform> {
-    node: Node<P>,
+pub(crate) struct SharedStore {
+    node: Node,
     options: StoreOptions,
     host: OnceLock<Box<dyn HostInfo>>,
-    auth: Authenticator<P>,
+    auth: Authenticator,
     hub: WatchHub,
     scans: ScanLimits,
     page_counts: PageCounts,
@@ -97,8 +96,8 @@ pub(crate) struct SharedStore<P: Platform> {
     heavy_txns: WorkLimiter,
     renewals: RenewalQueue,
     observer: OnceLock<Arc<dyn RequestObserver>>,
-    revision_samples: RevisionSamples<P>,
-    metric_samples: SampleRing<P>,
+    revision_samples: RevisionSamples,
+    metric_samples: SampleRing,
     /// This node's member id; 0 until its state is known to belong to this cluster.
     public_id: AtomicU64,
     /// Whether this node was a learner in etcd's sense at the last check.
@@ -113,20 +112,20 @@ pub(crate) struct SharedStore<P: Platform> {
     warned_compaction: AtomicU64,
 }
 
-impl<P: Platform> Deref for Store<P> {
-    type Target = SharedStore<P>;
+impl Deref for Store {
+    type Target = SharedStore;
 
-    fn deref(&self) -> &SharedStore<P> {
+    fn deref(&self) -> &SharedStore {
         &self.shared
     }
 }
 
-impl<P: Platform> Store<P> {
-    pub(crate) fn new(node: Node<P>) -> Self {
+impl Store {
+    pub(crate) fn new(node: Node) -> Self {
         Self::with_options(node, StoreOptions::default())
     }
 
-    pub(crate) fn with_options(node: Node<P>, options: StoreOptions) -> Self {
+    pub(crate) fn with_options(node: Node, options: StoreOptions) -> Self {
         let memory = MemoryShares::of(options.budgets.memory_bytes);
         let shared = SharedStore {
             node,
@@ -159,7 +158,7 @@ impl<P: Platform> Store<P> {
         &self.options
     }
 
-    pub(crate) fn node(&self) -> &Node<P> {
+    pub(crate) fn node(&self) -> &Node {
         &self.node
     }
 

@@ -1,7 +1,6 @@
 //! The storage quota: the store's size, and its replicated limits. The state machine enforces the quota.
 
 use quorate::Consistency;
-use quorate::inside::Platform;
 use quorate_kv::{KvCommand, Settings, Usage};
 
 use super::{Idempotency, Result, Store};
@@ -21,7 +20,7 @@ pub(crate) struct StoreSizes {
     pub(crate) quota_bytes: u64,
 }
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// Needs no leader.
     pub(crate) fn sizes(&self) -> StoreSizes {
         let file_bytes = self.node().store().file_bytes();

@@ -12,7 +12,7 @@ use futures_channel::oneshot;
 use futures_util::future::join_all;
 use openraft_rt::{AsyncRuntime, Select2};
 use quorate::Reason;
-use quorate::inside::{Platform, lock};
+use quorate::inside::{Runtime, lock};
 
 use super::auth::CallerContext;
 use super::{Error, Idempotency, Result, Store};
@@ -80,12 +80,12 @@ impl RenewalQueue {
 }
 
 /// A batch that is not taken yet. If its runtime ends first, dropping it fails the renewals.
-struct PendingBatch<P: Platform>(Option<Store<P>>);
+struct PendingBatch(Option<Store>);
 
-impl<P: Platform> PendingBatch<P> {
+impl PendingBatch {
     async fn run(mut self, is_complete: oneshot::Receiver<()>) {
         // The batch is written whatever the result.
-        let _ = P::Runtime::timeout(DELAY_MAX, is_complete).await;
+        let _ = Runtime::timeout(DELAY_MAX, is_complete).await;
         let Some(store) = self.0.take() else { return };
         let leases_max = RENEWAL_BATCH_MAX.min(store.options.request_bytes_max / ID_BYTES_MAX);
         join_all(into_writes(store.renewals.take(), leases_max).into_iter().map(|renewals| write(&store, renewals)))
@@ -93,7 +93,7 @@ impl<P: Platform> PendingBatch<P> {
     }
 }
 
-impl<P: Platform> Drop for PendingBatch<P> {
+impl Drop for PendingBatch {
     fn drop(&mut self) {
         if let Some(store) = &self.0 {
             store.renewals.take().into_iter().for_each(|renewal| store.renewals.finish(renewal.ids.len()));
@@ -121,7 +121,7 @@ fn into_writes(mut batch: Vec<Renewal>, leases_max: usize) -> Vec<Vec<Renewal>> 
 }
 
 /// Writes the renewals of one caller, and responds to them. Gives up when all of their streams have ended.
-async fn write<P: Platform>(store: &Store<P>, mut renewals: Vec<Renewal>) {
+async fn write(store: &Store, mut renewals: Vec<Renewal>) {
     let ids = Vec::from_iter(renewals.iter().flat_map(|renewal| &renewal.ids).copied());
     let (leases, caller) = (ids.len(), store.with_context(renewals[0].context.clone()));
     let abandoned = async {
@@ -129,7 +129,7 @@ async fn write<P: Platform>(store: &Store<P>, mut renewals: Vec<Renewal>) {
             renewal.response.cancellation().await;
         }
     };
-    let renewed = P::Runtime::select2(abandoned, caller.renew(ids, Idempotency::NONE)).await;
+    let renewed = Runtime::select2(abandoned, caller.renew(ids, Idempotency::NONE)).await;
     // Before the responses, which make clients renew again.
     store.renewals.finish(leases);
     let (Select2::Second(renewed), mut first) = (renewed, 0) else { return };
@@ -144,13 +144,13 @@ async fn write<P: Platform>(store: &Store<P>, mut renewals: Vec<Renewal>) {
     }
 }
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// As [`renew`](Self::renew), in one write with other renewals of the same caller. A permission error may concern
     /// one of those.
     pub(crate) async fn renew_batched(&self, ids: Vec<i64>) -> Renewed {
         let (response, renewed) = oneshot::channel();
         if let Some(is_complete) = self.renewals.push(Renewal { context: self.context.clone(), ids, response }) {
-            drop(P::Runtime::spawn(PendingBatch(Some(self.anonymous())).run(is_complete)));
+            drop(Runtime::spawn(PendingBatch(Some(self.anonymous())).run(is_complete)));
         }
         renewed.await.unwrap_or(Err(Error::Unknown(Reason::Stopping)))
     }

@@ -1,26 +1,24 @@
 //! Cancellation safety: work that must finish even if its client disconnects.
 
-use std::marker::PhantomData;
-
 use futures_util::future::BoxFuture;
 use openraft_rt::AsyncRuntime;
-use quorate::inside::Platform;
+use quorate::inside::Runtime;
 
 /// Runs `work` in the request's task, which identifies the writer. If dropped, the work continues in a new task.
-pub(super) async fn uncancellable<P: Platform, T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
-    let mut guard = SpawnOnDrop::<P, T>(None, PhantomData);
+pub(super) async fn uncancellable<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
+    let mut guard = SpawnOnDrop(None);
     let done = guard.0.insert(Box::pin(work)).await;
     guard.0 = None;
     done
 }
 
-struct SpawnOnDrop<P: Platform, T: Send + 'static>(Option<BoxFuture<'static, T>>, PhantomData<fn() -> P>);
+struct SpawnOnDrop<T: Send + 'static>(Option<BoxFuture<'static, T>>);
 
-impl<P: Platform, T: Send + 'static> Drop for SpawnOnDrop<P, T> {
+impl<T: Send + 'static> Drop for SpawnOnDrop<T> {
     fn drop(&mut self) {
         // Work that has panicked cannot continue.
         if let Some(work) = self.0.take().filter(|_| !std::thread::panicking()) {
-            drop(P::Runtime::spawn(work));
+            drop(Runtime::spawn(work));
         }
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
 use prost::Message as _;
-use quorate::inside::Platform;
+use quorate::inside::Runtime;
 use quorate::{Bytes, Consistency, Reason};
 use quorate_kv::{IdempotentCommand, KvCommand, KvOutcome, KvResponse};
 
@@ -34,7 +34,7 @@ pub(crate) struct Executed {
     pub(crate) lease: i64,
 }
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// Commits and applies a command.
     pub(crate) async fn execute(&self, command: &KvCommand, idempotency: &Idempotency) -> Result<Executed> {
         if !command.starts_history() {
@@ -78,10 +78,10 @@ impl<P: Platform> Store<P> {
         command: KvCommand,
         idempotency: &Idempotency,
     ) -> Result<Reserved<Executed>> {
-        let permit = P::Runtime::timeout(HEAVY_TIMEOUT, self.heavy_txns.acquire::<P>()).await;
+        let permit = Runtime::timeout(HEAVY_TIMEOUT, self.heavy_txns.acquire()).await;
         let permit = permit.map_err(|_| Error::NotApplied(Reason::Overloaded))?;
         let (store, idempotency) = (self.clone(), idempotency.clone());
-        uncancellable::<P, _>(async move {
+        uncancellable(async move {
             let (_permit, value) = (permit, store.execute(&command, &idempotency).await?);
             let len = match &value.outcome {
                 KvOutcome::Txn(txn) => txn.encoded_len(),

@@ -13,7 +13,6 @@ use futures_util::FutureExt;
 
 use self::limiter::WorkLimiter;
 use self::login_throttle::LoginThrottle;
-use crate::platform::ShuttlePlatform;
 use crate::sync::AtomicUsize;
 use crate::{explore_schedules, join, one_of, spawn};
 
@@ -31,13 +30,13 @@ fn every_waiter_gets_a_work_permit_within_the_limit() {
         join([false, true, false, false].map(|gives_up| {
             let (limiter, running) = (limiter.clone(), running.clone());
             spawn(async move {
-                let permit = limiter.acquire::<ShuttlePlatform>();
+                let permit = limiter.acquire();
                 if let Some(_permit) = if gives_up { permit.now_or_never() } else { Some(permit.await) } {
                     enter_and_leave(&running, running_max);
                 }
             })
         }));
-        let permits = Vec::from_iter((0..=running_max).map(|_| limiter.acquire::<ShuttlePlatform>().now_or_never()));
+        let permits = Vec::from_iter((0..=running_max).map(|_| limiter.acquire().now_or_never()));
         assert_eq!(permits.iter().flatten().count(), running_max);
     });
 }
@@ -45,7 +44,7 @@ fn every_waiter_gets_a_work_permit_within_the_limit() {
 #[test]
 fn an_address_checks_one_password_at_a_time() {
     explore_schedules(|| {
-        let (throttle, checking) = (Arc::new(LoginThrottle::<ShuttlePlatform>::new()), Arc::new(AtomicUsize::new(0)));
+        let (throttle, checking) = (Arc::new(LoginThrottle::new()), Arc::new(AtomicUsize::new(0)));
         let address = Some([10, 0, 0, 1].into());
         join(["ann", "ann", "bob"].map(|name| {
             let (throttle, checking) = (throttle.clone(), checking.clone());

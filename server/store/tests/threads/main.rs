@@ -10,10 +10,10 @@
 extern crate quorate as library;
 extern crate self as quorate;
 
+mod executor;
 mod history;
 mod limits;
 mod node;
-mod platform;
 #[expect(dead_code, unused_imports, reason = "only what threads do with the production files is tested here")]
 mod service;
 mod watches;
@@ -47,8 +47,10 @@ fn explore_schedules(test: impl Fn() + Clone + Send + Sync + 'static) {
     let seed = std::env::var("SHUTTLE_SEED").map_or(0, |seed| seed.parse().expect("SHUTTLE_SEED is a number"));
     let mut config = Config::new();
     config.stack_size = 1 << 20;
-    Runner::new(RandomScheduler::new_from_seed(seed, SCHEDULES), config.clone()).run(test.clone());
-    Runner::new(PctScheduler::new_from_seed(seed, PCT_DEPTH, SCHEDULES), config).run(test);
+    inside::Runtime::take_over(&executor::ShuttleExecutor, || {
+        Runner::new(RandomScheduler::new_from_seed(seed, SCHEDULES), config.clone()).run(test.clone());
+        Runner::new(PctScheduler::new_from_seed(seed, PCT_DEPTH, SCHEDULES), config).run(test);
+    });
 }
 
 /// A choice that is part of the schedule.

@@ -17,10 +17,8 @@ mod kv {
     }
 }
 
-use std::marker::PhantomData;
 use std::sync::Arc;
 
-use library::inside::Platform;
 use library::{Consistency, ReadError, StateRef, Work};
 use quorate_kv::Reserve;
 use quorate_kv::api::ResponseHeader;
@@ -34,19 +32,18 @@ use self::watch::WatchHub;
 use crate::node::{Node, View};
 
 #[derive(Clone)]
-pub(crate) struct Store<P> {
+pub(crate) struct Store {
     node: Arc<Node>,
     hub: Arc<WatchHub>,
     options: StoreOptions,
     caller: Caller,
-    platform: PhantomData<P>,
 }
 
-impl<P: Platform> Store<P> {
+impl Store {
     pub(crate) fn new(view: View, caller: Caller, step_rows: u64, watches_bytes: usize) -> Self {
         let budgets = Budgets { step: Work { rows: step_rows, bytes: 1 << 20 }, ..Budgets::default() };
         let (node, hub) = (Arc::new(Node::new(view)), Arc::new(WatchHub::new(watches_bytes)));
-        Self { node, hub, options: StoreOptions { budgets, ..StoreOptions::default() }, caller, platform: PhantomData }
+        Self { node, hub, options: StoreOptions { budgets, ..StoreOptions::default() }, caller }
     }
 
     pub(crate) fn node(&self) -> &Node {

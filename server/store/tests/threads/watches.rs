@@ -8,12 +8,11 @@ use quorate_kv::KeyRange;
 use quorate_kv::api::{Event, EventType};
 
 use crate::history::{Change, History, Step};
-use crate::platform::ShuttlePlatform;
 use crate::service::Error;
 use crate::service::watch::{EventFilter, WatchSpec, WatchStats, WatchStream, WatchSync, WatchUpdate, WatchWakeup};
 use crate::{explore_schedules, join, one_of, spawn};
 
-type Store = crate::service::Store<ShuttlePlatform>;
+type Store = crate::service::Store;
 
 /// Long enough that a watcher which resumes with a small budget needs the catch-up task.
 const PAST: [Step; 3] = [Step::Put(&["a1", "a2", "a3", "b"]), Step::Put(&["a4", "a5"]), Step::Put(&["a1", "a6"])];
@@ -85,7 +84,7 @@ fn explore(steps: &[Step]) {
 struct Client<'a> {
     store: Store,
     history: &'a History,
-    stream: WatchStream<ShuttlePlatform>,
+    stream: WatchStream,
     watchers: BTreeMap<i64, Watcher>,
 }
 

@@ -6,7 +6,7 @@ use quorate::{CompactionConfig, Node};
 use quorate_check::history::Violation;
 
 use crate::monitor::RunMonitor;
-use crate::platform::{SimInstant, SimPlatform, global_now};
+use crate::platform::{SimPlatform, global_now};
 use crate::property::LOGS_ARE_CUT;
 
 /// A log must be too long in this many consecutive checks, since it takes a moment to end its readers.
@@ -22,7 +22,7 @@ pub(super) struct LogLengthCheck {
     /// The last purged index at the last check.
     purged: Option<u64>,
     /// The newest heartbeat that a quorum has acknowledged, and when a check first saw it.
-    quorum_acked: (Option<SimInstant>, u64),
+    quorum_acked: (Option<quorate::inside::Moment>, u64),
     has_reported_slow: bool,
 }
 

@@ -3,10 +3,10 @@
 use openraft::RaftMetrics;
 use quorate::inside::raft::types::{Types, log_id_from, membership_from};
 
-use crate::platform::{SimRuntime, global_now};
+use crate::platform::global_now;
 use crate::subject::{ClusterLog, Configuration};
 
-pub(super) fn record(log: &mut ClusterLog, metrics: &RaftMetrics<Types<SimRuntime>>) {
+pub(super) fn record(log: &mut ClusterLog, metrics: &RaftMetrics<Types>) {
     for (stored, is_committed) in [(&metrics.membership_config, false), (&metrics.committed_membership_config, true)] {
         let Some(at) = stored.log_id().as_ref().map(log_id_from) else { continue };
         let configuration = log.configurations.entry(at).or_insert_with(|| Configuration {

@@ -29,7 +29,7 @@ pub(crate) use replica_diff::REPLICAS_DIFFER;
 
 use crate::hosted::Reporter;
 use crate::identities::{ConfigUpdate, Identities};
-use crate::platform::{Drive, FileClass, SimRuntime, global_now};
+use crate::platform::{Drive, FileClass, global_now};
 use crate::property::{NO_INTRUDERS, ONE_IDENTITY, STEADY, WIPED_STAYS_OUT};
 use crate::subject::{self, ClusterLog, Committed, Formatters, RunLog};
 use crate::trace::{Event, Trace, fold_bytes};
@@ -354,12 +354,12 @@ impl RunMonitor {
     }
 
     /// Records the metrics of a node with an untrusted disk. They are not checked, but its clients can see them.
-    pub(crate) fn untrusted_progress(&self, metrics: &openraft::RaftMetrics<Types<SimRuntime>>) {
+    pub(crate) fn untrusted_progress(&self, metrics: &openraft::RaftMetrics<Types>) {
         cluster_log::record(&mut self.lock().cluster, metrics);
     }
 
     /// Checks a node's changed metrics.
-    pub fn progress(&self, node: u32, incarnation: u64, metrics: &openraft::RaftMetrics<Types<SimRuntime>>) {
+    pub fn progress(&self, node: u32, incarnation: u64, metrics: &openraft::RaftMetrics<Types>) {
         let index = |id: &Option<quorate::inside::raft::types::raft::LogId>| id.as_ref().map(|id| id.index);
         let progress = Progress {
             term: metrics.current_term,
@@ -421,7 +421,7 @@ impl RunMonitor {
     }
 
     /// Checks what a node's metrics say about its own id and about the voters.
-    fn check_members(&self, node: u32, metrics: &openraft::RaftMetrics<Types<SimRuntime>>) {
+    fn check_members(&self, node: u32, metrics: &openraft::RaftMetrics<Types>) {
         let is_new = self.identities.generation(node) != u64::from(node);
         if is_new
             && (metrics.current_term > 0 || metrics.last_log_index.is_some())
@@ -486,7 +486,7 @@ impl RunMonitor {
     fn detail_progress(
         &self,
         node: u32,
-        metrics: &openraft::RaftMetrics<Types<SimRuntime>>,
+        metrics: &openraft::RaftMetrics<Types>,
         indexes: [Option<u64>; PROGRESS_INDEXES],
     ) {
         if !self.trace.is_recording() {

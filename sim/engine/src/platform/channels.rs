@@ -1,4 +1,5 @@
-//! Channels that wake tasks in FIFO order. Watch channels are the production ones: [`quorate::inside::watch`].
+//! The channels of [`SimRuntime`](super::SimRuntime), for workloads. They wake tasks in FIFO order. A node has the same
+//! channels as in production.
 //!
 //! No user code (a value's destructor, a waker) runs while a channel's lock is held, because the destructors of killed
 //! tasks re-enter channels.

@@ -9,6 +9,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use madsim::task::NodeId;
+use quorate::inside::Moment;
 
 use super::time::{NEVER, global_now, nanos};
 use super::timers::{self, Timer};
@@ -105,46 +106,46 @@ fn global_at(local: i64) -> u64 {
 
 /// A point on a machine's monotonic clock, in nanoseconds. Signed, so that code may subtract more time than has passed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct SimInstant(i64);
+pub struct SimInstant(pub(super) Moment);
 
 impl fmt::Debug for SimInstant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{:09}s", self.0.div_euclid(1_000_000_000), self.0.rem_euclid(1_000_000_000))
+        self.0.fmt(f)
     }
 }
 
 impl openraft_rt::Instant for SimInstant {
     fn now() -> Self {
-        Self(local_at(global_now()))
+        Self(Moment::from_nanos(local_at(global_now())))
     }
 
     fn checked_add(&self, duration: Duration) -> Option<Self> {
-        self.0.checked_add(duration.as_nanos().try_into().ok()?).map(Self)
+        self.0.checked_add(duration).map(Self)
     }
 
     fn checked_sub(&self, duration: Duration) -> Option<Self> {
-        self.0.checked_sub(duration.as_nanos().try_into().ok()?).map(Self)
+        self.0.checked_sub(duration).map(Self)
     }
 }
 
 impl Add<Duration> for SimInstant {
     type Output = Self;
     fn add(self, duration: Duration) -> Self {
-        Self(self.0.saturating_add_unsigned(nanos(duration)))
+        Self(self.0 + duration)
     }
 }
 
 impl Sub<Duration> for SimInstant {
     type Output = Self;
     fn sub(self, duration: Duration) -> Self {
-        Self(self.0.saturating_sub_unsigned(nanos(duration)))
+        Self(self.0 - duration)
     }
 }
 
 impl Sub for SimInstant {
     type Output = Duration;
     fn sub(self, earlier: Self) -> Duration {
-        Duration::from_nanos(u64::try_from(self.0.saturating_sub(earlier.0)).unwrap_or(0))
+        self.0 - earlier.0
     }
 }
 
@@ -198,7 +199,7 @@ impl Future for Sleep {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let due = match self.deadline {
             SleepDeadline::Global(due) => due,
-            SleepDeadline::Local(deadline) => global_at(deadline.0),
+            SleepDeadline::Local(deadline) => global_at(deadline.0.as_nanos()),
         };
         if global_now() >= due {
             return Poll::Ready(());

@@ -26,6 +26,7 @@ mod time;
 mod timers;
 
 use std::fmt;
+use std::io;
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -34,13 +35,12 @@ use std::time::Duration;
 use madsim::rand::RngCore;
 use madsim::runtime::{Handle, NodeHandle};
 use madsim::task::JoinHandle;
-use quorate::inside::RowMeter;
+use quorate::inside::Spawner;
 use quorate::{Node, NodeConfig, StartError};
 use quorate_core::StateMachine;
 
 use crate::trace::{Event, Trace};
-use meter::SimThread;
-use threads::OnThread;
+use threads::{OnThread, SimSpawner};
 
 pub use channels::{SimMpsc, SimMpscReceiver, SimMpscSender, SimMpscWeakSender, SimMutex, SimMutexGuard};
 pub use channels::{SimOneshot, SimOneshotSender};
@@ -73,21 +73,11 @@ pub struct SimPlatform {
 }
 
 impl quorate::inside::Platform for SimPlatform {
-    type Runtime = SimRuntime;
     type Disk = SimDisk;
     type Net = SimNet;
 
-    const ROW_METER: Option<RowMeter> = Some(meter::row);
-
-    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        match meter::is_on() {
-            true => drop(madsim::task::spawn(OnThread::task(SimThread::Consensus(self.node), task))),
-            false => drop(madsim::task::spawn(task)),
-        }
-    }
-
-    async fn on_host<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> Option<T> {
-        Some(if meter::is_on() { OnThread::task(SimThread::Host(self.node), task).await } else { task.await })
+    fn start_spawner(&self) -> io::Result<Arc<dyn Spawner>> {
+        Ok(Arc::new(SimSpawner { node: self.node }))
     }
 
     fn disk(&self) -> &SimDisk {
@@ -100,8 +90,6 @@ impl quorate::inside::Platform for SimPlatform {
 }
 
 /// Starts a production node on a simulated machine.
-///
-/// Neither generic nor `async`, so that the code of a node is compiled with this crate, and not again with every test.
 ///
 /// # Errors
 /// The future returns the errors of [`Node::start`].

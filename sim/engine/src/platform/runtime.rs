@@ -8,9 +8,12 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::TryFutureExt;
+use futures_util::future::BoxFuture;
 use madsim::rand::RngCore;
 use madsim::runtime::Runtime;
-use openraft_rt::{AsyncRuntime, OptionalSend};
+use openraft_rt::{AsyncRuntime, Instant, OptionalSend};
+use quorate::inside::runtime::{self, BlockingWork, Executor, JoinError, Moment, RowMeter, TaskOutput};
 use quorate::inside::watch::OrderedWatch;
 
 use super::channels::{SimMpsc, SimMutex, SimOneshot};
@@ -48,7 +51,7 @@ where
             value
         })
     };
-    match std::thread::spawn(body).join() {
+    match std::thread::spawn(|| runtime::Runtime::take_over(&SimExecutor, body)).join() {
         Ok(value) => value,
         Err(panic) => std::panic::resume_unwind(panic),
     }
@@ -128,6 +131,8 @@ impl AsyncRuntime for SimRuntime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
+        // Boxed, so that madsim's task code is not compiled for each future.
+        let future: BoxFuture<'static, T::Output> = Box::pin(future);
         match threads::current() {
             Some(thread) => madsim::task::spawn(OnThread::task(thread, future)),
             None => madsim::task::spawn(future),
@@ -167,7 +172,7 @@ impl AsyncRuntime for SimRuntime {
     where
         F: Future<Output = T>,
     {
-        self.0.block_on(with_timers(future))
+        runtime::Runtime::take_over(&SimExecutor, || self.0.block_on(with_timers(future)))
     }
 
     /// Runs inline, when first polled: a separate thread would not be deterministic. In a metered run the result is
@@ -182,5 +187,39 @@ impl AsyncRuntime for SimRuntime {
             Sleep::until_global(ends_at).await;
         }
         Ok(value)
+    }
+}
+
+/// Gives the production code the tasks, the time and the randomness of [`SimRuntime`].
+struct SimExecutor;
+
+impl Executor for SimExecutor {
+    fn spawn(&self, task: BoxFuture<'static, TaskOutput>) -> BoxFuture<'static, Result<TaskOutput, JoinError>> {
+        // A panic ends the whole run, so no task sees that of another.
+        Box::pin(SimRuntime::spawn(task).map_err(|_| JoinError::Cancelled))
+    }
+
+    fn spawn_blocking(&self, work: BlockingWork) -> BoxFuture<'static, io::Result<TaskOutput>> {
+        Box::pin(SimRuntime::spawn_blocking(work))
+    }
+
+    fn now(&self) -> Moment {
+        SimInstant::now().0
+    }
+
+    fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
+        Box::pin(Sleep::lasting(duration))
+    }
+
+    fn sleep_until(&self, deadline: Moment) -> BoxFuture<'static, ()> {
+        Box::pin(Sleep::until(SimInstant(deadline)))
+    }
+
+    fn with_rng(&self, draw: &mut dyn FnMut(&mut dyn rand::Rng)) {
+        draw(&mut SimRuntime::thread_rng());
+    }
+
+    fn row_meter(&self) -> Option<RowMeter> {
+        Some(meter::row)
     }
 }

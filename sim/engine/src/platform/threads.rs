@@ -5,6 +5,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use quorate::inside::Spawner;
+use quorate::inside::runtime::TaskOutput;
 use quorate_check::history::Violation;
 use quorate_core::Work;
 
@@ -82,6 +86,30 @@ impl<T> Future for OnThread<T> {
         }
         this.check(step.work);
         poll
+    }
+}
+
+/// Places the tasks of a node on its threads.
+#[derive(Debug)]
+pub(super) struct SimSpawner {
+    pub(super) node: u32,
+}
+
+impl Spawner for SimSpawner {
+    fn spawn(&self, task: BoxFuture<'static, ()>) {
+        if meter::is_on() {
+            drop(madsim::task::spawn(OnThread::task(SimThread::Consensus(self.node), task)));
+        } else {
+            drop(madsim::task::spawn(task));
+        }
+    }
+
+    fn on_host(&self, task: BoxFuture<'static, TaskOutput>) -> BoxFuture<'_, Option<TaskOutput>> {
+        if meter::is_on() {
+            Box::pin(OnThread::task(SimThread::Host(self.node), task).map(Some))
+        } else {
+            Box::pin(task.map(Some))
+        }
     }
 }
 

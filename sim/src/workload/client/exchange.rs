@@ -10,8 +10,8 @@ use model::api::auth::{Credential, Login};
 use model::api::{Request, Response};
 use model::call::{Call, Outcome, Protocol};
 use openraft_rt::AsyncRuntime;
-use quorate::inside::Platform;
-use quorate_sim::platform::{SimPlatform, SimRuntime, global_now};
+use quorate::inside::Runtime;
+use quorate_sim::platform::{SimRuntime, global_now};
 use tower::ServiceExt;
 
 use crate::workload::server::Server;
@@ -102,7 +102,7 @@ fn record_outcome(calls: &mut [Call], outcome: Outcome, now_ns: u64) {
 /// Pauses between two responses of a stream. It yields even for 0: the client shares a task with the server's handler,
 /// whose next step must be a separate poll.
 pub(super) async fn pause(ms: u64) {
-    if ms == 0 { SimPlatform::yield_now().await } else { SimRuntime::sleep(Duration::from_millis(ms)).await }
+    if ms == 0 { Runtime::yield_now().await } else { SimRuntime::sleep(Duration::from_millis(ms)).await }
 }
 
 #[cfg(test)]

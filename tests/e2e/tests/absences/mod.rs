@@ -37,13 +37,14 @@ const SIMULATED: &[&str] = &[
     "server/store/src/handle",
 ];
 /// The binding to the real operating system, and the tests that run against it.
-const OS_BINDING: &[&str] = &["io/src/tokio"];
+const OS_BINDING: &[&str] = &["io/src/runtime", "io/src/tokio"];
 
 /// Where the real clock may be read: the OS binding, and the sweep with its progress line, which is outside any run.
-const CLOCK: &[&str] = &["io/src/tokio", "sim/src/sweep"];
+const CLOCK: &[&str] = &["io/src/runtime", "io/src/tokio", "sim/src/sweep"];
 /// Where `static` is allowed: the OS binding, a run's clocks, timers and meter (each run has its own thread), and the
 /// allocator of the simulator's binaries.
 const STATICS: &[&str] = &[
+    "io/src/runtime",
     "io/src/tokio",
     "sim/engine/src/platform/clock.rs",
     "sim/engine/src/platform/meter.rs",
@@ -66,8 +67,8 @@ const RULES: &[Rule] = &[
     Rule {
         needles: &["tokio::"],
         within: SIMULATED,
-        // The second path selects the first as the platform of `Node::start`.
-        except: &["io/src/tokio", "io/src/node/on_tokio.rs"],
+        // The last path selects the platform of `Node::start`.
+        except: &["io/src/runtime", "io/src/tokio", "io/src/node/on_tokio.rs"],
         allowed_in_tests: true,
         why: "go through the Runtime and Net seams: tokio's scheduler, clock, channels and sockets are not simulated",
     },
@@ -360,7 +361,7 @@ fn embedded_store_does_not_depend_on_the_command_line() {
 /// Dependencies between packages are layered. The server contains no test code.
 #[test]
 fn dependencies_point_one_way() {
-    const ALLOWED: [(&str, &[&str]); 14] = [
+    const ALLOWED: [(&str, &[&str]); 13] = [
         ("quorate-core", &[]),
         ("quorate-kv", &["quorate-core"]),
         ("quorate", &["quorate-core", "quorate-kv"]),
@@ -371,7 +372,6 @@ fn dependencies_point_one_way() {
         ("quorate-store-sim", &["quorate-kv", "quorate", "quorate-store", "quorate-check", "quorate-sim"]),
         // The reference model shares no code with production.
         ("reference-model", &["quorate-check"]),
-        ("sim-server", &["quorate-kv", "quorate", "quorate-store", "quorate-sim"]),
         (
             "sim",
             &[
@@ -382,7 +382,6 @@ fn dependencies_point_one_way() {
                 "quorate-check",
                 "quorate-sim",
                 "reference-model",
-                "sim-server",
                 "e2e-tests",
             ],
         ),

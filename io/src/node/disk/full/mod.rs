@@ -31,15 +31,15 @@ impl<P: Platform> Node<P> {
 }
 
 /// Tracks which members have a full disk, and decides what to reject.
-pub(crate) struct SpaceTracker<P: Platform> {
+pub(crate) struct SpaceTracker {
     /// Whether the leader's latest commands were dropped because this node's disk is full.
     dropped_commands: AtomicBool,
-    ctx: Arc<NodeContext<P>>,
-    tracker: Arc<PeerTracker<P>>,
+    ctx: Arc<NodeContext>,
+    tracker: Arc<PeerTracker>,
 }
 
-impl<P: Platform> SpaceTracker<P> {
-    pub(crate) fn new(ctx: &Arc<NodeContext<P>>, tracker: &Arc<PeerTracker<P>>) -> Self {
+impl SpaceTracker {
+    pub(crate) fn new(ctx: &Arc<NodeContext>, tracker: &Arc<PeerTracker>) -> Self {
         Self { dropped_commands: AtomicBool::new(false), ctx: ctx.clone(), tracker: tracker.clone() }
     }
 

@@ -10,9 +10,9 @@ use quorate_core::{Context, MemberStatus, NodeStatus, StateMachine, StateMut};
 
 use crate::node::{MemberError, Node, NodeConfig, Storage};
 use crate::platform::AsyncRuntime;
+use crate::platform::Runtime;
 use crate::raft::log_store::TestDir;
 use crate::request::Consistency;
-use crate::tokio::TokioRuntime;
 use crate::tokio::small_disk::{SmallDisk, SmallPlatform};
 
 #[path = "../../../../tests/nodes/ports.rs"]
@@ -38,7 +38,7 @@ fn command(key: u64) -> Bytes {
 }
 
 struct Cluster {
-    nodes: Vec<Node<SmallPlatform>>,
+    nodes: Vec<Node>,
     disks: Vec<SmallDisk>,
     dirs: Vec<TestDir>,
     addrs: Vec<String>,
@@ -64,7 +64,7 @@ impl Cluster {
         cluster
     }
 
-    async fn boot(&self, number: usize) -> Node<SmallPlatform> {
+    async fn boot(&self, number: usize) -> Node {
         let members = self.addrs.iter().enumerate().map(|(n, addr)| (format!("n{n}"), vec![addr.clone()])).collect();
         let name = format!("n{number}");
         let mut config = NodeConfig::durable(&name, &self.dirs[number].0).listen(&self.addrs[number]);
@@ -75,7 +75,7 @@ impl Cluster {
         config.command_bytes_max = 64 << 10;
         config.request_timeout = Duration::from_secs(4);
         (config.transport.append_bytes_max, config.transport.stream_bytes_max) = (64 << 10, 256 << 10);
-        Node::start_on(SmallPlatform::new(&self.disks[number]), config, Keys).await.unwrap()
+        Node::start_on(SmallPlatform::new(&self.disks[number]), config, Keys).await.unwrap().erase()
     }
 
     /// The node that considers itself the leader.
@@ -94,7 +94,7 @@ impl Cluster {
         let start = Instant::now();
         while is_rejected(self.write(through).await) {
             assert!(start.elapsed() < Duration::from_secs(15), "writes are still rejected");
-            TokioRuntime::sleep(Duration::from_millis(10)).await;
+            Runtime::sleep(Duration::from_millis(10)).await;
         }
     }
 
@@ -132,7 +132,7 @@ async fn eventually<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
             return value;
         }
         assert!(start.elapsed() < Duration::from_secs(15), "not within 15 s: {what}");
-        TokioRuntime::sleep(Duration::from_millis(10)).await;
+        Runtime::sleep(Duration::from_millis(10)).await;
     }
 }
 
@@ -149,7 +149,7 @@ fn is_rejected(result: Result<(), WriteError>) -> bool {
 
 #[test]
 fn full_follower_rejects_commands_and_catches_up_when_space_is_freed() {
-    TokioRuntime::run(async {
+    Runtime::run(async {
         let mut cluster = Cluster::start(3).await;
         let leader = cluster.leader().await;
         let follower = (leader + 1) % 3;
@@ -189,7 +189,7 @@ fn full_follower_rejects_commands_and_catches_up_when_space_is_freed() {
 
 #[test]
 fn full_leader_transfers_leadership_and_does_not_campaign() {
-    TokioRuntime::run(async {
+    Runtime::run(async {
         let mut cluster = Cluster::start(3).await;
         let old = cluster.leader().await;
         cluster.disks[old].fill();
@@ -200,7 +200,7 @@ fn full_leader_transfers_leadership_and_does_not_campaign() {
                 assert!(!cluster.nodes[old].leadership().current().is_local, "a full leader accepted a write");
             }
             assert!(start.elapsed() < Duration::from_secs(15), "it still leads");
-            TokioRuntime::sleep(Duration::from_millis(5)).await;
+            Runtime::sleep(Duration::from_millis(5)).await;
         }
         // The loop's last write may have gone to the new leader, as this one does. The full node accepts these commands
         // only from the leader of a later term.
@@ -213,7 +213,7 @@ fn full_leader_transfers_leadership_and_does_not_campaign() {
         let (mut leader, mut won) = (cluster.leader().await, 0);
         for _ in 0..3 {
             // A new leader may not have appended its first entry yet.
-            let is_caught_up = |node: &Node<_>| node.log().last_index() == cluster.nodes[leader].log().last_index();
+            let is_caught_up = |node: &Node| node.log().last_index() == cluster.nodes[leader].log().last_index();
             eventually("the whole log", || cluster.nodes.iter().all(is_caught_up).then_some(())).await;
             cluster.nodes[leader].stop().await.unwrap();
             let other = 3 - old - leader;
@@ -254,7 +254,7 @@ fn full_leader_transfers_leadership_and_does_not_campaign() {
 
 #[test]
 fn reads_survive_restarts_when_all_disks_are_full() {
-    TokioRuntime::run(async {
+    Runtime::run(async {
         let mut cluster = Cluster::start(3).await;
         let leader = cluster.leader().await;
         for _ in 0..5 {
@@ -308,7 +308,7 @@ fn reads_survive_restarts_when_all_disks_are_full() {
 /// soon as there is space, so *not applied* would be wrong. A later membership change waits, too.
 #[test]
 fn blocked_write_has_unknown_outcome_and_names_the_full_disks() {
-    TokioRuntime::run(async {
+    Runtime::run(async {
         let mut cluster = Cluster::start(3).await;
         let leader = cluster.leader().await;
         let others = [(leader + 1) % 3, (leader + 2) % 3];
@@ -354,7 +354,7 @@ fn blocked_write_has_unknown_outcome_and_names_the_full_disks() {
 #[test]
 fn entries_of_earlier_terms_reach_full_followers_so_that_a_new_leader_can_serve() {
     // If the restart is slow, the followers elect another leader, which may drop the entry.
-    assert!((0..3).any(|_| TokioRuntime::run(a_restarted_leader_commits_its_last_entry())), "the old leader never won");
+    assert!((0..3).any(|_| Runtime::run(a_restarted_leader_commits_its_last_entry())), "the old leader never won");
 }
 
 /// Returns whether the restarted node was the next leader.
@@ -368,7 +368,7 @@ async fn a_restarted_leader_commits_its_last_entry() -> bool {
     }
     let raft = cluster.nodes[leader].raft().clone();
     let late = raft.client_write(command(1_000_000).into());
-    assert!(TokioRuntime::timeout(Duration::from_millis(300), late).await.is_err(), "without a quorum with space");
+    assert!(Runtime::timeout(Duration::from_millis(300), late).await.is_err(), "without a quorum with space");
     cluster.nodes[leader].stop().await.unwrap();
     cluster.nodes[leader] = cluster.boot(leader).await;
     let leads_again = cluster.leader().await == leader;
@@ -383,7 +383,7 @@ async fn a_restarted_leader_commits_its_last_entry() -> bool {
 
 #[test]
 fn log_is_purged_when_it_fills_the_disk() {
-    TokioRuntime::run(async {
+    Runtime::run(async {
         let mut cluster = Cluster::start(1).await;
         // Enough for the reserve and about 600 commands, all for one key.
         cluster.disks[0].set_capacity(16 << 20);
@@ -393,7 +393,7 @@ fn log_is_purged_when_it_fills_the_disk() {
             while is_rejected(cluster.write(0).await) {
                 rejections += 1;
                 assert!(started.elapsed() < Duration::from_secs(20), "{:?}", cluster.disks[0].available_bytes());
-                TokioRuntime::sleep(Duration::from_millis(100)).await;
+                Runtime::sleep(Duration::from_millis(100)).await;
             }
             cluster.written = 0;
         }
@@ -406,7 +406,7 @@ fn log_is_purged_when_it_fills_the_disk() {
 
 #[test]
 fn single_node_starts_on_a_full_disk_and_serves_reads() {
-    TokioRuntime::run(async {
+    Runtime::run(async {
         let mut cluster = Cluster::start(1).await;
         cluster.write(0).await.unwrap();
         cluster.disks[0].fill();
@@ -427,7 +427,7 @@ fn single_node_starts_on_a_full_disk_and_serves_reads() {
 /// On a sparse volume, other processes can take the space at any time, even while the node is idle.
 #[test]
 fn sparse_reserve_rejects_writes_before_the_disk_is_full() {
-    TokioRuntime::run(async {
+    Runtime::run(async {
         let disk = SmallDisk::new(AMPLE);
         disk.reserve_nothing();
         let mut cluster = Cluster::on(vec![disk]).await;
@@ -480,7 +480,7 @@ fn reserve_smaller_than_in_flight_limit_is_rejected() {
 
 #[test]
 fn leader_with_stalled_disk_transfers_leadership() {
-    TokioRuntime::run(async {
+    Runtime::run(async {
         let mut cluster = Cluster::start(3).await;
         let old = cluster.leader().await;
         let other = (old + 1) % 3;
@@ -505,7 +505,7 @@ fn leader_with_stalled_disk_transfers_leadership() {
 /// A snapshot waits until the log has flushed all its entries, which never happens after a log failure.
 #[test]
 fn log_failure_during_a_snapshot_releases_all_disk_handles() {
-    TokioRuntime::run(async {
+    Runtime::run(async {
         let mut cluster = Cluster::start(3).await;
         let leader = cluster.leader().await;
         let number = (leader + 1) % 3;

@@ -15,13 +15,13 @@ use quorate_core::{LogId, NodeId, Payload};
 use super::TempDir;
 use crate::disk::jobs::Jobs;
 use crate::node::{StartError, exit_code};
+use crate::platform::{DynDisk, Runtime};
 use crate::raft::log_store::{LogConfig, LogDir, LogStore, OpenError, OpenedLog, open};
 use crate::raft::types::{Types, entry_to, log_id_to, raft};
 use crate::reserve::{self, Reserve};
-use crate::tokio::TokioRuntime;
-use crate::tokio::small_disk::{SmallDisk, SmallPlatform};
+use crate::tokio::small_disk::SmallDisk;
 
-type C = Types<TokioRuntime>;
+type C = Types;
 
 const SEGMENT: u64 = 256 << 10;
 const RESERVE: u64 = 2 << 20;
@@ -30,7 +30,7 @@ const AMPLE: u64 = 1 << 30;
 struct Fixture {
     dir: TempDir,
     disk: SmallDisk,
-    reserve: Reserve<SmallDisk>,
+    reserve: Reserve,
 }
 
 impl Fixture {
@@ -40,23 +40,24 @@ impl Fixture {
 
     fn on(disk: SmallDisk) -> Self {
         let dir = TempDir::new();
-        let reserve = Reserve::open(&disk, &dir.0, RESERVE, SEGMENT).unwrap();
+        let reserve = Reserve::open(&DynDisk::new(disk.clone()), &dir.0, RESERVE, SEGMENT).unwrap();
         assert!(!reserve.is_full());
         Self { dir, disk, reserve }
     }
 
-    async fn open(&self) -> Result<OpenedLog<SmallPlatform>, OpenError> {
+    async fn open(&self) -> Result<OpenedLog, OpenError> {
         let (durable, _) = C::watch_channel(None);
-        let jobs = Jobs::start(&self.disk, "log reads");
+        let jobs = Jobs::start(&DynDisk::new(self.disk.clone()), "log reads");
         let fresh = LogIdentity { uuid: 77, node_id: NodeId(1) };
-        let log_dir = LogDir { disk: &self.disk, jobs: &jobs, path: &self.dir.0, reserve: &self.reserve };
+        let log_dir =
+            LogDir { disk: &DynDisk::new(self.disk.clone()), jobs: &jobs, path: &self.dir.0, reserve: &self.reserve };
         let options = LogOptions { segment_bytes: SEGMENT, ..LogOptions::default() };
         open(log_dir, LogConfig { options, ..LogConfig::default() }, fresh, None, durable).await
     }
 
     /// Reopens the reserve and the log, as a node's start does.
-    async fn restart(&mut self) -> Result<OpenedLog<SmallPlatform>, OpenError> {
-        self.reserve = Reserve::open(&self.disk, &self.dir.0, RESERVE, SEGMENT).unwrap();
+    async fn restart(&mut self) -> Result<OpenedLog, OpenError> {
+        self.reserve = Reserve::open(&DynDisk::new(self.disk.clone()), &self.dir.0, RESERVE, SEGMENT).unwrap();
         self.open().await
     }
 
@@ -74,7 +75,7 @@ fn vote(term: u64) -> raft::Vote {
     raft::Vote::new(term, NodeId(1))
 }
 
-async fn append(store: &mut LogStore<SmallPlatform>, indexes: std::ops::Range<u64>) -> io::Result<()> {
+async fn append(store: &mut LogStore, indexes: std::ops::Range<u64>) -> io::Result<()> {
     let command = |index| Payload::Command(Bytes::from(vec![index as u8; 10_000]).into());
     let entry =
         |index| entry_to(quorate_core::Entry { log_id: LogId::new(1, index), payload: command(index) }).unwrap();
@@ -85,7 +86,7 @@ async fn append(store: &mut LogStore<SmallPlatform>, indexes: std::ops::Range<u6
 
 #[test]
 fn accepted_appends_use_the_reserve_on_a_full_disk() {
-    TokioRuntime::run(async {
+    Runtime::run(async {
         let fx = Fixture::new();
         let mut store = fx.open().await.unwrap().store;
         append(&mut store, 0..5).await.unwrap();
@@ -104,7 +105,7 @@ fn accepted_appends_use_the_reserve_on_a_full_disk() {
 
 #[test]
 fn votes_and_restarts_succeed_on_a_full_disk() {
-    TokioRuntime::run(async {
+    Runtime::run(async {
         let mut fx = Fixture::new();
         let mut store = fx.open().await.unwrap().store;
         append(&mut store, 0..30).await.unwrap();
@@ -143,7 +144,7 @@ fn votes_and_restarts_succeed_on_a_full_disk() {
 
 #[test]
 fn exhausted_reserve_stops_the_node_without_data_loss() {
-    TokioRuntime::run(async {
+    Runtime::run(async {
         let mut fx = Fixture::new();
         let mut store = fx.open().await.unwrap().store;
         // Otherwise only the last segment would be needed.
@@ -186,7 +187,7 @@ fn exhausted_reserve_stops_the_node_without_data_loss() {
 
 #[test]
 fn spare_segments_are_deleted_on_a_full_disk() {
-    TokioRuntime::run(async {
+    Runtime::run(async {
         let fx = Fixture::new();
         let mut store = fx.open().await.unwrap().store;
         for index in (0..100).step_by(10) {
@@ -207,7 +208,7 @@ fn spare_segments_are_deleted_on_a_full_disk() {
 /// On btrfs, preallocated space can be written only once.
 #[test]
 fn appends_use_the_reserve_on_a_full_copy_on_write_disk() {
-    TokioRuntime::run(async {
+    Runtime::run(async {
         let fx = Fixture::new();
         fx.disk.copy_on_write();
         let mut store = fx.open().await.unwrap().store;
@@ -224,7 +225,7 @@ fn appends_use_the_reserve_on_a_full_copy_on_write_disk() {
 /// As on ZFS, where relying on preallocation runs out of space in the middle of a write.
 #[test]
 fn without_fallocate_the_disk_is_full_when_free_space_is_below_the_reserve() {
-    TokioRuntime::run(async {
+    Runtime::run(async {
         let disk = SmallDisk::new(AMPLE);
         disk.reserve_nothing();
         let mut fx = Fixture::on(disk);
@@ -292,7 +293,7 @@ fn reserve_is_refilled_only_with_space_for_another_segment() {
 /// The data's state is unknown after a failed sync, whatever the errno.
 #[test]
 fn sync_failure_with_enospc_is_fatal() {
-    TokioRuntime::run(async {
+    Runtime::run(async {
         let fx = Fixture::new();
         let mut store = fx.open().await.unwrap().store;
         append(&mut store, 0..5).await.unwrap();

@@ -19,13 +19,14 @@ use quorate_core::{Context, LogId, NodeId, Payload, StateMachine, StateMut, Vote
 
 use super::{LogConfig, LogDir, LogSize, LogStore, OpenError, OpenedLog, open, peek};
 use crate::disk::jobs::Jobs;
+use crate::platform::{DynDisk, Runtime};
 use crate::raft::state_machine::{StateMachineStore, StoreConfig, StoreLocation};
 use crate::raft::types::{Types, entry_to, log_id_to, raft};
 use crate::reserve::Reserve;
 use crate::sync::lock;
-use crate::tokio::{RealDisk, TokioPlatform, TokioRuntime};
+use crate::tokio::RealDisk;
 
-type C = Types<TokioRuntime>;
+type C = Types;
 
 struct NoopMachine;
 
@@ -60,20 +61,20 @@ fn config() -> LogConfig {
     LogConfig { options, cache_bytes: 300, ..LogConfig::default() }
 }
 
-async fn open_in(dir: &TempDir, applied: Option<LogId>) -> Result<OpenedLog<TokioPlatform>, OpenError> {
+async fn open_in(dir: &TempDir, applied: Option<LogId>) -> Result<OpenedLog, OpenError> {
     let (durable, _) = C::watch_channel(None);
-    let jobs = Jobs::start(&RealDisk, "log reads");
-    let reserve = Reserve::open(&RealDisk, &dir.0, 1 << 20, 1 << 16).unwrap();
+    let jobs = Jobs::start(&DynDisk::new(RealDisk), "log reads");
+    let reserve = Reserve::open(&DynDisk::new(RealDisk), &dir.0, 1 << 20, 1 << 16).unwrap();
     let fresh = LogIdentity { uuid: 77, node_id: NodeId(1) };
-    let log_dir = LogDir { disk: &RealDisk, jobs: &jobs, path: &dir.0, reserve: &reserve };
+    let log_dir = LogDir { disk: &DynDisk::new(RealDisk), jobs: &jobs, path: &dir.0, reserve: &reserve };
     open(log_dir, config(), fresh, applied, durable).await
 }
 
 /// A state machine for which any log is durable: the suite builds snapshots of entries that it never appended.
-async fn machine() -> StateMachineStore<TokioPlatform> {
+async fn machine() -> StateMachineStore {
     let (sender, durable) = C::watch_channel(Some(LogId::new(u64::MAX, u64::MAX)));
     std::mem::forget(sender);
-    let applier = Jobs::start(&RealDisk, "apply");
+    let applier = Jobs::start(&DynDisk::new(RealDisk), "apply");
     StateMachineStore::open(
         applier,
         StoreLocation::Memory,
@@ -88,18 +89,16 @@ async fn machine() -> StateMachineStore<TokioPlatform> {
 struct DiskStoreBuilder;
 struct MemoryStoreBuilder;
 
-impl StoreBuilder<C, LogStore<TokioPlatform>, StateMachineStore<TokioPlatform>, TempDir> for DiskStoreBuilder {
-    async fn build(
-        &self,
-    ) -> Result<(TempDir, LogStore<TokioPlatform>, StateMachineStore<TokioPlatform>), StorageError<C>> {
+impl StoreBuilder<C, LogStore, StateMachineStore, TempDir> for DiskStoreBuilder {
+    async fn build(&self) -> Result<(TempDir, LogStore, StateMachineStore), StorageError<C>> {
         let dir = TempDir::new();
         let opened = open_in(&dir, None).await.unwrap();
         Ok((dir, opened.store, machine().await))
     }
 }
 
-impl StoreBuilder<C, LogStore<TokioPlatform>, StateMachineStore<TokioPlatform>> for MemoryStoreBuilder {
-    async fn build(&self) -> Result<((), LogStore<TokioPlatform>, StateMachineStore<TokioPlatform>), StorageError<C>> {
+impl StoreBuilder<C, LogStore, StateMachineStore> for MemoryStoreBuilder {
+    async fn build(&self) -> Result<((), LogStore, StateMachineStore), StorageError<C>> {
         let (durable, _) = C::watch_channel(None);
         Ok(((), LogStore::in_memory(config(), durable), machine().await))
     }
@@ -107,12 +106,12 @@ impl StoreBuilder<C, LogStore<TokioPlatform>, StateMachineStore<TokioPlatform>> 
 
 #[test]
 fn openraft_suite_on_disk() {
-    TokioRuntime::run(Suite::test_all(DiskStoreBuilder)).unwrap();
+    Runtime::run(Suite::test_all(DiskStoreBuilder)).unwrap();
 }
 
 #[test]
 fn openraft_suite_in_memory() {
-    TokioRuntime::run(Suite::test_all(MemoryStoreBuilder)).unwrap();
+    Runtime::run(Suite::test_all(MemoryStoreBuilder)).unwrap();
 }
 
 fn entry(term: u64, index: u64) -> raft::Entry {
@@ -120,7 +119,7 @@ fn entry(term: u64, index: u64) -> raft::Entry {
     entry_to(quorate_core::Entry { log_id: LogId::new(term, index), payload }).unwrap()
 }
 
-async fn append(store: &mut LogStore<TokioPlatform>, entries: Vec<raft::Entry>) {
+async fn append(store: &mut LogStore, entries: Vec<raft::Entry>) {
     let (sender, flushed) = C::oneshot();
     store.append(entries, IOFlushed::signal(sender)).await.unwrap();
     flushed.await.unwrap().unwrap();
@@ -128,7 +127,7 @@ async fn append(store: &mut LogStore<TokioPlatform>, entries: Vec<raft::Entry>) 
 
 #[test]
 fn restart_recovers_flushed_records_and_increments_the_boot_epoch() {
-    TokioRuntime::run(async {
+    Runtime::run(async {
         let dir = TempDir::new();
         let first = open_in(&dir, None).await.unwrap();
         assert_eq!((first.boot_epoch, first.has_history), (1, false));
@@ -156,7 +155,7 @@ fn restart_recovers_flushed_records_and_increments_the_boot_epoch() {
 
 #[test]
 fn leader_that_conflicts_with_committed_entries_is_detected() {
-    TokioRuntime::run(async {
+    Runtime::run(async {
         let dir = TempDir::new();
         let mut store = open_in(&dir, None).await.unwrap().store;
         store.save_vote(&raft::Vote::new(5, NodeId(9))).await.unwrap();
@@ -199,13 +198,13 @@ fn leader_that_conflicts_with_committed_entries_is_detected() {
 fn recorded_snapshot_is_required_unless_the_log_has_its_last_entry() {
     let id = LogId::new;
     for (snapshot, is_required) in [(id(2, 2), false), (id(6, 10), true), (id(4, 10), true), (id(4, 3), true)] {
-        TokioRuntime::run(async {
+        Runtime::run(async {
             let dir = TempDir::new();
             let mut store = open_in(&dir, None).await.unwrap().store;
             append(&mut store, (0..3).map(|i| entry(2, i)).chain([entry(5, 3)]).collect()).await;
             store.record_snapshot(snapshot).await.unwrap();
             store.close().await.unwrap();
-            let summary = peek(&Jobs::start(&RealDisk, "log reads"), &dir.0).await.unwrap().unwrap();
+            let summary = peek(&Jobs::start(&DynDisk::new(RealDisk), "log reads"), &dir.0).await.unwrap().unwrap();
             assert_eq!(summary.snapshot, is_required.then_some(snapshot));
         });
     }
@@ -213,7 +212,7 @@ fn recorded_snapshot_is_required_unless_the_log_has_its_last_entry() {
 
 #[test]
 fn corrupt_synced_entry_fails_open_with_file_and_offset() {
-    TokioRuntime::run(async {
+    Runtime::run(async {
         let dir = TempDir::new();
         let mut store = open_in(&dir, None).await.unwrap().store;
         for index in 0..5 {
@@ -241,7 +240,7 @@ fn corrupt_synced_entry_fails_open_with_file_and_offset() {
 
 #[test]
 fn fenced_log_rejects_writes() {
-    TokioRuntime::run(async {
+    Runtime::run(async {
         let dir = TempDir::new();
         let mut store = open_in(&dir, None).await.unwrap().store;
         append(&mut store, vec![entry(1, 0)]).await;
@@ -257,7 +256,7 @@ fn fenced_log_rejects_writes() {
 /// Bit rot in an evicted entry while the log is open.
 #[test]
 fn entry_corrupted_at_run_time_fails_the_read_and_the_log() {
-    TokioRuntime::run(async {
+    Runtime::run(async {
         let dir = TempDir::new();
         let mut store = open_in(&dir, None).await.unwrap().store;
         append(&mut store, (0..5).map(|i| entry(1, i)).collect()).await;
@@ -284,7 +283,7 @@ fn entry_corrupted_at_run_time_fails_the_read_and_the_log() {
 /// A sparse file can have any length; it must be rejected before memory is allocated for it.
 #[test]
 fn oversized_segment_is_corruption() {
-    TokioRuntime::run(async {
+    Runtime::run(async {
         let dir = TempDir::new();
         open_in(&dir, None).await.unwrap().store.close().await.unwrap();
         let path = dir.0.join(quorate_core::log::format::segment_name(1));
@@ -308,7 +307,7 @@ fn segment_files(dir: &TempDir) -> Vec<(String, u64)> {
 
 #[test]
 fn purged_segments_are_recycled_and_restart_removes_spares() {
-    TokioRuntime::run(async {
+    Runtime::run(async {
         let dir = TempDir::new();
         let mut store = open_in(&dir, None).await.unwrap().store;
         for index in 0..60 {
@@ -346,7 +345,7 @@ fn purged_segments_are_recycled_and_restart_removes_spares() {
 /// A spare must not be taken for the last segment when the real one is missing.
 #[test]
 fn recovery_never_resumes_from_a_spare_segment() {
-    TokioRuntime::run(async {
+    Runtime::run(async {
         let dir = TempDir::new();
         let mut store = open_in(&dir, None).await.unwrap().store;
         for index in 0..60 {
@@ -369,7 +368,7 @@ fn recovery_never_resumes_from_a_spare_segment() {
 /// A reader may continue to read a purged segment.
 #[test]
 fn segment_with_a_reader_is_not_recycled() {
-    TokioRuntime::run(async {
+    Runtime::run(async {
         let dir = TempDir::new();
         let mut store = open_in(&dir, None).await.unwrap().store;
         for index in 0..60 {
@@ -406,7 +405,7 @@ fn segment_with_a_reader_is_not_recycled() {
 /// The segment's file has been renamed or deleted by the time of the read.
 #[test]
 fn read_that_races_with_a_purge_succeeds() {
-    TokioRuntime::run(async {
+    Runtime::run(async {
         for is_deleted in [false, true] {
             let dir = TempDir::new();
             let mut store = open_in(&dir, None).await.unwrap().store;
@@ -439,10 +438,10 @@ fn read_that_races_with_a_purge_succeeds() {
 
 #[test]
 fn apply_backlog_is_counted_from_any_index() {
-    TokioRuntime::run(async {
+    Runtime::run(async {
         let at = |index| Some(LogId::new(1, index));
         let amount = |entries: usize| LogSize { entries, bytes: entries * 564 };
-        let mut store = LogStore::<TokioPlatform>::in_memory(config(), C::watch_channel(None).0);
+        let mut store = LogStore::in_memory(config(), C::watch_channel(None).0);
         assert_eq!((store.usage(None).unapplied, store.apply_backlog(None)), (amount(0), amount(0)));
         append(&mut store, (0..10).map(|index| entry(1, index)).collect()).await;
         assert_eq!(store.usage(None).unapplied, amount(10));
@@ -465,7 +464,7 @@ fn apply_backlog_is_counted_from_any_index() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn segments_are_open_only_during_reads() {
-    TokioRuntime::run(async {
+    Runtime::run(async {
         let dir = TempDir::new();
         for index in 0..40 {
             let mut store = open_in(&dir, None).await.unwrap().store;

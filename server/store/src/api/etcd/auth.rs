@@ -3,7 +3,6 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use quorate::Bytes;
-use quorate::inside::Platform;
 use quorate_kv::api::ResponseHeader;
 use quorate_kv::auth::{Access, AuthCommand, Permission, ROOT, RolePermission, UserRole};
 
@@ -15,7 +14,7 @@ use super::messages::{
 use super::routes::{ADMIN, GrpcRoutes};
 use crate::service::{Authz, Error, NewPassword, RootLockout, Store};
 
-pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
+pub(super) fn add(routes: GrpcRoutes) -> GrpcRoutes {
     let routes = routes
         .service("etcdserverpb.Auth")
         .unary("AuthStatus", &["auth/status"], Authz::Public, |store, Empty {}| async move {
@@ -37,7 +36,7 @@ pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
     add_roles(add_users(routes))
 }
 
-fn add_users<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
+fn add_users(routes: GrpcRoutes) -> GrpcRoutes {
     routes
         .unary("UserAdd", &["auth/user/add"], ADMIN, |store, request: UserAddRequest| async move {
             let UserAddRequest { name, password, options, hashed } = request;
@@ -66,7 +65,7 @@ fn add_users<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
         })
 }
 
-fn add_roles<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
+fn add_roles(routes: GrpcRoutes) -> GrpcRoutes {
     routes
         .unary("RoleAdd", &["auth/role/add"], ADMIN, |store, Name { name }| edit(store, AuthCommand::AddRole(name)))
         .unary("RoleGet", &["auth/role/get"], Authz::Permission, |store, RoleName { role: name }| async move {
@@ -90,7 +89,7 @@ fn add_roles<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
         })
 }
 
-async fn edit<P: Platform>(store: Store<P>, edit: AuthCommand) -> Result<HeaderOnly, Error> {
+async fn edit(store: Store, edit: AuthCommand) -> Result<HeaderOnly, Error> {
     store.edit_auth(edit).await.map(header_only)
 }
 

@@ -1,7 +1,6 @@
 //! etcd's `Cluster` service: membership changes.
 
 use quorate::Consistency;
-use quorate::inside::Platform;
 
 use super::messages::{
     Member, MemberAddRequest, MemberAddResponse, MemberId, MemberListRequest, MemberUpdateRequest, Members,
@@ -9,7 +8,7 @@ use super::messages::{
 use super::routes::{ADMIN, GrpcRoutes};
 use crate::service::{Authz, MemberInfo, Store};
 
-pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
+pub(super) fn add(routes: GrpcRoutes) -> GrpcRoutes {
     routes
         .service("etcdserverpb.Cluster")
         .unary("MemberList", &["cluster/member/list"], Authz::User, |store, request: MemberListRequest| async move {
@@ -32,7 +31,7 @@ pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
         })
 }
 
-fn members_response<P: Platform>(store: &Store<P>, all: Vec<MemberInfo>) -> Members {
+fn members_response(store: &Store, all: Vec<MemberInfo>) -> Members {
     let member = |info| {
         let MemberInfo { id, name, peer_urls, client_urls, is_learner, .. } = store.with_schemes(info);
         Member { id, name, peer_urls, client_urls, is_learner }

@@ -2,7 +2,6 @@
 
 use futures_util::stream;
 use quorate::Bytes;
-use quorate::inside::Platform;
 use quorate_kv::api::DeleteRangeRequest;
 
 use super::messages::{
@@ -12,7 +11,7 @@ use super::messages::{
 use super::routes::GrpcRoutes;
 use crate::service::{Authz, ElectionObserver, Idempotency, LockKey, ServiceError};
 
-pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
+pub(super) fn add(routes: GrpcRoutes) -> GrpcRoutes {
     routes
         .service("v3lockpb.Lock")
         .unary("Lock", &["lock/lock"], Authz::Permission, |store, LockRequest { name, lease }| async move {

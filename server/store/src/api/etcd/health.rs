@@ -8,7 +8,7 @@ use axum::response::Response;
 use futures_util::stream;
 use openraft_rt::AsyncRuntime;
 use quorate::Consistency;
-use quorate::inside::Platform;
+use quorate::inside::Runtime;
 use serde_json::json;
 
 use super::gateway;
@@ -21,7 +21,7 @@ const NOT_SERVING: i32 = 2;
 const SERVICE_UNKNOWN: i32 = 3;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
+pub(super) fn add(routes: GrpcRoutes) -> GrpcRoutes {
     routes
         .service("grpc.health.v1.Health")
         .unary("Check", &[], Authz::Public, |store, HealthRequest { service }| async move {
@@ -33,7 +33,7 @@ pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
         .server_streaming("Watch", &[], Authz::Public, |store, HealthRequest { service }| {
             stream::unfold((store, service, None), |(store, service, sent)| async move {
                 while sent == Some(serving_status(&store, &service)) {
-                    P::Runtime::sleep(POLL_INTERVAL).await;
+                    Runtime::sleep(POLL_INTERVAL).await;
                 }
                 let status = serving_status(&store, &service);
                 Some((Ok(HealthResponse { status }), (store, service, Some(status))))
@@ -41,7 +41,7 @@ pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
         })
 }
 
-fn serving_status<P: Platform>(store: &Store<P>, service: &str) -> i32 {
+fn serving_status(store: &Store, service: &str) -> i32 {
     match service {
         "" if store.node().health().live.is_ok() => SERVING,
         "" => NOT_SERVING,
@@ -50,7 +50,7 @@ fn serving_status<P: Platform>(store: &Store<P>, service: &str) -> i32 {
 }
 
 /// `GET /health?serializable=true&exclude=NOSPACE`
-pub(super) async fn get<P: Platform>(State(store): State<Store<P>>, uri: Uri) -> Response {
+pub(super) async fn get(State(store): State<Store>, uri: Uri) -> Response {
     let (status, health, reason) = match check(&store, uri.query().unwrap_or_default()).await {
         Ok(()) => (StatusCode::OK, "true", String::new()),
         Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, "false", reason),
@@ -58,7 +58,7 @@ pub(super) async fn get<P: Platform>(State(store): State<Store<P>>, uri: Uri) ->
     gateway::json(status, json!({ "health": health, "reason": reason }).to_string().into())
 }
 
-async fn check<P: Platform>(store: &Store<P>, query: &str) -> Result<(), String> {
+async fn check(store: &Store, query: &str) -> Result<(), String> {
     let has = |name: &str, value: &str| query.split('&').any(|pair| pair.split_once('=') == Some((name, value)));
     let consistency = if has("serializable", "true") { Consistency::Stale } else { Consistency::Linearizable };
     if consistency == Consistency::Linearizable && !store.node().has_leader() {

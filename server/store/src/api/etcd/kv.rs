@@ -1,7 +1,6 @@
 //! etcd's `KV` service: range, put, delete, transactions and MVCC compaction.
 
 use futures_util::{TryStreamExt, stream};
-use quorate::inside::Platform;
 use quorate_kv::api::{PutRequest, PutResponse, RangeRequest};
 use quorate_kv::{KvOutcome, PutCommand};
 use tonic::Status;
@@ -13,9 +12,9 @@ use crate::service::memory::Reserved;
 use crate::service::{Authz, Error, Executed, Idempotency, RangeOutput};
 
 impl IntoUnary for RangeOutput {
-    async fn respond<P: Platform>(self, format: WireFormat) -> Result<UnaryResponse, Status> {
+    async fn respond(self, format: WireFormat) -> Result<UnaryResponse, Status> {
         match self {
-            Self::Whole(response) => response.respond::<P>(format).await,
+            Self::Whole(response) => response.respond(format).await,
             Self::Chunked { head, chunks_bytes, chunks, demand } => {
                 UnaryResponse::chunked(&head, chunks_bytes, chunks, demand)
             }
@@ -23,7 +22,7 @@ impl IntoUnary for RangeOutput {
     }
 }
 
-pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
+pub(super) fn add(routes: GrpcRoutes) -> GrpcRoutes {
     routes
         .service("etcdserverpb.KV")
         .unary_by_format("Range", &["kv/range"], Authz::Permission, |store, request: RangeRequest, format| async move {

@@ -2,7 +2,6 @@
 
 use futures_util::future::join_all;
 use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
-use quorate::inside::Platform;
 use tonic::Status;
 
 use super::messages::{
@@ -14,7 +13,7 @@ use super::routes::GrpcRoutes;
 use crate::service::memory::Reserved;
 use crate::service::{Authz, Error, Idempotency, LeaseDetails, RENEWAL_BATCH_MAX, Store};
 
-pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
+pub(super) fn add(routes: GrpcRoutes) -> GrpcRoutes {
     routes
         .service("etcdserverpb.Lease")
         .unary("LeaseGrant", &["lease/grant"], Authz::Permission, |store, LeaseGrantRequest { ttl, id }| async move {
@@ -36,8 +35,8 @@ pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
         .streaming("LeaseKeepAlive", &["lease/keepalive"], Authz::Permission, keep_alive)
 }
 
-async fn time_to_live<P: Platform>(
-    store: Store<P>,
+async fn time_to_live(
+    store: Store,
     LeaseTimeToLiveRequest { id, keys }: LeaseTimeToLiveRequest,
 ) -> Result<Reserved<LeaseTimeToLiveResponse>, Error> {
     Ok(store.time_to_live(id, keys).await?.map(|LeaseDetails { header, lease, keys }| {
@@ -49,8 +48,8 @@ async fn time_to_live<P: Platform>(
 
 /// Renews leases in request order. Pending requests are renewed together, because a client uses one stream for
 /// thousands of leases.
-fn keep_alive<P: Platform>(
-    store: Store<P>,
+fn keep_alive(
+    store: Store,
     _: CallMetadata,
     requests: MessageStream<LeaseId>,
 ) -> impl Stream<Item = Result<LeaseKeepAliveResponse, Status>> + Send {
@@ -76,7 +75,7 @@ fn keep_alive<P: Platform>(
     renewed.try_flatten()
 }
 
-async fn renew<P: Platform>(store: &Store<P>, ids: &[i64]) -> Result<(u64, Vec<i64>), Error> {
+async fn renew(store: &Store, ids: &[i64]) -> Result<(u64, Vec<i64>), Error> {
     match store.renew_batched(ids.to_vec()).await {
         // The forbidden lease may be that of another stream.
         Err(Error::Permission(_)) => Box::pin(store.renew(ids.to_vec(), Idempotency::NONE)).await,
@@ -84,16 +83,16 @@ async fn renew<P: Platform>(store: &Store<P>, ids: &[i64]) -> Result<(u64, Vec<i
     }
 }
 
-async fn renew_alone<P: Platform>(store: &Store<P>, id: i64) -> Result<LeaseKeepAliveResponse, Status> {
+async fn renew_alone(store: &Store, id: i64) -> Result<LeaseKeepAliveResponse, Status> {
     let renewed = store.renew(vec![id], Idempotency::NONE).await?;
     Ok(responses(store, vec![id], renewed).next().ok_or_else(Error::unexpected_response)?)
 }
 
-fn responses<P: Platform>(
-    store: &Store<P>,
+fn responses(
+    store: &Store,
     ids: Vec<i64>,
     (revision, ttls): (u64, Vec<i64>),
-) -> impl Iterator<Item = LeaseKeepAliveResponse> + use<P> {
+) -> impl Iterator<Item = LeaseKeepAliveResponse> + use<> {
     let header = Some(store.header(revision));
     ids.into_iter().zip(ttls).map(move |(id, ttl)| LeaseKeepAliveResponse { header, id, ttl })
 }

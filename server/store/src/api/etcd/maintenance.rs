@@ -1,7 +1,6 @@
 //! etcd's `Maintenance` service: status, alarms, hashes, snapshots, leadership transfer and defragmentation.
 
 use quorate::Consistency;
-use quorate::inside::Platform;
 use quorate_kv::Alarm;
 
 use super::messages::{
@@ -15,7 +14,7 @@ use crate::util::version::ETCD_VERSION;
 const ACTIVATE: i32 = 1;
 const DEACTIVATE: i32 = 2;
 
-pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
+pub(super) fn add(routes: GrpcRoutes) -> GrpcRoutes {
     routes
         .service("etcdserverpb.Maintenance")
         .unary("Status", &["maintenance/status"], Authz::User, status)
@@ -37,7 +36,7 @@ pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
         })
 }
 
-async fn status<P: Platform>(store: Store<P>, _: Empty) -> Result<StatusResponse, Error> {
+async fn status(store: Store, _: Empty) -> Result<StatusResponse, Error> {
     let view = store.view(Consistency::Stale).await?;
     let (header, table, sizes) = (store.header_of(&view)?, MemberTable::of(&view)?, store.sizes());
     let leader = store.node().leadership().current().leader.filter(|_| store.node().has_leader());
@@ -61,7 +60,7 @@ async fn status<P: Platform>(store: Store<P>, _: Empty) -> Result<StatusResponse
     })
 }
 
-async fn alarm<P: Platform>(store: Store<P>, request: AlarmRequest) -> Result<AlarmResponse, Error> {
+async fn alarm(store: Store, request: AlarmRequest) -> Result<AlarmResponse, Error> {
     let AlarmRequest { action, member, alarm: kind } = request;
     let alarm = Alarm { member, kind };
     let audit = |action| store.start_audit(action, &format!("{} member={member:x}", alarm.name()));
@@ -78,7 +77,7 @@ async fn alarm<P: Platform>(store: Store<P>, request: AlarmRequest) -> Result<Al
     Ok(AlarmResponse { header: Some(header), alarms })
 }
 
-async fn hash<P: Platform>(store: Store<P>, HashRequest { revision }: HashRequest) -> Result<HashResponse, Error> {
+async fn hash(store: Store, HashRequest { revision }: HashRequest) -> Result<HashResponse, Error> {
     let (header, hash, compact_revision) = store.hash(revision).await?;
     let hash_revision = if revision > 0 { revision } else { header.revision };
     Ok(HashResponse { header: Some(header), hash, compact_revision, hash_revision })

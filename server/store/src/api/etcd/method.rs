@@ -7,7 +7,6 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 use prost::Message;
 use quorate::Bytes;
-use quorate::inside::Platform;
 use quorate_kv::api::TxnRequest;
 use quorate_kv::auth::PermissionError;
 use quorate_kv::json::{self, Json};
@@ -74,12 +73,12 @@ pub(super) enum WireFormat {
 }
 
 impl WireFormat {
-    pub(super) async fn encode<P: Platform>(
+    pub(super) async fn encode(
         self,
         response: Reserved<impl Message + Json + 'static>,
     ) -> Result<EncodedResponse, Status> {
         let append = move |response: &_, out| self.append(response, out);
-        let payload = EncodedResponse::encode::<P, _>(response, Message::encoded_len, append).await?;
+        let payload = EncodedResponse::encode(response, Message::encoded_len, append).await?;
         if self.is_protobuf() && u32::try_from(payload.bytes.len()).is_err() { Err(too_large()) } else { Ok(payload) }
     }
 

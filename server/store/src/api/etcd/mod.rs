@@ -65,7 +65,7 @@ const STORAGE_VERSION: &str = "3.6.0";
 /// # }
 /// ```
 pub fn etcd<P: Platform>(node: Node<P>) -> Router {
-    let store = Store::new(node);
+    let store = Store::new(node.erase());
     store.register_cutover();
     routes(store).0
 }
@@ -73,17 +73,17 @@ pub fn etcd<P: Platform>(node: Node<P>) -> Router {
 /// While `node` is the leader, admits the nodes for which etcd's `MemberAdd` has reserved an id. Runs until `node`
 /// stops. A program that serves [`etcd`] or [`app`](crate::api::app) itself must run this on every node.
 pub async fn admit_reserved<P: Platform>(node: Node<P>) {
-    Store::new(node).run_leader_tasks().await;
+    Store::new(node.erase()).run_leader_tasks().await;
 }
 
 /// The router, and its gRPC methods for a server that calls them directly.
-pub(crate) fn routes<P: Platform>(store: Store<P>) -> (Router, GrpcMethods) {
+pub(crate) fn routes(store: Store) -> (Router, GrpcMethods) {
     let services =
         [kv::add, watch::add, lease::add, cluster::add, maintenance::add, election::add, auth::add, health::add];
     let (router, methods) =
         services.into_iter().fold(GrpcRoutes::new(store.clone()), |routes, add| add(routes)).finish();
     // Without `with_state`, axum would rebuild each handler's route for every request.
-    let health = get(health::get::<P>).options(options).with_state(store);
+    let health = get(health::get).options(options).with_state(store);
     (router.route("/health", health).route("/version", get(version).options(options)).with_state(()), methods)
 }
 

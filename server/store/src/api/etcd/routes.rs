@@ -10,7 +10,7 @@ use axum::routing::post;
 use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
 use openraft_rt::AsyncRuntime;
 use prost::Message;
-use quorate::inside::Platform;
+use quorate::inside::Runtime;
 use quorate_kv::json::{self, Json};
 use tonic::Status;
 
@@ -73,26 +73,26 @@ impl<T: ApiMessage> IntoReserved for Reserved<T> {
 
 /// A unary handler's result.
 pub(super) trait IntoUnary: Send + 'static {
-    fn respond<P: Platform>(self, format: WireFormat) -> impl Future<Output = Result<UnaryResponse, Status>> + Send;
+    fn respond(self, format: WireFormat) -> impl Future<Output = Result<UnaryResponse, Status>> + Send;
 }
 
 impl<T: IntoReserved> IntoUnary for T {
-    async fn respond<P: Platform>(self, format: WireFormat) -> Result<UnaryResponse, Status> {
-        format.encode::<P>(self.reserved()).await.map(UnaryResponse::Whole)
+    async fn respond(self, format: WireFormat) -> Result<UnaryResponse, Status> {
+        format.encode(self.reserved()).await.map(UnaryResponse::Whole)
     }
 }
 
 /// A router builder. Each method has a `name` in the current service, gateway `paths` below `/v3/`, and the `authz`
 /// that it requires.
-pub(super) struct GrpcRoutes<P: Platform> {
-    store: Store<P>,
+pub(super) struct GrpcRoutes {
+    store: Store,
     service: &'static str,
     router: Router,
     methods: GrpcMethods,
 }
 
-impl<P: Platform> GrpcRoutes<P> {
-    pub(super) fn new(store: Store<P>) -> Self {
+impl GrpcRoutes {
+    pub(super) fn new(store: Store) -> Self {
         let router = Router::new().route("/v3/{*unknown}", post(gateway::unknown));
         Self { store, service: "", router, methods: GrpcMethods(BTreeMap::new()) }
     }
@@ -107,7 +107,7 @@ impl<P: Platform> GrpcRoutes<P> {
         name: &str,
         paths: &[&str],
         authz: Authz,
-        handler: fn(Store<P>, Q) -> F,
+        handler: fn(Store, Q) -> F,
     ) -> Self {
         self.unary_by_format(name, paths, authz, move |store, request, _| handler(store, request))
     }
@@ -122,7 +122,7 @@ impl<P: Platform> GrpcRoutes<P> {
         name: &str,
         paths: &[&str],
         authz: Authz,
-        handler: impl Fn(Store<P>, Q, WireFormat) -> F + Copy + Send + Sync + 'static,
+        handler: impl Fn(Store, Q, WireFormat) -> F + Copy + Send + Sync + 'static,
     ) -> Self {
         let (interceptor, is_txn) = (self.interceptor(name, authz), name == "Txn");
         let call = move |head: CallHead, request: RequestFuture| {
@@ -140,7 +140,7 @@ impl<P: Platform> GrpcRoutes<P> {
                 if let Some(entry) = entry {
                     entry.finish(responded.as_ref().err().map(ToString::to_string));
                 }
-                responded.map_err(|error| metadata.status(error))?.respond::<P>(format).await
+                responded.map_err(|error| metadata.status(error))?.respond(format).await
             };
             responded.boxed()
         };
@@ -157,7 +157,7 @@ impl<P: Platform> GrpcRoutes<P> {
         name: &str,
         paths: &[&str],
         authz: Authz,
-        handler: fn(Store<P>, Q) -> S,
+        handler: fn(Store, Q) -> S,
     ) -> Self {
         self.streaming(name, paths, authz, move |store, _, mut requests: MessageStream<Q>| {
             let responses =
@@ -172,7 +172,7 @@ impl<P: Platform> GrpcRoutes<P> {
         name: &str,
         paths: &[&str],
         authz: Authz,
-        handler: impl Fn(Store<P>, CallMetadata, MessageStream<Q>) -> S + Copy + Send + Sync + 'static,
+        handler: impl Fn(Store, CallMetadata, MessageStream<Q>) -> S + Copy + Send + Sync + 'static,
     ) -> Self {
         let interceptor = self.interceptor(name, authz);
         let call = move |head: CallHead| {
@@ -182,7 +182,7 @@ impl<P: Platform> GrpcRoutes<P> {
                 if interceptor.is_audited() {
                     store.start_audit(&interceptor.name, "").finish(None);
                 }
-                let encode = move |response: A| async move { Ok(format.encode::<P>(response.reserved()).await?.bytes) };
+                let encode = move |response: A| async move { Ok(format.encode(response.reserved()).await?.bytes) };
                 let serve = move |requests: MessageStream<EncodedRequest>| {
                     let requests = requests.map(|request| request?.decode_small()).boxed();
                     let responses = AssertUnwindSafe(handler(store, metadata, requests).and_then(encode));
@@ -199,7 +199,7 @@ impl<P: Platform> GrpcRoutes<P> {
         (self.router, self.methods)
     }
 
-    fn interceptor(&self, name: &str, authz: Authz) -> Arc<Interceptor<P>> {
+    fn interceptor(&self, name: &str, authz: Authz) -> Arc<Interceptor> {
         let name = format!("{}/{name}", self.service);
         let allows_learner = LEARNER_METHODS.contains(&&*name);
         Arc::new(Interceptor { store: self.store.clone(), name, authz, allows_learner })
@@ -226,24 +226,24 @@ fn route(mut router: Router, grpc_path: &str, paths: &[&str], method: Arc<GrpcMe
 }
 
 /// The checks before every call: a known leader if required, authorization, and the learner restriction.
-struct Interceptor<P: Platform> {
-    store: Store<P>,
+struct Interceptor {
+    store: Store,
     name: String,
     authz: Authz,
     allows_learner: bool,
 }
 
-impl<P: Platform> Interceptor<P> {
-    async fn authorize(&self, head: CallHead) -> Result<(Store<P>, CallMetadata), Status> {
+impl Interceptor {
+    async fn authorize(&self, head: CallHead) -> Result<(Store, CallMetadata), Status> {
         let (CallHead { mut metadata, credentials, origin, .. }, node) = (head, self.store.node());
         if metadata.needs_leader && !node.has_leader() {
             let _timer = self.store.timer(RequestPhase::Leader);
             let has_leader = async {
                 while !node.has_leader() {
-                    P::Runtime::sleep(POLL_INTERVAL).await;
+                    Runtime::sleep(POLL_INTERVAL).await;
                 }
             };
-            Box::pin(P::Runtime::timeout(LEADER_TIMEOUT, has_leader)).await.map_err(|_| no_leader())?;
+            Box::pin(Runtime::timeout(LEADER_TIMEOUT, has_leader)).await.map_err(|_| no_leader())?;
         }
         let store = match self.store.authorize(self.authz, &self.name, credentials, origin).await {
             Err(Error::Permission(why)) if self.name == WATCH_METHOD => {

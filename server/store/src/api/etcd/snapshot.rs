@@ -1,17 +1,13 @@
 //! `Maintenance.Snapshot`: the store as an etcd snapshot. The last message has its SHA-256.
 
 use futures_util::{Stream, TryStreamExt, stream};
-use quorate::inside::Platform;
 use tonic::Status;
 
 use super::STORAGE_VERSION;
 use super::messages::{Empty, SnapshotResponse};
 use crate::service::{SnapshotPiece, Store};
 
-pub(super) fn send<P: Platform>(
-    store: Store<P>,
-    _: Empty,
-) -> impl Stream<Item = Result<SnapshotResponse, Status>> + Send {
+pub(super) fn send(store: Store, _: Empty) -> impl Stream<Item = Result<SnapshotResponse, Status>> + Send {
     let responses = async move {
         let view = store.freshest_view().await?;
         let header = Some(store.header_of(&view)?);

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use openraft_rt::{AsyncRuntime, Instant, Select3};
 use prost::Message;
-use quorate::inside::{Moment, Platform};
+use quorate::inside::{Moment, Runtime};
 use quorate::{Bytes, Consistency};
 use quorate_kv::api::{Event, ResponseHeader};
 use quorate_kv::auth::PermissionError;
@@ -37,12 +37,12 @@ const NO_WATCHER: i64 = -1;
 const NOPUT: i32 = 0;
 const NODELETE: i32 = 1;
 
-pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
+pub(super) fn add(routes: GrpcRoutes) -> GrpcRoutes {
     routes.service("etcdserverpb.Watch").streaming("Watch", &["watch"], Authz::Permission, serve)
 }
 
-struct WatchSession<P: Platform> {
-    watch: WatchStream<P>,
+struct WatchSession {
+    watch: WatchStream,
     requests: MessageStream<WatchRequest>,
     /// Responses waiting to be sent.
     ready: VecDeque<Reserved<WatchResponse>>,
@@ -53,12 +53,12 @@ struct WatchSession<P: Platform> {
     fragmented: BTreeSet<i64>,
     metadata: CallMetadata,
     /// When to check for idle watchers next.
-    next_tick: Moment<P>,
+    next_tick: Moment,
     tick: Duration,
 }
 
-fn serve<P: Platform>(
-    store: Store<P>,
+fn serve(
+    store: Store,
     metadata: CallMetadata,
     requests: MessageStream<WatchRequest>,
 ) -> impl Stream<Item = Result<Reserved<WatchResponse>, Status>> + Send {
@@ -72,13 +72,13 @@ fn serve<P: Platform>(
         wants_progress: false,
         idle_ticks: BTreeMap::new(),
         fragmented: BTreeSet::new(),
-        next_tick: Moment::<P>::now() + tick,
+        next_tick: Moment::now() + tick,
         tick,
     };
     stream::try_unfold(session, |mut session| async move { Ok(Some((session.next().await?, session))) })
 }
 
-impl<P: Platform> WatchSession<P> {
+impl WatchSession {
     async fn next(&mut self) -> Result<Reserved<WatchResponse>, Status> {
         loop {
             if let Some(response) = self.ready.pop_front() {
@@ -98,8 +98,8 @@ impl<P: Platform> WatchSession<P> {
 
     /// Handles the next request, tick or wakeup.
     async fn wait(&mut self) -> Result<(), Status> {
-        let timer = P::Runtime::sleep_until(self.next_tick);
-        match P::Runtime::select3(self.requests.try_next(), timer, self.watch.wait(self.metadata.needs_leader)).await {
+        let timer = Runtime::sleep_until(self.next_tick);
+        match Runtime::select3(self.requests.try_next(), timer, self.watch.wait(self.metadata.needs_leader)).await {
             Select3::First(request) => match request?.and_then(|request| request.kind) {
                 Some(WatchKind::Create(create)) => self.create(create).await?,
                 Some(WatchKind::Cancel(cancel)) => self.cancel(cancel.watch_id),
@@ -110,7 +110,7 @@ impl<P: Platform> WatchSession<P> {
                 None => {}
             },
             Select3::Second(()) => {
-                self.next_tick = Moment::<P>::now() + self.tick;
+                self.next_tick = Moment::now() + self.tick;
                 self.notify_idle_watchers().await?;
             }
             Select3::Third(WatchWakeup::Events) => self.send_update().await?,

@@ -2,7 +2,6 @@
 
 use axum::body::Body;
 use axum::response::Response;
-use quorate::inside::Platform;
 use quorate_kv::Limits;
 use serde::de::DeserializeOwned;
 
@@ -13,13 +12,13 @@ use crate::service::Store;
 pub(crate) type RestResult<T = Response> = Result<T, Problem>;
 
 #[derive(Clone)]
-pub(crate) struct RestApi<P: Platform> {
+pub(crate) struct RestApi {
     /// In a handler, the store acts on behalf of the authenticated caller.
-    pub(super) store: Store<P>,
+    pub(super) store: Store,
     pub(super) limits: Limits,
 }
 
-impl<P: Platform> RestApi<P> {
+impl RestApi {
     /// Reads the JSON body of an administrative request. An error shows the `example`.
     pub(super) async fn read_json<T: DeserializeOwned>(&self, body: Body, example: &str) -> RestResult<T> {
         parse_json(&read_body(body, self.limits.value_bytes_max).await?, example)

@@ -9,7 +9,6 @@ use axum::handler::Handler;
 use axum::http::Method;
 use axum::response::{IntoResponse, Response};
 use futures_util::future::BoxFuture;
-use quorate::inside::Platform;
 
 use super::api::{RestApi, RestResult};
 use super::body::read_body;
@@ -21,22 +20,22 @@ type BoxResponse = BoxFuture<'static, Response>;
 
 /// A handler with the authorization that it requires.
 #[derive(Clone)]
-pub(super) struct AuthHandler<P: Platform>(Arc<AuthRoute<P>>);
+pub(super) struct AuthHandler(Arc<AuthRoute>);
 
-struct AuthRoute<P: Platform> {
-    api: RestApi<P>,
+struct AuthRoute {
+    api: RestApi,
     authz: Authz,
-    handler: Box<dyn Fn(Request, RestApi<P>) -> BoxResponse + Send + Sync>,
+    handler: Box<dyn Fn(Request, RestApi) -> BoxResponse + Send + Sync>,
 }
 
-impl<P: Platform> RestApi<P> {
-    pub(super) fn auth<T>(&self, authz: Authz, inner: impl Handler<T, Self, Future = BoxResponse>) -> AuthHandler<P> {
+impl RestApi {
+    pub(super) fn auth<T>(&self, authz: Authz, inner: impl Handler<T, Self, Future = BoxResponse>) -> AuthHandler {
         let handler = Box::new(move |request, api| inner.clone().call(request, api));
         AuthHandler(Arc::new(AuthRoute { api: self.clone(), authz, handler }))
     }
 }
 
-impl<P: Platform> Handler<(), ()> for AuthHandler<P> {
+impl Handler<(), ()> for AuthHandler {
     type Future = BoxResponse;
 
     fn call(self, request: Request, (): ()) -> BoxResponse {
@@ -46,7 +45,7 @@ impl<P: Platform> Handler<(), ()> for AuthHandler<P> {
     }
 }
 
-impl<P: Platform> AuthRoute<P> {
+impl AuthRoute {
     async fn handle(&self, request: Request, is_write: bool) -> RestResult {
         let is_monitored = self.authz == Authz::User && request.extensions().get::<MetricsListener>().is_some();
         let authz = if is_monitored { Authz::Public } else { self.authz };
@@ -63,7 +62,7 @@ impl<P: Platform> AuthRoute<P> {
         }
     }
 
-    async fn audited(&self, name: &str, request: Request, api: RestApi<P>) -> RestResult {
+    async fn audited(&self, name: &str, request: Request, api: RestApi) -> RestResult {
         let (head, body) = request.into_parts();
         let body = read_body(body, api.limits.value_bytes_max).await?;
         let entry = api.store.start_audit(name, &String::from_utf8_lossy(&body));

@@ -5,7 +5,6 @@ use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::Uri;
 use axum::response::Response;
-use quorate::inside::Platform;
 use quorate::{MemberError, MissingPeer, NewMember};
 use quorate_core::NodeId;
 use serde::{Deserialize, Serialize};
@@ -67,7 +66,7 @@ pub struct NodeJson {
     pub why: Option<String>,
 }
 
-pub(crate) async fn nodes<P: Platform>(State(api): State<RestApi<P>>) -> Response {
+pub(crate) async fn nodes(State(api): State<RestApi>) -> Response {
     let mut cluster = api.store.node().cluster();
     let nodes = cluster.nodes.into_iter().map(|node| NodeJson {
         why: cluster.unreachable.remove(&node.id),
@@ -123,7 +122,7 @@ fn changed(done: Result<NodeId, MemberError>) -> RestResult {
     Ok(json(&ChangedMember { id: done?.to_string(), name: None }))
 }
 
-pub(crate) async fn add<P: Platform>(State(api): State<RestApi<P>>, body: Body) -> RestResult {
+pub(crate) async fn add(State(api): State<RestApi>, body: Body) -> RestResult {
     let example = r#"{"name": "n4", "peer_addrs": ["10.0.0.4:2380"]}, and "learner": true for a non-voting member"#;
     let add: MemberAddBody = api.read_json(body, example).await?;
     let member = NewMember { name: add.name, peer_addrs: add.peer_addrs, learner: add.learner };
@@ -131,7 +130,7 @@ pub(crate) async fn add<P: Platform>(State(api): State<RestApi<P>>, body: Body) 
     changed(api.store.node().add_member(member).await)
 }
 
-pub(crate) async fn remove<P: Platform>(State(api): State<RestApi<P>>, who: NamePath, uri: Uri) -> RestResult {
+pub(crate) async fn remove(State(api): State<RestApi>, who: NamePath, uri: Uri) -> RestResult {
     let force = QueryParams::parse(&uri, &["force"]).and_then(|query| query.flag("force"));
     let force = force.map_err(Problem::for_write)?;
     let name = name(who)?;
@@ -139,11 +138,11 @@ pub(crate) async fn remove<P: Platform>(State(api): State<RestApi<P>>, who: Name
     changed(api.store.node().remove_member(&name, force).await)
 }
 
-pub(crate) async fn promote<P: Platform>(State(api): State<RestApi<P>>, who: NamePath) -> RestResult {
+pub(crate) async fn promote(State(api): State<RestApi>, who: NamePath) -> RestResult {
     changed(api.store.node().promote_member(&name(who)?).await)
 }
 
-pub(crate) async fn transfer<P: Platform>(State(api): State<RestApi<P>>, body: Body) -> RestResult {
+pub(crate) async fn transfer(State(api): State<RestApi>, body: Body) -> RestResult {
     let example = r#"{"to": "n2"}, or {} for the most up-to-date voter"#;
     let TransferBody { to } = api.read_json(body, example).await?;
     let id = api.store.node().transfer_leadership(to.as_deref()).await.map_err(|error| {

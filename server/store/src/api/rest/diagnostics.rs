@@ -4,7 +4,6 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::Uri;
 use axum::response::Response;
-use quorate::inside::Platform;
 use quorate_kv::PrefixUsage;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -73,20 +72,20 @@ pub struct LogLevelResponse {
     pub before: Option<String>,
 }
 
-pub(crate) async fn slow<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
+pub(crate) async fn slow(State(api): State<RestApi>, uri: Uri) -> RestResult {
     QueryParams::parse(&uri, &[])?;
     let (all, threshold) = (api.store.slow_requests().await, api.store.slow_threshold());
     let threshold_ms = threshold.as_millis().try_into().unwrap_or(u64::MAX);
     Ok(sorted_json(&SlowResponse { threshold_ms, requests: all.items, missing: all.missing }))
 }
 
-pub(crate) async fn clients<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
+pub(crate) async fn clients(State(api): State<RestApi>, uri: Uri) -> RestResult {
     QueryParams::parse(&uri, &[])?;
     let (all, window_seconds) = (api.store.clients().await, CLIENTS_WINDOW.as_secs());
     Ok(sorted_json(&ClientsResponse { window_seconds, clients: all.items, missing: all.missing }))
 }
 
-pub(crate) async fn usage<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
+pub(crate) async fn usage(State(api): State<RestApi>, uri: Uri) -> RestResult {
     let query = QueryParams::parse(&uri, &["prefix", "consistency"])?;
     let growth = api.store.growth(query.get("prefix").unwrap_or_default().to_vec(), query.consistency()?).await?;
     let prefixes = growth.usage.prefixes.iter().map(|(prefix, usage)| usage_row(Some(percent::encode(prefix)), usage));
@@ -104,7 +103,7 @@ fn usage_row(prefix: Option<String>, usage: &PrefixUsage) -> UsageRow {
     UsageRow { prefix, keys, bytes, history_bytes, growth_bytes }
 }
 
-pub(crate) async fn writers<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
+pub(crate) async fn writers(State(api): State<RestApi>, uri: Uri) -> RestResult {
     let query = QueryParams::parse(&uri, &["key", "revisions", "consistency"])?;
     let consistency = query.consistency()?;
     let key = match (query.get("key"), query.get("revisions")) {
@@ -129,13 +128,13 @@ fn revisions(list: &[u8]) -> RestResult<Vec<u64>> {
     })
 }
 
-pub(crate) async fn log_level<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
+pub(crate) async fn log_level(State(api): State<RestApi>, uri: Uri) -> RestResult {
     QueryParams::parse(&uri, &[])?;
     let level = log_level::control().ok_or_else(external_logger)?.level();
     Ok(level_response(&api, level, None))
 }
 
-pub(crate) async fn set_level<P: Platform>(State(api): State<RestApi<P>>, uri: Uri, body: Body) -> RestResult {
+pub(crate) async fn set_level(State(api): State<RestApi>, uri: Uri, body: Body) -> RestResult {
     QueryParams::parse(&uri, &[]).map_err(Problem::for_write)?;
     let LogLevelBody { level } = api.read_json(body, r#"{"level": "debug"}"#).await?;
     let unknown = || Problem::invalid("the level must be error, warn, info, debug or trace").for_write();
@@ -145,7 +144,7 @@ pub(crate) async fn set_level<P: Platform>(State(api): State<RestApi<P>>, uri: U
     Ok(level_response(&api, level, Some(before)))
 }
 
-fn level_response<P: Platform>(api: &RestApi<P>, level: String, before: Option<String>) -> Response {
+fn level_response(api: &RestApi, level: String, before: Option<String>) -> Response {
     sorted_json(&LogLevelResponse { node: api.store.node().name().to_owned(), level, before })
 }
 

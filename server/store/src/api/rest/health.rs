@@ -8,7 +8,6 @@
 
 use axum::extract::State;
 use axum::http::Uri;
-use quorate::inside::Platform;
 use quorate::{Consistency, Node};
 
 use super::api::{RestApi, RestResult};
@@ -21,13 +20,13 @@ use crate::service::{Error, MemberTable, ServiceError};
 const CHECKS: [&str; 4] = ["serializable_read", "data_corruption", "linearizable_read", "non_learner"];
 
 /// `GET /healthz`: restarting the process would not help a live node.
-pub(crate) async fn alive<P: Platform>(State(api): State<RestApi<P>>) -> RestResult<&'static str> {
+pub(crate) async fn alive(State(api): State<RestApi>) -> RestResult<&'static str> {
     api.store.node().health().live.map(|()| "ok").map_err(|why| ProblemType::NotLive.problem(why))
 }
 
 /// `GET /livez`. A node that is stopping or awaiting admission rejects reads but is live, so the read check runs only
 /// on request.
-pub(crate) async fn live<P: Platform>(api: State<RestApi<P>>, uri: Uri) -> RestResult<String> {
+pub(crate) async fn live(api: State<RestApi>, uri: Uri) -> RestResult<String> {
     alive(api.clone()).await?;
     let is_requested = check_name(&uri).is_some() || is_verbose(&uri);
     report(api.store.node(), &uri, &CHECKS[..usize::from(is_requested)], ProblemType::NotLive).await
@@ -37,7 +36,7 @@ pub(crate) async fn live<P: Platform>(api: State<RestApi<P>>, uri: Uri) -> RestR
 /// its clients would wait, and it cannot replace a node that stops. A node with a full disk still serves reads, so it
 /// is ready as long as it has all writes. Writes fail with `disk-full` if the disk of the leader or of too many voters
 /// is full; `/cluster/nodes` shows those nodes.
-pub(crate) async fn ready<P: Platform>(api: State<RestApi<P>>, uri: Uri) -> RestResult<String> {
+pub(crate) async fn ready(api: State<RestApi>, uri: Uri) -> RestResult<String> {
     if check_name(&uri).is_none() {
         api.store.node().health().ready.map_err(|why| ProblemType::NotReady.problem(why))?;
         api.store.check_has_root()?;
@@ -46,7 +45,7 @@ pub(crate) async fn ready<P: Platform>(api: State<RestApi<P>>, uri: Uri) -> Rest
 }
 
 /// `GET /cluster/health`: the cluster's health report. The status is 200 for every verdict; probes use `/readyz`.
-pub(crate) async fn cluster<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
+pub(crate) async fn cluster(State(api): State<RestApi>, uri: Uri) -> RestResult {
     QueryParams::parse(&uri, &[])?;
     Ok(json(&api.store.health().await))
 }
@@ -63,7 +62,7 @@ fn is_verbose(uri: &Uri) -> bool {
     pairs(uri).any(|(name, _)| name == "verbose")
 }
 
-async fn report<P: Platform>(node: &Node<P>, uri: &Uri, checks: &[&str], failed: ProblemType) -> RestResult<String> {
+async fn report(node: &Node, uri: &Uri, checks: &[&str], failed: ProblemType) -> RestResult<String> {
     if check_name(uri).is_some_and(|name| !checks.contains(&name)) {
         return Err(ProblemType::NotFound.problem(format!("there are only the checks {}", checks.join(", "))));
     }
@@ -77,7 +76,7 @@ async fn report<P: Platform>(node: &Node<P>, uri: &Uri, checks: &[&str], failed:
     Ok(lines + "ok")
 }
 
-async fn check<P: Platform>(node: &Node<P>, name: &str) -> Result<(), Error> {
+async fn check(node: &Node, name: &str) -> Result<(), Error> {
     let consistency = if name == "linearizable_read" { Consistency::Linearizable } else { Consistency::Stale };
     let view = node.read(consistency).await?;
     match name {

@@ -2,7 +2,6 @@
 
 use axum::body::Body;
 use axum::extract::State;
-use quorate::inside::Platform;
 use quorate_kv::Retention;
 use serde::{Deserialize, Serialize};
 
@@ -29,7 +28,7 @@ struct RetentionBody {
     keep_bytes: Option<u64>,
 }
 
-pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>) -> RestResult {
+pub(crate) async fn get(State(api): State<RestApi>) -> RestResult {
     respond(api.store.history().await?)
 }
 
@@ -37,7 +36,7 @@ fn respond(HistoryStatus { revision, oldest: begins, retention }: HistoryStatus)
     Ok(json(&HistoryResponse { revision, begins, keep_seconds: retention.seconds, keep_bytes: retention.bytes }))
 }
 
-pub(crate) async fn put<P: Platform>(State(api): State<RestApi<P>>, body: Body) -> RestResult {
+pub(crate) async fn put(State(api): State<RestApi>, body: Body) -> RestResult {
     let example = r#"{"keep_seconds": 3600, "keep_bytes": 1073741824}; 0 means no limit"#;
     let change: RetentionBody = api.read_json(body, example).await?;
     let failed = |error| Problem::from(error).for_write();

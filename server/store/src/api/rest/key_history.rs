@@ -2,7 +2,6 @@
 
 use axum::extract::State;
 use axum::http::Uri;
-use quorate::inside::Platform;
 use quorate_core::StateRef;
 use quorate_kv::{self as kv, KeyRange, Versions};
 use serde::Serialize;
@@ -30,7 +29,7 @@ enum KeyChangeJson<'a> {
     Delete { key: String, mod_revision: i64 },
 }
 
-pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
+pub(crate) async fn get(State(api): State<RestApi>, uri: Uri) -> RestResult {
     let key = item::key(uri.path().strip_prefix("/history/").unwrap_or_default())?;
     let query = QueryParams::parse(&uri, &["limit", "before", "consistency"])?;
     let (consistency, before) = (query.consistency()?, query.revision("before")?);

@@ -15,7 +15,6 @@ use axum::http::{HeaderValue, StatusCode, Uri, header};
 use axum::response::IntoResponse;
 use bytes::Bytes;
 use quorate::Consistency;
-use quorate::inside::Platform;
 use quorate_core::ClusterId;
 use quorate_kv::api::{DeleteRangeRequest, KeyValue, PutRequest};
 use quorate_kv::{self as kv, Condition, Document, KeyRange, KvCommand, KvOutcome, PutCommand, StoredValue};
@@ -61,7 +60,7 @@ pub struct DeleteJson {
 
 // The single-key handlers take the whole request, because a header extractor would copy all headers.
 
-pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult {
+pub(crate) async fn get(State(api): State<RestApi>, request: Request) -> RestResult {
     let (uri, headers) = (request.uri(), request.headers());
     let key = path_key(uri)?;
     let query = QueryParams::parse(uri, &["consistency", "revision"])?;
@@ -113,7 +112,7 @@ pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, request: Req
     Ok(response)
 }
 
-pub(crate) async fn put<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult {
+pub(crate) async fn put(State(api): State<RestApi>, request: Request) -> RestResult {
     let (head, body) = request.into_parts();
     let mut put = parse_put(&head, &api).await.map_err(Problem::for_write)?;
     let is_raw = is_raw(&head.headers);
@@ -123,7 +122,7 @@ pub(crate) async fn put<P: Platform>(State(api): State<RestApi<P>>, request: Req
 }
 
 /// Parses everything in a `PUT` except the value.
-async fn parse_put<P: Platform>(head: &Parts, api: &RestApi<P>) -> RestResult<PutCommand> {
+async fn parse_put(head: &Parts, api: &RestApi) -> RestResult<PutCommand> {
     let query = QueryParams::parse(&head.uri, &["ttl", "lease"])?;
     let (ttl_s, lease) = (query.ttl_s()?.unwrap_or(0), query.lease()?.unwrap_or(0));
     if ttl_s != 0 && lease != 0 {
@@ -140,7 +139,7 @@ async fn parse_put<P: Platform>(head: &Parts, api: &RestApi<P>) -> RestResult<Pu
 const NOT_JSON_HINT: &str =
     "a value is JSON: put text in double quotes, or send any bytes with Content-Type: application/octet-stream";
 
-async fn put_value<P: Platform>(api: &RestApi<P>, mut put: PutCommand, is_raw: bool, write: &RestWrite) -> RestResult {
+async fn put_value(api: &RestApi, mut put: PutCommand, is_raw: bool, write: &RestWrite) -> RestResult {
     match Document::parse(&put.request.value) {
         Ok(document) if is_raw => put.is_document = document.bytes().len() == put.request.value.len(),
         Ok(document) => (put.request.value, put.is_document) = (document.into_bytes(), true),
@@ -159,7 +158,7 @@ async fn put_value<P: Platform>(api: &RestApi<P>, mut put: PutCommand, is_raw: b
     Ok(response)
 }
 
-pub(crate) async fn delete<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult {
+pub(crate) async fn delete(State(api): State<RestApi>, request: Request) -> RestResult {
     let (head, _) = request.into_parts();
     let command = parse_delete(&head, &api).await.map_err(Problem::for_write)?;
     let write = RestWrite::new(head, Bytes::new())?;
@@ -170,7 +169,7 @@ pub(crate) async fn delete<P: Platform>(State(api): State<RestApi<P>>, request: 
     }))
 }
 
-async fn parse_delete<P: Platform>(head: &Parts, api: &RestApi<P>) -> RestResult<KvCommand> {
+async fn parse_delete(head: &Parts, api: &RestApi) -> RestResult<KvCommand> {
     QueryParams::parse(&head.uri, &[])?;
     let key = path_key(&head.uri)?;
     let cluster = store::cluster(api.store.node(), Consistency::Linearizable).await?;
@@ -178,12 +177,12 @@ async fn parse_delete<P: Platform>(head: &Parts, api: &RestApi<P>) -> RestResult
 }
 
 /// `DELETE /kv?prefix=`
-pub(crate) async fn delete_all<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult {
+pub(crate) async fn delete_all(State(api): State<RestApi>, request: Request) -> RestResult {
     let write = RestWrite::read(request, api.limits.value_bytes_max).await?;
     write.respond(delete_prefix(&api, &write).await)
 }
 
-async fn delete_prefix<P: Platform>(api: &RestApi<P>, write: &RestWrite) -> RestResult {
+async fn delete_prefix(api: &RestApi, write: &RestWrite) -> RestResult {
     let query = QueryParams::parse(&write.uri, &["prefix", "all"])?;
     let prefix = query.bytes("prefix");
     if prefix.is_empty() != query.flag("all")? {

@@ -3,7 +3,6 @@
 use axum::extract::{Request, State};
 use axum::http::Uri;
 use quorate::Bytes;
-use quorate::inside::Platform;
 use quorate_kv::{KvError, TTL_S_MAX, TTL_S_MIN};
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::json;
@@ -41,7 +40,7 @@ fn encoded<S: Serializer>(keys: &[Bytes], json: S) -> Result<S::Ok, S::Error> {
     json.collect_seq(keys.iter().map(|key| percent::encode(key)))
 }
 
-pub(crate) async fn grant<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult {
+pub(crate) async fn grant(State(api): State<RestApi>, request: Request) -> RestResult {
     let write = read_write(request).await?;
     let granted = async {
         let LeaseGrantBody { ttl } = write.json(r#"{"ttl": 60}, in seconds"#)?;
@@ -51,7 +50,7 @@ pub(crate) async fn grant<P: Platform>(State(api): State<RestApi<P>>, request: R
     write.respond(granted.await)
 }
 
-pub(crate) async fn list<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
+pub(crate) async fn list(State(api): State<RestApi>, uri: Uri) -> RestResult {
     let query = QueryParams::parse(&uri, &["limit", "after"])?;
     let limit = query.limit(&api.limits)?;
     let invalid = |_| Problem::invalid_query("after must be the next of a page: the id of a lease");
@@ -65,7 +64,7 @@ pub(crate) async fn list<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -
     Ok(json(&json!({ "leases": Vec::from_iter(leases.into_iter().map(to_json)), "next": next })))
 }
 
-pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
+pub(crate) async fn get(State(api): State<RestApi>, uri: Uri) -> RestResult {
     QueryParams::parse(&uri, &[])?;
     let id = path_id(&uri)?;
     let found = api.store.time_to_live(id, true).await?;
@@ -74,10 +73,10 @@ pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) ->
         let (id, remaining) = (lease_text(id), remaining.as_secs());
         write_json(out, &LeaseJson { id, keys: &found.keys, remaining, ttl: lease.ttl_s });
     };
-    Ok(rendered::<P, _>(found, |found| found.keys.iter().map(|key| key.len() + 3).sum(), render).await?)
+    Ok(rendered(found, |found| found.keys.iter().map(|key| key.len() + 3).sum(), render).await?)
 }
 
-pub(crate) async fn renew<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult {
+pub(crate) async fn renew(State(api): State<RestApi>, request: Request) -> RestResult {
     let write = read_write(request).await?;
     let renewed = async {
         let id = path_id(&write.uri)?;
@@ -92,7 +91,7 @@ pub(crate) async fn renew<P: Platform>(State(api): State<RestApi<P>>, request: R
     write.respond(renewed.await)
 }
 
-pub(crate) async fn revoke<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult {
+pub(crate) async fn revoke(State(api): State<RestApi>, request: Request) -> RestResult {
     let write = read_write(request).await?;
     let revoked = async {
         let id = path_id(&write.uri)?;

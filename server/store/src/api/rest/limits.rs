@@ -5,7 +5,6 @@ use std::num::{NonZeroU32, NonZeroU64};
 use axum::body::Body;
 use axum::extract::State;
 use quorate::Work;
-use quorate::inside::Platform;
 use quorate_kv::Settings;
 use serde::Deserialize;
 use serde_json::json;
@@ -24,7 +23,7 @@ struct LimitsBody {
     txn_bytes_max: Option<NonZeroU64>,
 }
 
-pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>) -> RestResult {
+pub(crate) async fn get(State(api): State<RestApi>) -> RestResult {
     let usage = api.store.usage().await?;
     respond(usage.settings.unwrap_or_default(), usage.used_bytes)
 }
@@ -39,7 +38,7 @@ fn respond(Settings { quota_bytes, txn_ops_max, work_max, .. }: Settings, used_b
     })))
 }
 
-pub(crate) async fn put<P: Platform>(State(api): State<RestApi<P>>, body: Body) -> RestResult {
+pub(crate) async fn put(State(api): State<RestApi>, body: Body) -> RestResult {
     let example = "{\"quota_bytes\": 2147483648, \"txn_ops_max\": 128, \"txn_rows_max\": 100000, \
                    \"txn_bytes_max\": 134217728}; 0 disables the quota";
     let LimitsBody { quota_bytes, txn_ops_max, txn_rows_max, txn_bytes_max } = api.read_json(body, example).await?;

@@ -9,7 +9,6 @@ use axum::http::Uri;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use quorate::Consistency;
-use quorate::inside::Platform;
 use quorate_kv::{ListPage, Listing};
 
 use super::api::{RestApi, RestResult};
@@ -24,7 +23,7 @@ use crate::util::percent;
 /// A full listing is read and sent in chunks of about this size. Nothing else is held while the client reads.
 const CHUNK_BYTES: usize = 64 << 10;
 
-pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
+pub(crate) async fn get(State(api): State<RestApi>, uri: Uri) -> RestResult {
     let query =
         QueryParams::parse(&uri, &["prefix", "limit", "after", "consistency", "revision", "keys_only", "delimiter"])?;
     let consistency = query.consistency()?;
@@ -64,7 +63,7 @@ fn parse_listing(query: &QueryParams) -> RestResult<(Listing, bool)> {
 }
 
 /// A page and its revision, from a store that may have no history.
-async fn unpinned<P: Platform>(store: &Store<P>, listing: &Listing, read: Consistency) -> RestResult<(u64, ListPage)> {
+async fn unpinned(store: &Store, listing: &Listing, read: Consistency) -> RestResult<(u64, ListPage)> {
     let view = store.read_keys(read, &item::prefix_range(&listing.prefix)).await?;
     store::query(&view, |_| ())?;
     let copy = listing.clone();
@@ -72,14 +71,14 @@ async fn unpinned<P: Platform>(store: &Store<P>, listing: &Listing, read: Consis
 }
 
 /// A page and its revision, at which further pages can be read.
-async fn pinned<P: Platform>(store: &Store<P>, listing: &Listing, read: Consistency) -> RestResult<(u64, ListPage)> {
+async fn pinned(store: &Store, listing: &Listing, read: Consistency) -> RestResult<(u64, ListPage)> {
     let (copy, range) = (listing.clone(), item::prefix_range(&listing.prefix));
     let (current, page) = store.read_history(read, &range, move |state| copy.page(state)).await?;
     Ok((listing.revision.unwrap_or(current), page))
 }
 
 /// All keys at one revision. An error closes the connection and leaves the client with incomplete JSON.
-async fn list_all<P: Platform>(store: Store<P>, listing: Listing, read: Consistency, is_pinned: bool) -> RestResult {
+async fn list_all(store: Store, listing: Listing, read: Consistency, is_pinned: bool) -> RestResult {
     let (revision, page) = match if is_pinned { None } else { Some(unpinned(&store, &listing, read).await?) } {
         // A listing that fits into one chunk needs no history.
         Some((revision, page)) if page.next.is_none() => (revision, page),
@@ -102,8 +101,8 @@ async fn list_all<P: Platform>(store: Store<P>, listing: Listing, read: Consiste
 }
 
 /// A full listing in progress. With a delimiter it scans the keys twice, because all items precede all groups.
-struct ListingStream<P: Platform> {
-    store: Store<P>,
+struct ListingStream {
+    store: Store,
     listing: Listing,
     /// Where the second pass begins.
     first_after: Option<Bytes>,
@@ -119,7 +118,7 @@ enum ListingSection {
     Groups,
 }
 
-impl<P: Platform> ListingStream<P> {
+impl ListingStream {
     async fn next(mut self) -> Result<Option<(Bytes, Self)>, Error> {
         while self.section.is_some() {
             let page =

@@ -6,7 +6,6 @@ use std::time::Duration;
 use axum::extract::{Request, State};
 use axum::http::Uri;
 use bytes::Bytes;
-use quorate::inside::Platform;
 use quorate_kv::api::KeyValue;
 use serde::Deserialize;
 use serde_json::json;
@@ -35,12 +34,12 @@ struct LockBody {
     holder: Option<String>,
 }
 
-pub(crate) async fn acquire<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult {
+pub(crate) async fn acquire(State(api): State<RestApi>, request: Request) -> RestResult {
     let write = leases::read_write(request).await?;
     wait(&api, &write).await.map_err(Problem::for_write)
 }
 
-async fn wait<P: Platform>(api: &RestApi<P>, write: &RestWrite) -> RestResult {
+async fn wait(api: &RestApi, write: &RestWrite) -> RestResult {
     let lock = parse_request(write)?;
     let (name, lock_lease) = (percent::encode(&lock.name), lock.lease);
     let outcome = api.store.lock(lock, &write.idempotency).await.map_err(|error| match lock_lease {
@@ -68,7 +67,7 @@ async fn wait<P: Platform>(api: &RestApi<P>, write: &RestWrite) -> RestResult {
     }
 }
 
-pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
+pub(crate) async fn get(State(api): State<RestApi>, uri: Uri) -> RestResult {
     QueryParams::parse(&uri, &[])?;
     let name = path_name(&uri)?;
     let state = api.store.lock_state(&name, 0).await?;
@@ -80,7 +79,7 @@ pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) ->
     Ok(json(&json!({ "name": name, "holder": holder, "waiting": state.waiting, "revision": state.revision })))
 }
 
-pub(crate) async fn release<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult {
+pub(crate) async fn release(State(api): State<RestApi>, request: Request) -> RestResult {
     let token = token(request.uri()).map_err(Problem::for_write)?;
     let write = RestWrite::read(request, BODY_BYTES_MAX).await?;
     let released = async {

@@ -3,7 +3,6 @@
 use axum::http::{Uri, header};
 use axum::response::{IntoResponse, Response};
 use prometheus_client::encoding::prometheus_text::CONTENT_TYPE;
-use quorate::inside::Platform;
 use serde::Serialize;
 
 use super::api::RestResult;
@@ -28,12 +27,12 @@ struct NodeSamplesJson {
 }
 
 /// Query parameters and `Accept` are ignored: every scraper reads this format.
-pub(crate) async fn get<P: Platform>(metrics: MetricsExporter<P>) -> Result<Response, Problem> {
+pub(crate) async fn get(metrics: MetricsExporter) -> Result<Response, Problem> {
     let failed = |error| ProblemType::Internal.problem(format!("the metrics could not be gathered: {error}"));
     Ok(([(header::CONTENT_TYPE, CONTENT_TYPE)], metrics.scrape().await.map_err(failed)?).into_response())
 }
 
-pub(crate) async fn recent<P: Platform>(metrics: MetricsExporter<P>, uri: Uri) -> RestResult {
+pub(crate) async fn recent(metrics: MetricsExporter, uri: Uri) -> RestResult {
     QueryParams::parse(&uri, &[])?;
     metrics.sample_if_overdue().await;
     let all = metrics.store().cluster_samples().await;

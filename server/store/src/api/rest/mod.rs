@@ -71,7 +71,6 @@ use axum::http::{Method, Uri};
 use axum::middleware::from_fn;
 use axum::response::Response;
 use axum::routing::{delete, get, post, put};
-use quorate::inside::Platform;
 use quorate_kv::Limits;
 use serde_json::json;
 use tower::util::MapResponseLayer;
@@ -84,7 +83,7 @@ use crate::observability::metrics::{MetricsExporter, RouteSet};
 use crate::service::{Authz, RootCheck, Store};
 
 /// Adds `/metrics` and `/cluster/metrics` to a router, and counts the requests to all of its existing routes.
-pub(crate) fn with_metrics<P: Platform>(router: Router, metrics: &MetricsExporter<P>) -> Router {
+pub(crate) fn with_metrics(router: Router, metrics: &MetricsExporter) -> Router {
     let (api, scraped) = (RestApi { store: metrics.store().clone(), limits: Limits::default() }, metrics.clone());
     let page = get(api.auth(Authz::User, move || metrics::get(scraped)));
     let page = page.fallback(method_not_allowed).layer(MapResponseLayer::new(uncached));
@@ -99,7 +98,7 @@ pub(crate) fn with_metrics<P: Platform>(router: Router, metrics: &MetricsExporte
 }
 
 /// The routes of the REST API and of the UI.
-pub(super) fn routes<P: Platform>(store: Store<P>, limits: Limits) -> Router {
+pub(super) fn routes(store: Store, limits: Limits) -> Router {
     let api = RestApi { store, limits };
     public_routes(&api)
         .merge(cluster_routes(&api))
@@ -112,9 +111,9 @@ pub(super) fn routes<P: Platform>(store: Store<P>, limits: Limits) -> Router {
         .with_state(())
 }
 
-fn public_routes<P: Platform>(api: &RestApi<P>) -> Router {
-    let live = api.auth(Authz::Public, health::live::<P>);
-    let ready = api.auth(Authz::Public, health::ready::<P>);
+fn public_routes(api: &RestApi) -> Router {
+    let live = api.auth(Authz::Public, health::live);
+    let ready = api.auth(Authz::Public, health::ready);
     Router::new()
         // Load balancers send OPTIONS / by default.
         .route("/", get(index).options(index))
@@ -122,7 +121,7 @@ fn public_routes<P: Platform>(api: &RestApi<P>) -> Router {
         .route("/ui/", get(ui::file))
         .route("/ui/{file}", get(ui::file))
         .route("/openapi.json", get(openapi::get))
-        .route("/healthz", get(api.auth(Authz::Public, health::alive::<P>)))
+        .route("/healthz", get(api.auth(Authz::Public, health::alive)))
         // HAProxy's `option httpchk PATH` sends OPTIONS too, which etcd accepts.
         .route("/livez", get(live.clone()).options(live.clone()))
         .route("/livez/{check}", get(live))
@@ -130,46 +129,44 @@ fn public_routes<P: Platform>(api: &RestApi<P>) -> Router {
         .route("/readyz/{check}", get(ready))
 }
 
-fn cluster_routes<P: Platform>(api: &RestApi<P>) -> Router {
+fn cluster_routes(api: &RestApi) -> Router {
     let user = Authz::User;
     let [root, root_local, root_quorum] = [RootCheck::Service, RootCheck::Node, RootCheck::Quorum].map(Authz::Root);
     Router::new()
-        .route("/cluster/health", get(api.auth(user, health::cluster::<P>)))
-        .route("/cluster/nodes", get(api.auth(user, cluster::nodes::<P>)))
-        .route("/cluster/nodes", post(api.auth(root_quorum, cluster::add::<P>)))
-        .route("/cluster/nodes/{name}", delete(api.auth(root_quorum, cluster::remove::<P>)))
-        .route("/cluster/nodes/{name}/promote", post(api.auth(root_quorum, cluster::promote::<P>)))
-        .route("/cluster/leader", post(api.auth(root_quorum, cluster::transfer::<P>)))
-        .route("/cluster/history", get(api.auth(user, history::get::<P>)).put(api.auth(root, history::put::<P>)))
-        .route("/cluster/limits", get(api.auth(user, limits::get::<P>)).put(api.auth(root, limits::put::<P>)))
-        .route("/cluster/snapshot", get(api.auth(root, snapshot::get::<P>)))
-        .route("/cluster/slow", get(api.auth(root_local, diagnostics::slow::<P>)))
-        .route("/cluster/clients", get(api.auth(root_local, diagnostics::clients::<P>)))
-        .route("/cluster/usage", get(api.auth(root, diagnostics::usage::<P>)))
-        .route("/cluster/writers", get(api.auth(root_local, diagnostics::writers::<P>)))
-        .route("/cluster/log-level", get(api.auth(root_local, diagnostics::log_level::<P>)))
-        .route("/cluster/log-level", put(api.auth(root_local, diagnostics::set_level::<P>)))
+        .route("/cluster/health", get(api.auth(user, health::cluster)))
+        .route("/cluster/nodes", get(api.auth(user, cluster::nodes)))
+        .route("/cluster/nodes", post(api.auth(root_quorum, cluster::add)))
+        .route("/cluster/nodes/{name}", delete(api.auth(root_quorum, cluster::remove)))
+        .route("/cluster/nodes/{name}/promote", post(api.auth(root_quorum, cluster::promote)))
+        .route("/cluster/leader", post(api.auth(root_quorum, cluster::transfer)))
+        .route("/cluster/history", get(api.auth(user, history::get)).put(api.auth(root, history::put)))
+        .route("/cluster/limits", get(api.auth(user, limits::get)).put(api.auth(root, limits::put)))
+        .route("/cluster/snapshot", get(api.auth(root, snapshot::get)))
+        .route("/cluster/slow", get(api.auth(root_local, diagnostics::slow)))
+        .route("/cluster/clients", get(api.auth(root_local, diagnostics::clients)))
+        .route("/cluster/usage", get(api.auth(root, diagnostics::usage)))
+        .route("/cluster/writers", get(api.auth(root_local, diagnostics::writers)))
+        .route("/cluster/log-level", get(api.auth(root_local, diagnostics::log_level)))
+        .route("/cluster/log-level", put(api.auth(root_local, diagnostics::set_level)))
 }
 
-fn key_routes<P: Platform>(api: &RestApi<P>) -> Router {
+fn key_routes(api: &RestApi) -> Router {
     let authz = Authz::Permission;
-    let one_key =
-        get(api.auth(authz, kv::get::<P>)).put(api.auth(authz, kv::put::<P>)).delete(api.auth(authz, kv::delete::<P>));
-    let one_lock = get(api.auth(authz, locks::get::<P>))
-        .post(api.auth(authz, locks::acquire::<P>))
-        .delete(api.auth(authz, locks::release::<P>));
-    let versions = get(api.auth(authz, key_history::get::<P>));
+    let one_key = get(api.auth(authz, kv::get)).put(api.auth(authz, kv::put)).delete(api.auth(authz, kv::delete));
+    let one_lock =
+        get(api.auth(authz, locks::get)).post(api.auth(authz, locks::acquire)).delete(api.auth(authz, locks::release));
+    let versions = get(api.auth(authz, key_history::get));
     Router::new()
-        .route("/txn", post(api.auth(authz, txn::post::<P>)))
-        .route("/watch", get(api.auth(authz, watch::get::<P>)))
-        .route("/leases", get(api.auth(authz, leases::list::<P>)).post(api.auth(authz, leases::grant::<P>)))
-        .route("/leases/{id}", get(api.auth(authz, leases::get::<P>)).delete(api.auth(authz, leases::revoke::<P>)))
-        .route("/leases/{id}/renew", post(api.auth(authz, leases::renew::<P>)))
+        .route("/txn", post(api.auth(authz, txn::post)))
+        .route("/watch", get(api.auth(authz, watch::get)))
+        .route("/leases", get(api.auth(authz, leases::list)).post(api.auth(authz, leases::grant)))
+        .route("/leases/{id}", get(api.auth(authz, leases::get)).delete(api.auth(authz, leases::revoke)))
+        .route("/leases/{id}/renew", post(api.auth(authz, leases::renew)))
         .route("/locks/", one_lock.clone())
         .route("/locks/{*name}", one_lock)
         .route("/history/", versions.clone())
         .route("/history/{*key}", versions)
-        .route("/kv", get(api.auth(authz, listing::get::<P>)).delete(api.auth(authz, kv::delete_all::<P>)))
+        .route("/kv", get(api.auth(authz, listing::get)).delete(api.auth(authz, kv::delete_all)))
         // The wildcard does not match an empty key, which deserves a better error than "no such path".
         .route("/kv/", one_key.clone())
         .route("/kv/{*key}", one_key)

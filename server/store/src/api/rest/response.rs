@@ -4,7 +4,6 @@ use axum::body::Body;
 use axum::http::{HeaderName, HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use quorate::Consistency;
-use quorate::inside::Platform;
 use serde::Serialize;
 
 use crate::service::memory::Reserved;
@@ -29,7 +28,7 @@ pub(crate) fn sorted_json(body: &impl Serialize) -> Response {
 }
 
 /// A 200 response with a JSON body that may be large: `write` renders about `len` bytes.
-pub(crate) async fn rendered<P: Platform, T: Send + 'static>(
+pub(crate) async fn rendered<T: Send + 'static>(
     value: Reserved<T>,
     len: impl FnOnce(&T) -> usize,
     write: impl FnOnce(&T, &mut Vec<u8>) + Send + 'static,
@@ -38,7 +37,7 @@ pub(crate) async fn rendered<P: Platform, T: Send + 'static>(
         write(value, &mut out);
         out
     };
-    Ok(EncodedResponse::encode::<P, _>(value, len, encode).await?.respond(document))
+    Ok(EncodedResponse::encode(value, len, encode).await?.respond(document))
 }
 
 pub(crate) fn write_json(out: &mut Vec<u8>, body: &impl Serialize) {

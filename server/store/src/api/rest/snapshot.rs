@@ -5,7 +5,6 @@ use axum::extract::State;
 use axum::http::{Uri, header};
 use axum::response::IntoResponse;
 use quorate::Consistency;
-use quorate::inside::Platform;
 
 use super::api::{RestApi, RestResult};
 use super::query::QueryParams;
@@ -14,7 +13,7 @@ use crate::api::problem::Problem;
 
 /// The backup has every write acknowledged before the request; with `consistency=stale`, this node's state. An error
 /// closes the connection and leaves the client with an incomplete backup.
-pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
+pub(crate) async fn get(State(api): State<RestApi>, uri: Uri) -> RestResult {
     let params = QueryParams::parse(&uri, &["consistency", "format"])?;
     let (consistency, is_etcd) = (params.consistency()?, is_etcd_format(&params)?);
     if consistency == Consistency::Stale {

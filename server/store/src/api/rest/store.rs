@@ -1,6 +1,5 @@
 //! Read helpers that the REST API and the dialects share.
 
-use quorate::inside::Platform;
 use quorate::{Consistency, Node, StateRef, View};
 use quorate_core::ClusterId;
 
@@ -8,7 +7,7 @@ use crate::api::problem::{Problem, ProblemType};
 
 /// The cluster id for ETags. Without the id, a tag could be mistaken for another cluster's and a condition for true. So
 /// on a node without a cluster, a linearizable request waits, and a stale one fails.
-pub(crate) async fn cluster<P: Platform>(node: &Node<P>, consistency: Consistency) -> Result<ClusterId, Problem> {
+pub(crate) async fn cluster(node: &Node, consistency: Consistency) -> Result<ClusterId, Problem> {
     if node.cluster_id() == ClusterId::NONE {
         node.read(consistency).await?;
     }

@@ -3,13 +3,12 @@
 use std::fmt;
 
 use prometheus_client::metrics::gauge::ConstGauge;
-use quorate::inside::Platform;
 use quorate_kv::LastBackup;
 
 use super::page::MetricsPage;
 use crate::service::Store;
 
-pub(super) fn write<P: Platform>(page: &mut MetricsPage<'_>, store: &Store<P>) -> fmt::Result {
+pub(super) fn write(page: &mut MetricsPage<'_>, store: &Store) -> fmt::Result {
     let space = store.host().and_then(|host| host.disk_space());
     let certificates = store.host().map(|host| host.certificates()).unwrap_or_default();
     let ends = certificates.iter().map(|one| (vec![("kind", one.kind.clone())], ConstGauge::new(one.until_s)));

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, Instant};
-use quorate::inside::{Moment, Platform, lock};
+use quorate::inside::{Moment, Runtime, lock};
 use quorate::{Consistency, LogId, Node, StateRef, View};
 use quorate_kv::api::RangeRequest;
 
@@ -23,14 +23,14 @@ const SCRAPE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Clones share the counts.
 #[derive(Clone)]
-pub(super) struct KeyCounter<P: Platform> {
-    node: Node<P>,
-    state: Arc<Mutex<KeyCounterState<P>>>,
+pub(super) struct KeyCounter {
+    node: Node,
+    state: Arc<Mutex<KeyCounterState>>,
 }
 
-struct KeyCounterState<P: Platform> {
+struct KeyCounterState {
     /// The last scan, and when it ended.
-    last: Option<(CountSample, Moment<P>)>,
+    last: Option<(CountSample, Moment)>,
     is_counting: bool,
 }
 
@@ -43,8 +43,8 @@ struct CountSample {
     took: Duration,
 }
 
-impl<P: Platform> KeyCounter<P> {
-    pub(super) fn new(node: Node<P>) -> Self {
+impl KeyCounter {
+    pub(super) fn new(node: Node) -> Self {
         Self { node, state: Arc::new(Mutex::new(KeyCounterState { last: None, is_counting: false })) }
     }
 
@@ -60,9 +60,9 @@ impl<P: Platform> KeyCounter<P> {
             state.last.is_none_or(|(last, _)| last.is_small())
         };
         // In a task, so that the scan finishes even if the client disconnects.
-        let counting = P::Runtime::spawn(self.clone().count(view));
+        let counting = Runtime::spawn(self.clone().count(view));
         if may_be_small {
-            drop(P::Runtime::timeout(SCRAPE_TIMEOUT, counting).await);
+            drop(Runtime::timeout(SCRAPE_TIMEOUT, counting).await);
         }
     }
 
@@ -79,19 +79,19 @@ impl<P: Platform> KeyCounter<P> {
 
     async fn count(self, view: View) {
         let applied = view.applied();
-        let sample = self.node.query(&view, move |state| CountSample::measure::<P>(state, applied)).await;
+        let sample = self.node.query(&view, move |state| CountSample::measure(state, applied)).await;
         let mut state = lock(&self.state);
         state.is_counting = false;
         // A node that cannot read its state stops, and logs why.
         if let Ok(Some(sample)) = sample {
-            state.last = Some((sample, Moment::<P>::now()));
+            state.last = Some((sample, Moment::now()));
         }
     }
 }
 
 impl CountSample {
-    fn measure<P: Platform>(state: &dyn StateRef, applied: Option<LogId>) -> Option<Self> {
-        let started = Moment::<P>::now();
+    fn measure(state: &dyn StateRef, applied: Option<LogId>) -> Option<Self> {
+        let started = Moment::now();
         let all =
             RangeRequest { key: "\0".into(), range_end: "\0".into(), count_only: true, ..RangeRequest::default() };
         let keys = quorate_kv::range(state, &all).ok()?.count.unsigned_abs();

@@ -29,7 +29,7 @@ use openraft_rt::AsyncRuntime;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, prometheus_text};
 use prometheus_client::registry::Registry;
-use quorate::inside::Platform;
+use quorate::inside::Runtime;
 
 pub(crate) use self::machine::CountingKv;
 pub(crate) use self::requests::{CountLayer, RouteSet};
@@ -42,22 +42,22 @@ use crate::service::Store;
 
 /// A node's metrics, for all its listeners. Clones share them.
 #[derive(Clone)]
-pub(crate) struct MetricsExporter<P: Platform> {
-    sources: Arc<MetricSources<P>>,
+pub(crate) struct MetricsExporter {
+    sources: Arc<MetricSources>,
     registry: Arc<Registry>,
 }
 
-struct MetricSources<P: Platform> {
-    store: Store<P>,
+struct MetricSources {
+    store: Store,
     machine: Option<Arc<CountingKv>>,
     requests: Arc<RequestMetrics>,
-    key_counter: KeyCounter<P>,
-    last_reading: Mutex<Option<MetricReading<P>>>,
+    key_counter: KeyCounter,
+    last_reading: Mutex<Option<MetricReading>>,
 }
 
-impl<P: Platform> MetricsExporter<P> {
+impl MetricsExporter {
     /// `machine` is the state machine of the store's node. Without it, the counts of applied operations are omitted.
-    pub(crate) fn new(store: Store<P>, machine: Option<Arc<CountingKv>>) -> Self {
+    pub(crate) fn new(store: Store, machine: Option<Arc<CountingKv>>) -> Self {
         let key_counter = KeyCounter::new(store.node().clone());
         let (requests, last_reading) = (Arc::new(RequestMetrics::new()), Mutex::default());
         let sources = Arc::new(MetricSources { store, machine, requests, key_counter, last_reading });
@@ -66,12 +66,12 @@ impl<P: Platform> MetricsExporter<P> {
         Self { sources, registry: Arc::new(registry) }
     }
 
-    pub(crate) fn store(&self) -> &Store<P> {
+    pub(crate) fn store(&self) -> &Store {
         &self.sources.store
     }
 
     /// Counts the requests of a router.
-    pub(crate) fn layer(&self, paths: RouteSet) -> CountLayer<P::Runtime> {
+    pub(crate) fn layer(&self, paths: RouteSet) -> CountLayer {
         CountLayer::new(self.sources.requests.clone(), paths)
     }
 
@@ -80,7 +80,7 @@ impl<P: Platform> MetricsExporter<P> {
         self.sources.key_counter.refresh().await;
         let registry = self.registry.clone();
         // Encoding reads files: the state, and a directory with an entry for each connection.
-        P::Runtime::spawn_blocking(move || {
+        Runtime::spawn_blocking(move || {
             let mut text = String::new();
             prometheus_text::encode(&mut text, &registry).map_err(io::Error::other)?;
             Ok(text)
@@ -89,7 +89,7 @@ impl<P: Platform> MetricsExporter<P> {
     }
 }
 
-impl<P: Platform> Collector for MetricSources<P> {
+impl Collector for MetricSources {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let page = &mut MetricsPage::new(encoder);
         node::write(page, self.store.node())?;
@@ -104,7 +104,7 @@ impl<P: Platform> Collector for MetricSources<P> {
     }
 }
 
-impl<P: Platform> fmt::Debug for MetricSources<P> {
+impl fmt::Debug for MetricSources {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "MetricSources({:?})", self.store.node())
     }

@@ -5,7 +5,6 @@ use std::fmt;
 use prometheus_client::encoding::EncodeMetric;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
-use quorate::inside::Platform;
 use quorate::{ClusterStatus, MemberStatus, Metrics, Node, NodeId, NodeStatus, PeerMetrics};
 use quorate_kv::MemberRegistry;
 
@@ -13,7 +12,7 @@ use super::page::{Labels, MetricsPage, SecondsHistogram};
 use crate::service::MemberTable;
 use crate::util::version::ETCD_VERSION;
 
-pub(super) fn write<P: Platform>(page: &mut MetricsPage<'_>, node: &Node<P>) -> fmt::Result {
+pub(super) fn write(page: &mut MetricsPage<'_>, node: &Node) -> fmt::Result {
     let (metrics, cluster) = (node.metrics(), node.cluster());
     let state = node.store().view();
     let table =
@@ -39,7 +38,7 @@ fn etcd_id(table: &MemberTable, id: NodeId) -> String {
     format!("{:x}", table.public_id(id))
 }
 
-fn leadership<P: Platform>(page: &mut MetricsPage<'_>, node: &Node<P>, metrics: &Metrics) -> fmt::Result {
+fn leadership(page: &mut MetricsPage<'_>, node: &Node, metrics: &Metrics) -> fmt::Result {
     // A partitioned node keeps naming its last leader, which may be itself.
     let (now, has_contact) = (node.leadership().current(), node.has_leader());
     let (has_leader, leads) = (has_contact && now.leader.is_some(), has_contact && now.is_local);

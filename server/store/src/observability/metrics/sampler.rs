@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, Instant};
 use quorate::Timings;
-use quorate::inside::{Moment, Platform, lock};
+use quorate::inside::{Moment, Runtime, lock};
 
 use super::{MetricSources, MetricsExporter, process};
 use crate::service::{METRIC_SAMPLE_INTERVAL, MetricSample};
@@ -15,8 +15,8 @@ use crate::service::{METRIC_SAMPLE_INTERVAL, MetricSample};
 const COUNT_KEYS_FOR: Duration = Duration::from_secs(30);
 
 /// The metrics at one moment, by the names of their series.
-pub(super) struct MetricReading<P: Platform> {
-    at: Moment<P>,
+pub(super) struct MetricReading {
+    at: Moment,
     gauges: Vec<(&'static str, Option<u64>)>,
     counters: Vec<(&'static str, Option<f64>)>,
     /// With the names of the median and of the 99th percentile.
@@ -27,12 +27,12 @@ pub(super) struct MetricReading<P: Platform> {
 #[derive(Default)]
 pub(super) struct LatencyCounts(BTreeMap<Duration, u64>);
 
-impl<P: Platform> MetricsExporter<P> {
+impl MetricsExporter {
     /// Takes a sample at each interval. It needs no leader.
     pub(crate) async fn sample_periodically(self) {
         loop {
             self.sample_if_older(Duration::ZERO).await;
-            P::Runtime::sleep(METRIC_SAMPLE_INTERVAL).await;
+            Runtime::sleep(METRIC_SAMPLE_INTERVAL).await;
         }
     }
 
@@ -42,7 +42,7 @@ impl<P: Platform> MetricsExporter<P> {
     }
 
     async fn sample_if_older(&self, age: Duration) {
-        let is_due = move |last: &Option<MetricReading<P>>| last.as_ref().is_none_or(|last| last.at.elapsed() >= age);
+        let is_due = move |last: &Option<MetricReading>| last.as_ref().is_none_or(|last| last.at.elapsed() >= age);
         // The lock is held while another task takes the sample.
         if !self.sources.last_reading.try_lock().is_ok_and(|last| is_due(&last)) {
             return;
@@ -53,7 +53,7 @@ impl<P: Platform> MetricsExporter<P> {
         }
         let sources = self.sources.clone();
         // It reads the state and /proc.
-        let sampling = P::Runtime::spawn_blocking(move || {
+        let sampling = Runtime::spawn_blocking(move || {
             let mut last = lock(&sources.last_reading);
             if is_due(&last) {
                 let reading = MetricReading::take(&sources, counts_keys);
@@ -66,14 +66,14 @@ impl<P: Platform> MetricsExporter<P> {
     }
 }
 
-impl<P: Platform> MetricReading<P> {
-    fn take(sources: &MetricSources<P>, counts_keys: bool) -> Self {
+impl MetricReading {
+    fn take(sources: &MetricSources, counts_keys: bool) -> Self {
         let (node, requests) = (sources.store.node().metrics(), sources.requests.totals());
         let (keys, leases) = sources.key_counter.last().filter(|_| counts_keys).unzip();
         let peers = || node.peers.values();
         let total = |count: u64| Some(count as f64);
         Self {
-            at: Moment::<P>::now(),
+            at: Moment::now(),
             gauges: vec![
                 ("writes_pending", Some(node.writes_pending)),
                 ("entries_to_apply", Some(node.committed_index.saturating_sub(node.applied_index))),

@@ -3,18 +3,17 @@
 use std::fmt;
 
 use prometheus_client::metrics::gauge::ConstGauge;
-use quorate::inside::Platform;
 
 use super::page::MetricsPage;
 use crate::service::{Store, StoreSizes, WatchStats};
 
-pub(super) fn write<P: Platform>(page: &mut MetricsPage<'_>, store: &Store<P>) -> fmt::Result {
+pub(super) fn write(page: &mut MetricsPage<'_>, store: &Store) -> fmt::Result {
     revisions(page, store)?;
     sizes(page, store.sizes())?;
     watches(page, store.watch_stats())
 }
 
-fn revisions<P: Platform>(page: &mut MetricsPage<'_>, store: &Store<P>) -> fmt::Result {
+fn revisions(page: &mut MetricsPage<'_>, store: &Store) -> fmt::Result {
     // Not `Store::view`, which starts the history.
     let state = store.node().store().view();
     let (revision, compacted) = (quorate_kv::revision(&state), quorate_kv::compacted(&state));

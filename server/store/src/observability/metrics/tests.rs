@@ -13,7 +13,6 @@ use futures_util::{FutureExt, stream};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use prost::Message;
-use quorate::inside::tokio::TokioPlatform;
 use quorate::{Bytes, Node, NodeConfig};
 use quorate_kv::api::{PutRequest, RangeRequest};
 use quorate_kv::{KeyRange, Limits};
@@ -25,8 +24,8 @@ use crate::api::{router, with_metrics};
 use crate::service::{EventFilter, Store, WatchSpec, WatchStream};
 
 struct Server {
-    store: Store<TokioPlatform>,
-    metrics: MetricsExporter<TokioPlatform>,
+    store: Store,
+    metrics: MetricsExporter,
     app: Router,
 }
 

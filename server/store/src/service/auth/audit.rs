@@ -2,7 +2,6 @@
 
 use std::net::IpAddr;
 
-use quorate::inside::Platform;
 use quorate_kv::auth::{Caller, NAME_BYTES_MAX};
 use serde::Serialize;
 
@@ -34,7 +33,7 @@ pub struct AuditEvent<'a> {
     error: Option<&'a str>,
 }
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// Only the first call has an effect.
     pub(crate) fn set_auditor(&self, auditor: Box<dyn Auditor>) {
         self.auth.auditor.get_or_init(|| auditor);
@@ -49,7 +48,7 @@ impl<P: Platform> Store<P> {
     }
 
     /// Starts an event that is recorded once its outcome is known.
-    pub(crate) fn start_audit(&self, action: &str, subject: &str) -> PendingAudit<P> {
+    pub(crate) fn start_audit(&self, action: &str, subject: &str) -> PendingAudit {
         let error = Some("the outcome is unknown: the client has left".to_owned());
         PendingAudit { store: self.clone(), action: action.to_owned(), subject: subject.to_owned(), error }
     }
@@ -70,14 +69,14 @@ impl<P: Platform> Store<P> {
 }
 
 /// An event in flight. It is recorded on drop, so a client cannot avoid the audit log by disconnecting.
-pub(crate) struct PendingAudit<P: Platform> {
-    store: Store<P>,
+pub(crate) struct PendingAudit {
+    store: Store,
     action: String,
     subject: String,
     error: Option<String>,
 }
 
-impl<P: Platform> PendingAudit<P> {
+impl PendingAudit {
     pub(crate) fn finish(mut self, error: Option<String>) {
         self.error = error;
     }
@@ -90,7 +89,7 @@ impl<P: Platform> PendingAudit<P> {
     }
 }
 
-impl<P: Platform> Drop for PendingAudit<P> {
+impl Drop for PendingAudit {
     fn drop(&mut self) {
         self.store.audit(self.store.caller().name(), &self.action, &self.subject, self.error.as_deref());
     }

@@ -6,7 +6,6 @@ use std::time::Duration;
 use axum::http::{HeaderMap, header};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use quorate::inside::Platform;
 use quorate::{Consistency, View};
 use quorate_kv::auth::{AuthStatus, Caller, PermissionError, Proof, User};
 
@@ -43,7 +42,7 @@ impl Credentials {
     }
 }
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// Verifies a password, and issues a token.
     pub(crate) async fn login(&self, name: &str, password: &str) -> Result<String> {
         let AuthView { view, is_confirmed } = self.auth_view().await?;
@@ -151,7 +150,7 @@ impl<P: Platform> Store<P> {
         drop(view);
         attempt.acquire_address().await?;
         let hash = found.as_ref().map_or("", |found| &found.user.password_hash);
-        let is_correct = self.auth.hasher.verify::<P>(password, hash).await?;
+        let is_correct = self.auth.hasher.verify(password, hash).await?;
         let Some(verified) = found.filter(|_| is_correct) else {
             self.audit(Some(name), "login", "", Some("wrong name or password"));
             attempt.fail().await;

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
-use quorate::inside::Platform;
+use quorate::inside::Runtime;
 use quorate::{Consistency, View};
 use quorate_kv::auth::{AuthStatus, PermissionError};
 
@@ -42,7 +42,7 @@ pub(crate) enum RootCheck {
     Quorum,
 }
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// Returns the store for a request whose caller satisfies `authz`. The audit log calls the route `name`.
     pub(crate) async fn authorize(
         &self,
@@ -114,10 +114,10 @@ impl<P: Platform> Store<P> {
     async fn wait_for_root(&self) -> Result<()> {
         let made = async {
             while self.check_has_root().is_err() {
-                P::Runtime::sleep(POLL_INTERVAL).await;
+                Runtime::sleep(POLL_INTERVAL).await;
             }
         };
-        drop(P::Runtime::timeout(ROOT_TIMEOUT, made).await);
+        let _ = Runtime::timeout(ROOT_TIMEOUT, made).await;
         self.check_has_root()
     }
 }

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, Instant};
-use quorate::inside::{Moment, Platform};
+use quorate::inside::{Moment, Runtime};
 use quorate_kv::auth::NAME_BYTES_MAX;
 
 use crate::service::ServiceError;
@@ -35,17 +35,17 @@ struct ThrottleKey {
     name: Option<Vec<u8>>,
 }
 
-struct ThrottleEntry<P: Platform> {
+struct ThrottleEntry {
     failures: u32,
-    open_at: Moment<P>,
+    open_at: Moment,
     is_held: bool,
     /// The attempts that hold this entry or wait for it.
     attempts: usize,
 }
 
-pub(super) struct LoginThrottle<P: Platform>(Mutex<BTreeMap<ThrottleKey, ThrottleEntry<P>>>);
+pub(super) struct LoginThrottle(Mutex<BTreeMap<ThrottleKey, ThrottleEntry>>);
 
-impl<P: Platform> LoginThrottle<P> {
+impl LoginThrottle {
     pub(super) fn new() -> Self {
         Self(Mutex::default())
     }
@@ -57,23 +57,23 @@ impl<P: Platform> LoginThrottle<P> {
     }
 
     /// Waits until this name may be tried from this address.
-    pub(super) async fn start(&self, address: Option<IpAddr>, name: &str) -> Result<LoginAttempt<'_, P>, ServiceError> {
+    pub(super) async fn start(&self, address: Option<IpAddr>, name: &str) -> Result<LoginAttempt<'_>, ServiceError> {
         Ok(LoginAttempt { by_name: self.acquire(ThrottleKey::of(address, name)).await?, by_address: None })
     }
 
-    async fn acquire(&self, key: ThrottleKey) -> Result<LoginPermit<'_, P>, ServiceError> {
-        let (mut permit, started) = (self.enqueue(key)?, Moment::<P>::now());
+    async fn acquire(&self, key: ThrottleKey) -> Result<LoginPermit<'_>, ServiceError> {
+        let (mut permit, started) = (self.enqueue(key)?, Moment::now());
         while !permit.try_acquire() {
             if started.elapsed() > WAIT_TIMEOUT {
                 return Err(ServiceError::TooManyLogins);
             }
-            P::Runtime::sleep(POLL_INTERVAL).await;
+            Runtime::sleep(POLL_INTERVAL).await;
         }
         Ok(permit)
     }
 
-    fn enqueue(&self, key: ThrottleKey) -> Result<LoginPermit<'_, P>, ServiceError> {
-        let (now, mut all) = (Moment::<P>::now(), lock(&self.0));
+    fn enqueue(&self, key: ThrottleKey) -> Result<LoginPermit<'_>, ServiceError> {
+        let (now, mut all) = (Moment::now(), lock(&self.0));
         if all.len() >= ENTRIES_MAX {
             // Evict the entries of names first: one address can create many.
             all.retain(|key, entry| entry.attempts > 0 || (key.name.is_none() && now < entry.open_at + FAILURE_TTL));
@@ -103,19 +103,19 @@ impl ThrottleKey {
     }
 }
 
-impl<P: Platform> ThrottleEntry<P> {
+impl ThrottleEntry {
     fn is_free(&self) -> bool {
-        !self.is_held && self.open_at <= Moment::<P>::now()
+        !self.is_held && self.open_at <= Moment::now()
     }
 }
 
 /// One check of a password.
-pub(super) struct LoginAttempt<'a, P: Platform> {
-    by_name: LoginPermit<'a, P>,
-    by_address: Option<LoginPermit<'a, P>>,
+pub(super) struct LoginAttempt<'a> {
+    by_name: LoginPermit<'a>,
+    by_address: Option<LoginPermit<'a>>,
 }
 
-impl<P: Platform> LoginAttempt<'_, P> {
+impl LoginAttempt<'_> {
     /// Must be called before the password is hashed.
     pub(super) async fn acquire_address(&mut self) -> Result<(), ServiceError> {
         let LoginPermit { throttle, key, .. } = &self.by_name;
@@ -134,21 +134,21 @@ impl<P: Platform> LoginAttempt<'_, P> {
         let keys: Vec<_> = permits.map(|permit| permit.key.clone()).collect();
         drop(self);
         let open_at = keys.iter().filter_map(|key| Some(lock(&throttle.0).get(key)?.open_at)).max();
-        if let Some(open_at) = open_at.filter(|open_at| *open_at > Moment::<P>::now()) {
-            P::Runtime::sleep_until(open_at + POLL_INTERVAL * 2).await;
+        if let Some(open_at) = open_at.filter(|open_at| *open_at > Moment::now()) {
+            Runtime::sleep_until(open_at + POLL_INTERVAL * 2).await;
         }
     }
 }
 
 /// An attempt's claim on one throttle entry.
-struct LoginPermit<'a, P: Platform> {
-    throttle: &'a LoginThrottle<P>,
+struct LoginPermit<'a> {
+    throttle: &'a LoginThrottle,
     key: ThrottleKey,
     is_held: bool,
     has_succeeded: bool,
 }
 
-impl<P: Platform> LoginPermit<'_, P> {
+impl LoginPermit<'_> {
     fn try_acquire(&mut self) -> bool {
         if let Some(entry) = lock(&self.throttle.0).get_mut(&self.key).filter(|entry| entry.is_free()) {
             (entry.is_held, self.is_held) = (true, true);
@@ -157,7 +157,7 @@ impl<P: Platform> LoginPermit<'_, P> {
     }
 }
 
-impl<P: Platform> Drop for LoginPermit<'_, P> {
+impl Drop for LoginPermit<'_> {
     fn drop(&mut self) {
         let mut all = lock(&self.throttle.0);
         let Some(entry) = all.get_mut(&self.key) else { return };
@@ -165,7 +165,7 @@ impl<P: Platform> Drop for LoginPermit<'_, P> {
         entry.is_held &= !self.is_held;
         if self.is_held && !self.has_succeeded {
             entry.failures = entry.failures.saturating_add(1);
-            entry.open_at = Moment::<P>::now() + self.key.backoff(entry.failures);
+            entry.open_at = Moment::now() + self.key.backoff(entry.failures);
         }
         if entry.attempts == 0 && entry.failures == 0 {
             all.remove(&self.key);
@@ -176,12 +176,11 @@ impl<P: Platform> Drop for LoginPermit<'_, P> {
 #[cfg(test)]
 crate::sync::without_shuttle!(
     mod tests {
-        use quorate::inside::tokio::TokioPlatform;
 
         use super::*;
 
         /// The delay before a password for `name` may be hashed from 10.0.0.`host`. The attempt then fails.
-        async fn guess(throttle: &LoginThrottle<TokioPlatform>, host: u8, name: &str) -> u128 {
+        async fn guess(throttle: &LoginThrottle, host: u8, name: &str) -> u128 {
             let started = tokio::time::Instant::now();
             let mut attempt = throttle.start(Some([10, 0, 0, host].into()), name).await.expect("nobody else waits");
             attempt.acquire_address().await.expect("nobody else waits");

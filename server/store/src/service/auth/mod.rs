@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use openraft_rt::AsyncRuntime;
-use quorate::inside::Platform;
+use quorate::inside::Runtime;
 use quorate::{Bytes, Consistency, View, Written};
 use quorate_kv::KeyRange;
 use quorate_kv::auth::{AuthStatus, Caller, PermissionError, Permissions};
@@ -45,18 +45,18 @@ use super::{Error, Result, Store};
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A store's authentication state.
-pub(super) struct Authenticator<P: Platform> {
+pub(super) struct Authenticator {
     /// Whether authentication was enabled at the last check. Only an optimization: no rejection depends on it.
     is_enabled: AtomicBool,
     /// Whether this node has yet to set root's password. Until then the store may be unprotected.
     awaits_root: AtomicBool,
-    sessions: SessionCache<P>,
-    throttle: LoginThrottle<P>,
+    sessions: SessionCache,
+    throttle: LoginThrottle,
     hasher: PasswordPool,
     auditor: OnceLock<Box<dyn Auditor>>,
 }
 
-impl<P: Platform> Authenticator<P> {
+impl Authenticator {
     pub(super) fn new(token_ttl: Duration) -> Self {
         let (is_enabled, awaits_root, auditor) = Default::default();
         let (sessions, throttle, hasher) = (SessionCache::new(token_ttl), LoginThrottle::new(), PasswordPool::new());
@@ -94,7 +94,7 @@ struct AuthView {
     is_confirmed: bool,
 }
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// The same store, for the node's own operations.
     pub(super) fn as_node(&self) -> Self {
         self.with_context(CallerContext { caller: Some(Arc::new(Caller::Node)), ..CallerContext::default() })
@@ -207,7 +207,7 @@ impl<P: Platform> Store<P> {
     /// The newest available view. An operator must be able to authenticate without a quorum.
     async fn auth_view(&self) -> Result<AuthView> {
         if self.node.has_leader()
-            && let Ok(Ok(view)) = P::Runtime::timeout(CONFIRM_TIMEOUT, self.read_timed(Consistency::Linearizable)).await
+            && let Ok(Ok(view)) = Runtime::timeout(CONFIRM_TIMEOUT, self.read_timed(Consistency::Linearizable)).await
         {
             return Ok(AuthView { view, is_confirmed: true });
         }

@@ -6,7 +6,7 @@ use argon2::password_hash::phc::PasswordHash;
 use argon2::password_hash::{PasswordHasher, PasswordVerifier};
 use argon2::{Argon2, Params};
 use openraft_rt::AsyncRuntime;
-use quorate::inside::Platform;
+use quorate::inside::Runtime;
 use rand::Rng;
 
 use crate::service::limiter::WorkLimiter;
@@ -37,22 +37,22 @@ impl PasswordPool {
     }
 
     /// Returns the hash to store.
-    pub(super) async fn hash<P: Platform>(&self, password: NewPassword) -> Result<String> {
+    pub(super) async fn hash(&self, password: NewPassword) -> Result<String> {
         let plain = match password {
             NewPassword::None => return Ok(String::new()),
             NewPassword::Hashed(hash) if is_within_limits(&hash) => return Ok(hash),
             NewPassword::Hashed(_) => return Err(ServiceError::BadHash.into()),
             NewPassword::Plain(plain) => plain,
         };
-        let salt = random::<P, SALT_BYTES>();
-        let hash = self.run::<P, _>(move || hash(&plain, &salt)).await?;
+        let salt = random::<SALT_BYTES>();
+        let hash = self.run(move || hash(&plain, &salt)).await?;
         hash.ok_or_else(|| Error::Internal("the password could not be hashed".to_owned()))
     }
 
     /// Takes equally long without a stored hash, so timing does not reveal which users exist.
-    pub(super) async fn verify<P: Platform>(&self, password: &str, stored: &str) -> Result<bool> {
+    pub(super) async fn verify(&self, password: &str, stored: &str) -> Result<bool> {
         let (password, stored) = (password.to_owned(), stored.to_owned());
-        self.run::<P, _>(move || match PasswordHash::new(&stored) {
+        self.run(move || match PasswordHash::new(&stored) {
             _ if stored.starts_with("$2") => bcrypt::verify(&password, &stored).unwrap_or(false),
             Ok(stored) => Argon2::default().verify_password(password.as_bytes(), &stored).is_ok(),
             Err(_) => {
@@ -63,17 +63,17 @@ impl PasswordPool {
         .await
     }
 
-    async fn run<P: Platform, T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
-        let permit = self.0.acquire::<P>().await;
-        let done = P::Runtime::spawn_blocking(move || (work(), permit)).await;
+    async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+        let permit = self.0.acquire().await;
+        let done = Runtime::spawn_blocking(move || (work(), permit)).await;
         done.map(|(result, _)| result).map_err(|error| Error::Internal(format!("password hashing failed: {error}")))
     }
 }
 
 /// In production, the runtime's generator is cryptographically secure.
-pub(super) fn random<P: Platform, const N: usize>() -> [u8; N] {
+pub(super) fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
-    P::Runtime::thread_rng().fill_bytes(&mut bytes);
+    Runtime::thread_rng().fill_bytes(&mut bytes);
     bytes
 }
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, Instant};
-use quorate::inside::{Moment, Platform, lock};
+use quorate::inside::{Moment, Runtime, lock};
 use quorate_kv::auth::Caller;
 use rand::Rng;
 use sha2::{Digest, Sha256};
@@ -14,19 +14,19 @@ const SESSIONS_MAX: usize = 50_000;
 
 type SessionKey = [u8; 32];
 
-pub(super) struct SessionCache<P: Platform> {
+pub(super) struct SessionCache {
     /// A session expires after this long without use.
     idle_max: Duration,
     salt: OnceLock<u64>,
-    all: Mutex<BTreeMap<SessionKey, AuthSession<P>>>,
+    all: Mutex<BTreeMap<SessionKey, AuthSession>>,
 }
 
-struct AuthSession<P: Platform> {
+struct AuthSession {
     caller: Arc<Caller>,
-    last_used: Moment<P>,
+    last_used: Moment,
 }
 
-impl<P: Platform> SessionCache<P> {
+impl SessionCache {
     pub(super) fn new(idle_max: Duration) -> Self {
         Self { idle_max, salt: OnceLock::new(), all: Mutex::default() }
     }
@@ -34,7 +34,7 @@ impl<P: Platform> SessionCache<P> {
     /// The cache key for a token, or for a name and a password.
     pub(super) fn key(&self, parts: &[&str]) -> SessionKey {
         let mut hash =
-            Sha256::new_with_prefix(self.salt.get_or_init(|| P::Runtime::thread_rng().next_u64()).to_le_bytes());
+            Sha256::new_with_prefix(self.salt.get_or_init(|| Runtime::thread_rng().next_u64()).to_le_bytes());
         for part in parts {
             hash.update((part.len() as u64).to_le_bytes());
             hash.update(part);
@@ -44,7 +44,7 @@ impl<P: Platform> SessionCache<P> {
 
     /// Refreshes the session.
     pub(super) fn find(&self, key: &SessionKey) -> Option<Arc<Caller>> {
-        let (now, mut all) = (Moment::<P>::now(), lock(&self.all));
+        let (now, mut all) = (Moment::now(), lock(&self.all));
         let session = all.get_mut(key).filter(|session| now < session.last_used + self.idle_max)?;
         session.last_used = now;
         Some(session.caller.clone())
@@ -52,7 +52,7 @@ impl<P: Platform> SessionCache<P> {
 
     /// When the cache is full, the user with the most sessions loses the older half, so no user can evict others.
     pub(super) fn add(&self, key: SessionKey, caller: Arc<Caller>) {
-        let (now, mut all) = (Moment::<P>::now(), lock(&self.all));
+        let (now, mut all) = (Moment::now(), lock(&self.all));
         if all.len() >= SESSIONS_MAX {
             all.retain(|_, session| now < session.last_used + self.idle_max);
         }

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
-use quorate::inside::Platform;
+use quorate::inside::Runtime;
 use quorate::{Bytes, Consistency};
 use quorate_core::StateRef;
 use quorate_kv::api::ResponseHeader;
@@ -37,7 +37,7 @@ pub(crate) enum RootLockout {
     Warn,
 }
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// Whether authentication is enabled. This is public.
     pub(crate) async fn auth_status(&self) -> Result<(ResponseHeader, AuthStatus)> {
         let view = self.auth_view().await?.view;
@@ -146,7 +146,7 @@ impl<P: Platform> Store<P> {
     }
 
     /// Rejects all clients until the returned future has set root's password.
-    pub(crate) fn bootstrap_root(&self, root: RootPassword) -> impl Future<Output = ()> + use<P> {
+    pub(crate) fn bootstrap_root(&self, root: RootPassword) -> impl Future<Output = ()> + use<> {
         self.auth.awaits_root.store(true, Ordering::Release);
         self.as_node().retry_root_setup(root)
     }
@@ -161,7 +161,7 @@ impl<P: Platform> Store<P> {
                 tracing::warn!("the user root cannot be created yet, and no client is served until then: {error}");
                 logged = Some(error);
             }
-            P::Runtime::sleep(RETRY_INTERVAL).await;
+            Runtime::sleep(RETRY_INTERVAL).await;
         }
         self.auth.awaits_root.store(false, Ordering::Release);
     }
@@ -195,8 +195,8 @@ impl<P: Platform> Store<P> {
     }
 
     async fn secrets(&self, name: String, password: NewPassword) -> Result<Password> {
-        let hash = self.auth.hasher.hash::<P>(password).await?;
-        Ok(Password { name, hash, secret: Bytes::copy_from_slice(&random::<P, SECRET_BYTES>()) })
+        let hash = self.auth.hasher.hash(password).await?;
+        Ok(Password { name, hash, secret: Bytes::copy_from_slice(&random::<SECRET_BYTES>()) })
     }
 
     async fn commit_edit(&self, edit: AuthCommand) -> Result<AuthResponse> {

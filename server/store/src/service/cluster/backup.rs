@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
 use openraft_rt::AsyncRuntime;
-use quorate::inside::Platform;
+use quorate::inside::Runtime;
 use quorate::{Consistency, SnapshotParts, View};
 use quorate_kv::{KvCommand, LastBackup};
 
@@ -14,15 +14,15 @@ use crate::service::{Idempotency, Result, Store};
 const RECORD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Records a backup once it has been sent.
-pub(crate) struct BackupRecorder<P: Platform> {
-    store: Store<P>,
+pub(crate) struct BackupRecorder {
+    store: Store,
     /// `None` if the wall-clock time is unknown.
     backup: Option<LastBackup>,
 }
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// See [`Node::backup`](quorate::Node::backup).
-    pub(crate) async fn backup(&self, consistency: Consistency) -> Result<(SnapshotParts, BackupRecorder<P>)> {
+    pub(crate) async fn backup(&self, consistency: Consistency) -> Result<(SnapshotParts, BackupRecorder)> {
         let recorder = match self.host() {
             Some(_) => self.backup_recorder(&self.node.read(consistency).await?)?,
             None => BackupRecorder { store: self.as_node(), backup: None },
@@ -34,14 +34,14 @@ impl<P: Platform> Store<P> {
     }
 
     /// The recorder of a backup that has all writes of `view`.
-    pub(super) fn backup_recorder(&self, view: &View) -> Result<BackupRecorder<P>> {
+    pub(super) fn backup_recorder(&self, view: &View) -> Result<BackupRecorder> {
         let (revision, node) = (view.query(|state| quorate_kv::revision(state))?, self.node.name().to_owned());
         let backup = self.host().map(|host| LastBackup { time_s: host.now_s(), revision, node });
         Ok(BackupRecorder { store: self.as_node(), backup })
     }
 }
 
-impl<P: Platform> BackupRecorder<P> {
+impl BackupRecorder {
     /// Streams `parts` up to the first error, and records the backup if all were sent. Each part is produced on a
     /// blocking thread, because it reads the disk.
     pub(crate) fn record_after<T: Send + 'static, E: Send + 'static>(
@@ -51,7 +51,7 @@ impl<P: Platform> BackupRecorder<P> {
         let parts = stream::unfold(Some((self, parts)), |sending| async move {
             let (recorder, mut parts) = sending?;
             // If this fails, the backup lacks its trailer.
-            let (part, parts) = P::Runtime::spawn_blocking(move || (parts.next(), parts)).await.ok()?;
+            let (part, parts) = Runtime::spawn_blocking(move || (parts.next(), parts)).await.ok()?;
             let Some(part) = part else {
                 // The parts pin pages of the store.
                 drop(parts);
@@ -68,11 +68,11 @@ impl<P: Platform> BackupRecorder<P> {
     async fn record(self) {
         let Self { store, backup: Some(backup) } = self else { return };
         // In a task, because a client that has all bytes may disconnect.
-        let recording = P::Runtime::spawn(async move {
+        let recording = Runtime::spawn(async move {
             if let Err(error) = store.propose(&KvCommand::RecordBackup(backup), Idempotency::NONE).await {
                 tracing::info!("a backup was sent completely, but `quorate status` may not show it: {error}");
             }
         });
-        let _ = P::Runtime::timeout(RECORD_TIMEOUT, recording).await;
+        let _ = Runtime::timeout(RECORD_TIMEOUT, recording).await;
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use openraft_rt::AsyncRuntime;
-use quorate::inside::Platform;
+use quorate::inside::Runtime;
 use quorate::{Consistency, NodeId, View};
 use quorate_kv::{Cutover, KvCommand, MemberRegistry};
 
@@ -46,7 +46,7 @@ impl CutoverState {
     }
 }
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// Call it before the router is built: until then a node does not report that it has sealed its files.
     pub(crate) fn set_etcd_seal(&self, seal: EtcdSeal) {
         self.cutover.seal.get_or_init(|| seal);
@@ -102,21 +102,21 @@ impl<P: Platform> Store<P> {
         self.check_permission(&view, |_| Ok(())).await?;
         drop(view);
         let mut why = "another request is completing it".to_owned();
-        let completed = P::Runtime::timeout(CUTOVER_TIMEOUT, self.as_node().complete_cutover(&mut why)).await;
+        let completed = Runtime::timeout(CUTOVER_TIMEOUT, self.as_node().complete_cutover(&mut why)).await;
         let late = || Error::NotReady(format!("the migration from etcd is not complete: {why}"));
         completed.map_err(|_| late())?.map_err(Error::before_write)
     }
 
     /// `why` has the reason for the last failed attempt.
     async fn complete_cutover(self, why: &mut String) -> Result<()> {
-        let _permit = self.cutover.attempts.acquire::<P>().await;
+        let _permit = self.cutover.attempts.acquire().await;
         while !self.is_cut_over() {
             if let Err(error) = self.seal_majority().await {
                 if *why != error {
                     tracing::warn!("writes wait for the end of the migration from etcd: {error}");
                 }
                 *why = error;
-                P::Runtime::sleep(RETRY_INTERVAL).await;
+                Runtime::sleep(RETRY_INTERVAL).await;
                 continue;
             }
             self.propose(&KvCommand::CompleteCutover, Idempotency::NONE).await?;

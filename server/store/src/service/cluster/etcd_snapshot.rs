@@ -3,7 +3,7 @@
 use std::io;
 
 use openraft_rt::AsyncRuntime;
-use quorate::inside::Platform;
+use quorate::inside::Runtime;
 use quorate::{Bytes, Reason, View};
 use quorate_kv::etcd::{EtcdError, Scratch, SnapshotWriter};
 use tokio::sync::OwnedSemaphorePermit;
@@ -32,15 +32,15 @@ pub(crate) struct SnapshotPiece {
     pub(crate) remaining_bytes: u64,
 }
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// The snapshot of a view. This scans all keys first.
-    pub(crate) async fn etcd_snapshot(&self, view: View) -> Result<(SnapshotPieces, BackupRecorder<P>)> {
+    pub(crate) async fn etcd_snapshot(&self, view: View) -> Result<(SnapshotPieces, BackupRecorder)> {
         self.permissions(&view)?.root()?;
         let permit = self.etcd_snapshots.clone().try_acquire_owned();
         let permit = permit.map_err(|_| Error::NotApplied(Reason::Overloaded))?;
         let recorder = self.backup_recorder(&view)?;
         let scratch = self.host().map_or_else(Scratch::in_memory, |host| host.scratch());
-        let planned = P::Runtime::spawn_blocking(move || {
+        let planned = Runtime::spawn_blocking(move || {
             let (applied, time) = (view.applied().unwrap_or_default(), view.time());
             let members = view.membership().members.values().map(|member| member.name.clone()).collect();
             let writer = view.query(|state| SnapshotWriter::new(state, applied, time, members, &scratch))?;

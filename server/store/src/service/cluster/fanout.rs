@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::inside::{FanoutError, Platform};
+use quorate::inside::FanoutError;
 use quorate::{Bytes, Consistency, NodeId};
 use quorate_kv::auth::{Caller, Permissions};
 use serde::Serialize;
@@ -39,7 +39,7 @@ pub(crate) struct MemberResponse<A> {
     pub(crate) result: Result<A, FanoutError>,
 }
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// Registers this node's handler for a topic, for as long as the store lives. The handler must not hold a clone of
     /// the store or the node: they would never be dropped.
     pub(crate) fn register_query<Q, F>(

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use openraft_rt::{AsyncRuntime, Instant};
 use quorate::Consistency;
-use quorate::inside::{Moment, Platform};
+use quorate::inside::{Moment, Runtime};
 use quorate_kv::auth::AuthCommand;
 
 use crate::service::{MemberTable, Result, Store};
@@ -25,24 +25,19 @@ struct OpenSlots {
     errors: BTreeSet<String>,
 }
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// Runs until the node stops.
     pub(crate) async fn run_leader_tasks(self) {
         let store = self.as_node();
-        P::Runtime::select4(
-            store.node.stopped(),
-            store.run_maintenance(),
-            store.run_compactor(),
-            store.run_flag_report(),
-        )
-        .await;
+        Runtime::select4(store.node.stopped(), store.run_maintenance(), store.run_compactor(), store.run_flag_report())
+            .await;
     }
 
     async fn run_maintenance(&self) {
-        let (mut logged, mut last_tick) = (BTreeSet::new(), Moment::<P>::now());
+        let (mut logged, mut last_tick) = (BTreeSet::new(), Moment::now());
         let mut applied = self.node.applied();
         loop {
-            P::Runtime::sleep(POLL_INTERVAL).await;
+            Runtime::sleep(POLL_INTERVAL).await;
             let mut is_migrated = true;
             if let Ok(view) = self.node.read(Consistency::Stale).await {
                 // Refreshes the hint whether authentication is enabled.
@@ -73,7 +68,7 @@ impl<P: Platform> Store<P> {
                 continue;
             }
             // All other work follows from an applied entry, even a new leader's.
-            let _ = P::Runtime::timeout(pause, applied.changed()).await;
+            let _ = Runtime::timeout(pause, applied.changed()).await;
         }
     }
 
@@ -108,7 +103,7 @@ impl<P: Platform> Store<P> {
     async fn run_compactor(&self) {
         let Some(retained) = self.options.revision_retention else { return std::future::pending().await };
         loop {
-            P::Runtime::sleep(self.options.compaction_interval).await;
+            Runtime::sleep(self.options.compaction_interval).await;
             if self.node.leadership().current().is_local
                 && let Ok(history) = self.history().await
                 && history.oldest.is_some_and(|begins| history.revision.saturating_sub(retained) > begins)

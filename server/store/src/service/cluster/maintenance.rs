@@ -4,14 +4,13 @@
 
 use std::collections::BTreeSet;
 
-use quorate::inside::Platform;
 use quorate::{Consistency, DefragmentError, StateRef, View};
 use quorate_kv::Alarm;
 use quorate_kv::api::ResponseHeader;
 
 use crate::service::{Error, MemberTable, Result, Store};
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// All alarms known to this node.
     pub(crate) fn alarms(&self, view: &View) -> Result<BTreeSet<Alarm>> {
         let (table, cluster) = (MemberTable::of(view)?, self.node.cluster());

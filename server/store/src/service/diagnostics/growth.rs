@@ -5,7 +5,7 @@ use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, Instant};
-use quorate::inside::{Moment, Platform, lock};
+use quorate::inside::{Moment, Runtime, lock};
 use quorate::{Consistency, StateRef};
 use quorate_kv::UsageByPrefix;
 
@@ -19,9 +19,9 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const PREFIXES_MAX: usize = 1000;
 
 /// The node's revision over time.
-pub(crate) struct RevisionSamples<P: Platform> {
+pub(crate) struct RevisionSamples {
     /// The samples within the window, oldest first.
-    recent: Mutex<VecDeque<(Moment<P>, u64)>>,
+    recent: Mutex<VecDeque<(Moment, u64)>>,
     first: OnceLock<u64>,
 }
 
@@ -34,7 +34,7 @@ pub(crate) struct PrefixGrowth {
     pub(crate) usage: UsageByPrefix,
 }
 
-impl<P: Platform> RevisionSamples<P> {
+impl RevisionSamples {
     pub(crate) fn new() -> Self {
         Self { recent: Mutex::default(), first: OnceLock::new() }
     }
@@ -49,7 +49,7 @@ impl<P: Platform> RevisionSamples<P> {
         let mut recent = lock(&self.recent);
         recent.retain(|(at, _)| at.elapsed() <= WINDOW);
         if recent.back().is_none_or(|(at, _)| at.elapsed() >= SAMPLE_INTERVAL / 2) {
-            recent.push_back((Moment::<P>::now(), revision));
+            recent.push_back((Moment::now(), revision));
         }
     }
 
@@ -59,7 +59,7 @@ impl<P: Platform> RevisionSamples<P> {
     }
 }
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// Samples the revision periodically. Without this task, only requests for the growth take samples.
     pub(crate) async fn sample_revisions(self) {
         loop {
@@ -68,7 +68,7 @@ impl<P: Platform> Store<P> {
             let view = self.node.read(if is_first { Consistency::Linearizable } else { Consistency::Stale }).await;
             let revision = view.and_then(|view| view.query(|state| quorate_kv::revision(state)));
             let recorded = revision.map(|revision| self.revision_samples.record(revision));
-            P::Runtime::sleep(if recorded.is_ok() { SAMPLE_INTERVAL } else { RETRY_INTERVAL }).await;
+            Runtime::sleep(if recorded.is_ok() { SAMPLE_INTERVAL } else { RETRY_INTERVAL }).await;
         }
     }
 

@@ -13,8 +13,6 @@ mod writers;
 
 use std::sync::Arc;
 
-use quorate::inside::Platform;
-
 pub(super) use self::growth::RevisionSamples;
 pub(crate) use self::observer::{CLIENTS_WINDOW, RequestObserver, WRITERS_MAX, WriteEffect};
 pub use self::observer::{ClientRates, RevisionWriter, SlowRequest};
@@ -28,7 +26,7 @@ use super::cluster::{FanoutResult, FanoutTopic};
 
 const CLIENTS_TOPIC: FanoutTopic = FanoutTopic { name: "clients", needs_root: true };
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// Sets the observer that the store reports its work to. Without one, the store knows nothing about clients.
     pub(crate) fn set_observer(&self, observer: Arc<dyn RequestObserver>) {
         self.observer.get_or_init(|| observer);

@@ -8,7 +8,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use openraft_rt::Instant;
-use quorate::inside::{Moment, Platform, lock};
+use quorate::inside::{Moment, lock};
 use serde::{Deserialize, Serialize};
 
 use crate::service::Store;
@@ -24,11 +24,11 @@ const SAMPLES_TOPIC: FanoutTopic = FanoutTopic { name: "metric-samples", needs_r
 pub(crate) type MetricSample = Vec<(&'static str, f32)>;
 
 /// The latest samples of this node, oldest first.
-pub(crate) struct SampleRing<P: Platform>(Mutex<SampleRingState<P>>);
+pub(crate) struct SampleRing(Mutex<SampleRingState>);
 
-struct SampleRingState<P: Platform> {
-    samples: VecDeque<(Moment<P>, MetricSample)>,
-    last_read: Option<Moment<P>>,
+struct SampleRingState {
+    samples: VecDeque<(Moment, MetricSample)>,
+    last_read: Option<Moment>,
 }
 
 /// The samples of one member, as columns of equal length.
@@ -38,7 +38,7 @@ pub(crate) struct SampleColumns {
     series: BTreeMap<String, Vec<Option<f32>>>,
 }
 
-impl<P: Platform> SampleRing<P> {
+impl SampleRing {
     pub(crate) fn new() -> Self {
         Self(Mutex::new(SampleRingState { samples: VecDeque::new(), last_read: None }))
     }
@@ -48,7 +48,7 @@ impl<P: Platform> SampleRing<P> {
         if samples.len() == SAMPLES_MAX {
             samples.pop_front();
         }
-        samples.push_back((Moment::<P>::now(), sample));
+        samples.push_back((Moment::now(), sample));
     }
 
     /// Whether a client has asked any member for the samples within this time.
@@ -58,7 +58,7 @@ impl<P: Platform> SampleRing<P> {
 
     fn read(&self) -> SampleColumns {
         let mut state = lock(&self.0);
-        state.last_read = Some(Moment::<P>::now());
+        state.last_read = Some(Moment::now());
         let (mut age_ms, mut series) = (Vec::new(), BTreeMap::new());
         for (row, (at, sample)) in state.samples.iter().enumerate() {
             age_ms.push(at.elapsed().as_millis().try_into().unwrap_or(u64::MAX));
@@ -70,12 +70,12 @@ impl<P: Platform> SampleRing<P> {
     }
 }
 
-impl<P: Platform> Store<P> {
+impl Store {
     pub(super) fn register_metric_samples(&self) {
         self.register_query(SAMPLES_TOPIC, |store: Self, (): ()| async move { store.metric_samples.read() });
     }
 
-    pub(crate) fn sample_ring(&self) -> &SampleRing<P> {
+    pub(crate) fn sample_ring(&self) -> &SampleRing {
         &self.metric_samples
     }
 
@@ -87,13 +87,12 @@ impl<P: Platform> Store<P> {
 
 #[cfg(test)]
 mod tests {
-    use quorate::inside::tokio::TokioPlatform;
 
     use super::*;
 
     #[tokio::test]
     async fn ring_keeps_the_latest_samples_in_aligned_columns() {
-        let ring = SampleRing::<TokioPlatform>::new();
+        let ring = SampleRing::new();
         (0..1000_u16).for_each(|number| ring.push(vec![("always", number.into())]));
         ring.push(vec![("once", 7.0)]);
         assert!(!ring.was_read_within(Duration::MAX));

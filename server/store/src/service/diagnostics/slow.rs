@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate::inside::Platform;
 use serde::{Deserialize, Serialize};
 
 use super::observer::{LeaderPhases, RequestObserver, SlowRequest};
@@ -20,7 +19,7 @@ struct MemberSlowLog {
     forwarded: Vec<(u64, Vec<PhaseTime>)>,
 }
 
-impl<P: Platform> Store<P> {
+impl Store {
     pub(super) fn register_slow_log(&self) {
         self.register_query(SLOW_TOPIC, |store: Self, (): ()| async move {
             let writes = store.node.slow_forwarded().writes().into_iter();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use openraft_rt::Instant;
-use quorate::inside::{Moment, Platform, Stopwatch};
+use quorate::inside::{Moment, Stopwatch};
 use quorate::{Bytes, Consistency, ReadError, View, WriteError, Written};
 use quorate_kv::api::{Request, Response, TxnRequest, TxnResponse};
 use quorate_kv::{KvCommand, KvOutcome};
@@ -12,7 +12,7 @@ use super::observer::{RequestObserver, WriteEffect};
 use super::phase::RequestPhase;
 use crate::service::Store;
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// As [`Node::write`](quorate::Node::write).
     pub(crate) async fn write_timed(&self, command: Bytes) -> Result<Written, WriteError> {
         let timer = self.timer(RequestPhase::Writes);
@@ -33,8 +33,8 @@ impl<P: Platform> Store<P> {
     }
 
     /// Attributes the time until the result is dropped to `phase`.
-    pub(crate) fn timer(&self, phase: RequestPhase) -> PhaseTimer<'_, P> {
-        PhaseTimer { phase, running: self.observer().map(|observer| (observer, Moment::<P>::now())) }
+    pub(crate) fn timer(&self, phase: RequestPhase) -> PhaseTimer<'_> {
+        PhaseTimer { phase, running: self.observer().map(|observer| (observer, Moment::now())) }
     }
 
     /// Records the key that the request concerns. Only the first call counts.
@@ -95,18 +95,18 @@ fn certainly_changed(request: &TxnRequest, succeeded: bool) -> Option<&[u8]> {
 }
 
 /// See [`Store::timer`].
-pub(crate) struct PhaseTimer<'a, P: Platform> {
+pub(crate) struct PhaseTimer<'a> {
     phase: RequestPhase,
-    running: Option<(&'a dyn RequestObserver, Moment<P>)>,
+    running: Option<(&'a dyn RequestObserver, Moment)>,
 }
 
-impl<'a, P: Platform> PhaseTimer<'a, P> {
+impl<'a> PhaseTimer<'a> {
     fn stop(&mut self) -> Option<(&'a dyn RequestObserver, Duration)> {
         self.running.take().map(|(observer, started)| (observer, started.elapsed()))
     }
 }
 
-impl<P: Platform> Drop for PhaseTimer<'_, P> {
+impl Drop for PhaseTimer<'_> {
     fn drop(&mut self) {
         if let Some((observer, time)) = self.stop() {
             observer.record_phase(self.phase, time);
@@ -114,13 +114,13 @@ impl<P: Platform> Drop for PhaseTimer<'_, P> {
     }
 }
 
-struct TimedWrite<'a, P: Platform> {
-    store: &'a Store<P>,
-    stopwatch: Stopwatch<P>,
-    timer: PhaseTimer<'a, P>,
+struct TimedWrite<'a> {
+    store: &'a Store,
+    stopwatch: Stopwatch,
+    timer: PhaseTimer<'a>,
 }
 
-impl<P: Platform> Drop for TimedWrite<'_, P> {
+impl Drop for TimedWrite<'_> {
     fn drop(&mut self) {
         let Some((observer, time)) = self.timer.stop() else { return };
         if self.store.breakdown_threshold().is_none_or(|from| time < from) {

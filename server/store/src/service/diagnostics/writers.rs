@@ -1,6 +1,5 @@
 //! Finds the client that wrote a revision, or explains why it is unknown.
 
-use quorate::inside::Platform;
 use quorate::{Consistency, StateRef};
 use quorate_kv::LastChange;
 use serde::{Deserialize, Serialize};
@@ -37,7 +36,7 @@ struct MemberWriters {
 /// The responses of all members, with their names.
 type ClusterWriters = FanoutResult<(String, MemberWriters)>;
 
-impl<P: Platform> Store<P> {
+impl Store {
     pub(super) fn register_writers(&self) {
         self.register_query(WRITERS_TOPIC, |store: Self, revisions: Vec<u64>| async move {
             let begins_after = store.observer().map(|_| store.revision_samples.first().unwrap_or(u64::MAX));

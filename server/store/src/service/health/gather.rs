@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
-use quorate::inside::{FanoutError, Platform};
+use quorate::inside::{FanoutError, Runtime};
 use quorate::{ClusterStatus, Consistency, MemberStatus, NodeId, NodeStatus};
 use quorate_core::{Observation, classify};
 use quorate_kv::{LastBackup, MemberRegistry};
@@ -42,13 +42,13 @@ pub(super) struct MemberReport {
     certificates: Vec<CertValidity>,
 }
 
-impl<P: Platform> Store<P> {
+impl Store {
     pub(super) async fn health_report(self) -> MemberReport {
         let store = self.clone();
         let probe = move || store.host().map(|host| (host.disk_space(), host.certificates()));
-        let found = P::Runtime::timeout(PROBE_TIMEOUT, P::Runtime::spawn_blocking(probe));
+        let found = Runtime::timeout(PROBE_TIMEOUT, Runtime::spawn_blocking(probe));
         let read = async {
-            let read = P::Runtime::timeout(PROBE_TIMEOUT, self.node.read(Consistency::Linearizable));
+            let read = Runtime::timeout(PROBE_TIMEOUT, self.node.read(Consistency::Linearizable));
             self.node.has_leader() && matches!(read.await, Ok(Ok(_)))
         };
         let (found, has_read) = futures_util::future::join(found, read).await;

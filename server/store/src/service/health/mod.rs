@@ -16,8 +16,6 @@ mod safety;
 #[cfg(test)]
 mod tests;
 
-use quorate::inside::Platform;
-
 pub use self::response::{BackupStatus, ClusterHealth, HealthStatus, MemberHealth, Safety};
 
 use self::facts::ClusterFacts;
@@ -28,7 +26,7 @@ use super::host::{CertValidity, VolumeSpace};
 use crate::util::units;
 use crate::util::url::with_scheme;
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// Registers this node's handler for health queries.
     pub(crate) fn register_health(&self) {
         self.register_query(TOPIC, |store, ()| store.health_report());

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
 use quorate::Consistency;
-use quorate::inside::Platform;
+use quorate::inside::Runtime;
 use quorate_kv::api::ResponseHeader;
 use quorate_kv::{KvCommand, KvError, Retention};
 
@@ -22,7 +22,7 @@ pub(crate) struct HistoryStatus {
     pub(crate) retention: Retention,
 }
 
-impl<P: Platform> Store<P> {
+impl Store {
     pub(crate) async fn history(&self) -> Result<HistoryStatus> {
         let view = self.node.read(Consistency::Linearizable).await?;
         Ok(view.query(|state| HistoryStatus {
@@ -66,7 +66,7 @@ impl<P: Platform> Store<P> {
     /// Waits until this node has removed the compacted data, or cannot continue.
     pub(crate) async fn wait_until_compacted(&self) {
         while self.node.cluster().disk_full.is_empty() && self.usage().await.is_ok_and(|usage| usage.is_compacting) {
-            P::Runtime::sleep(POLL_INTERVAL).await;
+            Runtime::sleep(POLL_INTERVAL).await;
         }
     }
 }

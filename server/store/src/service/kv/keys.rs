@@ -1,6 +1,5 @@
 //! Puts, deletes, paged listings and history reads. Only operations that need the MVCC history start it.
 
-use quorate::inside::Platform;
 use quorate::{Consistency, View};
 use quorate_core::StateRef;
 use quorate_kv::api::{DeleteRangeRequest, DeleteRangeResponse, Request, Response, TxnRequest, TxnResponse};
@@ -8,7 +7,7 @@ use quorate_kv::{KeyRange, KvCommand, KvError, ListPage, Listing, PutCommand};
 
 use crate::service::{Error, Executed, Idempotency, Result, Store};
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// Puts one key. A new lease gets its id here.
     pub(crate) async fn put(&self, mut put: PutCommand, idempotency: &Idempotency) -> Result<Executed> {
         put.request.check()?;

@@ -3,7 +3,6 @@
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use prost::Message as _;
-use quorate::inside::Platform;
 use quorate::{Bytes, Consistency, StateRef, View, Work};
 use quorate_kv::api::{RangeRequest, RangeResponse, ResponseHeader};
 use quorate_kv::{KeyRange, MeasuredRange, RangeStream, RemainingCount, Reserve};
@@ -41,7 +40,7 @@ enum RangeScan {
     Large(Box<MeasuredRange>),
 }
 
-impl<P: Platform> Store<P> {
+impl Store {
     pub(crate) fn range(&self, request: RangeRequest) -> impl Future<Output = Result<Reserved<RangeResponse>>> {
         self.range_for(ScanConsumer::Request, request)
     }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
-use quorate::inside::Platform;
+use quorate::inside::Runtime;
 use quorate::{MeteredState, ReadError, Reason, StateRef, View, Work};
 use quorate_kv::Reserve;
 
@@ -70,7 +70,7 @@ fn next_reservation(needed: usize, pool_bytes: usize) -> usize {
     if needed > pool_bytes / 4 * 3 { pool_bytes } else { (needed * 4).min(needed + (pool_bytes - needed) / 2) }
 }
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// Runs a read whose result is small.
     pub(crate) async fn query<T: Send + 'static>(
         &self,
@@ -136,14 +136,14 @@ impl<P: Platform> Store<P> {
                 return Err(Error::ResponseTooLarge { bytes_max: pool.bytes() / 5 * 2 });
             }
             let reserved = pool.reserve(next_reservation(needed.max(least), pool.bytes()));
-            let reserved = P::Runtime::timeout(MEMORY_TIMEOUT, reserved).await;
+            let reserved = Runtime::timeout(MEMORY_TIMEOUT, reserved).await;
             memory = reserved.map_err(|_| Error::NotApplied(Reason::Overloaded))?;
         }
     }
 
     /// Reserves memory for a write's response, with a short timeout: the write is applied, so it is sent regardless.
     pub(crate) async fn reserve_response(&self, bytes: usize) -> Option<Reservation> {
-        P::Runtime::timeout(WRITE_MEMORY_TIMEOUT, self.scans.memory.reserve(with_encoding(bytes))).await.ok()
+        Runtime::timeout(WRITE_MEMORY_TIMEOUT, self.scans.memory.reserve(with_encoding(bytes))).await.ok()
     }
 
     /// Scans the whole store.
@@ -189,10 +189,9 @@ impl<P: Platform> Store<P> {
         read: impl FnOnce(&View) -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, ReadError> {
         let _timer = self.timer(RequestPhase::Scan);
-        let (permit, view) = (limiter.acquire::<P>().await, view.clone());
-        let found = P::Runtime::spawn_blocking(move || {
-            (read(&view), matches!(consumer, ScanConsumer::Request).then_some(permit))
-        });
+        let (permit, view) = (limiter.acquire().await, view.clone());
+        let found =
+            Runtime::spawn_blocking(move || (read(&view), matches!(consumer, ScanConsumer::Request).then_some(permit)));
         found.await.map_err(|error| ReadError(Reason::Failed(format!("the read failed: {error}"))))?.0
     }
 }

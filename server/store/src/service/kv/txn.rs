@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use quorate::inside::Platform;
 use quorate::{Bytes, Consistency, Reason, StateRef, Work};
 use quorate_kv::api::{Request, RequestOp, TxnRequest, TxnResponse};
 use quorate_kv::{KvCommand, KvError, KvOutcome, Reserve};
@@ -19,7 +18,7 @@ const TOMBSTONE_FACTOR: u64 = 10;
 /// How a transaction reads: [`quorate_kv::read_txn_within`], or with a further limit.
 type TxnReadFn = fn(&dyn StateRef, &TxnRequest, Reserve<'_>) -> Result<TxnResponse, KvError>;
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// A transaction of etcd's API.
     pub(crate) async fn txn_reserved(&self, request: TxnRequest) -> Result<Reserved<TxnResponse>> {
         self.run_txn(request, Idempotency::NONE, |state, txn, reserve| quorate_kv::read_txn_within(state, txn, reserve))

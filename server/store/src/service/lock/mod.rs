@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_channel::oneshot;
 use openraft_rt::{AsyncRuntime, Instant, Select2, Select3};
-use quorate::inside::{Moment, Platform};
+use quorate::inside::{Moment, Runtime};
 use quorate::{Bytes, Consistency, Reason};
 use quorate_core::StateRef;
 use quorate_kv::KvError;
@@ -66,7 +66,7 @@ pub(crate) enum LockOutcome {
     Lost,
 }
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// Waits for a lock. If the caller stops waiting, its entry is removed.
     pub(crate) async fn lock(&self, request: LockRequest, idempotency: &Idempotency) -> Result<LockOutcome> {
         let request_id = idempotency.request_id(self.caller());
@@ -83,8 +83,8 @@ impl<P: Platform> Store<P> {
         }
         let (client, mut response) = oneshot::channel();
         // If the caller is cancelled, the work must still learn the outcome of its write, and undo it.
-        let work = uncancellable::<P, _>(serve(self.clone(), request, request_id, client));
-        let response = match P::Runtime::select2(&mut response, work).await {
+        let work = uncancellable(serve(self.clone(), request, request_id, client));
+        let response = match Runtime::select2(&mut response, work).await {
             Select2::First(response) => response,
             Select2::Second(()) => response.await,
         };
@@ -121,8 +121,8 @@ impl LockRequest {
 }
 
 /// `request_id` is the same for all retries of a request, if it can have any.
-async fn serve<P: Platform>(
-    store: Store<P>,
+async fn serve(
+    store: Store,
     request: LockRequest,
     request_id: Option<u64>,
     mut client: oneshot::Sender<Result<LockOutcome>>,
@@ -132,7 +132,7 @@ async fn serve<P: Platform>(
         Err(error) => return drop(client.send(Err(error))),
     };
     let renewing = keep_alive(&store, waiter.lock_key.lease, waiter.ttl_s, waiter.owns_lease, waiter.is_retry());
-    let outcome = match P::Runtime::select3(client.cancellation(), waiter.wait(request.wait), renewing).await {
+    let outcome = match Runtime::select3(client.cancellation(), waiter.wait(request.wait), renewing).await {
         Select3::Second(outcome) => Some(outcome),
         Select3::First(()) | Select3::Third(()) => None,
     };
@@ -151,19 +151,19 @@ async fn serve<P: Platform>(
         None => {}
     }
     if request_id.is_some() {
-        P::Runtime::sleep(RETRY_GRACE).await;
+        Runtime::sleep(RETRY_GRACE).await;
     }
     for _ in 0..DEQUEUE_ATTEMPTS {
         match waiter.dequeue(false).await {
             Ok(()) | Err(Error::NotApplied(Reason::Stopping) | Error::Permission(_)) => return,
             Err(_) => {}
         }
-        P::Runtime::sleep(DEQUEUE_BACKOFF).await;
+        Runtime::sleep(DEQUEUE_BACKOFF).await;
     }
 }
 
 /// Never returns. A client cannot renew a lease whose id it has not received.
-async fn keep_alive<P: Platform>(store: &Store<P>, lease: i64, ttl_s: i64, is_needed: bool, is_inherited: bool) {
+async fn keep_alive(store: &Store, lease: i64, ttl_s: i64, is_needed: bool, is_inherited: bool) {
     if !is_needed {
         return std::future::pending().await;
     }
@@ -172,15 +172,15 @@ async fn keep_alive<P: Platform>(store: &Store<P>, lease: i64, ttl_s: i64, is_ne
         drop(store.renew(vec![lease], Idempotency::NONE).await);
     }
     loop {
-        P::Runtime::sleep(Duration::from_secs(ttl_s.unsigned_abs()) / RENEWALS_PER_TTL).await;
+        Runtime::sleep(Duration::from_secs(ttl_s.unsigned_abs()) / RENEWALS_PER_TTL).await;
         // If the lease ends, its key is deleted, which the wait notices.
         drop(store.renew(vec![lease], Idempotency::NONE).await);
     }
 }
 
 /// One request's view of its queue entry.
-struct LockWaiter<'a, P: Platform> {
-    store: &'a Store<P>,
+struct LockWaiter<'a> {
+    store: &'a Store,
     lock_key: LockKey,
     holder: Bytes,
     ttl_s: i64,
@@ -192,9 +192,9 @@ struct LockWaiter<'a, P: Platform> {
     may_dequeue: bool,
 }
 
-impl<'a, P: Platform> LockWaiter<'a, P> {
+impl<'a> LockWaiter<'a> {
     /// Appends an entry to the queue, or takes over the existing entry and its lease.
-    async fn enqueue(store: &'a Store<P>, request: &LockRequest, request_id: Option<u64>) -> Result<Self> {
+    async fn enqueue(store: &'a Store, request: &LockRequest, request_id: Option<u64>) -> Result<Self> {
         let (lease, ttl_s, owns_lease) = match request.lease {
             LockLease::Existing(id) => {
                 (id, store.time_to_live(id, false).await?.value.lease.ok_or(KvError::LeaseNotFound)?.0.ttl_s, false)
@@ -224,7 +224,7 @@ impl<'a, P: Platform> LockWaiter<'a, P> {
         };
         if owns_lease && is_unused {
             let store = store.clone();
-            drop(P::Runtime::spawn(async move { drop(store.revoke(lease, Idempotency::NONE).await) }));
+            drop(Runtime::spawn(async move { drop(store.revoke(lease, Idempotency::NONE).await) }));
         }
         let entered = entered?;
         let may_dequeue = entered.succeeded;
@@ -240,7 +240,7 @@ impl<'a, P: Platform> LockWaiter<'a, P> {
     }
 
     async fn wait(&mut self, limit: Option<Duration>) -> Result<LockOutcome> {
-        let started = Moment::<P>::now();
+        let started = Moment::now();
         let (store, is_retry) = (self.store, self.is_retry());
         let mut is_fresh = !is_retry;
         loop {
@@ -258,7 +258,7 @@ impl<'a, P: Platform> LockWaiter<'a, P> {
                 None => changed.await?,
                 Some(Duration::ZERO) => return Ok(LockOutcome::TimedOut(holder)),
                 // After the timeout, one last check decides.
-                Some(left) => P::Runtime::timeout(left, changed).await.unwrap_or(Ok(()))?,
+                Some(left) => Runtime::timeout(left, changed).await.unwrap_or(Ok(()))?,
             }
         }
     }

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use openraft_rt::AsyncRuntime;
-use quorate::inside::Platform;
+use quorate::inside::Runtime;
 use quorate::{Bytes, Reason};
 use quorate_kv::api::{
     Compare, CompareResult, CompareTarget, DeleteRangeRequest, Event, KeyValue, Operand, PutRequest, RangeRequest,
@@ -30,7 +30,7 @@ pub(crate) struct LockKey {
     pub(crate) lease: i64,
 }
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// Waits until this lease's key is first in its queue; `None` if it is deleted. An existing key keeps its position.
     pub(crate) async fn campaign(
         &self,
@@ -135,30 +135,30 @@ impl LockKey {
 
 /// Removes an entry when its client stops waiting, unless it is first by then: the client may have retried at another
 /// node, and hold the lock.
-struct DequeueOnDrop<P: Platform>(Option<(Store<P>, LockKey)>);
+struct DequeueOnDrop(Option<(Store, LockKey)>);
 
-impl<P: Platform> Drop for DequeueOnDrop<P> {
+impl Drop for DequeueOnDrop {
     fn drop(&mut self) {
         let Some((store, lock_key)) = self.0.take() else { return };
         let unless_first = Request::Txn(txn(lock_key.is_first(), vec![], vec![lock_key.delete()]));
         let leave = txn(lock_key.exists(), vec![unless_first], vec![]);
         // If this fails, the key expires with its lease.
-        drop(P::Runtime::spawn(async move { drop(store.txn(leave).await) }));
+        drop(Runtime::spawn(async move { drop(store.txn(leave).await) }));
     }
 }
 
 /// Follows the head of a queue: every holder, and each of its values.
-pub(crate) struct ElectionObserver<P: Platform> {
-    store: Store<P>,
+pub(crate) struct ElectionObserver {
+    store: Store,
     name: Bytes,
     /// `None` at first, and after a compaction has overtaken the watch.
-    watch: Option<WatchStream<P>>,
+    watch: Option<WatchStream>,
     events: VecDeque<Event>,
     holder: Option<KeyValue>,
 }
 
-impl<P: Platform> ElectionObserver<P> {
-    pub(crate) fn new(store: Store<P>, name: Bytes) -> Self {
+impl ElectionObserver {
+    pub(crate) fn new(store: Store, name: Bytes) -> Self {
         Self { store, name, watch: None, events: VecDeque::new(), holder: None }
     }
 
@@ -199,7 +199,7 @@ impl<P: Platform> ElectionObserver<P> {
 }
 
 /// Waits for events; `None` if some were compacted. Fails without a leader, so that the client tries another node.
-async fn next_events<P: Platform>(watch: &mut WatchStream<P>) -> Result<Option<Vec<Event>>> {
+async fn next_events(watch: &mut WatchStream) -> Result<Option<Vec<Event>>> {
     loop {
         match watch.wait(true).await {
             WatchWakeup::Events => {}

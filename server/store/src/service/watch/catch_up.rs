@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
-use quorate::inside::Platform;
+use quorate::inside::Runtime;
 use quorate::{Consistency, MeteredState, StateRef, View, Work};
 use quorate_kv::Revision;
 
@@ -28,7 +28,7 @@ type CatchUp = (Arc<Subscription>, RangeInclusive<u64>);
 /// The watchers that the catch-up task has not taken yet; `None` while that task is not running.
 pub(super) type CatchUpQueue = Mutex<Option<Vec<CatchUp>>>;
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// A watcher's runs from its start revision to that of the view, if they are quick to find.
     pub(super) async fn find_history(&self, view: &View, watcher: WatchSpec) -> Result<Option<Vec<ChangeRun>>> {
         let budgets = self.options.budgets;
@@ -40,7 +40,7 @@ impl<P: Platform> Store<P> {
         };
         let found = self.query(view, find).await?;
         // A client may create thousands of watchers at once.
-        P::yield_now().await;
+        Runtime::yield_now().await;
         Ok(found)
     }
 
@@ -51,7 +51,7 @@ impl<P: Platform> Store<P> {
         arrived.get_or_insert_default().push((subscription, revisions));
         drop(arrived);
         if starts {
-            drop(P::Runtime::spawn(run(self.clone())));
+            drop(Runtime::spawn(run(self.clone())));
         }
     }
 }
@@ -73,7 +73,7 @@ fn history_of_keys(state: &dyn StateRef, watcher: &WatchSpec, limit: Work) -> Op
 }
 
 /// The catch-up task. It runs one step at a time, on a blocking thread.
-async fn run<P: Platform>(store: Store<P>) {
+async fn run(store: Store) {
     let (hub, limit, mut scan) = (&store.hub, store.options().budgets.batch(), CatchUpScan::default());
     while !hub.is_stopped() {
         let arrived = {
@@ -88,9 +88,9 @@ async fn run<P: Platform>(store: Store<P>) {
             scan.admit(arrived);
             (view.is_ok_and(|view| scan.step(&view, limit)), scan)
         };
-        let Ok((has_read, stepped)) = P::Runtime::spawn_blocking(step).await else { break };
+        let Ok((has_read, stepped)) = Runtime::spawn_blocking(step).await else { break };
         scan = stepped;
-        if has_read { P::yield_now().await } else { P::Runtime::sleep(RETRY_INTERVAL).await }
+        if has_read { Runtime::yield_now().await } else { Runtime::sleep(RETRY_INTERVAL).await }
     }
     *lock(&hub.catch_up) = None;
 }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, Instant, Select2};
-use quorate::inside::{Moment, Platform};
+use quorate::inside::{Moment, Runtime};
 use quorate::{Consistency, Reason};
 use quorate_kv::api::Event;
 use quorate_kv::{KeyRange, KvError};
@@ -25,8 +25,8 @@ pub(crate) struct FeedCursor {
     pub(crate) events: usize,
 }
 
-pub(crate) struct EventFeed<P: Platform> {
-    watch: WatchStream<P>,
+pub(crate) struct EventFeed {
+    watch: WatchStream,
     events: VecDeque<Event>,
     /// Whether the last event's revision has more events.
     is_fragment: bool,
@@ -35,10 +35,10 @@ pub(crate) struct EventFeed<P: Platform> {
     seen: FeedCursor,
 }
 
-impl<P: Platform> EventFeed<P> {
+impl EventFeed {
     /// Starts after a cursor, or after the current revision. Also returns the current revision.
     pub(crate) async fn open(
-        store: &Store<P>,
+        store: &Store,
         range: KeyRange,
         after: Option<FeedCursor>,
         prev_kv: bool,
@@ -78,11 +78,11 @@ impl<P: Platform> EventFeed<P> {
 
     /// Waits until an event is available, or a progress notification is due.
     pub(crate) async fn wait(&mut self) -> Result<()> {
-        let until = Moment::<P>::now() + PROGRESS_INTERVAL;
+        let until = Moment::now() + PROGRESS_INTERVAL;
         while !self.has_event() {
             // An idle watcher must not retain the memory of a large batch.
             self.events.shrink_to(4);
-            match P::Runtime::select2(P::Runtime::sleep_until(until), self.watch.wait(true)).await {
+            match Runtime::select2(Runtime::sleep_until(until), self.watch.wait(true)).await {
                 Select2::First(()) => return self.update_progress().await,
                 Select2::Second(WatchWakeup::Events) => self.read().await?,
                 Select2::Second(WatchWakeup::NoLeader) => return Err(Error::NotApplied(Reason::NoLeader)),

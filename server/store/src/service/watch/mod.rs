@@ -29,7 +29,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::task::Poll;
 
-use quorate::inside::Platform;
+use quorate::inside::Runtime;
 use quorate::{Consistency, Reason, StateRef, View, Work};
 use quorate_kv::Reserve;
 use quorate_kv::api::{Event, ResponseHeader};
@@ -86,8 +86,8 @@ pub(crate) enum WatchSync {
 }
 
 /// The watchers of one client.
-pub(crate) struct WatchStream<P: Platform> {
-    store: Store<P>,
+pub(crate) struct WatchStream {
+    store: Store,
     /// The client's id in the hub, and the serial of its last watcher.
     last: WatcherKey,
     mailbox: Arc<Mailbox>,
@@ -112,7 +112,7 @@ pub(crate) struct WatchStream<P: Platform> {
     next_id: i64,
 }
 
-impl<P: Platform> Store<P> {
+impl Store {
     /// The watch statistics of this node.
     pub(crate) fn watch_stats(&self) -> WatchStats {
         self.hub.stats()
@@ -137,8 +137,8 @@ impl<P: Platform> Store<P> {
     }
 }
 
-impl<P: Platform> WatchStream<P> {
-    pub(crate) fn new(store: Store<P>) -> Self {
+impl WatchStream {
+    pub(crate) fn new(store: Store) -> Self {
         let (client, mailbox) = store.hub.register();
         Self {
             last: WatcherKey { client, serial: 0 },
@@ -157,7 +157,7 @@ impl<P: Platform> WatchStream<P> {
         }
     }
 
-    pub(crate) fn store(&self) -> &Store<P> {
+    pub(crate) fn store(&self) -> &Store {
         &self.store
     }
 
@@ -367,12 +367,12 @@ impl<P: Platform> WatchStream<P> {
         let cached = limit.and_then(|limit| self.store.hub.cache.read(&subscription.watcher, &runs, limit));
         if let Some(batch) = cached {
             if batch.is_truncated {
-                P::yield_now().await;
+                Runtime::yield_now().await;
             }
             return Ok(batch.into());
         }
         // Let pending output be sent first, so that nothing is read for a client that does not consume.
-        P::yield_now().await;
+        Runtime::yield_now().await;
         let (view, subscription) = (self.store.node().read(Consistency::Stale).await?, subscription.clone());
         let read = move |state: &dyn StateRef, reserve: Reserve<'_>| {
             let batch =
@@ -432,7 +432,7 @@ impl<P: Platform> WatchStream<P> {
     }
 }
 
-impl<P: Platform> Drop for WatchStream<P> {
+impl Drop for WatchStream {
     fn drop(&mut self) {
         self.store.hub.watchers.fetch_sub(self.watchers.len(), SeqCst);
         self.mailbox.close_all();

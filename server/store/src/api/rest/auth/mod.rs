@@ -8,7 +8,6 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use axum::routing::{delete, get, post, put};
-use quorate::inside::Platform;
 use quorate_kv::auth::{AuthCommand, AuthStatus};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -25,21 +24,21 @@ use crate::util::percent;
 /// These bodies have at most a name and a password, and the login body is read before authentication.
 const BODY_BYTES_MAX: usize = 8 << 10;
 
-pub(super) fn routes<P: Platform>(api: &RestApi<P>) -> Router {
+pub(super) fn routes(api: &RestApi) -> Router {
     let (root, own) = (Authz::Root(RootCheck::Service), Authz::Permission);
-    let membership = put(api.auth(root, users::grant::<P>)).delete(api.auth(root, users::revoke::<P>));
-    let permissions = put(api.auth(root, roles::grant::<P>)).delete(api.auth(root, roles::revoke::<P>));
+    let membership = put(api.auth(root, users::grant)).delete(api.auth(root, users::revoke));
+    let permissions = put(api.auth(root, roles::grant)).delete(api.auth(root, roles::revoke));
     Router::new()
-        .route("/auth", get(api.auth(Authz::Public, status::<P>)).put(api.auth(root, set_enabled::<P>)))
-        .route("/auth/login", post(api.auth(Authz::Public, login::<P>)))
-        .route("/auth/me", get(api.auth(Authz::User, users::me::<P>)))
-        .route("/auth/users", get(api.auth(root, users::list::<P>)).post(api.auth(root, users::add::<P>)))
-        .route("/auth/users/{name}", get(api.auth(own, users::get::<P>)).delete(api.auth(root, users::delete::<P>)))
-        .route("/auth/users/{name}/password", put(api.auth(own, users::set_password::<P>)))
-        .route("/auth/users/{name}/tokens", delete(api.auth(own, users::revoke_tokens::<P>)))
+        .route("/auth", get(api.auth(Authz::Public, status)).put(api.auth(root, set_enabled)))
+        .route("/auth/login", post(api.auth(Authz::Public, login)))
+        .route("/auth/me", get(api.auth(Authz::User, users::me)))
+        .route("/auth/users", get(api.auth(root, users::list)).post(api.auth(root, users::add)))
+        .route("/auth/users/{name}", get(api.auth(own, users::get)).delete(api.auth(root, users::delete)))
+        .route("/auth/users/{name}/password", put(api.auth(own, users::set_password)))
+        .route("/auth/users/{name}/tokens", delete(api.auth(own, users::revoke_tokens)))
         .route("/auth/users/{name}/roles/{role}", membership)
-        .route("/auth/roles", get(api.auth(root, roles::list::<P>)).post(api.auth(root, roles::add::<P>)))
-        .route("/auth/roles/{name}", get(api.auth(own, roles::get::<P>)).delete(api.auth(root, roles::delete::<P>)))
+        .route("/auth/roles", get(api.auth(root, roles::list)).post(api.auth(root, roles::add)))
+        .route("/auth/roles/{name}", get(api.auth(own, roles::get)).delete(api.auth(root, roles::delete)))
         .route("/auth/roles/{name}/permissions", permissions)
 }
 
@@ -63,22 +62,22 @@ pub struct LoginResponse {
     pub token: String,
 }
 
-async fn status<P: Platform>(State(api): State<RestApi<P>>) -> RestResult {
+async fn status(State(api): State<RestApi>) -> RestResult {
     Ok(status_response(api.store.auth_status().await?.1))
 }
 
-async fn set_enabled<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult {
+async fn set_enabled(State(api): State<RestApi>, request: Request) -> RestResult {
     let AuthEnableBody { enabled } = parse(request, r#"{"enabled": true}"#).await?;
     Ok(status_response(api.store.set_auth_enabled(enabled, RootLockout::Reject).await.map_err(write_problem)?.1))
 }
 
-async fn login<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult {
+async fn login(State(api): State<RestApi>, request: Request) -> RestResult {
     let LoginBody { name, password } = parse(request, r#"{"name": "ann", "password": "…"}"#).await?;
     let token = api.store.login(&name, &password).await?;
     Ok(json(&LoginResponse { idle_s: api.store.options().token_ttl.as_secs(), token }))
 }
 
-async fn edit<P: Platform>(api: &RestApi<P>, edit: RestResult<AuthCommand>) -> RestResult<StatusCode> {
+async fn edit(api: &RestApi, edit: RestResult<AuthCommand>) -> RestResult<StatusCode> {
     api.store.edit_auth(edit.map_err(write_problem)?).await.map(|_| StatusCode::NO_CONTENT).map_err(write_problem)
 }
 

@@ -3,7 +3,6 @@
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri};
 use bytes::Bytes;
-use quorate::inside::Platform;
 use quorate_kv::KeyRange;
 use quorate_kv::auth::{Access, AuthAdminError, AuthCommand, Permission, ROOT, Role, RolePermission};
 use serde::{Deserialize, Serialize};
@@ -68,7 +67,7 @@ pub enum PermissionKeys {
     },
 }
 
-pub(super) async fn list<P: Platform>(State(api): State<RestApi<P>>) -> RestResult {
+pub(super) async fn list(State(api): State<RestApi>) -> RestResult {
     let mut roles = api.store.roles().await?.1;
     if let Err(at) = roles.binary_search_by(|(name, _)| name.as_str().cmp(ROOT)) {
         roles.insert(at, (ROOT.to_owned(), Role::default()));
@@ -76,7 +75,7 @@ pub(super) async fn list<P: Platform>(State(api): State<RestApi<P>>) -> RestResu
     Ok(json(&RolesResponse { roles: roles.iter().map(|(name, role)| role_info(name, role)).collect() }))
 }
 
-pub(super) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
+pub(super) async fn get(State(api): State<RestApi>, uri: Uri) -> RestResult {
     let name = name_at(3, uri.path())?;
     let role = match api.store.role(&name).await {
         Err(Error::AuthAdmin(AuthAdminError::RoleNotFound)) if name == ROOT => Role::default(),
@@ -85,16 +84,16 @@ pub(super) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) ->
     Ok(json(&role_info(&name, &role)))
 }
 
-pub(super) async fn add<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult<StatusCode> {
+pub(super) async fn add(State(api): State<RestApi>, request: Request) -> RestResult<StatusCode> {
     let RoleAddBody { name } = parse(request, r#"{"name": "app"}"#).await?;
     edit(&api, Ok(AuthCommand::AddRole(name))).await.map(|_| StatusCode::CREATED)
 }
 
-pub(super) async fn delete<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult<StatusCode> {
+pub(super) async fn delete(State(api): State<RestApi>, uri: Uri) -> RestResult<StatusCode> {
     edit(&api, name_at(3, uri.path()).map(AuthCommand::DeleteRole)).await
 }
 
-pub(super) async fn grant<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult<StatusCode> {
+pub(super) async fn grant(State(api): State<RestApi>, request: Request) -> RestResult<StatusCode> {
     let RolePermission { role, permission } = target(request.uri()).map_err(write_problem)?;
     let RoleGrantBody { access } = parse_body(request, GRANT_EXAMPLE).await?;
     let Some((_, access)) = ACCESSES.into_iter().find(|(name, _)| *name == access) else {
@@ -104,7 +103,7 @@ pub(super) async fn grant<P: Platform>(State(api): State<RestApi<P>>, request: R
     edit(&api, Ok(AuthCommand::GrantPermission(RolePermission { role, permission }))).await
 }
 
-pub(super) async fn revoke<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult<StatusCode> {
+pub(super) async fn revoke(State(api): State<RestApi>, uri: Uri) -> RestResult<StatusCode> {
     edit(&api, target(&uri).map(AuthCommand::RevokePermission)).await
 }
 

@@ -2,7 +2,6 @@
 
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri};
-use quorate::inside::Platform;
 use quorate_kv::auth::{AuthCommand, User, UserRole};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -41,51 +40,48 @@ pub struct UsersResponse {
     pub users: Vec<UserInfo>,
 }
 
-pub(super) async fn me<P: Platform>(State(api): State<RestApi<P>>) -> RestResult {
+pub(super) async fn me(State(api): State<RestApi>) -> RestResult {
     let user = api.store.current_user().await?.map(|(name, user)| json!(user_info(name, &user)));
     Ok(sorted_json(&user.unwrap_or_else(|| json!({ "name": null, "roles": [] }))))
 }
 
-pub(super) async fn list<P: Platform>(State(api): State<RestApi<P>>) -> RestResult {
+pub(super) async fn list(State(api): State<RestApi>) -> RestResult {
     let users = api.store.users().await?.1;
     Ok(sorted_json(&UsersResponse { users: users.iter().map(|(name, user)| user_info(name, user)).collect() }))
 }
 
-pub(super) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult {
+pub(super) async fn get(State(api): State<RestApi>, uri: Uri) -> RestResult {
     let name = name_at(3, uri.path())?;
     Ok(sorted_json(&user_info(&name, &api.store.user(&name).await?.1)))
 }
 
-pub(super) async fn add<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult<StatusCode> {
+pub(super) async fn add(State(api): State<RestApi>, request: Request) -> RestResult<StatusCode> {
     let UserAddBody { name, password, password_hash } = parse(request, r#"{"name": "ann", "password": "…"}"#).await?;
     let password = PasswordBody { password, password_hash }.validate()?.unwrap_or(NewPassword::None);
     api.store.add_user(name, password).await.map(|_| StatusCode::CREATED).map_err(write_problem)
 }
 
-pub(super) async fn delete<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult<StatusCode> {
+pub(super) async fn delete(State(api): State<RestApi>, uri: Uri) -> RestResult<StatusCode> {
     edit(&api, name_at(3, uri.path()).map(AuthCommand::DeleteUser)).await
 }
 
-pub(super) async fn set_password<P: Platform>(
-    State(api): State<RestApi<P>>,
-    request: Request,
-) -> RestResult<StatusCode> {
+pub(super) async fn set_password(State(api): State<RestApi>, request: Request) -> RestResult<StatusCode> {
     let name = name_at(3, request.uri().path()).map_err(write_problem)?;
     let password = parse::<PasswordBody>(request, r#"{"password": "…"}"#).await?.validate()?;
     let password = password.ok_or_else(|| invalid("send a password, or a password_hash"))?;
     api.store.set_password(name, password).await.map(|_| StatusCode::NO_CONTENT).map_err(write_problem)
 }
 
-pub(super) async fn revoke_tokens<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult<StatusCode> {
+pub(super) async fn revoke_tokens(State(api): State<RestApi>, uri: Uri) -> RestResult<StatusCode> {
     let name = name_at(3, uri.path()).map_err(write_problem)?;
     api.store.revoke_tokens(name).await.map(|_| StatusCode::NO_CONTENT).map_err(write_problem)
 }
 
-pub(super) async fn grant<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult<StatusCode> {
+pub(super) async fn grant(State(api): State<RestApi>, uri: Uri) -> RestResult<StatusCode> {
     edit(&api, user_and_role(&uri).map(AuthCommand::GrantRole)).await
 }
 
-pub(super) async fn revoke<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult<StatusCode> {
+pub(super) async fn revoke(State(api): State<RestApi>, uri: Uri) -> RestResult<StatusCode> {
     edit(&api, user_and_role(&uri).map(AuthCommand::RevokeRole)).await
 }
 

@@ -7,7 +7,6 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
 use axum::routing::{get, post};
-use quorate::inside::Platform;
 use quorate_core::MemberStatus;
 use serde_json::{Value, json};
 
@@ -19,13 +18,13 @@ use crate::api::rest::body::read_body;
 use crate::api::rest::response::json;
 use crate::service::{Authz, RootCheck};
 
-pub(super) fn router<P: Platform>(api: &RestApi<P>) -> Router {
+pub(super) fn router(api: &RestApi) -> Router {
     keys::routes(api, ValueType::Strings)
-        .route("/join", post(api.auth(Authz::Root(RootCheck::Quorum), join::<P>)))
-        .route("/status", get(api.auth(Authz::User, status::<P>)))
+        .route("/join", post(api.auth(Authz::Root(RootCheck::Quorum), join)))
+        .route("/status", get(api.auth(Authz::User, status)))
 }
 
-async fn join<P: Platform>(State(api): State<RestApi<P>>, body: Body) -> RestResult<()> {
+async fn join(State(api): State<RestApi>, body: Body) -> RestResult<()> {
     let body = read_body(body, api.limits.value_bytes_max).await?;
     let mut fields: BTreeMap<String, String> = serde_json::from_slice(&body).unwrap_or_default();
     let (Some(address), Some(id), true) = (fields.remove("addr"), fields.remove("id"), fields.is_empty()) else {
@@ -36,7 +35,7 @@ async fn join<P: Platform>(State(api): State<RestApi<P>>, body: Body) -> RestRes
     Ok(add_voter(api.store.node(), id, &address).await?)
 }
 
-async fn status<P: Platform>(State(api): State<RestApi<P>>) -> Response {
+async fn status(State(api): State<RestApi>) -> Response {
     let cluster = api.store.node().cluster();
     let node = |node: Option<&MemberStatus>| -> Value {
         let address = node.and_then(|node| node.member.peer_addrs.first());

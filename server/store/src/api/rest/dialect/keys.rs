@@ -12,7 +12,6 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::Uri;
 use axum::routing::post;
-use quorate::inside::Platform;
 use quorate_kv::{Document, KvCommand, PutCommand};
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, Visitor};
 use serde_json::value::RawValue;
@@ -38,15 +37,15 @@ pub(super) enum ValueType {
     Any,
 }
 
-pub(super) fn routes<P: Platform>(api: &RestApi<P>, values: ValueType) -> Router {
-    let set = post(api.auth(Authz::Permission, move |State(api), body| set::<P>(api, values, body)));
+pub(super) fn routes(api: &RestApi, values: ValueType) -> Router {
+    let set = post(api.auth(Authz::Permission, move |State(api), body| set(api, values, body)));
     let without_key =
         set.clone().get(api.auth(Authz::Permission, no_key)).delete(api.auth(Authz::Permission, delete_without_key));
-    let value = api.auth(Authz::Permission, move |State(api), uri| value::<P>(api, values, uri));
+    let value = api.auth(Authz::Permission, move |State(api), uri| value(api, values, uri));
     Router::new()
         .route("/key", without_key.clone())
         .route("/key/", without_key)
-        .route("/key/{*key}", set.get(value).delete(api.auth(Authz::Permission, remove::<P>)))
+        .route("/key/{*key}", set.get(value).delete(api.auth(Authz::Permission, remove)))
 }
 
 async fn no_key() -> Problem {
@@ -57,7 +56,7 @@ async fn delete_without_key() -> Problem {
     no_key().await.for_write()
 }
 
-async fn value<P: Platform>(api: RestApi<P>, values: ValueType, uri: Uri) -> RestResult {
+async fn value(api: RestApi, values: ValueType, uri: Uri) -> RestResult {
     let key = path_key(&uri)?;
     let found = read(&api.store, key.as_bytes()).await?;
     let absent = match values {
@@ -71,7 +70,7 @@ async fn value<P: Platform>(api: RestApi<P>, values: ValueType, uri: Uri) -> Res
     Ok(sniffed_response(body.into()))
 }
 
-async fn set<P: Platform>(api: RestApi<P>, values: ValueType, body: Body) -> RestResult<()> {
+async fn set(api: RestApi, values: ValueType, body: Body) -> RestResult<()> {
     let commands = commands(body, &api, values).await.map_err(|problem| problem.with_outcome(Outcome::NotApplied))?;
     for (done, command) in commands.iter().enumerate() {
         write(&api.store, command).await.map_err(|problem| problem.after_partial_batch(done, commands.len()))?;
@@ -79,7 +78,7 @@ async fn set<P: Platform>(api: RestApi<P>, values: ValueType, body: Body) -> Res
     Ok(())
 }
 
-async fn remove<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> RestResult<()> {
+async fn remove(State(api): State<RestApi>, uri: Uri) -> RestResult<()> {
     let key = path_key(&uri).map_err(Problem::for_write)?;
     write(&api.store, &KvCommand::Delete { key: key.into(), condition: None }).await
 }
@@ -90,7 +89,7 @@ fn path_key(uri: &Uri) -> RestResult<String> {
     String::from_utf8(key).map_err(|_| ProblemType::InvalidKey.problem("the key is not text in UTF-8"))
 }
 
-async fn commands<P: Platform>(body: Body, api: &RestApi<P>, values: ValueType) -> RestResult<Vec<KvCommand>> {
+async fn commands(body: Body, api: &RestApi, values: ValueType) -> RestResult<Vec<KvCommand>> {
     let value_bytes_max = api.limits.value_bytes_max;
     let body = read_body(body, value_bytes_max.saturating_mul(BODY_LIMIT_FACTOR)).await?;
     let bytes = 2 * body.len();

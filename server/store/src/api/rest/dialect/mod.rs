@@ -35,11 +35,11 @@ use crate::util::address::Address;
 
 /// A dialect's routes over `node`, whose state machine is [`quorate_kv::Kv`].
 pub fn app<P: Platform>(dialect: Dialect, node: Node<P>, limits: Limits) -> Router {
-    router(dialect, Store::new(node), limits)
+    router(dialect, Store::new(node.erase()), limits)
 }
 
 /// Like [`app`], over a store that other routers share.
-pub(crate) fn router<P: Platform>(dialect: Dialect, store: Store<P>, limits: Limits) -> Router {
+pub(crate) fn router(dialect: Dialect, store: Store, limits: Limits) -> Router {
     let api = RestApi { store, limits };
     let router = match dialect {
         Dialect::Raftstarter => keys::routes(&api, ValueType::Any),
@@ -59,19 +59,19 @@ fn sniffed_response(body: Bytes) -> Response {
 }
 
 /// The document at `key`, from a linearizable read.
-async fn read<P: Platform>(from: &Store<P>, key: &[u8]) -> RestResult<Option<Bytes>> {
+async fn read(from: &Store, key: &[u8]) -> RestResult<Option<Bytes>> {
     let key = Bytes::copy_from_slice(key);
     let view = from.read_keys(Consistency::Linearizable, &KeyRange::Key(key.clone())).await?;
     Ok(store::query(&view, |state| kv::stored(state, &key, None))??.map(kv::StoredValue::into_json))
 }
 
 /// Returns when the command is committed and applied.
-async fn write<P: Platform>(to: &Store<P>, command: &KvCommand) -> RestResult<()> {
+async fn write(to: &Store, command: &KvCommand) -> RestResult<()> {
     to.execute(command, Idempotency::NONE).await.map(drop).map_err(|error| Problem::from(error).for_write())
 }
 
 /// Adds a voter unless it is already a member at this address: in these systems a node asks to join at every start.
-async fn add_voter<P: Platform>(node: &Node<P>, name: String, address: &Address) -> Result<(), MemberError> {
+async fn add_voter(node: &Node, name: String, address: &Address) -> Result<(), MemberError> {
     let address = address.to_string();
     if node.cluster().nodes.iter().any(|n| n.member.name == name && n.member.peer_addrs.contains(&address)) {
         return Ok(());

@@ -13,7 +13,6 @@ use axum::http::{Method, StatusCode, Uri, header};
 use axum::response::{AppendHeaders, IntoResponse, Response};
 use bytes::Bytes;
 use quorate::MemberError;
-use quorate::inside::Platform;
 use quorate_kv::{Document, KvCommand, PutCommand};
 use serde::{Deserialize, Serialize};
 
@@ -25,16 +24,15 @@ use crate::api::rest::item::checked_key;
 use crate::service::{Authz, RootCheck};
 use crate::util::address::Address;
 
-pub(super) fn router<P: Platform>(api: &RestApi<P>) -> Router {
-    let (keys, members) =
-        (api.auth(Authz::Permission, handle::<P>), api.auth(Authz::Root(RootCheck::Quorum), handle::<P>));
+pub(super) fn router(api: &RestApi) -> Router {
+    let (keys, members) = (api.auth(Authz::Permission, handle), api.auth(Authz::Root(RootCheck::Quorum), handle));
     Router::new().fallback(move |request: Request| match *request.method() {
         Method::POST | Method::DELETE => members.call(request, ()),
         _ => keys.call(request, ()),
     })
 }
 
-async fn handle<P: Platform>(State(api): State<RestApi<P>>, method: Method, uri: Uri, body: Body) -> RestResult {
+async fn handle(State(api): State<RestApi>, method: Method, uri: Uri, body: Body) -> RestResult {
     let target = uri.path_and_query().map_or("/", |target| target.as_str());
     let key = target.strip_prefix('/').unwrap_or(target);
     match method {
@@ -59,7 +57,7 @@ async fn handle<P: Platform>(State(api): State<RestApi<P>>, method: Method, uri:
     }
 }
 
-async fn put<P: Platform>(api: &RestApi<P>, key: &str, body: Body) -> RestResult {
+async fn put(api: &RestApi, key: &str, body: Body) -> RestResult {
     let key = checked_key(key).map_err(Problem::for_write)?;
     let value = read_body(body, api.limits.value_bytes_max).await?;
     write(&api.store, &KvCommand::Put(PutCommand::document(key, encode_value(&value), None))).await?;
@@ -67,7 +65,7 @@ async fn put<P: Platform>(api: &RestApi<P>, key: &str, body: Body) -> RestResult
 }
 
 /// The node need not be running: it joins by itself when started with --join. In that case nothing is committed now.
-async fn add<P: Platform>(api: &RestApi<P>, key: &str, body: Body) -> RestResult {
+async fn add(api: &RestApi, key: &str, body: Body) -> RestResult {
     let url = read_body(body, api.limits.value_bytes_max).await?;
     let url = std::str::from_utf8(&url).ok().and_then(|url| url.trim().parse::<Address>().ok());
     let (Some(id), Some(url)) = (number(key), url.filter(Address::is_dialable)) else {

@@ -4,7 +4,6 @@ mod request;
 
 use axum::extract::{Request, State};
 use prost::Message;
-use quorate::inside::Platform;
 use quorate_kv::api::{self, RangeResponse, ResponseOp, TxnResponse};
 use serde::Serialize;
 
@@ -37,7 +36,7 @@ enum OpResultJson<'a> {
     Delete { count: i64 },
 }
 
-pub(crate) async fn post<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> RestResult {
+pub(crate) async fn post(State(api): State<RestApi>, request: Request) -> RestResult {
     QueryParams::parse(request.uri(), &[]).map_err(Problem::for_write)?;
     // base64 encodes three bytes as four.
     let bytes_max = (api.store.options().request_bytes_max / 3).saturating_mul(4);
@@ -45,7 +44,7 @@ pub(crate) async fn post<P: Platform>(State(api): State<RestApi<P>>, request: Re
     write.respond(run(&api, &write).await)
 }
 
-async fn run<P: Platform>(api: &RestApi<P>, write: &RestWrite) -> RestResult {
+async fn run(api: &RestApi, write: &RestWrite) -> RestResult {
     let (body, limits) = (write.body.clone(), api.limits);
     let decode = move || parse_json::<TxnBody<'_>>(&body, EXAMPLE)?.parse(&limits);
     // Documents are not parsed into trees, so the length is a tighter bound than the count of braces.
@@ -57,7 +56,7 @@ async fn run<P: Platform>(api: &RestApi<P>, write: &RestWrite) -> RestResult {
         let revision = done.header.unwrap_or_default().revision;
         write_json(out, &TxnJson { revision, succeeded: done.succeeded, results });
     };
-    Ok(rendered::<P, _>(done, Message::encoded_len, render).await?)
+    Ok(rendered(done, Message::encoded_len, render).await?)
 }
 
 fn op_result(op: &ResponseOp) -> Option<OpResultJson<'_>> {

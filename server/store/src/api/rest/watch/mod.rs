@@ -10,7 +10,6 @@ use axum::extract::State;
 use axum::http::{HeaderMap, HeaderName, Uri, header};
 use axum::response::IntoResponse;
 use futures_util::{StreamExt, stream};
-use quorate::inside::Platform;
 use quorate_kv::KeyRange;
 
 use self::message::WatchMessage;
@@ -25,7 +24,7 @@ use crate::service::{EventFeed, FeedCursor};
 /// hold all that a feed usually reads at once.
 const CHUNK_BYTES_MAX: usize = 2 << 20;
 
-pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri, headers: HeaderMap) -> RestResult {
+pub(crate) async fn get(State(api): State<RestApi>, uri: Uri, headers: HeaderMap) -> RestResult {
     let query = QueryParams::parse(&uri, &["key", "prefix", "from_revision", "prev"])?;
     let (range, after, prev) = (key_range(&query)?, resume_cursor(&query, &headers)?, query.flag("prev")?);
     let format = WatchFormat::of(&headers);
@@ -46,7 +45,7 @@ pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri, he
 }
 
 /// The available events, or else a progress message.
-fn next_chunk<P: Platform>(feed: &mut EventFeed<P>, format: WatchFormat) -> Vec<u8> {
+fn next_chunk(feed: &mut EventFeed, format: WatchFormat) -> Vec<u8> {
     let mut out = Vec::new();
     while out.len() < CHUNK_BYTES_MAX
         && let Some(event) = feed.take()

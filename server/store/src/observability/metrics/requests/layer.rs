@@ -3,7 +3,6 @@
 //! An HTTP request ends with its response head. A gRPC call ends with its status, which is in the head or in the
 //! trailers. If the future or the body is dropped earlier, the client has disconnected.
 
-use std::marker::PhantomData;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -16,7 +15,8 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
-use openraft_rt::{AsyncRuntime, Instant};
+use openraft_rt::Instant;
+use quorate::inside::Moment;
 use tonic::{Code, Status};
 use tower::{Layer, Service};
 
@@ -35,27 +35,21 @@ pub(crate) enum RouteSet {
     Dialect,
 }
 
-/// `R` provides the clock.
-pub(crate) struct CountLayer<R> {
+/// Counts and times requests.
+#[derive(Clone)]
+pub(crate) struct CountLayer {
     requests: Arc<RequestMetrics>,
     paths: RouteSet,
-    runtime: PhantomData<fn() -> R>,
 }
 
-impl<R> CountLayer<R> {
+impl CountLayer {
     pub(crate) fn new(requests: Arc<RequestMetrics>, paths: RouteSet) -> Self {
-        Self { requests, paths, runtime: PhantomData }
+        Self { requests, paths }
     }
 }
 
-impl<R> Clone for CountLayer<R> {
-    fn clone(&self) -> Self {
-        Self::new(self.requests.clone(), self.paths)
-    }
-}
-
-impl<R, S> Layer<S> for CountLayer<R> {
-    type Service = CountService<R, S>;
+impl<S> Layer<S> for CountLayer {
+    type Service = CountService<S>;
 
     fn layer(&self, inner: S) -> Self::Service {
         CountService { layer: self.clone(), inner }
@@ -63,21 +57,16 @@ impl<R, S> Layer<S> for CountLayer<R> {
 }
 
 /// A service whose requests are counted.
-pub(crate) struct CountService<R, S> {
-    layer: CountLayer<R>,
+#[derive(Clone)]
+pub(crate) struct CountService<S> {
+    layer: CountLayer,
     inner: S,
 }
 
-impl<R, S: Clone> Clone for CountService<R, S> {
-    fn clone(&self) -> Self {
-        self.layer.layer(self.inner.clone())
-    }
-}
-
-impl<R: AsyncRuntime, S: Service<Request, Response = Response, Future: Unpin>> Service<Request> for CountService<R, S> {
+impl<S: Service<Request, Response = Response, Future: Unpin>> Service<Request> for CountService<S> {
     type Response = Response;
     type Error = S::Error;
-    type Future = CountFuture<R, S::Future>;
+    type Future = CountFuture<S::Future>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
         self.inner.poll_ready(context)
@@ -88,9 +77,9 @@ impl<R: AsyncRuntime, S: Service<Request, Response = Response, Future: Unpin>> S
     }
 }
 
-impl<R: AsyncRuntime> CountLayer<R> {
+impl CountLayer {
     /// Passes a request to `call`, and counts it.
-    pub(crate) fn count<F>(&self, mut request: Request, call: impl FnOnce(Request) -> F) -> CountFuture<R, F> {
+    pub(crate) fn count<F>(&self, mut request: Request, call: impl FnOnce(Request) -> F) -> CountFuture<F> {
         let Self { requests, paths, .. } = self;
         let path = if *paths == RouteSet::Native { request.uri().path() } else { DIALECT };
         let handle =
@@ -104,17 +93,17 @@ impl<R: AsyncRuntime> CountLayer<R> {
                 }
             });
         }
-        CountFuture { call: Some(TrackedRequest { handle, started: Some(R::Instant::now()) }), inner: call(request) }
+        CountFuture { call: Some(TrackedRequest { handle, started: Some(Moment::now()) }), inner: call(request) }
     }
 }
 
 /// The future of a response.
-pub(crate) struct CountFuture<R: AsyncRuntime, F> {
-    call: Option<TrackedRequest<R>>,
+pub(crate) struct CountFuture<F> {
+    call: Option<TrackedRequest>,
     inner: F,
 }
 
-impl<R: AsyncRuntime, E, F: Future<Output = Result<Response, E>> + Unpin> Future for CountFuture<R, F> {
+impl<E, F: Future<Output = Result<Response, E>> + Unpin> Future for CountFuture<F> {
     type Output = F::Output;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
@@ -140,13 +129,13 @@ impl SeriesHandle {
 }
 
 /// A request, which ends exactly once.
-struct TrackedRequest<R: AsyncRuntime> {
+struct TrackedRequest {
     handle: SeriesHandle,
     /// `None` once the request has ended.
-    started: Option<R::Instant>,
+    started: Option<Moment>,
 }
 
-impl<R: AsyncRuntime> TrackedRequest<R> {
+impl TrackedRequest {
     fn on_response(mut self, response: &mut Response) {
         match response.status() {
             status if !self.handle.series.is_grpc => self.end(status.as_u16().into()),
@@ -189,7 +178,7 @@ impl<R: AsyncRuntime> TrackedRequest<R> {
     }
 }
 
-impl<R: AsyncRuntime> Drop for TrackedRequest<R> {
+impl Drop for TrackedRequest {
     fn drop(&mut self) {
         if self.started.is_some() {
             let code = if self.handle.series.is_grpc { Code::Cancelled as usize } else { CLIENT_LEFT };

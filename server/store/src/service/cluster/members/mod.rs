@@ -3,7 +3,7 @@
 mod table;
 
 use openraft_rt::AsyncRuntime;
-use quorate::inside::Platform;
+use quorate::inside::Runtime;
 use quorate::{Consistency, MemberError, NewMember, View};
 use quorate_kv::{KvCommand, KvError, MemberRegistry, MemberSlot};
 use rand::Rng;
@@ -20,7 +20,7 @@ impl MemberTable {
     }
 }
 
-impl<P: Platform> Store<P> {
+impl Store {
     pub(crate) async fn member_table(&self, consistency: Consistency) -> Result<MemberTable> {
         self.member_table_in(&self.view(consistency).await?)
     }
@@ -84,7 +84,7 @@ impl<P: Platform> Store<P> {
 
     /// Reserves an id for the node that will listen at `urls`. Returns the id and all members.
     pub(crate) async fn add_member(&self, urls: &[String], is_learner: bool) -> Result<(u64, Vec<MemberInfo>)> {
-        let id = P::Runtime::thread_rng().next_u64().max(1);
+        let id = Runtime::thread_rng().next_u64().max(1);
         let learners_max = self.options.learners_max;
         self.set_members(|table| table.reserve(id, urls, is_learner, learners_max).map(|()| (id, table.list()))).await
     }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_channel::oneshot;
 use openraft_rt::{AsyncRuntime, Instant, Select3};
-use quorate::inside::{Moment, Platform};
+use quorate::inside::{Moment, Runtime};
 use quorate::{Consistency, ReadError, StateRef, View, Work};
 use quorate_kv::auth::AuthStatus;
 
@@ -114,12 +114,12 @@ impl WatchHub {
     }
 
     /// Delivers the changes from revision `from` on to a watcher.
-    pub(super) fn add<P: Platform>(&self, store: &Store<P>, subscription: Arc<Subscription>, from: u64) {
+    pub(super) fn add(&self, store: &Store, subscription: Arc<Subscription>, from: u64) {
         let mut state = lock(&self.state);
         let starts = !std::mem::replace(&mut state.is_running, true);
         send(state, HubCommand::Add(subscription, from));
         if starts {
-            drop(P::Runtime::spawn(run(store.clone())));
+            drop(Runtime::spawn(run(store.clone())));
         }
     }
 
@@ -219,14 +219,14 @@ fn send(mut state: MutexGuard<'_, HubState>, command: HubCommand) {
 }
 
 /// The hub's task. It runs from the first watcher until no client is left.
-async fn run<P: Platform>(store: Store<P>) {
+async fn run(store: Store) {
     let (hub, mut dispatcher, mut applied) = (&store.hub, Dispatcher::default(), store.node().applied());
-    let (mut leaderless, mut poll_at) = (0, Moment::<P>::now() + LEADER_POLL_INTERVAL);
+    let (mut leaderless, mut poll_at) = (0, Moment::now() + LEADER_POLL_INTERVAL);
     loop {
         // A failed read is retried at the next change. A node whose store is corrupt stops.
         let stepped = dispatcher.step(&store).await;
         if stepped == Ok(false) {
-            P::yield_now().await;
+            Runtime::yield_now().await;
             continue;
         }
         if hub.stop_if_idle() {
@@ -234,15 +234,15 @@ async fn run<P: Platform>(store: Store<P>) {
         }
         let has_command =
             async { if stepped.is_ok() { hub.wait_for_command().await } else { std::future::pending().await } };
-        let timer = P::Runtime::sleep_until(poll_at);
-        let has_leader = match P::Runtime::select3(applied.changed(), has_command, timer).await {
+        let timer = Runtime::sleep_until(poll_at);
+        let has_leader = match Runtime::select3(applied.changed(), has_command, timer).await {
             Select3::First(None) => return hub.stop(),
             Select3::First(Some(_)) => true,
-            Select3::Second(()) if Moment::<P>::now() < poll_at => continue,
+            Select3::Second(()) if Moment::now() < poll_at => continue,
             Select3::Second(()) | Select3::Third(()) => store.node().has_leader(),
         };
         leaderless = if has_leader { 0 } else { leaderless + 1 };
-        poll_at = Moment::<P>::now() + LEADER_POLL_INTERVAL;
+        poll_at = Moment::now() + LEADER_POLL_INTERVAL;
         hub.is_leaderless.store(leaderless >= LEADERLESS_MAX, SeqCst);
         if leaderless == LEADERLESS_MAX {
             hub.notify_all();
@@ -264,7 +264,7 @@ struct Dispatcher {
 
 impl Dispatcher {
     /// Does a bounded amount of work. Returns whether none is left.
-    async fn step<P: Platform>(&mut self, store: &Store<P>) -> Result<bool, ReadError> {
+    async fn step(&mut self, store: &Store) -> Result<bool, ReadError> {
         let (hub, step) = (&store.hub, store.options().budgets.step);
         let view = self.view_to_read(store.node().read(Consistency::Stale).await?)?;
         let mut events = Vec::new();

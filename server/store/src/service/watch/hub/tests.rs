@@ -3,7 +3,6 @@
 use std::pin::pin;
 
 use futures_util::FutureExt;
-use quorate::inside::tokio::TokioPlatform;
 use quorate::{Node, NodeConfig};
 use quorate_kv::api::{PutRequest, Request, RequestOp, TxnRequest};
 use quorate_kv::{KeyRange, Kv, Revision};
@@ -13,7 +12,7 @@ use super::*;
 use crate::service::StoreOptions;
 
 struct Fixture {
-    store: Store<TokioPlatform>,
+    store: Store,
     dispatcher: Dispatcher,
     mailbox: Arc<Mailbox>,
 }
