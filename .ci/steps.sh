@@ -22,7 +22,7 @@ step_prepare() {
     if ! command -v kubernetes-validate >/dev/null; then
         python3 -c 'import ensurepip' 2>/dev/null || need ensurepip python3-venv
         python3 -m venv "$CARGO_TARGET_DIR/venv"
-        "$CARGO_TARGET_DIR/venv/bin/pip" install --quiet kubernetes-validate==1.37.0
+        "$CARGO_TARGET_DIR/venv/bin/pip" install --quiet --no-compile kubernetes-validate==1.37.0
     fi
     cargo fmt --version >/dev/null 2>&1 || rustup component add rustfmt
     cargo clippy --version >/dev/null 2>&1 || rustup component add clippy
@@ -58,12 +58,17 @@ step_clippy() {
     cargo clippy --workspace --all-targets --locked -- -D warnings
 }
 
-# Only the published crates: to document the others, cargo would check the server and the simulator once more.
 step_doc() {
     need jq jq
     find_published Cargo.toml
+    # rustdoc needs each crate's dependencies checked, which the step `clippy` has done. Cargo reuses that work for our
+    # crates if these variables are as `cargo clippy` sets them, and for the others if their features are the same:
+    # --examples adds those of the dev-dependencies.
+    RUSTC_WORKSPACE_WRAPPER="$(rustc --print sysroot)/bin/clippy-driver"
+    CLIPPY_ARGS="$(printf '%s__CLIPPY_HACKERY__' -D warnings)"
+    export RUSTC_WORKSPACE_WRAPPER CLIPPY_ARGS
     # The variable replaces the flags in .cargo/config.toml, so the flag that the simulator needs is repeated here.
-    RUSTDOCFLAGS="-D warnings --cfg madsim" cargo doc --no-deps --locked "${published[@]}"
+    RUSTDOCFLAGS="-D warnings --cfg madsim" cargo doc --no-deps --lib --examples --locked "${published[@]}"
 }
 
 # Checks the dependencies against deny.toml.
@@ -85,21 +90,30 @@ step_workflow() {
     PATH="$conda:$PATH" actionlint .github/workflows/*.yml
 }
 
+# Builds the targets with the instrumentation of `cargo fuzz build`, without compiling that tool first. Sets $fuzzers to
+# their folder.
 step_fuzz_build() {
+    local host flags=(
+        --cfg fuzzing -Cpasses=sancov-module -Cllvm-args=-simplifycfg-branch-fold-threshold=0
+        -Cllvm-args=-sanitizer-coverage-{level=4,inline-8bit-counters,pc-table,trace-compares,stack-depth}
+        # Our crates forbid unsafe code, so AddressSanitizer is not worth its cost. This sanitizer instruments nothing,
+        # but has the allocator hooks without which libFuzzer ignores -malloc_limit_mb.
+        -Zsanitizer=leak
+    )
     need g++ g++
-    from_crates cargo-fuzz 0.13.2
-    # libFuzzer's instrumentation needs a nightly flag. With this variable the pinned stable compiler accepts it.
-    export RUSTC_BOOTSTRAP=1
-    # A separate directory, to avoid waiting for the lock of another build.
-    export CARGO_TARGET_DIR="$CARGO_TARGET_DIR/fuzz"
-    cargo fuzz build --fuzz-dir fuzz
+    host="$(rustc --print host-tuple)"
+    export fuzzers="$CARGO_TARGET_DIR/fuzz/$host/release"
+    # With RUSTC_BOOTSTRAP the stable compiler accepts -Z. With --target the flags do not apply to build scripts. A
+    # separate directory avoids waiting for the lock of another build.
+    RUSTC_BOOTSTRAP=1 RUSTFLAGS="${flags[*]}" cargo build --manifest-path fuzz/Cargo.toml --locked --bins --release \
+        --config=profile.release.{debug=false,codegen-units=1} --target "$host" --target-dir "$CARGO_TARGET_DIR/fuzz"
 }
 
 fuzz_target() { # <target>
     # New inputs go to the first folder. The committed corpus is read-only.
-    local found="$CARGO_TARGET_DIR/found/$1" seconds="${FUZZ_SECONDS:-10}" output status=0
-    mkdir -p "$found"
-    output="$(timeout $((seconds + 120)) cargo fuzz run --fuzz-dir fuzz "$1" "$found" "fuzz/corpus/$1" -- \
+    local found="$CARGO_TARGET_DIR/fuzz/found/$1" seconds="${FUZZ_SECONDS:-10}" output status=0
+    mkdir -p "$found" "fuzz/artifacts/$1"
+    output="$(timeout $((seconds + 120)) "$fuzzers/$1" "$found" "fuzz/corpus/$1" -artifact_prefix="fuzz/artifacts/$1/" \
         -max_total_time="$seconds" -max_len=4096 -malloc_limit_mb=256 -verbosity=0 -print_final_stats=1 2>&1)" || status=1
     printf -- '-- %s\n%s\n' "$1" "$output"
     return "$status"
@@ -111,7 +125,7 @@ step_fuzz() {
     step_fuzz_build
     export -f fuzz_target
     # shellcheck disable=SC2016 # the new shell expands it
-    cargo fuzz list --fuzz-dir fuzz | xargs --max-procs "$(nproc)" --max-args 1 bash -c 'fuzz_target "$1"' -
+    basename --suffix .rs fuzz/fuzz_targets/*.rs | xargs --max-procs "$(nproc)" --max-args 1 bash -c 'fuzz_target "$1"' -
 }
 
 # ---- Slow groups
