@@ -35,9 +35,7 @@ step_test() {
 
 # Runs a real Kubernetes control plane on three nodes.
 step_kubernetes() {
-    need_conda kubernetes-server=1.34.3 kubernetes-client=1.34
-    need_test_binary
-    tests/compat/kubernetes/run "$quorate" "$conda"
+    with_tools tests/compat/kubernetes/run
 }
 
 # with_tools <script> [arguments...]: runs a script that installs third-party tools and tests the binary with them.

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Shared by the scripts NAME/run, each of which starts like this:
+# The harness of the test scripts, most of which start like this:
 #
 #     . "$(dirname "$0")/../../lib/harness.sh"
 #     begin "$@"
@@ -10,19 +10,26 @@ set -euo pipefail
 
 script="$(realpath "$0")"
 here="$(dirname "$script")"
+# For the Python package `harness`.
+export PYTHONPATH="$repository/tests/lib"
 declare -A pids api peer
 scheme=http curl_tls=()
 
-# begin <binary> <cache>: sets $binary and $cache, and changes to a new $directory.
-# On exit, all started processes are killed, and the directory is removed unless KEEP is set.
+# begin <binary> <cache>: sets $binary and $cache, and calls enter_directory.
 begin() {
     if [ "$#" -lt 2 ] || [ ! -f "$1" ] || [ ! -x "$1" ]; then
         echo "usage: $0 BINARY CACHE, where BINARY is the program quorate (or etcd), and CACHE is a folder for what is installed" >&2
         exit 2
     fi
     mkdir -p "$2"
-    binary="$(realpath "$1")" cache="$(realpath "$2")" directory="$(mktemp -d)"
+    binary="$(realpath "$1")" cache="$(realpath "$2")"
     more_arguments=("${@:3}")
+    enter_directory
+}
+
+# Changes to a new $directory. On exit, all started processes are killed, and it is removed unless KEEP is set.
+enter_directory() {
+    directory="$(mktemp -d)"
     cd "$directory"
     trap finish EXIT
     trap 'exit 1' INT TERM
@@ -257,6 +264,29 @@ leader() {
 }
 
 # ---- Results
+
+# must <what is expected> <command...>: runs the command once, and ends the script if it fails.
+must() {
+    local began="$SECONDS"
+    "${@:2}" >"$directory/step.log" 2>&1 || fail "$1"
+    grep '^NOT RUN: ' "$directory/step.log" || echo "ok, took $((SECONDS - began)) s: $1"
+}
+
+# within <seconds> <what is expected> <command...>: retries the command, and ends the script if it never succeeds.
+within() {
+    eventually "$1" "${@:3}" || fail "$2 (waited $1 s)"
+    echo "ok, $SECONDS s: $2"
+}
+
+# check <test> <command...>: runs the command once, and adds its outcome to the file `results`, for `report`.
+check() {
+    if "${@:2}" >check.log 2>&1; then
+        echo "passed $1" >>results
+    else
+        echo "failed $1" >>results
+        tail -n 30 check.log | cut -c -400
+    fi
+}
 
 # report <name> <file>: the file has lines `passed TEST`, `failed TEST` and `skipped TEST`. Prints the failures and the line RESULT.
 # Fails if no test has passed, or if the failures differ from the file `known`. Its lines are `TEST # reason`, or
