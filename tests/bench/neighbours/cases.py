@@ -9,7 +9,8 @@ from typing import Callable
 import data
 from client import OK, Http, Rest, Rpc
 from data import FIRST_LEASE, KEYS, LARGE_LEASE, LEASES, LONG_TTL_S, PASSWORD, VALUE, Revisions, key, scaled
-from messages import decode, delete_op, framed, get, get_op, message, nested_txn, prefix, put, put_op, revision_of, txn, values_differ, watch
+from harness.protobuf import decode, message
+from messages import delete_op, framed, get, get_op, nested_txn, prefix, put, put_op, revision_of, txn, values_differ, watch
 
 
 @dataclass

@@ -1,4 +1,7 @@
-"""Minimal gRPC and HTTP/1.1 clients. They discard responses unless asked to keep them, which leaves the CPU to the nodes."""
+"""Minimal gRPC and HTTP/1.1 clients. They discard responses unless asked to keep them, which leaves the CPU to the nodes.
+
+The cases control frames, flow-control windows and source addresses, which `harness.rpc` cannot.
+"""
 
 import asyncio
 import json

@@ -3,15 +3,15 @@
 import asyncio
 import os
 import re
-import socket
 import subprocess
 import tempfile
 import time
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from pathlib import Path
 
-from client import HOST, OK, Grpc, Rpc, protocol_of
-from messages import decode
+from client import OK, Grpc, Rpc, protocol_of
+from harness.nodes import Node, as_cluster
+from harness.protobuf import decode
 
 CAP_MIB = 1024
 
@@ -44,18 +44,15 @@ def make_cgroup(name):
     return None
 
 
-class Node:
-    def __init__(self, name, port, command, directory, cleanup):
-        self.name, self.port, self.log, self.was_capped = name, port, directory / f"{name}.log", False
-        self.cgroup = make_cgroup(f"quorate-neighbours-{os.getpid()}-{name}")
+class CappedNode(Node):
+    def start(self, binary, flags, cleanup):
+        command = [binary, *self.quorate_flags(), *flags]
+        self.was_capped = False
+        self.cgroup = make_cgroup(f"quorate-neighbours-{os.getpid()}-{self.name}")
         if self.cgroup:
             cleanup.callback(self.cgroup.rmdir)
             command = ["sh", "-c", 'echo $$ >"$0" && exec "$@"', self.cgroup / "cgroup.procs", *command]
-        with self.log.open("w") as log:
-            environment = {**os.environ, "MIMALLOC_PURGE_DELAY": "0"}
-            self.process = subprocess.Popen(command, stdout=log, stderr=log, env=environment)
-        cleanup.callback(self.process.wait)
-        cleanup.callback(self.process.kill)
+        cleanup.enter_context(self.spawn(command, env={**os.environ, "MIMALLOC_PURGE_DELAY": "0"}))
         self.proc = Path(f"/proc/{self.process.pid}")
         self.peak_mib = 0
 
@@ -90,18 +87,15 @@ class Node:
 
 class Cluster:
     def __init__(self, binary, cleanup):
-        with ExitStack() as held:
-            ports = [held.enter_context(socket.create_server((HOST, 0))).getsockname()[1] for _ in range(6)]
-        names, directory = ["n1", "n2", "n3"], Path(tempfile.gettempdir())
-        peers = {name: f"http://{HOST}:{port}" for name, port in zip(names, ports[3:])}
-        flags = ["--initial-cluster", ",".join(map("=".join, peers.items())), "--log-format", "text"]
+        flags = ["--log-format", "text"]
         # Older versions, which may be measured for comparison, lack the flag.
         if b"--memory-limit-mib" in subprocess.check_output([binary, "--help"]):
             flags += ["--memory-limit-mib", str(CAP_MIB)]
-        self.nodes, self.token, self.term = [], "", 0
-        for name, port in zip(names, ports):
-            own = ["--name", name, "--data-dir", directory / name, "--api-addr", f"{HOST}:{port}", "--peer-url", peers[name]]
-            self.nodes.append(Node(name, port, [binary, *own, *flags], directory, cleanup))
+        self.nodes = as_cluster(CappedNode(name, tempfile.gettempdir()) for name in ("n1", "n2", "n3"))
+        for node in self.nodes:
+            node.start(binary, flags, cleanup)
+        self.token = ""
+        self.term = 0
         self.leader = self.nodes[0]
 
     async def watch_memory(self):

@@ -4,7 +4,8 @@ import json
 import os
 
 from client import Rest, Rpc
-from messages import message, put, put_op, revision_of, txn
+from harness.protobuf import message
+from messages import put, put_op, revision_of, txn
 
 KEYS_FULL = 10**6
 KEYS = int(os.environ.get("KEYS", KEYS_FULL))

@@ -109,7 +109,7 @@ def main(binary):
         except Failure as failure:
             failures.append(str(failure))
             for node in cluster.nodes:
-                print(f"\n{node.name}:", *node.log.read_text().splitlines()[-10:], sep="\n", file=sys.stderr)
+                print(f"\n{node.name}:", *node.log().splitlines()[-10:], sep="\n", file=sys.stderr)
     print("", *(f"FAILED: {failure}" for failure in failures), sep="\n")
     print(f"RESULT neighbours: {len(failures)} failures, {time.monotonic() - start:.0f} s")
     sys.exit(1 if failures else 0)

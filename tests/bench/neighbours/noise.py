@@ -6,7 +6,7 @@ import time
 from collections import Counter
 
 from client import CLOSED, OK, Grpc, Http, Response, grpc_path, protocol_of, refusal
-from messages import decode
+from harness.protobuf import decode
 
 # The node's limits are per address, so several addresses are the worse case. None is the quiet client's.
 SOURCES = [f"127.0.0.{n}" for n in range(2, 10)]

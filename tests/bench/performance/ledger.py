@@ -1,15 +1,15 @@
 """The ledger of a request: CPU time, context switches and system calls of each thread of three nodes."""
 
 import re
-import socket
 import statistics
 import subprocess
 import tempfile
 import time
-import urllib.request
 from collections import Counter
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
+
+from harness.nodes import Node, as_cluster
 
 # The load and its clients.
 COLUMNS = {"put, 1 client": ("put", 1), "put, 256 clients": ("put", 256), "read, 256 clients": ("range", 256)}
@@ -27,36 +27,16 @@ THREADS = [
 ]
 
 
-def free_addresses(count):
-    with ExitStack() as stack:
-        return ["127.0.0.1:%d" % stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(count)]
-
-
-def wait_until_ready(address):
-    for _ in range(300):
-        try:
-            return urllib.request.urlopen(f"http://{address}/readyz", timeout=5).close()
-        except OSError:
-            time.sleep(0.1)
-    raise SystemExit(f"FAILED: the node at {address} did not become ready")
-
-
 @contextmanager
 def cluster(binary):
     """Yields the API addresses and the process ids of three new nodes."""
-    addresses = free_addresses(6)
-    apis, peers = addresses[:3], {f"n{number}": f"http://{address}" for number, address in enumerate(addresses[3:])}
     with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
-        pids, members = [], ",".join(f"{name}={url}" for name, url in peers.items())
-        for api, (name, url) in zip(apis, peers.items()):
-            flags = ["--name", name, "--data-dir", f"{directory}/{name}", "--api-addr", api, "--peer-url", url]
-            command = [binary, *flags, "--initial-cluster", members]
-            node = stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
-            stack.callback(node.kill)
-            pids.append(node.pid)
-        for api in apis:
-            wait_until_ready(api)
-        yield apis, pids
+        nodes = as_cluster(Node(f"n{number}", directory) for number in range(3))
+        for node in nodes:
+            stack.enter_context(node.spawn([binary, *node.quorate_flags()]))
+        for node in nodes:
+            node.wait_ready()
+        yield [node.address for node in nodes], [node.process.pid for node in nodes]
 
 
 def threads(pids):

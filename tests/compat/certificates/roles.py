@@ -8,9 +8,9 @@ import shutil
 import socket
 import ssl
 import subprocess
-import time
 from typing import NamedTuple
 
+from harness.nodes import Node, Process, as_cluster, free_port, until
 from pki import Files
 
 DEADLINE_SECONDS = 120
@@ -18,8 +18,7 @@ READY = "ready to serve client"
 # The log line for a failed handshake, in etcd and in Quorate.
 CLIENT_REJECTED = "rejected connection|the TLS handshake of a client has failed"
 PEER_REJECTED = "rejected connection.*tls: |rejected a connection to the peer address"
-# The network namespace is private, so every port is free.
-PORTS = itertools.count(10000)
+NODE_NUMBERS = itertools.count(1)
 
 
 class System(NamedTuple):
@@ -38,53 +37,21 @@ class Verdict(NamedTuple):
         return "accepts" if self.accepted else f"rejects: {(lines or [self.output])[-1][-500:]}"
 
 
-class Node:
+class TlsNode(Node):
     def __init__(self, system, folder, scheme, peer_scheme="http"):
-        self.system, self.port = system, next(PORTS)
-        self.name, self.url = f"n{self.port}", f"{scheme}://127.0.0.1:{self.port}"
-        self.peer_url = f"{peer_scheme}://127.0.0.1:{next(PORTS)}"
-        self.data, self.log_file = folder / self.name, folder / f"{self.name}.log"
+        super().__init__(f"n{next(NODE_NUMBERS)}", folder, scheme, peer_scheme)
+        self.system = system
 
     @contextlib.contextmanager
-    def running(self, *flags, cluster=None):
-        members = ",".join(f"{node.name}={node.peer_url}" for node in cluster or [self])
-        command = [
-            self.system.program, "--dialect=etcd" if self.system.is_quorate else "--unsafe-no-fsync",
-            f"--name={self.name}", f"--data-dir={self.data}", f"--initial-cluster={members}",
-            f"--listen-client-urls={self.url}", f"--advertise-client-urls={self.url}",
-            f"--listen-peer-urls={self.peer_url}", f"--initial-advertise-peer-urls={self.peer_url}",
-            "--heartbeat-interval=50", "--election-timeout=500", *flags,
-        ]
-        with self.log_file.open("w") as log, started(command, log) as self.process:
+    def running(self, *flags):
+        program = [self.system.program, "--dialect=etcd" if self.system.is_quorate else "--unsafe-no-fsync"]
+        with self.spawn([*program, *self.etcd_flags(), "--heartbeat-interval=50", "--election-timeout=500", *flags]):
             yield self
         shutil.rmtree(self.data, ignore_errors=True)
 
-    def log(self):
-        return self.log_file.read_text(errors="replace")
-
-    def has_ended(self):
-        return self.process.poll() is not None
-
     def starts(self):
-        until(lambda: self.has_ended() or READY in self.log(), self.log)
-        return not self.has_ended()
-
-
-@contextlib.contextmanager
-def started(command, output):
-    with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output) as process:
-        try:
-            yield process
-        finally:
-            process.kill()
-
-
-def until(condition, describe):
-    deadline = time.monotonic() + DEADLINE_SECONDS
-    while not condition():
-        if time.monotonic() > deadline:
-            raise TimeoutError(describe())
-        time.sleep(0.05)
+        until(self.log, lambda: self.process.has_ended() or READY in self.log(), DEADLINE_SECONDS)
+        return not self.process.has_ended()
 
 
 def lenient_context(protocol, own=None):
@@ -117,7 +84,7 @@ def etcdctl(node, words, own=None):
 
 @contextlib.contextmanager
 def listener(system, folder, trusted):
-    node, own = Node(system, folder, "https"), system.admin
+    node, own = TlsNode(system, folder, "https"), system.admin
     flags = [f"--cert-file={own.cert}", f"--key-file={own.key}", f"--trusted-ca-file={trusted}", "--client-cert-auth"]
     with node.running(*flags):
         yield node
@@ -132,7 +99,7 @@ def as_client(version):
             if node.starts():
                 if responds(node, context):
                     return Verdict(True)
-                until(lambda: re.search(CLIENT_REJECTED, node.log()), node.log)
+                until(node.log, lambda: re.search(CLIENT_REJECTED, node.log()), DEADLINE_SECONDS)
             return Verdict(False, node.log())
     return role
 
@@ -152,31 +119,31 @@ def as_user(system, files, folder, case):
 
 def as_server(system, files, folder, _case):
     """A node serves with the certificate, to a client that does not verify it."""
-    with Node(system, folder, "https").running(f"--cert-file={files.cert}", f"--key-file={files.key}") as node:
+    with TlsNode(system, folder, "https").running(f"--cert-file={files.cert}", f"--key-file={files.key}") as node:
         return Verdict(node.starts() and responds(node, lenient_context(ssl.PROTOCOL_TLS_CLIENT)), node.log())
 
 
 def as_peer(system, files, folder, _case):
     """Two nodes commit a write. Both have the certificate, because etcd needs only one direction to work."""
-    nodes = [Node(system, folder, "http", "https") for _ in range(2)]
+    nodes = as_cluster(TlsNode(system, folder, "http", "https") for _ in range(2))
     flags = [f"--peer-cert-file={files.cert}", f"--peer-key-file={files.key}",
              f"--peer-trusted-ca-file={files.trusted}", "--peer-client-cert-auth"]
     logs = lambda: nodes[0].log() + nodes[1].log()
-    has_failed = lambda: any(node.has_ended() for node in nodes) or re.search(PEER_REJECTED, logs())
+    has_failed = lambda: any(node.process.has_ended() for node in nodes) or re.search(PEER_REJECTED, logs())
     has_written = lambda: READY in nodes[0].log() and etcdctl(nodes[0], ["put", "k", "v"]).accepted
-    with nodes[0].running(*flags, cluster=nodes), nodes[1].running(*flags, cluster=nodes):
-        until(lambda: has_failed() or has_written(), logs)
+    with nodes[0].running(*flags), nodes[1].running(*flags):
+        until(logs, lambda: has_failed() or has_written(), DEADLINE_SECONDS)
         return Verdict(not has_failed(), logs())
 
 
 def as_remote(system, files, folder, _case):
     """`etcdctl` or `quorate` verifies the certificate of a server, as a node does that of a peer that it dials."""
-    context, port = lenient_context(ssl.PROTOCOL_TLS_SERVER, files), next(PORTS)
+    context, port = lenient_context(ssl.PROTOCOL_TLS_SERVER, files), free_port()
     program = system.program if system.is_quorate else "etcdctl"
     command = [program, "get", "k", f"--endpoints=https://127.0.0.1:{port}", f"--cacert={files.trusted}"]
     log_file = folder / f"command-{port}.log"
-    with socket.create_server(("127.0.0.1", port)) as server, log_file.open("w") as log:
-        with started(command, log) as process:
+    with socket.create_server(("127.0.0.1", port)) as server:
+        with Process(command, log_file) as process:
             server.settimeout(DEADLINE_SECONDS)
             connection = server.accept()[0]
             connection.settimeout(DEADLINE_SECONDS)
@@ -192,9 +159,9 @@ def as_remote(system, files, folder, _case):
 
 def after_auto_tls(system, _files, folder, _case):
     """A node with --auto-tls finds the files that etcd has generated with that flag."""
-    with Node(System("etcd", False, None), folder, "https").running("--auto-tls") as etcd:
+    with TlsNode(System("etcd", False, None), folder, "https").running("--auto-tls") as etcd:
         assert etcd.starts(), etcd.log()
-        node = Node(system, folder, "https")
+        node = TlsNode(system, folder, "https")
         node.data.mkdir(0o700)
         shutil.copytree(etcd.data / "fixtures", node.data / "fixtures")
     with node.running("--auto-tls"):

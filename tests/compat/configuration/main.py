@@ -7,10 +7,10 @@ import os
 import shutil
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 from cases import CASES, every_flag
+from harness.nodes import Process, until
 from probes import Node
 
 START_TIMEOUT_S = 60
@@ -27,30 +27,21 @@ def observe(case, program, etcdctl):
     seen = {}
     for start, arguments in enumerate([*case.before, case.arguments]):
         arguments = [argument.replace("$PWD", str(folder)) for argument in arguments]
-        with open("node.log", "wb") as log:
-            # Under the name etcd, Quorate has its dialect.
-            process = subprocess.Popen(["etcd", *arguments], executable=program, cwd=folder, env=case.variables,
-                                       stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-        try:
+        # Under the name etcd, Quorate has its dialect.
+        with Process(["etcd", *arguments], "node.log", executable=program, cwd=folder, env=case.variables) as process:
             node = Node(case.url.replace("$PWD", str(folder)), case.http_url, folder, etcdctl)
             seen["starts"] = has_started(process, node)
             if seen["starts"] and start == len(case.before):
                 seen.update((probe.__name__, probe(node)) for probe in case.probes)
-        finally:
-            process.kill()
-            process.wait()
     return seen
 
 
 def has_started(process, node):
-    deadline = time.monotonic() + START_TIMEOUT_S
-    while process.poll() is None:
-        if node.is_serving():
-            return True
-        if time.monotonic() > deadline:
-            sys.exit(f"FAILED: {process.args} neither serves at {node.url} nor exits:\n{Path('node.log').read_text()}")
-        time.sleep(0.02)
-    return False
+    def describe():
+        return f"{process.args} serves at {node.url} or exits:\n{Path('node.log').read_text()}"
+
+    until(describe, lambda: process.has_ended() or node.is_serving(), START_TIMEOUT_S)
+    return not process.has_ended()
 
 
 def main():

@@ -2,7 +2,6 @@
 
 import os
 import random
-import signal
 import sys
 import time
 from pathlib import Path
@@ -19,8 +18,6 @@ SCRIPT_STEPS = 1000
 
 
 def main(quorate, etcd, folder):
-    # Unwind on SIGTERM, so that the servers are stopped.
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     protocols = os.environ.get("PROTOCOLS", "").split() or list(PROTOCOLS)
     if not set(protocols) <= set(PROTOCOLS):
         sys.exit(f"PROTOCOLS is {' '.join(protocols)!r}: set it to grpc, json or both")

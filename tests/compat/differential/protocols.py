@@ -6,11 +6,11 @@ import json
 import queue
 import re
 import socket
-import threading
 
 import grpc
 from google.protobuf.json_format import MessageToDict
 
+from harness.rpc import Stream, collect, connect, responses_of, status_of
 from script import METHODS
 
 TIMEOUT_S = 30
@@ -34,8 +34,7 @@ class Grpc:
     is_duplex = True
 
     def __init__(self, address):
-        options = [("grpc.max_receive_message_length", -1), ("grpc.enable_http_proxy", 0), ("grpc.enable_retries", 0)]
-        self.channel = grpc.insecure_channel(address, options)
+        self.channel = connect(address)
         self.ids = Ids()
 
     @staticmethod
@@ -50,15 +49,14 @@ class Grpc:
         try:
             return self._decode(method, self.channel.unary_unary(path)(body, TIMEOUT_S))
         except grpc.RpcError as error:
-            return _status(error)
+            return status_of(error)
 
     def watch(self):
         return GrpcWatch(self)
 
     def answers(self, method, call):
-        with contextlib.suppress(grpc.RpcError):
-            yield from (self._decode(method, body) for body in call)
-        yield {"end": _status(call)}
+        yield from (self._decode(method, body) for body in responses_of(call))
+        yield {"end": status_of(call)}
 
     def close(self):
         self.channel.close()
@@ -72,21 +70,11 @@ class Grpc:
         return self.ids.mapped(answer)
 
 
-class GrpcWatch:
+class GrpcWatch(Stream):
     def __init__(self, client):
-        self.requests, self.inbox = queue.SimpleQueue(), queue.SimpleQueue()
-        self.call = client.channel.stream_stream("/etcdserverpb.Watch/Watch")(iter(self.requests.get, None))
-        _collect(client.answers("Watch", self.call), self.inbox)
-
-    def send(self, body):
-        self.requests.put(body)
-
-    def half_close(self):
-        self.requests.put(None)
-
-    def close(self):
-        self.call.cancel()
-        self.half_close()
+        super().__init__(client.channel, "/etcdserverpb.Watch/Watch")
+        self.inbox = queue.SimpleQueue()
+        collect(client.answers("Watch", self.call), self.inbox)
 
 
 class Json:
@@ -142,7 +130,7 @@ class JsonWatch:
 
     def send(self, body):
         self.connection.request("POST", "/v3/watch", body)
-        _collect(self.client.answers(self.connection), self.inbox)
+        collect(self.client.answers(self.connection), self.inbox)
 
     def half_close(self):
         """The request has ended already."""
@@ -154,18 +142,6 @@ class JsonWatch:
 
 
 PROTOCOLS = {"grpc": Grpc, "json": Json}
-
-
-def _collect(answers, inbox):
-    def collect():
-        for answer in answers:
-            inbox.put(answer)
-
-    threading.Thread(target=collect, daemon=True).start()
-
-
-def _status(call):
-    return {"code": call.code().value[0], "message": call.details() or ""}
 
 
 def _head(response):

@@ -2,40 +2,13 @@
 
 import base64
 import json
-import random
-import signal
-import socket
 import subprocess
-import time
 import urllib.error
 import urllib.request
 
+from harness.nodes import Node, as_cluster
+
 HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-STARTED = []
-PORTS = random.sample(range(12000, 32000), 1000)
-
-
-def free_port():
-    """Outside the ephemeral range, so that it is still free after a restart."""
-    while True:
-        with socket.socket() as probe:
-            try:
-                probe.bind(("127.0.0.1", PORTS.pop()))
-                return probe.getsockname()[1]
-            except OSError:
-                pass
-
-
-def until(condition, what, seconds=90):
-    deadline = time.monotonic() + seconds
-    while True:
-        try:
-            if result := condition():
-                return result
-        except OSError as error:
-            result = error
-        assert time.monotonic() < deadline, f"not within {seconds} s: {what}: {result}"
-        time.sleep(0.1)
 
 
 def run(*command, fails=False, **options):
@@ -50,66 +23,21 @@ def b64(data):
     return base64.b64encode(data.encode() if isinstance(data, str) else data).decode()
 
 
-def stop_all():
-    while STARTED:
-        process = STARTED.pop()
-        process.kill()
-        process.wait()
-
-
-class Node:
-    def __init__(self, name, directory):
-        self.name, self.dir, self.token = name, f"{directory}/{name}", None
-        self.url, self.peer = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
-        self.cluster = [self]
-
-    def identity(self):
-        """The flags that `etcdutl snapshot restore` takes, too."""
-        listed = ",".join(f"{node.name}={node.peer}" for node in self.cluster)
-        return [
-            f"--name={self.name}",
-            f"--data-dir={self.dir}",
-            f"--initial-cluster={listed}",
-            f"--initial-advertise-peer-urls={self.peer}",
-        ]
+class Member(Node):
+    token = None
 
     def start(self, program, *flags):
-        urls = [
-            f"--listen-client-urls={self.url}",
-            f"--advertise-client-urls={self.url}",
-            f"--listen-peer-urls={self.peer}",
-        ]
-        with open(f"{self.dir}.log", "wb") as log:
-            self.process = subprocess.Popen(
-                [*program, *self.identity(), *urls, *flags], stdin=subprocess.DEVNULL, stdout=log, stderr=log
-            )
-        STARTED.append(self.process)
         self.token = None
-        return self
-
-    def stop(self, how=signal.SIGTERM):
-        self.process.send_signal(how)
-        self.process.wait(60)
-
-    def log(self):
-        with open(f"{self.dir}.log", errors="replace") as log:
-            return log.read()
+        return self.spawn([*program, *self.etcd_flags(), *flags])
 
     def fails_with(self, text):
         status, log = self.process.wait(90), self.log()
         assert status != 0 and text in log, f"{self.name} does not fail with {text!r}: {log[-600:]}"
 
-    def is_healthy(self):
-        try:
-            with HTTP.open(self.url + "/health", timeout=5) as response:
-                return json.load(response)["health"] == "true"
-        except urllib.error.HTTPError:
-            return False
-
-    def ready(self):
-        until(lambda: self.process.poll() is not None or self.is_healthy(), f"{self.name} is healthy")
-        assert self.process.poll() is None, f"{self.name} has ended: {self.log()[-600:]}"
-        return self
+    def is_ready(self):
+        """etcd 3.4 has no /readyz."""
+        status, body = self.request("GET", "/health", timeout_s=5)
+        return status == 200 and json.loads(body)["health"] == "true"
 
     def open(self, path, body):
         headers = {"Authorization": self.token} if self.token else {}
@@ -151,7 +79,4 @@ class Node:
 
 
 def cluster(directory, size):
-    nodes = [Node(f"n{number}", directory) for number in range(size)]
-    for node in nodes:
-        node.cluster = nodes
-    return nodes
+    return as_cluster(Member(f"n{number}", directory) for number in range(size))

@@ -15,7 +15,8 @@ import threading
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 
-from nodes import HTTP, Node, b64, cluster, run, stop_all, until
+from harness.nodes import kill_started, until
+from nodes import HTTP, Member, b64, cluster, run
 from stores import add_users, assert_same, contents, fill
 
 BINARY, ETCD35, ETCD34, *SELECTED = sys.argv[1:]
@@ -34,7 +35,7 @@ class Etcd:
         return file
 
     def restore(self, file, node):
-        run(self.utl, "snapshot", "restore", file, *node.identity())
+        run(self.utl, "snapshot", "restore", file, *node.etcd_identity())
 
 
 VERSIONS = {"3.5": Etcd(ETCD35, "etcdutl"), "3.4": Etcd(ETCD34, "etcdctl")}
@@ -46,15 +47,15 @@ def restore(file, node, *flags, fails=False):
         "restore",
         file,
         "--dialect=etcd",
-        *node.identity(),
-        f"--listen-peer-urls={node.peer}",
+        *node.etcd_identity(),
+        f"--listen-peer-urls={node.peer_url}",
         *flags,
         fails=fails,
     )
 
 
 def start_all(nodes, program, *flags):
-    return [node.ready() for node in [node.start(program, *flags) for node in nodes]]
+    return [node.wait_ready() for node in [node.start(program, *flags) for node in nodes]]
 
 
 def kill_all(nodes):
@@ -66,14 +67,14 @@ def kill_all(nodes):
 
 def round_trip(here, etcd, seed):
     """etcd → Quorate → etcd → Quorate, by snapshots."""
-    first, ours, second, last = (Node(name, here) for name in ["first", "ours", "second", "last"])
-    compacted = fill(first.start(etcd.program).ready(), seed)
+    first, ours, second, last = (Member(name, here) for name in ["first", "ours", "second", "last"])
+    compacted = fill(first.start(etcd.program).wait_ready(), seed)
     add_users(first)
     expected, root = contents(first, compacted), "--user=root:root's"
     file = etcd.save(first, f"{here}/first.db", root)
     assert f'"revision":{first.revision()}' in run(BINARY, "verify", file, "-o", "json")
     restore(file, ours, "--keep-revisions")
-    ours.start(QUORATE).ready().login("ann", "ann's").put("a/by ann")
+    ours.start(QUORATE).wait_ready().login("ann", "ann's").put("a/by ann")
     assert_denied(lambda: ours.put("k"), "permission denied")
     assert_denied(lambda: ours.login("ann", "wrong"), "invalid user ID or password")
     assert_denied(lambda: ours.login("robot", ""), "invalid user ID or password")
@@ -84,7 +85,7 @@ def round_trip(here, etcd, seed):
     expected, file = contents(ours, compacted), etcd.save(ours, f"{here}/ours.db", root)
     assert f'"revision":{ours.revision()},' in run(etcd.utl, "snapshot", "status", file, "-w", "json")
     etcd.restore(file, second)
-    assert_same(expected, contents(second.start(etcd.program).ready().login("root", "root's"), compacted))
+    assert_same(expected, contents(second.start(etcd.program).wait_ready().login("root", "root's"), compacted))
     # etcd can also change the file: this splits and merges its pages.
     compacted = fill(second, seed + 2000, steps=60)
     second.call("maintenance/defragment")
@@ -100,10 +101,10 @@ def round_trip(here, etcd, seed):
         input=b"root's",
     )
     restore(f"{here}/backup", last)
-    assert_same(contents(second, compacted), contents(last.start(QUORATE).ready().login("root", "root's"), compacted))
+    assert_same(contents(second, compacted), contents(last.start(QUORATE).wait_ready().login("root", "root's"), compacted))
     last.call("auth/user/changepw", name="ann", password="new")
     assert "were set in Quorate: ann\n" in run(BINARY, "verify", etcd.save(last, f"{here}/last.db", root))
-    assert "marker" in run(BINARY, "verify", f"{last.dir}/member/snap/db", fails=True)
+    assert "marker" in run(BINARY, "verify", f"{last.data}/member/snap/db", fails=True)
 
 
 def assert_denied(action, text):
@@ -137,10 +138,10 @@ def in_place_after_a_crash(here, etcd):
 
     writers = [threading.Thread(target=write, args=[writer]) for writer in range(4)]
     [writer.start() for writer in writers]
-    until(lambda: len(acknowledged) > 100, "writes")
+    until("writes", lambda: len(acknowledged) > 100)
     nodes[2].stop(signal.SIGKILL)
     count = len(acknowledged)
-    until(lambda: len(acknowledged) > count + 50 or not any(writer.is_alive() for writer in writers), "more writes")
+    until("more writes", lambda: len(acknowledged) > count + 50 or not any(writer.is_alive() for writer in writers))
     kill_all(nodes)
     [writer.join() for writer in writers]
 
@@ -154,7 +155,7 @@ def in_place_after_a_crash(here, etcd):
             "a write is lost"
         )
     assert not any("applied 0 later entries" in node.log() for node in nodes), "the database had every write"
-    assert sorted(members, key=str) == sorted(until(lambda: with_client_urls(nodes[1]), "members"), key=str)
+    assert sorted(members, key=str) == sorted(until("members", lambda: with_client_urls(nodes[1])), key=str)
     found = contents(nodes[2], compacted)
     assert expected.items() <= found.items()
 
@@ -167,22 +168,22 @@ def in_place_after_a_crash(here, etcd):
     [node.stop() for node in nodes]
     assert start_all(nodes, MIGRATE)[1].put("the first write") == revision + 1
     assert len(nodes[2].events(revision, revision + 1)) == 2
-    until(lambda: all("sealed etcd's files" in node.log() for node in nodes), "all members are sealed")
+    until("all members are sealed", lambda: all("sealed etcd's files" in node.log() for node in nodes))
     kill_all(nodes)
     for node in nodes:
         node.start(etcd.program).fails_with("invalid database")
 
     # A member loses Quorate's files, and keeps etcd's.
-    for path in set(glob.glob(f"{nodes[0].dir}/*")) - {f"{nodes[0].dir}/member"}:
+    for path in set(glob.glob(f"{nodes[0].data}/*")) - {f"{nodes[0].data}/member"}:
         shutil.rmtree(path) if os.path.isdir(path) else os.remove(path)
-    until(lambda log=nodes[0].start(MIGRATE).log: "serving the API" in log(), "it has an identity")
+    until("it has an identity", lambda log=nodes[0].start(MIGRATE).log: "serving the API" in log())
     nodes[0].stop()
     nodes[0].start(MIGRATE)
     start_all(nodes[1:], QUORATE)
     assert "has lost its data" in nodes[0].log()
-    until(lambda: nodes[1].call("cluster/member/remove", ID=headers[0]["member_id"]), "it is removed")
-    nodes[1].call("cluster/member/add", peerURLs=[nodes[0].peer])
-    assert nodes[0].ready().revision() == revision + 1
+    until("it is removed", lambda: nodes[1].call("cluster/member/remove", ID=headers[0]["member_id"]))
+    nodes[1].call("cluster/member/add", peerURLs=[nodes[0].peer_url])
+    assert nodes[0].wait_ready().revision() == revision + 1
 
 
 def no_response_before_the_data(here, etcd):
@@ -195,7 +196,7 @@ def no_response_before_the_data(here, etcd):
 
     def first_response(node):
         address = ("127.0.0.1", int(node.url.rpartition(":")[2]))
-        until(lambda: socket.create_connection(address), "it listens").close()
+        until("it listens", lambda: socket.create_connection(address)).close()
         # Unlike a read, this does not wait for the data.
         with HTTP.open(f"{node.url}/metrics", timeout=60) as response:
             metrics = dict(line.rpartition(" ")[::2] for line in response.read().decode().splitlines())
@@ -217,22 +218,22 @@ def in_place_with_changed_members(here, etcd):
     for size, node in enumerate(nodes, 1):
         node.cluster = nodes[:size]
     first, flags, ids = (
-        nodes[0].start(etcd.program, f"--wal-dir={here}/wal").ready(),
+        nodes[0].start(etcd.program, f"--wal-dir={here}/wal").wait_ready(),
         ["--initial-cluster-state=existing"],
         [],
     )
     for node in nodes[1:]:
         ids.append(
-            until(lambda: first.call("cluster/member/add", peerURLs=[node.peer], isLearner=True), "member add")[
+            until("member add", lambda: first.call("cluster/member/add", peerURLs=[node.peer_url], isLearner=True))[
                 "member"
             ]["ID"]
         )
         node.start(etcd.program, *flags)
-        until(lambda: node.call("maintenance/status"), "it runs")
+        until("it runs", lambda: node.call("maintenance/status"))
         if node is not nodes[3]:
-            until(lambda: first.call("cluster/member/promote", ID=ids[-1]), "member promote")
-    until(lambda: first.call("cluster/member/remove", ID=ids[0]), "member remove")
-    until(lambda: with_client_urls(first) and first.put("a"), "all have started")
+            until("member promote", lambda: first.call("cluster/member/promote", ID=ids[-1]))
+    until("member remove", lambda: first.call("cluster/member/remove", ID=ids[0]))
+    until("all have started", lambda: with_client_urls(first) and first.put("a"))
     lease = first.call("lease/grant", TTL=20)["ID"]
     add_users(first)
     revision, members = first.put("leased", lease=lease), with_client_urls(first)
@@ -240,29 +241,29 @@ def in_place_with_changed_members(here, etcd):
     first.start(MIGRATE).fails_with("--wal-dir")
     first.start(MIGRATE, f"--wal-dir={here}/wal")
     [node.start(MIGRATE, *flags) for node in nodes[2:]]
-    first.ready().login("root", "root's")
-    assert sorted(members, key=str) == sorted(until(lambda: with_client_urls(first), "the learner joins"), key=str)
+    first.wait_ready().login("root", "root's")
+    assert sorted(members, key=str) == sorted(until("the learner joins", lambda: with_client_urls(first)), key=str)
     assert first.events(revision + 1, revision + 1)[0]["type"] == "DELETE"
     until(
-        lambda: all("sealed etcd's files" in node.log() for node in [first, *nodes[2:]]), "the expiry seals all members"
+        "the expiry seals all members", lambda: all("sealed etcd's files" in node.log() for node in [first, *nodes[2:]])
     )
 
 
 def on_every_member(here, etcd, tool):
-    source, nodes = Node("source", here).start(etcd.program).ready(), cluster(here, 3)
+    source, nodes = Member("source", here).start(etcd.program).wait_ready(), cluster(here, 3)
     source.put("old")
     older = etcd.save(source, f"{here}/older.db")
     revision = source.put("new")
     newer = etcd.save(source, f"{here}/newer.db")
 
     def restore_on(node, file):
-        shutil.rmtree(node.dir, ignore_errors=True)
+        shutil.rmtree(node.data, ignore_errors=True)
         etcd.restore(file, node) if tool == "etcdutl" else restore(file, node, "--every-member")
 
     for node, file in zip(nodes, [newer, newer, older]):
         restore_on(node, file)
         node.start(QUORATE)
-    until(lambda: any("starts with other data" in node.log() for node in nodes), "the members refuse each other")
+    until("the members refuse each other", lambda: any("starts with other data" in node.log() for node in nodes))
     kill_all(nodes)
     restore_on(nodes[2], newer)
     start_all(nodes, QUORATE)
@@ -272,11 +273,11 @@ def on_every_member(here, etcd, tool):
     nodes[1].stop()
     restore_on(nodes[1], newer)
     nodes[1].start(QUORATE).fails_with("already belongs to cluster")
-    assert until(lambda: nodes[0].put("later"), "the others go on") >= first + 3
+    assert until("the others go on", lambda: nodes[0].put("later")) >= first + 3
 
 
 def on_every_member_without_the_flag(here, etcd):
-    source, nodes = Node("source", here).start(QUORATE).ready(), cluster(here, 3)
+    source, nodes = Member("source", here).start(QUORATE).wait_ready(), cluster(here, 3)
     source.put("old")
     run(BINARY, "backup", f"{here}/s.db", "--format=etcd", "--api", source.url)
     for node in nodes:
@@ -284,17 +285,17 @@ def on_every_member_without_the_flag(here, etcd):
     [node.start(QUORATE) for node in nodes]
     for node in nodes:
         until(
-            lambda: node.log().count("names a node of another cluster") == 2 and not node.is_healthy(),
             "it notices the others",
+            lambda: node.log().count("names a node of another cluster") == 2 and not node.is_ready(),
         )
         assert_denied(lambda: node.put("owner"), "another cluster")
     kill_all(nodes[1:])
-    [shutil.rmtree(node.dir) for node in nodes[1:]]
-    assert until(lambda: nodes[0].put("owner"), "the first node recovers") > JUMP
+    [shutil.rmtree(node.data) for node in nodes[1:]]
+    assert until("the first node recovers", lambda: nodes[0].put("owner")) > JUMP
 
 
 def damaged_snapshots(here, etcd):
-    source, rng = Node("source", here).start(etcd.program).ready(), random.Random(1)
+    source, rng = Member("source", here).start(etcd.program).wait_ready(), random.Random(1)
     fill(source, 3)
     with open(etcd.save(source, f"{here}/whole.db"), "rb") as file:
         whole = file.read()
@@ -313,24 +314,24 @@ def damaged_snapshots(here, etcd):
     for number, case in enumerate(cases):
         with open(f"{here}/damaged.db", "wb") as file:
             file.write(case)
-        node = Node(f"n{number}", here)
+        node = Member(f"n{number}", here)
         for output in [run(BINARY, "verify", file.name, fails=True), restore(file.name, node, fails=True)]:
             assert output.count("\n") == 1 and ("corrupt" in output or "incomplete" in output), output
-        assert not os.path.exists(node.dir)
+        assert not os.path.exists(node.data)
 
 
 def overlong_key(here, etcd):
     """Intact data that Quorate cannot hold is not reported as corrupt, and etcd starts again."""
-    node = Node("source", here).start(etcd.program).ready()
+    node = Member("source", here).start(etcd.program).wait_ready()
     revision = node.put("k" * 5000)
     node.stop()
     node.start(MIGRATE).fails_with("delete the key")
     assert node.process.returncode == 1
-    assert node.start(etcd.program).ready().revision() == revision
+    assert node.start(etcd.program).wait_ready().revision() == revision
 
 
 def backup_of_etcd(here, etcd):
-    source = Node("source", here).start(etcd.program).ready()
+    source = Member("source", here).start(etcd.program).wait_ready()
     assert "quorate import" in run(BINARY, "backup", f"{here}/backup", "--api", source.url, fails=True)
 
 
@@ -349,7 +350,6 @@ def scenarios():
     yield "backup-of-etcd", backup_of_etcd, VERSIONS["3.5"]
 
 
-signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
 for name, scenario, *arguments in scenarios():
     if not SELECTED or any(part in name for part in SELECTED):
         os.mkdir(name)
@@ -360,4 +360,4 @@ for name, scenario, *arguments in scenarios():
             traceback.print_exc()
             print("failed", name, flush=True)
         finally:
-            stop_all()
+            kill_started()

@@ -2,10 +2,10 @@
 
 import itertools
 import re
-import subprocess
 
-from server import Rejected, until
-from wire import DISCONNECTED, reason_of
+from harness.nodes import Process, until
+from server import Rejected
+from wire import DISCONNECTED, TIMEOUT_S, reason_of
 
 SERVED = "served"
 # etcdctl renews a lease after a third of this time, and gives up after all of it.
@@ -33,7 +33,7 @@ class Client:
 
     def wait_until_queued(self):
         queue = {"key": self.name + b"/", "range_end": self.name + b"0"}
-        until("the client waits for the lock", lambda: self.server.as_root("kv/range", **queue)["count"] == "2")
+        until("the client waits for the lock", lambda: self.server.as_root("kv/range", **queue)["count"] == "2", TIMEOUT_S)
 
 
 class RawClient(Client):
@@ -116,11 +116,10 @@ class Etcdctl(Client):
             "Lock": ["lock", "--ttl=600", self.name],
         }[self.method]
         flags = [f"--endpoints={self.server.address}", f"--user=app:{self.server.password}", "--dial-timeout=30s"]
-        with open(self.path, "wb") as out:
-            self.process = subprocess.Popen([self.etcdctl, *flags, *command], stdout=out, stderr=out)
+        self.process = Process([self.etcdctl, *flags, *command], self.path)
         if self.method == "Lock":
             return self.wait_until_queued()
-        until(f"etcdctl starts {self.method}", lambda: re.search("^before$|keepalived", self._output(), re.M))
+        until(f"etcdctl starts {self.method}", lambda: re.search("^before$|keepalived", self._output(), re.M), TIMEOUT_S)
 
     def trigger(self):
         super().trigger()
@@ -128,7 +127,7 @@ class Etcdctl(Client):
 
     def outcome(self):
         try:
-            until("etcdctl responds", lambda: self._is_served() or self.process.poll() is not None)
+            until("etcdctl responds", lambda: self._is_served() or self.process.has_ended(), TIMEOUT_S)
         except TimeoutError:
             return "silent"
         if self._is_served():
@@ -139,8 +138,7 @@ class Etcdctl(Client):
 
     def close(self):
         if self.process:
-            self.process.kill()
-            self.process.wait()
+            self.process.stop()
 
     def _is_served(self):
         if self.method == "LeaseKeepAlive":

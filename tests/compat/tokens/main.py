@@ -7,7 +7,6 @@ served in the end exactly when its user still has the permission.
 
 import contextlib
 import os
-import signal
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -95,15 +94,14 @@ def error_of(name, case, ours, theirs):
     return None
 
 
-def main(binary, etcd_folder, client_port, peer_port, *names):
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+def main(binary, etcd_folder, *names):
     if unknown := set(names) - set(SCENARIOS):
         sys.exit(f"unknown scenario {' '.join(unknown)}; choose from {' '.join(SCENARIOS)}")
     with open("results", "w") as results:
         for name in names or SCENARIOS:
             scenario, found = SCENARIOS[name], []
             for system, path in [("quorate", binary), ("etcd", f"{etcd_folder}/etcd")]:
-                server = Server(path, f"{system}-{name}", (client_port, peer_port), scenario.token_ttl_s)
+                server = Server(path, f"{system}-{name}", scenario.token_ttl_s)
                 found.append(outcomes(server, scenario, f"{etcd_folder}/etcdctl"))
             for case, ours in found[0].items():
                 title, theirs = f"{name}: {case[0]}, {case[1]}, opened {case[2]}", found[1][case]

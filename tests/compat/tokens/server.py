@@ -1,12 +1,8 @@
 """One node with etcd's flags, and its users."""
 
-import contextlib
-import http.client
 import json
-import os
-import subprocess
-import time
 
+from harness.nodes import Node
 from wire import TIMEOUT_S, reason_of, to_json
 
 ROOT_PASSWORD = "root's"
@@ -17,34 +13,17 @@ class Rejected(Exception):
     pass
 
 
-def until(what, condition):
-    deadline = time.monotonic() + TIMEOUT_S
-    while not (result := condition()):
-        if time.monotonic() > deadline:
-            raise TimeoutError(what)
-        time.sleep(0.05)
-    return result
-
-
-class Server:
-    def __init__(self, binary, name, ports, token_ttl_s):
-        self.binary, self.name, self.address = binary, name, f"127.0.0.1:{ports[0]}"
-        self.flags = [f"--data-dir={name}", f"--auth-token-ttl={token_ttl_s}", "--bcrypt-cost=4"]
-        self.flags += [f"--{flag}-client-urls=http://{self.address}" for flag in ("listen", "advertise")]
-        self.flags += [f"--{flag}-peer-urls=http://127.0.0.1:{ports[1]}" for flag in ("listen", "initial-advertise")]
-        self.flags += [f"--initial-cluster=default=http://127.0.0.1:{ports[1]}"]
-        self.password, self.root_token, self.process = PASSWORD, None, None
+class Server(Node):
+    def __init__(self, binary, name, token_ttl_s):
+        super().__init__(name, ".")
+        self.binary = binary
+        self.flags = [*self.etcd_flags(), f"--auth-token-ttl={token_ttl_s}", "--bcrypt-cost=4"]
+        self.password = PASSWORD
+        self.root_token = None
 
     def start(self):
-        with open(f"{self.name}.log", "ab") as log:
-            # Under the name etcd, Quorate takes etcd's flags.
-            self.process = subprocess.Popen(["etcd", *self.flags], executable=self.binary, stdout=log, stderr=log)
-        until(f"{self.name} is ready", self._is_ready)
-
-    def kill(self):
-        if self.process:
-            self.process.kill()
-            self.process.wait()
+        # Under the name etcd, Quorate takes etcd's flags.
+        self.spawn(["etcd", *self.flags], executable=self.binary, log_mode="a").wait_ready(TIMEOUT_S)
 
     def add_users(self):
         """The user app may read and write below app/."""
@@ -71,19 +50,7 @@ class Server:
             return self.post(path, self.root_token, **request)
 
     def post(self, path, token, **request):
-        status, body = self._request("POST", f"/v3/{path}", to_json(request), {"Authorization": token} if token else {})
+        status, body = self.request("POST", f"/v3/{path}", to_json(request), {"Authorization": token} if token else {})
         if status != 200:
             raise Rejected(reason_of(json.loads(body)["message"]))
         return json.loads(body)
-
-    def _is_ready(self):
-        if self.process.poll() is not None:
-            raise RuntimeError(f"{self.name} has exited; see {os.path.abspath(self.name)}.log with KEEP=1")
-        with contextlib.suppress(OSError, http.client.HTTPException):
-            return self._request("GET", "/readyz", None, {})[0] == 200
-
-    def _request(self, *request):
-        with contextlib.closing(http.client.HTTPConnection(self.address, timeout=TIMEOUT_S)) as connection:
-            connection.request(*request)
-            response = connection.getresponse()
-            return response.status, response.read()

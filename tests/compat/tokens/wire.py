@@ -7,9 +7,10 @@ import json
 import queue
 import re
 import socket
-import threading
 
 import grpc
+
+from harness import protobuf, rpc
 
 TIMEOUT_S = 40
 DISCONNECTED = "disconnected"
@@ -38,7 +39,7 @@ class Call:
 
     def __init__(self, responses):
         self.inbox = queue.SimpleQueue()
-        threading.Thread(target=lambda: [self.inbox.put(response) for response in responses], daemon=True).start()
+        rpc.collect(responses, self.inbox)
 
     def next(self):
         try:
@@ -49,29 +50,27 @@ class Call:
 
 class GrpcCall(Call):
     def __init__(self, address, method, token, request):
-        self.method, self.requests = method, queue.SimpleQueue()
-        options = [("grpc.enable_http_proxy", 0), ("grpc.enable_retries", 0), ("grpc.use_local_subchannel_pool", 1)]
-        self.channel = grpc.insecure_channel(address, options)
+        self.method = method
+        self.channel = rpc.connect(address)
+        self.stream = rpc.Stream(self.channel, "/" + METHODS[method][0], token)
         self.send(request)
         if method in ("Observe", "Lock"):
-            self.requests.put(None)
-        start = self.channel.stream_stream("/" + METHODS[method][0])
-        self.call = start(iter(self.requests.get, None), metadata=[("token", token)] if token else [])
+            self.stream.half_close()
         super().__init__(self._responses())
 
     def send(self, request):
-        self.requests.put(_encode(request, METHODS[self.method][2]))
+        self.stream.send(_encode(request, METHODS[self.method][2]))
 
     def close(self):
-        self.requests.put(None)
+        self.stream.close()
         self.channel.close()
 
     def _responses(self):
-        with contextlib.suppress(grpc.RpcError):
-            yield from (_decode(message, RESPONSE_FIELDS[self.method]) for message in self.call)
-        code, message = self.call.code().value[0], self.call.details() or ""
+        for message in rpc.responses_of(self.stream.call):
+            yield _decode(message, RESPONSE_FIELDS[self.method])
+        status = rpc.status_of(self.stream.call)
         # gRPC itself reports a broken connection.
-        yield DISCONNECTED if code == 14 and "etcdserver:" not in message else _ending(code, message)
+        yield DISCONNECTED if status["code"] == 14 and "etcdserver:" not in status["message"] else _ending(**status)
 
 
 class JsonCall(Call):
@@ -117,31 +116,16 @@ def reason_of(message):
     return re.sub(r"^.*(etcdserver|auth): |;.*", "", message)
 
 
-def _varint(number):
-    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + _varint(number >> 7)
-
-
 def _encode(request, numbers):
-    out = b""
-    for name, value in request.items():
-        if isinstance(value, int):
-            out += _varint(numbers[name] << 3) + _varint(value)
-        else:
-            data = _encode(value, numbers) if isinstance(value, dict) else value
-            out += _varint(numbers[name] << 3 | 2) + _varint(len(data)) + data
-    return out
+    return b"".join(
+        protobuf.field(numbers[name], _encode(value, numbers) if isinstance(value, dict) else value)
+        for name, value in request.items()
+    )
 
 
 def _decode(message, names):
-    data, fields = iter(message), {}
-
-    def varint(byte):
-        return byte if byte < 128 else byte & 127 | varint(next(data)) << 7
-
-    for first in data:
-        tag, value = varint(first), varint(next(data))
-        if tag & 7 == 2:
-            value = bytes(next(data) for _ in range(value)).decode("latin-1")
-        if tag >> 3 in names:
-            fields[names[tag >> 3]] = value
-    return fields
+    return {
+        names[number]: value.decode("latin-1") if isinstance(value, bytes) else value
+        for number, value in protobuf.decode(message).items()
+        if number in names
+    }
