@@ -1,9 +1,9 @@
 # shellcheck shell=bash
 # Checks against earlier releases: rolling upgrades, and the public Rust API.
 
-latest_release=0780322eff3ba02be64be6f3beaa461601d5de5e
-# The oldest release from which a cluster can be upgraded node by node.
-oldest_release=07010118b4b4c166851fdeaeb2f042fc8301e137
+latest_release=3feb57240fd3cd0617c8881128870254237a06eb
+# The other releases from which a cluster can be upgraded node by node.
+older_releases=(0780322eff3ba02be64be6f3beaa461601d5de5e 07010118b4b4c166851fdeaeb2f042fc8301e137)
 
 # unpack_release <commit>: sets $source to a checkout of the release, outside this tree and its cargo configuration.
 unpack_release() {
@@ -23,7 +23,7 @@ build_release() {
     find "$built/deps" -regex '.*\.\(rlib\|rmeta\|so\|d\)' ! -name 'libquorate*' ! -name 'libsim-*' -exec cp -at "$target/debug/deps" {} +
     # Cargo reuses a dependency only if its profile is the same: keep these in step with Cargo.toml.
     flags+=('--config=profile.dev.package."*".'{codegen-units=1,debug-assertions=false})
-    for package in quorate quorate-core quorate-kv quorate-server; do
+    for package in quorate quorate-core quorate-kv quorate-store quorate-server; do
         flags+=("--config=profile.dev.package.$package."{opt-level=0,debug=false})
     done
     # This builds the binary with the features that its dependencies have in the tests.
@@ -63,25 +63,6 @@ reexports() {
         $items[.root | tostring] | walk(.name)' "$1" | sort -u
 }
 
-# The released items of quorate-server that it now re-exports from `quorate_store::api`.
-moved_items='["Address", "AddressError", "admit_reserved", "app", "dialect", "etcd", "problem"]'
-
-# split_server_api <old directory> <new directory>: cargo-semver-checks does not follow a re-export into another crate.
-# So the moved items become a crate of their own in the old description, and are compared with that module.
-split_server_api() {
-    local keep='.index as $items | .index[.root | tostring].inner.module.items |= map(select(
-        $items[tostring] | (.inner.use.name // .name) as $name | ($moved | index($name) != null) == $is_moved))'
-    [ ! -e "$1/quorate_store.json" ] || return 0
-    jq --argjson moved "$moved_items" --argjson is_moved true "$keep" "$1/quorate_server.json" >"$1/moved.json"
-    jq --argjson moved "$moved_items" --argjson is_moved false "$keep" "$1/quorate_server.json" >"$scratch/kept.json"
-    mv "$scratch/kept.json" "$1/quorate_server.json"
-    jq '.index as $items | .root = first(.index[.root | tostring].inner.module.items[] | select($items[tostring].name == "api"))
-        | .index[.root | tostring] |= (.name = "quorate_server" | .inner.module.is_crate = true)' \
-        "$2/quorate_store.json" >"$2/moved.json"
-    jq -r '.[] | "quorate_server::\(.)"' <<<"$moved_items" | sort | comm -23 - <(reexports "$2/quorate_server.json") |
-        sed 's/^/FAILED: no longer exported: /' | { ! grep .; }
-}
-
 # compare_api <commit>: fails if a library crate breaks a program that was written against this release.
 compare_api() {
     local crate old new status=0
@@ -90,7 +71,6 @@ compare_api() {
     unpack_release "$1"
     (cd "$source" && describe_api "$scratch/api-old")
     describe_api "$scratch/api-new"
-    split_server_api "$scratch"/api-{old,new} || status=1
     for old in "$scratch"/api-old/*.json; do
         crate="$(basename "$old" .json)" new="$scratch/api-new/$crate.json"
         echo "-- $crate"

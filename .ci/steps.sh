@@ -137,7 +137,8 @@ step_upgrade() {
 }
 
 step_old_upgrade() {
-    upgrade_from "$oldest_release"
+    local release
+    for release in "${older_releases[@]}"; do upgrade_from "$release"; done
 }
 
 step_openapi() {

@@ -93,6 +93,12 @@ impl Drop for StopOnDrop<'_> {
 
 #[test]
 #[ignore = "needs the binary of that release: .ci/run upgrade builds it"]
+fn from_3feb572_rolling_upgrade_and_downgrade_under_load() {
+    upgrade_and_downgrade("3feb572", (6, 4));
+}
+
+#[test]
+#[ignore = "needs the binary of that release: .ci/run old-upgrade builds it"]
 fn from_0780322_rolling_upgrade_and_downgrade_under_load() {
     upgrade_and_downgrade("0780322", (3, 3));
 }
