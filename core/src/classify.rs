@@ -129,7 +129,8 @@ mod tests {
             (true, true, observation(true, false), Leader),
             (true, true, observation(true, true), Leader),
         ];
-        let (id, other) = (NodeId(7), NodeId(9));
+        let id = NodeId(7);
+        let other = NodeId(9);
         let member = Member { name: "n7".into(), ..Member::default() };
         for (leads, voter, observed, status) in table {
             for elsewhere in [None, Some(other)] {

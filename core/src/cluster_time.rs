@@ -144,7 +144,8 @@ mod tests {
     /// Otherwise a long lease would never expire in a cluster whose leader restarts periodically.
     #[test]
     fn a_tick_is_due_at_a_deadline_and_periodically_before_it() {
-        let (time, deadline) = (ClusterTime::default().after(3, SECOND), ms(60_000));
+        let time = ClusterTime::default().after(3, SECOND);
+        let deadline = ms(60_000);
         assert!(!time.is_due(deadline, 3, 2 * SECOND) && !time.is_due(deadline, 4, 9 * SECOND));
         assert!(time.is_due(deadline, 3, 11 * SECOND) && time.is_due(deadline, 4, 10 * SECOND));
         assert!(time.is_due(ms(1_500), 3, 2 * SECOND) && time.is_due(ms(0), 4, 0));
@@ -184,7 +185,9 @@ mod tests {
         /// Holds between any two reads, however late confirmations arrive.
         #[test]
         fn leader_clock_never_runs_faster_than_real_time(steps in vec((0..900u64, 0..900u64), 1..40)) {
-            let (mut clock, mut now, mut before) = (LeaderClock::default(), Duration::ZERO, 0);
+            let mut clock = LeaderClock::default();
+            let mut now = Duration::ZERO;
+            let mut before = 0;
             for (pause, late) in steps {
                 now += ms(pause);
                 let led = clock.read(1, now, VALIDITY);

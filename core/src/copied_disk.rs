@@ -41,7 +41,8 @@ impl KnownProcess {
     /// # Errors
     /// The rejection to send to that process.
     pub fn admit(&self, other: &Process) -> Result<(), HandshakeError> {
-        let (known, boot_epoch) = (&self.process, other.boot_epoch);
+        let known = &self.process;
+        let boot_epoch = other.boot_epoch;
         if other.run == known.run {
             return Ok(());
         }

@@ -23,7 +23,8 @@ const fn multiply(mut a: u32, mut b: u32) -> u32 {
     let mut product = 0;
     while a != 0 {
         product ^= b * (a >> 31);
-        (a, b) = (a << 1, (b >> 1) ^ (POLYNOMIAL * (b & 1)));
+        a <<= 1;
+        b = (b >> 1) ^ (POLYNOMIAL * (b & 1));
     }
     product
 }

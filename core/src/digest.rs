@@ -75,7 +75,8 @@ mod tests {
             digest.add_response(7, response.as_bytes());
             digest
         };
-        let (a, b) = (("a", Some("1")), ("b", Some("2")));
+        let a = ("a", Some("1"));
+        let b = ("b", Some("2"));
         let digests = [
             of(&[a, b], "ok", Digest::NOTHING),
             of(&[b, a], "ok", Digest::NOTHING),

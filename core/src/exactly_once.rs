@@ -173,7 +173,8 @@ mod tests {
         /// Also checks that the rows can be stored and restored after every write.
         #[test]
         fn ranges_match_a_model_set_of_numbers(writes in vec((1..3_u64, 0..40_u64, 0..40_u64), 0..200)) {
-            let (mut applied, mut stored) = (AppliedWrites::default(), AppliedWrites::default());
+            let mut applied = AppliedWrites::default();
+            let mut stored = AppliedWrites::default();
             let mut done: BTreeSet<(u64, u64)> = BTreeSet::new();
             for (origin, number, oldest) in writes {
                 let oldest = oldest.min(number);

@@ -107,12 +107,14 @@ impl MemberProto {
     pub(crate) fn new(id: NodeId, member: &Member) -> Self {
         let Member { name, peer_addrs, api_addrs, stays_learner, in_memory, replaces, machine_version, feature_level } =
             member.clone();
-        let (id, replaces) = (id.0, replaces.map(|id| id.0));
+        let id = id.0;
+        let replaces = replaces.map(|id| id.0);
         Self { id, name, peer_addrs, api_addrs, stays_learner, in_memory, replaces, machine_version, feature_level }
     }
 
     pub(crate) fn into_parts(self) -> (NodeId, Member) {
-        let (id, replaces) = (NodeId(self.id), self.replaces.map(NodeId));
+        let id = NodeId(self.id);
+        let replaces = self.replaces.map(NodeId);
         let Self { name, peer_addrs, api_addrs, stays_learner, in_memory, machine_version, feature_level, .. } = self;
         let member =
             Member { name, peer_addrs, api_addrs, stays_learner, in_memory, replaces, machine_version, feature_level };

@@ -233,7 +233,8 @@ mod tests {
 
     #[test]
     fn the_newest_valid_header_copy_wins() {
-        let (old, new) = (header(4), header(5));
+        let old = header(4);
+        let new = header(5);
         let whole = decode_headers(&headers(&new, &old), 7);
         assert_eq!(whole, Ok(Headers { newest: new.clone(), unreadable: None, lost_a: false }), "between two writes");
         let lost = decode_headers(&headers(&old, &new), 7);

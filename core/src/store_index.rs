@@ -83,7 +83,9 @@ impl<'a> StoredRow<'a> {
         to.put_u8(if self.tail.is_some() { WITH_TAIL } else { INLINE });
         if let Some(Extent { file, offset, len, crc }) = self.tail {
             to.put_u64_le(file.0);
-            [offset, len, crc].into_iter().for_each(|word| to.put_u32_le(word));
+            for word in [offset, len, crc] {
+                to.put_u32_le(word);
+            }
         }
         to.put_slice(self.head);
     }
@@ -124,7 +126,8 @@ impl FileUsage {
     pub fn decode(mut bytes: &[u8]) -> Option<Self> {
         let mut usage = Self { index_bytes: bytes.try_get_u64_le().ok()?, live_bytes: BTreeMap::new() };
         while !bytes.is_empty() {
-            let (file, live) = (FileId(bytes.try_get_u64_le().ok()?), bytes.try_get_u64_le().ok()?);
+            let file = FileId(bytes.try_get_u64_le().ok()?);
+            let live = bytes.try_get_u64_le().ok()?;
             if usage.live_bytes.last_key_value().is_some_and(|(last, _)| *last >= file) {
                 return None;
             }
@@ -149,7 +152,8 @@ mod tests {
             live_bytes in btree_map(any::<u64>().prop_map(FileId), any::<u64>(), 0..4),
         ) {
             let tail = tail.map(|(file, offset, len, crc)| Extent { file: FileId(file), offset, len, crc });
-            let (row, mut bytes) = (StoredRow { head: &head, tail }, Vec::new());
+            let row = StoredRow { head: &head, tail };
+            let mut bytes = Vec::new();
             row.encode(&mut bytes);
             prop_assert_eq!(StoredRow::decode(&bytes), Some(row));
             prop_assert!(live_bytes.keys().all(|file| FileId::parse(&file.name()) == Some(*file)));

@@ -231,10 +231,7 @@ impl From<Bytes> for Command {
 
 impl fmt::Debug for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.is_tick {
-            true => f.write_str("tick"),
-            false => write!(f, "command of {} bytes", self.bytes.len()),
-        }
+        if self.is_tick { f.write_str("tick") } else { write!(f, "command of {} bytes", self.bytes.len()) }
     }
 }
 
@@ -274,7 +271,9 @@ mod tests {
             configs: configs.iter().map(|ids| ids.iter().copied().map(NodeId).collect()).collect(),
             ..Membership::default()
         };
-        let (three, joint, one) = (of(&[&[1, 2, 3]]), of(&[&[1, 2, 3], &[1]]), of(&[&[1]]));
+        let three = of(&[&[1, 2, 3]]);
+        let joint = of(&[&[1, 2, 3], &[1]]);
+        let one = of(&[&[1]]);
         assert!(Membership::default().leads_to(&three), "the first one");
         assert!(three.leads_to(&joint) && joint.leads_to(&one) && one.leads_to(&one));
         assert!(!three.leads_to(&one) && !one.leads_to(&three));

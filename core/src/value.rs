@@ -78,7 +78,9 @@ impl Value {
     pub fn prefetch<'a>(values: impl Iterator<Item = &'a Self> + Clone) {
         let tails = values.filter_map(|value| value.tail.as_deref());
         if tails.clone().skip(1).step_by(PROBE_EVERY).any(ValueTail::prefetch) {
-            tails.for_each(|tail| _ = tail.prefetch());
+            for tail in tails {
+                _ = tail.prefetch();
+            }
         }
     }
 
@@ -241,7 +243,8 @@ mod tests {
             let whole = Bytes::from([&head[..], &rest].concat());
             let tail = Arc::new(Counting(rest.into(), AtomicUsize::new(0)));
             let mut value = Value::from_parts(head.clone().into(), Some(tail.clone()));
-            let (mut of_bytes, mut of_value) = (Digest::NOTHING, Digest::NOTHING);
+            let mut of_bytes = Digest::NOTHING;
+            let mut of_value = Digest::NOTHING;
             of_bytes.changed(b"key", Some(&whole));
             of_value.put(b"key", &value);
             prop_assert_eq!((of_value, value.prefixed(b"ab").len()), (of_bytes, 2 + whole.len()));

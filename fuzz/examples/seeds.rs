@@ -58,7 +58,8 @@ fn vote(committed: bool) -> Vote {
 
 fn messages() {
     let last_log_id = Some(LogId::new(2, 2));
-    let (expected, actual) = (vote(true), vote(false));
+    let expected = vote(true);
+    let actual = vote(false);
     let request_vote = VoteRequest { vote: vote(false), last_log_id, leadership_transfer: true };
     let append = AppendRequest { vote: vote(true), prev: None, leader_commit: last_log_id, entries: entries() };
     let command = Bytes::from_static(b"command");
@@ -109,7 +110,9 @@ fn messages() {
     write("message", "go-on", [&[what][..], &parts.concat()].concat());
     let mut body = vec![0];
     let others = [Record::Vote(vote(true)), Record::Truncate(last_log_id), Record::Purge(LogId::new(1, 1))];
-    entries().into_iter().map(Record::Entry).chain(others).for_each(|r| record::encode(&r, &mut body));
+    for r in entries().into_iter().map(Record::Entry).chain(others) {
+        record::encode(&r, &mut body);
+    }
     write("message", "records", body);
     let mut body = vec![0];
     record::encode_base(&Base { vote: Some(vote(true)), last: last_log_id, ..Base::default() }, &mut body);
@@ -182,7 +185,9 @@ fn snapshots() {
     write("snapshot", "manifest-unsealed", &manifest[16..]);
     for change in 0..6 {
         let mut input = vec![2, 1, change, 77, 0, 1, 0];
-        (0..9).for_each(|key| input.extend_from_slice(&[1, 3, key, 1, 2, 3]));
+        for key in 0..9 {
+            input.extend_from_slice(&[1, 3, key, 1, 2, 3]);
+        }
         write("snapshot", &format!("change-{change}"), input);
     }
 }
@@ -253,7 +258,8 @@ fn logs() {
 
 fn store_files() {
     let header = |sequence, len| Header { sequence, len, block: vec![3; BLOCK_BYTES].into() };
-    let (old, new) = (header(4, 8192), header(5, 12_288));
+    let old = header(4, 8192);
+    let new = header(5, 12_288);
     write("store_file", "header", [new.encode(7), new.encode(7)].concat());
     write("store_file", "between-two-writes", [new.encode(7), old.encode(7)].concat());
     write("store_file", "torn-header", [old.encode(7), vec![0; 100]].concat());
@@ -282,8 +288,10 @@ fn etcd_requests() {
     let failure = format!(r#"{{"request_delete_range":{delete}}},{{"request_range":{range}}}"#);
     let txn = format!(r#"{{"compare":[{compare}],"success":[{inner}],"failure":[{failure}]}}"#);
     write("etcd_json", "stream", [txn.as_str(); 3].join("\n"));
-    let (put, range) = (etcd_step::<PutRequest>("put", 1, put), etcd_step::<RangeRequest>("range", 0, range));
-    let (delete, txn) = (etcd_step::<DeleteRangeRequest>("delete", 2, delete), etcd_step::<TxnRequest>("txn", 3, &txn));
+    let put = etcd_step::<PutRequest>("put", 1, put);
+    let range = etcd_step::<RangeRequest>("range", 0, range);
+    let delete = etcd_step::<DeleteRangeRequest>("delete", 2, delete);
+    let txn = etcd_step::<TxnRequest>("txn", 3, &txn);
     let grant = step(5, &[7, 0, 0, 0, 0, 0, 0, 0, 60]);
     for (name, middle) in [
         ("delete", delete),
@@ -295,7 +303,8 @@ fn etcd_requests() {
         write("etcd_request", name, [&grant[..], &put, &txn, &put, &middle, &range, &txn].concat());
     }
     let leased = |key: u8| step(1, &[0x0a, 1, key, 0x18, 7]);
-    let (keys, delete) = (Vec::from_iter((b'a'..=b'p').flat_map(leased)), step(2, b"\x0a\x01a\x12\x01k"));
+    let keys = Vec::from_iter((b'a'..=b'p').flat_map(leased));
+    let delete = step(2, b"\x0a\x01a\x12\x01k");
     let script = [step(12, &[]), grant, keys, delete, leased(b'g'), step(7, &[7]), range, step(9, &[1]).repeat(12)];
     write("etcd_request", "tombstones", script.concat());
     // The protobuf decoder allows 100 levels, and a command adds one.

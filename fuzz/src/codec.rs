@@ -19,7 +19,8 @@ const HANDSHAKE_MAGIC: &[u8] = b"quorate\0";
 
 /// Decodes the frames of a stream that arrives in pieces of `piece` bytes.
 fn frames(stream: &[u8], piece: usize, bytes_max: usize) -> (Vec<Frame>, Option<FrameError>) {
-    let (mut buf, mut frames) = (BytesMut::new(), Vec::new());
+    let mut buf = BytesMut::new();
+    let mut frames = Vec::new();
     for piece in stream.chunks(piece) {
         buf.extend_from_slice(piece);
         loop {
@@ -65,7 +66,10 @@ fn handshake(payload: &Bytes) {
 /// however it is split.
 pub fn frame(data: &[u8]) {
     let mut input = Input(data);
-    let (piece, kind, what, id) = (usize::from(input.u8()) + 1, input.u8(), input.u8(), input.u64());
+    let piece = usize::from(input.u8()) + 1;
+    let kind = input.u8();
+    let what = input.u8();
+    let id = input.u64();
     for bytes_max in [HANDSHAKE_BYTES_MAX, FRAME_BYTES_MAX] {
         let whole = frames(input.0, data.len().max(1), bytes_max);
         assert_eq!(frames(input.0, piece, bytes_max), whole);

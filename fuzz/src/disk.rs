@@ -35,7 +35,9 @@ impl LogDisk {
             }
             WriteStep::Sync { segment } => {
                 let synced = self.unsynced.extract_if(.., |(written, ..)| written == segment);
-                synced.for_each(|(segment, offset, bytes)| write(&mut self.durable, segment, offset, &bytes));
+                for (segment, offset, bytes) in synced {
+                    write(&mut self.durable, segment, offset, &bytes);
+                }
             }
             WriteStep::Trim { segment, len } => {
                 let len = usize::try_from(*len).expect("segments are small");
@@ -53,13 +55,17 @@ impl LogDisk {
 
     /// Performs a whole flush.
     pub fn flush(&mut self, flush: &Flush) {
-        flush.steps.iter().for_each(|step| self.perform(step));
+        for step in flush.steps.iter() {
+            self.perform(step);
+        }
     }
 
     /// Performs the first `steps` steps of a flush and begins the next one; then the process is killed.
     pub fn kill_in(&mut self, flush: &Flush, steps: usize, mut coin: impl FnMut() -> bool) {
         let (done, rest) = flush.steps.split_at(steps.min(flush.steps.len()));
-        done.iter().for_each(|step| self.perform(step));
+        for step in done.iter() {
+            self.perform(step);
+        }
         match rest.first() {
             Some(WriteStep::Create { segment, len, header }) if coin() => {
                 // A segment that was being created may have any length and any part of its header.

@@ -23,9 +23,11 @@ type Keys = BTreeMap<Bytes, KeyValue>;
 /// key, a request creates at most one revision, its events lead from the old keys to the new ones, and the old keys
 /// stay readable.
 pub fn etcd_request(data: &[u8]) {
-    let (mut input, mut store) = (Input(data), Store::new());
+    let mut input = Input(data);
+    let mut store = Store::new();
     while !input.is_empty() {
-        let (kind, len) = (input.u8(), usize::from(input.u16()));
+        let kind = input.u8();
+        let len = usize::from(input.u16());
         // The server rejects requests that do not decode.
         let _ = store.step(kind, input.bytes(len));
     }
@@ -40,7 +42,8 @@ pub struct Store {
 impl Store {
     /// An empty store with a history.
     pub fn new() -> Self {
-        let (mut state, context) = (BTreeMap::new(), Context::new(LogId::default()).as_version(Kv.version()));
+        let mut state = BTreeMap::new();
+        let context = Context::new(LogId::default()).as_version(Kv.version());
         Kv.apply(&context, &KvCommand::Init { cluster: 1 }.encode(), &mut state);
         Self { state, context }
     }
@@ -59,7 +62,8 @@ impl Store {
     fn step(&mut self, kind: u8, bytes: &[u8]) -> Result<(), DecodeError> {
         let single = |request: Request| TxnRequest { success: vec![request.into()], ..TxnRequest::default() };
         let mut numbers = Input(bytes);
-        let (first, second) = (numbers.u64(), numbers.u64());
+        let first = numbers.u64();
+        let second = numbers.u64();
         let id = first.cast_signed();
         match kind % 13 {
             0 => self.txn(single(Request::Range(Message::decode(bytes)?))),
@@ -72,7 +76,8 @@ impl Store {
             7 => drop(self.execute(&KvCommand::LeaseRevoke { id })),
             8 => drop(self.execute(&KvCommand::SetRetention(Retention { seconds: first, bytes: second }))),
             10 => {
-                let (key, value) = (Bytes::copy_from_slice(numbers.bytes(2)), Bytes::copy_from_slice(bytes));
+                let key = Bytes::copy_from_slice(numbers.bytes(2));
+                let value = Bytes::copy_from_slice(bytes);
                 let mut put = PutCommand::from(PutRequest { key, value, lease: id, ..Default::default() });
                 put.ttl_s = second.cast_signed();
                 self.execute(&KvCommand::Put(put));
@@ -85,7 +90,8 @@ impl Store {
     }
 
     fn execute(&mut self, command: &KvCommand) -> KvResponse {
-        let (revision, keys) = (kv::revision(&self.state), self.keys(0));
+        let revision = kv::revision(&self.state);
+        let keys = self.keys(0);
         let response = Kv.apply(&self.context, &command.encode(), &mut self.state);
         let response = KvResponse::decode(&response).expect("a response");
         assert_eq!(response.revision, kv::revision(&self.state));
@@ -97,7 +103,8 @@ impl Store {
     /// Applies arbitrary bytes as an idempotent write, on a copy of the state. If they got a record, their retry
     /// changes nothing.
     fn apply_twice(&self, request: IdempotentCommand) {
-        let (mut state, command) = (self.state.clone(), request.into_command());
+        let mut state = self.state.clone();
+        let command = request.into_command();
         let first =
             IdempotentResponse::from_response(&Kv.apply(&self.context, &command, &mut state)).expect("a response");
         let before = state.clone();
@@ -112,7 +119,8 @@ impl Store {
     }
 
     fn wait(&mut self, time: Duration) {
-        let (revision, keys) = (kv::revision(&self.state), self.keys(0));
+        let revision = kv::revision(&self.state);
+        let keys = self.keys(0);
         self.context.time += time;
         Kv.on_deadline(&self.context, &mut self.state);
         self.check_since(revision, keys);
@@ -137,7 +145,8 @@ impl Store {
 
     /// Sweeps only a copy, so that later requests meet the range tombstones. At time 0 nothing else is due.
     fn events_after(&self, revision: u64) -> Vec<Event> {
-        let (mut swept, context) = (self.state.clone(), Context::new(LogId::default()).as_version(Kv.version()));
+        let mut swept = self.state.clone();
+        let context = Context::new(LogId::default()).as_version(Kv.version());
         // Each range tombstone may pass the fragments of all later ones.
         let mut steps = 0..swept.len().pow(2);
         while !kv::pending_deletes(&swept, 0).is_empty() {

@@ -24,9 +24,11 @@ const USED_BYTES: usize = 512;
 /// A valid directory, changed as the input says, is rejected or becomes a state that can be read and exported again.
 pub fn etcd_files(data: &[u8]) {
     let mut input = Input(data);
-    let (mut state, context) = (Rows::new(), Context::new(LogId::new(1, 1)).as_version(Kv.version()));
+    let mut state = Rows::new();
+    let context = Context::new(LogId::new(1, 1)).as_version(Kv.version());
     for _ in 0..input.index(8) {
-        let (key, number) = (vec![b'a' + input.u8() % 4].into(), i64::from(input.u8()));
+        let key = vec![b'a' + input.u8() % 4].into();
+        let number = i64::from(input.u8());
         let command = match input.index(5) {
             0 => KvCommand::Delete { key, condition: None },
             1 => KvCommand::Compact { revision: number % 8 },
@@ -50,7 +52,8 @@ pub fn etcd_files(data: &[u8]) {
 
     let mut wal = WalBuilder::new(1, &[("a".to_owned(), "http://a:1".to_owned())]);
     for index in 2..2 + input.index(6) as u64 {
-        let (kind, data): (_, Vec<_>) = (input.index(12) as u64, (0..input.index(40)).map(|_| input.u8()).collect());
+        let kind = input.index(12) as u64;
+        let data: Vec<_> = (0..input.index(40)).map(|_| input.u8()).collect();
         if kind < 6 {
             wal.record(kind, &data)
         } else {
@@ -71,8 +74,8 @@ pub fn etcd_files(data: &[u8]) {
 }
 
 fn check(staged: StagedState) {
-    let (rows, all) =
-        (rows_of(staged), RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() });
+    let rows = rows_of(staged);
+    let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
     let revision = quorate_kv::compacted(&rows);
     quorate_kv::range(&rows, &RangeRequest { revision: revision.cast_signed(), ..all }).expect("it is readable");
     quorate_kv::events(&rows, revision, usize::MAX).expect("they are readable");

@@ -22,7 +22,9 @@ pub fn etcd_json(data: &[u8]) {
         assert_eq!(Vec::from_iter(objects.iter().map(|object| object.trim_ascii())), [data.trim_ascii()]);
     }
     let mut store = Store::new();
-    objects.iter().filter_map(|object| read(object)).for_each(|txn| store.txn(txn));
+    for txn in objects.iter().filter_map(|object| read(object)) {
+        store.txn(txn);
+    }
 }
 
 fn read<T: Json + Default + PartialEq + Debug>(text: &[u8]) -> Option<T> {
@@ -32,7 +34,8 @@ fn read<T: Json + Default + PartialEq + Debug>(text: &[u8]) -> Option<T> {
 }
 
 fn split(data: &[u8], piece_bytes: usize) -> Vec<Bytes> {
-    let (mut objects, mut found) = (Objects::default(), Vec::new());
+    let mut objects = Objects::default();
+    let mut found = Vec::new();
     for piece in data.chunks(piece_bytes) {
         objects.push(piece);
         found.extend(std::iter::from_fn(|| objects.pop()));

@@ -58,7 +58,9 @@ fn get(state: &Map, key: &Bytes) -> Option<KeyValue> {
 }
 
 fn apply(input: &mut Input<'_>, state: &mut Map) {
-    let (kind, key_len, len) = (input.u8(), usize::from(input.u8() % 8), usize::from(input.u8()));
+    let kind = input.u8();
+    let key_len = usize::from(input.u8() % 8);
+    let len = usize::from(input.u8());
     let bytes = match (kind % 4, Document::parse(&Bytes::copy_from_slice(input.bytes(len)))) {
         (0, Ok(document)) => {
             let key = Bytes::copy_from_slice(input.bytes(key_len));
@@ -70,7 +72,9 @@ fn apply(input: &mut Input<'_>, state: &mut Map) {
         }
         _ => Bytes::copy_from_slice(input.bytes(len)),
     };
-    let (before, mut replica, context) = (state.clone(), state.clone(), Context::new(LogId::default()));
+    let before = state.clone();
+    let mut replica = state.clone();
+    let context = Context::new(LogId::default());
     let response = Kv.apply(&context, &bytes, state);
     assert_eq!((Kv.apply(&context, &bytes, &mut replica), &replica), (response.clone(), &*state));
     let response = KvResponse::decode(&response).expect("a response");
@@ -117,11 +121,14 @@ fn check_outcome(command: &KvCommand, outcome: &KvOutcome, before: &Map, after: 
 
 /// Signed commands and auth commands: nothing panics, and an unauthorized command changes nothing.
 fn auth_commands(data: &[u8]) {
-    let (mut input, mut state) = (Input(data), Map::default());
+    let mut input = Input(data);
+    let mut state = Map::default();
     while !input.is_empty() {
-        let (tag, len) = (if input.u8().is_multiple_of(2) { 0xa2 } else { 0xaa }, usize::from(input.u8() % 32));
+        let tag = if input.u8().is_multiple_of(2) { 0xa2 } else { 0xaa };
+        let len = usize::from(input.u8() % 32);
         let message = input.bytes(len);
-        let (command, before) = (Bytes::from([&[tag, 1, message.len() as u8], message].concat()), state.clone());
+        let command = Bytes::from([&[tag, 1, message.len() as u8], message].concat());
+        let before = state.clone();
         let response = Kv.apply(&Context::new(LogId::default()).as_version(kv::auth::VERSION), &command, &mut state);
         assert!(kv::auth::PermissionError::from_response(&response).is_none() || state == before);
     }

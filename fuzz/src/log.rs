@@ -34,7 +34,9 @@ pub fn log_recovery(data: &[u8]) {
 }
 
 fn arbitrary(input: &mut Input<'_>) {
-    let (count, flags, first) = (input.u8() % 4, input.u8(), input.u64());
+    let count = input.u8() % 4;
+    let flags = input.u8();
+    let first = input.u64();
     let log = (flags & 1 == 1).then_some(LOG);
     let applied = (flags & 2 == 2).then(|| LogId::new(input.u64(), input.u64()));
     let len = input.0.len() / usize::from(count.max(1));
@@ -111,7 +113,9 @@ impl State {
 
 fn state_after(records: &[Record]) -> State {
     let mut state = State::default();
-    records.iter().for_each(|record| state.record(record));
+    for record in records.iter() {
+        state.record(record);
+    }
     state
 }
 
@@ -168,7 +172,8 @@ impl History {
     }
 
     fn append(&mut self, input: &mut Input<'_>, writer: &mut LogWriter) {
-        let (count, kind) = (input.u8() % 4, input.u8());
+        let count = input.u8() % 4;
+        let kind = input.u8();
         for _ in 0..=count {
             let index = state_after(&self.pushed).last.map_or(0, |last| last.index + 1);
             let payload = match kind % 8 {
@@ -227,7 +232,8 @@ impl History {
     }
 
     fn crash(&mut self, input: &mut Input<'_>, mut writer: LogWriter) -> LogWriter {
-        let (steps, power) = (usize::from(input.u8() % 12), input.u8());
+        let steps = usize::from(input.u8() % 12);
+        let power = input.u8();
         let mut coins = Coins(input.u64());
         if let Some(flush) = writer.next_batch() {
             self.disk.kill_in(&flush, steps, || coins.flip());
@@ -257,7 +263,9 @@ impl History {
         let count = count.unwrap_or_else(|| panic!("{found:?} is not a state since ticket {}", self.durable));
         self.check_content(&recovered);
         self.pushed.truncate(count);
-        (self.durable, self.sealed, self.tickets_before) = (count, count, count);
+        self.durable = count;
+        self.sealed = count;
+        self.tickets_before = count;
         let (mut writer, first) = LogWriter::open(LOG, SMALL, recovered.resume);
         self.disk.flush(&first);
         writer.on_done();
@@ -307,9 +315,13 @@ fn corrupted(input: &mut Input<'_>) {
     let mut changes = Input(input.bytes(16));
     let mut history = History::default();
     history.write(input);
-    let (mut flips, mut others) = (0, 0);
+    let mut flips = 0;
+    let mut others = 0;
     while !changes.is_empty() {
-        let (kind, segment, at, len) = (changes.u8(), changes.u8(), changes.u16(), changes.u8());
+        let kind = changes.u8();
+        let segment = changes.u8();
+        let at = changes.u16();
+        let len = changes.u8();
         let numbers: Vec<u64> = history.disk.files.keys().copied().collect();
         let Some(&number) = numbers.get(usize::from(segment) % numbers.len().max(1)) else { break };
         let file = history.disk.files.get_mut(&number).expect("it is listed");
@@ -368,7 +380,10 @@ fn resealed(input: &mut Input<'_>) {
     let mut history = History::default();
     history.write(input);
     while !changes.is_empty() {
-        let (segment, block, at, value) = (changes.u8(), changes.u8(), changes.u8(), changes.u8());
+        let segment = changes.u8();
+        let block = changes.u8();
+        let at = changes.u8();
+        let value = changes.u8();
         let count = history.disk.files.len().max(1);
         let Some(file) = history.disk.files.values_mut().nth(usize::from(segment) % count) else { break };
         let offset = usize::from(block) % 16 * BLOCK_BYTES as usize + usize::from(at);

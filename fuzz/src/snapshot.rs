@@ -14,7 +14,8 @@ use super::input::Input;
 type Pairs = Vec<(Bytes, Bytes)>;
 
 fn write(pairs: impl IntoIterator<Item = (Bytes, Bytes)>, chunk_pairs: usize) -> (Vec<Bytes>, Trailer) {
-    let (mut writer, mut chunks) = (ChunkWriter::default(), Vec::new());
+    let mut writer = ChunkWriter::default();
+    let mut chunks = Vec::new();
     for (count, (key, value)) in pairs.into_iter().enumerate() {
         if count > 0 && count % chunk_pairs == 0 {
             chunks.extend(writer.finish_chunk());
@@ -26,7 +27,8 @@ fn write(pairs: impl IntoIterator<Item = (Bytes, Bytes)>, chunk_pairs: usize) ->
 }
 
 fn verify(chunks: &[Bytes], trailer: &[u8]) -> Result<Pairs, SnapshotError> {
-    let (mut verifier, mut pairs) = (ChunkVerifier::default(), Pairs::new());
+    let mut verifier = ChunkVerifier::default();
+    let mut pairs = Pairs::new();
     for chunk in chunks {
         pairs.extend(verifier.chunk(chunk)?);
     }
@@ -86,11 +88,13 @@ pub fn snapshot(data: &[u8]) {
 
 fn corrupted(data: &[u8]) {
     let mut input = Input(data);
-    let (chunk_pairs, changes) = (usize::from(input.u8() % 8) + 1, input.u8() % 4);
+    let chunk_pairs = usize::from(input.u8() % 8) + 1;
+    let changes = input.u8() % 4;
     let mut changes = Input(input.bytes(usize::from(changes) * 5));
     let mut pairs = BTreeMap::new();
     while !input.is_empty() {
-        let (key_len, value_len) = (usize::from(input.u8() % 16), usize::from(input.u8() % 64));
+        let key_len = usize::from(input.u8() % 16);
+        let value_len = usize::from(input.u8() % 64);
         let key = Bytes::copy_from_slice(input.bytes(key_len));
         pairs.insert(key, Bytes::copy_from_slice(input.bytes(value_len)));
     }
@@ -99,7 +103,9 @@ fn corrupted(data: &[u8]) {
     let mut trailer = trailer.encode().to_vec();
     // At most three flipped bits, which a crc32c always detects at these lengths (its Hamming distance is at least 4).
     while !changes.is_empty() {
-        let (kind, at, which) = (changes.u8(), changes.u16(), changes.u16());
+        let kind = changes.u8();
+        let at = changes.u16();
+        let which = changes.u16();
         let count = chunks.len();
         match kind % 6 {
             0 => flip(&mut trailer, at),

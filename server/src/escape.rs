@@ -49,7 +49,9 @@ fn escaped(bytes: &[u8], allowed: &[char]) -> String {
 }
 
 fn hexadecimal(bytes: &[u8], text: &mut String) {
-    bytes.iter().for_each(|byte| write!(text, "\\x{byte:02x}").expect("a String takes everything"));
+    for byte in bytes.iter() {
+        write!(text, "\\x{byte:02x}").expect("a String takes everything");
+    }
 }
 
 #[cfg(test)]

@@ -150,11 +150,15 @@ mod tests {
         while !lock(&lines.0.queue).is_writing {
             thread::yield_now();
         }
-        (0..1034).for_each(|_| lines.add(&line));
+        for _ in 0..1034 {
+            lines.add(&line);
+        }
         assert_eq!(lock(&lines.0.queue).lost, 10);
         assert_eq!(LOST.load(Ordering::Relaxed), 0);
 
-        (0..2).for_each(|_| reader.send(()).expect("the thread runs"));
+        for _ in 0..2 {
+            reader.send(()).expect("the thread runs");
+        }
         lines.flush(Duration::from_secs(60));
         assert_eq!(read.try_iter().map(|bytes| bytes.len()).sum::<usize>(), 1025 * 1024);
         assert_eq!(LOST.load(Ordering::Relaxed), 10);

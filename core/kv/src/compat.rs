@@ -277,7 +277,8 @@ pub fn get(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<KeyValue> {
 }
 
 pub fn list(state: &(impl StateRef + ?Sized), Scan { prefix, after, items_max, bytes_max }: Scan<'_>) -> Page {
-    let (prefix, after) = (Bytes::copy_from_slice(prefix), after.map(Bytes::copy_from_slice));
+    let prefix = Bytes::copy_from_slice(prefix);
+    let after = after.map(Bytes::copy_from_slice);
     let listing = Listing { prefix, after, items_max: items_max.max(1), bytes_max, ..Listing::default() };
     let Listed { kvs, next, .. } = listing.page(state).unwrap_or_default();
     let more = next.is_some() || kvs.len() > items_max;

@@ -38,7 +38,8 @@ impl Document {
                 if let Some(reason) = byte_order_mark(bytes) {
                     return Err(NotJson { reason, line: 1, column: 1 });
                 }
-                let (line, column) = (error.line(), error.column());
+                let line = error.line();
+                let column = error.column();
                 let text = error.to_string();
                 let position = format!(" at line {line} column {column}");
                 let reason = text.strip_suffix(&position).unwrap_or(&text).to_owned();
@@ -124,7 +125,9 @@ fn too_deep(json: &[u8]) -> Option<NotJson> {
     if json.iter().filter(opens).count() <= DEPTH_MAX {
         return None;
     }
-    let (mut depth, mut in_string, mut escaped) = (0, false, false);
+    let mut depth = 0;
+    let mut in_string = false;
+    let mut escaped = false;
     let at = json.iter().position(|byte| {
         match byte {
             _ if escaped => escaped = false,

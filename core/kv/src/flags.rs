@@ -71,7 +71,8 @@ impl MemberFlags {
         settings: Settings,
         retention: Retention,
     ) -> (Settings, Retention) {
-        let (mut all, current) = (read(state), Self::new("", settings, retention));
+        let mut all = read(state);
+        let current = Self::new("", settings, retention);
         let winner = |limit: Limit| if limit.follows(&self, &current, &all) { &self } else { &current };
         let settings = Settings::new(winner(Limit::Quota).quota_bytes, winner(Limit::TxnOps).txn_ops_max)
             .with_work_max(settings.work_max);
@@ -98,7 +99,8 @@ enum Limit {
 impl Limit {
     /// Whether the limit gets the value in `flags`.
     fn follows(self, flags: &MemberFlags, current: &MemberFlags, records: &[MemberFlags]) -> bool {
-        let (value, current) = (self.of(flags), self.of(current));
+        let value = self.of(flags);
+        let current = self.of(current);
         let is_recorded = |value| records.iter().any(|record| self.of(record) == value);
         match records.iter().find(|record| record.name == flags.name) {
             Some(last) => self.of(last) != value,

@@ -27,7 +27,8 @@ const QUOTED_BYTES: usize = 80;
 ///
 /// let import = Import::new(0xe7cd, 90)?;
 /// let mut state = import.store();
-/// let (key, value) = ("a".into(), "1".into());
+/// let key = "a".into();
+/// let value = "1".into();
 /// let kv = KeyValue { key, value, create_revision: 5, mod_revision: 80, version: 3, lease: 0 };
 /// state.extend(import.key(&kv)?);
 /// assert_eq!(quorate_kv::stored(&state, &kv.key, None)?.map(|stored| stored.kv), Some(kv));

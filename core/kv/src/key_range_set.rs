@@ -20,11 +20,14 @@ pub(crate) enum RangeEnd {
 impl KeyRangeSet {
     /// Adds a range, and returns those parts of it that were not in the set.
     pub(crate) fn insert(&mut self, range: &KeyRange) -> Vec<KeyRange> {
-        let (mut first, mut end, mut added) = (range.first().clone(), RangeEnd::of(range), Vec::new());
+        let mut first = range.first().clone();
+        let mut end = RangeEnd::of(range);
+        let mut added = Vec::new();
         // The keys of `range` before this point are in the set or in `added`.
         let mut known = RangeEnd::Before(first.clone());
         if let Some((earlier, earlier_end)) = self.last_from(&first).filter(|(_, earlier_end)| **earlier_end >= known) {
-            (first, known) = (earlier.clone(), earlier_end.clone());
+            first = earlier.clone();
+            known = earlier_end.clone();
         }
         while let Some(next) =
             self.0.range::<Bytes, _>((Excluded(&first), Unbounded)).next().map(|(next, _)| next.clone())
@@ -57,7 +60,9 @@ impl KeyRangeSet {
 impl FromIterator<KeyRange> for KeyRangeSet {
     fn from_iter<I: IntoIterator<Item = KeyRange>>(ranges: I) -> Self {
         let mut set = Self::default();
-        ranges.into_iter().for_each(|range| drop(set.insert(&range)));
+        for range in ranges {
+            set.insert(&range);
+        }
         set
     }
 }

@@ -17,7 +17,8 @@
 //!
 //! let put = KvCommand::Put(PutRequest { key: "a".into(), value: "1".into(), ..PutRequest::default() }.into());
 //!
-//! let (mut state, context) = (BTreeMap::new(), Context::new(LogId::new(1, 0)).as_version(Kv.version()));
+//! let mut state = BTreeMap::new();
+//! let context = Context::new(LogId::new(1, 0)).as_version(Kv.version());
 //! let response = Kv.apply(&context, &put.encode(), &mut state);
 //!
 //! assert_eq!(KvResponse::decode_for(&put, &response)?.revision, 2);

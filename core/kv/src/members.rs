@@ -93,7 +93,8 @@ impl MemberRegistry {
             return Err(KvError::Outdated);
         }
         let has = |kind| self.alarms.iter().any(|alarm| alarm.kind == kind);
-        (quota.no_space, quota.corrupt) = (has(Alarm::NO_SPACE), has(Alarm::CORRUPT));
+        quota.no_space = has(Alarm::NO_SPACE);
+        quota.corrupt = has(Alarm::CORRUPT);
         state.put(Bytes::from_static(REGISTRY), self.encode_to_vec().into());
         Ok(())
     }
@@ -102,7 +103,8 @@ impl MemberRegistry {
     pub(crate) fn forget(state: &mut dyn StateMut, quota: &mut Quota) {
         if state.get(REGISTRY).is_some() {
             state.delete(REGISTRY);
-            (quota.no_space, quota.corrupt) = (false, false);
+            quota.no_space = false;
+            quota.corrupt = false;
         }
     }
 }

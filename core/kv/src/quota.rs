@@ -82,13 +82,17 @@ impl Quota {
     }
 
     pub(crate) fn decode(mut bytes: Bytes) -> Option<Self> {
-        let (quota_bytes, freed) = (bytes.try_get_u64_le().ok()?, bytes.try_get_u64_le().ok()?);
+        let quota_bytes = bytes.try_get_u64_le().ok()?;
+        let freed = bytes.try_get_u64_le().ok()?;
         let exempt = bytes.try_get_u64_le().ok()?;
-        let (txn_ops_max, flags) = (bytes.try_get_u32_le().ok()?, bytes.try_get_u8().ok()?);
+        let txn_ops_max = bytes.try_get_u32_le().ok()?;
+        let flags = bytes.try_get_u8().ok()?;
         let work_max = bytes.try_get_u64_le().ok().zip(bytes.try_get_u64_le().ok());
         let work_max = work_max.map_or(Settings::WORK_MAX, |(rows, bytes)| Work { rows, bytes });
         let settings = (txn_ops_max > 0).then_some(Settings { quota_bytes, txn_ops_max, work_max });
-        let (no_space, corrupt, is_counting) = (flags & 1 != 0, flags & 2 != 0, flags & 4 != 0);
+        let no_space = flags & 1 != 0;
+        let corrupt = flags & 2 != 0;
+        let is_counting = flags & 4 != 0;
         Some(Self { settings, freed, exempt, no_space, corrupt, is_counting })
     }
 
@@ -103,7 +107,8 @@ impl Quota {
     /// Accounts for a removed history row. Exempt rows are removed first.
     pub(crate) fn free(&mut self, weight: u64) {
         if self.settings.is_some() {
-            (self.freed, self.exempt) = (self.freed + weight, self.exempt.saturating_sub(weight));
+            self.freed += weight;
+            self.exempt = self.exempt.saturating_sub(weight);
         }
     }
 

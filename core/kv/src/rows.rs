@@ -105,7 +105,9 @@ impl RevisionCounter {
         if self.written != 0 || self.added.is_some() || self.is_sweeping {
             bytes.put_u64_le(self.written);
         }
-        self.added.into_iter().for_each(|added| bytes.put_u64_le(added));
+        for added in self.added {
+            bytes.put_u64_le(added);
+        }
         bytes.extend(self.is_sweeping.then_some(1));
         state.put(Bytes::from_static(REVISION), bytes.into());
     }

@@ -87,7 +87,9 @@ impl Model {
                 let now = self.revision.cast_signed();
                 let new = KeyValue { key: key.clone().into(), create_revision: now, ..KeyValue::default() };
                 let kv = self.keys.entry(key.clone()).or_insert(new);
-                (kv.value, kv.mod_revision, kv.version) = (n.to_string().into(), now, kv.version + 1);
+                kv.value = n.to_string().into();
+                kv.mod_revision = now;
+                kv.version += 1;
                 let [create_revision, version] = [kv.create_revision, kv.version].map(i64::unsigned_abs);
                 Ok(KvOutcome::Put { create_revision, version, prev_kv: None })
             }
@@ -107,7 +109,8 @@ proptest! {
         (ops, version) in (ops(), prop::sample::select(&VERSIONS[..])),
         (prefix, after, items_max) in (prop_oneof![Just(vec![]), keys()], prop::option::of(keys()), 1usize..6),
     ) {
-        let (mut state, mut model) = (Map::default(), Model::default());
+        let mut state = Map::default();
+        let mut model = Model::default();
         for op in &ops {
             let before = state.clone();
             let response = match op {
@@ -132,7 +135,8 @@ proptest! {
         }
         let is_listed = |kv: &&KeyValue| kv.key.starts_with(&prefix) && Some(&kv.key[..]) > after.as_deref();
         let expected: Vec<_> = model.keys.values().filter(is_listed).cloned().collect();
-        let (prefix, after) = (prefix.into(), after.map(Bytes::from));
+        let prefix = prefix.into();
+        let after = after.map(Bytes::from);
         let listing = Listing { prefix, after, items_max, bytes_max: usize::MAX, ..Listing::default() };
         let page = listing.page(&state).expect("a page");
         prop_assert_eq!(page.next.is_some(), expected.len() > items_max);
@@ -202,7 +206,8 @@ fn encodings_are_fixed() {
 #[test]
 fn an_invalid_command_changes_nothing() {
     for version in VERSIONS {
-        let (mut state, valid) = (Map::default(), put(b"a", "1", None).encode_for(version));
+        let mut state = Map::default();
+        let valid = put(b"a", "1", None).encode_for(version);
         apply(&mut state, version, &valid);
         let before = state.clone();
         // An unknown field, a duplicate, an empty condition, an unknown condition.
@@ -224,7 +229,8 @@ fn an_invalid_command_changes_nothing() {
 #[test]
 fn a_key_of_the_maximum_length_is_accepted() {
     for version in VERSIONS {
-        let (mut state, key) = (Map::default(), Bytes::from(vec![0xff; KEY_BYTES_MAX]));
+        let mut state = Map::default();
+        let key = Bytes::from(vec![0xff; KEY_BYTES_MAX]);
         execute(&mut state, version, &put(&key, "1", None));
         assert!(stored(&state, &key, None).expect("a read").is_some());
         let listing = Listing { prefix: key, items_max: 1, ..Listing::default() };

@@ -81,7 +81,8 @@ fn key_value_machine_with_a_history() {
 /// The additions of version 2.
 #[test]
 fn key_value_machine_with_settings_and_a_member_registry() {
-    let (peer_urls, seen_at) = (vec!["http://a:1".to_owned()], vec!["a:1".to_owned()]);
+    let peer_urls = vec!["http://a:1".to_owned()];
+    let seen_at = vec!["a:1".to_owned()];
     let slot = Seat {
         id: 1,
         peer_urls,
@@ -175,7 +176,9 @@ fn key_value_machine_with_users() {
         (Caller::Node, Edit::ResetRoot(password("root"))),
         (root(Proof::Token(1)), Edit::Nothing(())),
     ];
-    let (mut state, mut commands, mut responses) = (BTreeMap::new(), Vec::new(), Vec::new());
+    let mut state = BTreeMap::new();
+    let mut commands = Vec::new();
+    let mut responses = Vec::new();
     for (caller, edit) in edits {
         let command = caller.sign(edit.into_command());
         let response = Kv.apply(&Context::new(LogId::new(1, 1)).as_version(3), &command, &mut state);
@@ -190,7 +193,8 @@ fn key_value_machine_with_users() {
 
 #[test]
 fn released_get_and_list_return_json_documents_in_pages() {
-    let (mut state, context) = (BTreeMap::new(), Context::new(LogId::new(1, 1)).as_version(2));
+    let mut state = BTreeMap::new();
+    let context = Context::new(LogId::new(1, 1)).as_version(2);
     for key in ["a", "b/1", "b/1", "b/2"] {
         let document = Document::parse(&" [1] ".into()).expect("JSON");
         Kv.apply(&context, &Command::Put { key: key.into(), document, condition: None }.encode(), &mut state);

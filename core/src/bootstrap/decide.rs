@@ -211,8 +211,8 @@ impl Bootstrap {
         if announcement.token != self.own.token {
             return format!("the initial cluster token {:?}, this node with {:?}", announcement.token, self.own.token);
         }
-        let (there, here) =
-            (only(&announcement.entries, &self.own.entries), only(&self.own.entries, &announcement.entries));
+        let there = only(&announcement.entries, &self.own.entries);
+        let here = only(&self.own.entries, &announcement.entries);
         format!("another initial cluster: it has {there} where this node has {here}")
     }
 
@@ -225,7 +225,8 @@ impl Bootstrap {
         if self.bootstrapped.is_some() {
             return Ok(());
         }
-        let (peer, cluster) = (listed.to_owned(), ClusterId(announcement.cluster));
+        let peer = listed.to_owned();
+        let cluster = ClusterId(announcement.cluster);
         if self.has_copy() {
             return Err(BootstrapError::DataNotNeeded { peer, cluster });
         }
@@ -347,7 +348,8 @@ impl Bootstrap {
         if let Some((_, record)) = accepted.max_by_key(|(ballot, _)| *ballot) {
             return Some(record.clone());
         }
-        let (listed, here) = (self.list.members.len(), self.present.len() + 1);
+        let listed = self.list.members.len();
+        let here = self.present.len() + 1;
         let is_all = promised.len() == listed || promised.len() == here && self.now >= self.grace_end;
         // A reachable peer that has not promised may be unable to reach this node and learn of the ballot.
         let is_late = self.now >= self.grace_end.saturating_add(self.grace);

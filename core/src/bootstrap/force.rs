@@ -125,7 +125,8 @@ mod tests {
 
     #[test]
     fn forcing_decides_every_combination_of_flag_and_record() {
-        let (old, cluster) = (single_node(), single_node().cluster_id());
+        let old = single_node();
+        let cluster = single_node().cluster_id();
         let started = forced(&old, 1);
         let done = started.done();
         let new = started.cluster_id();

@@ -218,7 +218,9 @@ impl InitialCluster {
         add(&self.token);
         for (name, addrs) in &self.members {
             add(name);
-            addrs.iter().for_each(|addr| add(addr));
+            for addr in addrs.iter() {
+                add(addr);
+            }
             // No address is empty, so this marks the start of the next name.
             add("");
         }

@@ -63,9 +63,15 @@ impl World {
         let names: Vec<_> = (0..size).map(|n| format!("n{n}")).collect();
         let members = names.iter().map(|name| (name.clone(), vec![format!("{name}:1")])).collect();
         let node = |(n, name)| {
-            let (disk, age) = (Disk::default(), Duration::ZERO);
             // Not in the order of names.
-            Node { name, id: 1000 - n as u64 * 7 % 5, disk, process: None, running: false, age }
+            Node {
+                name,
+                id: 1000 - n as u64 * 7 % 5,
+                disk: Disk::default(),
+                process: None,
+                running: false,
+                age: Duration::ZERO,
+            }
         };
         let nodes = names.into_iter().enumerate().map(node).collect();
         let list = InitialCluster { token: "t".to_owned(), members };
@@ -77,7 +83,8 @@ impl World {
         if node.running {
             return;
         }
-        (node.running, node.age) = (true, Duration::ZERO);
+        node.running = true;
+        node.age = Duration::ZERO;
         if node.disk.bootstrapped.is_none() && node.disk.joined.is_none() {
             let announcement = Announcement { name: node.name.clone(), node_id: node.id, ..Announcement::default() };
             let saved = node.disk.promise.clone();
@@ -86,14 +93,16 @@ impl World {
     }
 
     fn crash(&mut self, at: usize) {
-        (self.nodes[at].running, self.nodes[at].process) = (false, None);
+        self.nodes[at].running = false;
+        self.nodes[at].process = None;
     }
 
     fn wipe(&mut self, at: usize) {
         self.crash(at);
         let node = &mut self.nodes[at];
         self.wiped.insert(node.id);
-        (node.id, node.disk) = (self.next_id, Disk::default());
+        node.id = self.next_id;
+        node.disk = Disk::default();
         self.next_id += 1;
     }
 
@@ -112,7 +121,8 @@ impl World {
     }
 
     fn poll(&mut self, at: usize, other: usize) {
-        let (announcement, name) = (self.announcement(other), self.nodes[other].name.clone());
+        let announcement = self.announcement(other);
+        let name = self.nodes[other].name.clone();
         let Some(process) = &mut self.nodes[at].process else { return };
         if at == other {
             return;
@@ -140,11 +150,15 @@ impl World {
             Decision::Found(record) => {
                 // The cluster is bootstrapped whether or not this node persists the record.
                 if durable {
-                    (node.disk.bootstrapped, node.process) = (Some(record.clone()), None);
+                    node.disk.bootstrapped = Some(record.clone());
+                    node.process = None;
                 }
                 self.bootstrapped.push(record);
             }
-            Decision::Join { cluster, .. } if durable => (node.disk.joined, node.process) = (Some(cluster), None),
+            Decision::Join { cluster, .. } if durable => {
+                node.disk.joined = Some(cluster);
+                node.process = None;
+            }
             Decision::Keep(_) | Decision::Join { .. } => {}
         }
         true
@@ -156,7 +170,8 @@ impl World {
         match *step {
             Step::Poll(a, b) => self.poll(at(a), at(b)),
             Step::PollFails(a, b) => {
-                let (a, b) = (at(a), at(b));
+                let a = at(a);
+                let b = at(b);
                 let name = self.nodes[b].name.clone();
                 if let Some(process) = self.nodes[a].process.as_mut().filter(|_| a != b) {
                     process.handle_silence(&name);
@@ -186,7 +201,9 @@ impl World {
     fn round(&mut self) {
         for at in 0..self.nodes.len() {
             self.step(&Step::Wait(at));
-            (0..self.nodes.len()).for_each(|other| self.poll(at, other));
+            for other in 0..self.nodes.len() {
+                self.poll(at, other);
+            }
             while self.act(at, true) {}
         }
     }
@@ -224,7 +241,9 @@ fn steps(wipes: u32) -> impl Strategy<Value = Vec<Step>> {
 }
 
 fn some_running(world: &mut World, running: u8) {
-    (0..world.nodes.len()).filter(|n| running & (1 << n) != 0).for_each(|n| world.start(n));
+    for n in (0..world.nodes.len()).filter(|n| running & (1 << n) != 0) {
+        world.start(n);
+    }
 }
 
 proptest! {
@@ -245,8 +264,12 @@ proptest! {
             prop_assert!(world.clusters().len() < 2 || world.exceeds_tolerance(), "{:?}", world);
         }
         if world.wiped.is_empty() {
-            (0..size).for_each(|at| world.start(at));
-            (0..12).for_each(|_| world.round());
+            for at in 0..size {
+                world.start(at);
+            }
+            for _ in 0..12 {
+                world.round();
+            }
             prop_assert_eq!(world.clusters().len(), 1, "{:?}", world);
             prop_assert_eq!(world.unjoined(), 0, "{:?}", world);
         }
@@ -257,7 +280,9 @@ proptest! {
     fn a_quorum_of_nodes_eventually_bootstraps(size in 1..8_usize, shift in 0..8_usize, steps in steps(0)) {
         let mut world = World::new(size);
         let up: Vec<_> = (0..promises_needed(size)).map(|n| (n + shift) % size).collect();
-        up.iter().for_each(|at| world.start(*at));
+        for at in up.iter() {
+            world.start(*at);
+        }
         // Only steps among these nodes are taken, so no other node is started.
         for step in &steps {
             let mine = |n: &usize| up.contains(&(n % size));
@@ -270,8 +295,12 @@ proptest! {
                 world.step(step);
             }
         }
-        up.iter().for_each(|at| world.start(*at));
-        (0..12).for_each(|_| world.round());
+        for at in up.iter() {
+            world.start(*at);
+        }
+        for _ in 0..12 {
+            world.round();
+        }
         prop_assert_eq!(world.clusters().len(), 1, "{:?}", world);
         prop_assert_eq!(world.unjoined(), 0, "{:?}", world);
     }
@@ -281,13 +310,21 @@ proptest! {
 #[test]
 fn wiped_one_of_two_members_can_form_a_second_cluster_with_a_new_node() {
     let mut world = World::new(3);
-    [0, 1].iter().for_each(|at| world.start(*at));
-    (0..6).for_each(|_| world.round());
+    for at in [0, 1].iter() {
+        world.start(*at);
+    }
+    for _ in 0..6 {
+        world.round();
+    }
     assert_eq!(world.clusters().len(), 1);
     world.wipe(1);
     world.crash(0);
-    [1, 2].iter().for_each(|at| world.start(*at));
-    (0..6).for_each(|_| world.round());
+    for at in [1, 2].iter() {
+        world.start(*at);
+    }
+    for _ in 0..6 {
+        world.round();
+    }
     assert!(world.clusters().len() == 2 && world.exceeds_tolerance());
 }
 
@@ -296,18 +333,26 @@ fn wiped_one_of_two_members_can_form_a_second_cluster_with_a_new_node() {
 fn wiped_one_of_three_members_cannot_form_a_second_cluster() {
     for (wiped, other, away) in [(0, 1, 2), (0, 2, 1), (1, 0, 2), (1, 2, 0), (2, 0, 1), (2, 1, 0)] {
         let mut world = World::new(3);
-        (0..3).for_each(|at| world.start(at));
+        for at in 0..3 {
+            world.start(at);
+        }
         while world.bootstrapped.is_empty() {
             for at in 0..3 {
-                (0..3).for_each(|other| world.poll(at, other));
+                for other in 0..3 {
+                    world.poll(at, other);
+                }
                 world.act(at, true);
             }
         }
         world.wipe(wiped);
         world.crash(away);
         world.crash(other);
-        [wiped, other].iter().for_each(|at| world.start(*at));
-        (0..9).for_each(|_| world.round());
+        for at in [wiped, other].iter() {
+            world.start(*at);
+        }
+        for _ in 0..9 {
+            world.round();
+        }
         assert!(world.clusters().len() == 1 && !world.exceeds_tolerance());
     }
 }

@@ -131,7 +131,8 @@ impl BootstrapRecord {
 
     /// The record of a cluster of one node, for a state that is restored from a backup.
     pub fn single_node(token: &str, name: &str, node_id: NodeId, peer_addrs: &[String]) -> Self {
-        let (name, peer_addrs) = (name.to_owned(), peer_addrs.to_vec());
+        let name = name.to_owned();
+        let peer_addrs = peer_addrs.to_vec();
         let initial_members = vec![InitialMemberProto { node_id: node_id.0, name, peer_addrs, ..Default::default() }];
         Self { version: VERSION, token: token.to_owned(), initial_members, bootstrapped: true, ..Self::default() }
     }
@@ -141,7 +142,8 @@ impl BootstrapRecord {
     #[must_use]
     pub fn with_versions(mut self, machine_version: u32, feature_level: u32) -> Self {
         for member in &mut self.initial_members {
-            (member.machine_version, member.feature_level) = (machine_version, feature_level);
+            member.machine_version = machine_version;
+            member.feature_level = feature_level;
         }
         self
     }
@@ -165,7 +167,8 @@ impl BootstrapRecord {
     /// The first membership: every initial member votes.
     pub fn membership(&self) -> Membership {
         let members = self.initial_members.iter().map(|f| {
-            let (name, peer_addrs) = (f.name.clone(), f.peer_addrs.clone());
+            let name = f.name.clone();
+            let peer_addrs = f.peer_addrs.clone();
             let InitialMemberProto { in_memory, machine_version, feature_level, .. } = *f;
             let member = Member { name, peer_addrs, in_memory, machine_version, feature_level, ..Member::default() };
             (NodeId(f.node_id), member)

@@ -95,12 +95,18 @@ fn three_empty_nodes_bootstrap_one_cluster_without_delay() {
 fn a_quorum_bootstraps_after_the_grace_period_and_a_late_node_joins() {
     let list = list(&["a", "b", "c"]);
     let mut nodes = vec![fresh(&list, "a", 1), fresh(&list, "b", 2)];
-    nodes.iter_mut().for_each(|node| node.handle_time(GRACE / 2));
+    for node in nodes.iter_mut() {
+        node.handle_time(GRACE / 2);
+    }
     assert!(round(&mut nodes).iter().all(|decision| *decision == missing(&["c"])));
     // The grace period restarts with every new node.
-    nodes.iter_mut().for_each(|node| node.handle_time(GRACE));
+    for node in nodes.iter_mut() {
+        node.handle_time(GRACE);
+    }
     assert!(round(&mut nodes).iter().all(|decision| *decision == missing(&["c"])));
-    nodes.iter_mut().for_each(|node| node.handle_time(GRACE * 3 / 2));
+    for node in nodes.iter_mut() {
+        node.handle_time(GRACE * 3 / 2);
+    }
     let records = bootstrap_all(&mut nodes);
     assert_eq!(records[1].membership().configs, vec![[1, 2].map(NodeId).into_iter().collect()]);
 
@@ -130,12 +136,16 @@ fn nodes_without_a_quorum_never_bootstrap() {
     let list = list(&["a", "b", "c", "d", "e"]);
     let mut nodes = vec![fresh(&list, "a", 1), fresh(&list, "b", 2), fresh(&list, "c", 3)];
     for hours in 0..20 {
-        nodes.iter_mut().for_each(|node| node.handle_time(Duration::from_secs(3600 * hours)));
+        for node in nodes.iter_mut() {
+            node.handle_time(Duration::from_secs(3600 * hours));
+        }
         assert!(round(&mut nodes).iter().all(|decision| *decision == missing(&["d", "e"])));
     }
     nodes.push(fresh(&list, "e", 5));
     round(&mut nodes);
-    nodes.iter_mut().for_each(|node| node.handle_time(Duration::from_secs(3600 * 21)));
+    for node in nodes.iter_mut() {
+        node.handle_time(Duration::from_secs(3600 * 21));
+    }
     assert_eq!(bootstrap_all(&mut nodes)[0].membership().members.len(), 4);
 }
 
@@ -175,7 +185,9 @@ fn in_memory_nodes_require_acceptance_by_all_listed_nodes() {
         Bootstrap::new(list.clone(), announcement, None, GRACE).expect("listed")
     };
     let mut nodes = vec![memory("a", 1), fresh(&list, "b", 2)];
-    nodes.iter_mut().for_each(|node| node.handle_time(Duration::from_secs(3600)));
+    for node in nodes.iter_mut() {
+        node.handle_time(Duration::from_secs(3600));
+    }
     for _ in 0..9 {
         assert!(round(&mut nodes).iter().all(|decision| *decision == missing(&["c"])));
     }
@@ -239,7 +251,9 @@ fn a_crashed_proposer_resumes_or_is_replaced() {
             )
         };
         let mut others: Vec<_> = nodes[1..].iter().map(|node| again(node).expect("listed")).collect();
-        others.iter_mut().for_each(|node| node.handle_time(GRACE * 5));
+        for node in others.iter_mut() {
+            node.handle_time(GRACE * 5);
+        }
         others
     };
     let again = || Bootstrap::new(list.clone(), own("a", 1), saved.clone(), GRACE).expect("listed");
@@ -249,10 +263,13 @@ fn a_crashed_proposer_resumes_or_is_replaced() {
     let mut others = survivors(&nodes);
     assert!(others.iter().all(|node| node.announcement().accepted.is_none() && node.announcement().promised.is_some()));
     round(&mut others);
-    others.iter_mut().for_each(|node| node.handle_time(GRACE * 9));
+    for node in others.iter_mut() {
+        node.handle_time(GRACE * 9);
+    }
     let bootstrapped = bootstrap_all(&mut others).remove(0);
     assert_eq!(bootstrapped.membership().configs, vec![[2, 3].map(NodeId).into_iter().collect()]);
-    let (mut late, cluster) = (again(), bootstrapped.cluster_id());
+    let mut late = again();
+    let cluster = bootstrapped.cluster_id();
     let member = Announcement { cluster: cluster.0, record: Some(bootstrapped), ..own("b", 2) };
     late.handle_announcement("b", member).expect("it may request admission");
     assert_eq!(late.decide(), Decision::Join { peer: "b".into(), cluster });
@@ -267,7 +284,8 @@ fn a_crashed_proposer_resumes_or_is_replaced() {
         }
     };
     assert_eq!(bootstrapped.cluster_id(), record.cluster_id());
-    let (mut late, cluster) = (again(), bootstrapped.cluster_id().0);
+    let mut late = again();
+    let cluster = bootstrapped.cluster_id().0;
     late.handle_announcement("c", Announcement { cluster, record: Some(bootstrapped.clone()), ..own("c", 3) })
         .expect("its own");
     assert_eq!(late.decide(), Decision::Found(bootstrapped));

@@ -48,7 +48,8 @@ pub trait File: Debug + Send + Sync + 'static {
                 Ok(0) if self.len()? <= at => break,
                 Ok(0) => "nothing was read before the end of the file".to_owned(),
                 Ok(n) => {
-                    (got, retries) = (got + n, 0);
+                    got += n;
+                    retries = 0;
                     continue;
                 }
                 Err(e) if matches!(e.kind(), io::ErrorKind::Interrupted | io::ErrorKind::WouldBlock) => e.to_string(),

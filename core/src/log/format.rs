@@ -89,9 +89,11 @@ pub fn decode_segment_header(block: &[u8]) -> Result<(LogIdentity, u64), HeaderE
         return Err(HeaderError::Invalid);
     }
     let mut fields = &block[8..];
-    let (version, block_bytes) = (fields.get_u32_le(), fields.get_u32_le());
+    let version = fields.get_u32_le();
+    let block_bytes = fields.get_u32_le();
     let log = LogIdentity { uuid: fields.get_u128_le(), node_id: NodeId(fields.get_u64_le()) };
-    let (segment, crc) = (fields.get_u64_le(), fields.get_u32_le());
+    let segment = fields.get_u64_le();
+    let crc = fields.get_u32_le();
     if crc != crc32c::crc32c(&block[..48]) {
         return Err(HeaderError::Invalid);
     }
@@ -188,7 +190,8 @@ pub fn decode_batch_header(uuid: u128, segment: u64, offset: u64, block: &[u8]) 
     if block.len() < BATCH_HEADER_BYTES || &block[..4] != BATCH_MAGIC {
         return Err(HeaderError::Invalid);
     }
-    let (version, kind) = (u32::from(u16::from_le_bytes([block[4], block[5]])), block[6]);
+    let version = u32::from(u16::from_le_bytes([block[4], block[5]]));
+    let kind = block[6];
     let mut fields = &block[8..];
     let location = (fields.get_u128_le(), fields.get_u64_le(), fields.get_u64_le());
     let sequence = fields.get_u64_le();

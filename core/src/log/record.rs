@@ -301,7 +301,8 @@ pub(crate) mod tests {
                 encode(record, &mut body);
             }
             let body = Bytes::from(body);
-            let (mut at, mut read) = (0, Vec::new());
+            let mut at = 0;
+            let mut read = Vec::new();
             while let Some((record, next)) = decode_at(&body, at).expect("valid") {
                 read.push(record);
                 at = next;

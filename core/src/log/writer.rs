@@ -249,7 +249,8 @@ impl LogWriter {
     fn write_data(&mut self, steps: &mut Vec<WriteStep>, placed: &mut Vec<(u64, LogId, RecordLocation)>) {
         let mut buf = Vec::with_capacity(self.expected_batch_len());
         buf.resize(BATCH_HEADER_BYTES, 0);
-        let (mut entries, mut has_vote) = (Vec::new(), false);
+        let mut entries = Vec::new();
+        let mut has_vote = false;
         // If this batch causes a rotation, the new base must not include its records.
         let mut after = self.base.clone();
         while let Some(next) = self.queue.front() {
@@ -260,7 +261,8 @@ impl LogWriter {
             let start = buf.len();
             record::encode(next, &mut buf);
             if let Record::Entry(entry) = next {
-                let (len, crc) = ((buf.len() - start) as u32, record::checksum(&buf[start..]));
+                let len = (buf.len() - start) as u32;
+                let crc = record::checksum(&buf[start..]);
                 entries.push((self.flushed + 1, entry.log_id, start as u64, len, crc));
             }
             has_vote |= matches!(next, Record::Vote(_));
@@ -272,7 +274,8 @@ impl LogWriter {
         if self.offset + len + BLOCK_BYTES > self.segment_len {
             self.rotate(len, steps);
         }
-        let (segment, offset) = (self.segment, self.offset);
+        let segment = self.segment;
+        let offset = self.offset;
         let highest = entries.iter().map(|(_, id, ..)| id.index).max();
         let known = self.segments.entry(segment).or_default();
         *known = (*known).max(highest);
@@ -343,7 +346,8 @@ impl LogWriter {
 
     fn write_batch(&mut self, kind: BatchKind, buf: Vec<u8>, steps: &mut Vec<WriteStep>) {
         self.sequence += 1;
-        let (segment, offset) = (self.segment, self.offset);
+        let segment = self.segment;
+        let offset = self.offset;
         let (mut bytes, crc) = encode_batch(self.log.uuid, kind, segment, offset, self.sequence, self.prev_crc, buf);
         self.prev_crc = crc;
         self.offset += bytes.len() as u64;

@@ -180,7 +180,8 @@ impl LeaderView<'_> {
         if self.membership.is_joint() {
             return Verdict::Wait;
         }
-        let (id, member) = (change.id(), self.membership.members.get(&change.id()));
+        let id = change.id();
+        let member = self.membership.members.get(&change.id());
         match (change, member) {
             (Change::Add { .. }, Some(_)) => Verdict::Done,
             (Change::Add { member, .. }, None) => self.add(id, member),
@@ -225,7 +226,8 @@ impl LeaderView<'_> {
     /// Rejects a node whose binary is older than the cluster's version or feature level.
     fn reject_old(self, member: &Member) -> Option<Verdict> {
         let Member { name, machine_version: version, feature_level: level, .. } = member;
-        let (needed_version, needed_level) = (self.membership.machine_version(), self.membership.feature_level());
+        let needed_version = self.membership.machine_version();
+        let needed_level = self.membership.feature_level();
         let why = if *version < needed_version {
             format!("version {version} of the state machine, and the cluster applies version {needed_version}")
         } else if *level < needed_level {
@@ -274,8 +276,7 @@ impl LeaderView<'_> {
 
     fn remove(self, id: NodeId, member: &Member, force: bool) -> Verdict {
         if !self.membership.is_voter(id) {
-            let (set, drop) = (BTreeMap::new(), BTreeSet::from([id]));
-            return Verdict::Propose(Proposal::Members { set, drop });
+            return Verdict::Propose(Proposal::Members { set: BTreeMap::new(), drop: BTreeSet::from([id]) });
         }
         let voters = self.voters(None, Some(id));
         if voters.is_empty() {
@@ -292,7 +293,8 @@ impl LeaderView<'_> {
     }
 
     fn promote(self, id: NodeId, member: &Member) -> Verdict {
-        let (name, progress) = (&member.name, self.progress(id));
+        let name = &member.name;
+        let progress = self.progress(id);
         if self.membership.is_voter(id) {
             return reject(MemberErrorKind::Conflict, format!("{name:?} is a voter already"));
         }

@@ -104,10 +104,12 @@ impl World {
         let member = &self.members[at];
         let is_wanted = !self.is_removed || member.saw_removal;
         let Some(state) = self.state().filter(|_| member.is_up && member.is_linked && is_wanted) else { return };
-        let contact = match member.missed >= MISSED_AFTER || self.is_removed {
-            true => Contact::Lost,
-            false if member.had_contact => Contact::Lately,
-            false => Contact::NotYet,
+        let contact = if member.missed >= MISSED_AFTER || self.is_removed {
+            Contact::Lost
+        } else if member.had_contact {
+            Contact::Lately
+        } else {
+            Contact::NotYet
         };
         let target = DialTarget { name: "n1".into(), token: DEFAULT_TOKEN.into(), peer_addrs: vec![], contact };
         let verdict = classify_dial(state, "n1", DEFAULT_TOKEN, Some(&target));
@@ -116,8 +118,14 @@ impl World {
         match (&mut self.process, verdict) {
             (Process::Listens(listening, _), verdict) => listening.observe(verdict, claim),
             (_, Verdict::Refuse) if self.found.is_some_and(|(by, _)| by != at) => {}
-            (_, Verdict::Refuse) => (self.disk, self.found) = (Disk::Second(Some(claim)), None),
-            (_, Verdict::Serve) => (self.disk, self.found) = (Disk::Second(None), Some((at, BELIEVED_FOR))),
+            (_, Verdict::Refuse) => {
+                self.disk = Disk::Second(Some(claim));
+                self.found = None;
+            }
+            (_, Verdict::Serve) => {
+                self.disk = Disk::Second(None);
+                self.found = Some((at, BELIEVED_FOR));
+            }
             _ => {}
         }
     }
@@ -139,7 +147,10 @@ impl World {
             *age += SECOND;
             match listening.decide(*age) {
                 ListenResult::NotYet => {}
-                ListenResult::Nobody => (self.disk, self.process) = (Disk::Second(None), Process::Runs),
+                ListenResult::Nobody => {
+                    self.disk = Disk::Second(None);
+                    self.process = Process::Runs;
+                }
                 ListenResult::Join(claim) => {
                     self.process = if claim.peer_addrs.is_empty() { Process::Down } else { Process::Runs };
                     self.disk = Disk::Claimed(claim);
@@ -150,10 +161,11 @@ impl World {
         let is_asked = |member: &Member| member.is_up && member.is_linked;
         if matches!((&self.process, &self.disk), (Process::Runs, Disk::Claimed(_))) && self.members.iter().all(is_asked)
         {
-            match self.is_removed {
-                true => self.disk = Disk::Admitted,
+            if self.is_removed {
+                self.disk = Disk::Admitted;
+            } else {
                 // Its name is taken.
-                false => self.process = Process::Down,
+                self.process = Process::Down;
             }
         }
     }
@@ -162,12 +174,17 @@ impl World {
         match *step {
             Step::Start => self.start(),
             Step::Kill => self.process = Process::Down,
-            Step::Wipe => (self.disk, self.process) = (Disk::Empty, Process::Down),
+            Step::Wipe => {
+                self.disk = Disk::Empty;
+                self.process = Process::Down;
+            }
             Step::Remove => {
                 // Removal needs a quorum, and a removed node stops.
                 if self.members.iter().all(|member| member.is_up) && !self.is_removed && self.disk != Disk::Member {
                     self.is_removed = true;
-                    self.members.iter_mut().for_each(|member| member.saw_removal = true);
+                    for member in self.members.iter_mut() {
+                        member.saw_removal = true;
+                    }
                 }
             }
             Step::StartMember(at) => self.members[at].is_up = true,
@@ -185,7 +202,8 @@ impl World {
     /// Everything is up again, and a supervisor starts the first node whenever it has stopped.
     fn settle(&mut self) {
         for member in &mut self.members {
-            (member.is_up, member.is_linked) = (true, true);
+            member.is_up = true;
+            member.is_linked = true;
         }
         for _ in 0..SETTLE_SECONDS {
             self.start();

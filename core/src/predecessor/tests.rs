@@ -62,7 +62,9 @@ fn the_strongest_verdict_wins_and_an_undecided_peer_extends_the_wait() {
 
 #[test]
 fn a_cluster_is_gone_when_its_silent_members_are_no_quorum() {
-    let (empty, member, silent) = (Some(ClusterId::NONE), Some(ClusterId(7)), None);
+    let empty = Some(ClusterId::NONE);
+    let member = Some(ClusterId(7));
+    let silent = None;
     for (responses, expected) in [
         (&[][..], false),
         (&[silent], false),
@@ -81,10 +83,13 @@ fn a_cluster_is_gone_when_its_silent_members_are_no_quorum() {
 #[test]
 fn a_claim_with_addresses_wins_over_one_without() {
     let claim = |peer_addrs| Claim { cluster: 7, member: "n2".to_owned(), peer_addrs };
-    let (without, with) = (claim(vec![]), claim(vec!["n2:1".to_owned()]));
+    let without = claim(vec![]);
+    let with = claim(vec!["n2:1".to_owned()]);
     for order in [[&without, &with], [&with, &without]] {
         let mut listening = Listening::new(Duration::from_secs(1));
-        order.into_iter().for_each(|claim| listening.observe(Verdict::Join, claim.clone()));
+        for claim in order {
+            listening.observe(Verdict::Join, claim.clone());
+        }
         assert_eq!(listening.decide(Duration::ZERO), ListenResult::Join(with.clone()));
     }
 }

@@ -218,7 +218,9 @@ mod tests {
     }
 
     fn read(bytes: &[u8], step: usize) -> Result<(Vec<Part>, u64), SnapshotError> {
-        let (mut reader, mut parts, mut verifier) = (PartReader::default(), Vec::new(), BackupVerifier::default());
+        let mut reader = PartReader::default();
+        let mut parts = Vec::new();
+        let mut verifier = BackupVerifier::default();
         for piece in bytes.chunks(step) {
             verifier.push(piece)?;
             reader.push(piece);

@@ -305,7 +305,8 @@ impl Chunk {
             if rest.len() < PAIR_HEADER_BYTES {
                 return Err(corrupt(WHAT, "a pair is truncated"));
             }
-            let (key_len, value_len) = (u32_at(&rest, 0) as usize, u32_at(&rest, 4) as usize);
+            let key_len = u32_at(&rest, 0) as usize;
+            let value_len = u32_at(&rest, 4) as usize;
             let mut pair = rest.split_off(PAIR_HEADER_BYTES);
             if pair.len() < key_len || pair.len() - key_len < value_len {
                 return Err(corrupt(WHAT, "a pair is truncated"));
@@ -542,12 +543,17 @@ mod tests {
             at in any::<prop::sample::Index>(),
         ) {
             let (chunks, _) = encode(&pairs, cut);
-            let (mut verifier, mut out) = (ChunkVerifier::default(), Pairs::new());
+            let mut verifier = ChunkVerifier::default();
+            let mut out = Pairs::new();
             let mut take = |verifier: &mut ChunkVerifier, chunk: &Bytes| {
                 let pairs = verifier.chunk(chunk).unwrap();
-                pairs.iter().for_each(|(k, v)| assert!(out.insert(k.to_vec(), v.to_vec()).is_none(), "it came twice"));
+                for (k, v) in pairs.iter() {
+                    assert!(out.insert(k.to_vec(), v.to_vec()).is_none(), "it came twice");
+                }
             };
-            chunks.iter().take(at.index(chunks.len() + 1)).for_each(|chunk| take(&mut verifier, chunk));
+            for chunk in chunks.iter().take(at.index(chunks.len() + 1)) {
+                take(&mut verifier, chunk);
+            }
             let (rest, mut writer) = match verifier.resume() {
                 Some(ResumePoint { tally, after }) => {
                     let rest = pairs.iter().filter(|(key, _)| key[..] > after[..]).collect::<Vec<_>>();
@@ -558,8 +564,12 @@ mod tests {
                     (pairs.iter().collect(), ChunkWriter::default())
                 }
             };
-            rest.into_iter().for_each(|(key, value)| writer.push(key, value).unwrap());
-            std::iter::from_fn(|| writer.finish_chunk()).for_each(|chunk| take(&mut verifier, &chunk));
+            for (key, value) in rest {
+                writer.push(key, value).unwrap();
+            }
+            for chunk in std::iter::from_fn(|| writer.finish_chunk()) {
+                take(&mut verifier, &chunk);
+            }
             verifier.finish(&writer.trailer()).unwrap();
             prop_assert!(out == pairs);
         }
@@ -569,7 +579,9 @@ mod tests {
     fn a_split_value_must_continue_in_the_next_chunk() {
         let chunks = |pairs: &[(&[u8], usize)]| {
             let mut writer = ChunkWriter::default();
-            pairs.iter().for_each(|(key, len)| writer.push(key, &vec![7; *len]).unwrap());
+            for (key, len) in pairs.iter() {
+                writer.push(key, &vec![7; *len]).unwrap();
+            }
             std::iter::from_fn(|| writer.finish_chunk()).collect::<Vec<_>>()
         };
         let cut = chunks(&[(b"b", CHUNK_BYTES + 1)]);

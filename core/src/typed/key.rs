@@ -145,10 +145,7 @@ impl<K: EncodeKey> EncodeKey for Option<K> {
 
 impl<K: Key> Key for Option<K> {
     fn decode(bytes: &mut &[u8]) -> Option<Self> {
-        match bool::decode(bytes)? {
-            true => K::decode(bytes).map(Some),
-            false => Some(None),
-        }
+        if bool::decode(bytes)? { K::decode(bytes).map(Some) } else { Some(None) }
     }
 }
 
@@ -156,7 +153,9 @@ impl<K: EncodeKey> EncodeKey for Reverse<K> {
     fn encode(&self, out: &mut Vec<u8>) {
         let begin = out.len();
         self.0.encode(out);
-        out[begin..].iter_mut().for_each(|byte| *byte = !*byte);
+        for byte in out[begin..].iter_mut() {
+            *byte = !*byte;
+        }
     }
 }
 
@@ -172,7 +171,9 @@ impl<K: Key> Key for Reverse<K> {
 
 impl<K: EncodeKey, const N: usize> EncodeKey for [K; N] {
     fn encode(&self, out: &mut Vec<u8>) {
-        self.iter().for_each(|key| key.encode(out));
+        for key in self.iter() {
+            key.encode(out);
+        }
     }
 }
 

@@ -44,7 +44,8 @@
 //! }
 //!
 //! // A test of a machine needs no cluster.
-//! let (mut pairs, context) = (BTreeMap::new(), Context::new(LogId::default()));
+//! let mut pairs = BTreeMap::new();
+//! let context = Context::new(LogId::default());
 //! let mut state = State::new(&mut pairs);
 //! for (task, priority) in [("sweep", 2), ("cook", 1)] {
 //!     Queue.apply(&context, Command::Add { task: task.to_owned(), priority }, &mut state);

@@ -219,7 +219,8 @@ impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
     /// assert_eq!(STOCK.last(state), Some(("pears".to_owned(), 3)));
     /// ```
     pub fn last(&self, state: &State<'_>) -> Option<(K, V)> {
-        let (from, to) = (key_prefix(self.name, ROW), key_prefix(self.name, CELL));
+        let from = key_prefix(self.name, ROW);
+        let to = key_prefix(self.name, CELL);
         let mut last = None;
         state.pairs.range_back(Bound::Included(&from), Bound::Excluded(&to), &mut |key, value| {
             last = Some((key.clone(), value.clone()));
@@ -292,7 +293,8 @@ pub struct Iter<'s, K, V> {
 
 impl<K, V> Iter<'_, K, V> {
     fn read_batch(&mut self) {
-        let (read, rows) = (&mut self.read, self.rows);
+        let read = &mut self.read;
+        let rows = self.rows;
         let [from, to] = [&self.from, &self.to].map(|bound| bound.as_ref().map(Vec::as_slice));
         self.pairs.range(from, to, &mut |key, value| {
             read.push_back((key.clone(), value.clone()));
@@ -322,7 +324,8 @@ impl<K: Key, V: DeserializeOwned> Iterator for Iter<'_, K, V> {
         let (key, value) = self.read.pop_front()?;
         let row = record_failure(self.failure, self.name, row(self.name, &key, &value));
         if row.is_none() {
-            (self.rows, self.read) = (0, VecDeque::new());
+            self.rows = 0;
+            self.read = VecDeque::new();
         }
         row
     }
@@ -349,7 +352,8 @@ impl<K, V> fmt::Debug for Iter<'_, K, V> {
 /// # Panics
 /// The name is empty, or has a control character.
 const fn checked(name: &'static str) -> &'static str {
-    let (bytes, mut at) = (name.as_bytes(), 0);
+    let bytes = name.as_bytes();
+    let mut at = 0;
     assert!(!bytes.is_empty(), "a table or cell needs a name");
     while at < bytes.len() {
         assert!(bytes[at] >= b' ', "no control character may be in the name of a table or cell");
@@ -400,7 +404,9 @@ mod tests {
     fn names_keep_tables_and_cells_apart() {
         let mut pairs = BTreeMap::new();
         let mut state = State::new(&mut pairs);
-        let (cell, row, rows) = (Cell::<u8>::new("row"), Table::<(), u8>::new("row"), Table::<(), u8>::new("rows"));
+        let cell = Cell::<u8>::new("row");
+        let row = Table::<(), u8>::new("row");
+        let rows = Table::<(), u8>::new("rows");
         cell.set(&mut state, &1);
         row.insert(&mut state, &(), &2);
         rows.insert(&mut state, &(), &3);

@@ -99,7 +99,10 @@ impl AppendRequest {
     /// # Errors
     /// The payload is malformed, or breaks an invariant of the type.
     pub fn decode(mut payload: Bytes) -> Result<Self, DecodeError> {
-        let (mut vote, mut prev, mut leader_commit, mut entries) = (None, None, None, Vec::new());
+        let mut vote = None;
+        let mut prev = None;
+        let mut leader_commit = None;
+        let mut entries = Vec::new();
         while payload.has_remaining() {
             let (tag, wire_type) = decode_key(&mut payload)?;
             if !(VOTE_TAG..=ENTRY_TAG).contains(&tag) || wire_type != WireType::LengthDelimited {

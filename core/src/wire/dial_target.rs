@@ -134,7 +134,8 @@ mod tests {
 
     #[test]
     fn older_versions_still_decode_a_hello_with_a_dial_target() {
-        let (hello, addrs) = (hello("n2"), vec!["n2:1".to_owned(), "n3:1".to_owned()]);
+        let hello = hello("n2");
+        let addrs = vec!["n2:1".to_owned(), "n3:1".to_owned()];
         for contact in [Contact::NotYet, Contact::Lately, Contact::Lost] {
             let target = DialTarget { name: "n1".into(), token: "t".into(), peer_addrs: addrs.clone(), contact };
             let payload = payload(&hello, Some(&target));

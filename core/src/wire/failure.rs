@@ -119,7 +119,8 @@ impl WriteError {
             Reason::Timeout => (3, ""),
             Reason::Overloaded => (4, ""),
             Reason::TooLarge { bytes, bytes_max } => {
-                (proto.bytes, proto.bytes_max) = (*bytes, *bytes_max);
+                proto.bytes = *bytes;
+                proto.bytes_max = *bytes_max;
                 (5, "")
             }
             // To a client whose request was forwarded, each of these means that the peer is stopping.

@@ -161,7 +161,8 @@ mod tests {
 
     fn encode(frames: &[Frame]) -> Vec<u8> {
         let parts = frames.iter().flat_map(|f| {
-            let (a, b) = (f.payload.slice(..f.payload.len() / 2), f.payload.slice(f.payload.len() / 2..));
+            let a = f.payload.slice(..f.payload.len() / 2);
+            let b = f.payload.slice(f.payload.len() / 2..);
             encode_frame(f.kind, f.what, f.id, vec![a, b]).unwrap()
         });
         parts.flatten().collect()

@@ -271,7 +271,8 @@ impl Hello {
     /// # Errors
     /// The two have no version in common.
     pub fn version(&self) -> Result<u32, HandshakeError> {
-        let (min, max) = (self.version_min, self.version_max);
+        let min = self.version_min;
+        let max = self.version_max;
         if (min..=max).contains(&PROTOCOL_VERSION) {
             return Ok(PROTOCOL_VERSION);
         }

@@ -105,9 +105,10 @@ impl PullRequest {
         match what {
             BEGIN => {
                 let BeginProto { term, index, manifest, point } = BeginProto::decode(payload)?;
-                let begun = match manifest.is_empty() {
-                    true => None,
-                    false => Some(PullProgress { manifest, point: decode_resume_point(point)? }),
+                let begun = if manifest.is_empty() {
+                    None
+                } else {
+                    Some(PullProgress { manifest, point: decode_resume_point(point)? })
                 };
                 Ok(Self::Begin { at_least: LogId::new(term, index), begun })
             }
@@ -154,8 +155,11 @@ mod tests {
 
     #[test]
     fn round_trips() {
-        let (at_least, point) = (LogId::new(3, 70), ResumePoint { tally: Trailer::default(), after: Bytes::new() });
-        let started = Some(PullProgress { manifest: Bytes::from_static(b"manifest"), point });
+        let at_least = LogId::new(3, 70);
+        let started = Some(PullProgress {
+            manifest: Bytes::from_static(b"manifest"),
+            point: ResumePoint { tally: Trailer::default(), after: Bytes::new() },
+        });
         for request in [
             PullRequest::Begin { at_least, begun: None },
             PullRequest::Begin { at_least, begun: started },

@@ -125,7 +125,9 @@ fn log_segments() {
         vec![Record::Purge(LogId::new(3, 0))],
     ];
     for batch in batches {
-        batch.into_iter().for_each(|record| _ = writer.push(record));
+        for record in batch {
+            writer.push(record);
+        }
         let flush = writer.next_batch().expect("something is queued");
         perform(&flush);
         writer.on_done();
@@ -223,7 +225,8 @@ fn snapshot() {
 
     // A split value. It consists of zeros, which the dumps omit.
     let long = (Bytes::from("long"), Bytes::from(vec![0; CHUNK_BYTES + 3]));
-    let (mut writer, mut verifier) = (ChunkWriter::default(), ChunkVerifier::default());
+    let mut writer = ChunkWriter::default();
+    let mut verifier = ChunkVerifier::default();
     writer.push(&long.0, &long.1).expect("values may be long");
     for (name, pairs) in [("cut", vec![]), ("rest", vec![long])] {
         let stored = golden(&format!("snapshot-chunk-{name}-v1"), &writer.finish_chunk().expect("two chunks"));
@@ -417,8 +420,8 @@ fn snapshot_stream() {
 
 #[test]
 fn pulled_snapshot() {
-    let (at_least, started) =
-        (LogId::new(3, 12), PullProgress { manifest: "a manifest".into(), point: resume_point() });
+    let at_least = LogId::new(3, 12);
+    let started = PullProgress { manifest: "a manifest".into(), point: resume_point() };
     for (name, request) in [
         ("begin", PullRequest::Begin { at_least, begun: None }),
         ("go-on", PullRequest::Begin { at_least, begun: Some(started) }),
@@ -459,7 +462,8 @@ fn store_index() {
     assert_eq!(file.name(), "values-7-2");
     let tail = Extent { file, offset: 4_096, len: 300, crc: 0xdead_beef };
     for (name, tail) in [("store-row-inline-v2", None), ("store-row-tail-v2", Some(tail))] {
-        let (row, mut bytes) = (StoredRow { head: b"head", tail }, Vec::new());
+        let row = StoredRow { head: b"head", tail };
+        let mut bytes = Vec::new();
         row.encode(&mut bytes);
         assert_eq!(StoredRow::decode(&golden(name, &bytes)), Some(row));
     }

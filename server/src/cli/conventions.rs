@@ -9,7 +9,8 @@ use crate::config::ConfigError;
 
 /// Every visible command, the node included, with the words after `quorate` that name it.
 fn commands() -> Vec<(String, clap::Command)> {
-    let (mut found, mut pending) = (Vec::new(), vec![(String::new(), Cli::command())]);
+    let mut found = Vec::new();
+    let mut pending = vec![(String::new(), Cli::command())];
     while let Some((path, command)) = pending.pop() {
         let below = command.get_subcommands().filter(|below| !below.is_hide_set());
         pending.extend(below.map(|below| (format!("{path} {}", below.get_name()), below.clone())));

@@ -277,7 +277,8 @@ mod tests {
 
     /// The words of an example, up to the first shell operator.
     fn split_example(example: &str) -> Vec<String> {
-        let (mut words, mut quote) = (vec![String::new()], None);
+        let mut words = vec![String::new()];
+        let mut quote = None;
         for c in example.chars() {
             match (quote, c) {
                 (None, '<' | '>' | '|' | '&' | ')') => break,

@@ -73,10 +73,8 @@ impl Endpoint {
     /// Connects. `protocol` is the ALPN name of the HTTP version.
     pub(crate) async fn open(&self, protocol: &[u8]) -> Result<Box<dyn ClientIo>, ClientError> {
         let unconnected = |error| ClientError::Connect(self.address.clone(), error);
-        let tls = match self.is_tls {
-            true => Some(self.auth.tls(protocol).await.map_err(|why| self.tls_error(why))?),
-            false => None,
-        };
+        let tls =
+            if self.is_tls { Some(self.auth.tls(protocol).await.map_err(|why| self.tls_error(why))?) } else { None };
         let dialled = self.address.dialled().to_string();
         let stream = quorate::inside::tokio::connect(&dialled).await.map_err(unconnected)?;
         // Requests are small, and only one is in flight.

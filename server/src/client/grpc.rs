@@ -53,7 +53,8 @@ impl GrpcChannel {
     }
 
     pub(crate) async fn unary<A: Proto>(&self, path: &'static str, meta: HeaderMap, body: impl Proto) -> RpcResult<A> {
-        let (mut client, path) = (self.client(), PathAndQuery::from_static(path));
+        let mut client = self.client();
+        let path = PathAndQuery::from_static(path);
         with_timeout(client.unary(with_metadata(meta, body), path, ProstCodec::<_, A>::default())).await
     }
 
@@ -64,7 +65,8 @@ impl GrpcChannel {
         meta: HeaderMap,
         body: impl Proto,
     ) -> RpcResult<Streaming<A>> {
-        let (mut client, path) = (self.client(), PathAndQuery::from_static(path));
+        let mut client = self.client();
+        let path = PathAndQuery::from_static(path);
         let requests = with_metadata(meta, stream::iter([body]).chain(stream::pending()));
         with_timeout(client.streaming(requests, path, ProstCodec::<_, A>::default())).await
     }
@@ -76,7 +78,8 @@ impl GrpcChannel {
         meta: HeaderMap,
         body: impl Proto,
     ) -> RpcResult<Streaming<A>> {
-        let (mut client, path) = (self.client(), PathAndQuery::from_static(path));
+        let mut client = self.client();
+        let path = PathAndQuery::from_static(path);
         with_timeout(client.server_streaming(with_metadata(meta, body), path, ProstCodec::<_, A>::default())).await
     }
 

@@ -111,8 +111,16 @@ pub(crate) struct RestRequest {
 
 impl RestRequest {
     pub(crate) fn new(method: Method, target: impl Into<String>) -> Self {
-        let (headers, body, is_write) = (Vec::new(), Bytes::new(), !method.is_safe());
-        Self { method, target: target.into(), headers, body, is_streamed: false, is_anonymous: false, is_write }
+        let is_write = !method.is_safe();
+        Self {
+            method,
+            target: target.into(),
+            headers: Vec::new(),
+            body: Bytes::new(),
+            is_streamed: false,
+            is_anonymous: false,
+            is_write,
+        }
     }
 
     pub(crate) fn get(target: impl Into<String>) -> Self {
@@ -264,12 +272,11 @@ fn disconnected(to: &Address, error: &dyn std::fmt::Display) -> ClientError {
 
 async fn read_response(from: &Address, response: Response<Incoming>, is_streamed: bool) -> ClientResult<RestResponse> {
     let (head, body) = response.into_parts();
-    let (body, stream) = match is_streamed && head.status.is_success() {
-        true => (Bytes::new(), Some((from.clone(), body))),
-        false => {
-            let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
-            (body.map_err(|error| disconnected(from, &error))?.to_bytes(), None)
-        }
+    let (body, stream) = if is_streamed && head.status.is_success() {
+        (Bytes::new(), Some((from.clone(), body)))
+    } else {
+        let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
+        (body.map_err(|error| disconnected(from, &error))?.to_bytes(), None)
     };
     Ok(RestResponse { status: head.status.as_u16(), headers: head.headers, body, stream })
 }
@@ -302,9 +309,10 @@ impl Connection {
         };
         // This is how a node, Go's server and nginx respond to plaintext on a TLS port.
         let asks_for_tls = || response.status == 400 && response.detail().to_ascii_lowercase().contains("https");
-        match !self.to.is_tls() && response.kind().is_empty() && asks_for_tls() {
-            true => Err(self.to.tls_error(handshake::TLS_REQUIRED)),
-            false => Ok(response),
+        if !self.to.is_tls() && response.kind().is_empty() && asks_for_tls() {
+            Err(self.to.tls_error(handshake::TLS_REQUIRED))
+        } else {
+            Ok(response)
         }
     }
 

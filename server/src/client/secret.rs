@@ -32,7 +32,8 @@ impl Secret {
 
     /// Reads the first line of a file; `-` is standard input. `what` names the secret in the error.
     pub(crate) async fn read(what: &str, path: &Path) -> Result<Self, String> {
-        let (is_input, file) = (path == Path::new("-"), path.to_owned());
+        let is_input = path == Path::new("-");
+        let file = path.to_owned();
         let first = move || {
             if is_input { first_line(io::stdin().lock()) } else { first_line(BufReader::new(File::open(file)?)) }
         };

@@ -208,7 +208,8 @@ impl ServerConfig {
     /// The audit log cannot be opened.
     pub fn builder(&self) -> Result<Builder, StartError> {
         let audit = self.audit_log.as_deref().map(AuditLog::open).transpose().map_err(StartError::Config)?;
-        let (config, mut options) = (self.clone(), self.options);
+        let config = self.clone();
+        let mut options = self.options;
         options.budgets.memory_bytes = self.memory_limit();
         Ok(Builder::from(Settings {
             node: self.unscaled_node_config(&[]),
@@ -239,9 +240,10 @@ impl ServerConfig {
         let explicit = |url: &Url| Url { address: url.address.clone(), is_tls: url.is_tls.or(has_tls(0)) };
         let etcd = self.etcd.as_ref();
         let is_default = self.api_advertise.is_empty() && etcd.is_none_or(|etcd| etcd.advertised_sockets.is_empty());
-        let (api, sockets): (Vec<_>, _) = match is_default {
-            true => (api_bound.iter().enumerate().map(bound).collect(), etcd.map(|etcd| &etcd.api_sockets)),
-            false => (self.api_advertise.iter().map(explicit).collect(), etcd.map(|etcd| &etcd.advertised_sockets)),
+        let (api, sockets): (Vec<_>, _) = if is_default {
+            (api_bound.iter().enumerate().map(bound).collect(), etcd.map(|etcd| &etcd.api_sockets))
+        } else {
+            (self.api_advertise.iter().map(explicit).collect(), etcd.map(|etcd| &etcd.advertised_sockets))
         };
         let sockets = sockets.into_iter().flatten().map(SocketUrl::to_string);
         let mut members = BTreeMap::<_, Vec<_>>::new();

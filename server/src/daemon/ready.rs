@@ -27,9 +27,10 @@ pub(super) async fn notify_as_etcd(store: Store, node: Node) {
     tracing::info!("ready to serve client requests");
     for url in store.api_urls().iter().filter_map(|url| url.parse::<Url>().ok()) {
         let address = &url.address;
-        match url.is_https() {
-            true => tracing::info!(%address, "serving client traffic securely"),
-            false => tracing::info!(%address, "serving client traffic insecurely; this is strongly discouraged!"),
+        if url.is_https() {
+            tracing::info!(%address, "serving client traffic securely")
+        } else {
+            tracing::info!(%address, "serving client traffic insecurely; this is strongly discouraged!")
         }
     }
     if let Some(systemd) = Systemd::find()
@@ -67,7 +68,9 @@ pub(super) fn bootstraps_with_peers(config: &ServerConfig) -> bool {
 /// bootstrap counts as started earlier: no quorum depends on it, and the next node may be started only afterwards.
 pub(super) async fn notify_systemd(systemd: Systemd, node: Node, has_peers: bool) {
     let start = Instant::now();
-    let (mut has_started, mut has_caught_up, mut sent) = (false, false, String::new());
+    let mut has_started = false;
+    let mut has_caught_up = false;
+    let mut sent = String::new();
     loop {
         let mut ready = node.health().ready;
         if ready.is_ok() && !has_caught_up {

@@ -10,7 +10,8 @@ use crate::config::{IgnoredSetting, ServerConfig};
 
 /// Logs which node starts and whether it has data, so that an operator notices a wrong directory or flag.
 pub(super) fn log_startup(config: &ServerConfig) {
-    let (version, name) = (env!("CARGO_PKG_VERSION"), config.name.as_str());
+    let version = env!("CARGO_PKG_VERSION");
+    let name = config.name.as_str();
     let memory_limit_mib = config.memory_limit() >> 20;
     if let Storage::Dir(dir) = &config.storage {
         let data = match has_data(dir) {

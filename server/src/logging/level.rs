@@ -23,7 +23,8 @@ impl LogLevelControl for CurrentLevel {
 
     fn set_level(&self, to: &str) -> String {
         let mut level = lock(&self.level);
-        let (from, new) = (name_of(*level), LogLevel::from_str(to, true).unwrap_or(*level));
+        let from = name_of(*level);
+        let new = LogLevel::from_str(to, true).unwrap_or(*level);
         let log_change = || tracing::warn!(from, to, "changed the log level until the next start");
         // At `error`, the line would not be shown after the change.
         if new == LogLevel::Error {

@@ -26,7 +26,8 @@ struct ZapLine {
 
 impl<S: Subscriber + for<'a> LookupSpan<'a>, N: for<'a> FormatFields<'a> + 'static> FormatEvent<S, N> for Zap {
     fn format_event(&self, _: &FmtContext<'_, S, N>, mut out: Writer<'_>, event: &Event<'_>) -> fmt::Result {
-        let (level, caller) = (event.metadata().level().as_str().to_ascii_lowercase(), event.metadata().target());
+        let level = event.metadata().level().as_str().to_ascii_lowercase();
+        let caller = event.metadata().target();
         let mut line = ZapLine { level, caller, msg: "event".into(), ..ZapLine::default() };
         SystemTime.format_time(&mut Writer::new(&mut line.ts))?;
         event.record(&mut line);

@@ -74,7 +74,8 @@ async fn lock_passes_to_the_next_remaining_waiter() {
     let gateway = Gateway::start().await;
     assert_eq!(gateway.lock(1).await["key"], KEYS[0]);
     assert_eq!(gateway.lock(1).await["key"], KEYS[0], "a holder may lock again");
-    let (mut second, mut third) = (Box::pin(gateway.lock(2)), pin!(gateway.lock(3)));
+    let mut second = Box::pin(gateway.lock(2));
+    let mut third = pin!(gateway.lock(3));
     gateway.until_queued("2", &mut second).await;
     gateway.until_queued("3", &mut third).await;
     drop(second);
@@ -177,7 +178,8 @@ async fn only_a_watcher_created_after_a_compaction_lacks_previous_values_at_that
     };
     let put = |key: &str| json!({ "request_put": { "key": key } });
     gateway.post("kv/txn", json!({ "success": [put(KEYS[0]), put(KEYS[1])] })).await;
-    let (live, future) = (open(0).await, open(3).await);
+    let live = open(0).await;
+    let future = open(3).await;
     let delete = json!({ "request_delete_range": { "key": KEYS[1] } });
     gateway.post("kv/txn", json!({ "success": [put(KEYS[0]), delete] })).await;
     let resumed = open(3).await;

@@ -30,7 +30,8 @@ pub(super) async fn call(server: &Server, method: &str, encoding: Option<&str>, 
     let request = encoding.into_iter().fold(request, |request, encoding| request.header("grpc-encoding", encoding));
     let request = request.body(Body::from_stream(stream::iter(chunks))).expect("a request");
     let (head, body) = server.app.clone().oneshot(request).await.expect("a response").into_parts();
-    let (mut metadata, body) = (head.headers, body.collect().await.expect("a whole response"));
+    let mut metadata = head.headers;
+    let body = body.collect().await.expect("a whole response");
     metadata.extend(body.trailers().cloned().unwrap_or_default());
     let code = metadata["grpc-status"].to_str().expect("a number").to_owned();
     GrpcResponse { code, metadata, frames: body.to_bytes() }
@@ -85,7 +86,8 @@ async fn stream_mixes_compressed_and_plain_requests() {
 #[tokio::test]
 async fn malformed_or_oversized_gzip_is_rejected() {
     let server = Server::start().await;
-    let (small, large) = (gzip(&put(10)), gzip(&put(3 << 20)));
+    let small = gzip(&put(10));
+    let large = gzip(&put(3 << 20));
     let with_size = |gzip: &[u8], size: u32| [&gzip[..gzip.len() - 4], &size.to_le_bytes()].concat();
     let mut wrong_checksum = small.clone();
     wrong_checksum[small.len() - 5] ^= 1;

@@ -9,7 +9,8 @@ const REPLAYED: &str = "idempotency-replayed";
 #[tokio::test]
 async fn retry_returns_the_cached_response_and_changes_nothing() {
     let server = Server::start().await;
-    let (plain, absent) = (("accept", "*/*"), ("if-none-match", "*"));
+    let plain = ("accept", "*/*");
+    let absent = ("if-none-match", "*");
     let writes = [
         ("PUT", "/kv/a", absent, 200),
         ("PUT", "/kv/a", absent, 412),
@@ -57,7 +58,8 @@ async fn idempotency_key_reuse_for_another_request_is_rejected() {
 #[tokio::test]
 async fn invalid_idempotency_key_is_rejected_and_other_routes_ignore_the_header() {
     let server = Server::start().await;
-    let (key, long) = (("idempotency-key", "k"), "k".repeat(256));
+    let key = ("idempotency-key", "k");
+    let long = "k".repeat(256);
     for headers in [&[key, key][..], &[(key.0, "")], &[(key.0, "\"\"")], &[(key.0, &long)]] {
         server.send_with("PUT", "/kv/a", headers, "1").await.not_applied(400, "invalid-request");
     }

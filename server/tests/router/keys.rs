@@ -194,7 +194,8 @@ async fn unlimited_listing_is_streamed_at_one_revision() {
         let request = Request::get("/kv?limit=all").body(Body::empty()).expect("a request");
         server.app.clone().oneshot(request).await.expect("a response").into_body()
     };
-    let (mut body, overtaken) = (open().await, open().await);
+    let mut body = open().await;
+    let overtaken = open().await;
     server.delete("/kv?all=true").await.ok();
     let mut json = Vec::new();
     while let Some(frame) = body.frame().await {

@@ -19,7 +19,8 @@ impl Server {
     /// A response may have 768 KiB, decoding may take 256 KiB, and a watch reads 32 rows at once.
     pub(super) fn with_small_budgets(self) -> Self {
         let mut budgets = Budgets::default();
-        (budgets.memory_bytes, budgets.step) = (8 << 20, Work { rows: 4, bytes: 1 << 10 });
+        budgets.memory_bytes = 8 << 20;
+        budgets.step = Work { rows: 4, bytes: 1 << 10 };
         let options = quorate_store::inside::StoreOptions { budgets, ..Default::default() };
         Self { app: quorate_store::api::app_with_options(self.node.clone(), Limits::default(), options).0, ..self }
     }
@@ -236,7 +237,8 @@ pub(super) async fn leader_and_learner() -> (Server, Server) {
         let node = Node::start(config, Kv).await.expect("it starts");
         Server { app: quorate_server::app(node.clone(), LIMITS), node }
     };
-    let (leader, learner) = (start("n1", InitialState::New).await, start("n2", InitialState::Existing).await);
+    let leader = start("n1", InitialState::New).await;
+    let learner = start("n2", InitialState::Existing).await;
     leader.node.ready().await.expect("it leads");
     tokio::spawn(quorate_server::admit_reserved(leader.node.clone()));
     let member = json!({ "peerURLs": [format!("http://{}", learner.node.peer_addr())], "isLearner": true });

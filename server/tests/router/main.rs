@@ -256,7 +256,8 @@ async fn invalid_keys_are_rejected() {
         server.delete(&uri).await.not_applied(400, "invalid-key");
     }
     // The limit is for the decoded bytes, not for the escapes.
-    let (longest, too_long) = ("%ff".repeat(KEY_BYTES_MAX), "a".repeat(KEY_BYTES_MAX + 1));
+    let longest = "%ff".repeat(KEY_BYTES_MAX);
+    let too_long = "a".repeat(KEY_BYTES_MAX + 1);
     server.put(&format!("/kv/{longest}"), "1").await.ok();
     let uri = format!("/kv/{too_long}");
     server.get(&uri).await.problem(413, "too-large");
@@ -300,7 +301,8 @@ async fn listing_is_paginated_in_key_order() {
     for (limit, prefix, expected) in
         [("1", "", 6), ("2", "", 6), ("5", "", 6), ("2", "a", 5), ("2", "a%ff", 2), ("1", "c", 0)]
     {
-        let (mut seen, mut after) = (Vec::new(), String::new());
+        let mut seen = Vec::new();
+        let mut after = String::new();
         loop {
             let page = server.get(&format!("/kv?limit={limit}&prefix={prefix}{after}&consistency=stale")).await.ok();
             assert_eq!(
@@ -339,7 +341,8 @@ async fn page_cursor_works_with_or_without_re_encoding() {
     }
     let encode_again = |next: &str| next.replace('%', "%25").replace('/', "%2F").replace('+', "%2B");
     for send in [&str::to_owned as &dyn Fn(&str) -> String, &encode_again] {
-        let (mut seen, mut after) = (Vec::new(), String::new());
+        let mut seen = Vec::new();
+        let mut after = String::new();
         while seen.len() <= keys.len() {
             let page = server.get(&format!("/kv?limit=1&after={after}")).await.ok().json();
             // A listed key is valid in a path without further encoding.

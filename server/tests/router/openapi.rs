@@ -33,7 +33,8 @@ fn is_rest_route(path: &str) -> bool {
 
 #[track_caller]
 fn assert_same(what: &str, served: &BTreeSet<String>, described: &BTreeSet<String>) {
-    let (missing, extra) = (Vec::from_iter(served - described), Vec::from_iter(described - served));
+    let missing = Vec::from_iter(served - described);
+    let extra = Vec::from_iter(described - served);
     assert!(
         missing.is_empty() && extra.is_empty(),
         "{what}: in server/store/src/api/rest/openapi add {missing:#?} and remove {extra:#?}"
@@ -64,7 +65,8 @@ async fn routes_and_methods_are_those_of_the_router() {
 async fn query_parameters_are_those_that_each_route_knows() {
     let server = Server::start().await;
     let document = document(&server).await;
-    let (mut served, mut described) = (BTreeSet::new(), BTreeSet::new());
+    let mut served = BTreeSet::new();
+    let mut described = BTreeSet::new();
     // Probes ignore unknown parameters, so no error lists their known ones.
     for (path, methods) in
         members(&document["paths"]).filter(|(path, _)| !path.starts_with("/livez") && !path.starts_with("/readyz"))
@@ -121,7 +123,9 @@ async fn types_of_problems_are_those_in_the_code() {
 #[tokio::test]
 async fn references_resolve_and_operation_ids_are_unique() {
     let document = document(&Server::start().await).await;
-    let (mut open, mut names, mut used) = (vec![&document], BTreeSet::new(), BTreeSet::new());
+    let mut open = vec![&document];
+    let mut names = BTreeSet::new();
+    let mut used = BTreeSet::new();
     while let Some(value) = open.pop() {
         resolved(&document, value);
         used.extend(value["$ref"].as_str());

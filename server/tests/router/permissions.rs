@@ -98,7 +98,8 @@ async fn denial_status(server: &Server, method: &str, path: &str, user: Option<&
 
 /// `Debug` is the only way to list a router's paths. Omits those that only reject an empty key or an unknown method.
 async fn routes(server: &Server) -> BTreeSet<(String, String)> {
-    let (router, mut routes) = (format!("{:?}", server.app), BTreeSet::new());
+    let router = format!("{:?}", server.app);
+    let mut routes = BTreeSet::new();
     let is_route = |text: &&str| text.starts_with('/') && !text.contains("unknown}") && !text.contains("__private");
     for path in router.split('"').filter(is_route).filter(|path| *path == "/" || !path.ends_with('/')) {
         let request = Request::builder().method("TRACE").uri(path.replace(['{', '}', '*'], "")).body(Body::empty());
@@ -116,7 +117,8 @@ async fn rows(
     dialect: Option<Dialect>,
     routes: impl IntoIterator<Item = (String, String)>,
 ) -> BTreeMap<(String, String), String> {
-    let (mut rows, own) = (BTreeMap::new(), Server::with_users().await);
+    let mut rows = BTreeMap::new();
+    let own = Server::with_users().await;
     for (path, method) in routes {
         let api = dialect.map(|dialect| own.in_dialect(dialect));
         let server = api.as_ref().unwrap_or(&own);

@@ -148,7 +148,8 @@ async fn no_lock_or_election_takes_a_foreign_lease() {
 async fn lock_retry_revokes_an_inherited_lease_only_with_permission() {
     for is_foreign in [false, true] {
         let server = Server::with_leases().await;
-        let (lock, body) = ("/locks/k", r#"{"ttl": 600}"#);
+        let lock = "/locks/k";
+        let body = r#"{"ttl": 600}"#;
         let held = server.post_idempotent("ann", "1", lock, body).await.ok().json();
         let key = format!("/kv/{}", held["key"].as_str().expect("a key"));
         server.as_user("ann", "DELETE", &key, "").await.ok();

@@ -106,7 +106,8 @@ async fn auth_cannot_be_enabled_until_root_can_log_in() {
 #[tokio::test]
 async fn token_is_invalidated_only_by_changes_to_its_own_user() {
     let server = Server::with_users().await;
-    let (root, mut ann) = (server.bearer("root", "secret").await, server.bearer("ann", "secret").await);
+    let root = server.bearer("root", "secret").await;
+    let mut ann = server.bearer("ann", "secret").await;
     // A second router has not seen the token yet, like another node.
     let other = Server { node: server.node.clone(), app: quorate_server::app(server.node.clone(), LIMITS) };
     server.send_as(&root, "DELETE", "/auth/users/bob", "").await;
@@ -132,7 +133,8 @@ async fn token_is_invalidated_only_by_changes_to_its_own_user() {
 #[tokio::test]
 async fn watch_needs_its_whole_range_and_ends_when_permission_is_revoked() {
     let server = Server::with_users().await;
-    let (root, ann) = (server.bearer("root", "secret").await, server.bearer("ann", "secret").await);
+    let root = server.bearer("root", "secret").await;
+    let ann = server.bearer("ann", "secret").await;
     server.send_as(&root, "PUT", "/auth/roles/app/permissions?key=z", r#"{"access": "read"}"#).await;
     // The keys k and z; and z with all after it.
     let creates = r#"{"create_request": {"key": "aw=="}} {"create_request": {"key": "eg=="}}
@@ -164,7 +166,8 @@ async fn watch_needs_its_whole_range_and_ends_when_permission_is_revoked() {
 
 #[tokio::test]
 async fn every_route_checks_permissions_for_its_keys() {
-    let (server, ann) = (Server::with_users().await, basic("ann", "secret"));
+    let server = Server::with_users().await;
+    let ann = basic("ann", "secret");
     server.send_as(&basic("root", "secret"), "PUT", "/kv/other?ttl=600", "1").await.ok();
     let leases = server.send_as(&basic("root", "secret"), "GET", "/leases", "").await.ok().json();
     let lease = leases["leases"][0]["id"].as_str().expect("an id");
@@ -210,7 +213,9 @@ async fn permissions_are_shown_as_they_were_given() {
     }
     let mut all =
         json!([{ "prefix": "" }, { "key": "a%20b" }, { "prefix": "c/" }, { "from": "d" }, { "from": "e", "to": "g" }]);
-    all.as_array_mut().into_iter().flatten().for_each(|one| one["access"] = json!("write"));
+    for one in all.as_array_mut().into_iter().flatten() {
+        one["access"] = json!("write");
+    }
     assert_eq!(server.get("/auth/roles/a%2Fb").await.ok().json()["permissions"], all);
     for wrong in ["", "key=", "key=a&prefix=a", "to=a", "from=a&to=%00", "from=b&to=a"] {
         assert_eq!(

@@ -184,8 +184,7 @@ mod tests {
     }
 
     fn delete(key: &'static str, end: &'static str) -> RequestOp {
-        let (key, range_end) = (key.into(), end.into());
-        Request::DeleteRange(DeleteRangeRequest { key, range_end, prev_kv: false }).into()
+        Request::DeleteRange(DeleteRangeRequest { key: key.into(), range_end: end.into(), prev_kv: false }).into()
     }
 
     fn txn(success: Vec<RequestOp>, failure: Vec<RequestOp>) -> TxnRequest {

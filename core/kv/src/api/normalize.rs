@@ -19,7 +19,9 @@ impl RangeRequest {
 impl TxnRequest {
     /// Normalizes all ranges. An unknown target equals everything; an unknown operator holds if the field exists.
     pub fn normalize(&mut self) {
-        self.compare.iter_mut().for_each(normalize);
+        for compare in &mut self.compare {
+            normalize(compare);
+        }
         for op in self.success.iter_mut().chain(&mut self.failure) {
             match &mut op.request {
                 Some(Request::Range(range)) => range.normalize(),
@@ -33,7 +35,9 @@ impl TxnRequest {
 
 fn normalize(compare: &mut Compare) {
     shorten(&mut compare.key, &mut compare.range_end);
-    let (always, if_there, never) = (-1, 0, i64::MAX);
+    let always = -1;
+    let if_there = 0;
+    let never = i64::MAX;
     let version_above = match (CompareTarget::try_from(compare.target), CompareResult::try_from(compare.result)) {
         (Ok(_), Ok(_)) => return,
         (Ok(CompareTarget::Value), Err(_)) => if_there,

@@ -311,8 +311,13 @@ impl AuthCommand {
 
 impl Password {
     fn set_on(&self, user: User, revision: u64) -> User {
-        let (password_hash, secret) = (self.hash.clone(), self.secret.clone());
-        User { password_hash, password_revision: revision, secret, secret_revision: revision, ..user }
+        User {
+            password_hash: self.hash.clone(),
+            password_revision: revision,
+            secret: self.secret.clone(),
+            secret_revision: revision,
+            ..user
+        }
     }
 }
 

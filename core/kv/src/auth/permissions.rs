@@ -89,7 +89,8 @@ impl Permissions {
         let permissions: Vec<_> = roles.flat_map(|role| role.permissions).collect();
         let all_but =
             |only: Access| permissions.iter().filter(|one| one.access() != only).map(Permission::key_range).collect();
-        let (readable, writable) = (all_but(Access::Write), all_but(Access::Read));
+        let readable = all_but(Access::Write);
+        let writable = all_but(Access::Read);
         let grants = Grants { name: name.clone(), proof, user, readable, writable };
         Ok(Self { is_auth_enabled, grants: Some(Box::new(grants)) })
     }

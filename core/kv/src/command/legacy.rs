@@ -37,7 +37,8 @@ pub(super) fn encode(command: &KvCommand) -> Option<Bytes> {
         }
         _ => return None,
     };
-    let (request, condition) = (put.request.clone(), put.condition.clone().map(Into::into));
+    let request = put.request.clone();
+    let condition = put.condition.clone().map(Into::into);
     let kind = match (put_version(put), request) {
         (0, PutRequest { key, value, .. }) => return v0(KindV0::Put(PutV0 { key, value }), condition),
         (HISTORY, put) => {

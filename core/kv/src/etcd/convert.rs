@@ -105,7 +105,8 @@ impl<'a> Conversion<'a> {
         scratch: &Scratch,
     ) -> EtcdResult<(StagedState, Summary)> {
         check_schema(db)?;
-        let (compacted, auth) = (compacted(db)?, auth_status(db)?);
+        let compacted = compacted(db)?;
+        let auth = auth_status(db)?;
         let summary = Summary {
             revision: compacted.unwrap_or(0).max(1),
             applied_index: schema::number(db, schema::META, schema::CONSISTENT_INDEX)?,
@@ -144,15 +145,15 @@ impl<'a> Conversion<'a> {
         if auth != AuthStatus::default() {
             auth.write(&mut staged);
         }
-        header
-            .settings()?
-            .into_iter()
-            .for_each(|settings| stats::set_limits(&mut staged, MIGRATION, history, settings));
+        for settings in header.settings()? {
+            stats::set_limits(&mut staged, MIGRATION, history, settings);
+        }
         staged.check().map(|()| (staged, summary))
     }
 
     fn add_keys(&mut self, compacted: u64, scratch: &Scratch) -> EtcdResult<()> {
-        let (mut changes, summary) = (ExternalSorter::new(scratch), &mut self.summary);
+        let mut changes = ExternalSorter::new(scratch);
+        let summary = &mut self.summary;
         self.db.each(schema::KEY, &mut |entry| {
             let RevisionKey { at, is_delete } = RevisionKey::decode(&entry.key)?;
             summary.revision = summary.revision.max(at.main);
@@ -165,7 +166,8 @@ impl<'a> Conversion<'a> {
             let record = if is_delete { Bytes::new() } else { record(&kv, at)?.encode().into_parts().0 };
             changes.push(&[&kv.key], &[&value.encode(), &at.main.to_le_bytes(), &at.sub.to_le_bytes(), &record])
         })?;
-        let (mut changes, mut current) = (changes.finish()?.merge()?, None::<KeyState>);
+        let mut changes = changes.finish()?.merge()?;
+        let mut current = None::<KeyState>;
         while let Some((key, mut change)) = changes.next_pair()? {
             if let Some(done) = current.take_if(|current| current.key != key) {
                 self.add_key(done)?;
@@ -196,7 +198,8 @@ impl<'a> Conversion<'a> {
             Previous::Nothing => SkipLinks::short(put.as_ref().map_or(1, |put| put.version)),
         };
         let replaced = if matches!(key.last, Previous::Record(_)) { replaced } else { Extent::default() };
-        let (row, entry) = (change_row(at), HistoryEntry { key: key.key.clone(), deletes: put.is_none(), before });
+        let row = change_row(at);
+        let entry = HistoryEntry { key: key.key.clone(), deletes: put.is_none(), before };
         let head = entry.encode().into_parts().0;
         key.last =
             put.map_or(Previous::Deleted(Tombstone { at, links }), |put| Previous::Record(Record { links, ..put }));
@@ -229,7 +232,8 @@ impl<'a> Conversion<'a> {
                 return Err(NotImported::Lease(id).into());
             }
             let ttl_s = ttl_s.max(crate::TTL_S_MIN);
-            let (expires, mut rows) = (now + Duration::from_secs(ttl_s.unsigned_abs()), BTreeMap::new());
+            let expires = now + Duration::from_secs(ttl_s.unsigned_abs());
+            let mut rows = BTreeMap::new();
             lease::write(&mut rows, id, lease::Lease { ttl_s, expires }, Some(expires));
             rows.put(lease::deadline_row(expires, id), Bytes::new());
             self.summary.leases += 1;
@@ -334,13 +338,27 @@ fn record(kv: &KeyValue, at: Revision) -> EtcdResult<Record> {
     {
         return Err(NotImported::KeyRevisions(kv.key.clone()).into());
     }
-    let (create_revision, version) = (kv.create_revision.unsigned_abs(), kv.version.unsigned_abs());
-    Ok(Record { create_revision, at, version, lease: kv.lease, links: SkipLinks::short(version), ..compacted_record() })
+    let version = kv.version.unsigned_abs();
+    Ok(Record {
+        create_revision: kv.create_revision.unsigned_abs(),
+        at,
+        version,
+        lease: kv.lease,
+        links: SkipLinks::short(version),
+        ..compacted_record()
+    })
 }
 
 fn compacted_record() -> Record {
-    let (at, links, value) = (Revision::default(), SkipLinks::FIRST, Default::default());
-    Record { create_revision: 0, at, version: 1, lease: 0, is_json: false, links, value }
+    Record {
+        create_revision: 0,
+        at: Revision::default(),
+        version: 1,
+        lease: 0,
+        is_json: false,
+        links: SkipLinks::FIRST,
+        value: Default::default(),
+    }
 }
 
 fn check_length(key: &Bytes) -> EtcdResult<()> {

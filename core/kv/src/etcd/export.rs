@@ -141,7 +141,9 @@ impl SnapshotWriter {
         let part = pass.bolt.take_output();
         self.pass = has_more.then_some(pass);
         self.written_bytes += part.len() as u64;
-        self.hash.iter_mut().for_each(|hash| hash.update(&part));
+        for hash in self.hash.iter_mut() {
+            hash.update(&part);
+        }
         Ok(Some(part))
     }
 }
@@ -153,7 +155,8 @@ impl Pass {
 
     fn next_entry(&mut self) -> EtcdResult<Option<Entry>> {
         let Some((mut key, mut value)) = self.entries.next_pair()? else { return Ok(None) };
-        let (bucket, kind) = (usize::from(key.get_u8()), value.get_u8());
+        let bucket = usize::from(key.get_u8());
+        let kind = value.get_u8();
         if BUCKETS[bucket] != schema::KEY {
             return Ok(Some(Entry { bucket, key, value: EntryValue::Inline(value) }));
         }
@@ -171,7 +174,8 @@ impl Pass {
 
     /// Returns whether entries remain.
     fn write_batch(&mut self, state: &dyn StateRef) -> EtcdResult<bool> {
-        let (mut batch, mut bytes) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut bytes = 0;
         while bytes < PART_BYTES
             && let Some(entry) = self.next_entry()?
         {
@@ -206,7 +210,9 @@ impl Pass {
     }
 
     fn close_buckets(&mut self, end: usize) {
-        BUCKETS[self.bucket..end].iter().for_each(|name| self.bolt.close_bucket(name));
+        for name in BUCKETS[self.bucket..end].iter() {
+            self.bolt.close_bucket(name);
+        }
         self.bucket = end;
     }
 }
@@ -246,7 +252,8 @@ impl EntryList {
     }
 
     fn add_record(&mut self, key: &Bytes, record: Record, history_row: &[u8]) -> bool {
-        let (at, value_len) = (record.at, record.value.len());
+        let at = record.at;
+        let value_len = record.value.len();
         let value_bytes = if value_len == 0 { 0 } else { 1 + prost::length_delimiter_len(value_len) + value_len };
         let len = record.without_value().into_kv(key.clone()).encoded_len() + value_bytes;
         let kind = if history_row.is_empty() { CURRENT } else { REPLACED };
@@ -256,7 +263,8 @@ impl EntryList {
     /// Adds what etcd would keep after the same compaction.
     fn add_keys(&mut self, state: &dyn StateRef) {
         let revision = crate::revision(state);
-        let (compacted, visible) = (compacted(state, revision), Visible::now(state));
+        let compacted = compacted(state, revision);
+        let visible = Visible::now(state);
         KeyRange::From(Bytes::new()).scan(state, RECORD, &mut |row, record| {
             let (key, Some(record)) = (row.slice(1..), Record::decode(record)) else { return true };
             let deleted = visible.deleted_at(&key, &record);

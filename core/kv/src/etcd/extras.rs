@@ -75,7 +75,8 @@ pub(super) fn export(
     each: &mut impl FnMut(&[u8], &[u8]) -> EtcdResult<()>,
 ) -> EtcdResult<()> {
     let limits = crate::usage(state).settings.map(|settings| KvCommand::SetLimits(settings).encode());
-    let (revision, auth_revision) = (crate::revision(state).max(1), AuthStatus::read(state).revision);
+    let revision = crate::revision(state).max(1);
+    let auth_revision = AuthStatus::read(state).revision;
     let header = Header { revision, auth_revision, time_ns: nanos(time), limits: limits.unwrap_or_default(), members };
     let mut result = each(HEADER.as_bytes(), &header.encode_to_vec());
     for prefix in prefixes() {

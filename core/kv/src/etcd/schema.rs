@@ -59,7 +59,9 @@ impl RevisionKey {
 
     pub(super) fn decode(key: &[u8]) -> EtcdResult<Self> {
         let decode = |mut rest: &[u8]| {
-            let (main, separator, sub) = (rest.try_get_i64().ok()?, rest.try_get_u8().ok()?, rest.try_get_u64().ok()?);
+            let main = rest.try_get_i64().ok()?;
+            let separator = rest.try_get_u8().ok()?;
+            let sub = rest.try_get_u64().ok()?;
             let at = Revision { main: main.try_into().ok()?, sub: sub.try_into().ok()? };
             (separator == b'_' && matches!(rest, [] | b"t")).then_some(Self { at, is_delete: !rest.is_empty() })
         };

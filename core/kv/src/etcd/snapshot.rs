@@ -67,7 +67,9 @@ impl EtcdSnapshot {
     /// # Errors
     /// The file cannot be read, or is not a complete snapshot.
     pub fn open(file: Arc<dyn File>) -> EtcdResult<Self> {
-        let (len, mut hash, mut buffer) = (file.len()?, SnapshotHash::default(), vec![0; READ_BYTES]);
+        let len = file.len()?;
+        let mut hash = SnapshotHash::default();
+        let mut buffer = vec![0; READ_BYTES];
         while let read @ 1.. = file.read_at(hash.len, &mut buffer)? {
             hash.push(&buffer[..read]);
         }

@@ -66,7 +66,8 @@ pub(super) fn find(bounds: &Bounds, state: &dyn StateMut, now: Duration, key: &[
 
 pub(super) fn read_record(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<IdempotencyRecord> {
     let mut bytes = state.get(&row(RECORD, key))?;
-    let (number, time) = (bytes.try_get_u64_le().ok()?, Duration::from_nanos(bytes.try_get_u64_le().ok()?));
+    let number = bytes.try_get_u64_le().ok()?;
+    let time = Duration::from_nanos(bytes.try_get_u64_le().ok()?);
     let len = usize::try_from(bytes.try_get_u32_le().ok()?).ok().filter(|len| *len <= bytes.len())?;
     let fingerprint = bytes.split_to(len);
     Some(IdempotencyRecord { number, time, fingerprint, cached: CachedResponse::decode(bytes).ok()? })
@@ -100,7 +101,8 @@ impl Records {
                 let UserUsage { count, bytes } = UserUsage::read(state, &user);
                 UserUsage { count: count.saturating_sub(1), bytes: bytes.saturating_sub(weight) }.write(state, &user);
             }
-            (records.first, records.bytes) = (records.first + 1, records.bytes.saturating_sub(weight));
+            records.first += 1;
+            records.bytes = records.bytes.saturating_sub(weight);
         }
         if records != before {
             records.write(state);
@@ -145,7 +147,8 @@ impl Records {
         order.put_slice(key);
         state.put(row(RECORD, key).into(), record.into());
         state.put(row(ORDER, &self.next.to_be_bytes()).into(), order.into());
-        (self.next, self.bytes) = (self.next + 1, self.bytes + weight);
+        self.next += 1;
+        self.bytes += weight;
         self.write(state);
     }
 
@@ -155,7 +158,8 @@ impl Records {
 
     fn oldest(&self, state: &dyn StateMut) -> Option<AgeEntry> {
         let mut bytes = state.get(&row(ORDER, &self.first.to_be_bytes()))?;
-        let (time, weight) = (Duration::from_nanos(bytes.try_get_u64_le().ok()?), bytes.try_get_u64_le().ok()?);
+        let time = Duration::from_nanos(bytes.try_get_u64_le().ok()?);
+        let weight = bytes.try_get_u64_le().ok()?;
         let mut user = None;
         if weight & HAS_USER != 0 {
             let len = usize::try_from(bytes.try_get_u32_le().ok()?).ok().filter(|len| *len <= bytes.len())?;

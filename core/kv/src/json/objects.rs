@@ -75,7 +75,8 @@ mod tests {
     fn objects_are_split_correctly_for_any_read_size() {
         let sent = [r#"{"a":{"b":"}\"{"}}"#, "\n{}", r#"{"c":"\\"}"#];
         for len in 1..40 {
-            let (mut objects, mut found) = (Objects::default(), Vec::new());
+            let mut objects = Objects::default();
+            let mut found = Vec::new();
             for part in (sent.concat() + " {").as_bytes().chunks(len) {
                 objects.push(part);
                 found.extend(std::iter::from_fn(|| objects.pop()));

@@ -63,7 +63,8 @@ pub(crate) fn revoke(state: &mut dyn StateMut, id: i64, step: Work) -> KvResult<
 
 /// Deletes a lease and its keys. Returns the number of keys or of visited rows, whichever is greater.
 fn end(state: &mut dyn StateMut, id: i64, step: Work) -> usize {
-    let (current, first) = (RevisionCounter::read(state).unwrap_or_default(), attached_row(id, &[]));
+    let current = RevisionCounter::read(state).unwrap_or_default();
+    let first = attached_row(id, &[]);
     let mut writer = WriteTxn::within(state, current, step);
     let keys = writer.delete_rows(&first[..]..&after_prefix(&first));
     let visited = step.rows - writer.rows_left();
@@ -119,19 +120,22 @@ fn put_time(state: &mut dyn StateMut, row: &'static [u8], time: Duration) {
 
 /// Revokes the expired leases, in the order of their expiry.
 pub(crate) fn expire(state: &mut dyn StateMut, context: &Context, step: Work) {
-    let (now, next) = (context.time, time_in(state, NEXT));
+    let now = context.time;
+    let next = time_in(state, NEXT);
     if next.is_some_and(|next| next > now) {
         return;
     }
     let first = deadlines(state, DUE_MAX);
     let is_all = first.len() < DUE_MAX;
     let mut due: BTreeSet<_> = first.into_iter().take_while(|(time, _)| *time <= now).collect();
-    let (mut done, mut last) = (0, None);
+    let mut done = 0;
+    let mut last = None;
     while done < DUE_MAX
         && let Some((time, id)) = due.pop_first()
     {
         state.delete(&deadline_row(time, id));
-        (done, last) = (done + 1, Some(time));
+        done += 1;
+        last = Some(time);
         match read(state, id) {
             None => {}
             // The row belongs to an earlier lease with the same id.

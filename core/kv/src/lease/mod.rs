@@ -58,7 +58,8 @@ pub fn lease(state: &(impl StateRef + ?Sized), id: i64) -> Option<Lease> {
 /// A lease, and the time of its deadline row if it stores that.
 pub(crate) fn read(state: &(impl StateRef + ?Sized), id: i64) -> Option<(Lease, Option<Duration>)> {
     let mut bytes = state.get(&id_row(LEASE, id))?;
-    let (ttl_s, expires) = (bytes.try_get_i64_le().ok()?, bytes.try_get_u64_le().ok()?);
+    let ttl_s = bytes.try_get_i64_le().ok()?;
+    let expires = bytes.try_get_u64_le().ok()?;
     let deadline = bytes.try_get_u64_le().ok().map(Duration::from_nanos);
     Some((Lease { ttl_s, expires: Duration::from_nanos(expires) }, deadline))
 }

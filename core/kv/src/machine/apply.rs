@@ -25,8 +25,10 @@ pub(super) fn apply(
         history = Some(state::start_history(state));
         current = RevisionCounter::read(state).unwrap_or_default();
     }
-    let (has_history, mut history) = (history.is_some(), history.unwrap_or(HistoryState::at(current.revision)));
-    let (quota, version) = (history.quota, context.version);
+    let has_history = history.is_some();
+    let mut history = history.unwrap_or(HistoryState::at(current.revision));
+    let quota = history.quota;
+    let version = context.version;
     match command {
         KvCommand::Put(command) => {
             quota.check_write(current, true)?;
@@ -36,9 +38,10 @@ pub(super) fn apply(
             quota.check_write(current, false)?;
             check_key(&key)?;
             return Ok(failed(state, &key, condition).unwrap_or_else(|| KvOutcome::Delete {
-                deleted: match has_history {
-                    true => WriteTxn::new(state, current).delete(&key).is_some(),
-                    false => write::delete_without_history(state, current, &key),
+                deleted: if has_history {
+                    WriteTxn::new(state, current).delete(&key).is_some()
+                } else {
+                    write::delete_without_history(state, current, &key)
                 },
             }));
         }
@@ -104,9 +107,10 @@ fn put(
     if ttl_s != 0 {
         expiry::grant(state, context, request.lease, ttl_s)?;
     }
-    let (record, previous) = match has_history {
-        true => WriteTxn::new(state, current).put(&request, is_json),
-        false => (write::put_without_history(state, current, &request), None),
+    let (record, previous) = if has_history {
+        WriteTxn::new(state, current).put(&request, is_json)
+    } else {
+        (write::put_without_history(state, current, &request), None)
     };
     let (create_revision, version) = if with_version { (record.create_revision, record.version) } else { (0, 0) };
     let prev_kv = previous.filter(|_| request.prev_kv).map(|previous| previous.into_kv(request.key));

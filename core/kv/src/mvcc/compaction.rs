@@ -96,7 +96,8 @@ fn resume(state: &mut dyn StateMut, history: &mut HistoryState, trigger: Trigger
     if !is_all {
         return cursor.write(state);
     }
-    (history.removed, history.quota.exempt) = (history.compacted, cursor.exempt.unwrap_or(0));
+    history.removed = history.compacted;
+    history.quota.exempt = cursor.exempt.unwrap_or(0);
     if stored.is_some() {
         state.delete(CURSOR);
     }
@@ -106,7 +107,9 @@ fn resume(state: &mut dyn StateMut, history: &mut HistoryState, trigger: Trigger
 fn restart(state: &mut dyn StateMut, history: &mut HistoryState, rows: u64) {
     let [first, end] = [history.removed, history.compacted].map(|revision| Revision { main: revision, sub: 0 });
     let (changes, is_all) = changes(state, first, end, Work { rows, ..Work::UNLIMITED });
-    changes.iter().for_each(|old| old.remove(state, history));
+    for old in changes.iter() {
+        old.remove(state, history);
+    }
     history.removed = changes.last().filter(|_| !is_all).map_or(history.compacted, |last| last.at.main);
     exempt_compacted(state, history);
 }
@@ -126,7 +129,9 @@ pub(crate) fn exempt_compacted(state: &(impl StateRef + ?Sized), history: &mut H
 
 /// The changes in `from..end` up to the limit, and whether they stayed below it.
 fn changes(state: &dyn StateMut, from: Revision, end: Revision, limit: Work) -> (Vec<OldChange>, bool) {
-    let (mut changes, mut used, mut is_below) = (Vec::new(), Work::default(), true);
+    let mut changes = Vec::new();
+    let mut used = Work::default();
+    let mut is_below = true;
     if from < end {
         state.range_values(Bound::Included(&change_row(from)), Bound::Excluded(&change_row(end)), &mut |row, value| {
             used += Work::row(value.len());

@@ -44,7 +44,9 @@ fn count(state: &(impl StateRef + ?Sized), range: &KeyRange, at: Option<u64>) ->
 fn corrected(state: &(impl StateRef + ?Sized), range: &KeyRange, at: u64, now: u64) -> Option<u64> {
     // Every revision has a change.
     now.checked_sub(revision(state).saturating_sub(at))?;
-    let (mut changes, mut created, mut deleted) = (0, 0, 0);
+    let mut changes = 0;
+    let mut created = 0;
+    let mut deleted = 0;
     let first = change_row(Revision { main: at + 1, sub: 0 });
     state.range_values(Bound::Included(&first), Bound::Unbounded, &mut |_, row| {
         if let Some(change) = HistoryEntry::decode(row).filter(|change| range.contains(&change.key)) {
@@ -58,7 +60,8 @@ fn corrected(state: &(impl StateRef + ?Sized), range: &KeyRange, at: u64, now: u
 }
 
 fn visited(state: &(impl StateRef + ?Sized), range: &KeyRange, at: u64) -> u64 {
-    let (mut keys, mut count) = (KeyCursor::of(range, at, usize::MAX), 0);
+    let mut keys = KeyCursor::of(range, at, usize::MAX);
+    let mut count = 0;
     while let Some((_, now)) = keys.next(state) {
         let is_as_old = matches!(&now, Previous::Record(now) if now.create_revision <= at);
         count += u64::from(is_as_old || record_as_of(state, at, now).is_some());

@@ -47,9 +47,10 @@ impl KeyCursor {
             (record, _) => record.is_none(),
         };
         let (row, value) = if is_deleted { &mut self.deleted } else { &mut self.records }.ahead.pop_front()?;
-        let now = match is_deleted {
-            true => Tombstone::decode(value).map(Previous::Deleted),
-            false => Record::decode(value).map(Previous::Record),
+        let now = if is_deleted {
+            Tombstone::decode(value).map(Previous::Deleted)
+        } else {
+            Record::decode(value).map(Previous::Record)
         };
         Some((row.slice(1..), now.unwrap_or(Previous::Nothing)))
     }
@@ -88,7 +89,8 @@ impl RowReader {
                 self.is_read = self.ahead.len() < self.batch && bytes < Self::BATCH_BYTES_MAX;
                 self.is_read
             };
-            let (visible, rows) = (Visible::at(state, self.at), &self.from[..]..&self.end[..]);
+            let visible = Visible::at(state, self.at);
+            let rows = &self.from[..]..&self.end[..];
             if self.kind == RECORD {
                 visible.each_record(rows, &mut add)
             } else {
@@ -106,7 +108,8 @@ impl RowReader {
             self.ahead.pop_front();
         }
         if self.from < end {
-            (self.from, self.batch) = (end, 1);
+            self.from = end;
+            self.batch = 1;
         }
     }
 }

@@ -30,7 +30,9 @@ pub struct Events {
 /// [`KvError::Compacted`] if `from` was compacted.
 pub fn events(state: &(impl StateRef + ?Sized), from: u64, bytes_max: usize) -> KvResult<Events> {
     let complete = pending_deletes(state, from).first().map_or(revision(state), |pending| pending.revision - 1);
-    let (mut found, mut bytes, mut last) = (Events { events: Vec::new(), upto: complete }, 0, 0);
+    let mut found = Events { events: Vec::new(), upto: complete };
+    let mut bytes = 0;
+    let mut last = 0;
     each_change(state, Revision { main: from, sub: 0 }, &mut |at, _, _| {
         let begins_revision = std::mem::replace(&mut last, at.main) < at.main;
         if at.main > complete || (bytes > bytes_max && begins_revision) {

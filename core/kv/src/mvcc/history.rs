@@ -52,7 +52,8 @@ impl HistoryEntry {
 
     /// Appends the entry and writes the counter. The order of all writes is part of the replicas' digest.
     pub(crate) fn write(&self, state: &mut dyn StateMut, counter: &mut RevisionCounter, at: Revision) {
-        let (row, change) = (change_row(at), self.encode());
+        let row = change_row(at);
+        let change = self.encode();
         counter.written += (row.len() + change.len()) as u64;
         counter.revision = counter.revision.max(at.main);
         counter.write(state);
@@ -61,7 +62,8 @@ impl HistoryEntry {
 
     /// The first stored entry of a revision.
     pub(crate) fn first_of(state: &(impl StateRef + ?Sized), revision: u64) -> Option<Self> {
-        let ([first, last], mut found) = ([0, u32::MAX].map(|sub| change_row(Revision { main: revision, sub })), None);
+        let [first, last] = [0, u32::MAX].map(|sub| change_row(Revision { main: revision, sub }));
+        let mut found = None;
         state.range_values(Included(&first), Included(&last), &mut |_, row| {
             found = Self::decode(row);
             false

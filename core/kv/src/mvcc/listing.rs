@@ -51,7 +51,10 @@ impl Listing {
     pub fn page(&self, state: &(impl StateRef + ?Sized)) -> KvResult<ListPage> {
         let at_revision = check_read_revision(state, self.revision)?;
         let mut keys = self.cursor(at_revision);
-        let (mut page, mut records, mut bytes, mut last) = (ListPage::default(), Vec::new(), 0, None);
+        let mut page = ListPage::default();
+        let mut records = Vec::new();
+        let mut bytes = 0;
+        let mut last = None;
         while let Some((key, now)) = keys.next(state) {
             let Some(record) = record_as_of(state, at_revision.unwrap_or(u64::MAX), now) else { continue };
             if records.len() + page.groups.len() >= self.items_max || bytes > self.bytes_max {
@@ -80,7 +83,9 @@ impl Listing {
         let from = after.as_deref().unwrap_or_default().max(&self.prefix[..]);
         let expected = if self.delimiter.is_empty() { self.items_max.saturating_add(1) } else { 1 };
         let mut keys = KeyCursor::new(from, end.strip_prefix(&[RECORD]), at, expected);
-        group.iter().for_each(|group| keys.skip(group));
+        for group in group.iter() {
+            keys.skip(group);
+        }
         keys
     }
 

@@ -70,8 +70,16 @@ pub(crate) fn find(
     let range = request.key_range();
     match (range.one(), at) {
         // A point lookup is cheaper than a scan.
-        (Some(key), None) => history::current(state, key).into_iter().for_each(|now| found.add(key.clone(), now)),
-        (Some(key), Some(at)) => record_at(state, key, at).into_iter().for_each(|then| found.add(key.clone(), then)),
+        (Some(key), None) => {
+            for now in history::current(state, key) {
+                found.add(key.clone(), now);
+            }
+        }
+        (Some(key), Some(at)) => {
+            for then in record_at(state, key, at) {
+                found.add(key.clone(), then);
+            }
+        }
         (None, _) if request.count_only => found.stop = Some(StopReason::Uncounted),
         (None, at) => each_at(state, &range, at, found.limit, &mut |key, record| {
             found.add(key, record);
@@ -125,9 +133,12 @@ pub(crate) fn bytes_for(state: &(impl StateRef + ?Sized), request: &RangeRequest
     if range.one().is_some() || request.count_only {
         return 0;
     }
-    let (rows, mut keys, mut bytes) = (range.rows(RECORD), 0, 0);
+    let rows = range.rows(RECORD);
+    let mut keys = 0;
+    let mut bytes = 0;
     Visible::now(state).each_record(&rows.start[..]..&rows.end, &mut |row, value| {
-        (keys, bytes) = (keys + 1, bytes + row.len() + value.len());
+        keys += 1;
+        bytes += row.len() + value.len();
         keys < keys_max && bytes <= bytes_max
     });
     bytes
@@ -182,8 +193,20 @@ struct RangeResult<'a> {
 
 impl<'a> RangeResult<'a> {
     fn new(request: &'a RangeRequest, bytes_max: usize, reserve: Reserve<'a>) -> Self {
-        let (limit, sort, records) = (limit_of(request), request.sort(), Vec::new());
-        Self { request, limit, sort, count: 0, more: false, stop: None, bytes_max, records, bytes: 0, reserve }
+        let limit = limit_of(request);
+        let sort = request.sort();
+        Self {
+            request,
+            limit,
+            sort,
+            count: 0,
+            more: false,
+            stop: None,
+            bytes_max,
+            records: Vec::new(),
+            bytes: 0,
+            reserve,
+        }
     }
 
     fn add(&mut self, key: Bytes, mut record: Record) {
@@ -200,7 +223,8 @@ impl<'a> RangeResult<'a> {
             return;
         }
         if self.sort.is_none() && self.records.len() >= self.limit {
-            (self.more, self.stop) = (true, Some(StopReason::Uncounted));
+            self.more = true;
+            self.stop = Some(StopReason::Uncounted);
             return;
         }
         if self.bytes >= self.bytes_max.max(1) {

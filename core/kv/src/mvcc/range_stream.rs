@@ -42,24 +42,31 @@ impl RangeStream {
         request: &RangeRequest,
         earlier: Option<&RemainingCount>,
     ) -> KvResult<MeasuredRange> {
-        let ((current, at), limit) = (revisions_of(state, request)?, limit_of(request));
+        let (current, at) = revisions_of(state, request)?;
+        let limit = limit_of(request);
         let field_len = |len: usize| 1 + length_delimiter_len(len) + len;
-        let (mut keys, mut kvs_bytes, mut last, mut more) = (0, 0, request.key.clone(), false);
+        let mut keys = 0;
+        let mut kvs_bytes = 0;
+        let mut last = request.key.clone();
+        let mut more = false;
         each_at(state, &request.key_range(), at, limit, &mut |key, record| {
             more = keys == limit;
             if !more {
                 let value =
                     if request.keys_only || record.value.is_empty() { 0 } else { field_len(record.value.len()) };
                 let kv = record.without_value().into_kv(key);
-                (keys, kvs_bytes, last) = (keys + 1, kvs_bytes + field_len(kv.encoded_len() + value) as u64, kv.key);
+                keys += 1;
+                kvs_bytes += field_len(kv.encoded_len() + value) as u64;
+                last = kv.key;
             }
             !more
         });
         let count = if more { count_for(state, request, at, earlier) } else { keys as u64 };
         let left = count.saturating_sub(keys as u64);
         let remaining = RemainingCount::new(request, current.cast_signed(), &last, left).filter(|_| more);
-        let (range_end, revision) = ([&last[..], &[0]].concat().into(), at.unwrap_or(current).cast_signed());
-        let rest = RangeRequest { range_end, revision, limit: 0, ..request.clone() };
+        let range_end = [&last[..], &[0]].concat().into();
+        let rest =
+            RangeRequest { range_end, revision: at.unwrap_or(current).cast_signed(), limit: 0, ..request.clone() };
         let head =
             RangeResponse { header: ResponseHeader::at(current), kvs: Vec::new(), more, count: count.cast_signed() };
         Ok(MeasuredRange { head, kvs_bytes, keys: Self { rest, sent: 0, first_revision: None }, remaining })

@@ -83,7 +83,8 @@ impl RangeTombstone {
     pub(crate) fn decode(row: &[u8], mut value: Bytes) -> Option<Self> {
         let mut position = row.get(1..)?;
         let at = Revision { main: position.try_get_u64().ok()?, sub: position.try_get_u32().ok()? };
-        let (keys, first_len) = (value.try_get_u64_le().ok()?, value.try_get_u32_le().ok()? as usize);
+        let keys = value.try_get_u64_le().ok()?;
+        let first_len = value.try_get_u32_le().ok()? as usize;
         (first_len <= value.len()).then(|| Self { at, keys, rows: value.split_to(first_len)..value })
     }
 
@@ -179,7 +180,8 @@ mod tests {
             key in vec(any::<u8>(), 10..=12),
             value in vec(prop_oneof![4 => Just(0), 1 => any::<u8>()], 0..32),
         ) {
-            let (mut state, value) = (BTreeMap::<Bytes, Bytes>::new(), Bytes::from(value));
+            let mut state = BTreeMap::<Bytes, Bytes>::new();
+            let value = Bytes::from(value);
             let [of_tombstone, of_fragment] = [RANGE_TOMBSTONE, FRAGMENT].map(|kind| Bytes::from(row(kind, &key)));
             if let Some(tombstone) = RangeTombstone::decode(&of_tombstone, value.clone()) {
                 tombstone.write(&mut state);

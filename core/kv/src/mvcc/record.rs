@@ -171,8 +171,11 @@ impl Record {
     /// `None` if the bytes are not a record that this binary knows.
     pub(crate) fn decode(mut bytes: Value) -> Option<Self> {
         let mut word = || bytes.take().map(u64::from_le_bytes);
-        let (create_revision, revision, third) = (word()?, word()?, word()?);
-        let (version, flags) = (third & VERSION_MAX, (third >> FLAGS_SHIFT) as u8);
+        let create_revision = word()?;
+        let revision = word()?;
+        let third = word()?;
+        let version = third & VERSION_MAX;
+        let flags = (third >> FLAGS_SHIFT) as u8;
         if flags & !(LEASE | BYTES | SUB | LINKS) != 0 {
             return None;
         }
@@ -182,8 +185,15 @@ impl Record {
             0 => SkipLinks::short(version),
             _ => SkipLinks::decode(&mut bytes)?,
         };
-        let (at, is_json) = (Revision { main: revision, sub }, flags & BYTES == 0);
-        Some(Self { create_revision, at, version, lease, is_json, links, value: bytes })
+        Some(Self {
+            create_revision,
+            at: Revision { main: revision, sub },
+            version,
+            lease,
+            is_json: flags & BYTES == 0,
+            links,
+            value: bytes,
+        })
     }
 
     /// Reads the value. After a disk error, the node discards whatever was computed from the result.

@@ -68,7 +68,8 @@ impl Retention {
     }
 
     fn derived(state: &(impl StateRef + ?Sized)) -> Option<Self> {
-        let (volume, default) = (state.get(VOLUME)?.try_get_u64_le().ok()?, Self::default());
+        let volume = state.get(VOLUME)?.try_get_u64_le().ok()?;
+        let default = Self::default();
         let of_quota = match HistoryState::read(state)?.quota.settings.unwrap_or_default().quota_bytes {
             0 => u64::MAX,
             quota => (quota / PART_OF_QUOTA).max(default.bytes),
@@ -138,7 +139,8 @@ pub(crate) fn limit_history(
 
 /// Creates a mark if one is due, and compacts to the marks that exceed a limit.
 fn mark(state: &mut dyn StateMut, context: &Context, current: RevisionCounter, history: &mut HistoryState) {
-    let (now, limits) = (context.time, Retention::read(state));
+    let now = context.time;
+    let limits = Retention::read(state);
     if now >= history.due.mark || current.written >= history.due.written {
         let time = if context.version < BOUNDED { now } else { unused_time(state, now) };
         put_mark(state, time, current);

@@ -49,7 +49,8 @@ impl HistoryState {
     }
 
     fn decode(mut bytes: Bytes) -> Option<Self> {
-        let (compacted, removed) = (bytes.try_get_u64_le().ok()?, bytes.try_get_u64_le().ok()?);
+        let compacted = bytes.try_get_u64_le().ok()?;
+        let removed = bytes.try_get_u64_le().ok()?;
         let due = RetentionDue::decode(&mut bytes)?;
         Some(Self { compacted, removed, due, quota: Quota::decode(bytes).unwrap_or_default() })
     }
@@ -173,7 +174,9 @@ impl RetentionDue {
 
     fn decode(bytes: &mut Bytes) -> Option<Self> {
         let mut next = || bytes.try_get_u64_le().ok();
-        let (mark, written, expires) = (next()?, next()?, next()?);
+        let mark = next()?;
+        let written = next()?;
+        let expires = next()?;
         Some(Self { mark: Duration::from_nanos(mark), written, expires: Duration::from_nanos(expires) })
     }
 

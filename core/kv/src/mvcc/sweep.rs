@@ -46,7 +46,8 @@ pub(crate) fn before_write(state: &mut dyn StateMut, version: u32, current: Revi
 
 /// Makes one step. Tombstones are swept oldest first, so every row that the oldest still covers was deleted by it.
 pub(crate) fn step(state: &mut dyn StateMut, size: Work) {
-    let (mut counter, mut allowance) = (RevisionCounter::read(state).unwrap_or_default(), Allowance(size));
+    let mut counter = RevisionCounter::read(state).unwrap_or_default();
+    let mut allowance = Allowance(size);
     let mut oldest = RangeTombstone::oldest(state);
     while !allowance.is_used_up()
         && let Some(tombstone) = &mut oldest
@@ -64,7 +65,9 @@ pub(crate) fn step(state: &mut dyn StateMut, size: Work) {
             oldest = RangeTombstone::oldest(state);
         }
     }
-    oldest.iter().for_each(|tombstone| tombstone.write(state));
+    for tombstone in oldest.iter() {
+        tombstone.write(state);
+    }
     RevisionCounter { is_sweeping: oldest.is_some(), ..counter }.write(state);
 }
 
@@ -75,7 +78,8 @@ fn sweep_fragment(
     mut fragment: Fragment,
     allowance: &mut Allowance,
 ) {
-    let (mut records, mut rest) = (Vec::new(), fragment.rows.end.clone());
+    let mut records = Vec::new();
+    let mut rest = fragment.rows.end.clone();
     state.range_values(Included(&fragment.rows.start), Excluded(&fragment.rows.end), &mut |row, value| {
         if allowance.is_used_up() {
             rest = row.clone();
@@ -89,9 +93,11 @@ fn sweep_fragment(
     });
     for (key, record) in records {
         write_delete(state, counter, Revision { main: tombstone.at.main, sub: fragment.sub }, &key, record);
-        (fragment.sub, tombstone.keys) = (fragment.sub + 1, tombstone.keys.saturating_sub(1));
+        fragment.sub += 1;
+        tombstone.keys = tombstone.keys.saturating_sub(1);
     }
-    (fragment.rows.start, tombstone.rows.start) = (rest.clone(), rest);
+    fragment.rows.start = rest.clone();
+    tombstone.rows.start = rest;
     fragment.write(state);
 }
 

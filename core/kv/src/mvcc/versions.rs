@@ -78,7 +78,8 @@ pub fn versions(
         let tombstone = Tombstone { at: Revision { main: revision, sub: 0 }, links: SkipLinks::FIRST };
         unswept = Some(std::mem::replace(&mut known, Previous::Deleted(tombstone)));
     }
-    let (mut found, mut bytes) = (Versions::default(), 0);
+    let mut found = Versions::default();
+    let mut bytes = 0;
     loop {
         let (at, kv) = match known {
             Previous::Record(record) => (record.at, record.into_kv(key.clone())),
@@ -93,9 +94,10 @@ pub fn versions(
         }
         bytes += key.len() + kv.value.len();
         found.changes.push(kv);
-        known = match at.main > compacted_at {
-            true => unswept.take().unwrap_or_else(|| history::replaced_at(state, at)),
-            false => Previous::Nothing,
+        known = if at.main > compacted_at {
+            unswept.take().unwrap_or_else(|| history::replaced_at(state, at))
+        } else {
+            Previous::Nothing
         };
     }
 }

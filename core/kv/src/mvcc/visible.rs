@@ -82,7 +82,8 @@ impl<S: StateRef + ?Sized, F: StateRef + ?Sized> Visible<'_, S, F> {
 
     /// Calls `each` for the keys that are attached to a lease, from a key on, until it returns `false`.
     pub(crate) fn each_attached(&self, lease: i64, from: &[u8], each: &mut dyn FnMut(Bytes) -> bool) {
-        let (end, mut next) = (after_prefix(&attached_row(lease, &[])), Some(attached_row(lease, from)));
+        let end = after_prefix(&attached_row(lease, &[]));
+        let mut next = Some(attached_row(lease, from));
         while let Some(from) = next.take() {
             self.each_row(&from[..]..&end, &mut |attached, _| {
                 let key = key_of(attached).unwrap_or_default();
@@ -124,7 +125,8 @@ impl<S: StateRef + ?Sized, F: StateRef + ?Sized> Visible<'_, S, F> {
         while let Some(ended) = self.up_to.and_then(|_| Fragment::first_in(self.fragments, &from[..]..&[ATTACHED + 1]))
         {
             if let Some(lease) = lease_of(&ended.rows.start).filter(|_| self.is_in_effect(&ended)) {
-                let (first, end) = (record_row(&ended.rows.start), record_row(&ended.rows.end));
+                let first = record_row(&ended.rows.start);
+                let end = record_row(&ended.rows.end);
                 let both = first.max(rows.start.to_vec())..end.min(rows.end.to_vec());
                 count = count.saturating_sub(self.count_attached(lease, both));
             }

@@ -104,7 +104,8 @@ impl<'a> WriteTxn<'a> {
 
     /// Deletes the keys in a range of records or of a lease's attachments. Returns their number.
     pub(crate) fn delete_rows(&mut self, rows: Range<&[u8]>) -> u64 {
-        let (mut first_rows, mut deleted) = (Vec::new(), 0);
+        let mut first_rows = Vec::new();
+        let mut deleted = 0;
         Visible::with(self.state, self.counter).each_row(rows.clone(), &mut |row, _| {
             first_rows.push(row.clone());
             first_rows.len() as u64 <= self.allowance.0.rows
@@ -130,11 +131,13 @@ impl<'a> WriteTxn<'a> {
             });
         }
         let visible = Visible::with(self.state, self.counter);
-        let (at, keys) = (self.next, visible.count(&rows.start[..]..&rows.end));
+        let at = self.next;
+        let keys = visible.count(&rows.start[..]..&rows.end);
         if keys == 0 {
             return 0;
         }
-        let (mut fragments, mut reserved) = (Vec::new(), 0);
+        let mut fragments = Vec::new();
+        let mut reserved = 0;
         visible.each_gap(&rows.start[..]..&rows.end, &mut |gap| {
             let count = self.state.count(Included(gap.start), Excluded(gap.end)) as u32;
             let rows = Bytes::copy_from_slice(gap.start)..Bytes::copy_from_slice(gap.end);
@@ -142,9 +145,12 @@ impl<'a> WriteTxn<'a> {
             reserved += count;
             true
         });
-        fragments.iter().for_each(|fragment| fragment.write(self.state));
+        for fragment in fragments.iter() {
+            fragment.write(self.state);
+        }
         RangeTombstone { at, keys, rows }.write(self.state);
-        (self.counter.revision, self.counter.is_sweeping) = (at.main, true);
+        self.counter.revision = at.main;
+        self.counter.is_sweeping = true;
         self.counter.write(self.state);
         self.next.sub += reserved;
         keys
@@ -153,9 +159,11 @@ impl<'a> WriteTxn<'a> {
 
 /// Puts a JSON document into a store that keeps no history.
 pub(crate) fn put_without_history(state: &mut dyn StateMut, current: RevisionCounter, request: &PutRequest) -> Record {
-    let (revision, old) = (current.revision + 1, history::current(state, &request.key));
+    let revision = current.revision + 1;
+    let old = history::current(state, &request.key);
     let (create_revision, version) = old.map_or((revision, 1), |old| (old.create_revision, old.version + 1));
-    let (at, links) = (Revision { main: revision, sub: 0 }, SkipLinks::short(version));
+    let at = Revision { main: revision, sub: 0 };
+    let links = SkipLinks::short(version);
     let record =
         Record { create_revision, at, version, lease: 0, is_json: true, links, value: request.value.clone().into() };
     state.put_value(row(RECORD, &request.key).into(), record.encode());

@@ -32,7 +32,8 @@ impl Contents {
             // These rows come after the records.
             Some(&RANGE_TOMBSTONE) => {
                 let deleted = RangeTombstone::decode(row, value.clone()).map_or(0, |tombstone| tombstone.keys);
-                (self.keys, self.changes) = (self.keys.saturating_sub(deleted), self.changes.saturating_add(deleted));
+                self.keys = self.keys.saturating_sub(deleted);
+                self.changes = self.changes.saturating_add(deleted);
             }
             Some(&LEASE) => self.leases += 1,
             Some(&USER) => self.users += 1,

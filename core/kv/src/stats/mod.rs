@@ -38,7 +38,8 @@ pub struct Usage {
 
 /// Reads the store's limits and usage.
 pub fn usage(state: &(impl StateRef + ?Sized)) -> Usage {
-    let (history, current) = (HistoryState::read(state), RevisionCounter::read(state).unwrap_or_default());
+    let history = HistoryState::read(state);
+    let current = RevisionCounter::read(state).unwrap_or_default();
     let quota = history.map(|history| history.quota).unwrap_or_default();
     Usage {
         settings: quota.settings,

@@ -42,10 +42,12 @@ pub struct UsageByPrefix {
 /// `prefix` itself. Growth is measured from the revision `since`, which must not be compacted if there is a history.
 pub fn prefix_usage(state: &(impl StateRef + ?Sized), prefix: &[u8], since: u64, prefixes_max: usize) -> UsageByPrefix {
     let mut tally = Tally { prefix, prefixes_max, prefixes: BTreeMap::new(), others: None };
-    let (first, is_exact) = (row(RECORD, prefix), keeps_history(state));
+    let first = row(RECORD, prefix);
+    let is_exact = keeps_history(state);
     Visible::now(state).each_record(&first[..]..&after_prefix(&first), &mut |row, value| {
         if let Some(record) = Record::decode(value) {
-            let (key, bytes) = (&row[1..], weight(&row[1..], &record.value));
+            let key = &row[1..];
+            let bytes = weight(&row[1..], &record.value);
             let is_new = since < if is_exact { record.at.main } else { record.create_revision };
             let growth_bytes = if is_new { bytes.cast_signed() } else { 0 };
             tally.add_in_order(key, PrefixUsage { keys: 1, bytes, history_bytes: 0, growth_bytes });

@@ -121,7 +121,8 @@ fn charge_range<S: StateRef + ?Sized>(
     range: &RangeRequest,
     put: &BTreeSet<&Bytes>,
 ) {
-    let (keys, current) = (range.key_range(), RevisionCounter::read(state).unwrap_or_default());
+    let keys = range.key_range();
+    let current = RevisionCounter::read(state).unwrap_or_default();
     if !matches!(keys, KeyRange::Key(_)) {
         metered.charge(SCAN);
         // The read also visits the transaction's earlier puts.

@@ -136,7 +136,8 @@ fn read_ranges(
     held_max: u64,
     reserve: Reserve<'_>,
 ) -> KvResult<TxnResponse> {
-    let (mut responses, mut held) = (Vec::new(), 0);
+    let mut responses = Vec::new();
+    let mut held = 0;
     for step in &plan.steps {
         let TxnStep::Op(Request::Range(request)) = step else { return Err(KvError::KeyNotFound) };
         check_negative(state, request.revision)?;
@@ -239,7 +240,8 @@ fn execute_op(
                 one @ KeyRange::Key(_) => vec![one],
                 range => emptied.insert(&range),
             };
-            let (mut deleted, mut prev_kvs) = (0, Vec::new());
+            let mut deleted = 0;
+            let mut prev_kvs = Vec::new();
             for range in &ranges {
                 if delete.prev_kv && budget.0.is_some() {
                     Visible::now(writer.state()).each_key(range, &mut |key, old| {

@@ -47,10 +47,12 @@ fn holds<S: StateRef + ?Sized>(
     if !compare.range_end.is_empty() {
         meter.charge(SCAN);
     }
-    let (mut any, mut all) = (false, true);
+    let mut any = false;
+    let mut all = true;
     let range = KeyRange::new(&compare.key, &compare.range_end);
     Visible::with(state, current).metered(meter).each_key(&range, &mut |_, record| {
-        (any, all) = (true, holds_for(compare, Some(&record)));
+        any = true;
+        all = holds_for(compare, Some(&record));
         all
     });
     if any { all } else { holds_for(compare, None) }

@@ -28,7 +28,9 @@ fn comparing(compare: Vec<Compare>) -> TxnRequest {
 /// record has 38 bytes, a tombstone 25, and a history row 55.
 fn small_store() -> Store {
     let mut store = Store::new(BOUNDED);
-    (0..10).for_each(|number| store.write([put(&format!("k{number:02}"), 10)]));
+    for number in 0..10 {
+        store.write([put(&format!("k{number:02}"), 10)]);
+    }
     for request in [put("h00", 10), put("h01", 10), put("h00", 10), delete("h01", "")] {
         store.write([request]);
     }

@@ -42,7 +42,8 @@ fn run_step(store: &mut Store, step: &Step) {
 
 /// Everything that a client can read.
 fn readable(store: &Store) -> impl PartialEq + std::fmt::Debug + use<> {
-    let (state, oldest) = (&store.state.rows, compacted(&store.state.rows));
+    let state = &store.state.rows;
+    let oldest = compacted(&store.state.rows);
     let at = |revision| range(state, &RangeRequest { revision, ..get("k", "l") });
     let ranges = Vec::from_iter((oldest.cast_signed() - 1..=store.revision()).map(at));
     (oldest, ranges, events(state, oldest, usize::MAX), hash(state, 0))
@@ -57,7 +58,8 @@ proptest! {
         steps in prop::collection::vec(step(), 1..50),
         upgrade in 0..30_usize,
     ) {
-        let (mut old, mut new) = (Store::new(BOUNDED - 1), Store::new(BOUNDED - 1));
+        let mut old = Store::new(BOUNDED - 1);
+        let mut new = Store::new(BOUNDED - 1);
         for (at, step) in steps.iter().enumerate() {
             new.version += u32::from(at == upgrade);
             run_step(&mut old, step);
@@ -90,9 +92,10 @@ fn a_second_compaction_and_the_upgrade_may_come_after_any_step() {
             store.execute(KvCommand::Compact { revision: first }).expect("a compaction");
             for at in 0..20 {
                 store.version += u32::from(at == upgrade);
-                match at == advance {
-                    true => drop(store.execute(KvCommand::Compact { revision: second }).expect("a compaction")),
-                    false => store.write_nothing(),
+                if at == advance {
+                    drop(store.execute(KvCommand::Compact { revision: second }).expect("a compaction"))
+                } else {
+                    store.write_nothing()
                 }
             }
             assert!(!usage(&store.state).is_compacting);
@@ -115,13 +118,16 @@ fn a_step_visits_few_rows_however_large_a_revision_is() {
     for (revision, version) in [(3, BOUNDED), (4, BOUNDED), (3, BOUNDED - 1), (4, BOUNDED - 1)] {
         let mut store = Store { version, ..start.clone() };
         store.execute(KvCommand::Compact { revision }).expect("a compaction");
-        let (mut write_max, mut tick_max, mut ticks) = (0, 0, 0);
+        let mut write_max = 0;
+        let mut tick_max = 0;
+        let mut ticks = 0;
         while usage(&store.state.rows).is_compacting {
             store.state.take_visited();
             store.write([put("other", 0)]);
             write_max = write_max.max(store.state.take_visited());
             store.tick();
-            (tick_max, ticks) = (tick_max.max(store.state.take_visited()), ticks + 1);
+            tick_max = tick_max.max(store.state.take_visited());
+            ticks += 1;
             assert!(ticks <= 13, "12,000 rows take more steps");
         }
         // A step of 1,000 changes reads and removes a tombstone for each.
@@ -150,7 +156,9 @@ fn compaction_keeps_pace_with_batched_writes_without_a_tick() {
 fn a_large_store_is_counted_outside_of_apply_with_the_same_result() {
     let [mut old, mut new] = [BOUNDED - 1, BOUNDED].map(Store::without_settings);
     for store in [&mut old, &mut new] {
-        (0..12_000).step_by(100).for_each(|first| store.write(puts(first..first + 100, 10)));
+        for first in (0..12_000).step_by(100) {
+            store.write(puts(first..first + 100, 10));
+        }
         store.write([delete(&key(0), &key(50))]);
         store.execute(KvCommand::Compact { revision: store.revision() }).expect("it is compacted");
         store.state.take_visited();
@@ -173,10 +181,14 @@ fn a_large_store_is_counted_outside_of_apply_with_the_same_result() {
 #[test]
 fn a_timed_step_removes_fewer_rows_the_more_clients_write() {
     let mut store = Store::new(BOUNDED);
-    (0..2).for_each(|_| store.write(puts(0..3_000, 0)));
+    for _ in 0..2 {
+        store.write(puts(0..3_000, 0));
+    }
     store.execute(KvCommand::Compact { revision: 3 }).expect("a compaction");
     let removed = [0, 36, 0].map(|writes| {
-        (0..writes).for_each(|_| store.write_nothing());
+        for _ in 0..writes {
+            store.write_nothing();
+        }
         let before = store.state.rows.keys().filter(|row| row[0] == 0xff).count();
         store.tick();
         before - store.state.rows.keys().filter(|row| row[0] == 0xff).count()

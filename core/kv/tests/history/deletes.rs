@@ -81,7 +81,8 @@ fn commands(step: &Step, revision: i64) -> Vec<KvCommand> {
 
 /// Everything that clients can read except events, at every revision.
 fn readings(store: &Store) -> Vec<String> {
-    let (state, mut all) = (&store.state.rows, Vec::new());
+    let state = &store.state.rows;
+    let mut all = Vec::new();
     let keys = || (0..KEYS).map(|number| bytes(&key(number)));
     for revision in (compacted(state).max(1)..=store.revision().unsigned_abs()).rev().take(12).chain([0]) {
         let at = (revision > 0).then_some(revision);
@@ -103,8 +104,11 @@ fn readings(store: &Store) -> Vec<String> {
     );
     all.extend((1..=LEASES).map(|id| format!("{:?}", attached(state, id))));
     let mut contents = Contents::default();
-    state.iter().for_each(|(row, value)| contents.add(row, value));
-    let (prefix, after) = (bytes("k"), Some(bytes("k0001")));
+    for (row, value) in state.iter() {
+        contents.add(row, value);
+    }
+    let prefix = bytes("k");
+    let after = Some(bytes("k0001"));
     let listing = Listing { prefix, after, items_max: 9, bytes_max: usize::MAX, ..Listing::default() };
     all.push(format!("{:?} {} {}", listing.page(state), contents.keys, first_event_revision(state)));
     all
@@ -124,7 +128,8 @@ proptest! {
 
     #[test]
     fn a_swept_delete_is_indistinguishable_from_an_immediate_one(steps in steps()) {
-        let (mut swept, mut immediate) = (filled(BOUNDED), filled(BOUNDED - 1));
+        let mut swept = filled(BOUNDED);
+        let mut immediate = filled(BOUNDED - 1);
         swept.limit_work(TINY);
         for step in &steps {
             for command in commands(step, immediate.revision()) {
@@ -139,7 +144,8 @@ proptest! {
             })?;
             let from = compacted(&swept.state.rows);
             let read = |store: &Store| events(&store.state.rows, from, usize::MAX).expect("events");
-            let (some, all) = (read(&swept), read(&immediate));
+            let some = read(&swept);
+            let all = read(&immediate);
             let is_complete = |event: &&Event| event.kv.iter().all(|kv| kv.mod_revision.unsigned_abs() <= some.upto);
             prop_assert!(some.events.iter().eq(all.events.iter().filter(is_complete)), "up to {}", some.upto);
         }
@@ -234,7 +240,9 @@ fn batched_writes_sweep_without_a_tick_and_compaction_waits_for_the_sweep() {
 fn single_puts_cannot_outrun_the_sweep() {
     let mut store = large(1_000, 0);
     store.write([delete("k", "l")]);
-    (0..1_000 / 3).for_each(|number| store.write([put(&key(number), 1)]));
+    for number in 0..1_000 / 3 {
+        store.write([put(&key(number), 1)]);
+    }
     assert_eq!(pending_deletes(&store.state.rows, 0), []);
 }
 

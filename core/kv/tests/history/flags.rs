@@ -26,7 +26,9 @@ impl Store {
         let mut store = Self::default();
         store.execute(KvCommand::Init { cluster: 1 }).expect("an init");
         store.set(OLD);
-        members.iter().for_each(|name| assert_eq!(store.start(name, OLD), OLD));
+        for name in members.iter() {
+            assert_eq!(store.start(name, OLD), OLD);
+        }
         store
     }
 
@@ -62,7 +64,8 @@ fn first_changed_member_of_a_rolling_restart_changes_the_limits() {
 
 #[test]
 fn only_a_changed_flag_replaces_what_the_api_has_set() {
-    let (mut store, set) = (Store::of(&["a"]), (1_000, 64, 60));
+    let mut store = Store::of(&["a"]);
+    let set = (1_000, 64, 60);
     store.set(set);
     assert_eq!([store.start("a", OLD), store.start("b", OLD), store.start("c", RAISED)], [set; 3]);
     assert_eq!(store.start("a", (0, OLD.1, OLD.2)), (0, 64, 60));
@@ -72,7 +75,8 @@ fn only_a_changed_flag_replaces_what_the_api_has_set() {
 
 #[test]
 fn flags_leave_the_work_budget_and_the_size_of_the_history() {
-    let (mut store, work_max) = (Store::of(&["a"]), Work { rows: 5, bytes: 6 });
+    let mut store = Store::of(&["a"]);
+    let work_max = Work { rows: 5, bytes: 6 };
     store.execute(KvCommand::SetLimits(Settings::new(OLD.0, OLD.1).with_work_max(work_max))).expect("settings");
     store.execute(KvCommand::SetRetention(Retention { seconds: OLD.2, bytes: 7 })).expect("a retention");
     assert_eq!(store.start("a", RAISED), RAISED);
@@ -126,7 +130,9 @@ fn full_store_accepts_puts_after_its_quota_is_raised() {
 #[test]
 fn oldest_records_are_dropped() {
     let mut store = Store::of(&["first", "second"]);
-    (0..127).for_each(|number| _ = store.start(&number.to_string(), OLD));
+    for number in 0..127 {
+        store.start(&number.to_string(), OLD);
+    }
     assert_eq!(["first", "second"].map(|name| flags(name, OLD).is_recorded(&store.0)), [false, true]);
 }
 

@@ -63,7 +63,9 @@ fn encoding_of_a_range_tombstone_split_by_a_put() {
 #[test]
 fn encoding_of_the_compaction_cursor() {
     let mut store = Store::new(BOUNDED);
-    (0..2).for_each(|_| store.write(puts(0..6, 10)));
+    for _ in 0..2 {
+        store.write(puts(0..6, 10));
+    }
     store.execute(KvCommand::Compact { revision: 3 }).expect("a compaction");
     let cursor = |revision, sub, writes, exempt| {
         Some([words(&[revision]), vec![sub, 0, 0, 0, writes, 0, 0, 0], words(exempt)].concat())

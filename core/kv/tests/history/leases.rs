@@ -69,7 +69,9 @@ fn a_stale_version_3_deadline_is_removed_and_expires_no_other_lease() {
         store.version = BOUNDED;
         revoke(&mut store, 7);
         assert_eq!(lease_rows(&store), "t");
-        ttl_s.into_iter().for_each(|ttl_s| grant(&mut store, 7, ttl_s));
+        for ttl_s in ttl_s {
+            grant(&mut store, 7, ttl_s);
+        }
         store.pass(10);
         assert_eq!(lease_rows(&store), rows, "granted again for {ttl_s:?} s");
         store.pass(1);
@@ -158,7 +160,9 @@ fn a_lease_that_is_renewed_many_times_in_one_command_is_checked_once() {
 fn a_renewal_needs_write_permission_on_all_keys_from_version_4_on() {
     let mut store = Store::new(BOUNDED - 1);
     let ann = store.add_user([permission(Access::Write, "w", ""), permission(Access::Read, "r", "")]);
-    (1..=4).for_each(|id| grant(&mut store, id, 60));
+    for id in 1..=4 {
+        grant(&mut store, id, 60);
+    }
     store.write([attach("w", 1), attach("r", 2), attach("other", 3)]);
     store.pass(1);
     // Lease 4 has no keys, and 5 does not exist.

@@ -43,7 +43,9 @@ impl ValueTail for CountedTail {
 impl Split {
     fn of(store: &Store) -> Self {
         let mut split = Self::default();
-        store.state.rows.iter().for_each(|(key, value)| split.put(key.clone(), value.clone()));
+        for (key, value) in store.state.rows.iter() {
+            split.put(key.clone(), value.clone());
+        }
         split
     }
 
@@ -109,7 +111,8 @@ fn page(request: &RangeRequest, after: Option<&RangeResponse>) -> RangeRequest {
 fn stream_continues_after_a_key_of_the_maximum_length() {
     let mut store = Store::new(BOUNDED);
     store.write([put(&"k".repeat(KEY_BYTES_MAX), 1), put("kl", 1)]);
-    let (state, list) = (Split::of(&store), get("k", "l"));
+    let state = Split::of(&store);
+    let list = get("k", "l");
     let stream = RangeStream::new(list.clone()).expect("the request is in key order");
     let (first, rest) = stream.next(&state, 1, &mut |_| true).expect("the first chunk");
     let (second, rest) = rest.expect("one key is left").next(&state, 1, &mut |_| true).expect("the second chunk");
@@ -127,7 +130,9 @@ fn page_cost_is_independent_of_writes_since_the_list_revision() {
     let (visited, reads) = now.take_cost();
     assert!(last.count == 5_000 && visited < 110 && reads == 100, "{visited} rows, {reads} values");
 
-    (0..5_000).step_by(2).for_each(|number| store.write([put(&key(number), 300)]));
+    for number in (0..5_000).step_by(2) {
+        store.write([put(&key(number), 300)]);
+    }
     store.write([delete(&key(4_000), "l")]);
     let later = Split::of(&store);
     let mut remaining = RemainingCount::after(&list, &last);
@@ -145,7 +150,8 @@ fn page_cost_is_independent_of_writes_since_the_list_revision() {
 fn only_responses_read_values() {
     let mut store = Store::new(BOUNDED);
     store.write(puts(0..100, 300));
-    let (first, mut state) = (store.revision(), Split::of(&store));
+    let first = store.revision();
+    let mut state = Split::of(&store);
     let context = Context::new(LogId::new(1, 1)).as_version(BOUNDED);
     let exists = Compare {
         target: CompareTarget::Mod.into(),
@@ -187,7 +193,9 @@ proptest! {
         let list = RangeRequest { limit, revision, ..get(&key(2), &key(28)) };
         let whole = range(state, &RangeRequest { limit: 0, ..list.clone() }).expect("all keys").kvs;
 
-        let (mut read, mut last, mut remaining) = (Vec::new(), None, None);
+        let mut read = Vec::new();
+        let mut last = None;
+        let mut remaining = None;
         for number in 0.. {
             let request = page(&list, last.as_ref());
             let found = range_page(state, &request, remaining.as_ref(), &mut |_| true).expect("a page");
@@ -202,11 +210,13 @@ proptest! {
         }
         prop_assert_eq!(read, whole);
 
-        let (mut stream, mut merged) = (RangeStream::new(list.clone()), RangeResponse::default());
+        let mut stream = RangeStream::new(list.clone());
+        let mut merged = RangeResponse::default();
         while let Some(rest) = stream {
             let (chunk, rest) = rest.next(state, bytes_max, &mut |_| true).expect("a chunk");
             prop_assert_eq!(chunk.header.is_some(), rest.is_none());
-            (merged, stream) = (RangeResponse { kvs: [merged.kvs, chunk.kvs].concat(), ..chunk }, rest);
+            merged = RangeResponse { kvs: [merged.kvs, chunk.kvs].concat(), ..chunk };
+            stream = rest;
         }
         prop_assert_eq!(merged, range(state, &list).expect("the first page"));
 

@@ -60,7 +60,8 @@ fn values() -> impl Strategy<Value = Bytes> {
 /// Small numbers, so that they often match existing revisions, versions and leases.
 fn ranges() -> impl Strategy<Value = RangeRequest> {
     let bounds = || prop_oneof![3 => Just(0i64), 1 => 1i64..30];
-    let (flags, sorts) = ((any::<bool>(), prop::bool::weighted(0.1)), (0i32..3, 0i32..5));
+    let flags = (any::<bool>(), prop::bool::weighted(0.1));
+    let sorts = (0i32..3, 0i32..5);
     (keys(), ends(), 0i64..4, bounds(), flags, sorts, (bounds(), bounds(), bounds(), bounds())).prop_map(
         |(key, range_end, limit, revision, (keys_only, count_only), (sort_order, sort_target), bounds)| RangeRequest {
             key,
@@ -132,8 +133,10 @@ fn single_puts() -> impl Strategy<Value = KvCommand> {
     let options = (conditions(), prop::bool::weighted(0.3), any::<bool>(), any::<bool>());
     (puts(), options).prop_map(|(request, (condition, has_ttl, is_document, with_version))| {
         let mut put = PutCommand::from(request);
-        (put.condition, put.ttl_s) = (condition, has_ttl.into());
-        (put.is_document, put.with_version) = (is_document, with_version);
+        put.condition = condition;
+        put.ttl_s = has_ttl.into();
+        put.is_document = is_document;
+        put.with_version = with_version;
         if is_document {
             put.request.value = put.request.value.iter().map(|digit| b'0' + digit).collect();
         }
@@ -244,11 +247,13 @@ impl Fixture {
         }
         let Some(compacted) = *compacted else { return Ok(()) };
         for bytes_max in [0, 100, usize::MAX] {
-            let (mut from, mut got) = (compacted.unsigned_abs(), Vec::new());
+            let mut from = compacted.unsigned_abs();
+            let mut got = Vec::new();
             while from <= revision.unsigned_abs() {
                 let some = events(&self.state, from, bytes_max).expect("it is not compacted");
                 prop_assert!(some.upto >= from, "no progress");
-                (from, got) = (some.upto + 1, [got, some.events].concat());
+                from = some.upto + 1;
+                got = [got, some.events].concat();
             }
             let mut expected: Vec<_> = expected.range(compacted..).flat_map(|(_, events)| events).cloned().collect();
             // The `prev_kv` of the compacted revision may be gone.
@@ -260,7 +265,8 @@ impl Fixture {
             }
             prop_assert_eq!(got, expected);
         }
-        let (compacted, revision) = (compacted.unsigned_abs(), revision.unsigned_abs());
+        let compacted = compacted.unsigned_abs();
+        let revision = revision.unsigned_abs();
         let starts = [compacted, compacted.midpoint(revision), revision];
         for (key_range, from) in
             key_ranges().into_iter().flat_map(|key_range| starts.map(|from| (key_range.clone(), from)))
@@ -271,7 +277,8 @@ impl Fixture {
                 events.into_iter().filter(is_in).collect::<Vec<_>>()
             };
             for bytes_max in [100, usize::MAX] {
-                let (mut next, mut got) = (from, Vec::new());
+                let mut next = from;
+                let mut got = Vec::new();
                 while next <= all.upto {
                     let some = events_in(&self.state, &key_range, next, bytes_max).expect("it is not compacted");
                     prop_assert!((next..=all.upto).contains(&some.upto));
@@ -388,8 +395,8 @@ fn a_new_cluster_id_bumps_the_revision() {
 #[test]
 fn a_restore_bumps_the_revision_even_without_a_history() {
     for (version, restores, revision) in [(2, 1, 1 + SKIPPED_BY_NEW_CLUSTER), (2, 0, 1), (1, 1, 1)] {
-        let (context, mut state) =
-            (Context::new(LogId::new(1, 1)).as_version(version).after_restores(restores), State::new());
+        let context = Context::new(LogId::new(1, 1)).as_version(version).after_restores(restores);
+        let mut state = State::new();
         for _ in 0..2 {
             let response = Kv.apply(&context, &KvCommand::Init { cluster: 7 }.encode(), &mut state);
             assert_eq!(KvResponse::decode(&response).expect("a response").revision, revision);
@@ -401,7 +408,8 @@ fn a_restore_bumps_the_revision_even_without_a_history() {
 /// them all.
 #[test]
 fn events_and_reads_of_large_values_are_bounded_in_size() {
-    let (mut state, megabyte) = (State::new(), Bytes::from(vec![0; 1 << 20]));
+    let mut state = State::new();
+    let megabyte = Bytes::from(vec![0; 1 << 20]);
     let mut execute = |success: Vec<RequestOp>| {
         let command = KvCommand::Txn(TxnRequest { success, ..TxnRequest::default() }).encode();
         let response = Kv.apply(&Context::new(LogId::new(1, 1)).as_version(1), &command, &mut state);
@@ -433,8 +441,13 @@ fn an_oversized_response_is_dropped_and_the_writes_are_applied() {
     let megabyte = Bytes::from(vec![0; 1 << 20]);
     let txn = |success| TxnRequest { success, ..TxnRequest::default() };
     let put = |key: &str, value: &Bytes| -> RequestOp {
-        let (key, value) = (key.to_owned().into(), value.clone());
-        Request::Put(PutRequest { key, value, prev_kv: true, ..PutRequest::default() }).into()
+        Request::Put(PutRequest {
+            key: key.to_owned().into(),
+            value: value.clone(),
+            prev_kv: true,
+            ..PutRequest::default()
+        })
+        .into()
     };
     let reads = |key: &'static str, revision| {
         let read = Request::Range(RangeRequest { key: key.into(), revision, ..RangeRequest::default() });

@@ -41,8 +41,12 @@ fn a_sorted_range_holds_twice_its_limit_and_returns_the_first_keys() {
                 let mut sorted = unsorted.clone();
                 sorted.sort_by(|a, b| if order == SortOrder::Ascend { compare(a, b) } else { compare(b, a) });
                 for limit in [1, 3, sorted.len() / 2, sorted.len() - 1, sorted.len()] {
-                    let (sort_target, sort_order) = (target.into(), order.into());
-                    let request = RangeRequest { limit: limit as i64, sort_target, sort_order, ..all.clone() };
+                    let request = RangeRequest {
+                        limit: limit as i64,
+                        sort_target: target.into(),
+                        sort_order: order.into(),
+                        ..all.clone()
+                    };
                     let (found, peak) = measured(&store, &request);
                     assert_eq!(found.kvs, sorted[..limit], "{request:?}");
                     assert_eq!((found.count, found.more), (sorted.len() as i64, limit < sorted.len()), "{request:?}");

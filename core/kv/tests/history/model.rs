@@ -54,7 +54,8 @@ impl Model {
     }
 
     pub fn put(&self, keys: &mut Keys, events: &mut Vec<Event>, put: &PutRequest) -> Option<KeyValue> {
-        let (old, next) = (keys.get(&put.key).cloned(), self.revision + 1);
+        let old = keys.get(&put.key).cloned();
+        let next = self.revision + 1;
         let kept = old.clone().unwrap_or_default();
         let kv = KeyValue {
             key: put.key.clone(),
@@ -144,7 +145,9 @@ impl Model {
     }
 
     fn put_one(&mut self, put: &PutCommand, time: Duration) -> Result<KvOutcome, KvError> {
-        let (request, mut keys, mut events) = (&put.request, self.now(), Vec::new());
+        let request = &put.request;
+        let mut keys = self.now();
+        let mut events = Vec::new();
         if put.ttl_s == 0 && request.lease != 0 && !self.leases.contains_key(&request.lease) {
             return Err(KvError::LeaseNotFound);
         }
@@ -162,14 +165,16 @@ impl Model {
     }
 
     fn delete_one(&mut self, key: &Bytes) -> KvOutcome {
-        let (mut keys, mut events) = (self.now(), Vec::new());
+        let mut keys = self.now();
+        let mut events = Vec::new();
         let deleted = !self.delete(&mut keys, &mut events, &KeyRange::Key(key.clone())).is_empty();
         self.commit(keys, events);
         KvOutcome::Delete { deleted }
     }
 
     fn revoke(&mut self, id: i64) {
-        let (mut keys, mut events) = (self.now(), Vec::new());
+        let mut keys = self.now();
+        let mut events = Vec::new();
         let attached: Vec<_> = keys.values().filter(|kv| kv.lease == id).map(|kv| kv.key.clone()).collect();
         for key in attached {
             self.delete(&mut keys, &mut events, &KeyRange::Key(key));
@@ -183,7 +188,9 @@ impl Model {
         let mut due: Vec<_> = self.leases.iter().map(|(id, (_, expires))| (*expires, *id)).collect();
         due.retain(|(expires, _)| *expires <= time);
         due.sort_unstable();
-        due.into_iter().for_each(|(_, id)| self.revoke(id));
+        for (_, id) in due {
+            self.revoke(id);
+        }
     }
 
     pub fn range(&self, working: Option<(&Keys, i64)>, request: &RangeRequest) -> Result<RangeResponse, KvError> {
@@ -220,7 +227,9 @@ impl Model {
         let more = kvs.len() > limit;
         kvs.truncate(limit);
         if request.keys_only {
-            kvs.iter_mut().for_each(|kv| kv.value = Bytes::new());
+            for kv in kvs.iter_mut() {
+                kv.value = Bytes::new();
+            }
         }
         Ok(RangeResponse { header: header(current), kvs, more, count })
     }
@@ -246,7 +255,8 @@ impl Model {
                 _ => {}
             }
         }
-        let (mut keys, mut events) = (before.clone(), Vec::new());
+        let mut keys = before.clone();
+        let mut events = Vec::new();
         let done = self.run(&before, txn, &mut keys, &mut events)?;
         self.commit(keys, events);
         Ok(TxnResponse { header: header(self.revision), ..done })

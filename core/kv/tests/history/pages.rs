@@ -9,7 +9,8 @@ use crate::State;
 use crate::model::Model;
 
 pub fn compare(state: &State, model: &Model) -> Result<(), TestCaseError> {
-    let (current, oldest) = (model.revision.unsigned_abs(), model.compacted.unwrap_or(model.revision).unsigned_abs());
+    let current = model.revision.unsigned_abs();
+    let oldest = model.compacted.unwrap_or(model.revision).unsigned_abs();
     let at = |revision| Listing { revision: Some(revision), ..Listing::default() }.page(state);
     prop_assert_eq!(at(current + 1), Err(KvError::FutureRevision));
     prop_assert!(oldest == 0 || at(oldest - 1) == Err(KvError::Compacted));
@@ -23,8 +24,14 @@ pub fn compare(state: &State, model: &Model) -> Result<(), TestCaseError> {
             ("", "a", 2, 999),
             ("b", "\0", 9, 999),
         ] {
-            let (prefix, delimiter) = (Bytes::from(prefix), Bytes::from(delimiter));
-            let listing = Listing { prefix, delimiter, revision, items_max, bytes_max, ..Listing::default() };
+            let listing = Listing {
+                prefix: Bytes::from(prefix),
+                delimiter: Bytes::from(delimiter),
+                revision,
+                items_max,
+                bytes_max,
+                ..Listing::default()
+            };
             prop_assert_eq!(all_pages(state, listing.clone()), expected(keys.values(), &listing), "{:?}", listing);
         }
         for key in ["a", "b\0"].map(Bytes::from) {
@@ -45,7 +52,8 @@ pub fn compare(state: &State, model: &Model) -> Result<(), TestCaseError> {
 }
 
 fn all_pages(state: &State, mut listing: Listing) -> (Vec<KeyValue>, Vec<Bytes>) {
-    let (mut kvs, mut groups) = (Vec::new(), Vec::new());
+    let mut kvs = Vec::new();
+    let mut groups = Vec::new();
     for _ in 0..10 {
         let page = listing.page(state).expect("it can be read");
         let count = page.kvs.len() + page.groups.len();
@@ -60,7 +68,8 @@ fn all_pages(state: &State, mut listing: Listing) -> (Vec<KeyValue>, Vec<Bytes>)
 
 /// For a delimiter of one byte.
 fn expected<'a>(keys: impl Iterator<Item = &'a KeyValue>, listing: &Listing) -> (Vec<KeyValue>, Vec<Bytes>) {
-    let (mut kvs, mut groups) = (Vec::new(), Vec::new());
+    let mut kvs = Vec::new();
+    let mut groups = Vec::new();
     for kv in keys.filter(|kv| kv.key.starts_with(&listing.prefix)) {
         match (listing.prefix.len()..kv.key.len()).find(|at| listing.delimiter.contains(&kv.key[*at])) {
             Some(at) => groups.push(kv.key.slice(..=at)),

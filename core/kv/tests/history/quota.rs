@@ -103,7 +103,8 @@ proptest! {
         version in prop::sample::select(vec![2, BOUNDED]),
     ) {
         let set_limits = KvCommand::SetLimits(Settings::default());
-        let (mut store, mut lens) = (Store(BTreeMap::new(), version), BTreeMap::new());
+        let mut store = Store(BTreeMap::new(), version);
+        let mut lens = BTreeMap::new();
         store.execute(KvCommand::Init { cluster: 1 }).expect("an init");
         let mut hashes = BTreeMap::new();
         for (at, (key, len, compacts)) in steps.into_iter().enumerate() {

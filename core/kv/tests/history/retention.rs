@@ -82,7 +82,8 @@ proptest! {
         for (ms, bytes) in steps {
             store.pass(Duration::from_millis(ms));
             store.put(bytes);
-            let (oldest, time) = (compacted(&store.state), Duration::from_secs(limits.seconds));
+            let oldest = compacted(&store.state);
+            let time = Duration::from_secs(limits.seconds);
             let written = store.history_bytes() as u64;
             if limits.bytes == 0 {
                 let is_old = limits.seconds > 0 && oldest <= store.revision_before(time);
@@ -159,7 +160,9 @@ mod version_4 {
         store.write([put("a", 1_000)]);
         store.pass(10);
         assert_eq!((compacted(&store.state.rows), compacted_for_size(&store.state.rows)), (2, None));
-        (0..100).for_each(|_| store.write([put("a", 1_000)]));
+        for _ in 0..100 {
+            store.write([put("a", 1_000)]);
+        }
         let oldest = compacted(&store.state.rows);
         assert!((8..=11).contains(&(store.revision().unsigned_abs() - oldest)), "it begins at {oldest}");
         assert_eq!(compacted_for_size(&store.state.rows), Some(oldest));

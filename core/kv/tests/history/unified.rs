@@ -33,7 +33,11 @@ fn older_commands() -> [KvCommand; 4] {
     [
         put_document("a".into(), "1"),
         put("a", |put| put.request.prev_kv = true),
-        put("a", |put| (put.request.lease, put.ttl_s, put.with_version) = (7, 60, true)),
+        put("a", |put| {
+            put.request.lease = 7;
+            put.ttl_s = 60;
+            put.with_version = true;
+        }),
         delete("a", None),
     ]
 }
@@ -45,11 +49,15 @@ fn idempotent(key: usize, write: Bytes) -> Bytes {
 #[test]
 fn encoding_of_puts_deletes_and_their_responses() {
     let leased = put("a", |put| {
-        (put.request.lease, put.request.prev_kv) = (7, true);
-        (put.condition, put.ttl_s) = (Some(Condition::Present), 60);
+        put.request.lease = 7;
+        put.request.prev_kv = true;
+        put.condition = Some(Condition::Present);
+        put.ttl_s = 60;
     });
     let touch = put("a", |put| {
-        (put.request.value, put.request.ignore_value, put.request.ignore_lease) = (Bytes::new(), true, true);
+        put.request.value = Bytes::new();
+        put.request.ignore_value = true;
+        put.request.ignore_lease = true;
     });
     let cases: [(KvCommand, &[u8], &[u8]); 7] = [
         (
@@ -134,7 +142,8 @@ proptest! {
 fn earlier_versions_reject_the_new_encoding_without_a_change() {
     let malformed = [&b"\x92\x01\x01\xff"[..], b"\x9a\x01\x01\xff", b"\x90\x01\x01"].map(Bytes::from);
     for version in 0..UNIFIED {
-        let (mut state, context) = (State::new(), Context::new(LogId::new(1, 1)).as_version(version));
+        let mut state = State::new();
+        let context = Context::new(LogId::new(1, 1)).as_version(version);
         Kv.apply(&context, &put_document("a".into(), "0").encode_for(version), &mut state);
         let before = state.clone();
         let what = if version == 0 { "a command" } else { "an action" };
@@ -155,7 +164,8 @@ fn a_retry_after_the_upgrade_gets_the_response_cached_before_it() {
         let response = store.apply(&Caller::Node, idempotent(key, command.encode_for(store.version)));
         IdempotentResponse::from_response(&response.expect("a node has all permissions")).expect("a response")
     };
-    let (mut store, mut upgraded) = (Store::empty(BOUNDED), Store::empty(UNIFIED));
+    let mut store = Store::empty(BOUNDED);
+    let mut upgraded = Store::empty(UNIFIED);
     for (key, command) in older_commands().iter().enumerate() {
         store.version = BOUNDED;
         let IdempotentResponse::First(first) = send(&mut store, key, command) else { panic!("{command:?}") };
@@ -175,7 +185,12 @@ fn puts_and_deletes_require_the_same_permissions_in_every_encoding() {
         |(access, key): (Access, _)| Permission { access: access.into(), key: bytes(key), ..Default::default() };
     let ann = store.add_user(permissions.map(permission));
     for (key, lease) in [("other", 7), ("rw", 8)] {
-        store.execute(put(key, |put| (put.request.lease, put.ttl_s) = (lease, 60))).expect("a put with a new lease");
+        store
+            .execute(put(key, |put| {
+                put.request.lease = lease;
+                put.ttl_s = 60;
+            }))
+            .expect("a put with a new lease");
     }
     let absent = || Some(Condition::Absent);
     let cases = [
@@ -187,15 +202,33 @@ fn puts_and_deletes_require_the_same_permissions_in_every_encoding() {
         (false, put("other", |_| ())),
         (false, put_document("r".into(), "1")),
         (false, put("w", |put| put.request.prev_kv = true)),
-        (false, put("w", |put| (put.request.prev_kv, put.with_version) = (true, true))),
+        (
+            false,
+            put("w", |put| {
+                put.request.prev_kv = true;
+                put.with_version = true;
+            }),
+        ),
         (false, put("r", |put| put.request.prev_kv = true)),
         (true, put("rw", |put| put.request.prev_kv = true)),
         (false, put("w", |put| put.condition = absent())),
-        (false, put("w", |put| (put.condition, put.with_version) = (absent(), true))),
+        (
+            false,
+            put("w", |put| {
+                put.condition = absent();
+                put.with_version = true;
+            }),
+        ),
         (true, put("rw", |put| put.condition = absent())),
         (false, put("w", |put| put.request.lease = 7)),
         (true, put("w", |put| put.request.lease = 8)),
-        (true, put("w", |put| (put.request.lease, put.ttl_s) = (9, 60))),
+        (
+            true,
+            put("w", |put| {
+                put.request.lease = 9;
+                put.ttl_s = 60;
+            }),
+        ),
         (true, delete("w", None)),
         (false, delete("r", None)),
         (false, delete("w", absent())),

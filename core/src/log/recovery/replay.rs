@@ -100,7 +100,9 @@ pub(super) fn finish(
         if !agrees {
             reset = true;
             replay.entries.clear();
-            replay.segments.values_mut().for_each(|highest| *highest = None);
+            for highest in replay.segments.values_mut() {
+                *highest = None;
+            }
             replay.state.purged = Some(applied);
             replay.state.last = Some(applied);
         }

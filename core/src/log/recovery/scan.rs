@@ -158,7 +158,8 @@ fn read_batch(header: &BatchHeader, bytes: &Bytes) -> Result<(Option<Base>, Vec<
         },
         BatchKind::Seal => Ok((None, Vec::new())),
         BatchKind::Data => {
-            let (mut at, mut records) = (0, Vec::new());
+            let mut at = 0;
+            let mut records = Vec::new();
             while let Some((record, next)) = record::decode_at(&body, at)? {
                 records.push(match record {
                     Record::Entry(entry) => {

@@ -328,7 +328,8 @@ fn single_part(message: &impl Message) -> Vec<Bytes> {
 
 impl VoteRequest {
     fn encode(&self) -> Vec<Bytes> {
-        let (vote, last_log_id) = (Some((&self.vote).into()), self.last_log_id.map(Into::into));
+        let vote = Some((&self.vote).into());
+        let last_log_id = self.last_log_id.map(Into::into);
         single_part(&VoteRequestProto { vote, last_log_id, leadership_transfer: self.leadership_transfer })
     }
 
@@ -407,7 +408,9 @@ impl ForwardWrite {
     fn encode(&self) -> Vec<Bytes> {
         let to_proto = |Stamp { boot_epoch, number, oldest, .. }| StampProto { boot_epoch, number, oldest };
         let stamp = self.command.stamp.map(to_proto);
-        let (origin, hops, deadline_ms) = (self.origin.0, self.hops, self.deadline_ms);
+        let origin = self.origin.0;
+        let hops = self.hops;
+        let deadline_ms = self.deadline_ms;
         let mut rope = Rope::default();
         rope.message(&WriteProto { origin, hops, deadline_ms, command: Bytes::new(), stamp })
             .field(4, &self.command.bytes);
@@ -465,7 +468,8 @@ impl Response {
             Self::Vote(response) => (what::VOTE, response.encode()),
             Self::TransferLeader(result) => (what::TRANSFER_LEADER, encode_transfer(result)),
             Self::Written { log_id, response } => {
-                let (had_been_applied, response) = (response.is_none(), response.clone().unwrap_or_default());
+                let had_been_applied = response.is_none();
+                let response = response.clone().unwrap_or_default();
                 let head = WrittenProto { log_id: Some((*log_id).into()), response: Bytes::new(), had_been_applied };
                 let mut rope = Rope::default();
                 rope.message(&head).field(2, &response);

@@ -53,10 +53,9 @@ fn failure() -> impl Strategy<Value = WriteError> {
         ".{0,9}".prop_map(Reason::Invalid),
         ".{0,9}".prop_map(Reason::Failed),
     ];
-    (any::<bool>(), fault).prop_map(|(unknown, reason)| match unknown {
-        true => WriteError::Unknown(reason),
-        false => WriteError::NotApplied(reason),
-    })
+    (any::<bool>(), fault).prop_map(
+        |(unknown, reason)| if unknown { WriteError::Unknown(reason) } else { WriteError::NotApplied(reason) },
+    )
 }
 
 fn response() -> impl Strategy<Value = Response> {
@@ -109,7 +108,8 @@ proptest! {
         vote in vote(), last in option::of(log_id()), at in option::of(log_id()), membership in membership(),
         digest in any::<u64>(),
     ) {
-        let (last_membership, digest) = (StoredMembership { log_id: at, membership }, Digest::from_number(digest));
+        let last_membership = StoredMembership { log_id: at, membership };
+        let digest = Digest::from_number(digest);
         let part = SnapshotPart::Begin { vote, meta: SnapshotMeta { last_log_id: last, last_membership, digest } };
         let (what, payload) = joined(part.encode());
         let sane = vote.committed && last.is_none_or(|last| last.term <= vote.term) && at <= last;

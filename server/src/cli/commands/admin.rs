@@ -96,7 +96,8 @@ impl MemberCmd {
             Self::List { output, api } => console.write(list(&api.into(), output.format).await?),
             Self::Add { name, peer_addrs, learner, wait, output, api } => {
                 let peer_addrs: Vec<_> = items(peer_addrs).iter().map(Address::to_string).collect();
-                let (api, body) = (api.into(), json!({ "name": &name, "peer_addrs": peer_addrs, "learner": learner }));
+                let api = api.into();
+                let body = json!({ "name": &name, "peer_addrs": peer_addrs, "learner": learner });
                 let added = change(&api, Method::POST, "/cluster/nodes", Some(body)).await?;
                 console.write(report("added", &name, added).render(output.format))?;
                 if wait {

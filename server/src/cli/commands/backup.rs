@@ -121,7 +121,8 @@ impl BackupSource {
             }
             _ => BackupError::NotWhole(api.address().clone(), error.to_string()),
         };
-        let (mut count, len) = (BackupKeyCounter::default(), AtomicU64::new(0));
+        let mut count = BackupKeyCounter::default();
+        let len = AtomicU64::new(0);
         let mut hash = (self.format == BackupFormat::Etcd).then(SnapshotHash::default);
         let target = match (self.stale, self.format) {
             (false, BackupFormat::Quorate) => "/cluster/snapshot",
@@ -156,10 +157,12 @@ impl BackupSource {
                 return Err(BackupError::NotWhole(api.address().clone(), why).into());
             }
         };
-        let (bytes, file) = (len.into_inner(), path.display().to_string());
+        let bytes = len.into_inner();
+        let file = path.display().to_string();
         let mut json = json!({ "file": file, "bytes": bytes, "format": if is_etcd { "etcd" } else { "quorate" } });
         if !is_etcd {
-            (json["keys"], json["users"]) = (count.contents.keys.into(), count.contents.users.into());
+            json["keys"] = count.contents.keys.into();
+            json["users"] = count.contents.users.into();
         }
         Ok(Report { text: format!("{contents}, {bytes} bytes"), json, raw: file })
     }
@@ -203,7 +206,8 @@ impl BackupKeyCounter {
     }
 
     pub(super) fn describe(&self) -> String {
-        let (keys, users) = (pluralize(self.contents.keys, "key"), self.contents.users);
+        let keys = pluralize(self.contents.keys, "key");
+        let users = self.contents.users;
         if users == 0 { keys } else { format!("{keys} and {}", pluralize(users, "user")) }
     }
 }

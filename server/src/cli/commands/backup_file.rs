@@ -99,7 +99,9 @@ impl BackupFile {
         if let Some(file) = &self.seekable {
             return Ok(file.clone());
         }
-        let (copy, mut piece, mut len) = (scratch.file()?, self.start.clone(), 0);
+        let copy = scratch.file()?;
+        let mut piece = self.start.clone();
+        let mut len = 0;
         while !piece.is_empty() {
             copy.write_at(len, &piece)?;
             len += piece.len() as u64;
@@ -111,7 +113,8 @@ impl BackupFile {
 
 impl Converted {
     pub(super) fn new(file: Arc<dyn disk::File>, revisions: Revisions, scratch: &Scratch) -> EtcdResult<Self> {
-        let (bytes, snapshot) = (file.len()?, EtcdSnapshot::open(file)?);
+        let bytes = file.len()?;
+        let snapshot = EtcdSnapshot::open(file)?;
         let (state, summary) = snapshot.convert(revisions, rand::random(), scratch)?;
         Ok(Self { state, summary, has_hash: snapshot.has_hash(), bytes })
     }

@@ -47,7 +47,8 @@ impl BackupJob {
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
         let name = name_now();
-        let (mut report, mut removed) = (self.source.save(&self.path.join(&name)).await?, Vec::new());
+        let mut report = self.source.save(&self.path.join(&name)).await?;
+        let mut removed = Vec::new();
         for old in expired(names_in(&self.path).map_err(failed)?, &name, keep) {
             let path = self.path.join(old);
             let explain = |error| format!("{name} is complete, but this old backup cannot be removed: {error}");

@@ -56,7 +56,8 @@ impl ManPages {
         let written = fs::create_dir_all(&self.dir).and_then(|()| self.write(&cli));
         let pages = written.map_err(|error| AdminError::new(format!("{}: {error}", self.dir.display())))?;
         let dir = self.dir.display().to_string();
-        let (text, json) = (format!("{dir}: {pages} pages"), json!({ "dir": dir, "pages": pages }));
+        let text = format!("{dir}: {pages} pages");
+        let json = json!({ "dir": dir, "pages": pages });
         console.write(Report { text, json, raw: pages.to_string() }.render(self.output.format))?;
         Ok(code::OK)
     }

@@ -16,7 +16,8 @@ const LEARNER_LAG_MAX: u64 = 100;
 
 /// Returns the text to print.
 pub(super) async fn wait(mut cluster: ClusterClient, name: &str, stays_learner: bool) -> CmdResult<String> {
-    let (mut progress, mut seen) = (ProgressLine::new(), Instant::now());
+    let mut progress = ProgressLine::new();
+    let mut seen = Instant::now();
     while seen.elapsed() < UNREACHABLE_TIMEOUT {
         let response = cluster.get("/cluster/health").await;
         let response = response

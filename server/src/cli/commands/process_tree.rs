@@ -150,7 +150,8 @@ fn descendants() -> Vec<Pid> {
             children.entry(stat.parent).or_default().push(pid);
         }
     }
-    let (mut found, mut parents) = (Vec::new(), vec![getpid().as_raw_nonzero().get()]);
+    let mut found = Vec::new();
+    let mut parents = vec![getpid().as_raw_nonzero().get()];
     while let Some(parent) = parents.pop() {
         let children = children.remove(&parent).unwrap_or_default();
         found.extend(children.iter().copied().filter_map(Pid::from_raw));

@@ -35,8 +35,9 @@ pub async fn ready(api: &Endpoints) -> Result<String, AdminError> {
         Some(_) => AdminError::new(error),
         None => AdminError::new(format!("{error}; set --api to the API of the node")),
     })?;
-    match response.is_success() {
-        true => Ok("ready\n".to_owned()),
-        false => Err(AdminError::new(format!("not ready: {}", response.detail()))),
+    if response.is_success() {
+        Ok("ready\n".to_owned())
+    } else {
+        Err(AdminError::new(format!("not ready: {}", response.detail())))
     }
 }

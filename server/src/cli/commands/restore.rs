@@ -49,12 +49,15 @@ async fn restore(path: &Path, config: &ServerConfig) -> Result<String, BackupErr
     if config.restore.every_member && config.initial_cluster_state == quorate::InitialState::Existing {
         return Err(usage("--every-member creates a new cluster, but the other flags join an existing one"));
     }
-    let (file, options, scratch) = (path.to_owned(), config.restore, scratch_in(dir));
+    let file = path.to_owned();
+    let options = config.restore;
+    let scratch = scratch_in(dir);
     let opened =
         ProgressLine::during(blocking(move || open(&file, options, &scratch)), || "reading the file".to_owned());
     let RestoreInput { pieces, bytes, id, summary } = opened.await.map_err(|error| file_error(path)(error.into()))?;
 
-    let (mut count, read) = (BackupKeyCounter::default(), AtomicU64::new(0));
+    let mut count = BackupKeyCounter::default();
+    let read = AtomicU64::new(0);
     let next = |mut pieces: BackupPieces| blocking(move || Ok(pieces.next().transpose()?.map(|it| (it, pieces))));
     let pieces = stream::try_unfold(pieces, next).inspect_ok(|piece| {
         read.fetch_add(piece.len() as u64, Relaxed);
@@ -80,7 +83,8 @@ async fn restore(path: &Path, config: &ServerConfig) -> Result<String, BackupErr
     } else {
         let restoring = quorate::restore_with_layout(&node_config, quorate_kv::Kv.layout(), pieces);
         let quorate::Restored { cluster_id, node_id, .. } = ProgressLine::during(restoring, line).await?;
-        (json["cluster_id"], json["node_id"]) = (cluster_id.to_string().into(), node_id.to_string().into());
+        json["cluster_id"] = cluster_id.to_string().into();
+        json["node_id"] = node_id.to_string().into();
         json["members"] = json!([config.name]);
         format!(
             "as node {node_id} in {}, the only member of the new cluster {cluster_id}; start this node, then start the \
@@ -89,7 +93,8 @@ async fn restore(path: &Path, config: &ServerConfig) -> Result<String, BackupErr
         )
     };
     let (keys, users) = summary.as_ref().map_or((count.contents.keys, count.contents.users), |it| (it.keys, it.users));
-    (json["keys"], json["users"]) = (keys.into(), users.into());
+    json["keys"] = keys.into();
+    json["users"] = users.into();
     let text = format!("restored {} {outcome}", summary.as_ref().map_or_else(|| count.describe(), describe));
     Ok(Report { text, json, raw: dir.display().to_string() }.render(options.output.format))
 }
@@ -107,12 +112,15 @@ fn open(path: &Path, options: RestoreOptions, scratch: &Scratch) -> Result<Resto
         return Ok(RestoreInput { bytes: file.len(), pieces: file.into_pieces(), id, summary: None });
     }
     let converted = file.convert(if options.keep_revisions { Revisions::Keep } else { Revisions::Jump }, scratch)?;
-    converted.warnings().iter().for_each(|warning| eprint_line(&format!("warning: {warning}")));
+    for warning in converted.warnings().iter() {
+        eprint_line(&format!("warning: {warning}"));
+    }
     Ok(RestoreInput { pieces: Box::new(converted.state.into_backup()), bytes: 0, id, summary: Some(converted.summary) })
 }
 
 fn describe(summary: &Summary) -> String {
-    let (keys, leases) = (pluralize(summary.keys, "key"), pluralize(summary.leases, "lease"));
+    let keys = pluralize(summary.keys, "key");
+    let leases = pluralize(summary.leases, "lease");
     let authentication = if summary.is_auth_enabled { "enabled" } else { "disabled" };
     format!("{keys}, {leases} and {} (authentication is {authentication})", pluralize(summary.users, "user"))
 }

@@ -157,9 +157,12 @@ fn safety_label(safety: &Safety, console: &Console) -> String {
 
 fn row(member: &MemberHealth, console: &Console) -> [String; 9] {
     let or_dash = |cell: Option<String>| cell.unwrap_or_else(|| "-".to_owned());
-    let free = member.disk.as_ref().map(|disk| match disk.full {
-        true => console.paint(Colour::Red, "full"),
-        false => format!("{} of {}", bytes(disk.space.free_bytes), bytes(disk.space.total_bytes)),
+    let free = member.disk.as_ref().map(|disk| {
+        if disk.full {
+            console.paint(Colour::Red, "full")
+        } else {
+            format!("{} of {}", bytes(disk.space.free_bytes), bytes(disk.space.total_bytes))
+        }
     });
     let data = member.disk.as_ref().map(|disk| bytes(disk.space.data_bytes));
     [

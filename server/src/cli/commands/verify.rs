@@ -69,7 +69,8 @@ impl Progress {
 
 impl Verify {
     pub(super) async fn run(self, console: &mut Console) -> CmdResult {
-        let (path, progress) = (self.file.clone(), Arc::new(Progress::default()));
+        let path = self.file.clone();
+        let progress = Arc::new(Progress::default());
         let shared = progress.clone();
         let checked = ProgressLine::during(blocking(move || check(&path, &shared)), || progress.line()).await;
         let (found, bytes, is_etcd) = checked.map_err(|error| match error {
@@ -98,7 +99,8 @@ impl Verify {
             rows.push(("roles", roles.to_string()));
             rows.extend([("authentication", authentication.to_owned()), ("format", "etcd".to_owned())]);
             json["roles"] = roles.into();
-            (json["authentication"], json["format"]) = (is_auth_enabled.into(), "etcd".into());
+            json["authentication"] = is_auth_enabled.into();
+            json["format"] = "etcd".into();
         }
         let rows: Vec<_> = rows.into_iter().map(|(name, value)| [format!("  {name}"), value]).collect();
         console.write(match self.output {
@@ -116,7 +118,9 @@ fn check(path: &Path, progress: &Progress) -> EtcdResult<(Summary, u64, bool)> {
     let file = BackupFile::open(path)?;
     if file.is_etcd_snapshot() {
         let converted = file.convert(Revisions::Keep, &scratch_in(&std::env::temp_dir()))?;
-        converted.warnings().iter().for_each(|warning| eprint_line(&format!("warning: {warning}")));
+        for warning in converted.warnings().iter() {
+            eprint_line(&format!("warning: {warning}"));
+        }
         if !converted.summary.argon2_users.is_empty() {
             eprint_line(&format!(
                 "warning: etcd cannot verify the passwords of these users, which were set in Quorate: {}",
@@ -164,7 +168,8 @@ impl BackupCheck {
         if Trailer::decode(&self.tail).is_err() && *self.hash.clone().chain_update(before).finalize() != *hash {
             return Err("the SHA-256 at its end is not that of the file".to_owned());
         }
-        let (needed, own) = (self.manifest.membership.membership.machine_version(), Kv.version());
+        let needed = self.manifest.membership.membership.machine_version();
+        let own = Kv.version();
         if needed > own {
             return Err(format!(
                 "its store has version {needed}, and this binary supports up to {own}; use a newer binary"

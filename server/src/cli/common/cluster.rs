@@ -93,9 +93,13 @@ impl ClusterClient {
     /// The first final response: a success, or a rejection that any node would give.
     pub(crate) async fn send(&mut self, request: &RestRequest) -> CmdResult<RestResponse> {
         request.authorization(self.node()).await.map_err(AdminError::usage)?;
-        let (deadline, count) = (Instant::now() + self.timeout, self.nodes.len());
-        let (mut in_flight, mut pending) = (FuturesUnordered::new(), BTreeSet::new());
-        let (mut failures, mut next, mut due) = (FailedAttempts::default(), self.current, Instant::now());
+        let deadline = Instant::now() + self.timeout;
+        let count = self.nodes.len();
+        let mut in_flight = FuturesUnordered::new();
+        let mut pending = BTreeSet::new();
+        let mut failures = FailedAttempts::default();
+        let mut next = self.current;
+        let mut due = Instant::now();
         loop {
             let free = (next..next + count).map(|at| at % count).find(|at| !pending.contains(at));
             tokio::select! {
@@ -128,10 +132,12 @@ impl ClusterClient {
                 }
                 () = sleep_until(due), if free.is_some() && due < deadline => {
                     let at = free.expect("the branch has this condition");
-                    let (node, left) = (self.nodes[at].clone(), deadline.saturating_duration_since(Instant::now()));
+                    let node = self.nodes[at].clone();
+                    let left = deadline.saturating_duration_since(Instant::now());
                     in_flight.push(async move { (at, client::send(&node, request, left).await) });
                     pending.insert(at);
-                    (next, due) = (at + 1, Instant::now() + HEDGE_DELAY.min(self.timeout / 3));
+                    next = at + 1;
+                    due = Instant::now() + HEDGE_DELAY.min(self.timeout / 3);
                 }
                 else => break,
             }

@@ -28,7 +28,8 @@ pub(crate) struct ApiFlag {
 
 impl From<ApiFlag> for Endpoints {
     fn from(ApiFlag { api, auth }: ApiFlag) -> Self {
-        let (mut urls, mut credentials) = (items(api), auth.credentials());
+        let mut urls = items(api);
+        let mut credentials = auth.credentials();
         if urls.is_empty() {
             // In a node's environment, such as its container, the default is that node.
             let own = std::env::var("QUORATE_API_ADDR").ok().and_then(|address| address.parse::<Url>().ok());

@@ -35,17 +35,20 @@ impl ProgressLine {
         if Instant::now() < self.next {
             return;
         }
-        (self.next, self.is_shown) = (Instant::now() + self.interval(), true);
-        match self.is_redrawn {
+        self.next = Instant::now() + self.interval();
+        self.is_shown = true;
+        if self.is_redrawn {
             // Disable line wrapping, because only one row is erased.
-            true => drop(io::stderr().write_all(format!("{ERASE}\x1b[?7l{}\x1b[?7h", line()).as_bytes())),
-            false => eprint_line(&line()),
+            drop(io::stderr().write_all(format!("{ERASE}\x1b[?7l{}\x1b[?7h", line()).as_bytes()))
+        } else {
+            eprint_line(&line())
         }
     }
 
     /// Shows progress until the work completes, even while it only waits.
     pub(crate) async fn during<T>(work: impl Future<Output = T>, line: impl Fn() -> String) -> T {
-        let (mut progress, mut work) = (Self::new(), pin!(work));
+        let mut progress = Self::new();
+        let mut work = pin!(work);
         loop {
             tokio::select! {
                 biased;

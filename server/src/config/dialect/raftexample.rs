@@ -62,9 +62,10 @@ impl Args {
             peer_listen: vec![own.clone()],
             peer_advertise: vec![own],
             // A list of one starts the first node of a cluster that others join.
-            initial_cluster: match self.join || others.is_empty() {
-                true => Vec::new(),
-                false => (1..).zip(cluster).map(|(id, address): (u64, _)| (id.to_string(), address)).collect(),
+            initial_cluster: if self.join || others.is_empty() {
+                Vec::new()
+            } else {
+                (1..).zip(cluster).map(|(id, address): (u64, _)| (id.to_string(), address)).collect()
             },
             initial_state: InitialState::New,
             join: if self.join { others } else { Vec::new() },

@@ -35,7 +35,8 @@ pub(crate) fn integer<N: TryFrom<i128>>(text: &str) -> Result<N, &'static str> {
 
 /// `time.ParseDuration`, without negative durations.
 pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
-    let (mut rest, mut sum) = (text.strip_prefix('+').unwrap_or(text), Duration::ZERO);
+    let mut rest = text.strip_prefix('+').unwrap_or(text);
+    let mut sum = Duration::ZERO;
     if rest == "0" {
         return Ok(sum);
     }

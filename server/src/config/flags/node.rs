@@ -265,7 +265,8 @@ impl NodeArgs {
             ("--initial-cluster", self.initial_cluster.clone().unwrap_or_default()),
             ("--join", text(&join)),
         ];
-        let (peer_url, advertise_peer_url) = (self.peer_url.address, self.advertise_peer_url.map(|url| url.address));
+        let peer_url = self.peer_url.address;
+        let advertise_peer_url = self.advertise_peer_url.map(|url| url.address);
         let members = |list| initial_members("--initial-cluster", list, '=');
         let initial_cluster = self.initial_cluster.as_deref().map_or(Ok(Vec::new()), members)?;
         let own_entry = initial_cluster.iter().find(|(name, _)| *name == self.name).map(|(_, address)| address);
@@ -374,7 +375,9 @@ pub(crate) fn initial_members(flag: &str, list: &str, sep: char) -> ConfigResult
 }
 
 fn timing(args: &CommonArgs) -> ConfigResult<Timing> {
-    let (heartbeat, min, max) = (args.heartbeat_ms, args.election_timeout_min_ms, args.election_timeout_max_ms);
+    let heartbeat = args.heartbeat_ms;
+    let min = args.election_timeout_min_ms;
+    let max = args.election_timeout_max_ms;
     Timing::new(heartbeat, min, max).map_err(|error| {
         let (flag, value) = match error {
             TimingError::NoHeartbeat => ("--heartbeat-ms", heartbeat),

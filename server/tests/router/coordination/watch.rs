@@ -49,7 +49,9 @@ impl WatchClient {
     async fn event(&mut self) -> (String, Value) {
         loop {
             let mut field = async |name| self.line().await.expect("a line").strip_prefix(name).expect(name).to_owned();
-            let (id, data, end) = (field("id: ").await, field("data: ").await, field("").await);
+            let id = field("id: ").await;
+            let data = field("data: ").await;
+            let end = field("").await;
             assert_eq!(end, "");
             let message: Value = serde_json::from_str(&data).expect("JSON");
             if message["type"] != "progress" {
@@ -78,7 +80,8 @@ async fn a_watch_sees_its_keys_and_each_message_is_one_line() {
     let value = json!({ "text": "two\nlines" });
     let item = json!({ "key": "a/1", "value": value, "create_revision": 2, "mod_revision": 2, "version": 1 });
     let mut put = item.clone();
-    (put["type"], put["last"]) = (json!("put"), json!(true));
+    put["type"] = json!("put");
+    put["last"] = json!(true);
     assert_eq!((lines.next().await, events.event().await), (put.clone(), ("2".to_owned(), put)));
     let mut delete = json!({ "type": "delete", "key": "a/1", "mod_revision": 4, "last": true });
     assert_eq!(events.event().await, ("4".to_owned(), delete.clone()));

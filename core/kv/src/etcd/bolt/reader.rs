@@ -75,7 +75,8 @@ impl BoltReader {
         if needed > len {
             return Err(corrupt(format_args!("the file is incomplete: it has {len} of at least {needed} bytes")));
         }
-        let (mut reader, mut buckets) = (Self { file, meta, buckets: BTreeMap::new() }, BTreeMap::new());
+        let mut reader = Self { file, meta, buckets: BTreeMap::new() };
+        let mut buckets = BTreeMap::new();
         reader.walk_from(reader.read_node(meta.root)?, &mut |entry| {
             if !entry.is_bucket || entry.value.len() < BUCKET_BYTES || buckets.len() == BUCKETS_MAX {
                 return Err(corrupt("the list of buckets is corrupt"));
@@ -104,9 +105,12 @@ impl BoltReader {
             0 => Node { bytes: value.slice(BUCKET_BYTES..), offset: offset + BUCKET_BYTES as u64 },
             root => self.read_node(root)?,
         };
-        self.walk_from(root, &mut |entry| match entry.is_bucket {
-            true => Err(corrupt(format_args!("the bucket {bucket:?} contains another bucket"))),
-            false => each(entry),
+        self.walk_from(root, &mut |entry| {
+            if entry.is_bucket {
+                Err(corrupt(format_args!("the bucket {bucket:?} contains another bucket")))
+            } else {
+                each(entry)
+            }
         })
     }
 
@@ -156,7 +160,8 @@ impl BoltReader {
         if !(2..pages).contains(&id) {
             return Err(corrupt(format_args!("the tree refers to page {id}, and the file has {pages} pages")));
         }
-        let (offset, mut bytes) = (id * page_bytes, vec![0; page_bytes as usize]);
+        let offset = id * page_bytes;
+        let mut bytes = vec![0; page_bytes as usize];
         self.read_exact(offset, &mut bytes)?;
         let len = 1 + u64::from((&bytes[12..]).get_u32_le());
         if (&bytes[..]).get_u64_le() != id || len > pages - id {
@@ -181,7 +186,8 @@ impl Node {
     /// The page's flags and its array of elements.
     fn elements(&self) -> Option<(u16, &[u8])> {
         let mut header = self.bytes.get(8..PAGE_HEADER_BYTES)?;
-        let (flags, count) = (header.get_u16_le(), usize::from(header.get_u16_le()));
+        let flags = header.get_u16_le();
+        let count = usize::from(header.get_u16_le());
         Some((flags, self.bytes.get(PAGE_HEADER_BYTES..PAGE_HEADER_BYTES + count * ELEMENT_BYTES)?))
     }
 
@@ -213,7 +219,9 @@ impl Meta {
         file.read_at(offset, &mut page)?;
         let (mut fields, mut stored) = page[PAGE_HEADER_BYTES..].split_at(META_BYTES);
         let is_intact = checksum(fields) == stored.get_u64_le();
-        let (magic, version, page_bytes) = (fields.get_u32_le(), fields.get_u32_le(), fields.get_u32_le());
+        let magic = fields.get_u32_le();
+        let version = fields.get_u32_le();
+        let page_bytes = fields.get_u32_le();
         if offset == 0 && magic == MAGIC.swap_bytes() {
             let why = "a big-endian machine wrote the database; copy it with `quorate import` from a running etcd";
             return Err(EtcdError::Unsupported(why.to_owned()));

@@ -60,8 +60,14 @@ impl BoltLayout {
 impl BoltWriter {
     /// A writer that has no output, and needs no values.
     pub(crate) fn measuring() -> Self {
-        let (leaf, levels, buckets) = Default::default();
-        Self { output: None, next_page: 2, leaf, leaf_bytes: PAGE_HEADER_BYTES, levels, buckets }
+        Self {
+            output: None,
+            next_page: 2,
+            leaf: Vec::new(),
+            leaf_bytes: PAGE_HEADER_BYTES,
+            levels: Vec::new(),
+            buckets: Vec::new(),
+        }
     }
 
     /// A writer for the entries that were measured to have this layout.
@@ -69,8 +75,12 @@ impl BoltWriter {
         let mut output = Vec::new();
         for (id, transaction) in [(0, 2), (1, 1)] {
             let mut meta = Vec::new();
-            [MAGIC, VERSION, PAGE_BYTES as u32, 0].into_iter().for_each(|field| meta.put_u32_le(field));
-            [layout.root, 0, NO_FREE_LIST, layout.pages, transaction].into_iter().for_each(|it| meta.put_u64_le(it));
+            for field in [MAGIC, VERSION, PAGE_BYTES as u32, 0] {
+                meta.put_u32_le(field);
+            }
+            for it in [layout.root, 0, NO_FREE_LIST, layout.pages, transaction] {
+                meta.put_u64_le(it);
+            }
             meta.put_u64_le(checksum(&meta));
             put_header(&mut output, id, META_PAGE, 0, 1);
             output.extend(meta);
@@ -81,7 +91,8 @@ impl BoltWriter {
 
     /// Adds an entry to the open bucket.
     pub(crate) fn push(&mut self, key: Bytes, value: Bytes, value_len: usize) {
-        let (bytes, capacity) = (ELEMENT_BYTES + key.len() + value_len, self.leaf_bytes.next_multiple_of(PAGE_BYTES));
+        let bytes = ELEMENT_BYTES + key.len() + value_len;
+        let capacity = self.leaf_bytes.next_multiple_of(PAGE_BYTES);
         let is_dense = capacity - self.leaf_bytes <= capacity / PADDING_PART;
         if (is_dense && self.leaf_bytes + bytes > capacity) || self.leaf_bytes >= LEAF_BYTES_MAX {
             self.close_leaf();
@@ -146,7 +157,9 @@ impl BoltWriter {
                 output.put_u64_le(*page);
                 position = position + first_key.len() - ELEMENT_BYTES;
             }
-            children.iter().for_each(|child| output.put_slice(&child.first_key));
+            for child in children.iter() {
+                output.put_slice(&child.first_key);
+            }
         });
         self.add_child(height + 1, Child { first_key: children[0].first_key.clone(), page });
     }
@@ -157,7 +170,9 @@ impl BoltWriter {
             let mut position = elements.len() * ELEMENT_BYTES;
             for Element { key, value_len, .. } in elements {
                 output.put_u32_le(flags);
-                [position, key.len(), *value_len].into_iter().for_each(|field| output.put_u32_le(field as u32));
+                for field in [position, key.len(), *value_len] {
+                    output.put_u32_le(field as u32);
+                }
                 position = position + key.len() + value_len - ELEMENT_BYTES;
             }
             for Element { key, value, .. } in elements {
@@ -169,8 +184,8 @@ impl BoltWriter {
 
     /// Returns the page's id.
     fn write_page(&mut self, flags: u16, count: usize, data_bytes: usize, content: &dyn Fn(&mut Vec<u8>)) -> u64 {
-        let (id, pages) =
-            (self.next_page, (PAGE_HEADER_BYTES + count * ELEMENT_BYTES + data_bytes).div_ceil(PAGE_BYTES));
+        let id = self.next_page;
+        let pages = (PAGE_HEADER_BYTES + count * ELEMENT_BYTES + data_bytes).div_ceil(PAGE_BYTES);
         self.next_page += pages as u64;
         if let Some(output) = &mut self.output {
             let end = output.len() + pages * PAGE_BYTES;

@@ -106,8 +106,8 @@ impl<D: Disk> EtcdDirectory<D> {
         own: OwnData,
         discard: &dyn Fn() -> io::Result<()>,
     ) -> EtcdResult<EtcdSetup> {
-        let (database, started) =
-            (self.database()?, missing_is_none(read_file(&self.disk, &self.dir.join(MIGRATING)))?);
+        let database = self.database()?;
+        let started = missing_is_none(read_file(&self.disk, &self.dir.join(MIGRATING)))?;
         if database != Database::Etcd {
             return self.prepare_without_database(database, started.is_some(), own);
         }

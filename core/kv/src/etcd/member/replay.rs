@@ -104,7 +104,8 @@ impl Replay<'_> {
         else {
             return Ok(if data.is_empty() { Ok(()) } else { Err("has an unknown format".to_owned()) });
         };
-        let (what, request) = ("a request in the WAL", data.slice_ref(request));
+        let what = "a request in the WAL";
+        let request = data.slice_ref(request);
         let command = match number {
             field::PUT => KvCommand::Put(decode::<crate::api::PutRequest>(what, request)?.into()),
             field::DELETE_RANGE => {
@@ -142,9 +143,10 @@ impl Replay<'_> {
         if !auth.is_required || matches!(command, KvCommand::Compact { .. } | KvCommand::LeaseGrant { .. }) {
             return Ok(Caller::Node);
         }
-        match header.auth_revision > auth.revision {
-            true => Ok(Caller::User { name: header.user, proof: Proof::Certificate(()) }),
-            false => Err("has no user, or an outdated token".to_owned()),
+        if header.auth_revision > auth.revision {
+            Ok(Caller::User { name: header.user, proof: Proof::Certificate(()) })
+        } else {
+            Err("has no user, or an outdated token".to_owned())
         }
     }
 

@@ -184,13 +184,15 @@ pub(super) fn sequence_of(name: &str) -> Option<u64> {
 
 impl Scan {
     fn read_file(&mut self, file: &dyn File, number: usize, is_last: bool) -> EtcdResult<()> {
-        let (mut frames, file_len) = (FrameReader { file, offset: 0, unread: Bytes::new() }, file.len()?);
+        let mut frames = FrameReader { file, offset: 0, unread: Bytes::new() };
+        let file_len = file.len()?;
         loop {
             let word = frames.take(LENGTH_BYTES)?.first_chunk().map_or(0, |word| u64::from_le_bytes(*word));
             if word == 0 {
                 return Ok(());
             }
-            let (offset, len) = (frames.offset, word & (u64::MAX >> 8));
+            let offset = frames.offset;
+            let len = word & (u64::MAX >> 8);
             let padded = len + if word >> 63 == 1 { word >> 56 & 7 } else { 0 };
             let invalid = || corrupt(format_args!("the record at byte {offset} is invalid"));
             if padded > RECORD_BYTES_MAX {
@@ -227,7 +229,8 @@ impl Scan {
                 if wal.member_id != 0 && (wal.member_id, wal.cluster_id) != (member_id, cluster_id) {
                     return Err(corrupt("it belongs to another member than the file before it"));
                 }
-                (wal.member_id, wal.cluster_id) = (member_id, cluster_id);
+                wal.member_id = member_id;
+                wal.cluster_id = cluster_id;
             }
             HARD_STATE => self.commit = decode::<HardStateProto>("a hard state", data)?.commit,
             SNAPSHOT => self.snapshots.push(decode("a snapshot record", data)?),

@@ -45,7 +45,8 @@ impl StagedState {
 impl BackupParts {
     /// Adds rows until a chunk is full or no row is left.
     fn fill_chunk(&mut self, state: &StagedState) -> io::Result<()> {
-        let (last_row, mut pushed) = (self.last_row.clone(), Ok(()));
+        let last_row = self.last_row.clone();
+        let mut pushed = Ok(());
         state.range(last_row.as_deref().map_or(Unbounded, Excluded), Unbounded, &mut |row, value| {
             let key = state_keys::stored(row);
             pushed = self.push_time(Some(&key)).and_then(|()| self.chunks.push(&key, value).map_err(io::Error::other));

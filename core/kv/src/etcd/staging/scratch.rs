@@ -105,7 +105,8 @@ impl Spool {
     /// Appends the bytes from `at` to `end` to `to`.
     fn read(&self, at: u64, end: u64, to: &mut Vec<u8>) -> EtcdResult<()> {
         if let Some(file) = self.file.as_ref().filter(|_| at < self.written) {
-            let (start, len) = (to.len(), (end.min(self.written) - at) as usize);
+            let start = to.len();
+            let len = (end.min(self.written) - at) as usize;
             to.resize(start + len, 0);
             if file.read_at(at, &mut to[start..]).map_err(EtcdError::Scratch)? < len {
                 return Err(EtcdError::Scratch(io::ErrorKind::UnexpectedEof.into()));
@@ -136,7 +137,8 @@ impl SpoolReader {
             return Ok(None);
         }
         let mut header = self.take(spool, PAIR_HEADER_BYTES)?;
-        let (key_len, value_len) = (header.get_u32_le() as usize, header.get_u32_le() as usize);
+        let key_len = header.get_u32_le() as usize;
+        let value_len = header.get_u32_le() as usize;
         Ok(Some((self.take(spool, key_len)?, value_len)))
     }
 
@@ -145,9 +147,11 @@ impl SpoolReader {
             if missing > self.end - self.at {
                 return Err(EtcdError::Scratch(io::ErrorKind::InvalidData.into()));
             }
-            let (end, mut bytes) = (self.end.min(self.at + missing.max(READ_BYTES)), self.unread.to_vec());
+            let end = self.end.min(self.at + missing.max(READ_BYTES));
+            let mut bytes = self.unread.to_vec();
             spool.read(self.at, end, &mut bytes)?;
-            (self.at, self.unread) = (end, bytes.into());
+            self.at = end;
+            self.unread = bytes.into();
         }
         let taken = self.unread.split_to(len);
         if len as u64 > READ_BYTES {

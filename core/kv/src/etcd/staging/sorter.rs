@@ -28,16 +28,25 @@ struct PairAt {
 
 impl ExternalSorter {
     pub(crate) fn new(scratch: &Scratch) -> Self {
-        let (runs, data, pairs) = Default::default();
-        Self { spool: Spool::new(scratch), runs, data, pairs, run_bytes: scratch.memory_bytes }
+        Self {
+            spool: Spool::new(scratch),
+            runs: Vec::new(),
+            data: Vec::new(),
+            pairs: Vec::new(),
+            run_bytes: scratch.memory_bytes,
+        }
     }
 
     /// Adds a pair. The key and the value are each the concatenation of their parts.
     pub(crate) fn push(&mut self, key: &[&[u8]], value: &[&[u8]]) -> EtcdResult<()> {
         let start = self.data.len();
-        key.iter().for_each(|part| self.data.extend_from_slice(part));
+        for part in key.iter() {
+            self.data.extend_from_slice(part);
+        }
         let key = start..self.data.len();
-        value.iter().for_each(|part| self.data.extend_from_slice(part));
+        for part in value.iter() {
+            self.data.extend_from_slice(part);
+        }
         self.pairs.push(PairAt { key, end: self.data.len() });
         if self.data.len() + size_of_val(&self.pairs[..]) >= self.run_bytes { self.write_run() } else { Ok(()) }
     }
@@ -48,7 +57,8 @@ impl ExternalSorter {
     }
 
     fn write_run(&mut self) -> EtcdResult<()> {
-        let (data, start) = (&self.data, self.spool.len());
+        let data = &self.data;
+        let start = self.spool.len();
         self.pairs.sort_by(|one, other| data[one.key.clone()].cmp(&data[other.key.clone()]));
         for PairAt { key, end } in self.pairs.drain(..) {
             self.spool.push(&data[key.clone()], &data[key.end..end])?;

@@ -142,7 +142,8 @@ impl StateRef for StagedState {
     fn range_values(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, Value) -> bool) {
         let is_within = |key: &[u8]| RangeBounds::<[u8]>::contains(&(Unbounded, to), key);
         let changes = self.changes.range::<[u8], _>((from, Unbounded));
-        let (mut changes, mut is_wanted) = (changes.take_while(|(key, _)| is_within(key)).peekable(), true);
+        let mut changes = changes.take_while(|(key, _)| is_within(key)).peekable();
+        let mut is_wanted = true;
         let start = if let Included(start) | Excluded(start) = from { start } else { &[] };
         let scanned = self.table.scan(start, &mut |key, stored| {
             while is_wanted && let Some((changed, value)) = changes.next_if(|(changed, _)| **changed < key) {

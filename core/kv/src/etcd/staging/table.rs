@@ -21,7 +21,9 @@ struct Block {
 
 impl SortedTable {
     pub(super) fn write(mut pairs: MergedRuns, scratch: &Scratch) -> EtcdResult<Self> {
-        let (mut spool, mut blocks, mut last) = (Spool::new(scratch), Vec::<Block>::new(), None);
+        let mut spool = Spool::new(scratch);
+        let mut blocks = Vec::<Block>::new();
+        let mut last = None;
         while let Some((key, value)) = pairs.next_pair()? {
             if last.replace(key.clone()).as_ref() == Some(&key) {
                 return Err(corrupt("the source has a record twice"));

@@ -22,7 +22,8 @@ fn response(len: usize) -> Bytes {
 impl Table {
     /// A table with one record of this weight, under key 1.
     fn weighing(bytes: u64) -> Self {
-        let (mut least, mut table) = (Self::default(), Self::default());
+        let mut least = Self::default();
+        let mut table = Self::default();
         least.add(None, 0, 20);
         let rows: usize = least.state.iter().filter(|(row, _)| row[0] != b'm').map(|(k, v)| k.len() + v.len()).sum();
         assert!(table.add(None, bytes as usize - rows, 20));

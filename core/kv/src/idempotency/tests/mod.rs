@@ -86,7 +86,8 @@ proptest! {
     fn idempotency_records_match_the_model_within_their_limits(
         steps in vec((0..14u8, select(&[1, 2, 300, 600][..]), prop_oneof![6 => 0..2u64, 1 => 0..30u64]), 1..120),
     ) {
-        let (mut state, mut now) = (State::new(), Duration::ZERO);
+        let mut state = State::new();
+        let mut now = Duration::ZERO;
         let mut model = BTreeMap::<u8, (Duration, usize, Bytes)>::new();
         let mut times = Vec::new();
         for (key, len, pause_s) in steps {
@@ -113,7 +114,8 @@ proptest! {
                     let is_expected = if cached.is_cut { len >= 300 } else { cached.answer == response && len < 600 };
                     prop_assert!(is_expected, "{cached:?}");
                     let decode = |bytes: &Bytes| KvResponse::decode(bytes).expect("a response");
-                    let (cached, first) = (decode(&cached.answer), decode(&response));
+                    let cached = decode(&cached.answer);
+                    let first = decode(&response);
                     prop_assert_eq!(cached.revision, first.revision);
                     prop_assert!(matches!(cached.outcome, Ok(KvOutcome::Txn(txn)) if txn.succeeded));
                 }

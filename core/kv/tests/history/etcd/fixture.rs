@@ -60,7 +60,8 @@ pub fn database(state: &Rows, index: u64) -> Vec<u8> {
 
 /// The rows in the backup of a staged state.
 pub fn rows_of(state: StagedState) -> Rows {
-    let (mut verifier, mut rows) = (BackupVerifier::default(), Rows::new());
+    let mut verifier = BackupVerifier::default();
+    let mut rows = Rows::new();
     for part in state.into_backup() {
         let add = |key: &[u8], value: &Bytes| _ = rows.insert(Bytes::copy_from_slice(key), value.clone());
         verifier.push_and_visit_pairs(&part.expect("the source is readable"), add).expect("the backup is valid");

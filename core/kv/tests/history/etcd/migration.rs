@@ -72,7 +72,9 @@ proptest! {
 
     #[test]
     fn the_result_does_not_depend_on_where_the_database_ends(steps in steps(), part in 0..=100usize) {
-        let (mut store, mut wal, mut index) = (Store::without_settings(MIGRATION), wal(), 3);
+        let mut store = Store::without_settings(MIGRATION);
+        let mut wal = wal();
+        let mut index = 3;
         let mut db = database(&store.state.rows, index);
         for (at, step) in steps.iter().enumerate() {
             let Step::Execute(command) = step else { continue };
@@ -109,7 +111,8 @@ fn only_the_last_record_may_be_torn() {
     wal.entry(2, 4, &put_entry("a", ""));
     let whole = wal.files[0].len();
     wal.entry(2, 5, &put_entry("b", &"v".repeat(2_000)));
-    let (mut torn, mut flipped) = (wal.clone(), wal.clone());
+    let mut torn = wal.clone();
+    let mut flipped = wal.clone();
     torn.files[0][whole.next_multiple_of(512) + 512..][..512].fill(0);
     assert_eq!(keys(&torn, 3).as_deref(), Ok("a"));
     assert!(keys(torn.clone().cut(), 3).unwrap_err().contains("is corrupt"));
@@ -124,7 +127,9 @@ fn only_the_last_record_may_be_torn() {
 #[test]
 fn a_received_snapshot_replaces_the_entries_before_it() {
     let mut wal = wal();
-    (4..=12).for_each(|index| _ = wal.entry(2, index, &put_entry("stale", "")));
+    for index in 4..=12 {
+        wal.entry(2, index, &put_entry("stale", ""));
+    }
     wal.snapshot(3, 10, &[1, 2]);
     assert_eq!(keys(&wal, 3).as_deref(), Ok("stale"), "the snapshot is not committed");
     wal.commit(10);
@@ -218,7 +223,8 @@ fn the_directory_decides_what_a_start_does() {
     assert!(start(false, OwnData::Member).contains("etcd has run on it"));
     assert_eq!(start(true, OwnData::Member), "migrate, discard true");
 
-    let (database, migrated) = (Path::new("/data/member/snap/db"), Path::new("/data/member/snap/db.migrated"));
+    let database = Path::new("/data/member/snap/db");
+    let migrated = Path::new("/data/member/snap/db.migrated");
     // A seal that a crash has interrupted is completed.
     disk.rename(database, migrated).unwrap();
     disk.clone().with(vec![("member/snap/db".to_owned(), empty_database(0))]);

@@ -47,7 +47,9 @@ proptest! {
     #[test]
     fn a_converted_store_has_the_same_history_and_continues_alike(before in steps(), after in steps()) {
         let mut store = Store::new(MIGRATION);
-        commands(&before).for_each(|command| drop(store.execute(command.clone())));
+        for command in commands(&before) {
+            drop(store.execute(command.clone()));
+        }
         let mut copy = round_trip(&store, Revisions::Keep);
         for command in commands(&after).take(1).chain(commands(&after)) {
             prop_assert_eq!(history(&copy.state.rows), history(&store.state.rows));
@@ -76,7 +78,9 @@ proptest! {
         let mut file = file_of(&sample());
         file.truncate(file.len() - 32);
         for (page, at, bits) in changes {
-            file.iter_mut().skip(page * 4096 + at).take(1).for_each(|it| *it ^= bits);
+            for it in file.iter_mut().skip(page * 4096 + at).take(1) {
+                *it ^= bits;
+            }
         }
         let converted = convert(file, Revisions::Keep);
         prop_assert!(matches!(converted, Ok(_) | Err(EtcdError::Corrupt(_) | EtcdError::Unsupported(_))));
@@ -95,7 +99,8 @@ fn sample() -> Store {
 #[test]
 fn by_default_the_revision_jumps_and_the_history_is_dropped() {
     let store = sample();
-    let (copy, jumped) = (round_trip(&store, Revisions::Jump), 3 + SKIPPED_BY_NEW_CLUSTER);
+    let copy = round_trip(&store, Revisions::Jump);
+    let jumped = 3 + SKIPPED_BY_NEW_CLUSTER;
     assert_eq!((copy.revision().cast_unsigned(), compacted(&copy.state.rows)), (jumped, jumped));
     assert_eq!(history(&copy.state.rows).0, history(&store.state.rows).0[2..]);
     let summary = convert(file_of(&store), Revisions::Jump).expect("it is valid").1;
@@ -114,7 +119,8 @@ fn users_settings_and_idempotency_records_survive() {
     let once = IdempotentCommand { key: "id".into(), fingerprint: "f".into(), choice: 0, write }.into_command();
     store.apply(&quorate_kv::auth::Caller::Node, once.clone()).expect("it is permitted");
     let mut copy = round_trip(&store, Revisions::Keep);
-    let (rows, expected) = (&copy.state.rows, &store.state.rows);
+    let rows = &copy.state.rows;
+    let expected = &store.state.rows;
     let users =
         |rows| User::all(rows).into_iter().map(|(name, it)| (name, it.roles, it.password_hash)).collect::<Vec<_>>();
     assert_eq!(
@@ -134,7 +140,8 @@ fn users_settings_and_idempotency_records_survive() {
 
 #[test]
 fn the_flags_of_the_members_survive() {
-    let (mut store, flags) = (sample(), MemberFlags::new("n1", Settings::new(1 << 30, 128), Retention::UNLIMITED));
+    let mut store = sample();
+    let flags = MemberFlags::new("n1", Settings::new(1 << 30, 128), Retention::UNLIMITED);
     store
         .apply(&quorate_kv::auth::Caller::Node, KvCommand::RecordFlags(flags.clone()).encode())
         .expect("it is permitted");
@@ -167,7 +174,9 @@ fn a_delete_that_is_not_swept_yet_is_in_the_snapshot() {
 #[test]
 fn a_tree_of_three_levels_with_large_values_round_trips() {
     let mut store = Store::new(MIGRATION);
-    (0..7).for_each(|batch| store.write(puts(batch * 2_000..(batch + 1) * 2_000, 3_700)));
+    for batch in 0..7 {
+        store.write(puts(batch * 2_000..(batch + 1) * 2_000, 3_700));
+    }
     store.write([put("large", 3 << 20), put("empty", 0)]);
     let file = snapshot(&store.state.rows, 1, Duration::ZERO, &Scratch::in_memory());
     assert!(file.len() < 14_000 * 4_200 + (3 << 20), "{} bytes", file.len());

@@ -36,7 +36,9 @@ impl FakeDisk {
             }
             WriteStep::Sync { .. } => {
                 let writes = std::mem::take(&mut self.unsynced);
-                writes.iter().for_each(|write| self.apply(write, |_| true));
+                for write in writes.iter() {
+                    self.apply(write, |_| true);
+                }
             }
             WriteStep::Trim { segment, len } => {
                 let file = self.synced.get_mut(segment).expect("a closed segment exists");
@@ -99,7 +101,8 @@ fn action() -> impl Strategy<Value = Action> {
 
 /// What the log holds after a number of records, by brute force.
 fn model(records: &[Record]) -> (Vec<LogId>, Option<Vote>) {
-    let (mut entries, mut vote) = (Vec::<LogId>::new(), None);
+    let mut entries = Vec::<LogId>::new();
+    let mut vote = None;
     for record in records {
         match record {
             Record::Entry(entry) => entries.push(entry.log_id),
@@ -123,7 +126,9 @@ proptest! {
         let open = |disk: &mut FakeDisk, known: bool| {
             let recovered = disk.recover(known).expect("nothing was corrupted");
             let (writer, first) = LogWriter::open(LOG, SMALL, recovered.resume.clone());
-            first.steps.iter().for_each(|step| disk.perform(step));
+            for step in first.steps.iter() {
+                disk.perform(step);
+            }
             (writer, recovered)
         };
         let (mut writer, _) = open(&mut disk, false);
@@ -152,7 +157,9 @@ proptest! {
                     pushed.push(Record::Truncate(after));
                 }
                 Action::Flush => if let Some(flush) = writer.next_batch() {
-                    flush.steps.iter().for_each(|step| disk.perform(step));
+                    for step in flush.steps.iter() {
+                        disk.perform(step);
+                    }
                     writer.on_done();
                     durable = tickets_before + flush.through as usize;
                 } else {
@@ -160,7 +167,9 @@ proptest! {
                 },
                 Action::Crash { steps, coins, power } => {
                     if let Some(flush) = writer.next_batch() {
-                        flush.steps.iter().take(steps as usize).for_each(|step| disk.perform(step));
+                        for step in flush.steps.iter().take(steps as usize) {
+                            disk.perform(step);
+                        }
                     }
                     let mut coins = coins;
                     disk.power_loss(|| { coins = coins.rotate_left(1); !power || coins & 1 == 1 });
@@ -177,7 +186,7 @@ proptest! {
                     pushed.truncate(matching.unwrap_or(0));
                     durable = pushed.len();
                     tickets_before = durable;
-                    let (last, _) = (recovered.resume.base.last, ());
+                    let last = recovered.resume.base.last;
                     prop_assert_eq!(last, model(&pushed).0.last().copied());
                 }
             }
@@ -196,18 +205,24 @@ proptest! {
 fn sample_log() -> FakeDisk {
     let mut disk = FakeDisk::default();
     let (mut writer, first) = LogWriter::open(LOG, SMALL, Resume::default());
-    first.steps.iter().for_each(|step| disk.perform(step));
+    for step in first.steps.iter() {
+        disk.perform(step);
+    }
     writer.on_done();
     for index in 0..20 {
         let payload = Payload::Command(Bytes::from(vec![index as u8; 1000]).into());
         writer.push(Record::Entry(Entry { log_id: LogId::new(1, index), payload }));
         let flush = writer.next_batch().expect("a record is queued");
-        flush.steps.iter().for_each(|step| disk.perform(step));
+        for step in flush.steps.iter() {
+            disk.perform(step);
+        }
         writer.on_done();
     }
     writer.push_seal();
     let flush = writer.next_batch().expect("a seal is wanted");
-    flush.steps.iter().for_each(|step| disk.perform(step));
+    for step in flush.steps.iter() {
+        disk.perform(step);
+    }
     disk
 }
 
@@ -216,7 +231,9 @@ fn sample_log() -> FakeDisk {
 fn a_corrupt_newest_base_is_reported_instead_of_purged_segments() {
     let mut disk = FakeDisk::default();
     let (mut writer, first) = LogWriter::open(LOG, SMALL, Resume::default());
-    first.steps.iter().for_each(|step| disk.perform(step));
+    for step in first.steps.iter() {
+        disk.perform(step);
+    }
     writer.on_done();
     let entries = (0..20).map(|index| {
         let payload = Payload::Command(Bytes::from(vec![7; 1000]).into());
@@ -225,7 +242,9 @@ fn a_corrupt_newest_base_is_reported_instead_of_purged_segments() {
     for record in entries.chain([Record::Purge(LogId::new(1, 15))]) {
         writer.push(record);
         let flush = writer.next_batch().expect("a record is queued");
-        flush.steps.iter().for_each(|step| disk.perform(step));
+        for step in flush.steps.iter() {
+            disk.perform(step);
+        }
         writer.on_done();
     }
     let recovered = |disk: &FakeDisk| {
@@ -333,7 +352,8 @@ fn a_batch_of_a_newer_format_is_rejected_and_not_truncated() {
     let (&newest, bytes) = disk.synced.last_key_value().expect("segments");
     let last = scan_segment(newest, &bytes.clone().into(), Some(LOG)).batches.last().expect("a batch").header;
     let buf = vec![0; BATCH_HEADER_BYTES];
-    let (seq, end) = (last.sequence + 1, last.end() as usize);
+    let seq = last.sequence + 1;
+    let end = last.end() as usize;
     let (mut batch, _) = encode_batch(LOG.uuid, BatchKind::Data, newest, last.end(), seq, last.crc, buf);
     batch[4] = 2;
     let crc = crc32c::crc32c(&batch[..60]).to_le_bytes();
@@ -353,7 +373,9 @@ fn an_exhausted_counter_is_rejected_and_never_wraps() {
         let base = Base { boot_epoch: epoch, ..Base::default() };
         let (writer, first) = LogWriter::open(LOG, SMALL, Resume { base, ..Resume::default() });
         assert_eq!(writer.boot_epoch(), epoch + 1);
-        first.steps.iter().for_each(|step| disk.perform(step));
+        for step in first.steps.iter() {
+            disk.perform(step);
+        }
         match disk.recover(true) {
             Ok(recovered) => assert!(!rejected && recovered.resume.base.boot_epoch == epoch + 1),
             Err(error) => assert!(rejected && error.kind == CorruptionKind::CounterTooHigh, "{error}"),
@@ -366,7 +388,9 @@ fn an_exhausted_counter_is_rejected_and_never_wraps() {
 fn writer_and_recovery_agree_on_record_locations() {
     let mut disk = FakeDisk::default();
     let (mut writer, first) = LogWriter::open(LOG, SMALL, Resume::default());
-    first.steps.iter().for_each(|step| disk.perform(step));
+    for step in first.steps.iter() {
+        disk.perform(step);
+    }
     writer.on_done();
     let mut placed = Vec::new();
     for index in 0..20 {
@@ -374,7 +398,9 @@ fn writer_and_recovery_agree_on_record_locations() {
         writer.push(Record::Entry(Entry { log_id: LogId::new(1, index), payload }));
         if index % 3 == 0 {
             let flush = writer.next_batch().expect("a record is queued");
-            flush.steps.iter().for_each(|step| disk.perform(step));
+            for step in flush.steps.iter() {
+                disk.perform(step);
+            }
             writer.on_done();
             placed.extend(flush.placed.into_iter().map(|(_, id, location)| (id, location, false)));
         }
@@ -486,7 +512,9 @@ fn the_log_is_reset_when_it_disagrees_with_the_store() {
 fn purging_deletes_segments_and_keeps_the_vote() {
     let mut disk = FakeDisk::default();
     let (mut writer, first) = LogWriter::open(LOG, SMALL, Resume::default());
-    first.steps.iter().for_each(|step| disk.perform(step));
+    for step in first.steps.iter() {
+        disk.perform(step);
+    }
     writer.on_done();
     let vote = Vote { term: 3, node: NodeId(9), committed: true };
     let mut records = vec![Record::Vote(vote)];
@@ -500,7 +528,9 @@ fn purging_deletes_segments_and_keeps_the_vote() {
     for record in records {
         writer.push(record);
         let flush = writer.next_batch().expect("a record is queued");
-        flush.steps.iter().for_each(|step| disk.perform(step));
+        for step in flush.steps.iter() {
+            disk.perform(step);
+        }
         writer.on_done();
     }
     assert!(disk.synced.len() < 5, "{} segments are left", disk.synced.len());

@@ -114,7 +114,8 @@ impl Enable {
     async fn run(self, console: &mut Console) -> CmdResult<()> {
         let mut args = self.args.clone();
         args.api.auth = args.api.auth.tls_only();
-        let (mut client, on) = (AuthClient::new(&args, console), json!({ "enabled": true }));
+        let mut client = AuthClient::new(&args, console);
+        let on = json!({ "enabled": true });
         if client.is_enabled().await? {
             return client.print_done("authentication is already enabled; nothing was changed", &on);
         }

@@ -74,11 +74,14 @@ pub(super) async fn start(bench: &Arc<Bench>, api: &[Endpoint]) -> BenchResult<(
     filled.map_err(|error| BenchError::Nothing(status_text(&error)))?;
     eprint_line(&format!("wrote them in {:.1} s", load.started.elapsed().as_secs_f64()));
 
-    let (stats, mut clients) = (bench.start_stats(), ClientTasks::new());
-    let (ends, after) = (stats.end, load.newest.load(Relaxed));
+    let stats = bench.start_stats();
+    let mut clients = ClientTasks::new();
+    let ends = stats.end;
+    let after = load.newest.load(Relaxed);
     // Work with an operation must finish within the grace period. Other work is dropped when the run ends.
     let mut spawn = |finishes: Option<BenchOp>, work: futures_util::future::BoxFuture<'static, ()>| {
-        let (stats, until) = (stats.clone(), if finishes.is_some() { ends + GRACE } else { ends });
+        let stats = stats.clone();
+        let until = if finishes.is_some() { ends + GRACE } else { ends };
         clients.spawn(async move {
             if let (Err(_), Some(operation)) = (timeout_at(until.into(), work).await, finishes) {
                 let why = format!("a watcher or a list had not finished {} s after the run", GRACE.as_secs());
@@ -90,7 +93,9 @@ pub(super) async fn start(bench: &Arc<Bench>, api: &[Endpoint]) -> BenchResult<(
     for node in 0..api.len() {
         spawn(Some(BenchOp::Event), Box::pin(load.clone().watch(node, after, stats.clone())));
     }
-    (0..bench.clients as usize).for_each(|client| spawn(None, Box::pin(load.clone().update(client, stats.clone()))));
+    for client in 0..bench.clients as usize {
+        spawn(None, Box::pin(load.clone().update(client, stats.clone())));
+    }
     if bench.list_every > 0 {
         spawn(Some(BenchOp::List), Box::pin(load.clone().list(stats.clone())));
     }
@@ -116,7 +121,9 @@ impl KubernetesLoad {
                     Err(error) => return Err(error),
                 }
             };
-            known.iter().for_each(|known| known.store(revision, Relaxed));
+            for known in known.iter() {
+                known.store(revision, Relaxed);
+            }
         }
         Ok(())
     }
@@ -129,7 +136,8 @@ impl KubernetesLoad {
             if let Some(due) = due {
                 sleep_until(due.into()).await;
             }
-            let (key, start) = (rng.random_range(0..self.revisions.len()), due.unwrap_or_else(Instant::now));
+            let key = rng.random_range(0..self.revisions.len());
+            let start = due.unwrap_or_else(Instant::now);
             match self.update_key(client, key).await {
                 Ok(true) => stats.record(BenchOp::Update, start, Ok(())),
                 // Another client updated the key first.
@@ -144,8 +152,10 @@ impl KubernetesLoad {
 
     /// Returns whether the key still had its last known revision.
     async fn update_key(&self, client: usize, number: usize) -> Result<bool, Status> {
-        let (key, known) = (Bytes::from(self.bench.key(number as u64)), &self.revisions[number]);
-        let (target, operand) = (CompareTarget::Mod.into(), Some(Operand::ModRevision(known.load(Relaxed))));
+        let key = Bytes::from(self.bench.key(number as u64));
+        let known = &self.revisions[number];
+        let target = CompareTarget::Mod.into();
+        let operand = Some(Operand::ModRevision(known.load(Relaxed)));
         let request = TxnRequest {
             compare: vec![Compare { key: key.clone(), target, operand, ..Compare::default() }],
             success: vec![self.put(number)],
@@ -163,8 +173,8 @@ impl KubernetesLoad {
     fn put(&self, number: usize) -> RequestOp {
         let mut value = vec![b'x'; self.bench.value_bytes as usize];
         value[..8].copy_from_slice(&(self.started.elapsed().as_micros() as u64).to_le_bytes());
-        let (key, value) = (self.bench.key(number as u64).into(), value.into());
-        Request::Put(PutRequest { key, value, ..PutRequest::default() }).into()
+        let key = self.bench.key(number as u64).into();
+        Request::Put(PutRequest { key, value: value.into(), ..PutRequest::default() }).into()
     }
 
     async fn txn(&self, client: usize, request: TxnRequest) -> Result<TxnResponse, Status> {
@@ -176,10 +186,16 @@ impl KubernetesLoad {
 
     /// Ends after receiving all updates of the run.
     async fn watch(self: Arc<Self>, node: usize, after: i64, stats: Arc<BenchStats>) {
-        let (key, range_end) = (PREFIX.into(), PREFIX_END.into());
-        let create = WatchCreate { key, range_end, start_revision: after + 1, prev_kv: true, ..WatchCreate::default() };
+        let create = WatchCreate {
+            key: PREFIX.into(),
+            range_end: PREFIX_END.into(),
+            start_revision: after + 1,
+            prev_kv: true,
+            ..WatchCreate::default()
+        };
         let request = WatchRequest { kind: Some(WatchKind::Create(create)) };
-        let (node, mut seen) = (&self.nodes[node], after);
+        let node = &self.nodes[node];
+        let mut seen = after;
         let watched = async {
             let mut responses =
                 node.watches.stream("/etcdserverpb.Watch/Watch", node.metadata.clone(), request).await?;

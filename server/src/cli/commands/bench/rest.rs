@@ -39,7 +39,8 @@ pub(super) async fn start(bench: &Arc<Bench>, api: &[Endpoint]) -> BenchResult<(
 async fn fill(bench: &Arc<Bench>, connections: Vec<BenchClient>) -> CmdResult<Vec<BenchClient>> {
     let mut clients = JoinSet::new();
     for (number, mut connection) in (0..).zip(connections) {
-        let (bench, value) = (bench.clone(), bench.value());
+        let value = bench.value();
+        let bench = bench.clone();
         clients.spawn(async move {
             for key in (number..bench.keys).step_by(bench.clients as usize) {
                 connection.exchange(&Method::PUT, &format!("/kv/{}", bench.key(key)), Some(&value)).await?;
@@ -51,14 +52,17 @@ async fn fill(bench: &Arc<Bench>, connections: Vec<BenchClient>) -> CmdResult<Ve
 }
 
 async fn work(bench: Arc<Bench>, number: u64, mut client: BenchClient, stats: Arc<BenchStats>) -> CmdResult<()> {
-    let (mut rng, value) = (SmallRng::seed_from_u64(number), bench.value());
+    let mut rng = SmallRng::seed_from_u64(number);
+    let value = bench.value();
     let read_query = if bench.consistency == ReadConsistency::Stale { "?consistency=stale" } else { "" };
     while Instant::now() < stats.end {
-        let (operation, method, query, body) = match rng.random_range(0..100) < bench.reads {
-            true => (BenchOp::Get, Method::GET, read_query, None),
-            false => (BenchOp::Put, Method::PUT, "", Some(&*value)),
+        let (operation, method, query, body) = if rng.random_range(0..100) < bench.reads {
+            (BenchOp::Get, Method::GET, read_query, None)
+        } else {
+            (BenchOp::Put, Method::PUT, "", Some(&*value))
         };
-        let (target, start) = (format!("/kv/{}{query}", bench.key(rng.random_range(0..bench.keys))), Instant::now());
+        let target = format!("/kv/{}{query}", bench.key(rng.random_range(0..bench.keys)));
+        let start = Instant::now();
         let outcome = client.exchange_or_reopen(&method, &target, body).await;
         if outcome.as_ref().is_err_and(AdminError::is_auth_failure) {
             return outcome;

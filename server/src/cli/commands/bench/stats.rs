@@ -69,7 +69,8 @@ impl OpStats {
     }
 
     fn row(&self, operation: String, clients: u32, elapsed: Duration) -> BenchRow {
-        let (latencies, seconds) = (&self.latencies, elapsed.as_secs_f64());
+        let latencies = &self.latencies;
+        let seconds = elapsed.as_secs_f64();
         let ms = |micros: u64| micros as f64 / 1_000.0;
         let at = |quantile| ms(latencies.value_at_quantile(quantile));
         BenchRow {
@@ -125,7 +126,8 @@ impl BenchStats {
         if state.by_op.values().all(|op| op.latencies.is_empty()) {
             return Err(state.first_error.clone().unwrap_or_else(|| "the time was too short".into()));
         }
-        let (name, measured) = (|operation| format!("{operation:?}").to_lowercase(), self.end - self.warm_up_end);
+        let name = |operation| format!("{operation:?}").to_lowercase();
+        let measured = self.end - self.warm_up_end;
         Ok(state.by_op.iter().map(|(operation, op)| op.row(name(*operation), clients, measured)).collect())
     }
 
@@ -143,7 +145,8 @@ impl BenchStats {
             let state = lock(&self.state);
             let done: u64 = state.by_op.range(..BenchOp::Event).map(|(_, op)| op.latencies.len()).sum();
             let errors: u64 = state.by_op.values().map(|op| op.errors).sum();
-            let (elapsed, rate) = (second - warm_up, done - before);
+            let elapsed = second - warm_up;
+            let rate = done - before;
             eprint_line(&format!("{elapsed} of {seconds} s: {rate} operations/s, {errors} errors"));
             before = done;
         }
@@ -175,7 +178,9 @@ fn results_exclude_the_warm_up() {
     let stats = BenchStats::new(Duration::from_secs(60), Duration::from_secs(2));
     stats.record(BenchOp::Get, Instant::now(), Ok(()));
     assert_eq!(stats.rows(3).expect_err("there is nothing"), "the time was too short");
-    (1..=100).for_each(|ms| stats.add(BenchOp::Put, Duration::from_millis(ms), Ok(())));
+    for ms in 1..=100 {
+        stats.add(BenchOp::Put, Duration::from_millis(ms), Ok(()));
+    }
     stats.add(BenchOp::Put, Duration::from_secs(9), Err("lost".into()));
     let rows = stats.rows(3).expect("there is something");
     let [row] = &rows[..] else { panic!("{rows:?}") };

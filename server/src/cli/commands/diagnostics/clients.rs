@@ -35,7 +35,8 @@ impl Clients {
             ]
         };
         let shown = Vec::from_iter(response.clients.iter().take(self.limit as usize).map(row));
-        let (all, window) = (response.clients.len(), response.window_seconds);
+        let all = response.clients.len();
+        let window = response.window_seconds;
         let sentence = format!("The busiest {} of {all} clients, in the last {window} s.", shown.len());
         let head = ["ADDRESS", "NODE", "CONNECTIONS", "REQUESTS/S", "WRITES/S", "BYTES/S", "AGENT"];
         console.write(rows(&self.args, head, &shown, &sentence))

@@ -45,7 +45,8 @@ fn paragraph(slow: &SlowRequest, console: &Console) -> String {
     let title = console.paint(Colour::Bold, &format!("{request}{key}"));
     let at_leader = slow.at_leader.iter().map(|it| format!("; at {}: {}", it.node, PhaseTime::text(&it.parts)));
     let at_leader: String = at_leader.collect();
-    let (agent, phases) = (agent(&slow.agent), PhaseTime::text(&slow.parts));
+    let agent = agent(&slow.agent);
+    let phases = PhaseTime::text(&slow.parts);
     format!("{title}\n  {time} at {node}, from {client} ({agent})\n  {why}\n  ms: {phases}{at_leader}\n")
 }
 

@@ -93,7 +93,8 @@ impl ImportCmd {
 
     async fn write(&self, to: &mut impl Write, scratch_dir: &Path) -> Result<ImportReport, ImportError> {
         let revisions = if self.keep_revisions { Revisions::Keep } else { Revisions::Jump };
-        let (source, scratch) = (self.source().await?, scratch_in(scratch_dir));
+        let source = self.source().await?;
+        let scratch = scratch_in(scratch_dir);
         // After this linearizable read, the member's snapshot has every acknowledged write.
         let at = source.current_header().await?;
         let (state, mut report) = match source.snapshot(&scratch).await? {
@@ -110,7 +111,9 @@ impl ImportCmd {
         };
         report.last_revision = source.current_header().await?.revision.cast_unsigned();
         write_backup(state, to).await.map_err(ImportError::file(&self.file))?;
-        report.warnings().iter().for_each(|warning| eprint_line(&format!("warning: {warning}")));
+        for warning in report.warnings().iter() {
+            eprint_line(&format!("warning: {warning}"));
+        }
         Ok(report)
     }
 
@@ -131,10 +134,14 @@ impl ImportCmd {
 }
 
 fn source_address(text: &str) -> Result<Url, String> {
-    text.parse::<Url>().map_err(|error| match text.contains(',') {
-        true => "name only one member: each has all keys".to_owned(),
-        false if Path::new(text).exists() => "name a running etcd; `quorate restore` takes its snapshots".to_owned(),
-        false => error.to_string(),
+    text.parse::<Url>().map_err(|error| {
+        if text.contains(',') {
+            "name only one member: each has all keys".to_owned()
+        } else if Path::new(text).exists() {
+            "name a running etcd; `quorate restore` takes its snapshots".to_owned()
+        } else {
+            error.to_string()
+        }
     })
 }
 
@@ -145,11 +152,14 @@ async fn read(
     revisions: Revisions,
     scratch: &Scratch,
 ) -> Result<(StagedState, ImportReport), ImportError> {
-    let (import, mut rows) = (Import::new(at.cluster_id, at.revision)?, StateBuilder::new(scratch));
+    let import = Import::new(at.cluster_id, at.revision)?;
+    let mut rows = StateBuilder::new(scratch);
     rows.extend(if revisions == Revisions::Keep { import.store_without_jump() } else { import.store() })?;
     let mut report = ImportReport::default();
     report.contents.revision = at.revision.cast_unsigned();
-    let (mut pages, mut progress, mut in_use) = (RangePager::at(at.revision), ProgressLine::new(), BTreeSet::new());
+    let mut pages = RangePager::at(at.revision);
+    let mut progress = ProgressLine::new();
+    let mut in_use = BTreeSet::new();
     while let Some(page) = pages.next(source).await? {
         for kv in &page {
             rows.extend(import.key(kv)?)?;
@@ -185,7 +195,8 @@ async fn read_leases(
 }
 
 async fn write_backup(state: StagedState, to: &mut impl Write) -> io::Result<()> {
-    let (mut progress, mut bytes) = (ProgressLine::new(), 0);
+    let mut progress = ProgressLine::new();
+    let mut bytes = 0;
     for part in state.into_backup() {
         let part = part?;
         to.write_all(&part)?;

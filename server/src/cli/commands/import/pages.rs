@@ -34,8 +34,9 @@ impl RangePager {
 
     pub(super) async fn next(&mut self, source: &EtcdSource) -> Result<Option<Vec<KeyValue>>, ImportError> {
         while let Some(key) = self.from.clone() {
-            let (limit, revision) = (self.limit as i64, self.revision);
-            let request = RangeRequest { key, range_end: ZERO, limit, revision, ..RangeRequest::default() };
+            let limit = self.limit as i64;
+            let request =
+                RangeRequest { key, range_end: ZERO, limit, revision: self.revision, ..RangeRequest::default() };
             match source.range(request).await {
                 Err(ImportError::TooLarge(_)) if limit > 1 => self.limit = (self.limit / 4).clamp(1, FIRST_PAGE_KEYS),
                 page => return self.accept(page?).map(Some),

@@ -62,7 +62,8 @@ impl ImportReport {
     }
 
     pub(super) fn warnings(&self) -> Vec<String> {
-        let (revision, last_revision) = (self.contents.revision, self.last_revision);
+        let revision = self.contents.revision;
+        let last_revision = self.last_revision;
         let written = (last_revision > revision).then(|| {
             format!(
                 "the source was written to meanwhile: it is at revision {last_revision}, and the file has no change \

@@ -63,8 +63,11 @@ impl EtcdSource {
 
     /// Downloads the member's snapshot to a temporary file. The inner error says why the source provides none.
     pub(super) async fn snapshot(&self, scratch: &Scratch) -> Result<Result<Box<dyn File>, &'static str>, ImportError> {
-        let (file, mut hash, mut len) = (scratch.file().map_err(ImportError::Scratch)?, SnapshotHash::default(), 0);
-        let (metadata, mut progress) = (self.metadata.lock().await.clone(), ProgressLine::new());
+        let file = scratch.file().map_err(ImportError::Scratch)?;
+        let mut hash = SnapshotHash::default();
+        let mut len = 0;
+        let metadata = self.metadata.lock().await.clone();
+        let mut progress = ProgressLine::new();
         let mut opened = self.channel.server_stream("/etcdserverpb.Maintenance/Snapshot", metadata, ()).await;
         loop {
             let silent = |_| Err(Status::deadline_exceeded("its snapshot has stalled"));
@@ -143,7 +146,8 @@ impl EtcdSource {
     }
 
     fn explain(&self, status: &Status) -> ImportError {
-        let (address, text) = (self.address.clone(), status.message().to_owned());
+        let address = self.address.clone();
+        let text = status.message().to_owned();
         match (status.code(), status.message().strip_prefix("etcdserver: ")) {
             (_, Some("mvcc: required revision has been compacted")) => ImportError::Compacted,
             (_, Some("permission denied")) => ImportError::Forbidden(address),

@@ -40,7 +40,8 @@ pub(crate) struct Delete {
 
 impl Delete {
     pub(super) async fn run(self, console: &mut Console) -> CmdResult {
-        let (mut cluster, key) = (self.args.cluster(), self.key.unwrap_or_default());
+        let mut cluster = self.args.cluster();
+        let key = self.key.unwrap_or_default();
         let (revision, count) = if self.conditions.is_empty() {
             let target = match (self.all, self.prefix) {
                 (true, _) => "/kv?prefix=&all=true".to_owned(),

@@ -35,7 +35,9 @@ pub(crate) struct Get {
 
 impl Get {
     pub(super) async fn run(self, console: &mut Console) -> CmdResult {
-        let (mut cluster, key, query) = (self.args.cluster(), &self.key, self.read.query());
+        let mut cluster = self.args.cluster();
+        let key = &self.key;
+        let query = self.read.query();
         let response = cluster.get(&format!("/kv/{key}?{query}")).await;
         let response = response.map_err(|error| if error.is_not_found() { self.not_found() } else { error })?;
         let found =

@@ -38,7 +38,9 @@ struct HistoryPage {
 
 impl History {
     pub(super) async fn run(self, console: &mut Console) -> CmdResult {
-        let (mut cluster, mut left, mut before) = (self.args.cluster(), self.limit.unwrap_or(u64::MAX), String::new());
+        let mut cluster = self.args.cluster();
+        let mut left = self.limit.unwrap_or(u64::MAX);
+        let mut before = String::new();
         loop {
             let target = format!("/history/{}?limit={}{before}", self.key, left.min(PAGE_CHANGES));
             let page: HistoryPage = cluster.fetch(&RestRequest::get(target)).await?;

@@ -60,9 +60,10 @@ pub(super) async fn read(what: &str, file: Option<PathBuf>) -> CmdResult<Bytes> 
             None => Box::new(io::stdin()),
         };
         let mut bytes = Vec::new();
-        match from.take(INPUT_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > INPUT_BYTES_MAX {
-            true => Err(io::Error::other("it has more than 64 MiB, which no node takes")),
-            false => Ok(Bytes::from(bytes)),
+        if from.take(INPUT_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > INPUT_BYTES_MAX {
+            Err(io::Error::other("it has more than 64 MiB, which no node takes"))
+        } else {
+            Ok(Bytes::from(bytes))
         }
     });
     let read = read.await.unwrap_or_else(|error| Err(error.into()));

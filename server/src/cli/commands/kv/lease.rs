@@ -143,7 +143,8 @@ impl LeaseInfo {
 }
 
 async fn list(args: &ClientArgs, console: &mut Console) -> CmdResult<()> {
-    let (mut cluster, mut query) = (args.cluster(), String::new());
+    let mut cluster = args.cluster();
+    let mut query = String::new();
     loop {
         let LeasePage { leases, next } = cluster.fetch(&RestRequest::get(format!("/leases{query}"))).await?;
         if args.output == OutputFormat::Text {
@@ -178,7 +179,8 @@ impl LeaseArgs {
         let lease = renew(&mut cluster, &self.id).await?;
         lease.print("renewed", self.args.output, console)?;
         let every = Duration::from_secs(lease.ttl) / RENEWALS_PER_TTL;
-        let (mut cluster, mut is_failing) = (cluster.with_timeout(every), false);
+        let mut cluster = cluster.with_timeout(every);
+        let mut is_failing = false;
         loop {
             sleep(if is_failing { every.min(Duration::from_secs(1)) / 2 } else { every }).await;
             // Leases do not expire while the cluster has no leader, so a retry is never too late.

@@ -58,7 +58,9 @@ struct ListEntry {
 
 impl List {
     pub(super) async fn run(self, console: &mut Console) -> CmdResult {
-        let (mut cluster, mut left, mut after) = (self.args.cluster(), self.limit.unwrap_or(u64::MAX), None);
+        let mut cluster = self.args.cluster();
+        let mut left = self.limit.unwrap_or(u64::MAX);
+        let mut after = None;
         // Pinning a revision may have to start the history, which needs a quorum.
         let mut pin = if self.read.revision.is_some() || self.read.stale { "" } else { "&revision=now" };
         loop {
@@ -66,7 +68,8 @@ impl List {
             let entries = entries(&cluster, &page)?;
             self.print(&entries, after.is_none(), console)?;
             left = left.saturating_sub(entries.len() as u64);
-            (after, pin) = (page.next, "");
+            after = page.next;
+            pin = "";
             if after.is_none() || left == 0 || console.is_closed() {
                 return Ok(code::OK);
             }
@@ -74,7 +77,8 @@ impl List {
     }
 
     fn target(&self, left: u64, after: Option<&str>) -> String {
-        let (prefix, limit) = (self.prefix.as_deref().unwrap_or_default(), left.min(PAGE_ITEMS));
+        let prefix = self.prefix.as_deref().unwrap_or_default();
+        let limit = left.min(PAGE_ITEMS);
         let folders = if self.folders { "&delimiter=/" } else { "" };
         let after = after.map(|after| format!("&after={after}")).unwrap_or_default();
         format!("/kv?prefix={prefix}&limit={limit}&keys_only={}&{}{folders}{after}", self.keys_only, self.read.query())

@@ -75,7 +75,8 @@ impl Put {
             Err(why) if self.json => bail!(code::USAGE, "the value is not JSON: {why}"),
             _ => (given, "application/octet-stream"),
         };
-        let (mut cluster, conditions) = (self.args.cluster(), self.conditions.clone().if_absent(self.if_absent));
+        let mut cluster = self.args.cluster();
+        let conditions = self.conditions.clone().if_absent(self.if_absent);
         let written = if conditions.is_empty() {
             let ttl = self.ttl.map(|ttl| format!("?ttl={ttl}"));
             let query = ttl.or(self.lease.as_ref().map(|id| format!("?lease={id}"))).unwrap_or_default();

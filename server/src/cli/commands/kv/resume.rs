@@ -128,7 +128,9 @@ impl ResumingWatch {
 
     async fn resume(&mut self, why: &str) -> CmdResult<()> {
         eprint_line(&format!("the watch is interrupted, and will resume where it stopped: {why}"));
-        (self.unread, self.searched, self.position.seen) = (BytesMut::new(), 0, 0);
+        self.unread = BytesMut::new();
+        self.searched = 0;
+        self.position.seen = 0;
         self.connection = loop {
             self.cluster.next_node();
             sleep(RETRY_DELAY).await;
@@ -157,7 +159,8 @@ mod tests {
     fn each_event_is_delivered_once_across_reconnects() {
         let changes = [(5, true), (7, false), (7, false), (7, true), (8, false), (8, true)];
         for cuts in (0..=6).flat_map(|first| (0..=6).map(move |second| [first, second, 6])) {
-            let (mut position, mut delivered) = (ResumeCursor::default(), Vec::new());
+            let mut position = ResumeCursor::default();
+            let mut delivered = Vec::new();
             for cut in cuts {
                 position.seen = 0;
                 let from = position.next.unwrap_or(3);

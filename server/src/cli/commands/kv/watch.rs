@@ -87,12 +87,14 @@ fn text(change: &KvItem, console: &Console) -> String {
     };
     let was =
         change.prev.as_ref().map(|prev| console.paint(Colour::Dim, &format!(" (was {})", one_line(&prev.value()))));
-    let (kind, key) = (console.paint(colour, &change.kind), console.paint(Colour::Bold, &key_text(&change.key)));
+    let kind = console.paint(colour, &change.kind);
+    let key = console.paint(Colour::Bold, &key_text(&change.key));
     format!("{} {kind} {key}{value}{}", change.mod_revision, was.unwrap_or_default())
 }
 
 async fn exec(script: &OsStr, auth: &AuthFlags, change: &KvItem, input: Vec<u8>) -> CmdResult<()> {
-    let (key, revision) = (key_bytes(&change.key), change.mod_revision);
+    let key = key_bytes(&change.key);
+    let revision = change.mod_revision;
     // An environment variable cannot hold a zero byte.
     let key = if key.contains(&0) { change.key.clone().into_bytes() } else { key };
     let mut shell = Command::new("sh");

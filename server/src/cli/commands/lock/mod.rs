@@ -160,7 +160,8 @@ impl Lock {
     }
 
     fn watchdog_command(&self, held: &HeldLock) -> Command {
-        let (fence, cluster) = (held.fence(), self.args.cluster());
+        let fence = held.fence();
+        let cluster = self.args.cluster();
         let api: Vec<_> = cluster.nodes().iter().map(Endpoint::to_flag_value).collect();
         let mut command = LockWatchdog::command(&self.command);
         command.env("QUORATE_LOCK_TOKEN", fence.token.to_string()).env("QUORATE_LOCK_KEY", &fence.key);
@@ -175,7 +176,8 @@ impl Lock {
     }
 
     async fn show(&self, console: &mut Console) -> CmdResult {
-        let (mut cluster, name) = (self.args.cluster(), key_text(&self.name));
+        let mut cluster = self.args.cluster();
+        let name = key_text(&self.name);
         let response = cluster.get(&format!("/locks/{}", self.name)).await?;
         let LockJson { holder, waiting } = cluster.parse(&response.body)?;
         match (self.args.output, &holder) {
@@ -184,7 +186,8 @@ impl Lock {
             (OutputFormat::Text, None) => console.line(format!("{name} is free"))?,
             (OutputFormat::Text, Some(HolderInfo { fence, lease, holder })) => {
                 let holder = holder.as_deref().filter(|holder| !holder.is_empty()).unwrap_or("a client without a name");
-                let (holder, lease) = (one_line(holder.as_bytes()), lease.as_deref().unwrap_or("none"));
+                let holder = one_line(holder.as_bytes());
+                let lease = lease.as_deref().unwrap_or("none");
                 let token = fence.token;
                 console.line(format!("{name} is held by {holder}: token {token}, lease {lease}, {waiting} waiting"))?;
             }

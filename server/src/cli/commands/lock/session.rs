@@ -64,13 +64,14 @@ pub(super) struct HeldLock {
 
 impl LockSession {
     pub(super) fn new(cluster: ClusterClient, name: &str, ttl_s: u64) -> Self {
-        let (target, ttl) = (format!("/locks/{name}"), Duration::from_secs(ttl_s));
-        Self { cluster, target, ttl, lease: String::new(), has_warned: false }
+        let target = format!("/locks/{name}");
+        Self { cluster, target, ttl: Duration::from_secs(ttl_s), lease: String::new(), has_warned: false }
     }
 
     pub(super) async fn grant_lease(&mut self) -> CmdResult<()> {
         let lease = lease::grant(&mut self.cluster, self.ttl.as_secs()).await?;
-        (self.lease, self.ttl) = (lease.id, Duration::from_secs(lease.ttl));
+        self.lease = lease.id;
+        self.ttl = Duration::from_secs(lease.ttl);
         Ok(())
     }
 
@@ -207,7 +208,8 @@ impl HeldLock {
                     return error.to_string();
                 }
                 Ok(Err(error)) if Instant::now() < self.valid_until() => {
-                    (next, why) = (Instant::now() + RETRY_DELAY, error.to_string())
+                    next = Instant::now() + RETRY_DELAY;
+                    why = error.to_string();
                 }
                 _ => return format!("its lease was not renewed in time: {why}"),
             }

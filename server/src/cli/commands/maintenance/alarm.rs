@@ -58,7 +58,8 @@ async fn list(args: &ClientArgs, console: &mut Console) -> CmdResult<()> {
 }
 
 async fn disarm(args: &ClientArgs, console: &mut Console) -> CmdResult<()> {
-    let (mut cluster, mut disarmed) = (args.cluster(), Vec::new());
+    let mut cluster = args.cluster();
+    let mut disarmed = Vec::new();
     for alarm in raised(&mut cluster).await? {
         let body = json!({ "action": "DEACTIVATE", "memberID": alarm.member_id.to_string(), "alarm": alarm.kind });
         let response: Value = cluster.fetch_once(&RestRequest::gateway(METHOD, &body), client::TIMEOUT).await?;
@@ -66,9 +67,10 @@ async fn disarm(args: &ClientArgs, console: &mut Console) -> CmdResult<()> {
     }
     let remaining = raised(&mut cluster).await?;
     let line = |alarm: &RaisedAlarm| format!("disarmed {} of {}\n", alarm.kind, alarm.member_text());
-    let text = match disarmed.is_empty() && remaining.is_empty() {
-        true => "there are no alarms".to_owned(),
-        false => disarmed.iter().map(line).collect(),
+    let text = if disarmed.is_empty() && remaining.is_empty() {
+        "there are no alarms".to_owned()
+    } else {
+        disarmed.iter().map(line).collect()
     };
     console.write(render(&disarmed, text, args.output))?;
     if let Some(RaisedAlarm { kind, .. }) = remaining.first() {

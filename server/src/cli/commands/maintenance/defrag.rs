@@ -62,7 +62,9 @@ impl Defrag {
     pub(super) async fn run(self, console: &mut Console) -> CmdResult<()> {
         let mut cluster = self.args.cluster();
         let NodesResponse { nodes, .. } = cluster.fetch(&RestRequest::get(NODES)).await?;
-        let (mut pending, mut skipped, mut rows) = (self.select(nodes)?, Vec::new(), Vec::new());
+        let mut pending = self.select(nodes)?;
+        let mut skipped = Vec::new();
+        let mut rows = Vec::new();
         let locator = MemberLocator::new(&cluster, self.args.timeout).await;
         let only_shows = !self.all && self.members.is_empty();
         while !pending.is_empty() {

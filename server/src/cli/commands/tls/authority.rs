@@ -34,7 +34,8 @@ pub(super) struct CertAuthority {
 impl CertAuthority {
     /// Creates a CA. The CAs that are already in the file remain.
     pub(super) fn create(files: &CertFiles) -> CmdResult<Self> {
-        let (key, mut params) = (new_key()?, params(&format!("Quorate CA {:08x}", rand::random::<u32>()), CA_VALIDITY));
+        let key = new_key()?;
+        let mut params = params(&format!("Quorate CA {:08x}", rand::random::<u32>()), CA_VALIDITY);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let new = params.self_signed(&key).map_err(failed)?.pem();
@@ -47,7 +48,8 @@ impl CertAuthority {
 
     /// Loads the CA that matches the private key.
     pub(super) fn load(files: &CertFiles) -> CmdResult<Self> {
-        let (cert, key_file) = (files.cert.display(), files.key.display());
+        let cert = files.cert.display();
+        let key_file = files.key.display();
         if let Some(missing) = [&files.cert, &files.key].into_iter().find(|file| !file.exists()) {
             bail!(
                 "{} is missing, so nothing can be signed here; use the directory in which `quorate tls init` has made \
@@ -55,13 +57,15 @@ impl CertAuthority {
                 missing.display()
             );
         }
-        let (key, mut all) = (read_key(&files.key)?, bundle(files)?);
+        let key = read_key(&files.key)?;
+        let mut all = bundle(files)?;
         let Some(at) = all.iter().position(|der| has_key(der, &key)) else {
             bail!("{key_file} is not the key of any CA in {cert}; restore the matching files");
         };
         let der = all.remove(at);
         let parse = |der: &CertificateDer<'_>| Certificate::parse(der).map_err(path_error(&files.cert));
-        let (certificate, others) = (parse(&der)?, all.iter().map(parse).collect::<Result<_, _>>()?);
+        let certificate = parse(&der)?;
+        let others = all.iter().map(parse).collect::<Result<_, _>>()?;
         if !certificate.is_ca {
             bail!("the certificate in {cert} is not a CA; choose another --dir");
         }
@@ -110,7 +114,8 @@ fn params(name: &str, validity: Duration) -> CertificateParams {
     let since_1970 = Duration::from_secs(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs());
     let now = rcgen::date_time_ymd(1970, 1, 1) + since_1970;
     let mut params = CertificateParams::default();
-    (params.not_before, params.not_after) = (now - BACKDATED, now + validity);
+    params.not_before = now - BACKDATED;
+    params.not_after = now + validity;
     // The default serial derives from the key, which a renewal keeps. Browsers reject a duplicate serial.
     params.serial_number = Some((rand::random::<u128>() >> 2 | 1 << 126).to_be_bytes().to_vec().into());
     params.distinguished_name = DistinguishedName::new();

@@ -49,7 +49,8 @@ impl Init {
         let files = dir.ca();
         let is_new = !files.cert.exists() && !files.key.exists();
         if let Some(name) = dir.names()?.first().filter(|_| is_new) {
-            let (file, ca) = (dir.pair(name).cert, files.cert.display());
+            let file = dir.pair(name).cert;
+            let ca = files.cert.display();
             bail!(code::CONFLICT, "there is {}, but not its CA {ca}; choose another --dir", file.display());
         }
         let ca = if is_new { CertAuthority::create(&files)? } else { CertAuthority::load(&files)? };
@@ -87,9 +88,8 @@ impl Init {
 
     fn next_steps(&self, subjects: &[CertSubject]) -> String {
         let dir = quoted(&self.dir.to_string_lossy());
-        let flag = |flag: &str, name: &str, default: &str| match name == default {
-            true => String::new(),
-            false => format!(" {flag} {}", quoted(name)),
+        let flag = |flag: &str, name: &str, default: &str| {
+            if name == default { String::new() } else { format!(" {flag} {}", quoted(name)) }
         };
         let node = subjects.iter().find(|subject| subject.is_node());
         let start = node.map(|node| format!("  quorate{} --tls-dir {dir}\n", flag("--name", &node.name, DEFAULT_NODE)));
@@ -111,10 +111,13 @@ fn check_no_conflict(dir: &TlsDir, wanted: &CertSubject) -> CmdResult<()> {
         return Ok(());
     }
     let existing = CertSubject::of(&read_certificate(&pair.cert)?);
-    let what = match existing.is_node() {
-        _ if existing.covers(wanted) => return Ok(()),
-        true => format!("the node {} at {}", existing.name, existing.hosts.join(",")),
-        false => format!("the client {}", existing.name),
+    if existing.covers(wanted) {
+        return Ok(());
+    }
+    let what = if existing.is_node() {
+        format!("the node {} at {}", existing.name, existing.hosts.join(","))
+    } else {
+        format!("the client {}", existing.name)
     };
     let file = pair.cert.display();
     bail!(code::CONFLICT, "{file} is there already, for {what}; to replace it, remove it and run this again")

@@ -46,7 +46,8 @@ pub(crate) struct Renew {
 
 impl Renew {
     pub(super) fn run(self, console: &mut Console) -> CmdResult {
-        let (dir, renew) = (TlsDir::open(&self.dir)?, self.command());
+        let dir = TlsDir::open(&self.dir)?;
+        let renew = self.command();
         let (rows, next) = if self.new_ca {
             let next = format!("Next: give ca.pem to every node and every client. Only then:\n  {renew} --new-keys");
             (new_ca(&dir)?, next)
@@ -54,9 +55,10 @@ impl Renew {
             (self.drop_old_ca(&dir)?, "Next: give ca.pem to every node and every client.".to_owned())
         } else {
             let ca = CertAuthority::load(&dir.ca())?;
-            let then = match ca.others.is_empty() {
-                true => String::new(),
-                false => format!(" When all have them:\n  {renew} --drop-old-ca"),
+            let then = if ca.others.is_empty() {
+                String::new()
+            } else {
+                format!(" When all have them:\n  {renew} --drop-old-ca")
             };
             let next = format!("Next: give the new files to their holders; a running node reloads them.{then}");
             (self.sign(&dir, &ca)?, next)
@@ -105,11 +107,13 @@ impl Renew {
     }
 
     fn drop_old_ca(&self, dir: &TlsDir) -> CmdResult<Vec<CertRow>> {
-        let (files, ca) = (dir.ca(), CertAuthority::load(&dir.ca())?);
+        let files = dir.ca();
+        let ca = CertAuthority::load(&dir.ca())?;
         for file in dir.names()?.iter().map(|name| dir.pair(name).cert) {
             let issuer = read_certificate(&file)?.issuer;
             if ca.others.iter().any(|old| old.subject == issuer) {
-                let (file, renew) = (file.display(), self.command());
+                let file = file.display();
+                let renew = self.command();
                 let advice = format!("run `{renew}` first, or remove it to revoke its holder's access");
                 bail!(code::CONFLICT, "{file} is signed by an old CA; {advice}");
             }

@@ -62,7 +62,8 @@ impl Show {
 
 /// The error that a node would report for a certificate with its key next to it, as `quorate tls init` places it.
 fn mismatch(file: &Path) -> Option<String> {
-    let (dir, name) = (file.parent()?, file.file_name()?.to_str()?.strip_suffix(".pem")?);
+    let dir = file.parent()?;
+    let name = file.file_name()?.to_str()?.strip_suffix(".pem")?;
     let pair = Some(cert_files_in(dir, name)).filter(|pair| std::fs::File::open(&pair.key).is_ok())?;
     let mut files = TlsFiles::new(pair.cert, pair.key);
     files.trusted_ca = Some(dir.join(CA_FILE)).filter(|ca| ca.exists());

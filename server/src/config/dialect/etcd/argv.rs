@@ -31,7 +31,8 @@ pub(super) fn read_flags(flags: &mut FlagValues, args: &[OsString], own: &Comman
         return Err(ConfigError::Usage(format!("Quorate has no {proxy}; let clients connect to the nodes")));
     }
     let words = words.strip_suffix(&["--"]).unwrap_or(&words);
-    let (mut words, mut native_args) = (words.iter().copied().peekable(), Vec::new());
+    let mut words = words.iter().copied().peekable();
+    let mut native_args = Vec::new();
     while let Some(word) = words.next() {
         let Some(word) = word.strip_prefix("--").or_else(|| word.strip_prefix('-')) else {
             let hint = if matches!(word, "true" | "false") { " without = before it" } else { "" };

@@ -9,12 +9,14 @@ use crate::config::flags::security::check_distinct;
 use crate::config::{ConfigResult, EtcdConfig, ServerConfig};
 
 pub(super) fn set_listeners(flags: &FlagValues, config: &mut ServerConfig) -> ConfigResult<()> {
-    let (all, http) = (flags.urls("listen-client-urls")?, flags.urls("listen-client-http-urls")?);
+    let all = flags.urls("listen-client-urls")?;
+    let http = flags.urls("listen-client-http-urls")?;
     check_distinct(all.iter().chain(&http))?;
     let mut listen_at = |name, urls: Vec<Url>| {
         urls.into_iter().map(|url| config.security.listen_at(&flags.source(name), url)).collect::<Result<Vec<_>, _>>()
     };
-    let (mut urls, http_listen) = (listen_at("listen-client-urls", all)?, listen_at("listen-client-http-urls", http)?);
+    let mut urls = listen_at("listen-client-urls", all)?;
+    let http_listen = listen_at("listen-client-http-urls", http)?;
     urls.dedup();
     let metrics = flags.urls("listen-metrics-urls")?;
     listen_at("listen-metrics-urls", metrics.iter().filter(|url| url.is_https()).cloned().collect())?;

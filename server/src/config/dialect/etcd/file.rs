@@ -94,13 +94,15 @@ fn read_section(
 /// etcd ignores a TLS flag that is written as a key. Earlier releases of Quorate used it, so it still counts if TLS
 /// would otherwise have no certificate. A check of clients that the file asks for is never dropped silently.
 fn read_misplaced(flags: &mut FlagValues, misplaced: Vec<Entry>) -> Result<(), String> {
-    let (clients, peers) = (flags.may_have_tls(&CLIENT_URLS), flags.may_have_tls(&PEER_URLS));
+    let clients = flags.may_have_tls(&CLIENT_URLS);
+    let peers = flags.may_have_tls(&PEER_URLS);
     let clients_lack_cert = clients && flags.get("cert-file").is_none() && !flags.is_changed("auto-tls");
     let peers_lack_cert = peers && flags.get("peer-cert-file").is_none();
     for Entry { flag, path, text } in misplaced {
-        let (section, lacks_cert) = match flag.name.starts_with("peer-") {
-            true => (PEER_SECTION, peers_lack_cert),
-            false => (CLIENT_SECTION, clients_lack_cert),
+        let (section, lacks_cert) = if flag.name.starts_with("peer-") {
+            (PEER_SECTION, peers_lack_cert)
+        } else {
+            (CLIENT_SECTION, clients_lack_cert)
         };
         let is_check = clients && CLIENT_CHECKS.contains(&flag.name) && go::boolean(&text) != Ok(false);
         if lacks_cert && flags.get(flag.name).is_none() {

@@ -19,7 +19,8 @@ The data is in ./<name>.etcd unless --data-dir is set.
 
 /// Lists etcd's flags grouped by support, then the native flags of `own`.
 pub(super) fn usage(own: &Command) -> String {
-    let (mut text, mut last) = (HEADER.to_owned(), None);
+    let mut text = HEADER.to_owned();
+    let mut last = None;
     for EtcdFlag { name, default, support } in EtcdFlag::all() {
         if last.replace(support) != Some(support) {
             text += &match support {
@@ -28,9 +29,10 @@ pub(super) fn usage(own: &Command) -> String {
                 FlagSupport::Rejected(why) => format!("\nRejected, except for the default ({why}):\n"),
             };
         }
-        text += &match default.is_empty() || matches!(support, FlagSupport::Ignored(_)) {
-            true => format!("  --{name}\n"),
-            false => format!("  --{name} '{default}'\n"),
+        text += &if default.is_empty() || matches!(support, FlagSupport::Ignored(_)) {
+            format!("  --{name}\n")
+        } else {
+            format!("  --{name} '{default}'\n")
         };
     }
     text += "\nQuorate's own (see quorate --help):\n";

@@ -21,7 +21,8 @@ pub(super) fn settings(flags: &mut FlagValues) -> ConfigResult<NodeSettings> {
         return Err(flags.invalid("name", NAME_RULE));
     }
     let dir = resolve_data_dir(flags.get("data-dir").map_or_else(|| format!("{name}.etcd").into(), PathBuf::from));
-    let (initial_state, is_member) = (flags.parsed("initial-cluster-state", parse_state)?, has_cluster(&dir));
+    let initial_state = flags.parsed("initial-cluster-state", parse_state)?;
+    let is_member = has_cluster(&dir);
     let bootstraps = initial_state == InitialState::New && !is_member;
     let list = initial_cluster(flags)?;
     let listed: Vec<_> = list.iter().filter(|(listed, _)| *listed == name).map(|(_, url)| url.clone()).collect();

@@ -27,7 +27,8 @@ use crate::config::{ConfigResult, LogFormat, LogLevel, LogOutput, ServerConfig};
 
 /// Builds the configuration from the arguments, without the binary's name, and the environment.
 pub(crate) fn config(args: &[OsString], env: impl Iterator<Item = (OsString, OsString)>) -> ConfigResult<ServerConfig> {
-    let (mut flags, own) = (FlagValues::default(), native_flags());
+    let mut flags = FlagValues::default();
+    let own = native_flags();
     argv::read_env(&mut flags, env)?;
     let native_args = argv::read_flags(&mut flags, args, &own)?;
     if let Some(path) = flags.get("config-file").map(str::to_owned) {
@@ -70,7 +71,8 @@ pub(super) fn native_flags() -> Command {
 /// etcd randomizes its election timeout between the flag's value and twice that value.
 fn timing(flags: &FlagValues) -> ConfigResult<Timing> {
     let ms = |name| flags.parsed(name, go::integer::<u32>).map(u64::from);
-    let (heartbeat, election) = (ms("heartbeat-interval")?, ms("election-timeout")?);
+    let heartbeat = ms("heartbeat-interval")?;
+    let election = ms("election-timeout")?;
     Timing::new(heartbeat, election, 2 * election)
         .map_err(|error| flags.invalid("election-timeout", &format!("{error}; change it or --heartbeat-interval")))
 }

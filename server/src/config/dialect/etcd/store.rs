@@ -64,7 +64,8 @@ fn retention_revisions(flags: &mut FlagValues) -> ConfigResult<u64> {
 /// With `--auth-token jwt`, etcd takes the time from that flag's option `ttl`, and ignores `--auth-token-ttl`.
 fn token_ttl(flags: &mut FlagValues) -> ConfigResult<Duration> {
     let simple = Duration::from_secs(flags.parsed("auth-token-ttl", saturating_u32)?.into());
-    let (text, source) = (flags.text("auth-token").to_owned(), flags.source("auth-token"));
+    let text = flags.text("auth-token").to_owned();
+    let source = flags.source("auth-token");
     let mut options = text.split(',');
     let ttl = match options.next() {
         Some("simple") => simple,

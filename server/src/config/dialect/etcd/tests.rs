@@ -196,7 +196,8 @@ fn url_scheme_selects_tls_and_ca_file_requires_client_certs() {
 #[test]
 fn joining_member_ignores_initial_cluster_and_token() {
     let list = "--name b --initial-cluster a=http://a:1,b=http://b:1,=http://c:1 --initial-cluster-token t";
-    let (first, later) = (node(list), node(&format!("{list} --initial-cluster-state existing")));
+    let first = node(list);
+    let later = node(&format!("{list} --initial-cluster-state existing"));
     assert_eq!((first.initial_cluster.members.len(), first.initial_cluster.token.as_str()), (2, "t"));
     assert_eq!(later.initial_cluster.members, [("b".to_owned(), vec!["b:1".to_owned()])].into());
     assert_eq!((later.initial_cluster.token.as_str(), later.begins_alone), (DEFAULT_TOKEN, false));

@@ -19,11 +19,15 @@ pub(super) fn discard_unused(flags: &mut FlagValues, own: &SecurityArgs) {
         has_pair("peer-cert-file", "peer-key-file") || own.peer_cert_file.is_some() || own.peer_key_file.is_some();
     if !clients && !flags.is_changed("auto-tls") && !flags.may_have_tls(&CLIENT_URLS) {
         let names = ["cert-file", "key-file", "trusted-ca-file", "client-cert-auth", "client-cert-allowed-hostname"];
-        names.iter().for_each(|name| flags.discard(name, "clients connect without TLS"));
+        for name in names.iter() {
+            flags.discard(name, "clients connect without TLS");
+        }
     }
     if !peers && !flags.may_have_tls(&PEER_URLS) {
         let names = ["cert-file", "key-file", "trusted-ca-file", "client-cert-file", "client-key-file"];
-        names.iter().for_each(|name| flags.discard(&format!("peer-{name}"), "peers connect without TLS"));
+        for name in names.iter() {
+            flags.discard(&format!("peer-{name}"), "peers connect without TLS");
+        }
     }
 }
 
@@ -48,9 +52,10 @@ pub(super) fn set_files(flags: &FlagValues, storage: &Storage, own: &mut Securit
     }
     own.client_cert_auth |= flags.parsed("client-cert-auth", go::boolean)?;
     let is_self_signed = flags.parsed("auto-tls", go::boolean)? && own.cert_file.is_none() && own.tls_dir.is_none();
-    if let (true, Storage::Dir(dir)) = (is_self_signed, storage) {
+    if is_self_signed && let Storage::Dir(dir) = storage {
         let dir = dir.join("fixtures/client");
-        (own.cert_file, own.key_file) = (Some(dir.join("cert.pem")), Some(dir.join("key.pem")));
+        own.cert_file = Some(dir.join("cert.pem"));
+        own.key_file = Some(dir.join("key.pem"));
     }
     Ok(is_self_signed)
 }
@@ -72,7 +77,9 @@ pub(super) fn set_clients(flags: &mut FlagValues, config: &mut ServerConfig, sel
         tls.cn_is_user = tls.certificates == ClientCerts::Required;
         tls.certificates = ClientCerts::Required;
     }
-    (tls.is_self_signed, tls.allowed_hosts, tls.policy) = (self_signed, allowed_hosts, policy);
+    tls.is_self_signed = self_signed;
+    tls.allowed_hosts = allowed_hosts;
+    tls.policy = policy;
     if !is_used {
         security.clients = None;
         flags.ignore("TLS for clients", "no URL for clients begins with https://, so clients connect without TLS");
@@ -114,7 +121,8 @@ fn tls_policy(flags: &FlagValues) -> ConfigResult<TlsPolicy> {
         "TLS1.3" => Ok(true),
         _ => Err(flags.invalid(name, "write TLS1.2 or TLS1.3")),
     };
-    let (disable_tls12, disable_tls13) = (is_13("tls-min-version", false)?, !is_13("tls-max-version", true)?);
+    let disable_tls12 = is_13("tls-min-version", false)?;
+    let disable_tls13 = !is_13("tls-max-version", true)?;
     if disable_tls12 && disable_tls13 {
         return Err(flags.invalid("tls-max-version", "this is below --tls-min-version; change one of them"));
     }

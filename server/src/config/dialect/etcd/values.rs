@@ -38,9 +38,10 @@ struct FlagValue {
 
 impl FlagValue {
     fn is_default(&self) -> bool {
-        match self.flag.is_switch() {
-            true => go::boolean(&self.text) == go::boolean(self.flag.default),
-            false => self.text == self.flag.default,
+        if self.flag.is_switch() {
+            go::boolean(&self.text) == go::boolean(self.flag.default)
+        } else {
+            self.text == self.flag.default
         }
     }
 }
