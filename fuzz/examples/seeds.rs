@@ -20,7 +20,7 @@ use quorate_core::{
 };
 use quorate_kv::api::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest};
 use quorate_kv::json::{self, Json};
-use quorate_kv::{Condition, Document, KvCommand, KvError, KvOutcome, KvResponse, PutCommand, UNIFIED};
+use quorate_kv::{Condition, Document, KvCommand, KvError, KvOutcome, KvResponse, PutCommand, V5_ONE_PUT_ENCODING};
 
 const LOG: LogIdentity = LogIdentity { uuid: 0xfeed, node_id: NodeId(7) };
 
@@ -207,7 +207,7 @@ fn commands() {
         ("delete-changed", delete(Some(Condition::NotChangedAt(vec![3])))),
     ] {
         write("kv_command", name, command.encode_for(0));
-        write("kv_command", &format!("{name}-v5"), command.encode_for(UNIFIED));
+        write("kv_command", &format!("{name}-v5"), command.encode_for(V5_ONE_PUT_ENCODING));
     }
     let created = KvOutcome::Put { create_revision: 3, version: 2, prev_kv: None };
     // No public function encodes a response of machine version 0.

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_core::{Context, LogId, StateMachine};
 use quorate_kv::api::KeyValue;
-use quorate_kv::{self as kv, Condition, Document, Kv, KvCommand, KvOutcome, KvResponse, Listing, PutCommand, UNIFIED};
+use quorate_kv::{
+    self as kv, Condition, Document, Kv, KvCommand, KvOutcome, KvResponse, Listing, PutCommand, V5_ONE_PUT_ENCODING,
+};
 
 use super::input::Input;
 
@@ -87,7 +89,7 @@ fn apply(input: &mut Input<'_>, state: &mut Map) {
 
     // The newest encoding has the same effect.
     let mut upgraded = before;
-    let unified = Kv.apply(&context.as_version(UNIFIED), &command.encode(), &mut upgraded);
+    let unified = Kv.apply(&context.as_version(V5_ONE_PUT_ENCODING), &command.encode(), &mut upgraded);
     assert_eq!((KvResponse::decode_for(&command, &unified), &upgraded), (Ok(response), &*state));
 }
 
@@ -129,7 +131,7 @@ fn auth_commands(data: &[u8]) {
         let message = input.bytes(len);
         let command = Bytes::from([&[tag, 1, message.len() as u8], message].concat());
         let before = state.clone();
-        let response = Kv.apply(&Context::new(LogId::default()).as_version(kv::auth::VERSION), &command, &mut state);
+        let response = Kv.apply(&Context::new(LogId::default()).as_version(kv::V3_AUTH), &command, &mut state);
         assert!(kv::auth::PermissionError::from_response(&response).is_none() || state == before);
     }
 }

@@ -12,10 +12,14 @@ use quorate_core::StateRef;
 use crate::api::{self, PutRequest, TxnRequest, TxnResponse};
 use crate::command::legacy;
 use crate::{
-    BOUNDED, Condition, Document, KvCommand, KvOutcome, KvResponse, LastBackup, Listing, Malformed, PutCommand,
-    Retention, Settings,
+    Condition, Document, KvCommand, KvOutcome, KvResponse, LastBackup, Listing, Malformed, PutCommand, Retention,
+    Settings, V4_WORK_BUDGET,
 };
 pub use crate::{IdempotentResponse as Reply, KeyRange as Span, KvError as Refusal, prefix_usage as shares};
+
+pub const BOUNDED: u32 = V4_WORK_BUDGET;
+pub const UNIFIED: u32 = crate::V5_ONE_PUT_ENCODING;
+pub const MIGRATION: u32 = crate::V6_ETCD_MIGRATION;
 
 pub type Kept = crate::CachedResponse;
 pub type Listed = crate::ListPage;
@@ -177,11 +181,11 @@ impl Action {
     }
 
     pub fn encode(&self) -> Bytes {
-        self.command().encode_for(BOUNDED)
+        self.command().encode_for(V4_WORK_BUDGET)
     }
 
     pub fn decode(bytes: &Bytes) -> Result<Self, Malformed> {
-        Ok(match KvCommand::decode_in(BOUNDED, bytes)? {
+        Ok(match KvCommand::decode_in(V4_WORK_BUDGET, bytes)? {
             KvCommand::Init { cluster } => Self::Begin { cluster },
             KvCommand::Txn(txn) => Self::Txn(txn),
             KvCommand::Compact { revision } => Self::Compact { revision },

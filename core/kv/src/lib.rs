@@ -32,6 +32,7 @@
 //! |---|---|
 //! | `command` | commands, responses and their encodings |
 //! | `machine` | applying a command |
+//! | `version` | the machine versions |
 //! | `mvcc` | records, the history, ranges, events, compaction |
 //! | `txn` | transactions and their work budget |
 //! | `lease` | leases and their expiry |
@@ -76,6 +77,7 @@ mod stats;
 #[cfg(test)]
 mod tests;
 mod txn;
+mod version;
 
 pub use self::backup::LastBackup;
 pub use self::command::{Condition, KvCommand, KvOutcome, KvResponse, Malformed, PutCommand};
@@ -109,6 +111,9 @@ pub use self::stats::prefix_usage::{PrefixUsage, UsageByPrefix, prefix_usage};
 pub use self::stats::{Usage, check_readable, hash, uncounted_bytes, usage};
 pub use self::txn::budget::txn_work;
 pub use self::txn::{read_short_txn, read_short_txn_within, read_txn, read_txn_within};
+pub use self::version::{
+    V0_DOCUMENTS, V1_HISTORY, V2_QUOTAS, V3_AUTH, V4_WORK_BUDGET, V5_ONE_PUT_ENCODING, V6_ETCD_MIGRATION,
+};
 
 #[doc(hidden)]
 #[deprecated]
@@ -137,16 +142,3 @@ impl Default for Limits {
         Self { value_bytes_max: 1 << 20, page_items_default: 100, page_items_max: 1000, page_bytes_max: 4 << 20 }
     }
 }
-
-/// The machine version that added the history, transactions and leases.
-const HISTORY: u32 = 1;
-/// The machine version that added [`Settings`], the [`MemberRegistry`], idempotency keys, and etcd's revisions below 2.
-const QUOTAS: u32 = 2;
-/// The machine version that bounded the work of `apply`: transactions have a [budget](Settings::work_max), large
-/// deletes are [swept](PendingDelete) in steps, compaction resumes within a revision, revoked leases leave no rows,
-/// each user has a share of the idempotency records, and renewing a lease needs a permission.
-pub const BOUNDED: u32 = 4;
-/// The machine version that gave all puts, and all deletes of a key, one encoding.
-pub const UNIFIED: u32 = 5;
-/// The machine version that added what a migration from etcd needs.
-pub const MIGRATION: u32 = 6;

@@ -25,7 +25,8 @@ pub struct Settings {
     pub quota_bytes: u64,
     /// The limit on a transaction's comparisons, and on its operations. A nested one gets what its parent leaves.
     pub txn_ops_max: u32,
-    /// The [work](crate::txn_work) budget of a writing transaction, from version [`BOUNDED`](crate::BOUNDED) on.
+    /// The [work](crate::txn_work) budget of a writing transaction, from version
+    /// [`V4_WORK_BUDGET`](crate::V4_WORK_BUDGET) on.
     pub work_max: Work,
 }
 

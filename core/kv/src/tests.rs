@@ -9,13 +9,13 @@ use quorate_core::{Context, LogId, StateMachine};
 use crate::api::{KeyValue, PutRequest};
 use crate::command::legacy;
 use crate::{
-    BOUNDED, Condition, Document, KEY_BYTES_MAX, Kv, KvCommand, KvError, KvOutcome, KvResponse, Listing, PutCommand,
-    UNIFIED, keeps_history, revision, stored,
+    Condition, Document, KEY_BYTES_MAX, Kv, KvCommand, KvError, KvOutcome, KvResponse, Listing, PutCommand,
+    V0_DOCUMENTS, V4_WORK_BUDGET, V5_ONE_PUT_ENCODING, keeps_history, revision, stored,
 };
 
 type Map = BTreeMap<Bytes, Bytes>;
 
-const VERSIONS: [u32; 3] = [0, BOUNDED, UNIFIED];
+const VERSIONS: [u32; 3] = [V0_DOCUMENTS, V4_WORK_BUDGET, V5_ONE_PUT_ENCODING];
 
 fn put(key: &[u8], json: &str, condition: Option<Condition>) -> KvCommand {
     let document = Document::parse(&json.to_owned().into()).expect("a JSON document");
@@ -219,7 +219,7 @@ fn an_invalid_command_changes_nothing() {
         }
         let too_long = delete(&[b'a'; KEY_BYTES_MAX + 1], None);
         for (command, error) in [(too_long, KvError::KeyTooLong), (put(b"", "1", None), KvError::EmptyKey)] {
-            let outcome = Err(if version < UNIFIED { KvError::InvalidCommand } else { error });
+            let outcome = Err(if version < V5_ONE_PUT_ENCODING { KvError::InvalidCommand } else { error });
             assert_eq!(execute(&mut state, version, &command), KvResponse { revision: 1, outcome });
         }
         assert_eq!(state, before);
@@ -252,7 +252,7 @@ fn a_corrupt_revision_counter_rejects_writes() {
 fn a_page_ends_at_the_byte_limit() {
     let mut state = Map::default();
     for key in [b"a", b"b", b"c"] {
-        execute(&mut state, UNIFIED, &put(key, "\"0123456789\"", None));
+        execute(&mut state, V5_ONE_PUT_ENCODING, &put(key, "\"0123456789\"", None));
     }
     let listing = Listing { items_max: 10, bytes_max: 40, ..Listing::default() };
     let page = listing.page(&state).expect("a page");
@@ -268,7 +268,7 @@ fn values_that_are_not_json_are_read_as_base64_documents() {
         [("{\"a\": 1}", "{\"a\": 1}"), (" 1", r#"{"base64":"IDE="}"#), ("k8s\0", r#"{"base64":"azhzAA=="}"#)]
     {
         let request = PutRequest { key: "a".into(), value: value.into(), ..PutRequest::default() };
-        execute(&mut state, UNIFIED, &KvCommand::Put(request.into()));
+        execute(&mut state, V5_ONE_PUT_ENCODING, &KvCommand::Put(request.into()));
         assert_eq!(stored(&state, &"a".into(), None).expect("a read").expect("the key exists").into_json(), json);
     }
 }

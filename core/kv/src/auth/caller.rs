@@ -64,7 +64,7 @@ impl Caller {
         if let Self::User { name, .. } = self { Some(name) } else { None }
     }
 
-    /// Wraps a command with this caller's identity. Requires machine version [`VERSION`](super::VERSION).
+    /// Wraps a command with this caller's identity. Requires machine version [`V3_AUTH`](crate::V3_AUTH).
     pub fn sign(&self, command: Bytes) -> Bytes {
         let (name, proof) = match self {
             Self::Anonymous => return command,

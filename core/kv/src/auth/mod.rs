@@ -32,8 +32,8 @@ pub use self::users::{Access, AuthStatus, Permission, ROOT, Role, User};
 use crate::command::legacy;
 use crate::revision;
 
-/// The machine version that added authentication.
-pub const VERSION: u32 = 3;
+/// The machine version that an [`AuthCommand`] needs.
+pub const VERSION: u32 = crate::V3_AUTH;
 
 /// Authorizes a command and calls `execute`, with the user name unless the caller has all permissions.
 pub(crate) fn apply(

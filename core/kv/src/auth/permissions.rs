@@ -10,7 +10,7 @@ use super::caller::{Caller, Proof};
 use super::users::{Access, AuthStatus, Permission, ROOT, Role, User};
 use crate::api::{Request, TxnRequest};
 use crate::key_range_set::{KeyRangeSet, RangeEnd};
-use crate::{BOUNDED, IdempotentCommand, KeyRange, KvCommand, PutCommand, each_attached};
+use crate::{IdempotentCommand, KeyRange, KvCommand, PutCommand, V4_WORK_BUDGET, each_attached};
 
 /// The first bytes of the response to an unauthorized command: field 20, which no other response has.
 const TAG: [u8; 2] = [0xa0, 0x01];
@@ -161,7 +161,7 @@ impl Permissions {
             }
             Ok(KvCommand::Delete { key, condition }) => changes(&key, condition.is_some()),
             Ok(KvCommand::Txn(txn)) => return self.txn(state, &txn),
-            Ok(KvCommand::LeaseRenew { ids }) if version >= BOUNDED => {
+            Ok(KvCommand::LeaseRenew { ids }) if version >= V4_WORK_BUDGET => {
                 BTreeSet::from_iter(ids).into_iter().all(|id| grants.allow_lease(state, id))
             }
             Ok(KvCommand::LeaseGrant { .. } | KvCommand::LeaseRenew { .. }) => true,

@@ -6,7 +6,7 @@ use quorate_core::{Context, LogId, StateMachine};
 
 use super::*;
 use crate::api::{Compare, DeleteRangeRequest, PutRequest, RangeRequest, Request, TxnRequest};
-use crate::{Condition, IdempotentCommand, KeyRange, Kv, KvCommand};
+use crate::{Condition, IdempotentCommand, KeyRange, Kv, KvCommand, V3_AUTH};
 
 /// A store with authentication enabled, and the user `ann` with the role `app`.
 struct Fixture(BTreeMap<Bytes, Bytes>);
@@ -54,7 +54,7 @@ impl Fixture {
     fn apply(&mut self, caller: &Caller, command: Bytes) -> Result<Bytes, PermissionError> {
         let before = self.0.clone();
         let response =
-            Kv.apply(&Context::new(LogId::new(1, 1)).as_version(VERSION), &caller.sign(command), &mut self.0);
+            Kv.apply(&Context::new(LogId::new(1, 1)).as_version(V3_AUTH), &caller.sign(command), &mut self.0);
         PermissionError::from_response(&response).inspect(|_| assert_eq!(self.0, before)).map_or(Ok(response), Err)
     }
 
@@ -83,7 +83,7 @@ fn each_write_requires_its_permissions() {
         compare: vec![Compare { key: key.into(), ..Compare::default() }],
         ..txn(vec![], vec![])
     };
-    let delete = |key: &'static str, condition| KvCommand::Delete { key: key.into(), condition }.encode_for(VERSION);
+    let delete = |key: &'static str, condition| KvCommand::Delete { key: key.into(), condition }.encode_for(V3_AUTH);
     let encode = |txn| KvCommand::Txn(txn).encode();
     let cases = [
         (true, encode(txn(vec![put("w", 0), get("r")], vec![take("rw")]))),
@@ -180,7 +180,7 @@ fn older_machine_versions_ignore_auth_commands() {
         AuthCommand::AddRole("app".to_owned()).into_command(),
         Caller::Node.sign(KvCommand::Init { cluster: 1 }.encode()),
     ] {
-        Kv.apply(&Context::new(LogId::new(1, 1)).as_version(VERSION - 1), &command, &mut state);
+        Kv.apply(&Context::new(LogId::new(1, 1)).as_version(V3_AUTH - 1), &command, &mut state);
     }
     assert!(state.is_empty());
 }

@@ -10,7 +10,7 @@ use quorate_core::Work;
 
 use super::proto::{self, decode_condition};
 use super::{KvCommand, KvOutcome, KvResponse, Malformed, PutCommand, legacy};
-use crate::{KvError, Retention, Settings, UNIFIED};
+use crate::{KvError, Retention, Settings, V5_ONE_PUT_ENCODING};
 
 /// The texts of [`Malformed`] become responses, so they must be the same in every binary.
 const UNKNOWN_PARTS: Malformed = Malformed("an action with parts that this version does not know");
@@ -18,7 +18,7 @@ const UNKNOWN_PARTS: Malformed = Malformed("an action with parts that this versi
 impl KvCommand {
     /// The bytes to propose to a cluster that runs this machine version.
     pub fn encode_for(&self, version: u32) -> Bytes {
-        (version < UNIFIED).then(|| legacy::encode(self)).flatten().unwrap_or_else(|| self.encode())
+        (version < V5_ONE_PUT_ENCODING).then(|| legacy::encode(self)).flatten().unwrap_or_else(|| self.encode())
     }
 
     /// The command in the newest encoding. Only puts and deletes have older encodings.
@@ -65,7 +65,7 @@ impl KvCommand {
         if legacy::is_v0(version, bytes) {
             return legacy::decode_v0(bytes);
         }
-        let decode = if version < UNIFIED { legacy::decode_v1 } else { proto::Command::decode };
+        let decode = if version < V5_ONE_PUT_ENCODING { legacy::decode_v1 } else { proto::Command::decode };
         let message = decode(bytes.clone()).map_err(|_| Malformed("not an action"))?;
         if message.encoded_len() != bytes.len() {
             return Err(UNKNOWN_PARTS);

@@ -1,5 +1,5 @@
-//! The encodings of a put and a delete before machine version [`UNIFIED`]. Old logs contain them, and a node proposes
-//! them until all members are upgraded.
+//! The encodings of a put and a delete before machine version [`V5_ONE_PUT_ENCODING`]. Old logs contain them, and a
+//! node proposes them until all members are upgraded.
 //!
 //! | since version | command | response |
 //! |---|---|---|
@@ -15,15 +15,15 @@ use prost::Message as _;
 use super::proto::{self, PutV2, decode_condition};
 use super::{KvCommand, KvOutcome, KvResponse, Malformed, PutCommand};
 use crate::api::{PutRequest, Request, Response, TxnRequest};
-use crate::{Document, HISTORY, KvError, QUOTAS, UNIFIED};
+use crate::{Document, KvError, V0_DOCUMENTS, V1_HISTORY, V2_QUOTAS, V5_ONE_PUT_ENCODING};
 
 /// The first version that has an encoding for this put.
 pub(super) fn put_version(put: &PutCommand) -> u32 {
     match () {
-        () if put.is_plain_document() => 0,
-        () if !put.with_version && put.condition.is_none() && put.ttl_s == 0 => HISTORY,
-        () if put.with_version && !put.uses_previous() => QUOTAS,
-        () => UNIFIED,
+        () if put.is_plain_document() => V0_DOCUMENTS,
+        () if !put.with_version && put.condition.is_none() && put.ttl_s == 0 => V1_HISTORY,
+        () if put.with_version && !put.uses_previous() => V2_QUOTAS,
+        () => V5_ONE_PUT_ENCODING,
     }
 }
 
@@ -40,11 +40,11 @@ pub(super) fn encode(command: &KvCommand) -> Option<Bytes> {
     let request = put.request.clone();
     let condition = put.condition.clone().map(Into::into);
     let kind = match (put_version(put), request) {
-        (0, PutRequest { key, value, .. }) => return v0(KindV0::Put(PutV0 { key, value }), condition),
-        (HISTORY, put) => {
+        (V0_DOCUMENTS, PutRequest { key, value, .. }) => return v0(KindV0::Put(PutV0 { key, value }), condition),
+        (V1_HISTORY, put) => {
             proto::Kind::Txn(TxnRequest { success: vec![Request::Put(put).into()], ..Default::default() })
         }
-        (QUOTAS, PutRequest { key, value, lease, .. }) => {
+        (V2_QUOTAS, PutRequest { key, value, lease, .. }) => {
             proto::Kind::PutV2(PutV2 { key, value, condition, lease, ttl_s: put.ttl_s })
         }
         _ => return None,
@@ -54,7 +54,7 @@ pub(super) fn encode(command: &KvCommand) -> Option<Bytes> {
 
 /// Whether a replica of this version decodes the bytes as a [`CommandV0`], whose field numbers are below 4.
 pub(crate) fn is_v0(version: u32, bytes: &Bytes) -> bool {
-    version < HISTORY || bytes.first().is_none_or(|tag| tag >> 3 < 4)
+    version < V1_HISTORY || bytes.first().is_none_or(|tag| tag >> 3 < 4)
 }
 
 pub(crate) fn decode_v0(bytes: &Bytes) -> Result<KvCommand, Malformed> {

@@ -1,7 +1,8 @@
 //! The write path's two types: every API proposes a [`KvCommand`] and receives a [`KvResponse`].
 //!
 //! [`machine`](crate::machine) applies commands. [`codec`] is their encoding in the Raft log. [`legacy`] has the
-//! encodings of machine versions before [`UNIFIED`](crate::UNIFIED), for old logs and for clusters in mid-upgrade.
+//! encodings of machine versions before [`V5_ONE_PUT_ENCODING`](crate::V5_ONE_PUT_ENCODING), for old logs and for
+//! clusters in mid-upgrade.
 
 mod codec;
 mod condition;
@@ -12,7 +13,10 @@ use bytes::Bytes;
 
 pub use self::condition::Condition;
 use crate::api::{KeyValue, PutRequest, TxnRequest, TxnResponse};
-use crate::{BOUNDED, Document, HISTORY, KvError, LastBackup, MemberRegistry, QUOTAS, Retention, Settings};
+use crate::{
+    Document, KvError, LastBackup, MemberRegistry, Retention, Settings, V0_DOCUMENTS, V1_HISTORY, V2_QUOTAS,
+    V4_WORK_BUDGET, V6_ETCD_MIGRATION,
+};
 
 /// A write to the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -155,13 +159,13 @@ impl KvCommand {
     pub fn version(&self) -> u32 {
         match self {
             Self::Put(put) => legacy::put_version(put),
-            Self::Delete { .. } => 0,
-            Self::RecordFlags(_) => crate::MIGRATION,
-            Self::SetLimits(settings) if settings.work_max != Settings::WORK_MAX => BOUNDED,
-            Self::AddUsage { .. } | Self::SetVolumeSize { .. } => BOUNDED,
-            Self::CompleteCutover => crate::MIGRATION,
-            Self::SetLimits(_) | Self::SetMembers(_) | Self::RecordBackup(_) => QUOTAS,
-            _ => HISTORY,
+            Self::Delete { .. } => V0_DOCUMENTS,
+            Self::RecordFlags(_) => V6_ETCD_MIGRATION,
+            Self::SetLimits(settings) if settings.work_max != Settings::WORK_MAX => V4_WORK_BUDGET,
+            Self::AddUsage { .. } | Self::SetVolumeSize { .. } => V4_WORK_BUDGET,
+            Self::CompleteCutover => V6_ETCD_MIGRATION,
+            Self::SetLimits(_) | Self::SetMembers(_) | Self::RecordBackup(_) => V2_QUOTAS,
+            _ => V1_HISTORY,
         }
     }
 

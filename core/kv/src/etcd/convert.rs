@@ -23,7 +23,7 @@ use crate::mvcc::history::{HistoryEntry, Previous, TOMBSTONE, change_row};
 use crate::mvcc::record::{Record, Revision, SkipLinks, Tombstone};
 use crate::mvcc::state::{self, HistoryState};
 use crate::rows::{RECORD, RevisionCounter, attached_row, row};
-use crate::{KEY_BYTES_MAX, MIGRATION, NotImported, lease, stats};
+use crate::{KEY_BYTES_MAX, NotImported, V6_ETCD_MIGRATION, lease, stats};
 
 /// The field of a `KeyValue` that has the value.
 const VALUE_FIELD: u64 = 5;
@@ -146,7 +146,7 @@ impl<'a> Conversion<'a> {
             auth.write(&mut staged);
         }
         for settings in header.settings()? {
-            stats::set_limits(&mut staged, MIGRATION, history, settings);
+            stats::set_limits(&mut staged, V6_ETCD_MIGRATION, history, settings);
         }
         staged.check().map(|()| (staged, summary))
     }

@@ -85,7 +85,7 @@ struct ResponseMessage {
 
 impl IdempotentCommand {
     /// The machine version that added idempotency keys.
-    pub const VERSION: u32 = crate::QUOTAS;
+    pub const VERSION: u32 = crate::V2_QUOTAS;
 
     /// Whether the bytes start like an idempotent command.
     pub(crate) fn matches(bytes: &Bytes) -> bool {

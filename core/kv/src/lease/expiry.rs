@@ -10,7 +10,7 @@ use quorate_core::{Context, StateMut, StateRef, Work};
 use crate::lease::{DEADLINE, LEASE, Lease, TTL_S_MAX, TTL_S_MIN, deadline_row, id_row, lease, read, write};
 use crate::mvcc::write::WriteTxn;
 use crate::rows::{RevisionCounter, after_prefix, attached_row, nanos};
-use crate::{BOUNDED, KvError, KvResult};
+use crate::{KvError, KvResult, V4_WORK_BUDGET};
 
 /// The row with the last processed deadline, in ns.
 const LAST_DEADLINE: &[u8] = b"mlooked";
@@ -33,7 +33,7 @@ pub(crate) fn grant(state: &mut dyn StateMut, context: &Context, id: i64, ttl_s:
     }
     let ttl_s = ttl_s.max(TTL_S_MIN);
     let expires = context.time + Duration::from_secs(ttl_s.unsigned_abs());
-    let is_bounded = context.version >= BOUNDED;
+    let is_bounded = context.version >= V4_WORK_BUDGET;
     write(state, id, Lease { ttl_s, expires }, is_bounded.then_some(expires));
     state.put(deadline_row(expires, id), Bytes::new());
     if time_in(state, NEXT).map_or(is_bounded, |next| expires < next) {
@@ -144,7 +144,7 @@ pub(crate) fn expire(state: &mut dyn StateMut, context: &Context, step: Work) {
             Some((lease, _)) if lease.expires > time => {
                 let next = (lease.expires, id);
                 state.put(deadline_row(lease.expires, id), Bytes::new());
-                if context.version >= BOUNDED {
+                if context.version >= V4_WORK_BUDGET {
                     write(state, id, lease, Some(lease.expires));
                 }
                 // The new deadline may be due, too. Beyond the loaded ones, it must wait for those in between.

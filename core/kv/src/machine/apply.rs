@@ -10,7 +10,7 @@ use crate::mvcc::write::{self, WriteTxn};
 use crate::mvcc::{history, retention, sweep};
 use crate::rows::RevisionCounter;
 use crate::{
-    Condition, KvCommand, KvOutcome, KvResult, MemberFlags, PutCommand, QUOTAS, Retention, cutover, stats, txn,
+    Condition, KvCommand, KvOutcome, KvResult, MemberFlags, PutCommand, Retention, V2_QUOTAS, cutover, stats, txn,
 };
 
 /// `current` and `history` are what the state contains.
@@ -48,7 +48,7 @@ pub(super) fn apply(
         KvCommand::Txn(request) => return txn::apply(state, version, current, quota, &request),
         KvCommand::Compact { revision } => {
             quota.check_write(current, false)?;
-            if version < QUOTAS || !state::compact_early(state, revision) {
+            if version < V2_QUOTAS || !state::compact_early(state, revision) {
                 history.compact(current.revision, revision)?;
                 history.write(state);
             }
@@ -65,7 +65,7 @@ pub(super) fn apply(
             quota.check_write(current, false)?;
             expiry::revoke(state, id, sweep::step_size(version, quota))?;
         }
-        KvCommand::Init { cluster } => history.claim(state, cluster, version >= QUOTAS && context.restores > 0),
+        KvCommand::Init { cluster } => history.claim(state, cluster, version >= V2_QUOTAS && context.restores > 0),
         KvCommand::SetRetention(retention) => {
             retention.write(state);
             HistoryState { due: RetentionDue::NOW, ..history }.write(state);

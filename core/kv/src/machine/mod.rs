@@ -20,7 +20,9 @@ use crate::mvcc::retention::limit_history;
 use crate::mvcc::state::{HISTORY_STATE, HistoryState};
 use crate::mvcc::{layout, sweep};
 use crate::rows::{REVISION, RevisionCounter, revision};
-use crate::{BOUNDED, HISTORY, IdempotentCommand, KvCommand, KvResponse, MIGRATION, auth, idempotency};
+use crate::{
+    IdempotentCommand, KvCommand, KvResponse, V1_HISTORY, V3_AUTH, V4_WORK_BUDGET, V6_ETCD_MIGRATION, auth, idempotency,
+};
 
 /// The key-value state machine. It applies an encoded [`KvCommand`] and returns an encoded [`KvResponse`].
 #[derive(Clone, Copy, Debug, Default)]
@@ -28,7 +30,7 @@ pub struct Kv;
 
 impl StateMachine for Kv {
     fn apply(&self, context: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
-        if context.version < auth::VERSION {
+        if context.version < V3_AUTH {
             return write_idempotent(context, None, command, state);
         }
         auth::apply(context.version, command, state, |user, command, state| {
@@ -37,7 +39,7 @@ impl StateMachine for Kv {
     }
 
     fn version(&self) -> u32 {
-        MIGRATION
+        V6_ETCD_MIGRATION
     }
 
     fn layout(&self) -> Layout {
@@ -46,7 +48,7 @@ impl StateMachine for Kv {
     }
 
     fn next_deadline(&self, context: &Context, state: &dyn StateRef) -> Option<Duration> {
-        let history = HistoryState::read(state).filter(|_| context.version >= HISTORY)?;
+        let history = HistoryState::read(state).filter(|_| context.version >= V1_HISTORY)?;
         // Compaction and sweeping are due immediately.
         let is_sweeping = || RevisionCounter::read(state).is_some_and(|current| current.is_sweeping);
         let history = if history.is_compacting() || is_sweeping() { context.time } else { history.due.expires };
@@ -54,7 +56,7 @@ impl StateMachine for Kv {
     }
 
     fn on_deadline(&self, context: &Context, state: &mut dyn StateMut) {
-        let Some(current) = RevisionCounter::read(state).filter(|_| context.version >= HISTORY) else { return };
+        let Some(current) = RevisionCounter::read(state).filter(|_| context.version >= V1_HISTORY) else { return };
         let Some(history) = limit_history(state, context, current, Trigger::Tick) else { return };
         let step = sweep::step_size(context.version, history.quota);
         if current.is_sweeping {
@@ -69,7 +71,7 @@ fn write_idempotent(context: &Context, user: Option<&str>, command: &Bytes, stat
     if context.version < IdempotentCommand::VERSION || !IdempotentCommand::matches(command) {
         return write(context, command, state);
     }
-    let user = user.filter(|_| context.version >= BOUNDED);
+    let user = user.filter(|_| context.version >= V4_WORK_BUDGET);
     let execute = |command: &_, state: &mut dyn StateMut| write(context, command, state);
     match IdempotentCommand::from_command(command) {
         Ok(command) => command.apply(&idempotency::BOUNDS, context.time, user, state, execute).into_response(),
@@ -84,7 +86,7 @@ fn write(context: &Context, bytes: &Bytes, state: &mut dyn StateMut) -> Bytes {
     };
     let current = if current.is_sweeping { sweep::before_write(state, context.version, current) } else { current };
     let history =
-        (context.version >= HISTORY).then(|| limit_history(state, context, current, Trigger::Write)).flatten();
+        (context.version >= V1_HISTORY).then(|| limit_history(state, context, current, Trigger::Write)).flatten();
     let command = match KvCommand::decode_in(context.version, bytes) {
         Ok(command) => command,
         Err(malformed) => return legacy::invalid(current.revision, malformed.0),
@@ -92,7 +94,7 @@ fn write(context: &Context, bytes: &Bytes, state: &mut dyn StateMut) -> Bytes {
     let is_single_key = matches!(command, KvCommand::Put(_) | KvCommand::Delete { .. });
     let has_backlog = current.is_sweeping || history.is_some_and(|history| history.is_compacting());
     let outcome = apply::apply(context, command, current, history, state);
-    if context.version >= BOUNDED && has_backlog && !is_single_key {
+    if context.version >= V4_WORK_BUDGET && has_backlog && !is_single_key {
         compaction::keep_pace(state, current);
     }
     let response = KvResponse { revision: revision(state), outcome };

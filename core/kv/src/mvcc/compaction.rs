@@ -18,7 +18,7 @@ use super::history::{HistoryEntry, TOMBSTONE, change_row, revision_of, tombstone
 use super::record::Revision;
 use super::state::HistoryState;
 use super::sweep;
-use crate::BOUNDED;
+use crate::V4_WORK_BUDGET;
 use crate::rows::{RevisionCounter, row};
 
 const CURSOR: &[u8] = b"mremoving";
@@ -38,10 +38,10 @@ pub(crate) enum Trigger {
 pub(crate) fn step(state: &mut dyn StateMut, version: u32, history: &mut HistoryState, trigger: Trigger) {
     let limit = match trigger {
         Trigger::Write => WRITE_STEP,
-        Trigger::Tick if version < BOUNDED => TICK_STEP,
+        Trigger::Tick if version < V4_WORK_BUDGET => TICK_STEP,
         Trigger::Tick => Work { rows: TICK_STEP.rows.min(history.quota.work_max().rows / 8), ..TICK_STEP },
     };
-    if version < BOUNDED { restart(state, history, limit.rows) } else { resume(state, history, trigger, limit) }
+    if version < V4_WORK_BUDGET { restart(state, history, limit.rows) } else { resume(state, history, trigger, limit) }
 }
 
 /// After a write that added several history rows, sweeps or removes twice as many: old rows go faster than new ones
@@ -103,7 +103,8 @@ fn resume(state: &mut dyn StateMut, history: &mut HistoryState, trigger: Trigger
     }
 }
 
-/// Before [`BOUNDED`], a step starts at a revision's first row, and the last step sums the whole compacted revision.
+/// Before [`V4_WORK_BUDGET`], a step starts at a revision's first row, and the last step sums the whole compacted
+/// revision.
 fn restart(state: &mut dyn StateMut, history: &mut HistoryState, rows: u64) {
     let [first, end] = [history.removed, history.compacted].map(|revision| Revision { main: revision, sub: 0 });
     let (changes, is_all) = changes(state, first, end, Work { rows, ..Work::UNLIMITED });

@@ -18,7 +18,7 @@ use quorate_core::{Context, StateMut, StateRef};
 
 use super::compaction::{self, Trigger};
 use super::state::{HistoryState, RetentionDue};
-use crate::BOUNDED;
+use crate::V4_WORK_BUDGET;
 use crate::rows::{RevisionCounter, nanos};
 
 const RETENTION: &[u8] = b"mretention";
@@ -142,7 +142,7 @@ fn mark(state: &mut dyn StateMut, context: &Context, current: RevisionCounter, h
     let now = context.time;
     let limits = Retention::read(state);
     if now >= history.due.mark || current.written >= history.due.written {
-        let time = if context.version < BOUNDED { now } else { unused_time(state, now) };
+        let time = if context.version < V4_WORK_BUDGET { now } else { unused_time(state, now) };
         put_mark(state, time, current);
         history.due.mark = now.saturating_add(limits.time() / PARTS).min(NEVER);
         history.due.written = current.written.saturating_add((limits.bytes() / u64::from(PARTS)).max(1));
@@ -155,7 +155,7 @@ fn mark(state: &mut dyn StateMut, context: &Context, current: RevisionCounter, h
             break;
         }
         state.delete(&mark_row(time));
-        if context.version >= BOUNDED && expires > now && then.revision > history.compacted {
+        if context.version >= V4_WORK_BUDGET && expires > now && then.revision > history.compacted {
             state.put(Bytes::from_static(OUTGROWN), Bytes::copy_from_slice(&then.revision.to_le_bytes()));
         }
         history.compacted = history.compacted.max(then.revision);

@@ -9,7 +9,7 @@ use super::history::{stored_record, write_delete};
 use super::range_tombstone::{Fragment, RangeTombstone};
 use super::record::{Record, Revision};
 use super::state::HistoryState;
-use crate::BOUNDED;
+use crate::V4_WORK_BUDGET;
 use crate::quota::Quota;
 use crate::rows::{RECORD, RevisionCounter, attached_row, key_of, lease_of, row};
 
@@ -20,7 +20,7 @@ const WRITE_STEP: Work = Work { rows: 4, bytes: 256 << 10 };
 pub(crate) fn step_size(version: u32, quota: Quota) -> Work {
     let Work { rows, bytes } = quota.work_max();
     let bounded = Work { rows: (rows / 32).clamp(2, STEP_KEYS_MAX), bytes: (bytes / 8).max(1) };
-    if version < BOUNDED { Work::UNLIMITED } else { bounded }
+    if version < V4_WORK_BUDGET { Work::UNLIMITED } else { bounded }
 }
 
 /// The remaining work of a step.

@@ -17,7 +17,7 @@ use crate::mvcc::state::{HistoryState, compacted};
 use crate::mvcc::visible::Visible;
 use crate::quota::{Settings, weight};
 use crate::rows::{self, RECORD, RevisionCounter};
-use crate::{BOUNDED, KeyRange, KvError, KvResult};
+use crate::{KeyRange, KvError, KvResult, V4_WORK_BUDGET};
 
 /// The most that `apply` scans to count a store's initial usage.
 const COUNTED_AT_ONCE: Work = Work { rows: 10_000, bytes: 16 << 20 };
@@ -89,7 +89,8 @@ pub fn uncounted_bytes(state: &(impl StateRef + ?Sized)) -> Option<u64> {
 /// Stores new settings. The first settings start the usage count; the existing data is counted here if it is small.
 pub(crate) fn set_limits(state: &mut dyn StateMut, version: u32, mut history: HistoryState, settings: Settings) {
     if history.quota.settings.replace(settings).is_none() {
-        let metered = MeteredState::new(&*state, if version < BOUNDED { Work::UNLIMITED } else { COUNTED_AT_ONCE });
+        let metered =
+            MeteredState::new(&*state, if version < V4_WORK_BUDGET { Work::UNLIMITED } else { COUNTED_AT_ONCE });
         let added = weight_of_all(&metered);
         history.quota.is_counting = metered.is_exhausted();
         let added = Some(if history.quota.is_counting { 0 } else { added });

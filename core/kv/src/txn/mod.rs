@@ -22,7 +22,7 @@ use crate::mvcc::write::WriteTxn;
 use crate::mvcc::{history, sweep};
 use crate::quota::Quota;
 use crate::rows::{RECORD, RevisionCounter, revision};
-use crate::{BOUNDED, KeyRange, KvError, KvOutcome, KvResult, MIGRATION, QUOTAS, Reserve, lease};
+use crate::{KeyRange, KvError, KvOutcome, KvResult, Reserve, V2_QUOTAS, V4_WORK_BUDGET, V6_ETCD_MIGRATION, lease};
 
 /// The most bytes that a writing transaction's ranges may read: building the response blocks every replica.
 const READ_BYTES_MAX: usize = 16 << 20;
@@ -51,7 +51,7 @@ pub(crate) fn apply(
     quota: Quota,
     txn: &TxnRequest,
 ) -> KvResult<KvOutcome> {
-    let work_max = (version >= BOUNDED).then(|| quota.work_max());
+    let work_max = (version >= V4_WORK_BUDGET).then(|| quota.work_max());
     work_max.map_or(Ok(()), |work_max| budget::check_size(txn, work_max))?;
     txn.check_within(quota.txn_ops_max())?;
     quota.check_write(current, txn.may_put())?;
@@ -163,9 +163,11 @@ fn check(state: &dyn StateMut, version: u32, current: u64, plan: &TxnPlan<'_>, r
     plan.steps.iter().try_for_each(|step| match step {
         TxnStep::Nested(inner) => check(state, version, current, inner, read),
         // etcd checks the key before the lease here, and the lease first in a single put.
-        TxnStep::Op(Request::Put(put)) if version >= MIGRATION && lacks_key(state, put) => Err(KvError::KeyNotFound),
+        TxnStep::Op(Request::Put(put)) if version >= V6_ETCD_MIGRATION && lacks_key(state, put) => {
+            Err(KvError::KeyNotFound)
+        }
         TxnStep::Op(Request::Range(range)) => {
-            if version >= QUOTAS {
+            if version >= V2_QUOTAS {
                 check_negative(state, range.revision)?;
             }
             check_revision(state, current, range.revision)?;

@@ -5,7 +5,9 @@ use std::time::Duration;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use quorate_kv::api::RangeRequest;
-use quorate_kv::{BOUNDED, KvCommand, Retention, Settings, compacted, events, hash, range, uncounted_bytes, usage};
+use quorate_kv::{
+    KvCommand, Retention, Settings, V4_WORK_BUDGET, compacted, events, hash, range, uncounted_bytes, usage,
+};
 
 use crate::store::{Store, delete, get, key, put, puts};
 
@@ -58,8 +60,8 @@ proptest! {
         steps in prop::collection::vec(step(), 1..50),
         upgrade in 0..30_usize,
     ) {
-        let mut old = Store::new(BOUNDED - 1);
-        let mut new = Store::new(BOUNDED - 1);
+        let mut old = Store::new(V4_WORK_BUDGET - 1);
+        let mut new = Store::new(V4_WORK_BUDGET - 1);
         for (at, step) in steps.iter().enumerate() {
             new.version += u32::from(at == upgrade);
             run_step(&mut old, step);
@@ -68,7 +70,7 @@ proptest! {
                 prop_assert_eq!(usage(&new.state), usage(&old.state));
             }
         }
-        new.version = BOUNDED;
+        new.version = V4_WORK_BUDGET;
         let before = readable(&old);
         prop_assert_eq!(&readable(&new), &before);
         old.pass(0);
@@ -81,7 +83,7 @@ proptest! {
 
 #[test]
 fn a_second_compaction_and_the_upgrade_may_come_after_any_step() {
-    let mut start = Store::new(BOUNDED - 1);
+    let mut start = Store::new(V4_WORK_BUDGET - 1);
     start.write(puts(0..10, 1));
     start.write(puts(0..10, 2));
     start.write([delete(&key(0), &key(7))]);
@@ -110,12 +112,14 @@ fn a_second_compaction_and_the_upgrade_may_come_after_any_step() {
 
 #[test]
 fn a_step_visits_few_rows_however_large_a_revision_is() {
-    let mut start = Store::new(BOUNDED - 1);
+    let mut start = Store::new(V4_WORK_BUDGET - 1);
     start.write(puts(0..6_000, 0));
     start.write([delete("k", "l")]);
     start.write([put("other", 0)]);
     // The deletion is the compacted revision, or before it.
-    for (revision, version) in [(3, BOUNDED), (4, BOUNDED), (3, BOUNDED - 1), (4, BOUNDED - 1)] {
+    for (revision, version) in
+        [(3, V4_WORK_BUDGET), (4, V4_WORK_BUDGET), (3, V4_WORK_BUDGET - 1), (4, V4_WORK_BUDGET - 1)]
+    {
         let mut store = Store { version, ..start.clone() };
         store.execute(KvCommand::Compact { revision }).expect("a compaction");
         let mut write_max = 0;
@@ -132,14 +136,18 @@ fn a_step_visits_few_rows_however_large_a_revision_is() {
         }
         // A step of 1,000 changes reads and removes a tombstone for each.
         let is_bounded = write_max <= 64 && tick_max <= 4_064;
-        assert_eq!(is_bounded, version == BOUNDED, "version {version} at {revision}: {write_max} and {tick_max} rows");
+        assert_eq!(
+            is_bounded,
+            version == V4_WORK_BUDGET,
+            "version {version} at {revision}: {write_max} and {tick_max} rows"
+        );
     }
 }
 
 #[test]
 fn compaction_keeps_pace_with_batched_writes_without_a_tick() {
     const LIMIT: usize = 50_000;
-    for (version, keys) in [(BOUNDED, 8), (BOUNDED, 100), (BOUNDED - 1, 100)] {
+    for (version, keys) in [(V4_WORK_BUDGET, 8), (V4_WORK_BUDGET, 100), (V4_WORK_BUDGET - 1, 100)] {
         let mut store = Store::new(version);
         store.execute(KvCommand::SetRetention(Retention { seconds: 0, bytes: LIMIT as u64 })).expect("a retention");
         for _ in 0..5_000 / keys {
@@ -148,13 +156,13 @@ fn compaction_keeps_pace_with_batched_writes_without_a_tick() {
         }
         let history = store.state.rows.iter().filter(|(row, _)| row[0] == 0xff);
         let bytes: usize = history.map(|(row, value)| row.len() + value.len()).sum();
-        assert_eq!(bytes <= 2 * LIMIT, version == BOUNDED, "version {version}, {keys} keys: {bytes} bytes");
+        assert_eq!(bytes <= 2 * LIMIT, version == V4_WORK_BUDGET, "version {version}, {keys} keys: {bytes} bytes");
     }
 }
 
 #[test]
 fn a_large_store_is_counted_outside_of_apply_with_the_same_result() {
-    let [mut old, mut new] = [BOUNDED - 1, BOUNDED].map(Store::without_settings);
+    let [mut old, mut new] = [V4_WORK_BUDGET - 1, V4_WORK_BUDGET].map(Store::without_settings);
     for store in [&mut old, &mut new] {
         for first in (0..12_000).step_by(100) {
             store.write(puts(first..first + 100, 10));
@@ -180,7 +188,7 @@ fn a_large_store_is_counted_outside_of_apply_with_the_same_result() {
 
 #[test]
 fn a_timed_step_removes_fewer_rows_the_more_clients_write() {
-    let mut store = Store::new(BOUNDED);
+    let mut store = Store::new(V4_WORK_BUDGET);
     for _ in 0..2 {
         store.write(puts(0..3_000, 0));
     }

@@ -7,8 +7,8 @@ use proptest::test_runner::RngSeed;
 use quorate_core::Work;
 use quorate_kv::api::{DeleteRangeRequest, Event, PutRequest, RangeRequest, Request, Response};
 use quorate_kv::{
-    BOUNDED, Contents, KvCommand, KvError, KvOutcome, Listing, attached, compacted, events, first_event_revision, hash,
-    last_change, pending_deletes, range, stored, usage, versions,
+    Contents, KvCommand, KvError, KvOutcome, Listing, V4_WORK_BUDGET, attached, compacted, events,
+    first_event_revision, hash, last_change, pending_deletes, range, stored, usage, versions,
 };
 
 use crate::store::{Store, bytes, delete, get, key, put, puts, txn};
@@ -128,8 +128,8 @@ proptest! {
 
     #[test]
     fn a_swept_delete_is_indistinguishable_from_an_immediate_one(steps in steps()) {
-        let mut swept = filled(BOUNDED);
-        let mut immediate = filled(BOUNDED - 1);
+        let mut swept = filled(V4_WORK_BUDGET);
+        let mut immediate = filled(V4_WORK_BUDGET - 1);
         swept.limit_work(TINY);
         for step in &steps {
             for command in commands(step, immediate.revision()) {
@@ -161,7 +161,7 @@ proptest! {
 
 /// A store with this many keys, and a budget that makes steps of 100 keys.
 fn large(keys: usize, lease: i64) -> Store {
-    let mut store = Store::new(BOUNDED);
+    let mut store = Store::new(V4_WORK_BUDGET);
     store.execute(KvCommand::LeaseGrant { id: 7, ttl_s: 10 }).expect("a lease");
     store.write((0..keys).map(|number| put_with(number, lease)));
     store.limit_work(Work { rows: 3_200, bytes: 1 << 20 });
@@ -248,7 +248,7 @@ fn single_puts_cannot_outrun_the_sweep() {
 
 #[test]
 fn leases_with_already_deleted_keys_expire_over_several_ticks() {
-    let mut store = Store::new(BOUNDED);
+    let mut store = Store::new(V4_WORK_BUDGET);
     for id in 1..=40 {
         store.execute(KvCommand::LeaseGrant { id, ttl_s: 10 }).expect("a lease");
         store.write((0..100).map(|number| put_with(100 * id as usize + number, id)));

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_core::{Context, LogId, StateMachine, Work};
 use quorate_kv::api::PutRequest;
-use quorate_kv::{Kv, KvCommand, KvError, KvResponse, MIGRATION, MemberFlags, Retention, Settings, UNIFIED, usage};
+use quorate_kv::{
+    Kv, KvCommand, KvError, KvResponse, MemberFlags, Retention, Settings, V5_ONE_PUT_ENCODING, V6_ETCD_MIGRATION, usage,
+};
 
 /// The quota, the most operations of a transaction, and the retention in seconds.
 type Limits = (u64, u32, u64);
@@ -33,7 +35,8 @@ impl Store {
     }
 
     fn execute(&mut self, command: KvCommand) -> Result<(), KvError> {
-        let response = Kv.apply(&Context::new(LogId::new(1, 1)).as_version(MIGRATION), &command.encode(), &mut self.0);
+        let response =
+            Kv.apply(&Context::new(LogId::new(1, 1)).as_version(V6_ETCD_MIGRATION), &command.encode(), &mut self.0);
         KvResponse::decode(&response).expect("a response").outcome.map(drop)
     }
 
@@ -100,7 +103,7 @@ fn first_flags_of_an_upgraded_cluster_are_only_recorded() {
     let mut store = Store::of(&[]);
     let command = KvCommand::RecordFlags(flags("a", RAISED)).encode();
     let mut without = store.0.clone();
-    let context = Context::new(LogId::new(1, 1)).as_version(UNIFIED);
+    let context = Context::new(LogId::new(1, 1)).as_version(V5_ONE_PUT_ENCODING);
     Kv.apply(&context, &command, &mut store.0);
     Kv.apply(&context, &Bytes::from_static(b"\xf8\x7f\x01"), &mut without);
     assert_eq!(store.0, without, "version 5 treats it as any unknown command");

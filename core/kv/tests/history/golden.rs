@@ -1,7 +1,7 @@
 //! Golden bytes of the messages and rows that version 4 adds. `budget.rs` has its work counts.
 
 use quorate_core::Work;
-use quorate_kv::{BOUNDED, IdempotentCommand, KvCommand, KvError, KvResponse, Settings};
+use quorate_kv::{IdempotentCommand, KvCommand, KvError, KvResponse, Settings, V4_WORK_BUDGET};
 
 use crate::store::{Store, puts};
 
@@ -22,11 +22,11 @@ fn encoding_of_the_work_budget_and_its_error() {
     assert_eq!(KvCommand::decode(&set_limits.encode()), Ok(set_limits.clone()));
     assert_eq!(KvResponse { revision: 1, outcome: Err(KvError::TooMuchWork) }.encode()[..], [0x08, 1, 0x48, 18]);
 
-    let mut store = Store::new(BOUNDED - 1);
+    let mut store = Store::new(V4_WORK_BUDGET - 1);
     let before = store.state.rows.clone();
     store.apply(&quorate_kv::auth::Caller::Node, set_limits.encode()).expect("a node has all permissions");
     assert_eq!(store.state.rows, before, "version 3 does not know the field");
-    store.version = BOUNDED;
+    store.version = V4_WORK_BUDGET;
     store.execute(set_limits).expect("settings");
     // After the history's own fields: quota, freed, exempt; operations; alarms; the budget.
     let quota = [words(&[0, 0, 0]), vec![16, 0, 0, 0, 0], words(&[100, 120])].concat();
@@ -35,7 +35,7 @@ fn encoding_of_the_work_budget_and_its_error() {
 
 #[test]
 fn encoding_of_lease_rows() {
-    let mut store = Store::new(BOUNDED);
+    let mut store = Store::new(V4_WORK_BUDGET);
     store.execute(KvCommand::LeaseGrant { id: 7, ttl_s: 60 }).expect("a lease");
     store.pass(1);
     store.execute(KvCommand::LeaseRenew { ids: vec![7] }).expect("a renewal");
@@ -48,7 +48,7 @@ fn encoding_of_lease_rows() {
 
 #[test]
 fn encoding_of_a_range_tombstone_split_by_a_put() {
-    let mut store = Store::new(BOUNDED);
+    let mut store = Store::new(V4_WORK_BUDGET);
     store.write(puts(0..8, 0));
     store.limit_work(quorate_core::Work { rows: 64, bytes: 1 << 20 });
     store.write([crate::store::delete("k", "l")]);
@@ -62,7 +62,7 @@ fn encoding_of_a_range_tombstone_split_by_a_put() {
 
 #[test]
 fn encoding_of_the_compaction_cursor() {
-    let mut store = Store::new(BOUNDED);
+    let mut store = Store::new(V4_WORK_BUDGET);
     for _ in 0..2 {
         store.write(puts(0..6, 10));
     }
@@ -81,7 +81,7 @@ fn encoding_of_the_compaction_cursor() {
 fn encoding_of_the_idempotency_record_of_a_user() {
     let old = [words(&[SECOND, 55]), b"x".to_vec()].concat();
     let new = [words(&[SECOND, 62 | 1 << 63]), b"\x03\0\0\0annx".to_vec()].concat();
-    for (version, order, share) in [(BOUNDED - 1, old, None), (BOUNDED, new, Some(words(&[1, 62])))] {
+    for (version, order, share) in [(V4_WORK_BUDGET - 1, old, None), (V4_WORK_BUDGET, new, Some(words(&[1, 62])))] {
         let mut store = Store::new(version);
         let ann = store.add_user([]);
         store.pass(1);

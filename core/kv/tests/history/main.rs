@@ -27,9 +27,9 @@ use quorate_kv::api::{
     Compare, DeleteRangeRequest, Event, Operand, PutRequest, RangeRequest, Request, RequestOp, TxnRequest,
 };
 use quorate_kv::{
-    BOUNDED, CachedResponse, Condition, Document, IdempotentCommand, IdempotentResponse, KeyRange, Kv, KvCommand,
-    KvError, KvOutcome, KvResponse, MIGRATION, PutCommand, SKIPPED_BY_NEW_CLUSTER, UNIFIED, attached, events,
-    events_in, lease, range, revision,
+    CachedResponse, Condition, Document, IdempotentCommand, IdempotentResponse, KeyRange, Kv, KvCommand, KvError,
+    KvOutcome, KvResponse, PutCommand, SKIPPED_BY_NEW_CLUSTER, V4_WORK_BUDGET, V5_ONE_PUT_ENCODING, V6_ETCD_MIGRATION,
+    attached, events, events_in, lease, range, revision,
 };
 
 use self::model::Model;
@@ -199,7 +199,7 @@ impl Fixture {
         let context = self.context(version);
         match step {
             // No node proposes these before the upgrade.
-            Step::Execute(command) if version < UNIFIED && command.version() == UNIFIED => {}
+            Step::Execute(command) if version < V5_ONE_PUT_ENCODING && command.version() == V5_ONE_PUT_ENCODING => {}
             Step::Execute(command) => {
                 let version = version.max(command.version());
                 prop_assert_eq!(KvCommand::decode(&command.encode()), Ok(command.clone()));
@@ -317,7 +317,7 @@ proptest! {
 
     #[test]
     fn version_4_matches_the_model_for_any_upgrade_point(steps in steps(), upgrade in 0..20_usize) {
-        run_with_upgrade(&steps, upgrade, BOUNDED)?;
+        run_with_upgrade(&steps, upgrade, V4_WORK_BUDGET)?;
     }
 
     #[test]
@@ -326,12 +326,12 @@ proptest! {
         steps in steps(),
         upgrade in 0..20_usize,
     ) {
-        run_with_upgrade(&[before, steps].concat(), upgrade, UNIFIED)?;
+        run_with_upgrade(&[before, steps].concat(), upgrade, V5_ONE_PUT_ENCODING)?;
     }
 
     #[test]
     fn version_6_matches_the_model_for_any_upgrade_point(steps in steps(), upgrade in 0..20_usize) {
-        run_with_upgrade(&steps, upgrade, MIGRATION)?;
+        run_with_upgrade(&steps, upgrade, V6_ETCD_MIGRATION)?;
     }
 }
 

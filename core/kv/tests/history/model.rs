@@ -10,7 +10,9 @@ use quorate_kv::api::{
     PutResponse, RangeRequest, RangeResponse, Request, RequestOp, Response, ResponseHeader, SortOrder, SortTarget,
     TxnRequest, TxnResponse,
 };
-use quorate_kv::{Condition, KeyRange, KvCommand, KvError, KvOutcome, KvResponse, MIGRATION, PutCommand, TTL_S_MIN};
+use quorate_kv::{
+    Condition, KeyRange, KvCommand, KvError, KvOutcome, KvResponse, PutCommand, TTL_S_MIN, V6_ETCD_MIGRATION,
+};
 
 type Keys = BTreeMap<Bytes, KeyValue>;
 
@@ -245,7 +247,7 @@ impl Model {
                 Request::Put(put) => {
                     let lacks_lease = put.lease != 0 && !self.leases.contains_key(&put.lease);
                     let lacks_key = (put.ignore_value || put.ignore_lease) && !before.contains_key(&put.key);
-                    if lacks_key && (self.version >= MIGRATION || !lacks_lease) {
+                    if lacks_key && (self.version >= V6_ETCD_MIGRATION || !lacks_lease) {
                         return Err(KvError::KeyNotFound);
                     }
                     if lacks_lease {

@@ -8,7 +8,8 @@ use proptest::test_runner::RngSeed;
 use quorate_core::{Context, LogId, StateMachine};
 use quorate_kv::api::{DeleteRangeRequest, PutRequest, Request, TxnRequest};
 use quorate_kv::{
-    Alarm, BOUNDED, Kv, KvCommand, KvError, KvResponse, MemberRegistry, Settings, check_readable, hash, revision, usage,
+    Alarm, Kv, KvCommand, KvError, KvResponse, MemberRegistry, Settings, V2_QUOTAS, V4_WORK_BUDGET, check_readable,
+    hash, revision, usage,
 };
 
 /// A state, and the version of its machine.
@@ -100,7 +101,7 @@ proptest! {
     fn usage_and_hashes_do_not_depend_on_when_they_are_computed(
         steps in prop::collection::vec((0u8..5, prop::option::of(0usize..50), prop::bool::weighted(0.1)), 1..80),
         counts_from in 0usize..80,
-        version in prop::sample::select(vec![2, BOUNDED]),
+        version in prop::sample::select(vec![V2_QUOTAS, V4_WORK_BUDGET]),
     ) {
         let set_limits = KvCommand::SetLimits(Settings::default());
         let mut store = Store(BTreeMap::new(), version);

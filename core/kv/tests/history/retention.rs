@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_core::{Context, LogId, StateMachine};
-use quorate_kv::{BOUNDED, Kv, KvCommand, Retention, UNIFIED, compacted, revision};
+use quorate_kv::{Kv, KvCommand, Retention, V1_HISTORY, V4_WORK_BUDGET, V5_ONE_PUT_ENCODING, compacted, revision};
 
 use crate::store::put_document;
 
@@ -76,7 +76,7 @@ proptest! {
     fn the_history_stays_within_its_limits(
         limits in limits(),
         steps in prop::collection::vec((0u64..9_000, 0usize..200), 1..200),
-        version in prop::sample::select(vec![1, BOUNDED, UNIFIED]),
+        version in prop::sample::select(vec![V1_HISTORY, V4_WORK_BUDGET, V5_ONE_PUT_ENCODING]),
     ) {
         let mut store = Store::new(limits, version);
         for (ms, bytes) in steps {
@@ -121,7 +121,7 @@ fn retention_defaults_to_one_hour_and_is_configurable() {
 }
 
 mod version_4 {
-    use quorate_kv::{BOUNDED, KvCommand, Retention, Settings, compacted, compacted_for_size};
+    use quorate_kv::{KvCommand, Retention, Settings, V4_WORK_BUDGET, compacted, compacted_for_size};
 
     use crate::store::{Store, put};
 
@@ -129,7 +129,7 @@ mod version_4 {
 
     #[test]
     fn default_size_limit_follows_volume_and_quota_until_it_is_set() {
-        let mut store = Store::empty(BOUNDED);
+        let mut store = Store::empty(V4_WORK_BUDGET);
         for (command, bytes) in [
             (KvCommand::SetVolumeSize { bytes: 80 * GIB }, 10 * GIB),
             (KvCommand::SetVolumeSize { bytes: 8 * GIB }, 10 * GIB),
@@ -145,7 +145,7 @@ mod version_4 {
 
     #[test]
     fn an_existing_history_keeps_its_limit() {
-        let mut store = Store::empty(BOUNDED);
+        let mut store = Store::empty(V4_WORK_BUDGET);
         store.write([put("a", 1)]);
         store.execute(KvCommand::SetVolumeSize { bytes: 80 * GIB }).expect("it is applied");
         assert_eq!(Retention::read(&store.state.rows), Retention::default());
@@ -153,7 +153,7 @@ mod version_4 {
 
     #[test]
     fn size_limit_applies_without_ticks_and_reports_its_compaction() {
-        let mut store = Store::new(BOUNDED);
+        let mut store = Store::new(V4_WORK_BUDGET);
         store.execute(KvCommand::SetRetention(Retention { seconds: 10, bytes: 10_000 })).expect("a retention");
         store.write([put("a", 1_000)]);
         store.pass(1);

@@ -10,8 +10,8 @@ use quorate_core::{Context, LogId, StateMachine, Work};
 use quorate_kv::api::PutRequest;
 use quorate_kv::auth::{Access, Caller, Permission, PermissionError};
 use quorate_kv::{
-    BOUNDED, Condition, IdempotentCommand, IdempotentResponse, Kv, KvCommand, KvResponse, PutCommand, Settings,
-    UNIFIED, keeps_history,
+    Condition, IdempotentCommand, IdempotentResponse, Kv, KvCommand, KvResponse, PutCommand, Settings, V4_WORK_BUDGET,
+    V5_ONE_PUT_ENCODING, keeps_history,
 };
 
 use crate::store::{Store, bytes, put_document};
@@ -80,9 +80,9 @@ fn encoding_of_puts_deletes_and_their_responses() {
         (delete("a", None), b"\x9a\x01\x03\x0a\x01a", b"\x08\x04\xb8\x01\x00"),
         (delete("", None), b"\x9a\x01\x00", b"\x08\x04\x48\x01"),
     ];
-    let mut store = Store::empty(UNIFIED);
+    let mut store = Store::empty(V5_ONE_PUT_ENCODING);
     for (command, encoded, response) in cases {
-        assert_eq!(command.encode_for(UNIFIED), encoded, "{command:?}");
+        assert_eq!(command.encode_for(V5_ONE_PUT_ENCODING), encoded, "{command:?}");
         assert_eq!(KvCommand::decode(&encoded.into()).as_ref(), Ok(&command));
         assert_eq!(store.apply(&Caller::Node, encoded.into()), Ok(response.into()), "{command:?}");
         assert_eq!(KvResponse::decode(&response.into()).map(KvResponse::encode), Ok(response.into()));
@@ -91,13 +91,13 @@ fn encoding_of_puts_deletes_and_their_responses() {
 
 /// Runs the steps under version 4, under version 5, and under version 5 in the encoding of version 4.
 fn compare_encodings(steps: &[Step]) -> Result<Store, TestCaseError> {
-    let mut stores = [BOUNDED, UNIFIED, UNIFIED].map(Store::empty);
+    let mut stores = [V4_WORK_BUDGET, V5_ONE_PUT_ENCODING, V5_ONE_PUT_ENCODING].map(Store::empty);
     for step in steps {
         match step {
-            Step::Execute(command) if command.version() < UNIFIED => {
-                let expected = stores[0].propose(command, BOUNDED);
-                prop_assert_eq!(&stores[1].propose(command, UNIFIED), &expected, "{:?}", command);
-                prop_assert_eq!(&stores[2].propose(command, BOUNDED), &expected, "{:?}", command);
+            Step::Execute(command) if command.version() < V5_ONE_PUT_ENCODING => {
+                let expected = stores[0].propose(command, V4_WORK_BUDGET);
+                prop_assert_eq!(&stores[1].propose(command, V5_ONE_PUT_ENCODING), &expected, "{:?}", command);
+                prop_assert_eq!(&stores[2].propose(command, V4_WORK_BUDGET), &expected, "{:?}", command);
             }
             Step::Pass(ms) => {
                 for store in &mut stores {
@@ -141,7 +141,7 @@ proptest! {
 #[test]
 fn earlier_versions_reject_the_new_encoding_without_a_change() {
     let malformed = [&b"\x92\x01\x01\xff"[..], b"\x9a\x01\x01\xff", b"\x90\x01\x01"].map(Bytes::from);
-    for version in 0..UNIFIED {
+    for version in 0..V5_ONE_PUT_ENCODING {
         let mut state = State::new();
         let context = Context::new(LogId::new(1, 1)).as_version(version);
         Kv.apply(&context, &put_document("a".into(), "0").encode_for(version), &mut state);
@@ -164,22 +164,22 @@ fn a_retry_after_the_upgrade_gets_the_response_cached_before_it() {
         let response = store.apply(&Caller::Node, idempotent(key, command.encode_for(store.version)));
         IdempotentResponse::from_response(&response.expect("a node has all permissions")).expect("a response")
     };
-    let mut store = Store::empty(BOUNDED);
-    let mut upgraded = Store::empty(UNIFIED);
+    let mut store = Store::empty(V4_WORK_BUDGET);
+    let mut upgraded = Store::empty(V5_ONE_PUT_ENCODING);
     for (key, command) in older_commands().iter().enumerate() {
-        store.version = BOUNDED;
+        store.version = V4_WORK_BUDGET;
         let IdempotentResponse::First(first) = send(&mut store, key, command) else { panic!("{command:?}") };
         let before = store.state.rows.clone();
-        store.version = UNIFIED;
+        store.version = V5_ONE_PUT_ENCODING;
         let IdempotentResponse::Repeated(cached) = send(&mut store, key, command) else { panic!("{command:?}") };
         assert_eq!((&cached.answer, cached.is_cut, &store.state.rows), (&first, false, &before));
-        assert_eq!(KvResponse::decode_for(command, &cached.answer), Ok(upgraded.propose(command, UNIFIED)));
+        assert_eq!(KvResponse::decode_for(command, &cached.answer), Ok(upgraded.propose(command, V5_ONE_PUT_ENCODING)));
     }
 }
 
 #[test]
 fn puts_and_deletes_require_the_same_permissions_in_every_encoding() {
-    let mut store = Store::new(UNIFIED);
+    let mut store = Store::new(V5_ONE_PUT_ENCODING);
     let permissions = [(Access::Read, "r"), (Access::Write, "w"), (Access::ReadWrite, "rw")];
     let permission =
         |(access, key): (Access, _)| Permission { access: access.into(), key: bytes(key), ..Default::default() };
@@ -235,7 +235,7 @@ fn puts_and_deletes_require_the_same_permissions_in_every_encoding() {
         (true, delete("rw", absent())),
     ];
     for (is_permitted, command) in cases {
-        for write in [BOUNDED, UNIFIED].map(|version| command.encode_for(version)) {
+        for write in [V4_WORK_BUDGET, V5_ONE_PUT_ENCODING].map(|version| command.encode_for(version)) {
             for entry in [idempotent(0, write.clone()), write] {
                 let mut after = store.clone();
                 assert_eq!(after.apply(&Caller::Anonymous, entry.clone()), Err(PermissionError::Anonymous));

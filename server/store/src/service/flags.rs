@@ -8,7 +8,7 @@ use std::time::Duration;
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Runtime;
 use quorate::{Consistency, Reason, View};
-use quorate_kv::{KvCommand, MIGRATION, MemberFlags, Retention, Settings};
+use quorate_kv::{KvCommand, MemberFlags, Retention, Settings, V6_ETCD_MIGRATION};
 
 use super::{Error, Idempotency, InitialSettings, Result, Store};
 
@@ -31,7 +31,7 @@ impl Store {
     /// Reports the flags, unless that is done. Fails until all members have the machine version for it.
     pub(crate) async fn report_flags(&self) -> Result<()> {
         let Some(initial) = self.options.initial else { return Ok(()) };
-        if self.is_initialized() && self.node.machine_version() < MIGRATION {
+        if self.is_initialized() && self.node.machine_version() < V6_ETCD_MIGRATION {
             return Err(not_ready("a member runs an older version"));
         }
         self.flag_report.get_or_try_init(|| Box::pin(self.propose_flags(initial))).await.map(drop)

@@ -104,7 +104,7 @@ impl Store {
     /// Gives a history that is about to start a size limit that fits the volume, unless flags set one.
     async fn volume_command(&self, view: &View) -> Result<Option<KvCommand>> {
         let is_new = !view.query(|state| quorate_kv::keeps_history(state))? && self.options.initial.is_none();
-        if !is_new || self.host().is_none() || view.membership().machine_version() < quorate_kv::BOUNDED {
+        if !is_new || self.host().is_none() || view.membership().machine_version() < quorate_kv::V4_WORK_BUDGET {
             return Ok(None);
         }
         let store = self.clone();

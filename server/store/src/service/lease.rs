@@ -50,7 +50,7 @@ impl Store {
 
     /// Renews leases. Returns the revision and the TTL of each; 0 for an unknown lease.
     pub(crate) async fn renew(&self, ids: Vec<i64>, idempotency: &Idempotency) -> Result<(u64, Vec<i64>)> {
-        if *self.caller() != Caller::Anonymous && self.node.machine_version() < quorate_kv::BOUNDED {
+        if *self.caller() != Caller::Anonymous && self.node.machine_version() < quorate_kv::V4_WORK_BUDGET {
             Box::pin(self.check_renewal(ids.clone())).await?;
         }
         let Executed { revision, outcome, .. } = self.execute(&KvCommand::LeaseRenew { ids }, idempotency).await?;

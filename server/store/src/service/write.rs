@@ -113,7 +113,7 @@ impl Store {
             return Ok(());
         }
         // An upgrade must not move the limit, so it always applies to the same encoding.
-        match command.encode_for(quorate_kv::BOUNDED).len() {
+        match command.encode_for(quorate_kv::V4_WORK_BUDGET).len() {
             len if len <= bytes_max => Ok(()),
             len => Err(Error::NotApplied(Reason::TooLarge { bytes: len as u64, bytes_max: bytes_max as u64 })),
         }

@@ -9,8 +9,8 @@ use quorate_core::Work;
 use quorate_kv::auth::{Access, AuthStatus, Permission, Role, User};
 use quorate_kv::etcd::{EtcdError, EtcdResult, EtcdSnapshot, Revisions, Scratch, Summary};
 use quorate_kv::{
-    IdempotentCommand, KvCommand, MIGRATION, MemberFlags, Retention, SKIPPED_BY_NEW_CLUSTER, Settings, attached,
-    compacted, last_compaction, leases, pending_deletes, usage,
+    IdempotentCommand, KvCommand, MemberFlags, Retention, SKIPPED_BY_NEW_CLUSTER, Settings, V6_ETCD_MIGRATION,
+    attached, compacted, last_compaction, leases, pending_deletes, usage,
 };
 
 use super::fixture::{Rows, rows_of, snapshot};
@@ -46,7 +46,7 @@ proptest! {
 
     #[test]
     fn a_converted_store_has_the_same_history_and_continues_alike(before in steps(), after in steps()) {
-        let mut store = Store::new(MIGRATION);
+        let mut store = Store::new(V6_ETCD_MIGRATION);
         for command in commands(&before) {
             drop(store.execute(command.clone()));
         }
@@ -88,7 +88,7 @@ proptest! {
 }
 
 fn sample() -> Store {
-    let mut store = Store::new(MIGRATION);
+    let mut store = Store::new(V6_ETCD_MIGRATION);
     store.execute(KvCommand::LeaseGrant { id: -3, ttl_s: 60 }).expect("a lease");
     store.write(puts(0..60, 100));
     store.write([delete(&key(0), &key(9))]);
@@ -161,7 +161,7 @@ fn a_permission_that_grants_nothing_in_etcd_is_dropped() {
 
 #[test]
 fn a_delete_that_is_not_swept_yet_is_in_the_snapshot() {
-    let mut store = Store::new(MIGRATION);
+    let mut store = Store::new(V6_ETCD_MIGRATION);
     store.write(puts(0..200, 10));
     store.limit_work(Work { rows: 320, bytes: 1 << 20 });
     store.write([delete(&key(5), &key(190))]);
@@ -173,7 +173,7 @@ fn a_delete_that_is_not_swept_yet_is_in_the_snapshot() {
 
 #[test]
 fn a_tree_of_three_levels_with_large_values_round_trips() {
-    let mut store = Store::new(MIGRATION);
+    let mut store = Store::new(V6_ETCD_MIGRATION);
     for batch in 0..7 {
         store.write(puts(batch * 2_000..(batch + 1) * 2_000, 3_700));
     }

@@ -10,7 +10,7 @@ use quorate::{Bytes, Consistency};
 use quorate_core::StateRef;
 use quorate_kv::api::ResponseHeader;
 use quorate_kv::auth::{
-    self, AuthAdminError, AuthCommand, AuthResponse, AuthStatus, Password, PermissionError, Permissions, ROOT, Role,
+    AuthAdminError, AuthCommand, AuthResponse, AuthStatus, Password, PermissionError, Permissions, ROOT, Role,
     RolePermission, User,
 };
 
@@ -172,7 +172,7 @@ impl Store {
             login = self.node.read(Consistency::Linearizable).await?.query(|state| AuthStatus::read(state))?;
         }
         if *resets || login.revision == 0 {
-            self.check_version(auth::VERSION).await?;
+            self.check_version(quorate_kv::V3_AUTH).await?;
             let secrets = self.secrets(ROOT.to_owned(), NewPassword::Plain(password.clone())).await?;
             let edit = if *resets { AuthCommand::ResetRoot(secrets) } else { AuthCommand::BeginWithRoot(secrets) };
             let edited = self.commit_edit(edit).await?;
@@ -202,7 +202,7 @@ impl Store {
     async fn commit_edit(&self, edit: AuthCommand) -> Result<AuthResponse> {
         let (action, subject) = describe(&edit);
         let edited = async {
-            self.check_version(auth::VERSION).await?;
+            self.check_version(quorate_kv::V3_AUTH).await?;
             let written = self.write(edit.into_command()).await?;
             let edited = AuthResponse::from_response(&written.response)?.accepted()?;
             self.set_auth_hint(edited.login.is_required);
