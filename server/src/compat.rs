@@ -3,6 +3,8 @@
 #![deprecated(note = "renamed or replaced: see the upgrade page of the manual")]
 #![allow(deprecated, missing_docs)]
 
+pub use crate::Invocation as Command;
+
 pub mod telemetry {
     pub use crate::logging::*;
 }

@@ -34,7 +34,7 @@ pub use cli::commands::request::Request;
 pub use cli::commands::restore::restore_from;
 pub use cli::common::AdminError;
 pub use cli::run::main;
-pub use cli::{Command, warn_of_unknown_variables};
+pub use cli::{Invocation, warn_of_unknown_variables};
 pub use client::Endpoints;
 #[doc(hidden)]
 #[deprecated]

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use quorate_server::{Command, ConfigError};
+use quorate_server::{ConfigError, Invocation};
 
 const SOURCES: [&str; 5] = ["src", "store/src", "../core/kv/src", "../io/src", "../deploy/monitoring"];
 
@@ -50,7 +50,7 @@ fn every_advised_command_parses() {
         let is_step = path.contains("service/health") || path.ends_with(".yml");
         for command in text.split("`quorate ").skip(1).filter_map(|rest| rest.split('`').next()) {
             steps += usize::from(is_step);
-            if let Err(ConfigError::Usage(error)) = Command::parse(with_example_values(command)) {
+            if let Err(ConfigError::Usage(error)) = Invocation::parse(with_example_values(command)) {
                 let is_only_named = error.starts_with("the following required arguments were not provided");
                 assert!(is_only_named && !is_step, "{path}: `quorate {command}`: {error}");
             }

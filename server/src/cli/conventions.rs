@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use clap::CommandFactory;
 
-use super::{Cli, Command};
+use super::{Cli, Invocation};
 use crate::config::ConfigError;
 
 /// Every visible command, the node included, with the words after `quorate` that name it.
@@ -27,8 +27,8 @@ fn flags(command: &clap::Command) -> BTreeSet<String> {
     command.get_arguments().flat_map(names).collect()
 }
 
-fn parse(line: &str) -> Result<Command, ConfigError> {
-    Command::parse(["quorate"].into_iter().chain(line.split_whitespace()))
+fn parse(line: &str) -> Result<Invocation, ConfigError> {
+    Invocation::parse(["quorate"].into_iter().chain(line.split_whitespace()))
 }
 
 fn help(line: &str) -> String {
@@ -81,16 +81,16 @@ fn a_tip_names_only_flags_that_the_command_accepts() {
 
 #[test]
 fn the_text_format_keeps_the_released_variants() {
-    assert!(matches!(parse("backup b -o text"), Ok(Command::Backup { .. })));
-    assert!(matches!(parse("ready -o text"), Ok(Command::Ready { .. })));
-    assert!(matches!(parse("inspect d -o text"), Ok(Command::Inspect { .. })));
+    assert!(matches!(parse("backup b -o text"), Ok(Invocation::Backup { .. })));
+    assert!(matches!(parse("ready -o text"), Ok(Invocation::Ready { .. })));
+    assert!(matches!(parse("inspect d -o text"), Ok(Invocation::Inspect { .. })));
 }
 
 #[test]
 fn a_restore_in_a_dialect_takes_every_spelling_of_the_format() {
     for flag in ["-o json", "-ojson", "-o=json", "--output json", "-output json", "--output=json"] {
         let parsed = parse(&format!("restore b {flag} --dialect hraftd --every-member dir"));
-        let Ok(Command::Restore { config, .. }) = parsed else { panic!("{flag}: {parsed:?}") };
+        let Ok(Invocation::Restore { config, .. }) = parsed else { panic!("{flag}: {parsed:?}") };
         assert!(config.restore.every_member && config.restore.output.format == super::OutputFormat::Json, "{flag}");
     }
 }

@@ -27,7 +27,7 @@ use crate::config::flags::node::{DialectName, NodeArgs};
 use crate::config::flags::parser::{normalize_flag, normalize_flags, parse};
 use crate::config::{ConfigError, RestoreOptions, ServerConfig, dialect};
 
-/// The released variants of [`Command`] have no field for a format, so they stand only for this one.
+/// The released variants of [`Invocation`] have no field for a format, so they stand only for this one.
 const TEXT: OutputFlag = OutputFlag { format: OutputFormat::Text };
 
 /// The subcommands.
@@ -98,7 +98,7 @@ struct Cli {
 
 /// A parsed command line.
 #[derive(Clone, Debug)]
-pub enum Command {
+pub enum Invocation {
     /// Run a node.
     Serve(Box<ServerConfig>),
     /// `quorate inspect`: print what a data directory holds.
@@ -135,7 +135,7 @@ pub enum Command {
     },
 }
 
-impl Command {
+impl Invocation {
     /// Parses a command line, starting with the binary's name. A missing flag is read from its environment variable.
     ///
     /// # Errors
@@ -197,8 +197,8 @@ impl ServerConfig {
     /// # Errors
     /// See [`ConfigError`].
     pub fn parse(args: impl IntoIterator<Item = impl Into<OsString>>) -> Result<Self, ConfigError> {
-        match Command::parse(args)? {
-            Command::Serve(config) => Ok(*config),
+        match Invocation::parse(args)? {
+            Invocation::Serve(config) => Ok(*config),
             _ => Err(ConfigError::Usage("this command line does not start a node".to_owned())),
         }
     }
@@ -257,11 +257,13 @@ mod tests {
     #[test]
     fn a_restore_takes_the_flags_of_a_dialect() {
         let words = "quorate restore f --dialect etcd --data-dir=/d --advertise-client-urls http://127.0.0.1:2379";
-        let Ok(Command::Restore { file, config }) = Command::parse(words.split(' ')) else { panic!("no restore") };
+        let Ok(Invocation::Restore { file, config }) = Invocation::parse(words.split(' ')) else {
+            panic!("no restore")
+        };
         assert_eq!(file, PathBuf::from("f"));
         assert!(matches!(&config.storage, quorate::Storage::Dir(dir) if dir.as_os_str() == "/d"));
         for words in ["quorate restore --dialect etcd f", "quorate --dialect etcd restore f"] {
-            let rejected = Command::parse(words.split(' '));
+            let rejected = Invocation::parse(words.split(' '));
             assert!(matches!(rejected, Err(ConfigError::Usage(line)) if line.contains("file first")), "{words}");
         }
     }
@@ -300,7 +302,7 @@ mod tests {
             let examples = help.split("\n\n").find(|part| part.starts_with("Examples:\n"));
             let examples = examples.unwrap_or_else(|| panic!("{} has no examples", command.get_name()));
             for example in examples.lines().filter_map(|line| Some(&line[line.find("quorate ")?..])) {
-                assert!(!matches!(Command::parse(split_example(example)), Err(ConfigError::Usage(_))), "{example}");
+                assert!(!matches!(Invocation::parse(split_example(example)), Err(ConfigError::Usage(_))), "{example}");
             }
             commands.extend(command.get_subcommands().filter(|below| !below.is_hide_set()).cloned());
         }
@@ -308,8 +310,8 @@ mod tests {
 
     #[test]
     fn arguments_after_double_dash_are_unchanged() {
-        let parsed = Command::parse("quorate lock a -ojson -ttl 5 -- ls -la --dialect etcd".split(' '));
-        let Ok(Command::Admin(request)) = parsed else { panic!("{parsed:?}") };
+        let parsed = Invocation::parse("quorate lock a -ojson -ttl 5 -- ls -la --dialect etcd".split(' '));
+        let Ok(Invocation::Admin(request)) = parsed else { panic!("{parsed:?}") };
         assert!(format!("{request:?}").contains(r#"["ls", "-la", "--dialect", "etcd"]"#), "{request:?}");
         // Library users spawn the future.
         let _: Box<dyn Send> = Box::new(request.run());
@@ -368,7 +370,7 @@ mod tests {
             ("--listen-client-urls http://127.0.0.1:2379", "etcd's --listen-client-urls is --api-addr here"),
         ] {
             let args = std::iter::once("quorate").chain(args.split_whitespace());
-            let Err(ConfigError::Usage(line)) = Command::parse(args.clone()) else { panic!("{args:?} was taken") };
+            let Err(ConfigError::Usage(line)) = Invocation::parse(args.clone()) else { panic!("{args:?} was taken") };
             assert!(line.lines().count() == 1 && line.contains(part), "{line}");
         }
     }

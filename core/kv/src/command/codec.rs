@@ -49,7 +49,7 @@ impl KvCommand {
             Self::SetVolumeSize { bytes } => proto::Kind::SetVolumeSize(bytes),
             Self::CompleteCutover => proto::Kind::CompleteCutover(()),
         };
-        proto::Command { kind: Some(kind) }.encode_to_vec().into()
+        proto::CommandMessage { kind: Some(kind) }.encode_to_vec().into()
     }
 
     /// Decodes a command of any machine version. Keys and values are slices of `bytes`.
@@ -65,7 +65,7 @@ impl KvCommand {
         if legacy::is_v0(version, bytes) {
             return legacy::decode_v0(bytes);
         }
-        let decode = if version < V5_ONE_PUT_ENCODING { legacy::decode_v1 } else { proto::Command::decode };
+        let decode = if version < V5_ONE_PUT_ENCODING { legacy::decode_v1 } else { proto::CommandMessage::decode };
         let message = decode(bytes.clone()).map_err(|_| Malformed("not an action"))?;
         if message.encoded_len() != bytes.len() {
             return Err(UNKNOWN_PARTS);

@@ -49,7 +49,7 @@ pub(super) fn encode(command: &KvCommand) -> Option<Bytes> {
         }
         _ => return None,
     };
-    Some(proto::Command { kind: Some(kind) }.encode_to_vec().into())
+    Some(proto::CommandMessage { kind: Some(kind) }.encode_to_vec().into())
 }
 
 /// Whether a replica of this version decodes the bytes as a [`CommandV0`], whose field numbers are below 4.
@@ -70,8 +70,8 @@ pub(crate) fn decode_v0(bytes: &Bytes) -> Result<KvCommand, Malformed> {
 }
 
 /// Skips the fields of later versions without parsing them: the error text must be the one that old binaries return.
-pub(super) fn decode_v1(bytes: Bytes) -> Result<proto::Command, prost::DecodeError> {
-    CommandV1::decode(bytes).map(|message| proto::Command { kind: message.kind })
+pub(super) fn decode_v1(bytes: Bytes) -> Result<proto::CommandMessage, prost::DecodeError> {
+    CommandV1::decode(bytes).map(|message| proto::CommandMessage { kind: message.kind })
 }
 
 impl TryFrom<PutV2> for PutCommand {

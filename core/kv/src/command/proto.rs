@@ -10,7 +10,7 @@ use super::{KvOutcome, Malformed};
 use crate::api::{KeyValue, PutRequest, TxnRequest, TxnResponse};
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Command {
+pub(crate) struct CommandMessage {
     #[prost(oneof = "Kind", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 30, 40")]
     pub(crate) kind: Option<Kind>,
 }

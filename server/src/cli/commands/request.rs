@@ -1,6 +1,6 @@
-//! Dispatches the subcommands behind [`Command::Admin`](crate::Command::Admin).
+//! Dispatches the subcommands behind [`Invocation::Admin`](crate::Invocation::Admin).
 //!
-//! Library users match `Command` exhaustively, so it gets no new variants. A new command is instead a variant of the
+//! Library users match `Invocation` exhaustively, so it gets no new variants. A new command is instead a variant of the
 //! private [`AdminCmd`] and an arm in [`Request::run_on`].
 
 use clap::Subcommand;

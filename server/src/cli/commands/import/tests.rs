@@ -16,7 +16,7 @@ use tokio::net::TcpListener;
 use tower::ServiceExt;
 
 use super::*;
-use crate::{Command, ServerConfig};
+use crate::{Invocation, ServerConfig};
 
 /// The backup of an import, and the data directory to which it is restored.
 struct Destination(TempDir);
@@ -36,8 +36,8 @@ impl Destination {
     }
 
     async fn import(&self, from: &str) -> Result<String, String> {
-        let command = Command::parse(["quorate", "import", &self.path("backup"), "--from", from]);
-        let Command::Admin(request) = command.map_err(|error| error.to_string())? else { panic!("another command") };
+        let command = Invocation::parse(["quorate", "import", &self.path("backup"), "--from", from]);
+        let Invocation::Admin(request) = command.map_err(|error| error.to_string())? else { panic!("another command") };
         // Library users may spawn a request.
         tokio::spawn(request.run()).await.expect("no panic").map_err(|error| error.to_string())
     }
