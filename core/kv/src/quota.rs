@@ -124,10 +124,12 @@ impl Quota {
 
     /// Checks the alarms, and the quota if the write `grows` the store.
     pub(crate) fn check_write(self, current: RevisionCounter, grows: bool) -> KvResult<()> {
-        match () {
-            () if self.corrupt => Err(KvError::Corrupt),
-            () if grows && (self.no_space || self.is_over_quota(current)) => Err(KvError::NoSpace),
-            () => Ok(()),
+        if self.corrupt {
+            Err(KvError::Corrupt)
+        } else if grows && (self.no_space || self.is_over_quota(current)) {
+            Err(KvError::NoSpace)
+        } else {
+            Ok(())
         }
     }
 }

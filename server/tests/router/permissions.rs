@@ -88,11 +88,13 @@ async fn denial_status(server: &Server, method: &str, path: &str, user: Option<&
     };
     let (status, text) = tokio::time::timeout(std::time::Duration::from_secs(60), response).await.expect(path);
     let is_etcd = path.starts_with("/v3") || is_grpc(path);
-    match () {
+    if is_etcd && user.is_none() && text.contains("user name is empty") {
         // etcd returns the same text for a request that lacks a name.
-        () if is_etcd && user.is_none() && text.contains("user name is empty") => Some(401),
-        () if is_etcd && text.contains("permission denied") => Some(403),
-        () => [401, 403].contains(&status).then_some(status),
+        Some(401)
+    } else if is_etcd && text.contains("permission denied") {
+        Some(403)
+    } else {
+        [401, 403].contains(&status).then_some(status)
     }
 }
 

@@ -33,10 +33,12 @@ impl PutRequest {
     /// The reason why the request is invalid.
     pub fn check(&self) -> KvResult<()> {
         check_key(&self.key)?;
-        match () {
-            () if self.ignore_value && !self.value.is_empty() => Err(KvError::ValueProvided),
-            () if self.ignore_lease && self.lease != 0 => Err(KvError::LeaseProvided),
-            () => Ok(()),
+        if self.ignore_value && !self.value.is_empty() {
+            Err(KvError::ValueProvided)
+        } else if self.ignore_lease && self.lease != 0 {
+            Err(KvError::LeaseProvided)
+        } else {
+            Ok(())
         }
     }
 }

@@ -19,11 +19,14 @@ use crate::{Document, KvError, V0_DOCUMENTS, V1_HISTORY, V2_QUOTAS, V5_ONE_PUT_E
 
 /// The first version that has an encoding for this put.
 pub(super) fn put_version(put: &PutCommand) -> u32 {
-    match () {
-        () if put.is_plain_document() => V0_DOCUMENTS,
-        () if !put.with_version && put.condition.is_none() && put.ttl_s == 0 => V1_HISTORY,
-        () if put.with_version && !put.uses_previous() => V2_QUOTAS,
-        () => V5_ONE_PUT_ENCODING,
+    if put.is_plain_document() {
+        V0_DOCUMENTS
+    } else if !put.with_version && put.condition.is_none() && put.ttl_s == 0 {
+        V1_HISTORY
+    } else if put.with_version && !put.uses_previous() {
+        V2_QUOTAS
+    } else {
+        V5_ONE_PUT_ENCODING
     }
 }
 

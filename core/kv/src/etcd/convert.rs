@@ -145,7 +145,7 @@ impl<'a> Conversion<'a> {
         if auth != AuthStatus::default() {
             auth.write(&mut staged);
         }
-        for settings in header.settings()? {
+        if let Some(settings) = header.settings()? {
             stats::set_limits(&mut staged, V6_ETCD_MIGRATION, history, settings);
         }
         staged.check().map(|()| (staged, summary))

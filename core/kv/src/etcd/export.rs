@@ -141,7 +141,7 @@ impl SnapshotWriter {
         let part = pass.bolt.take_output();
         self.pass = has_more.then_some(pass);
         self.written_bytes += part.len() as u64;
-        for hash in self.hash.iter_mut() {
+        if let Some(hash) = &mut self.hash {
             hash.update(&part);
         }
         Ok(Some(part))

@@ -83,7 +83,7 @@ impl Listing {
         let from = after.as_deref().unwrap_or_default().max(&self.prefix[..]);
         let expected = if self.delimiter.is_empty() { self.items_max.saturating_add(1) } else { 1 };
         let mut keys = KeyCursor::new(from, end.strip_prefix(&[RECORD]), at, expected);
-        for group in group.iter() {
+        if let Some(group) = &group {
             keys.skip(group);
         }
         keys

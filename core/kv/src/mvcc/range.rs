@@ -71,12 +71,12 @@ pub(crate) fn find(
     match (range.one(), at) {
         // A point lookup is cheaper than a scan.
         (Some(key), None) => {
-            for now in history::current(state, key) {
+            if let Some(now) = history::current(state, key) {
                 found.add(key.clone(), now);
             }
         }
         (Some(key), Some(at)) => {
-            for then in record_at(state, key, at) {
+            if let Some(then) = record_at(state, key, at) {
                 found.add(key.clone(), then);
             }
         }
@@ -119,10 +119,12 @@ pub(crate) fn check_revision(state: &(impl StateRef + ?Sized), current: u64, rev
 pub(crate) fn check_read_revision(state: &(impl StateRef + ?Sized), revision: Option<u64>) -> KvResult<Option<u64>> {
     let Some(revision) = revision else { return Ok(None) };
     let current = rows::revision(state);
-    match () {
-        () if revision > current => Err(KvError::FutureRevision),
-        () if revision < compacted(state, current) => Err(KvError::Compacted),
-        () => Ok((revision < current).then_some(revision)),
+    if revision > current {
+        Err(KvError::FutureRevision)
+    } else if revision < compacted(state, current) {
+        Err(KvError::Compacted)
+    } else {
+        Ok((revision < current).then_some(revision))
     }
 }
 

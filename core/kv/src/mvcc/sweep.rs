@@ -65,7 +65,7 @@ pub(crate) fn step(state: &mut dyn StateMut, size: Work) {
             oldest = RangeTombstone::oldest(state);
         }
     }
-    for tombstone in oldest.iter() {
+    if let Some(tombstone) = &oldest {
         tombstone.write(state);
     }
     RevisionCounter { is_sweeping: oldest.is_some(), ..counter }.write(state);

@@ -69,7 +69,7 @@ fn a_stale_version_3_deadline_is_removed_and_expires_no_other_lease() {
         store.version = V4_WORK_BUDGET;
         revoke(&mut store, 7);
         assert_eq!(lease_rows(&store), "t");
-        for ttl_s in ttl_s {
+        if let Some(ttl_s) = ttl_s {
             grant(&mut store, 7, ttl_s);
         }
         store.pass(10);

@@ -116,7 +116,8 @@ impl ServedNode {
 
 #[tokio::test]
 async fn import_preserves_keys_and_leases_and_revisions_increase() {
-    let (dir, old) = (Destination::new(), ServedNode::empty().await);
+    let dir = Destination::new();
+    let old = ServedNode::empty().await;
     for id in [-5, 7, 8] {
         old.apply(KvCommand::LeaseGrant { id, ttl_s: 1_000 + id }).await;
     }
@@ -149,7 +150,8 @@ async fn import_preserves_keys_and_leases_and_revisions_increase() {
 
 #[tokio::test]
 async fn later_writes_are_omitted_with_a_warning_and_revoked_leases_expire() {
-    let (dir, old) = (Destination::new(), ServedNode::empty().await);
+    let dir = Destination::new();
+    let old = ServedNode::empty().await;
     old.apply(KvCommand::LeaseGrant { id: 7, ttl_s: 1_000 }).await;
     old.put("a", "before", 0).await;
     old.put("lock", "", 7).await;
@@ -180,7 +182,8 @@ async fn later_writes_are_omitted_with_a_warning_and_revoked_leases_expire() {
 
 #[tokio::test]
 async fn an_empty_store_is_imported_and_no_file_is_replaced() {
-    let (dir, old) = (Destination::new(), ServedNode::empty().await);
+    let dir = Destination::new();
+    let old = ServedNode::empty().await;
     dir.import(&old.address).await.expect("it is imported");
     assert!(dir.import(&old.address).await.is_err_and(|line| line.contains("exists already")));
     assert!(dir.restore().await.is_ok_and(|output| output.starts_with("restored 0 keys")));
@@ -188,7 +191,8 @@ async fn an_empty_store_is_imported_and_no_file_is_replaced() {
 
 #[tokio::test]
 async fn invalid_source_gives_one_line_error_and_leaves_no_file() {
-    let (dir, listener) = (Destination::new(), TcpListener::bind("127.0.0.1:0").await.expect("a port"));
+    let dir = Destination::new();
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("it is bound").to_string();
     tokio::spawn(async move { while listener.accept().await.is_ok() {} });
     for (from, part) in

@@ -277,7 +277,8 @@ fn config_file_keys_ignore_case_and_may_be_unknown() {
 #[test]
 fn tls_flag_as_a_key_is_never_dropped_where_it_would_check_clients() {
     let load = |text: String| with_file(&text, "");
-    let (https, flat) = ("listen-client-urls: https://a:1\n", "cert-file: c\nkey-file: k\ntrusted-ca-file: a\n");
+    let https = "listen-client-urls: https://a:1\n";
+    let flat = "cert-file: c\nkey-file: k\ntrusted-ca-file: a\n";
     let section = |more: &str| format!("client-transport-security: {{cert-file: d, key-file: k, {more}}}");
     let clients = |text| load(text).expect("valid").security.clients.map(|tls| (tls.files.cert, tls.certificates));
     assert_eq!(clients(format!("{flat}peer-auto-tls: true")), None);
