@@ -55,7 +55,7 @@ impl LogDisk {
 
     /// Performs a whole flush.
     pub fn flush(&mut self, flush: &Flush) {
-        for step in flush.steps.iter() {
+        for step in &flush.steps {
             self.perform(step);
         }
     }
@@ -63,7 +63,7 @@ impl LogDisk {
     /// Performs the first `steps` steps of a flush and begins the next one; then the process is killed.
     pub fn kill_in(&mut self, flush: &Flush, steps: usize, mut coin: impl FnMut() -> bool) {
         let (done, rest) = flush.steps.split_at(steps.min(flush.steps.len()));
-        for step in done.iter() {
+        for step in done {
             self.perform(step);
         }
         match rest.first() {

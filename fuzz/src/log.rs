@@ -113,7 +113,7 @@ impl State {
 
 fn state_after(records: &[Record]) -> State {
     let mut state = State::default();
-    for record in records.iter() {
+    for record in records {
         state.record(record);
     }
     state

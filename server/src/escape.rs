@@ -49,7 +49,7 @@ fn escaped(bytes: &[u8], allowed: &[char]) -> String {
 }
 
 fn hexadecimal(bytes: &[u8], text: &mut String) {
-    for byte in bytes.iter() {
+    for byte in bytes {
         write!(text, "\\x{byte:02x}").expect("a String takes everything");
     }
 }

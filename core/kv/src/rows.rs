@@ -105,7 +105,7 @@ impl RevisionCounter {
         if self.written != 0 || self.added.is_some() || self.is_sweeping {
             bytes.put_u64_le(self.written);
         }
-        for added in self.added {
+        if let Some(added) = self.added {
             bytes.put_u64_le(added);
         }
         bytes.extend(self.is_sweeping.then_some(1));

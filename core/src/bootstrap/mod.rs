@@ -218,7 +218,7 @@ impl InitialCluster {
         add(&self.token);
         for (name, addrs) in &self.members {
             add(name);
-            for addr in addrs.iter() {
+            for addr in addrs {
                 add(addr);
             }
             // No address is empty, so this marks the start of the next name.

@@ -280,7 +280,7 @@ proptest! {
     fn a_quorum_of_nodes_eventually_bootstraps(size in 1..8_usize, shift in 0..8_usize, steps in steps(0)) {
         let mut world = World::new(size);
         let up: Vec<_> = (0..promises_needed(size)).map(|n| (n + shift) % size).collect();
-        for at in up.iter() {
+        for at in &up {
             world.start(*at);
         }
         // Only steps among these nodes are taken, so no other node is started.
@@ -295,7 +295,7 @@ proptest! {
                 world.step(step);
             }
         }
-        for at in up.iter() {
+        for at in &up {
             world.start(*at);
         }
         for _ in 0..12 {
@@ -310,8 +310,8 @@ proptest! {
 #[test]
 fn wiped_one_of_two_members_can_form_a_second_cluster_with_a_new_node() {
     let mut world = World::new(3);
-    for at in [0, 1].iter() {
-        world.start(*at);
+    for at in [0, 1] {
+        world.start(at);
     }
     for _ in 0..6 {
         world.round();
@@ -319,8 +319,8 @@ fn wiped_one_of_two_members_can_form_a_second_cluster_with_a_new_node() {
     assert_eq!(world.clusters().len(), 1);
     world.wipe(1);
     world.crash(0);
-    for at in [1, 2].iter() {
-        world.start(*at);
+    for at in [1, 2] {
+        world.start(at);
     }
     for _ in 0..6 {
         world.round();
@@ -347,8 +347,8 @@ fn wiped_one_of_three_members_cannot_form_a_second_cluster() {
         world.wipe(wiped);
         world.crash(away);
         world.crash(other);
-        for at in [wiped, other].iter() {
-            world.start(*at);
+        for at in [wiped, other] {
+            world.start(at);
         }
         for _ in 0..9 {
             world.round();

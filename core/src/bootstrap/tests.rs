@@ -95,16 +95,16 @@ fn three_empty_nodes_bootstrap_one_cluster_without_delay() {
 fn a_quorum_bootstraps_after_the_grace_period_and_a_late_node_joins() {
     let list = list(&["a", "b", "c"]);
     let mut nodes = vec![fresh(&list, "a", 1), fresh(&list, "b", 2)];
-    for node in nodes.iter_mut() {
+    for node in &mut nodes {
         node.handle_time(GRACE / 2);
     }
     assert!(round(&mut nodes).iter().all(|decision| *decision == missing(&["c"])));
     // The grace period restarts with every new node.
-    for node in nodes.iter_mut() {
+    for node in &mut nodes {
         node.handle_time(GRACE);
     }
     assert!(round(&mut nodes).iter().all(|decision| *decision == missing(&["c"])));
-    for node in nodes.iter_mut() {
+    for node in &mut nodes {
         node.handle_time(GRACE * 3 / 2);
     }
     let records = bootstrap_all(&mut nodes);
@@ -136,14 +136,14 @@ fn nodes_without_a_quorum_never_bootstrap() {
     let list = list(&["a", "b", "c", "d", "e"]);
     let mut nodes = vec![fresh(&list, "a", 1), fresh(&list, "b", 2), fresh(&list, "c", 3)];
     for hours in 0..20 {
-        for node in nodes.iter_mut() {
+        for node in &mut nodes {
             node.handle_time(Duration::from_secs(3600 * hours));
         }
         assert!(round(&mut nodes).iter().all(|decision| *decision == missing(&["d", "e"])));
     }
     nodes.push(fresh(&list, "e", 5));
     round(&mut nodes);
-    for node in nodes.iter_mut() {
+    for node in &mut nodes {
         node.handle_time(Duration::from_secs(3600 * 21));
     }
     assert_eq!(bootstrap_all(&mut nodes)[0].membership().members.len(), 4);
@@ -185,7 +185,7 @@ fn in_memory_nodes_require_acceptance_by_all_listed_nodes() {
         Bootstrap::new(list.clone(), announcement, None, GRACE).expect("listed")
     };
     let mut nodes = vec![memory("a", 1), fresh(&list, "b", 2)];
-    for node in nodes.iter_mut() {
+    for node in &mut nodes {
         node.handle_time(Duration::from_secs(3600));
     }
     for _ in 0..9 {
@@ -251,7 +251,7 @@ fn a_crashed_proposer_resumes_or_is_replaced() {
             )
         };
         let mut others: Vec<_> = nodes[1..].iter().map(|node| again(node).expect("listed")).collect();
-        for node in others.iter_mut() {
+        for node in &mut others {
             node.handle_time(GRACE * 5);
         }
         others
@@ -263,7 +263,7 @@ fn a_crashed_proposer_resumes_or_is_replaced() {
     let mut others = survivors(&nodes);
     assert!(others.iter().all(|node| node.announcement().accepted.is_none() && node.announcement().promised.is_some()));
     round(&mut others);
-    for node in others.iter_mut() {
+    for node in &mut others {
         node.handle_time(GRACE * 9);
     }
     let bootstrapped = bootstrap_all(&mut others).remove(0);

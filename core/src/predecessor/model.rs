@@ -182,7 +182,7 @@ impl World {
                 // Removal needs a quorum, and a removed node stops.
                 if self.members.iter().all(|member| member.is_up) && !self.is_removed && self.disk != Disk::Member {
                     self.is_removed = true;
-                    for member in self.members.iter_mut() {
+                    for member in &mut self.members {
                         member.saw_removal = true;
                     }
                 }

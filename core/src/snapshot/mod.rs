@@ -547,7 +547,7 @@ mod tests {
             let mut out = Pairs::new();
             let mut take = |verifier: &mut ChunkVerifier, chunk: &Bytes| {
                 let pairs = verifier.chunk(chunk).unwrap();
-                for (k, v) in pairs.iter() {
+                for (k, v) in &pairs {
                     assert!(out.insert(k.to_vec(), v.to_vec()).is_none(), "it came twice");
                 }
             };
@@ -579,7 +579,7 @@ mod tests {
     fn a_split_value_must_continue_in_the_next_chunk() {
         let chunks = |pairs: &[(&[u8], usize)]| {
             let mut writer = ChunkWriter::default();
-            for (key, len) in pairs.iter() {
+            for (key, len) in pairs {
                 writer.push(key, &vec![7; *len]).unwrap();
             }
             std::iter::from_fn(|| writer.finish_chunk()).collect::<Vec<_>>()

@@ -153,7 +153,7 @@ impl<K: EncodeKey> EncodeKey for Reverse<K> {
     fn encode(&self, out: &mut Vec<u8>) {
         let begin = out.len();
         self.0.encode(out);
-        for byte in out[begin..].iter_mut() {
+        for byte in &mut out[begin..] {
             *byte = !*byte;
         }
     }
@@ -171,7 +171,7 @@ impl<K: Key> Key for Reverse<K> {
 
 impl<K: EncodeKey, const N: usize> EncodeKey for [K; N] {
     fn encode(&self, out: &mut Vec<u8>) {
-        for key in self.iter() {
+        for key in self {
             key.encode(out);
         }
     }

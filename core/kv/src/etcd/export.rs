@@ -210,7 +210,7 @@ impl Pass {
     }
 
     fn close_buckets(&mut self, end: usize) {
-        for name in BUCKETS[self.bucket..end].iter() {
+        for name in &BUCKETS[self.bucket..end] {
             self.bolt.close_bucket(name);
         }
         self.bucket = end;

@@ -108,7 +108,7 @@ fn resume(state: &mut dyn StateMut, history: &mut HistoryState, trigger: Trigger
 fn restart(state: &mut dyn StateMut, history: &mut HistoryState, rows: u64) {
     let [first, end] = [history.removed, history.compacted].map(|revision| Revision { main: revision, sub: 0 });
     let (changes, is_all) = changes(state, first, end, Work { rows, ..Work::UNLIMITED });
-    for old in changes.iter() {
+    for old in &changes {
         old.remove(state, history);
     }
     history.removed = changes.last().filter(|_| !is_all).map_or(history.compacted, |last| last.at.main);

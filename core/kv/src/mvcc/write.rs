@@ -145,7 +145,7 @@ impl<'a> WriteTxn<'a> {
             reserved += count;
             true
         });
-        for fragment in fragments.iter() {
+        for fragment in &fragments {
             fragment.write(self.state);
         }
         RangeTombstone { at, keys, rows }.write(self.state);

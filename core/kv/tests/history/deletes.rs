@@ -104,7 +104,7 @@ fn readings(store: &Store) -> Vec<String> {
     );
     all.extend((1..=LEASES).map(|id| format!("{:?}", attached(state, id))));
     let mut contents = Contents::default();
-    for (row, value) in state.iter() {
+    for (row, value) in state {
         contents.add(row, value);
     }
     let prefix = bytes("k");

@@ -28,7 +28,7 @@ impl Store {
         let mut store = Self::default();
         store.execute(KvCommand::Init { cluster: 1 }).expect("an init");
         store.set(OLD);
-        for name in members.iter() {
+        for name in members {
             assert_eq!(store.start(name, OLD), OLD);
         }
         store

@@ -43,7 +43,7 @@ impl ValueTail for CountedTail {
 impl Split {
     fn of(store: &Store) -> Self {
         let mut split = Self::default();
-        for (key, value) in store.state.rows.iter() {
+        for (key, value) in &store.state.rows {
             split.put(key.clone(), value.clone());
         }
         split

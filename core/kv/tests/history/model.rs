@@ -229,7 +229,7 @@ impl Model {
         let more = kvs.len() > limit;
         kvs.truncate(limit);
         if request.keys_only {
-            for kv in kvs.iter_mut() {
+            for kv in &mut kvs {
                 kv.value = Bytes::new();
             }
         }

@@ -112,7 +112,7 @@ fn open(path: &Path, options: RestoreOptions, scratch: &Scratch) -> Result<Resto
         return Ok(RestoreInput { bytes: file.len(), pieces: file.into_pieces(), id, summary: None });
     }
     let converted = file.convert(if options.keep_revisions { Revisions::Keep } else { Revisions::Jump }, scratch)?;
-    for warning in converted.warnings().iter() {
+    for warning in &converted.warnings() {
         eprint_line(&format!("warning: {warning}"));
     }
     Ok(RestoreInput { pieces: Box::new(converted.state.into_backup()), bytes: 0, id, summary: Some(converted.summary) })

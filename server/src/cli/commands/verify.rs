@@ -118,7 +118,7 @@ fn check(path: &Path, progress: &Progress) -> EtcdResult<(Summary, u64, bool)> {
     let file = BackupFile::open(path)?;
     if file.is_etcd_snapshot() {
         let converted = file.convert(Revisions::Keep, &scratch_in(&std::env::temp_dir()))?;
-        for warning in converted.warnings().iter() {
+        for warning in &converted.warnings() {
             eprint_line(&format!("warning: {warning}"));
         }
         if !converted.summary.argon2_users.is_empty() {

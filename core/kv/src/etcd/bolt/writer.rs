@@ -157,7 +157,7 @@ impl BoltWriter {
                 output.put_u64_le(*page);
                 position = position + first_key.len() - ELEMENT_BYTES;
             }
-            for child in children.iter() {
+            for child in &children {
                 output.put_slice(&child.first_key);
             }
         });

@@ -40,11 +40,11 @@ impl ExternalSorter {
     /// Adds a pair. The key and the value are each the concatenation of their parts.
     pub(crate) fn push(&mut self, key: &[&[u8]], value: &[&[u8]]) -> EtcdResult<()> {
         let start = self.data.len();
-        for part in key.iter() {
+        for part in key {
             self.data.extend_from_slice(part);
         }
         let key = start..self.data.len();
-        for part in value.iter() {
+        for part in value {
             self.data.extend_from_slice(part);
         }
         self.pairs.push(PairAt { key, end: self.data.len() });

@@ -36,7 +36,7 @@ impl FakeDisk {
             }
             WriteStep::Sync { .. } => {
                 let writes = std::mem::take(&mut self.unsynced);
-                for write in writes.iter() {
+                for write in &writes {
                     self.apply(write, |_| true);
                 }
             }
@@ -126,7 +126,7 @@ proptest! {
         let open = |disk: &mut FakeDisk, known: bool| {
             let recovered = disk.recover(known).expect("nothing was corrupted");
             let (writer, first) = LogWriter::open(LOG, SMALL, recovered.resume.clone());
-            for step in first.steps.iter() {
+            for step in &first.steps {
                 disk.perform(step);
             }
             (writer, recovered)
@@ -157,7 +157,7 @@ proptest! {
                     pushed.push(Record::Truncate(after));
                 }
                 Action::Flush => if let Some(flush) = writer.next_batch() {
-                    for step in flush.steps.iter() {
+                    for step in &flush.steps {
                         disk.perform(step);
                     }
                     writer.on_done();
@@ -205,7 +205,7 @@ proptest! {
 fn sample_log() -> FakeDisk {
     let mut disk = FakeDisk::default();
     let (mut writer, first) = LogWriter::open(LOG, SMALL, Resume::default());
-    for step in first.steps.iter() {
+    for step in &first.steps {
         disk.perform(step);
     }
     writer.on_done();
@@ -213,14 +213,14 @@ fn sample_log() -> FakeDisk {
         let payload = Payload::Command(Bytes::from(vec![index as u8; 1000]).into());
         writer.push(Record::Entry(Entry { log_id: LogId::new(1, index), payload }));
         let flush = writer.next_batch().expect("a record is queued");
-        for step in flush.steps.iter() {
+        for step in &flush.steps {
             disk.perform(step);
         }
         writer.on_done();
     }
     writer.push_seal();
     let flush = writer.next_batch().expect("a seal is wanted");
-    for step in flush.steps.iter() {
+    for step in &flush.steps {
         disk.perform(step);
     }
     disk
@@ -231,7 +231,7 @@ fn sample_log() -> FakeDisk {
 fn a_corrupt_newest_base_is_reported_instead_of_purged_segments() {
     let mut disk = FakeDisk::default();
     let (mut writer, first) = LogWriter::open(LOG, SMALL, Resume::default());
-    for step in first.steps.iter() {
+    for step in &first.steps {
         disk.perform(step);
     }
     writer.on_done();
@@ -242,7 +242,7 @@ fn a_corrupt_newest_base_is_reported_instead_of_purged_segments() {
     for record in entries.chain([Record::Purge(LogId::new(1, 15))]) {
         writer.push(record);
         let flush = writer.next_batch().expect("a record is queued");
-        for step in flush.steps.iter() {
+        for step in &flush.steps {
             disk.perform(step);
         }
         writer.on_done();
@@ -373,7 +373,7 @@ fn an_exhausted_counter_is_rejected_and_never_wraps() {
         let base = Base { boot_epoch: epoch, ..Base::default() };
         let (writer, first) = LogWriter::open(LOG, SMALL, Resume { base, ..Resume::default() });
         assert_eq!(writer.boot_epoch(), epoch + 1);
-        for step in first.steps.iter() {
+        for step in &first.steps {
             disk.perform(step);
         }
         match disk.recover(true) {
@@ -388,7 +388,7 @@ fn an_exhausted_counter_is_rejected_and_never_wraps() {
 fn writer_and_recovery_agree_on_record_locations() {
     let mut disk = FakeDisk::default();
     let (mut writer, first) = LogWriter::open(LOG, SMALL, Resume::default());
-    for step in first.steps.iter() {
+    for step in &first.steps {
         disk.perform(step);
     }
     writer.on_done();
@@ -398,7 +398,7 @@ fn writer_and_recovery_agree_on_record_locations() {
         writer.push(Record::Entry(Entry { log_id: LogId::new(1, index), payload }));
         if index % 3 == 0 {
             let flush = writer.next_batch().expect("a record is queued");
-            for step in flush.steps.iter() {
+            for step in &flush.steps {
                 disk.perform(step);
             }
             writer.on_done();
@@ -512,7 +512,7 @@ fn the_log_is_reset_when_it_disagrees_with_the_store() {
 fn purging_deletes_segments_and_keeps_the_vote() {
     let mut disk = FakeDisk::default();
     let (mut writer, first) = LogWriter::open(LOG, SMALL, Resume::default());
-    for step in first.steps.iter() {
+    for step in &first.steps {
         disk.perform(step);
     }
     writer.on_done();
@@ -528,7 +528,7 @@ fn purging_deletes_segments_and_keeps_the_vote() {
     for record in records {
         writer.push(record);
         let flush = writer.next_batch().expect("a record is queued");
-        for step in flush.steps.iter() {
+        for step in &flush.steps {
             disk.perform(step);
         }
         writer.on_done();

@@ -121,7 +121,7 @@ impl KubernetesLoad {
                     Err(error) => return Err(error),
                 }
             };
-            for known in known.iter() {
+            for known in known {
                 known.store(revision, Relaxed);
             }
         }

@@ -111,7 +111,7 @@ impl ImportCmd {
         };
         report.last_revision = source.current_header().await?.revision.cast_unsigned();
         write_backup(state, to).await.map_err(ImportError::file(&self.file))?;
-        for warning in report.warnings().iter() {
+        for warning in &report.warnings() {
             eprint_line(&format!("warning: {warning}"));
         }
         Ok(report)

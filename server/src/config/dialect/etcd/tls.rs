@@ -19,13 +19,13 @@ pub(super) fn discard_unused(flags: &mut FlagValues, own: &SecurityArgs) {
         has_pair("peer-cert-file", "peer-key-file") || own.peer_cert_file.is_some() || own.peer_key_file.is_some();
     if !clients && !flags.is_changed("auto-tls") && !flags.may_have_tls(&CLIENT_URLS) {
         let names = ["cert-file", "key-file", "trusted-ca-file", "client-cert-auth", "client-cert-allowed-hostname"];
-        for name in names.iter() {
+        for name in &names {
             flags.discard(name, "clients connect without TLS");
         }
     }
     if !peers && !flags.may_have_tls(&PEER_URLS) {
         let names = ["cert-file", "key-file", "trusted-ca-file", "client-cert-file", "client-key-file"];
-        for name in names.iter() {
+        for name in &names {
             flags.discard(&format!("peer-{name}"), "peers connect without TLS");
         }
     }
