@@ -65,7 +65,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         nodes[0].1.write(&Command::Add { task: task.to_owned(), priority }).await?;
     }
     let workers = nodes.iter().map(|(name, node)| {
-        let (name, node) = (name.clone(), node.clone());
+        let name = name.clone();
+        let node = node.clone();
         tokio::spawn(async move { node.while_leader(|_| work(name.clone(), node.clone())).await })
     });
     let workers: Vec<_> = workers.collect();

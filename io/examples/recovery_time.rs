@@ -49,7 +49,8 @@ fn main() -> Result<(), Error> {
             std::process::Command::new(exe).args([OPEN.as_ref(), dir.as_os_str(), count.as_ref()]).output()
         });
         std::fs::remove_dir_all(&dir)?;
-        let (appended, again) = (appended?, again?);
+        let appended = appended?;
+        let again = again?;
         let text = String::from_utf8_lossy(if again.status.success() { &again.stdout } else { &again.stderr });
         println!("{count} entries of {COMMAND_BYTES} bytes: appended in {appended:.2?}, {}", text.trim());
     }

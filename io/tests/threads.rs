@@ -82,7 +82,9 @@ fn threads(count: u64, run: impl Fn(u64) + Clone + Send + 'static) -> Vec<thread
 }
 
 fn join(threads: Vec<thread::JoinHandle<()>>) {
-    threads.into_iter().for_each(|thread| thread.join().expect("it does not panic"));
+    for thread in threads {
+        thread.join().expect("it does not panic");
+    }
 }
 
 fn tick(clock: &Mutex<u64>) -> u64 {
@@ -99,7 +101,8 @@ async fn never_send<T>(_callers: Callers<T>) {
 #[test]
 fn single_flight_result_is_never_older_than_the_call() {
     explore_schedules(|| {
-        let (flight, clock) = (Arc::new(SingleFlight::default()), Arc::new(Mutex::new(0)));
+        let flight = Arc::new(SingleFlight::default());
+        let clock = Arc::new(Mutex::new(0));
         let shared = flight.clone();
         let callers = threads(3, move |number| {
             let called = tick(&clock);
@@ -127,7 +130,8 @@ fn single_flight_result_is_never_older_than_the_call() {
 #[test]
 fn single_flight_shares_a_round_and_late_callers_get_the_next() {
     single_threaded(|| {
-        let (flight, done) = (SingleFlight::default(), Cell::new(0));
+        let flight = SingleFlight::default();
+        let done = Cell::new(0);
         let (first, is_first) = flight.join();
         let (second, is_first_too) = flight.join();
         assert!(is_first && !is_first_too);
@@ -155,7 +159,8 @@ fn single_flight_shares_a_round_and_late_callers_get_the_next() {
 #[test]
 fn callers_that_arrive_while_single_flight_gathers_share_its_round() {
     single_threaded(|| {
-        let (flight, rounds) = (SingleFlight::default(), Cell::new(0));
+        let flight = SingleFlight::default();
+        let rounds = Cell::new(0);
         let _first = flight.join();
         let (open, opened) = oneshot::channel::<()>();
         let opened = opened.shared();
@@ -259,8 +264,10 @@ impl Disk for Workers {
 #[test]
 fn every_job_is_run_or_rejected() {
     explore_schedules(|| {
-        let (jobs, done) = (Jobs::start(&DynDisk::new(Workers), "test"), Arc::new(Mutex::new(Vec::new())));
-        let (shared, seen) = (jobs.clone(), done.clone());
+        let jobs = Jobs::start(&DynDisk::new(Workers), "test");
+        let done = Arc::new(Mutex::new(Vec::new()));
+        let shared = jobs.clone();
+        let seen = done.clone();
         let callers = threads(2, move |number| {
             for job in [10 * number, 10 * number + 1] {
                 let here = seen.clone();
@@ -280,7 +287,8 @@ fn every_job_is_run_or_rejected() {
 fn a_job_of_normal_priority_overtakes_none_and_is_overtaken_by_none() {
     use jobs::Priority::{High, Low, Normal};
     explore_schedules(|| {
-        let (jobs, done) = (Jobs::start(&DynDisk::new(Workers), "test"), Arc::new(Mutex::new(Vec::new())));
+        let jobs = Jobs::start(&DynDisk::new(Workers), "test");
+        let done = Arc::new(Mutex::new(Vec::new()));
         for (number, priority) in [Low, Low, Low, Normal, High, Low, Low, Low].into_iter().enumerate() {
             let done = done.clone();
             jobs.with_priority(priority).post(move |_| lock(&done).push(number));
@@ -294,7 +302,8 @@ fn a_job_of_normal_priority_overtakes_none_and_is_overtaken_by_none() {
 #[test]
 fn worker_stops_when_the_last_handle_is_dropped() {
     explore_schedules(|| {
-        let (jobs, done) = (Jobs::start(&DynDisk::new(Workers), "test"), Arc::new(Mutex::new(0)));
+        let jobs = Jobs::start(&DynDisk::new(Workers), "test");
+        let done = Arc::new(Mutex::new(0));
         let shared = done.clone();
         let callers = threads(2, move |_| {
             let here = shared.clone();
@@ -311,11 +320,13 @@ fn watch_receiver_misses_no_change() {
         let (sender, receiver) = OrderedWatch::channel(0);
         let waiting = threads(2, move |_| {
             let mut receiver = receiver.clone();
-            let (mut last, mut seen) = (0, 0);
+            let mut last = 0;
+            let mut seen = 0;
             while block_on(receiver.changed()).is_ok() {
                 let now = *receiver.borrow_and_update();
                 assert!(now >= last, "{now} after {last}");
-                (last, seen) = (now, seen + 1);
+                last = now;
+                seen += 1;
             }
             assert_eq!(last, 2 * CHANGES);
             assert!((1..=2 * CHANGES).contains(&seen));
@@ -486,7 +497,9 @@ fn permits_are_granted_in_fifo_order() {
             Box::pin(async move { limit.acquire(bytes).await })
         };
         let first = acquire(60).now_or_never().expect("it is empty");
-        let (mut second, mut third, mut fourth) = (acquire(60), acquire(10), acquire(10));
+        let mut second = acquire(60);
+        let mut third = acquire(10);
+        let mut fourth = acquire(10);
         assert!([&mut second, &mut third, &mut fourth].into_iter().all(|waiting| waiting.now_or_never().is_none()));
         assert!(limit.try_acquire(10).is_none(), "it would fit, but others wait");
         drop(second);
@@ -511,7 +524,8 @@ fn written(index: u64) -> Written {
 fn local_write_gets_its_response_before_or_after_waiting() {
     explore_schedules(|| {
         let writes = LocalWrites::new(NodeId(7), 3, 0);
-        let (first, second) = (writes.register(), writes.register());
+        let first = writes.register();
+        let second = writes.register();
         assert_eq!(first.wait_applied().now_or_never(), None, "waiting is cancel safe");
         let applier =
             thread::spawn(move || writes.record_applied(vec![(0, written(10)), (1, written(11)), (99, written(12))]));
@@ -524,7 +538,8 @@ fn local_write_gets_its_response_before_or_after_waiting() {
 fn stamp_carries_the_oldest_in_flight_write() {
     single_threaded(|| {
         let writes = LocalWrites::new(NodeId(7), 3, 0);
-        let (first, second) = (writes.register(), writes.register());
+        let first = writes.register();
+        let second = writes.register();
         assert_eq!(first.stamp(), Stamp { origin: NodeId(7), boot_epoch: 3, number: 0, oldest: 0 });
         assert!(writes.owns(&first.stamp()) && !writes.owns(&Stamp { boot_epoch: 2, ..first.stamp() }));
         drop(second);

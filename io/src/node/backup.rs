@@ -194,13 +194,17 @@ async fn write_backup(
     jobs: &Jobs,
     backup: impl Stream<Item = io::Result<Bytes>>,
 ) -> Result<(), RestoreError> {
-    let (path, corrupt) = (&dir.join(RESTORED_BACKUP), |error| RestoreError::Backup { dir: dir.to_owned(), error });
+    let path = &dir.join(RESTORED_BACKUP);
+    let corrupt = |error| RestoreError::Backup { dir: dir.to_owned(), error };
     let file = Arc::new(run_io(jobs, path, |disk, path| disk.open(path, OpenMode::CreateNew)).await?);
-    let (mut backup, mut verifier, mut len) = (pin!(backup), BackupVerifier::default(), 0);
+    let mut backup = pin!(backup);
+    let mut verifier = BackupVerifier::default();
+    let mut len = 0;
     while let Some(bytes) = backup.next().await {
         let bytes = bytes.map_err(|error| RestoreError::Read { dir: dir.to_owned(), error })?;
         verifier.push(&bytes).map_err(corrupt)?;
-        let (file, offset) = (file.clone(), len);
+        let file = file.clone();
+        let offset = len;
         len += bytes.len() as u64;
         run_io(jobs, path, move |_, _| file.write_at(offset, &bytes)).await?;
     }
@@ -261,7 +265,9 @@ async fn restore_into(
     let record =
         BootstrapRecord::single_node(&config.initial_cluster.token, &config.name, fresh.node_id, &config.peer_addrs);
     let store_dir = store_directory(jobs, dir, &reserve, config);
-    let (bytes, job_reserve, store) = (record.to_file(), reserve.clone(), store_dir.dir.clone());
+    let bytes = record.to_file();
+    let job_reserve = reserve.clone();
+    let store = store_dir.dir.clone();
     let persisted = run_io(jobs, dir, move |disk, dir| {
         replace_file_reserved(disk, Some(&job_reserve), &dir.join(FILE_NAME), &bytes)?;
         disk.create_dir_all(&store)

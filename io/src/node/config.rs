@@ -225,7 +225,8 @@ impl NodeConfig {
     pub fn bootstrap<N: Into<String>, A: Into<String>>(mut self, members: impl IntoIterator<Item = (N, A)>) -> Self {
         self.initial_cluster.members.clear();
         for (name, addr) in members {
-            let (name, addr) = (name.into(), addr.into());
+            let name = name.into();
+            let addr = addr.into();
             if self.initial_cluster.members.values().flatten().any(|listed| *listed == addr) {
                 self.builder_error =
                     Some(format!("bootstrap: {addr} is listed twice, but each node has an address of its own"));
@@ -275,8 +276,10 @@ impl NodeConfig {
             return Err(StartError::Config(error));
         }
         if let Some(data) = &self.initial_data {
-            (self.initial_cluster, self.initial_state) = (data.list.clone(), InitialState::New);
-            (self.begins_alone, self.join) = (false, Vec::new());
+            self.initial_cluster = data.list.clone();
+            self.initial_state = InitialState::New;
+            self.begins_alone = false;
+            self.join = Vec::new();
         }
         for time in [&mut self.request_timeout, &mut self.bootstrap_grace] {
             *time = (*time).min(TIME_MAX);

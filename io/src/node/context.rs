@@ -147,7 +147,8 @@ impl NodeContext {
     pub(crate) async fn persist(&self, name: &str, bytes: Vec<u8>) -> Result<(), StopError> {
         let Self { config, dir: DataDir { jobs, reserve, .. }, .. } = self;
         let (Storage::Dir(dir), Some(jobs)) = (&config.storage, jobs) else { return Ok(()) };
-        let (path, reserve) = (dir.join(name), reserve.clone());
+        let path = dir.join(name);
+        let reserve = reserve.clone();
         let persisted = jobs.run(move |disk| replace_file_reserved(disk, reserve.as_ref(), &path, &bytes)).await;
         persisted.unwrap_or_else(|e| Err(io::Error::other(e))).map_err(|e| StopError::Storage(e.to_string()))
     }

@@ -38,9 +38,8 @@ impl<P: Platform> Node<P> {
     pub async fn defragment(&self) -> Result<(), DefragmentError> {
         let applied = self.read(Consistency::Stale).await?.applied();
         self.durable_state(applied).await?;
-        self.inner.ctx.store.defragment().await.map_err(|error| match error.is_full() {
-            true => DefragmentError::NoSpace,
-            false => DefragmentError::Failed(error.cause()),
+        self.inner.ctx.store.defragment().await.map_err(|error| {
+            if error.is_full() { DefragmentError::NoSpace } else { DefragmentError::Failed(error.cause()) }
         })
     }
 }

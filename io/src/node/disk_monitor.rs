@@ -20,7 +20,8 @@ impl NodeInner {
     /// Transfers leadership while the disk is stalled. A leader needs no disk to send heartbeats or to commit what
     /// followers write, so it would lead forever, and reject all writes once too many wait for its disk.
     pub(crate) async fn watch_disk_stall(&self) {
-        let (mut first, mut polls) = (None, 0);
+        let mut first = None;
+        let mut polls = 0;
         loop {
             Runtime::sleep(POLL_INTERVAL).await;
             let before = std::mem::replace(&mut first, self.ctx.log.first_unflushed());
@@ -40,7 +41,8 @@ impl NodeInner {
         let (Some(dir), Some(jobs)) = (self.ctx.config.storage.dir(), self.ctx.log.jobs()) else { return };
         loop {
             Runtime::sleep(POLL_INTERVAL).await;
-            let (held, path) = (self.ctx.dir.lock.clone(), dir.to_owned());
+            let held = self.ctx.dir.lock.clone();
+            let path = dir.to_owned();
             let check = move |disk: &DynDisk| match &*lock(&held) {
                 Some(held) if !disk.holds(&path, held)? => Ok(Some(StopError::DirectoryGone(path))),
                 Some(held) if disk.is_taken(&path, held)? => Ok(Some(StopError::LockLost(path))),

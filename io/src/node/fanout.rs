@@ -84,7 +84,8 @@ impl Fanout {
         timeout: Duration,
     ) -> BoxFuture<'_, BTreeMap<NodeId, QueryResult<Bytes>>> {
         Box::pin(async move {
-            let (state, query) = (self.ctx.consensus.soft_state(), &query);
+            let state = self.ctx.consensus.soft_state();
+            let query = &query;
             let others = state.others().map(|(id, member)| (id, Some(member.peer_addrs.clone())));
             let queries = others.chain([(self.ctx.node_id(), None)]).map(|(id, addrs)| async move {
                 let reply = match addrs {

@@ -37,7 +37,9 @@ pub(crate) async fn import_backup(
 ) -> Result<(ReceivedSnapshot, u64), ImportError> {
     let mut backup = pin!(backup);
     let mut reader = PartReader::default();
-    let (mut receiver, mut received, mut pairs) = (None, None, 0);
+    let mut receiver = None;
+    let mut received = None;
+    let mut pairs = 0;
     while let Some(bytes) = backup.next().await {
         reader.push(&bytes.map_err(ImportError::Read)?);
         while let Some(part) = reader.next_part().map_err(ImportError::Corrupt)? {

@@ -57,7 +57,8 @@ impl InitialData {
 
     /// The backup that was restored into `dir`.
     pub(crate) fn restored(disk: &DynDisk, dir: &Path, record: &RestoredCopy) -> Self {
-        let (disk, path) = (disk.clone(), dir.join(RESTORED_BACKUP));
+        let disk = disk.clone();
+        let path = dir.join(RESTORED_BACKUP);
         Self::new(record.list(), record.copy(), move |_, _| {
             Ok(read_pieces(Arc::new(disk.open(&path, OpenMode::Read)?)))
         })

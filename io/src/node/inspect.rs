@@ -188,7 +188,8 @@ impl InspectReport {
     }
 
     fn bootstrap(&mut self, disk: &DynDisk, dir: &Path) -> io::Result<()> {
-        let (mut path, former) = (dir.join(bootstrap::FILE_NAME), dir.join(bootstrap::FORMER_FILE_NAME));
+        let mut path = dir.join(bootstrap::FILE_NAME);
+        let former = dir.join(bootstrap::FORMER_FILE_NAME);
         let mut found = read_if_exists(disk, &path)?;
         if found.is_none() {
             found = read_if_exists(disk, &former)?;
@@ -252,7 +253,8 @@ impl InspectReport {
                 Ok(Some(None))
             }
             Ok(Some(store)) => {
-                let (applied, path) = (store.manifest.applied, store.path.display());
+                let applied = store.manifest.applied;
+                let path = store.path.display();
                 self.line("store", format_args!("{path}: {} pairs, every block is intact", store.pairs));
                 match applied {
                     Some(applied) => self.line("snapshot", format_args!("the store at entry {applied}")),
@@ -320,7 +322,9 @@ impl InspectReport {
             (Some(first), Some(last)) => format!("entries {first} to {last}"),
             _ => "no entries".to_owned(),
         };
-        let (name, batches, end) = (segment_name(facts.segment), facts.batches.len(), facts.end());
+        let name = segment_name(facts.segment);
+        let batches = facts.batches.len();
+        let end = facts.end();
         let text = format!("{name}, {len} bytes: {batches} batches up to offset {end}, followed by {tail}; {holds}");
         self.line("segment", text);
         if let Err(error) = &facts.header {
@@ -330,7 +334,9 @@ impl InspectReport {
             self.line("", format_args!("offset {offset}: {why}"));
         }
         if records {
-            facts.batches.iter().for_each(|batch| self.batch(batch, facts.base.as_ref()));
+            for batch in facts.batches.iter() {
+                self.batch(batch, facts.base.as_ref());
+            }
         }
     }
 
@@ -341,7 +347,8 @@ impl InspectReport {
             BatchKind::Data => "data",
             BatchKind::Seal => "seal",
         };
-        let (offset, sequence) = (header.offset, header.sequence);
+        let offset = header.offset;
+        let sequence = header.sequence;
         self.line("", format_args!("offset {offset:>10}  {kind} {sequence}, {} bytes", header.body_len));
         if let (BatchKind::Base, Some(base)) = (header.kind, base) {
             let [committed, purged, last] = [base.committed, base.purged, base.last].map(or_none);
@@ -366,7 +373,8 @@ impl InspectReport {
     }
 
     fn recovered(&mut self, recovered: &Recovered) {
-        let (base, count) = (&recovered.resume.base, recovered.entries.len());
+        let base = &recovered.resume.base;
+        let count = recovered.entries.len();
         let [last, purged, committed] = [base.last, base.purged, base.committed].map(or_none);
         let text = format!("{count} entries, last {last}, purged up to {purged}, committed at least up to {committed}");
         self.line("log", text);

@@ -147,8 +147,8 @@ impl Lifecycle {
 
     /// Waits until the shutdown has finished, or the node has failed.
     pub(crate) async fn stopped(&self) -> Result<(), StopError> {
-        let Self { failure, finished, .. } = self;
-        let (mut failure, mut finished) = (lock(failure).subscribe(), lock(finished).subscribe());
+        let mut failure = lock(&self.failure).subscribe();
+        let mut finished = lock(&self.finished).subscribe();
         let failed = async {
             let failure = failure.wait_until(Option::is_some).await;
             self.wait_for_last_ping().await;

@@ -79,7 +79,9 @@ impl<P: Platform> Node<P> {
     /// # }
     /// ```
     pub fn metrics(&self) -> Metrics {
-        let (log, store, own) = (self.log(), self.store(), self.node_id());
+        let log = self.log();
+        let store = self.store();
+        let own = self.node_id();
         let progress = self.inner.ctx.consensus.progress();
         let members = progress.members();
         let others = members.all().map(|(id, _)| id).filter(|id| *id != own);

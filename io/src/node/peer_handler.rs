@@ -130,7 +130,8 @@ impl PeerHandler {
         let text = "this node has the same id: one of the two runs on a copy of the other's data directory";
         let mut logged = lock(&self.logged_duplicates);
         if logged.len() < DUPLICATES_LOGGED_MAX && logged.insert(hello.process.run) {
-            let (node, from) = (own.node_id, &hello.name);
+            let node = own.node_id;
+            let from = &hello.name;
             tracing::error!(%node, from, "another process runs with the identity of this node");
         }
         HandshakeError::new(RejectCode::NotThisNode, text)
@@ -198,7 +199,9 @@ impl PeerService for PeerHandler {
     }
 
     fn on_duplicate(&self, hello: &Hello) {
-        let (node, id, process) = (self.node.clone(), hello.node_id, hello.process);
+        let node = self.node.clone();
+        let id = hello.node_id;
+        let process = hello.process;
         self.node.life.spawn(async move { node.peers.probe_known_process(id, process).await });
     }
 
@@ -225,7 +228,9 @@ impl PeerService for PeerHandler {
     }
 
     fn append(&self, from: PeerIdentity, requests: Appends) -> BoxStream<'static, AppendResponse> {
-        let (node, cluster, peer) = (self.node.clone(), self.node.ctx.identity.cluster(), from);
+        let node = self.node.clone();
+        let cluster = self.node.ctx.identity.cluster();
+        let peer = from;
         let (requests, rejected) = self.until_full(requests);
         let requests = requests.take_while(move |request| {
             let member = cluster != ClusterId::NONE && peer.cluster_id == cluster;
@@ -256,7 +261,8 @@ impl PeerService for PeerHandler {
             return Err(WriteError::NotApplied(Reason::DiskFull(self.node.space.full_member_names())));
         }
         self.node.peers.check_log_matches(&vote, meta.last_log_id).map_err(invalid)?;
-        let (last, log) = (meta.last_log_id, &self.node.ctx.log);
+        let last = meta.last_log_id;
+        let log = &self.node.ctx.log;
         // The snapshot may be installed already, with the response lost. Reinstalling it would make consensus forget
         // the entries after it.
         let has_it = || consensus.has_vote(&vote) && last.is_none_or(|last| log.contains(last));

@@ -115,7 +115,8 @@ impl<P: Platform> Node<P> {
         let progress = inner.ctx.consensus.progress();
         let mut membership = progress.members().membership();
         let mut observed = BTreeMap::new();
-        let (mut unreachable, mut differ) = (BTreeMap::new(), BTreeSet::new());
+        let mut unreachable = BTreeMap::new();
+        let mut differ = BTreeSet::new();
         for (id, peer) in inner.tracker.members().iter() {
             if let Some(missing) = peer.missing.peer().filter(|_| !peer.reachable) {
                 unreachable.insert(*id, missing.why.clone());
@@ -300,7 +301,8 @@ impl<P: Platform> Node<P> {
     /// Checks that this node can forward requests to the leader, and knows the leader's client addresses.
     fn check_reachable(&self, leader: NodeId) -> Result<(), String> {
         let NodeInner { ctx, tracker, leaders, .. } = &*self.inner;
-        let (now, timeout) = (tracker.uptime(), leaders.contact_timeout());
+        let now = tracker.uptime();
+        let timeout = leaders.contact_timeout();
         let missing = tracker.members().get(&leader).and_then(|peer| peer.missing.reason_after(now, timeout));
         match missing {
             Some(why) => Err(format!("the leader, {}, does not respond: {why}", ctx.display_name(leader))),

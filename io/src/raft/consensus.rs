@@ -91,7 +91,8 @@ impl Consensus {
     ) -> Result<Self, String> {
         let raft = Raft::new(id, Arc::new(config), network, log, store).await;
         let raft = raft.map_err(|error| error.to_string())?;
-        let (metrics, server_metrics) = (raft.metrics(), raft.server_metrics());
+        let metrics = raft.metrics();
+        let server_metrics = raft.server_metrics();
         let (sender, soft_states) = OrderedWatch::channel(SoftState::new(&*server_metrics.borrow_watched()));
         drop(Runtime::spawn(publish_soft_states(server_metrics.clone(), sender)));
         Ok(Self { raft, metrics, server_metrics, soft_states })

@@ -140,10 +140,8 @@ impl RaftClient {
             last_log_id: rpc.last_log_id.as_ref().map(log_id_from),
             leadership_transfer: rpc.leadership_transfer_from.is_some(),
         };
-        let (request, action) = match pre {
-            true => (Request::PreVote(request), RPCTypes::PreVote),
-            false => (Request::Vote(request), RPCTypes::Vote),
-        };
+        let (request, action) =
+            if pre { (Request::PreVote(request), RPCTypes::PreVote) } else { (Request::Vote(request), RPCTypes::Vote) };
         let Response::Vote(response) = self.call(request, action, option.hard_ttl()).await? else {
             return Err(unexpected());
         };
@@ -211,7 +209,9 @@ impl RaftNetworkV2<Types> for RaftClient {
 
     async fn append_entries(&mut self, rpc: AppendEntriesRequest<Types>, option: RPCOption) -> AppendRpcResult {
         let request = append_from(&rpc);
-        let (prev, last, term) = (request.prev, request.last(), request.vote.term);
+        let prev = request.prev;
+        let last = request.last();
+        let term = request.vote.term;
         let response = self.call(Request::Append(request), RPCTypes::AppendEntries, option.hard_ttl()).await?;
         let Response::Append(response) = response else { return Err(unexpected()) };
         self.streams.record_contact(self.target_id);
@@ -319,7 +319,8 @@ impl RaftNetworkV2<Types> for RaftClient {
                 Ok(Err(TransferLeaderError::VoteChanged { expected: vote_to(&expected), actual: vote_to(&actual) }))
             }
             Response::TransferLeader(Err(TransferError::LogNotFlushed { expected, actual })) => {
-                let (expected, actual) = (expected.map(log_id_to), actual.map(log_id_to));
+                let expected = expected.map(log_id_to);
+                let actual = actual.map(log_id_to);
                 Ok(Err(TransferLeaderError::LogNotFlushed { expected, actual }))
             }
             _ => Err(unexpected()),
@@ -328,7 +329,8 @@ impl RaftNetworkV2<Types> for RaftClient {
 
     fn backoff(&self) -> Option<Backoff> {
         let config = self.peers.config();
-        let (min, max) = (config.retry_min_ms, config.retry_max_ms);
+        let min = config.retry_min_ms;
+        let max = config.retry_max_ms;
         let delays = std::iter::successors(Some(min), move |ms| Some(ms.saturating_mul(2).min(max)));
         Some(Backoff::new(delays.map(Duration::from_millis)))
     }

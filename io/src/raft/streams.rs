@@ -87,8 +87,10 @@ impl AppendStreams {
         followers.opened += 1;
         let stream_id = followers.opened;
         let last_contact = followers.by_id.get(&to).map_or_else(Moment::now, |before| before.last_contact);
-        let (next, end) = (next_index(prev), Some(end));
-        followers.by_id.insert(to, FollowerProgress { next, stream_id, end, has_responded: false, last_contact });
+        let next = next_index(prev);
+        followers
+            .by_id
+            .insert(to, FollowerProgress { next, stream_id, end: Some(end), has_responded: false, last_contact });
         (AppendStreamGuard { all: self.clone(), to, stream_id }, ended)
     }
 

@@ -52,10 +52,13 @@ impl LocalWrites {
     /// Assigns the next sequence number to a write.
     pub(crate) fn register(self: &Arc<Self>) -> LocalWrite {
         let mut window = lock(&self.window);
-        let (oldest, number) = (window.first, window.first + window.writes.len() as u64);
+        let oldest = window.first;
+        let number = window.first + window.writes.len() as u64;
         window.writes.push_back(Some(WriteState::InFlight(None)));
-        let (origin, boot_epoch) = (self.origin, self.boot_epoch);
-        LocalWrite { writes: self.clone(), stamp: Stamp { origin, boot_epoch, number, oldest } }
+        LocalWrite {
+            writes: self.clone(),
+            stamp: Stamp { origin: self.origin, boot_epoch: self.boot_epoch, number, oldest },
+        }
     }
 
     /// Whether a command with this stamp was written by this process.

@@ -265,7 +265,9 @@ impl SnapshotReceiver {
         match &mut self.staging {
             Staging::Memory(map) => map.add(pairs),
             Staging::Disk { store_dir, generation, layout, file } => {
-                let (file, generation, layout) = (file.clone(), *generation, *layout);
+                let file = file.clone();
+                let generation = *generation;
+                let layout = *layout;
                 let added = store_dir.run(move |disk, dir| {
                     let mut file = lock(&file);
                     let mut building = match std::mem::replace(&mut *file, StagedFile::Lost) {
@@ -297,7 +299,9 @@ impl SnapshotReceiver {
         let received = match &mut self.staging {
             Staging::Memory(map) => ReceivedSnapshot::Memory(std::mem::take(map), manifest),
             Staging::Disk { store_dir, generation, layout, file } => {
-                let (shared, generation, layout) = (file.clone(), *generation, *layout);
+                let shared = file.clone();
+                let generation = *generation;
+                let layout = *layout;
                 let built = store_dir.run(move |disk, dir| {
                     let mut file = lock(&shared);
                     let built = match std::mem::replace(&mut *file, StagedFile::Lost) {

@@ -208,7 +208,8 @@ impl Drop for SendGuard {
         all.retain(|sent| sent.number != self.number || is_resumable(sent));
         if let Some(sent) = all.iter_mut().find(|sent| sent.number == self.number) {
             let reached_at = sent.reached_at.unwrap_or_else(Moment::now);
-            (sent.interrupted_at, sent.reached_at) = (Some(reached_at), Some(reached_at));
+            sent.interrupted_at = Some(reached_at);
+            sent.reached_at = Some(reached_at);
         }
     }
 }
@@ -365,7 +366,8 @@ impl TransferProgress {
         if self.logged_at.elapsed() >= LOG_INTERVAL {
             self.logged_at = Moment::now();
             let percent = self.total.map(|total| (self.bytes() * 100 / total.max(1)).min(99));
-            let (mib, mib_per_s) = (self.mib(), self.rate());
+            let mib = self.mib();
+            let mib_per_s = self.rate();
             tracing::info!(mib, percent, mib_per_s, "a snapshot {} is on its way", self.direction);
         }
     }

@@ -45,7 +45,8 @@ pub(crate) struct ApplyBatch {
 
 impl ApplyBatch {
     pub(crate) fn new(view: StoreView) -> Self {
-        let (position, system) = (view.position.clone(), view.system.clone());
+        let position = view.position.clone();
+        let system = view.system.clone();
         Self {
             view,
             read_cache: ReadCache::default(),
@@ -114,7 +115,8 @@ impl ApplyBatch {
         if let Some(slot) = CacheSlot::of(layout, key) {
             self.stale.insert(slot);
         }
-        let (was_read, exists) = (self.read_cache.remove(&stored), value.is_some());
+        let was_read = self.read_cache.remove(&stored);
+        let exists = value.is_some();
         let is_counted = layout.counted.iter().any(|prefix| key.starts_with(prefix));
         let created =
             |existed: &dyn Fn() -> bool| if is_counted { i32::from(exists) - i32::from(existed()) } else { 0 };

@@ -373,7 +373,8 @@ impl BlockFile {
             if unsynced.is_written.get(block as usize) != Some(&true) {
                 return false;
             }
-            let (sum, mut content) = (lock(&self.state).sum(block), [0; BLOCK_BYTES]);
+            let sum = lock(&self.state).sum(block);
+            let mut content = [0; BLOCK_BYTES];
             // Different data can have the same checksum.
             sum == checksum(self.generation, block, data)
                 && self.file.read_at(block_at(block), &mut content).is_ok_and(|len| content[..len] == *data)
@@ -404,10 +405,8 @@ impl BlockFile {
         // A sequence number is never reused, even after a partial failure.
         unsynced.sequence += 1;
         header.sequence = unsynced.sequence;
-        self.put_header(unsynced, &header).map_err(|error| match self.is_fenced() {
-            true => BlockWriteError::Failed(error),
-            false => BlockWriteError::Full,
-        })?;
+        self.put_header(unsynced, &header)
+            .map_err(|error| if self.is_fenced() { BlockWriteError::Failed(error) } else { BlockWriteError::Full })?;
         if std::mem::take(&mut unsynced.trim) {
             let end = block_at(header.blocks().max(1));
             if self.file.len().map_err(|e| self.classify(e))? > end {
@@ -430,9 +429,10 @@ impl BlockFile {
     /// Reads whole blocks of one group from the file and checks them.
     fn get_blocks(&self, block: u64, out: &mut [u8], sums: &[u32]) -> io::Result<()> {
         let check = |content: &[u8]| self.check_blocks(block, content, sums);
-        let read = match sums.contains(&0) {
-            true => Err(corrupt(block, "it was never written, or the write was lost")),
-            false => read_checked(&*self.file, block_at(block), out, check),
+        let read = if sums.contains(&0) {
+            Err(corrupt(block, "it was never written, or the write was lost"))
+        } else {
+            read_checked(&*self.file, block_at(block), out, check)
         };
         read.inspect_err(|error| {
             if error.kind() == io::ErrorKind::InvalidData {

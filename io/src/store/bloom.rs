@@ -19,7 +19,9 @@ pub(super) struct BloomFilter(Arc<[AtomicU64]>);
 impl BloomFilter {
     pub(super) fn of<'a>(keys: impl Iterator<Item = &'a [u8]>) -> Self {
         let filter = Self((0..WORDS).map(|_| AtomicU64::new(0)).collect());
-        keys.for_each(|key| filter.insert(key));
+        for key in keys {
+            filter.insert(key);
+        }
         filter
     }
 

@@ -75,8 +75,15 @@ impl GenerationBuilder {
         let transaction = IndexTxn::begin(&file, summary.as_ref(), store_dir.thresholds.bucket_rows)?;
         drop(writing);
         let appender = ValueAppender::new(FileId::first_of(generation));
-        let (transaction, store_dir) = (Some(transaction), store_dir.clone());
-        Ok(Self { transaction, row_bytes: 0, checkpoint_bytes: 0, file, store_dir, layout, appender })
+        Ok(Self {
+            transaction: Some(transaction),
+            row_bytes: 0,
+            checkpoint_bytes: 0,
+            file,
+            store_dir: store_dir.clone(),
+            layout,
+            appender,
+        })
     }
 
     /// Adds whole values.
@@ -88,7 +95,8 @@ impl GenerationBuilder {
     /// Writes rows in ascending key order; `None` deletes. A row keeps its tail if it has one, or else may be split.
     pub(super) fn change(&mut self, disk: &DynDisk, mut rows: Vec<(Bytes, Option<IndexRow>)>) -> Result<()> {
         let transaction = self.transaction.as_mut().ok_or(StoreError::Stopped)?;
-        let (store_dir, value_bytes) = (&self.store_dir, transaction.value_bytes());
+        let store_dir = &self.store_dir;
+        let value_bytes = transaction.value_bytes();
         for (key, row) in &mut rows {
             if let (Some(layout), Some(IndexRow { head, tail: tail @ None })) = (&self.layout, &mut *row)
                 && let Some(bytes) = split_tail(layout, &store_dir.thresholds, machine_key(key).as_deref(), head)
@@ -124,7 +132,8 @@ impl GenerationBuilder {
         let writing = file.backing.blocks.write_guard();
         let summary = transaction.ok_or(StoreError::Stopped)?.commit(&file, manifest)?;
         drop((writing, reader));
-        let (manifest, next_file) = (manifest.clone(), appender.next_file());
+        let manifest = manifest.clone();
+        let next_file = appender.next_file();
         Ok(BuiltGeneration { file, manifest, summary, next_file, is_fresh: true })
     }
 }
@@ -149,7 +158,9 @@ impl BuiltGeneration {
     pub(crate) fn install(self, disk: &DynDisk, store_dir: &StoreDirectory) -> Result<IndexView> {
         let Self { file, manifest, summary, is_fresh, .. } = self;
         file.set_obsolete(false);
-        summary.iter().flat_map(|summary| summary.files.values()).for_each(|used| used.file.set_obsolete(false));
+        for used in summary.iter().flat_map(|summary| summary.files.values()) {
+            used.file.set_obsolete(false);
+        }
         if let Err(error) = store_dir.switch(disk, file.generation) {
             file.backing.blocks.fence();
             return Err(error);

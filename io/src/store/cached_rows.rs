@@ -47,6 +47,8 @@ impl CachedRows {
     }
 
     pub(super) fn invalidate(&mut self, stale: StaleSlots) {
-        self.0.iter_mut().zip(stale.0).filter(|(_, is_stale)| *is_stale).for_each(|(cached, _)| drop(cached.take()));
+        for (cached, _) in self.0.iter_mut().zip(stale.0).filter(|(_, is_stale)| *is_stale) {
+            cached.take();
+        }
     }
 }

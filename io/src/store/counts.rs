@@ -63,8 +63,10 @@ impl RowCounts {
             Ok::<_, StoreError>(visited)
         };
         let bucket_of = |key: &[u8]| self.buckets.partition_point(|(first, _)| first[..] <= *key) - 1;
-        let (start, end) = (start_of(from), end_of(to));
-        let (first, last) = (bucket_of(&start), end.as_deref().map_or(self.buckets.len() - 1, bucket_of));
+        let start = start_of(from);
+        let end = end_of(to);
+        let first = bucket_of(&start);
+        let last = end.as_deref().map_or(self.buckets.len() - 1, bucket_of);
         if first == last {
             return visit(&start, to);
         }
@@ -125,7 +127,8 @@ impl RowCountsWriter {
                 keys.each_key(&first.clone(), Unbounded, &mut |key| {
                     if passed == self.bucket_rows {
                         split.push((std::mem::replace(&mut first, Bytes::copy_from_slice(key)), passed));
-                        (rows, passed) = (rows - passed, 0);
+                        rows -= passed;
+                        passed = 0;
                     }
                     passed += 1;
                     rows > 2 * self.bucket_rows

@@ -126,7 +126,8 @@ impl IndexView {
 
     /// The view of the newest commit of a file that was just opened.
     pub(super) fn load(file: Arc<IndexFile>, open: impl Fn(FileId) -> Result<ValueFile>) -> Result<Self> {
-        let (backing, path) = (&file.backing, &file.backing.path);
+        let backing = &file.backing;
+        let path = &file.backing.path;
         let read = file.database().begin_read().at(backing)?;
         let meta = read.open_table(META).at(backing)?;
         let field = |key: &str| -> Result<Vec<u8>> {
@@ -146,7 +147,8 @@ impl IndexView {
         let summary = has_summary.then(|| {
             let usage = FileUsage::decode(&field("usage")?);
             let usage = usage.ok_or_else(|| StoreError::corrupt(path, "its list of value files is malformed"))?;
-            let (mut buckets, mut files) = (Vec::new(), BTreeMap::new());
+            let mut buckets = Vec::new();
+            let mut files = BTreeMap::new();
             for bucket in read.open_table(COUNTS).at(backing)?.iter().at(backing)? {
                 let (first, rows) = bucket.at(backing)?;
                 buckets.push((Bytes::copy_from_slice(first.value()), rows.value()));
@@ -238,10 +240,12 @@ impl IndexView {
                 *rows += 1;
             }
         }
-        match () {
-            () if usage != summary.usage() => Err(self.corrupt("its list of value files does not match its rows")),
-            () if RowCounts::of(buckets) != summary.counts => Err(self.corrupt("its counts do not match its rows")),
-            () => Ok(()),
+        if usage != summary.usage() {
+            Err(self.corrupt("its list of value files does not match its rows"))
+        } else if RowCounts::of(buckets) != summary.counts {
+            Err(self.corrupt("its counts do not match its rows"))
+        } else {
+            Ok(())
         }
     }
 }

@@ -56,7 +56,8 @@ impl Ord for BatchKey {
             return (**self).cmp(other);
         };
         // Unused bytes are zero, so whole words can be compared, without a call of `memcmp`.
-        let ((words, rest), (other_words, other_rest)) = (bytes.as_chunks(), other_bytes.as_chunks());
+        let (words, rest) = bytes.as_chunks();
+        let (other_words, other_rest) = other_bytes.as_chunks();
         match words.iter().zip(other_words).find(|(word, other_word)| word != other_word) {
             Some((word, other_word)) => u64::from_be_bytes(*word).cmp(&u64::from_be_bytes(*other_word)),
             None if rest == other_rest => len.cmp(other_len),

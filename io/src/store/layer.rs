@@ -53,14 +53,18 @@ impl MemLayer {
         if self.filter.is_none() && self.rows.len() >= FILTER_ROWS_MIN {
             self.filter = Some(BloomFilter::of(self.iter().map(|(key, _)| key)));
         }
-        self.filter.iter().for_each(|filter| filter.insert(key));
+        if let Some(filter) = &self.filter {
+            filter.insert(key);
+        }
         self.rows.insert(key, value, created, |old| self.bytes -= size(old));
     }
 
     pub(super) fn add(&mut self, changes: WriteSet) {
         let last = self.rows.scan((Unbounded, Unbounded), ScanDirection::Reverse).next();
         self.appended += changes.keys().rev().take_while(|key| last.is_some_and(|(last, _)| ***key > *last)).count();
-        changes.into_iter().for_each(|(key, row)| self.set(&key, row));
+        for (key, row) in changes {
+            self.set(&key, row);
+        }
     }
 
     pub(super) fn scan<'a>(

@@ -47,9 +47,17 @@ impl Layers {
             setup.hooks.fault.set(error);
             SystemState::default()
         });
-        let (active, frozen, position) = (MemLayer::default(), MemLayer::default(), durable.clone());
+        let position = durable.clone();
         let system = stored.clone().at(&position);
-        let newest = ViewState { active, frozen, base, position, system, setup, cached: CachedRows::default() };
+        let newest = ViewState {
+            active: MemLayer::default(),
+            frozen: MemLayer::default(),
+            base,
+            position,
+            system,
+            setup,
+            cached: CachedRows::default(),
+        };
         let newest = StoreView(Arc::new(newest));
         Self { newest, frozen_to: None, durable, stored, epoch }
     }
@@ -108,11 +116,14 @@ impl Layers {
         let ApplyBatch { view, changes, stale, merged, position, system, .. } = batch;
         let committed = (!view.frozen.rows.is_same(&self.newest.frozen.rows)).then(|| view.frozen.clone());
         drop(view);
-        changes.keys().for_each(|key| drop(self.newest.metered(key, None)));
+        for key in changes.keys() {
+            drop(self.newest.metered(key, None));
+        }
         let newest = self.newest_mut();
         newest.active.add(changes);
         newest.cached.invalidate(stale);
-        (newest.position, newest.system) = (position, system);
+        newest.position = position;
+        newest.system = system;
         [committed, merged.map(|merged| std::mem::replace(&mut newest.active, merged))]
     }
 
@@ -165,6 +176,7 @@ impl Layers {
     /// Also clears the cache, whose values may refer to files of the old base.
     fn set_base(&mut self, base: BaseView) {
         let newest = self.newest_mut();
-        (newest.base, newest.cached) = (base, CachedRows::default());
+        newest.base = base;
+        newest.cached = CachedRows::default();
     }
 }

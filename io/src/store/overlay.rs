@@ -45,7 +45,8 @@ pub(super) fn overlay<'a>(
     upper: impl Iterator<Item = Result<ScanEntry<'a>>>,
     lower: impl Iterator<Item = Result<ScanEntry<'a>>>,
 ) -> impl Iterator<Item = Result<ScanEntry<'a>>> {
-    let (mut upper, mut lower) = (upper.peekable(), lower.peekable());
+    let mut upper = upper.peekable();
+    let mut lower = lower.peekable();
     iter::from_fn(move || match (upper.peek(), lower.peek()) {
         (Some(Ok((up, _))), Some(Ok((low, _)))) => match direction.compare(up, low) {
             Ordering::Less => upper.next(),

@@ -62,7 +62,8 @@ impl Pacer {
 
     /// Runs a commit, and also returns how long it paused.
     pub(super) fn pace<T>(&self, schedule: PacerSchedule, commit: impl FnOnce() -> T) -> (T, Duration) {
-        let (frozen_bytes, active_bytes) = (schedule.frozen_bytes, (schedule.active_bytes)());
+        let frozen_bytes = schedule.frozen_bytes;
+        let active_bytes = (schedule.active_bytes)();
         let amplification = lock(&self.0).amplification.max(1.0);
         *lock(&self.0) = PacerState { schedule: Some(schedule), amplification, active_bytes, ..PacerState::default() };
         let committed = commit();
@@ -113,7 +114,9 @@ mod tests {
     /// Commits a layer in 5 ms slices, with a 100 MiB threshold. Returns the pauses and the MiB applied meanwhile.
     fn commit(pacer: &Pacer, frozen_mib: u64, slices: u64, applied_mib_per_s: u64) -> (u32, u64) {
         let now_ms = Arc::new(AtomicU64::new(0));
-        let (read, advanced, mut syncs) = (now_ms.clone(), now_ms.clone(), 0);
+        let read = now_ms.clone();
+        let advanced = now_ms.clone();
+        let mut syncs = 0;
         let schedule = PacerSchedule {
             frozen_bytes: frozen_mib * MIB,
             dirty_bytes_max: 100 * MIB,

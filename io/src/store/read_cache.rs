@@ -35,7 +35,8 @@ impl ReadCache {
         let value = read();
         if let Some((key, value)) = rows.last.replace((key.clone(), value.clone())) {
             if rows.bytes >= BYTES_MAX {
-                (rows.earlier, rows.bytes) = (BTreeMap::new(), 0);
+                rows.earlier = BTreeMap::new();
+                rows.bytes = 0;
             }
             rows.bytes += ROW_BYTES as usize + key.len() + value.as_ref().map_or(0, |value| value.parts().0.len());
             rows.earlier.insert(key, value);
@@ -53,9 +54,11 @@ impl ReadCache {
 
 #[test]
 fn only_recently_read_keys_are_cached() {
-    let (mut cache, key) = (ReadCache::default(), |len| BatchKey::copy_of(&vec![0; len]));
+    let mut cache = ReadCache::default();
+    let key = |len| BatchKey::copy_of(&vec![0; len]);
     let is_read = |cache: &ReadCache, len| {
-        let (value, mut is_read) = ((len % 2 == 0).then(|| Value::from(bytes::Bytes::from(vec![1; len]))), false);
+        let value = (len % 2 == 0).then(|| Value::from(bytes::Bytes::from(vec![1; len])));
+        let mut is_read = false;
         let read = || {
             is_read = true;
             value.clone()

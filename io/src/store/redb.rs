@@ -135,7 +135,8 @@ pub(super) fn open_database(store_dir: &StoreDirectory, blocks: BlockFile) -> Re
     let generation = blocks.generation;
     let backing = StoreFile { path: store_dir.path(generation), blocks: Arc::new(blocks) };
     let database = start_redb(&backing, store_dir.cache_bytes)?;
-    let (remover, path) = (FileRemover::new(store_dir), backing.path.clone());
+    let remover = FileRemover::new(store_dir);
+    let path = backing.path.clone();
     let close = Box::new(move |mut closing: ClosingDatabase, remove: bool| {
         let len = closing.blocks.written_bytes();
         remover.jobs.post(move |_| {

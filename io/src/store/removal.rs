@@ -28,7 +28,8 @@ impl FileRemover {
     /// next start removes the file.
     pub(super) fn remove(&self, path: &Path, len: u64) {
         for slices in (1..len / self.slice_bytes).rev() {
-            let (path, len) = (path.to_owned(), slices * self.slice_bytes);
+            let path = path.to_owned();
+            let len = slices * self.slice_bytes;
             self.jobs.post(move |disk| _ = disk.open(&path, OpenMode::Existing).and_then(|file| file.set_len(len)));
         }
         let path = path.to_owned();

@@ -87,7 +87,8 @@ impl Rewrite {
 
     /// Takes one step's changes, inlining the tails that are in victims. Also returns whether no changes remain.
     fn take_step(&self, changes: impl Iterator<Item = Result<RowChange>>) -> Result<(Vec<RowChange>, bool)> {
-        let (mut rows, mut bytes) = (Vec::new(), 0);
+        let mut rows = Vec::new();
+        let mut bytes = 0;
         for change in changes {
             let (key, row) = change?;
             bytes += ROW_BYTES + (key.len() + row.as_ref().map_or(0, |row| row.head.len())) as u64;

@@ -43,7 +43,8 @@ impl BaseScan {
     }
 
     fn prefetch(&mut self) -> Result<VecDeque<(Bytes, IndexRow)>> {
-        let (mut rows, mut bytes) = (VecDeque::new(), 0);
+        let mut rows = VecDeque::new();
+        let mut bytes = 0;
         for pair in self.base.rows(self.after.as_deref().map_or(Unbounded, Excluded), Unbounded).take(BATCH_ROWS) {
             let (key, row) = pair?;
             bytes += key.len() + row.head.len() + row.tail.as_ref().map_or(0, |tail| tail.extent.len as usize);

@@ -39,7 +39,8 @@ pub(super) fn counts_restores(membership: &StoredMembership) -> bool {
 impl SystemState {
     /// Decodes the system rows of a base.
     pub(super) fn read(base: &BaseView) -> Result<Self> {
-        let (mut writes, (from, to)) = (AppliedWrites::default(), keys::all_writes());
+        let mut writes = AppliedWrites::default();
+        let (from, to) = keys::all_writes();
         for pair in base.range(from, to) {
             let (key, row) = pair?;
             let restored = keys::origin(&key).and_then(|origin| writes.restore(origin, &row));

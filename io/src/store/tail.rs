@@ -38,8 +38,8 @@ pub(super) struct StoreTail {
 
 impl StoreTail {
     pub(super) fn in_memory(bytes: Bytes, hooks: &ReadHooks) -> Arc<dyn ValueTail> {
-        let (crc, hooks) = (crc32c::crc32c(&bytes), hooks.clone());
-        Arc::new(Self { memory: Some(bytes), stored: OnceLock::new(), crc, hooks })
+        let crc = crc32c::crc32c(&bytes);
+        Arc::new(Self { memory: Some(bytes), stored: OnceLock::new(), crc, hooks: hooks.clone() })
     }
 
     pub(super) fn in_file(stored: ValuePointer, hooks: &ReadHooks) -> Arc<dyn ValueTail> {

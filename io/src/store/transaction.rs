@@ -53,7 +53,8 @@ impl IndexTxn {
                 None => state.remove(key).map(drop).at(backing),
             });
         };
-        let (mut changes, mut encoded) = (changes.into_iter().peekable(), Vec::new());
+        let mut changes = changes.into_iter().peekable();
+        let mut encoded = Vec::new();
         let last = state.last().at(backing)?.map(|(last, _)| last.value().to_vec());
         while let Some((key, row)) = changes.next_if(|(key, _)| Some(*key) <= last.as_deref()) {
             let old = match row {

@@ -99,10 +99,14 @@ impl ValueFile {
         let mut bytes = vec![0; len as usize];
         let corrupt =
             |what| io::Error::new(io::ErrorKind::InvalidData, format!("the value at offset {offset}: {what}"));
-        let check = |read: &[u8]| match () {
-            () if read.len() < len as usize => Err(corrupt("the file ends before it")),
-            () if crc32c::crc32c(read) != crc => Err(corrupt("its checksum is wrong")),
-            () => Ok(()),
+        let check = |read: &[u8]| {
+            if read.len() < len as usize {
+                Err(corrupt("the file ends before it"))
+            } else if crc32c::crc32c(read) != crc {
+                Err(corrupt("its checksum is wrong"))
+            } else {
+                Ok(())
+            }
         };
         match read_checked(self.file(), offset.into(), &mut bytes, check) {
             Ok(()) => Ok(bytes.into()),
@@ -116,7 +120,9 @@ impl Drop for ValueFile {
     fn drop(&mut self) {
         // Close first: the later of close and unlink frees the blocks.
         self.file = None;
-        if let (true, Some(remove)) = (*self.obsolete.get_mut(), self.remove.take()) {
+        if let Some(remove) = self.remove.take()
+            && *self.obsolete.get_mut()
+        {
             remove(&self.path, self.len());
         }
     }
@@ -147,7 +153,9 @@ impl ValuePointer {
     /// Prefetches all tails at once, unless a sample of them is cached.
     pub(super) fn prefetch_all<'a>(tails: impl Iterator<Item = &'a Self> + Clone) {
         if tails.clone().step_by(PROBE_EVERY).any(Self::prefetch) {
-            tails.for_each(|tail| _ = tail.prefetch());
+            for tail in tails {
+                _ = tail.prefetch();
+            }
         }
     }
 }
@@ -231,7 +239,8 @@ impl ValueAppender {
     /// Makes all tails durable. Returns whether the directory has to be synced, too.
     pub(super) fn finish(&mut self) -> Result<bool> {
         self.sync()?;
-        (self.offset, self.buffer) = (self.offset.next_multiple_of(BLOCK_BYTES as u64), Vec::new());
+        self.offset = self.offset.next_multiple_of(BLOCK_BYTES as u64);
+        self.buffer = Vec::new();
         Ok(!std::mem::take(&mut self.created).is_empty())
     }
 
@@ -251,6 +260,7 @@ impl ValueAppender {
 
     /// The next tail goes into a new file. All tails must be durable.
     pub(super) fn close(&mut self) {
-        (self.file, self.offset) = (None, 0);
+        self.file = None;
+        self.offset = 0;
     }
 }

@@ -182,7 +182,8 @@ impl StoreView {
 
     /// The base's count, adjusted for keys created and removed in the layers; `None` if the base has no counts.
     fn fast_count(&self, batch: &WriteSet, range: KeyBounds<'_>) -> Result<Option<u64>> {
-        let (from, to) = (stored_bound(range.0), stored_bound(range.1));
+        let from = stored_bound(range.0);
+        let to = stored_bound(range.1);
         let range = (from.as_ref().map(AsRef::as_ref), to.as_ref().map(AsRef::as_ref));
         let Some(mut count) = self.base.count(range.0, range.1)? else { return Ok(None) };
         if RangeBounds::<[u8]>::contains(&range, &INTERNAL_KEYS.start[..]) {
@@ -207,15 +208,18 @@ impl StoreView {
         if is_empty(from, to) {
             return;
         }
-        let (from, to) = (stored_bound(from), stored_bound(to));
+        let from = stored_bound(from);
+        let to = stored_bound(to);
         let range: KeyBounds<'_> = (from.as_ref().map(AsRef::as_ref), to.as_ref().map(AsRef::as_ref));
         let changes = changes.range::<[u8], _>(range).map(|(key, row)| Ok((ScanKey::Borrowed(key), row.value.clone())));
         let base = self
             .base
             .rows(range.0, range.1)
             .map(|pair| pair.map(|(key, row)| (ScanKey::Owned(key), Some(row.into_value(&self.setup.hooks)))));
-        let (changes, base) = (direction.of(changes), direction.of(base));
-        let (active, frozen) = (self.active.scan(range, direction), self.frozen.scan(range, direction));
+        let changes = direction.of(changes);
+        let base = direction.of(base);
+        let active = self.active.scan(range, direction);
+        let frozen = self.frozen.scan(range, direction);
         let layers = overlay(direction, active, overlay(direction, frozen, base));
         let mut each = only_visible(each);
         for change in overlay(direction, changes, layers) {

@@ -116,7 +116,6 @@ impl StoreWriter {
         let epoch = opened.generation();
         let last_file = opened.files().map(|used| used.file.id()).filter(|id| id.generation() == epoch).max();
         let appender = ValueAppender::new(last_file.map_or(FileId::first_of(epoch), FileId::next));
-        let (staged, retired) = (Vec::new(), Vec::new());
         Self {
             store_dir,
             layout,
@@ -125,8 +124,8 @@ impl StoreWriter {
             newest: opened,
             earlier: Vec::new(),
             appender,
-            staged,
-            retired,
+            staged: Vec::new(),
+            retired: Vec::new(),
             rewrite: None,
             defragmented: 0,
             failed_budget: None,
@@ -213,7 +212,9 @@ impl StoreWriter {
 
     /// Appends the tail of a value, unless a file of this store already holds it.
     fn stage_row(&mut self, disk: &DynDisk, store_bytes: u64, key: &[u8], value: RowValue<'_>) -> Result<StagedRow> {
-        let (store_dir, is_split, head) = (&self.store_dir, self.newest.summary.is_some(), value.head());
+        let store_dir = &self.store_dir;
+        let is_split = self.newest.summary.is_some();
+        let head = value.head();
         Ok(match value.tail() {
             Some(tail) if is_split => {
                 let tail = match tail.stored().get().filter(|stored| self.has(stored)) {
@@ -249,7 +250,8 @@ impl StoreWriter {
     }
 
     fn write_rows(&mut self, disk: &DynDisk, freeze: &FrozenLayer) -> Result<()> {
-        let (old, rows) = (self.newest.clone(), std::mem::take(&mut self.staged));
+        let old = self.newest.clone();
+        let rows = std::mem::take(&mut self.staged);
         // No reader may end during the commit. redb would then free its pages in a second, non-durable commit, after
         // which readers use the write buffer and so wait for the next commit's pauses.
         let readers = Vec::from_iter(self.earlier.iter().filter_map(Weak::upgrade));
@@ -290,7 +292,9 @@ impl StoreWriter {
             }
             tracing::info!(file = %backing.path.display(), "disk space is free again: the store's commit is durable");
         }
-        self.retired.drain(..).for_each(|file| file.set_obsolete(true));
+        for file in self.retired.drain(..) {
+            file.set_obsolete(true);
+        }
         Ok(true)
     }
 
@@ -312,7 +316,9 @@ impl StoreWriter {
         let old = std::mem::replace(&mut self.newest, Arc::new(installed?));
         old.file.set_obsolete(true);
         self.newest.file.backing.blocks.pacer.inherit(&old.file.backing.blocks.pacer);
-        (self.appender, self.staged, self.earlier) = (appender, Vec::new(), Vec::new());
+        self.appender = appender;
+        self.staged = Vec::new();
+        self.earlier = Vec::new();
         self.retire(&old);
         self.flush().map(drop)
     }
@@ -372,7 +378,8 @@ impl StoreWriter {
     }
 
     fn start_rewrite(&mut self, disk: &DynDisk, goal: RewriteGoal, mode: GcMode) -> Result<Rewrite> {
-        let (thresholds, budget) = (self.store_dir.thresholds, self.budget_bytes(disk)?);
+        let thresholds = self.store_dir.thresholds;
+        let budget = self.budget_bytes(disk)?;
         let is_format_1 = self.newest.summary.is_none();
         let is_futile = self.failed_budget.is_some_and(|failed| budget / 9 * 8 <= failed);
         let plan = GcPlan::new(&self.newest, &thresholds, mode, budget);

@@ -81,7 +81,9 @@ mod tests {
     #[test]
     fn count_and_sum_accumulate() {
         let histogram = Histogram::default();
-        (1..=4).for_each(|ms| histogram.record(Duration::from_millis(ms)));
+        for ms in 1..=4 {
+            histogram.record(Duration::from_millis(ms));
+        }
         assert_eq!((histogram.timings().count(), histogram.timings().sum()), (4, Duration::from_millis(10)));
     }
 }

@@ -48,7 +48,8 @@ impl ConsensusThread {
         })?;
         let runtime = runtime.recv().map_err(io::Error::other)??;
         let has_ended = Arc::new(AtomicBool::new(false));
-        let ((used, unused), (alive, ended)) = (oneshot::channel::<()>(), oneshot::channel());
+        let (used, unused) = oneshot::channel::<()>();
+        let (alive, ended) = oneshot::channel();
         let guard = ThreadGuard { thread: Some(thread), stop: Some(stop), has_ended: has_ended.clone(), _alive: alive };
         drop(host.spawn(async move {
             // Capture the whole guard, so that it is dropped with the task.

@@ -39,9 +39,14 @@ pub struct SmallFile {
 
 impl SmallDisk {
     pub fn new(capacity: u64) -> Self {
-        let (files, written) = (BTreeMap::new(), None);
-        let state =
-            SmallDiskState { capacity, files, written, reserves_nothing: false, sync_fails: false, hangs: false };
+        let state = SmallDiskState {
+            capacity,
+            files: BTreeMap::new(),
+            written: None,
+            reserves_nothing: false,
+            sync_fails: false,
+            hangs: false,
+        };
         Self(Arc::new(Mutex::new(state)), Arc::default())
     }
 

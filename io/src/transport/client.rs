@@ -115,10 +115,16 @@ impl PeerClientInner {
 impl PeerClient {
     /// Creates a client without dialling.
     pub fn new(platform: DynPlatform, identity: SharedIdentity, config: TransportConfig) -> Self {
-        let (net, resolver) = (platform.net().clone(), Resolver::new(platform.clone()));
+        let net = platform.net().clone();
+        let resolver = Resolver::new(platform.clone());
         let dialler = Arc::new(Dialler { net, resolver, identity, config });
-        let (slots, hints, stopped) = Default::default();
-        Self(Arc::new(PeerClientInner { platform, dialler, slots, hints, stopped }))
+        Self(Arc::new(PeerClientInner {
+            platform,
+            dialler,
+            slots: Mutex::default(),
+            hints: Mutex::default(),
+            stopped: Arc::default(),
+        }))
     }
 
     /// Adds addresses to try for a peer, or for any peer if `node` is `None`.

@@ -210,12 +210,11 @@ impl PeerConnection {
         match frame.kind {
             FrameKind::Response => {
                 let Some(mut call) = lock(&self.table).calls.remove(&frame.id) else { return Ok(()) };
-                let payload = match call.parts.is_empty() {
-                    true => frame.payload,
-                    false => {
-                        call.parts.extend_from_slice(&frame.payload);
-                        call.parts.freeze()
-                    }
+                let payload = if call.parts.is_empty() {
+                    frame.payload
+                } else {
+                    call.parts.extend_from_slice(&frame.payload);
+                    call.parts.freeze()
                 };
                 let response = ResponseEnvelope::decode(frame.what, payload).map_err(CallError::malformed);
                 // The caller may have stopped waiting.

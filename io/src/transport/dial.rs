@@ -67,7 +67,8 @@ impl Dialler {
         avoided: &BTreeSet<String>,
     ) -> Result<(String, DialledConnection), NotSentReason> {
         let lookup = |(name, addr): (usize, &String)| {
-            let (resolver, addr) = (self.resolver.clone(), addr.clone());
+            let resolver = self.resolver.clone();
+            let addr = addr.clone();
             async move { (name, resolver.resolve(&addr).await.map_err(|why| format!("{addr}: {why}"))) }.boxed()
         };
         let mut lookups: FuturesUnordered<_> = to.addrs.iter().enumerate().map(lookup).collect();

@@ -64,10 +64,17 @@ struct WantedPeers {
 impl SharedIdentity {
     /// Creates a handle to `identity`.
     pub fn new(identity: LocalIdentity) -> Self {
-        let (local, rejection) = (Mutex::new(identity), Mutex::default());
-        let (known, rejected, wanted) = (KnownPeers::default(), Latch::new(), Mutex::default());
-        let (traffic, bindings) = (TrafficStats::default(), Mutex::default());
-        Self(Arc::new(IdentityState { local, known, traffic, rejection, rejected, wanted, bindings }))
+        let local = Mutex::new(identity);
+        let rejected = Latch::new();
+        Self(Arc::new(IdentityState {
+            local,
+            known: KnownPeers::default(),
+            traffic: TrafficStats::default(),
+            rejection: Mutex::default(),
+            rejected,
+            wanted: Mutex::default(),
+            bindings: Mutex::default(),
+        }))
     }
 
     /// Makes later handshakes accept these nodes only with their own certificates.

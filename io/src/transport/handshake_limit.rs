@@ -51,7 +51,8 @@ impl HandshakeLimit {
 
     /// Acquires a permit for a connection from this `host:port`.
     pub(super) fn acquire(&self, from: &str) -> Option<HandshakePermit> {
-        let (host, mut table) = (host_of(from), lock(&self.table));
+        let host = host_of(from);
+        let mut table = lock(&self.table);
         if self.evicts {
             table.evict(host, self.count_max);
         }

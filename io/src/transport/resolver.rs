@@ -60,7 +60,8 @@ impl Resolver {
 
     /// Resolves `addr` (`host:port`). Returns the cached addresses if the lookup is slow; without any, waits for it.
     pub(super) async fn resolve(&self, addr: &str) -> LookupResult {
-        let (cached, fresh) = (self.cached(addr), self.subscribe(addr));
+        let cached = self.cached(addr);
+        let fresh = self.subscribe(addr);
         let Some(cached) = cached else { return self.wait_for(addr, fresh).await };
         match Runtime::timeout(ms(FRESH_WITHIN_MS), fresh).await {
             Ok(Ok(Ok(fresh))) => Ok(fresh),
@@ -113,7 +114,8 @@ impl Resolver {
             name.in_flight.push(now);
             now
         };
-        let (names, addr) = (self.clone(), addr.to_owned());
+        let names = self.clone();
+        let addr = addr.to_owned();
         self.0.platform.spawn(async move {
             let found = match Runtime::timeout(ms(LOOKUP_TIMEOUT_MS), names.0.platform.net().resolve(&addr)).await {
                 Ok(Ok(found)) if found.is_empty() => Err("this name has no address".to_owned()),
@@ -133,7 +135,8 @@ impl Resolver {
             return;
         }
         if let Ok(found) = found {
-            (name.cached, name.cached_at) = (Some(found.clone()), Some(started));
+            name.cached = Some(found.clone());
+            name.cached_at = Some(started);
         }
         let waiting = std::mem::take(&mut name.waiting);
         drop(names);

@@ -211,7 +211,9 @@ impl<S: PeerService> Acceptor<S> {
                 rejections.log(&from, "too many are open");
                 continue;
             };
-            let (this, net, rejections) = (self.clone(), net.clone(), rejections.clone());
+            let this = self.clone();
+            let net = net.clone();
+            let rejections = rejections.clone();
             detach(async move {
                 let mut closed = this.shared.closed.subscribe();
                 let handshake = async {
@@ -285,7 +287,8 @@ impl<S: PeerService> Acceptor<S> {
             return Err(HandshakeError::new(RejectCode::NotThisNode, format!("this is node {}", local.node_id)));
         }
         if differ {
-            let (own, other) = (local.cluster_id, hello.cluster_id);
+            let own = local.cluster_id;
+            let other = hello.cluster_id;
             let text = format!("it is in cluster {own}, and the dialling node is in {other}");
             return Err(HandshakeError::new(RejectCode::OtherCluster, text));
         }
@@ -300,7 +303,8 @@ impl<S: PeerService> Acceptor<S> {
 
     async fn serve(self: Arc<Self>, admitted: Admitted, from: String) {
         let Admitted { read, write, buf, peer, presence } = admitted;
-        let (node_id, credential) = (peer.node_id, read.credential());
+        let node_id = peer.node_id;
+        let credential = read.credential();
         let (read, write) = self.shared.identity.traffic().meter(node_id, read, write);
         // One response for each accepted request, plus capacity for stream replies.
         let frames_max = self.config.queue_frames_max.saturating_add(self.config.requests_max);
@@ -435,7 +439,8 @@ impl InboundConnection {
 
 /// Takes this many bytes off the front, without copying them.
 fn take_front(payload: &mut Vec<Bytes>, bytes: usize) -> Vec<Bytes> {
-    let (mut front, mut wanted) = (Vec::new(), bytes);
+    let mut front = Vec::new();
+    let mut wanted = bytes;
     while let Some(first) = payload.first_mut().filter(|_| wanted > 0) {
         let part = first.split_to(first.len().min(wanted));
         wanted -= part.len();
@@ -479,7 +484,8 @@ impl<S: PeerService> Dispatcher<S> {
     }
 
     fn handle(self: &Arc<Self>, frame: Frame) -> Result<(), String> {
-        let (connection, frame) = (&self.connection, Frame { payload: copy_if_small(frame.payload), ..frame });
+        let connection = &self.connection;
+        let frame = Frame { payload: copy_if_small(frame.payload), ..frame };
         match frame.kind {
             FrameKind::Ping => connection.push(small_frame(FrameKind::Pong, 0, frame.id, vec![])),
             FrameKind::Request => match Request::decode(frame.what, frame.payload) {
@@ -517,7 +523,8 @@ impl<S: PeerService> Dispatcher<S> {
             self.connection.in_flight.fetch_sub(1, Ordering::SeqCst);
             return self.connection.respond(id, &Response::Failed(WriteError::NotApplied(Reason::Overloaded)));
         }
-        let (server, connection) = (self.server.clone(), self.connection.clone());
+        let server = self.server.clone();
+        let connection = self.connection.clone();
         detach(async move {
             let _guard = InFlightGuard(&connection.in_flight);
             let mut closed = connection.closed.subscribe();
@@ -531,7 +538,8 @@ impl<S: PeerService> Dispatcher<S> {
 
     /// The stream that a frame belongs to; its first frame opens it. `None` if the stream has ended.
     fn stream_for(self: &Arc<Self>, frame: &Frame) -> Option<Arc<InboundStream>> {
-        let (id, config) = (frame.id, &self.server.config);
+        let id = frame.id;
+        let config = &self.server.config;
         let mut streams = lock(&self.connection.streams);
         if id <= streams.id_last {
             return streams.open.get(&id).cloned();
@@ -547,9 +555,12 @@ impl<S: PeerService> Dispatcher<S> {
         let stream = Arc::new(InboundStream { items, ended: Latch::new() });
         streams.open.insert(id, stream.clone());
         drop(streams);
-        let (this, source, what) = (self.clone(), stream.clone(), frame.what);
+        let this = self.clone();
+        let source = stream.clone();
+        let what = frame.what;
         detach(async move {
-            let (closed, ended) = (this.connection.closed.subscribe(), source.ended.subscribe());
+            let closed = this.connection.closed.subscribe();
+            let ended = source.ended.subscribe();
             let work = async {
                 match what {
                     0 => this.serve_appends(id, source).await,
@@ -612,7 +623,8 @@ impl<S: PeerService> Dispatcher<S> {
 
     /// Has no timeout: a peer that requests no part is still busy with the parts that it has received.
     async fn serve_pull(&self, id: u64, source: Arc<InboundStream>) {
-        let (peer, mut parts) = (self.connection.peer.node_id, None);
+        let peer = self.connection.peer.node_id;
+        let mut parts = None;
         while let Some((what, payload)) = source.items.pop().await {
             let parts = match (PullRequest::decode(what, payload), &mut parts) {
                 (Ok(PullRequest::Begin { at_least, begun: resume }), None) => {

@@ -12,7 +12,8 @@ use tempfile::TempDir;
 use crate::common::{PAIRS, Pairs, TestNode, addrs, config, run, start, until, with, write_all};
 
 async fn backup(node: &TestNode) -> Vec<Bytes> {
-    let (mut parts, mut all) = (node.backup(Consistency::Linearizable).await.unwrap(), Vec::new());
+    let mut parts = node.backup(Consistency::Linearizable).await.unwrap();
+    let mut all = Vec::new();
     while let Some(bytes) = parts.next_bytes().unwrap() {
         all.push(bytes);
     }
@@ -116,9 +117,9 @@ fn corrupt_or_incomplete_backup_is_not_restored() {
         let path = dir.path().join("no-log");
         std::fs::remove_file(path.join("identity")).unwrap();
         let files = std::fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path());
-        files
-            .filter(|file| file.extension().is_some_and(|e| e == "seg"))
-            .for_each(|file| std::fs::remove_file(file).unwrap());
+        for file in files.filter(|file| file.extension().is_some_and(|e| e == "seg")) {
+            std::fs::remove_file(file).unwrap();
+        }
         let start = TestNode::start(config, Pairs).await.unwrap_err();
         assert_eq!(start.exit_code(), exit_code::DAMAGED, "{start}");
     });

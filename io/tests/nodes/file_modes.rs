@@ -18,10 +18,7 @@ const IN_CHILD: &str = "QUORATE_TEST_UMASK";
 fn check_modes(path: &Path) -> usize {
     let found = fs::metadata(path).unwrap();
     assert_eq!(found.mode() & 0o777, if found.is_dir() { 0o700 } else { 0o600 }, "{}", path.display());
-    match found.is_dir() {
-        true => fs::read_dir(path).unwrap().map(|entry| check_modes(&entry.unwrap().path())).sum(),
-        false => 1,
-    }
+    if found.is_dir() { fs::read_dir(path).unwrap().map(|entry| check_modes(&entry.unwrap().path())).sum() } else { 1 }
 }
 
 /// The umask is process-wide, so the test runs itself in child processes.

@@ -26,7 +26,8 @@ fn config(n: usize, addrs: &[String], dir: &Path) -> NodeConfig {
     let config = NodeConfig::durable(format!("n{n}"), dir.join(format!("n{n}"))).listen(&addrs[n]);
     let config = if n == 0 { config } else { config.join([&addrs[0]]) };
     with(config, |config| {
-        (config.reserve_bytes, config.store.cache_bytes) = (32 << 20, 1 << 20);
+        config.reserve_bytes = 32 << 20;
+        config.store.cache_bytes = 1 << 20;
         config.bootstrap_grace = Duration::from_secs(1);
     })
 }
@@ -259,7 +260,8 @@ fn single_node_ignores_foreign_probes_for_a_live_member() {
         let dir = TempDir::new().unwrap();
         let addrs = addrs(3);
         let staging = with(config(0, &addrs, &dir.path().join("staging")), |config| {
-            (config.peer_listen, config.peer_addrs) = (Some(addrs[2].clone()), vec![addrs[0].clone()]);
+            config.peer_listen = Some(addrs[2].clone());
+            config.peer_addrs = vec![addrs[0].clone()];
         });
         let first = Node::start(staging, Pairs).await.unwrap();
         until("ready", async || first.health().ready.is_ok()).await;

@@ -89,7 +89,8 @@ fn forced_cluster_keeps_its_data_and_rejects_old_members() {
         write(&nodes[1], "tail").await;
         nodes[0].read(Consistency::Linearizable).await.unwrap();
         assert!(nodes[0].store().applied() > Some(up_to));
-        let (old, ids) = (nodes[0].cluster().cluster_id, nodes.iter().map(Node::node_id).collect::<Vec<_>>());
+        let old = nodes[0].cluster().cluster_id;
+        let ids = nodes.iter().map(Node::node_id).collect::<Vec<_>>();
         for node in nodes {
             node.stop().await.unwrap();
         }
@@ -174,7 +175,8 @@ fn interrupted_force_is_completed_by_the_next_start() {
             nodes.push(start(n, &addrs, dir.path()).await.unwrap());
         }
         write_all(&nodes[0], 1).await;
-        let (id, old) = (nodes[0].node_id(), nodes[0].cluster().cluster_id);
+        let id = nodes[0].node_id();
+        let old = nodes[0].cluster().cluster_id;
         for n in [0, 2] {
             nodes[n].read(Consistency::Linearizable).await.unwrap();
         }
@@ -182,7 +184,8 @@ fn interrupted_force_is_completed_by_the_next_start() {
             node.stop().await.unwrap();
         }
         // First the record is durable and the log unchanged; later the log is changed but the record is still pending.
-        let (config, data_dir) = (config(0, &addrs, dir.path()), dir.path().join("n0"));
+        let config = config(0, &addrs, dir.path());
+        let data_dir = dir.path().join("n0");
         let pending = BootstrapRecord::forced(old, 77, "test", "n0", id, &addrs[..1]);
         for round in 0..3 {
             std::fs::write(data_dir.join(FILE_NAME), pending.to_file()).unwrap();

@@ -50,9 +50,14 @@ struct Rows;
 
 impl StateMachine for Rows {
     fn apply(&self, _: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
-        let (rows, before) = (number(command), state.get(&0_u32.to_be_bytes()).map_or(0, |value| number(&value)));
-        (0..rows).for_each(|row| state.put(row.to_be_bytes().to_vec().into(), command.clone()));
-        (rows..before).for_each(|row| state.delete(&row.to_be_bytes()));
+        let rows = number(command);
+        let before = state.get(&0_u32.to_be_bytes()).map_or(0, |value| number(&value));
+        for row in 0..rows {
+            state.put(row.to_be_bytes().to_vec().into(), command.clone());
+        }
+        for row in rows..before {
+            state.delete(&row.to_be_bytes());
+        }
         Bytes::new()
     }
 }

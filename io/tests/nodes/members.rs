@@ -76,8 +76,11 @@ struct Writer {
 
 impl Writer {
     fn start(node: &TestNode) -> Self {
-        let (ends, written) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
-        let (node, stop, count) = (node.clone(), ends.clone(), written.clone());
+        let ends = Arc::new(AtomicBool::new(false));
+        let written = Arc::new(AtomicU64::new(0));
+        let node = node.clone();
+        let stop = ends.clone();
+        let count = written.clone();
         let task = tokio::spawn(async move {
             while !stop.load(Ordering::Relaxed) {
                 let key = count.load(Ordering::Relaxed).to_be_bytes().to_vec();
@@ -203,7 +206,8 @@ fn new_member_catches_up_from_one_snapshot_under_writes() {
         let addrs = addrs(2);
         let mut config =
             with(durable(&dir, "a", &addrs[0]), |config| config.initial_cluster = list(&["a"], &addrs[..1]));
-        (config.compaction.snapshot_every_entries, config.compaction.keep_entries) = (20, 2);
+        config.compaction.snapshot_every_entries = 20;
+        config.compaction.keep_entries = 2;
         let one = start(config).await;
         wait_for_voters(&[&one]).await;
         for number in 0..60_u64 {
@@ -292,7 +296,9 @@ fn joint_configuration_is_completed_after_a_leader_crash() {
         let dir = TempDir::new().unwrap();
         let addrs = addrs(4);
         let nodes = leader_first(bootstrapped(&dir, &["a", "b", "c", "d"], &addrs).await).await;
-        let (leader, other, gone) = (&nodes[0], &nodes[1], nodes[3].node_id());
+        let leader = &nodes[0];
+        let other = &nodes[1];
+        let gone = nodes[3].node_id();
         // From the joint configuration on, any node that can be elected has the change in its log.
         let mut metrics = other.raft().server_metrics();
         let joint = metrics.wait_until(|m| m.membership_config.membership().get_joint_config().len() > 1);
@@ -323,7 +329,8 @@ fn all_addresses_change_at_once() {
     run(async {
         let dir = TempDir::new().unwrap();
         let names = ["a", "b", "c"];
-        let (old, new) = (addrs(4), addrs(4));
+        let old = addrs(4);
+        let new = addrs(4);
         let mut nodes = bootstrapped(&dir, &names, &old).await;
         nodes.push(start(joining(&dir, "d", &old[3], &[&old[0]])).await);
         wait_for_voters(&nodes.iter().collect::<Vec<_>>()).await;
@@ -382,7 +389,8 @@ fn a_node_in_memory_that_restarts_is_replaced() {
             // The writer's own node stays.
             let index = if nodes[index].node_id() == nodes[1].node_id() { 1 } else { index };
             let victim = nodes.remove(index);
-            let (name, old) = (name_of(&victim), victim.node_id());
+            let name = name_of(&victim);
+            let old = victim.node_id();
             let _ = victim.raft().shutdown().await;
             let _ = victim.stop().await;
             let again = start(in_memory(&name, &list.members[&name][0], &list)).await;
@@ -474,7 +482,8 @@ fn quorum_losing_and_concurrent_member_changes_are_rejected() {
         let waiting = |name: &str, addr: &str| {
             with(durable(&dir, name, addr), |config| config.initial_state = InitialState::Existing)
         };
-        let (x, y) = (start(waiting("x", &addrs[3])).await, start(waiting("y", &addrs[4])).await);
+        let x = start(waiting("x", &addrs[3])).await;
+        let y = start(waiting("y", &addrs[4])).await;
         // The address was just unreachable, so the next dial waits for a backoff.
         until("a name conflict", async || {
             matches!(leader.add_member(member("z", &addrs[3])).await, Err(MemberError::Conflict(_)))
@@ -482,7 +491,8 @@ fn quorum_losing_and_concurrent_member_changes_are_rejected() {
         .await;
         // Without the follower nothing commits, so the first change is still in flight when the second arrives.
         follower.raft().shutdown().await.unwrap();
-        let (first, second) = (member("x", &addrs[3]), member("y", &addrs[4]));
+        let first = member("x", &addrs[3]);
+        let second = member("y", &addrs[4]);
         let (first, second) = tokio::join!(leader.add_member(first), leader.add_member(second));
         assert!(first.is_err());
         assert!(matches!(&second, Err(MemberError::Conflict(text)) if text.contains("in progress")), "{second:?}");
@@ -545,7 +555,8 @@ fn leadership_is_not_transferred_to_a_member_being_removed() {
         let nodes = leader_first(bootstrapped(&dir, &["a", "b", "c"], &addrs).await).await;
         let [leader, successor, third] = &nodes[..] else { panic!("three") };
         // By id: a name is resolved first, and then either request could start first.
-        let (term, id) = (leader.leadership().current().term, successor.node_id().to_string());
+        let term = leader.leadership().current().term;
+        let id = successor.node_id().to_string();
         let (gone, led) = tokio::join!(leader.remove_member(&id, false), leader.transfer_leadership(Some(&id)));
         assert_eq!(gone, Ok(successor.node_id()));
         assert!(matches!(led, Err(MemberError::NotFound(_))), "{led:?}");

@@ -93,7 +93,8 @@ fn leader_without_inbound_connections_transfers_leadership() {
     run(async {
         let dir = TempDir::new().unwrap();
         let addrs = addrs(6);
-        let (mut nodes, mut proxies) = (Vec::new(), Vec::new());
+        let mut nodes = Vec::new();
+        let mut proxies = Vec::new();
         for n in 0..3 {
             proxies.push(tcp_proxy(&addrs[n], addrs[n + 3].clone()).await);
             let config =
@@ -186,7 +187,8 @@ fn removed_node_drains_in_flight_requests_and_reports_its_removal() {
         let clients = (0..8u8).map(|client| {
             let node = gone.clone();
             tokio::spawn(async move {
-                let (mut rejected, mut number) = (Vec::new(), 0u32);
+                let mut rejected = Vec::new();
+                let mut number = 0u32;
                 while rejected.len() < 50 {
                     number += 1;
                     let key = [&[client; 4], number.to_be_bytes().as_slice()].concat();

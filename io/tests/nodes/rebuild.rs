@@ -65,7 +65,9 @@ fn member_rebuilds_a_corrupt_store_from_a_peer_and_keeps_its_id() {
 
         // At rest.
         let victim = nodes.pop().unwrap();
-        let (id, term_before, last) = (victim.node_id(), term(&victim), victim.store().applied());
+        let id = victim.node_id();
+        let term_before = term(&victim);
+        let last = victim.store().applied();
         victim.stop().await.unwrap();
         corrupt_store(dir.path(), 2);
         let victim = start(2, &addrs, dir.path()).await.unwrap();
@@ -114,7 +116,8 @@ fn single_node_replays_its_log_or_fails_with_recovery_advice() {
         let node = start(0, &addrs, dir.path()).await.unwrap();
         write_all(&node, 1).await;
         let applied = snapshot_and_purge(&node, false).await;
-        let (id, hash) = (node.node_id(), node.store().state_hash().unwrap());
+        let id = node.node_id();
+        let hash = node.store().state_hash().unwrap();
         node.stop().await.unwrap();
         corrupt_store(dir.path(), 0);
         let node = start(0, &addrs, dir.path()).await.unwrap();

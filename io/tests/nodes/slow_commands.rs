@@ -68,7 +68,8 @@ async fn keeps_its_leader() -> bool {
     let mut writes = Vec::new();
     for number in 0..1_200 {
         let last = metrics.borrow_watched().local_committed;
-        let (node, command) = (leader.clone(), if number == 0 { "wait".into() } else { command(number) });
+        let node = leader.clone();
+        let command = if number == 0 { "wait".into() } else { command(number) };
         writes.push(tokio::spawn(async move { node.write(command).await }));
         if timeout(Duration::from_secs(5), metrics.wait_until(|m| m.local_committed > last)).await.is_err() {
             return false;
@@ -77,7 +78,9 @@ async fn keeps_its_leader() -> bool {
     // Long enough for the others to elect a new leader.
     sleep(Duration::from_secs(1)).await;
     let stays = nodes.iter().all(|(node, _)| node.leadership().current().term == before.term);
-    nodes.iter().for_each(|(_, busy)| busy.release());
+    for (_, busy) in &nodes {
+        busy.release();
+    }
     for written in join_all(writes).await {
         written.unwrap().unwrap();
     }
@@ -102,7 +105,8 @@ fn slow_commands_depose_no_leader() {
 fn slow_command_bounds_queued_writes_and_times_out_reads() {
     run(async {
         let config = with(NodeConfig::in_memory("n1"), |config| {
-            (config.writes_in_flight_max, config.request_timeout) = (10, Duration::from_millis(300));
+            config.writes_in_flight_max = 10;
+            config.request_timeout = Duration::from_millis(300);
         });
         let busy = Busy::default();
         let node = Node::start(config, Machine(busy.0.clone())).await.unwrap();
@@ -137,7 +141,9 @@ fn slow_follower_bounds_its_apply_backlog_and_keeps_its_leader() {
         let is_leader = |node: &Node| node.leadership().current().is_local;
         let (leader, _) = nodes.iter().find(|(node, _)| is_leader(node)).unwrap();
         let (slow, busy) = nodes.iter().find(|(node, _)| !is_leader(node)).unwrap();
-        nodes.iter().filter(|(node, _)| node.node_id() != slow.node_id()).for_each(|(_, busy)| busy.release());
+        for (_, busy) in nodes.iter().filter(|(node, _)| node.node_id() != slow.node_id()) {
+            busy.release();
+        }
         leader.write("wait".into()).await.unwrap();
         let before = (slow.leadership().current(), slow.log().last_index().unwrap());
         for number in 0..400 {

@@ -20,7 +20,8 @@ async fn slow_link(listener: TcpListener, to: String) {
     while let Ok((mut dialled, _)) = listener.accept().await {
         let Ok(mut node) = TcpStream::connect(&to).await else { continue };
         tokio::spawn(async move {
-            let ((mut from, mut back), (mut responses, mut into)) = (dialled.split(), node.split());
+            let (mut from, mut back) = dialled.split();
+            let (mut responses, mut into) = node.split();
             let slowly = async {
                 let mut buf = vec![0; 16 << 10];
                 while let Ok(len @ 1..) = from.read(&mut buf).await {
@@ -129,7 +130,8 @@ fn log_is_retained_for_a_snapshot_transfer_that_outpaces_writes() {
         until("the log is cut", async || leader.log().bytes() <= LOG_BYTES && leader.cluster().too_slow.is_empty())
             .await;
 
-        let (slow, mut longest) = (start(2).await, 0);
+        let slow = start(2).await;
+        let mut longest = 0;
         until("the transfer begins", async || leader.store().log_credit_bytes() > 0).await;
         for key in 0.. {
             let written = write(key % 250).await;

@@ -104,7 +104,8 @@ fn unknown_command_stops_the_old_version_and_the_new_one_applies_it() {
 fn leader_task_runs_only_on_the_leader_and_follows_transfers() {
     run(async {
         let nodes = start_three().await;
-        let (running, newest) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicU64::new(0)));
+        let running = Arc::new(AtomicUsize::new(0));
+        let newest = Arc::new(AtomicU64::new(0));
         /// Counts down when the task is dropped.
         struct Runs(Arc<AtomicUsize>);
         impl Drop for Runs {
@@ -113,7 +114,8 @@ fn leader_task_runs_only_on_the_leader_and_follows_transfers() {
             }
         }
         let task = |running: &Arc<AtomicUsize>, newest: &Arc<AtomicU64>, fence: Fence| {
-            let (running, newest) = (running.clone(), newest.clone());
+            let running = running.clone();
+            let newest = newest.clone();
             async move {
                 assert_eq!(running.fetch_add(1, Ordering::SeqCst), 0, "another one runs");
                 let _runs = Runs(running);
@@ -122,7 +124,9 @@ fn leader_task_runs_only_on_the_leader_and_follows_transfers() {
             }
         };
         for node in &nodes {
-            let (node, running, newest) = (node.clone(), running.clone(), newest.clone());
+            let node = node.clone();
+            let running = running.clone();
+            let newest = newest.clone();
             tokio::spawn(async move { node.while_leader(|fence| task(&running, &newest, fence)).await.unwrap_err() });
         }
         for _ in 0..2 {
@@ -170,7 +174,8 @@ fn invalid_settings_are_named_in_the_error() {
             assert!(error.to_string().contains(expected), "{error}");
         }
         let mut no_timeouts = config();
-        (no_timeouts.request_timeout, no_timeouts.bootstrap_grace) = (Duration::MAX, Duration::MAX);
+        no_timeouts.request_timeout = Duration::MAX;
+        no_timeouts.bootstrap_grace = Duration::MAX;
         let node = Node::start(no_timeouts, Counter).await.unwrap();
         assert_eq!(node.write(&Command::Add(3)).await.unwrap(), 3);
         assert!(!node.cluster().nodes[0].member.peer_addrs[0].ends_with(":0"), "others can dial it");

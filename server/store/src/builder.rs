@@ -174,8 +174,13 @@ impl Builder {
         match address.parse::<Address>() {
             Ok(address) => {
                 self.settings.own_hosts.push(address.host().to_owned());
-                let (endpoint, has_tls) = (Endpoint::Tcp(address), kind == ListenerKind::Api);
-                self.settings.listeners.push(ListenerConfig { endpoint, kind, has_tls, setting });
+                let has_tls = kind == ListenerKind::Api;
+                self.settings.listeners.push(ListenerConfig {
+                    endpoint: Endpoint::Tcp(address),
+                    kind,
+                    has_tls,
+                    setting,
+                });
             }
             Err(why) => _ = self.error.get_or_insert(format!("{setting}({address:?}): {why}")),
         }

@@ -42,8 +42,10 @@ impl Migration {
     pub async fn prepare(&self, disk: &DynDisk, config: &mut NodeConfig) -> Result<Option<EtcdSeal>, StartError> {
         let Storage::Dir(dir) = config.storage.clone() else { return Ok(None) };
         let files = EtcdDirectory::new(disk.clone(), &dir, self.wal_dir.as_deref());
-        let (jobs, is_enabled) = (Jobs::start(disk, "migration"), self.is_enabled);
-        let (job_files, job_dir) = (files.clone(), dir.clone());
+        let jobs = Jobs::start(disk, "migration");
+        let is_enabled = self.is_enabled;
+        let job_files = files.clone();
+        let job_dir = dir.clone();
         let setup = jobs.run(move |disk| {
             job_files.prepare(is_enabled, own_data(disk, &job_dir)?, &|| discard_data_on(disk, &job_dir))
         });
@@ -66,7 +68,8 @@ impl Migration {
         };
         configure(config, data, disk, &dir).map_err(|why| refusal(&dir, &why))?;
         Ok(Some(Arc::new(move || {
-            let (jobs, files) = (jobs.clone(), files.clone());
+            let jobs = jobs.clone();
+            let files = files.clone();
             Box::pin(async move { jobs.run(move |_| files.seal()).await.map_err(io::Error::other)? })
         })))
     }
@@ -102,7 +105,8 @@ fn configure(config: &mut NodeConfig, data: MemberData, disk: &DynDisk, dir: &Pa
             config.peer_addrs.join(",")
         );
     }
-    let (copy, mut secret) = (DataCopy { id: data.fingerprint(), term, index }, [0; 32]);
+    let copy = DataCopy { id: data.fingerprint(), term, index };
+    let mut secret = [0; 32];
     Runtime::thread_rng().fill_bytes(&mut secret);
     let scratch = Scratch::in_directory(disk.clone(), dir.to_owned(), Runtime::thread_rng().next_u64());
     config.initial_data = Some(InitialData::new(list, copy, move |cluster, membership| {
@@ -137,7 +141,8 @@ fn voters(data: &MemberData) -> Result<BTreeMap<String, Vec<String>>, String> {
 
 /// Without a list the node does not ask to join: as in etcd, its reserved id admits it and decides its role.
 fn await_admission(config: &mut NodeConfig) {
-    (config.initial_state, config.begins_alone) = (InitialState::Existing, false);
+    config.initial_state = InitialState::Existing;
+    config.begins_alone = false;
     config.initial_cluster = InitialCluster { token: DEFAULT_TOKEN.to_owned(), members: BTreeMap::new() };
 }
 

@@ -95,9 +95,10 @@ impl ClusterFormation {
     pub(crate) fn join_request(&self) -> Request {
         let member = announced_member(lock(&self.announcement).clone());
         let config = &self.ctx.config;
-        let listed_as = match config.join.is_empty() && !config.begins_alone {
-            true => config.initial_cluster.members.get(&config.name).unwrap_or(&config.peer_addrs).clone(),
-            false => Vec::new(),
+        let listed_as = if config.join.is_empty() && !config.begins_alone {
+            config.initial_cluster.members.get(&config.name).unwrap_or(&config.peer_addrs).clone()
+        } else {
+            Vec::new()
         };
         self.ctx.member_request(MemberAction::Join { id: self.ctx.node_id(), member, listed_as })
     }

@@ -61,7 +61,8 @@ pub(crate) async fn read_record<R: Send + 'static>(
 /// migrated before any other change. The file is copied, because a power loss during a rename can lose both names.
 #[doc(hidden)]
 pub async fn read_bootstrap(jobs: &Jobs, dir: &Path, reserve: &Reserve) -> Result<Option<BootstrapRecord>, StartError> {
-    let (path, former) = (dir.join(FILE_NAME), dir.join(FORMER_FILE_NAME));
+    let path = dir.join(FILE_NAME);
+    let former = dir.join(FORMER_FILE_NAME);
     if let Some(record) = read_record(jobs, path.clone(), reserve, BootstrapRecord::from_file).await? {
         return Ok(Some(record));
     }
@@ -70,7 +71,8 @@ pub async fn read_bootstrap(jobs: &Jobs, dir: &Path, reserve: &Reserve) -> Resul
     };
     let dir = dir.display();
     tracing::info!(%dir, "an earlier release has written this data: {FORMER_FILE_NAME} becomes {FILE_NAME}");
-    let (reserve, bytes) = (reserve.clone(), record.to_file());
+    let reserve = reserve.clone();
+    let bytes = record.to_file();
     let copied = run_io(jobs, &path, move |disk, path| {
         replace_file_reserved(disk, Some(&reserve), path, &bytes)?;
         disk.remove(&former)?;
@@ -99,7 +101,8 @@ impl ClusterFormation {
     pub(crate) fn own_announcement(&self) -> Bytes {
         let digests = self.ctx.store.digests().into_iter();
         let digests = digests.map(|(index, digest)| DigestAt { index, digest: digest.to_number() }).collect();
-        let (disk_full, misses_leader) = (self.space.disk_full(), self.tracker.is_leader_unreachable());
+        let disk_full = self.space.disk_full();
+        let misses_leader = self.tracker.is_leader_unreachable();
         let announcement = Announcement { disk_full, misses_leader, digests, ..lock(&self.announcement).clone() };
         let mut bytes = announcement.with_promises(&self.ctx.log.promises()).encode_to_vec();
         let too_slow = self.compaction.slow_followers.all().into_iter().map(|id| id.0).collect();
@@ -117,7 +120,8 @@ impl ClusterFormation {
             return;
         }
         let started = Moment::now();
-        let (mut waiting_for, mut pause) = (Vec::new(), PAUSE_MIN);
+        let mut waiting_for = Vec::new();
+        let mut pause = PAUSE_MIN;
         while !self.life.is_stopping() {
             bootstrap.handle_time(started.elapsed());
             *lock(&self.announcement) = bootstrap.announcement().clone();
@@ -127,7 +131,8 @@ impl ClusterFormation {
                         if !missing.is_empty() {
                             tracing::info!("waiting for {} to bootstrap the cluster", missing.join(", "));
                         }
-                        (waiting_for, pause) = (missing, PAUSE_MIN);
+                        waiting_for = missing;
+                        pause = PAUSE_MIN;
                     }
                     let result = self.poll_peers(&mut bootstrap).await;
                     Runtime::sleep(pause).await;
@@ -252,8 +257,9 @@ impl ClusterFormation {
                     }
                 },
                 Err(error) if error.has_code(RejectCode::Itself) => {
-                    let (listed, own) = (name.clone(), self.ctx.config.name.clone());
-                    return Err(BootstrapError::OwnAddress { listed, own }.into());
+                    return Err(
+                        BootstrapError::OwnAddress { listed: name.clone(), own: self.ctx.config.name.clone() }.into()
+                    );
                 }
                 Err(PingError::Call(error)) => (Level::INFO, call_reason(&error)),
                 Err(PingError::Malformed(why)) => (Level::INFO, why),

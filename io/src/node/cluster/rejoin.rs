@@ -138,7 +138,8 @@ impl ClusterFormation {
             }
             decision
         };
-        let (member, cluster) = (&claim.member, claim.cluster_id());
+        let member = &claim.member;
+        let cluster = claim.cluster_id();
         match decision {
             Verdict::Refuse => {
                 tracing::error!("this node rejects all requests: {}", describe_fence(&claim, &config.name))
@@ -347,7 +348,8 @@ impl ClusterFormation {
         lock(&self.rejoin).joining.clone_from(&bootstrap.promise().claim);
         self.await_admission();
         tracing::warn!("{}", self.waiting_reason());
-        let (request, mut gone_since) = (self.join_request(), None);
+        let request = self.join_request();
+        let mut gone_since = None;
         while self.awaits_admission() {
             let Some(claim) = lock(&self.rejoin).joining.clone() else { break };
             // The members may have moved.
@@ -373,7 +375,8 @@ impl ClusterFormation {
 
     /// Listens for as long as a live member needs to dial this node: it dials for every ping, except during a backoff.
     async fn listen_for_claims(&self) -> ListenResult {
-        let (config, rejoin) = (&self.ctx.config, &self.rejoin);
+        let config = &self.ctx.config;
+        let rejoin = &self.rejoin;
         let round_trip = Duration::from_millis(config.timing.rpc_timeout_ms());
         let timeout = PING_INTERVAL + Duration::from_millis(config.transport.backoff_max_ms) + round_trip;
         lock(rejoin).listening = Some(Listening::new(timeout));

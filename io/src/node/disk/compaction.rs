@@ -48,8 +48,11 @@ impl LogCompactor {
         let volume_bytes = self.volume_bytes().await;
         let bytes_max = within_volume(self.ctx.config.compaction.log_bytes_max, volume_bytes);
         self.bytes_max.store(bytes_max, Ordering::Relaxed);
-        let (consensus, log, store) = (&self.ctx.consensus, &self.ctx.log, &self.ctx.store);
-        let (mut pressure, mut requested) = (store.pressure(), None);
+        let consensus = &self.ctx.consensus;
+        let log = &self.ctx.log;
+        let store = &self.ctx.store;
+        let mut pressure = store.pressure();
+        let mut requested = None;
         loop {
             let has_pressure = Runtime::timeout(PURGE_INTERVAL, pressure.wait_until(|high| *high)).await.is_ok();
             store.sending().expire();
@@ -78,7 +81,8 @@ impl LogCompactor {
 
     /// How many extra bytes the log may hold during a snapshot transfer, and until the receiver has caught up.
     fn credit(&self, log_bytes_max: usize) -> usize {
-        let (sending, purged) = (self.ctx.store.sending(), self.ctx.consensus.progress().purged());
+        let sending = self.ctx.store.sending();
+        let purged = self.ctx.consensus.progress().purged();
         if sending.credit() > 0 {
             let needed = sending.first_needed(purged).into_iter().chain(self.streams.first_needed(purged)).min();
             if needed.is_none() || needed > self.ctx.log.purge_point(log_bytes_max / LAG_DIVISOR) {
@@ -93,7 +97,8 @@ impl LogCompactor {
         let Some(up_to) = self.ctx.log.purge_point(self.ctx.config.reserve_bytes as usize / 2) else { return };
         let consensus = &self.ctx.consensus;
         let progress = consensus.progress();
-        let (snapshot, purged) = (progress.snapshot(), progress.purged());
+        let snapshot = progress.snapshot();
+        let purged = progress.purged();
         // Followers with a full disk accept no snapshot, but may still accept entries. The errors ignored below only
         // mean that consensus has stopped.
         let needed = self.streams.first_needed(purged);
@@ -111,7 +116,8 @@ impl LogCompactor {
     /// needed, even if the transfer is interrupted and will resume: otherwise the receiver would need another snapshot
     /// at once. Returns the index passed to consensus, the next call's `requested`; `None` if there was nothing to do.
     async fn purge(&self, purgeable: Purgeable, requested: Option<u64>) -> Result<Option<u64>, RaftStopped> {
-        let (sending, streams) = (self.ctx.store.sending(), &self.streams);
+        let sending = self.ctx.store.sending();
+        let streams = &self.streams;
         let purged = self.ctx.consensus.progress().purged();
         if let Some(purged) = purged {
             // A stream cannot continue after purged entries: its follower needs a snapshot.

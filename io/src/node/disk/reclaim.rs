@@ -18,7 +18,9 @@ const WORST_CASE_EVERY: u64 = 30;
 
 /// Rewrites the store whenever a rewrite is due.
 pub(crate) async fn reclaim(ctx: &NodeContext) {
-    let (store, mut retry, mut last) = (&ctx.store, RETRY_MIN, 0);
+    let store = &ctx.store;
+    let mut retry = RETRY_MIN;
+    let mut last = 0;
     for round in 1.. {
         if store.may_convert() {
             Runtime::sleep(POLL_INTERVAL).await;

@@ -104,7 +104,8 @@ impl LeaderState {
         let Some((previous, ..)) = before else {
             return tracing::info!(term, "{name} leads: the first leader since this node started");
         };
-        let (was_local, previous) = (previous == self.ctx.node_id(), self.ctx.display_name(previous));
+        let was_local = previous == self.ctx.node_id();
+        let previous = self.ctx.display_name(previous);
         let why = match self.recent(cause) {
             Some(Transferred) => format!("{previous} handed leadership over"),
             Some(ProcessEnded) => format!("the process of {previous} has ended"),
@@ -137,12 +138,14 @@ impl LeaderState {
 
     /// Whether this node [has a leader](self), or why not.
     pub(crate) fn check_leader(&self) -> Result<(), String> {
-        let (leader, timeout) = (lock(&self.contact).leader, self.contact_timeout());
+        let leader = lock(&self.contact).leader;
+        let timeout = self.contact_timeout();
         match leader {
             _ if self.ctx.consensus.soft_state().is_leader => self.check_quorum(),
             Some(_) if self.since_last_contact() <= timeout => Ok(()),
             Some(_) => {
-                let (ms, hint) = (timeout.as_millis(), self.connectivity_hint());
+                let ms = timeout.as_millis();
+                let hint = self.connectivity_hint();
                 Err(format!("no contact with a leader for more than {ms} ms{hint}"))
             }
             None => Err(format!("no contact with a leader since this node started{}", self.connectivity_hint())),
@@ -189,20 +192,23 @@ impl LeaderState {
 
     /// Whether a quorum responds to this leader.
     fn check_quorum(&self) -> Result<(), String> {
-        let (now, timeout) = (Moment::now(), self.contact_timeout());
+        let now = Moment::now();
+        let timeout = self.contact_timeout();
         let is_late = |at: Moment| now.saturating_duration_since(at) > timeout;
         let has_led = lock(&self.contact).leader.filter(|(id, ..)| *id == self.ctx.node_id());
         if has_led.is_none_or(|(.., since)| !is_late(since)) {
             // Too early in this leadership to decide.
             return Ok(());
         }
-        let (progress, own) = (self.ctx.consensus.progress(), self.ctx.node_id());
+        let progress = self.ctx.consensus.progress();
+        let own = self.ctx.node_id();
         let membership = progress.members().membership();
         let responds = |id: NodeId| id == own || progress.last_acked(id).is_some_and(|at| !is_late(at));
         if membership.has_quorum(responds) {
             return Ok(());
         }
-        let (ms, silent) = (timeout.as_millis(), silent_voters(&membership, responds));
+        let ms = timeout.as_millis();
+        let silent = silent_voters(&membership, responds);
         Err(format!("this node leads, and has had no response for more than {ms} ms from {silent}"))
     }
 
@@ -215,9 +221,10 @@ impl LeaderState {
             return format!("; too few voters respond: missing {}", silent_voters(&membership, responds));
         }
         let addrs = self.ctx.config.peer_addrs.join(", ");
-        match self.is_unreachable() {
-            true => format!("; other nodes respond to this one, so check that they can reach it at {addrs}"),
-            false => String::new(),
+        if self.is_unreachable() {
+            format!("; other nodes respond to this one, so check that they can reach it at {addrs}")
+        } else {
+            String::new()
         }
     }
 

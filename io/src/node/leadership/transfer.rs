@@ -45,8 +45,10 @@ impl LeaderState {
         if progress.leader() != Some(own) {
             return None;
         }
-        let (members, last) = (progress.members(), progress.last_index());
-        let (peers, unknown) = (self.tracker.members(), PeerState::default());
+        let members = progress.members();
+        let last = progress.last_index();
+        let peers = self.tracker.members();
+        let unknown = PeerState::default();
         let peer = |id: &NodeId| peers.get(id).unwrap_or(&unknown);
         let eligible = |id: &NodeId| eligible(id, peer(id), progress.matched(*id) >= last);
         let voters = members.voters().filter(|id| *id != own && eligible(id));
@@ -56,7 +58,8 @@ impl LeaderState {
     /// Retries the transfer to `next`, which may still lack an entry, until this node no longer leads. If `next` does
     /// not take over, this leader accepts no more writes, and the cluster holds an election, in which it campaigns too.
     pub(crate) async fn transfer_to(&self, next: NodeId, timeout: Duration) {
-        let (consensus, own) = (&self.ctx.consensus, self.ctx.node_id());
+        let consensus = &self.ctx.consensus;
+        let own = self.ctx.node_id();
         tracing::info!("handing leadership over to {}", self.ctx.display_name(next));
         self.record_change_cause(LeaderChangeCause::Transferred);
         self.await_leader_tasks().await;

@@ -189,7 +189,9 @@ impl MemberChanges {
     fn member_view(&self) -> Option<MembershipView> {
         // A follower acknowledges every heartbeat, so a longer silence means that it is down.
         let silence_max = 2 * self.ctx.election_timeout();
-        let (now, full, own) = (Moment::now(), self.space.full_members(), self.ctx.node_id());
+        let now = Moment::now();
+        let full = self.space.full_members();
+        let own = self.ctx.node_id();
         let progress = self.ctx.consensus.progress();
         if !progress.replicates() {
             return None;
@@ -204,7 +206,8 @@ impl MemberChanges {
             let behind = progress.matched(id).map(|matched| last.saturating_sub(matched + 1));
             MemberProgress { reachable, disk_full, behind }
         };
-        let (members, committed) = (progress.members(), progress.is_config_committed());
+        let members = progress.members();
+        let committed = progress.is_config_committed();
         let membership = members.membership();
         // A leader that has removed itself leads briefly afterwards, but must not change the membership.
         if !membership.members.contains_key(&own) {
@@ -328,7 +331,9 @@ impl MemberChanges {
             self.leaders.change_permit(ChangeOrigin::Node, deadline).await.ok_or_else(|| self.in_flight_error())?;
         let reachable_ids = self.peers.reachable_members().await;
         let Some(seen) = self.member_view() else { return Ok(AttemptResult::Retry(Reason::NoLeader)) };
-        let (own, cluster, at) = (self.ctx.node_id(), self.ctx.identity.cluster(), seen.at.unwrap_or_default());
+        let own = self.ctx.node_id();
+        let cluster = self.ctx.identity.cluster();
+        let at = seen.at.unwrap_or_default();
         let next = match to {
             Some(who) => find(&seen.membership, who)?,
             None => {
@@ -376,7 +381,9 @@ struct MembershipView {
 
 impl MembershipView {
     fn set_reachable(&mut self, ids: &BTreeSet<NodeId>) {
-        self.progress.iter_mut().for_each(|(id, state)| state.reachable = ids.contains(id));
+        for (id, state) in &mut self.progress {
+            state.reachable = ids.contains(id);
+        }
     }
 
     fn view(&self) -> LeaderView<'_> {

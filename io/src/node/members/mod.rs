@@ -297,7 +297,8 @@ impl MemberChanges {
     /// if it was removed.
     pub(crate) async fn watch_members(self: &Arc<Self>) {
         let mut watch = self.ctx.consensus.watch();
-        let (own, listed) = (self.ctx.node_id(), &self.ctx.config.initial_cluster.members);
+        let own = self.ctx.node_id();
+        let listed = &self.ctx.config.initial_cluster.members;
         let mut before: Option<MemberConfig> = None;
         loop {
             let state = watch.newest();
@@ -308,7 +309,8 @@ impl MemberChanges {
                 let addrs: Vec<_> = listed.chain(&member.peer_addrs).cloned().collect();
                 self.ctx.transport.add_hint(Some(id), &addrs);
             }
-            let (at, members) = (state.committed.log_id(), state.committed);
+            let at = state.committed.log_id();
+            let members = state.committed;
             let newest = self.ctx.identity.update_membership(at);
             let gone =
                 before.iter().flat_map(MemberConfig::all).filter(|(id, _)| *id != own && members.get(*id).is_none());

@@ -16,7 +16,8 @@ impl MemberChanges {
         let config = &self.ctx.config;
         let own = self.ctx.node_id();
         let Some(record) = self.ctx.member(own) else { return self.announce_self().await };
-        let (actual, listens) = (self.local_member(), self.unadvertised_addr());
+        let actual = self.local_member();
+        let listens = self.unadvertised_addr();
         let Some(Correction { peer_addrs, is_unreached, is_renamed, is_upgraded }) =
             correction(&record, &actual, listens.as_ref(), self.leaders.is_unreachable())
         else {
@@ -29,8 +30,10 @@ impl MemberChanges {
         }
         match self.submit_change(action.clone()).await.map_err(MemberError::from) {
             Ok(done) if is_renamed && self.is_name_taken(done.at) => {
-                let (name, known) = (config.name.clone(), record.name);
-                self.life.fail(StopError::Bootstrap(BootstrapError::NameTaken { name, known }));
+                self.life.fail(StopError::Bootstrap(BootstrapError::NameTaken {
+                    name: config.name.clone(),
+                    known: record.name,
+                }));
             }
             Ok(_) if is_unreached => tracing::warn!(
                 "no leader reached this node at {}, so it has reported to the cluster that it also listens at {}. If \
@@ -98,10 +101,11 @@ impl MemberChanges {
         if self.ctx.identity.cluster() == ClusterId::NONE {
             return;
         }
-        let request = match self.ctx.config.peer_addrs.is_empty() {
+        let request = if self.ctx.config.peer_addrs.is_empty() {
             // There is no address to report.
-            true => Request::Bootstrap(self.cluster.own_announcement()),
-            false => self.ctx.member_request(moved(self.ctx.node_id(), self.local_member())),
+            Request::Bootstrap(self.cluster.own_announcement())
+        } else {
+            self.ctx.member_request(moved(self.ctx.node_id(), self.local_member()))
         };
         let members = self.ctx.consensus.members();
         let members = members.all().map(|(id, member)| PeerTarget { node: Some(id), addrs: member.peer_addrs.clone() });

@@ -130,7 +130,8 @@ impl PeerProber {
         peer.slow_pings = if took.as_millis() < timing.rpc_timeout_ms().into() { 0 } else { peer.slow_pings + 1 };
         if peer.slow_pings == SLOW_PINGS_MAX {
             drop(peers);
-            let (took, wanted) = (took.as_millis(), took.as_millis() * 4);
+            let wanted = took.as_millis() * 4;
+            let took = took.as_millis();
             tracing::warn!(
                 "{} has a high latency: its responses take {took} ms, but a leader waits only {} ms for one; give \
                  every node election timeouts of at least {wanted} ms",

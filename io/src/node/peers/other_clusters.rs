@@ -102,12 +102,13 @@ impl PeerProber {
         let found = is_foreign.then(|| ForeignPeer { is_copy, message: error.text.clone(), silent_rounds: 0 });
         let before = self.tracker.set_foreign(name, found);
         if is_foreign && before.is_none_or(|before| before.message != error.text) {
-            match is_copy {
-                true => tracing::error!(
+            if is_copy {
+                tracing::error!(
                     ?addrs,
                     "a node that this node's configuration names has the same identity: {COPY_ADVICE}"
-                ),
-                false => self.log_foreign_peer(addrs, &error.text),
+                )
+            } else {
+                self.log_foreign_peer(addrs, &error.text)
             }
         }
     }

@@ -102,7 +102,8 @@ impl<P: Platform> Node<P> {
     ///
     /// let view = node.read(Consistency::Linearizable).await?;
     /// // Both values are from the same state.
-    /// let (from, to) = (view.get(b"from")?, view.get(b"to")?);
+    /// let from = view.get(b"from")?;
+    /// let to = view.get(b"to")?;
     /// # Ok(())
     /// # }
     /// ```
@@ -116,8 +117,14 @@ impl<P: Platform> Node<P> {
 
 impl ReadPath {
     pub(crate) fn new(leaders: Arc<LeaderState>, requests: Arc<RequestContext>) -> Self {
-        let (ctx, life) = (requests.ctx.clone(), requests.life.clone());
-        Self { local: SingleFlight::default(), forwarded: SingleFlight::default(), ctx, life, leaders, requests }
+        Self {
+            local: SingleFlight::default(),
+            forwarded: SingleFlight::default(),
+            ctx: requests.ctx.clone(),
+            life: requests.life.clone(),
+            leaders,
+            requests,
+        }
     }
 
     /// See [`Node::read`].

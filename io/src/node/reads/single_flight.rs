@@ -28,7 +28,9 @@ pub(crate) struct Callers<T>(Vec<oneshot::Sender<T>>);
 impl<T: Clone> Callers<T> {
     pub(crate) fn send(self, result: T) {
         // An error only means that the caller no longer waits.
-        self.0.into_iter().for_each(|sender| drop(sender.send(result.clone())));
+        for sender in self.0 {
+            drop(sender.send(result.clone()));
+        }
     }
 }
 

@@ -86,8 +86,10 @@ pub(crate) async fn lock_dir(jobs: &Jobs, dir: &Path) -> Result<DynLock, StartEr
 }
 
 pub(crate) async fn open_reserve(jobs: &Jobs, dir: &Path, config: &NodeConfig) -> Result<Reserve, StartError> {
-    let (path, job_dir) = (dir.join(reserve::FILE_NAME), dir.to_owned());
-    let (bytes, segment_bytes) = (config.reserve_bytes, config.log.options.segment_bytes);
+    let path = dir.join(reserve::FILE_NAME);
+    let job_dir = dir.to_owned();
+    let bytes = config.reserve_bytes;
+    let segment_bytes = config.log.options.segment_bytes;
     run_io(jobs, &path, move |disk, _| Reserve::open(disk, &job_dir, bytes, segment_bytes)).await
 }
 

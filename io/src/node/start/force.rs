@@ -47,7 +47,8 @@ pub(crate) fn check(config: &NodeConfig, dir: &Path, records: &ClusterRecords) -
 /// Makes this node the only member of a new cluster. Consensus must not have started.
 pub(crate) async fn apply(config: &NodeConfig, opened: &mut OpenedStorage) -> Result<(), StartError> {
     let Storage::Dir(dir) = &config.storage else { return Ok(()) };
-    let (from, node) = (opened.records.cluster(), opened.identity.node_id);
+    let from = opened.records.cluster();
+    let node = opened.identity.node_id;
     let record = match decide(config, &opened.records) {
         Forcing::No | Forcing::NoCluster => return Ok(()),
         Forcing::DoneBefore => {
@@ -60,7 +61,8 @@ pub(crate) async fn apply(config: &NodeConfig, opened: &mut OpenedStorage) -> Re
         }
         Forcing::Arm(record) => return persist(dir, opened, record).await,
         Forcing::Begin => {
-            let (token, nonce) = (&config.initial_cluster.token, Runtime::thread_rng().next_u64());
+            let token = &config.initial_cluster.token;
+            let nonce = Runtime::thread_rng().next_u64();
             let record = BootstrapRecord::forced(from, nonce, token, &config.name, node, &config.peer_addrs);
             let record = record.with_versions(opened.store.machine_version(), config.feature_level);
             persist(dir, opened, record.clone()).await?;
@@ -71,7 +73,8 @@ pub(crate) async fn apply(config: &NodeConfig, opened: &mut OpenedStorage) -> Re
     let last = opened.log.force_new_cluster(node, record.membership()).await;
     let last = last.map_err(|error| StartError::Io { path: dir.clone(), error })?;
     persist(dir, opened, record.done()).await?;
-    let (from, cluster) = (record.forced_from().unwrap_or_default(), record.cluster_id());
+    let from = record.forced_from().unwrap_or_default();
+    let cluster = record.cluster_id();
     tracing::warn!(
         %from, %cluster, %node, %last,
         "force a new cluster: this node is now the only member of a new cluster, with the data that it had of the old \
@@ -85,7 +88,9 @@ pub(crate) async fn apply(config: &NodeConfig, opened: &mut OpenedStorage) -> Re
 async fn persist(dir: &Path, opened: &mut OpenedStorage, record: BootstrapRecord) -> Result<(), StartError> {
     let Some(jobs) = &opened.dir.jobs else { return Ok(()) };
     let admitted = opened.records.admission.is_some().then(|| dir.join(admission::FILE_NAME));
-    let (path, bytes, reserve) = (dir.join(bootstrap::FILE_NAME), record.to_file(), opened.dir.reserve.clone());
+    let path = dir.join(bootstrap::FILE_NAME);
+    let bytes = record.to_file();
+    let reserve = opened.dir.reserve.clone();
     let persisted = run_io(jobs, &path, move |disk, path| {
         replace_file_reserved(disk, reserve.as_ref(), path, &bytes)?;
         admitted.map_or(Ok(()), |path| disk.remove(&path))

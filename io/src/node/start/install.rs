@@ -37,7 +37,8 @@ pub(super) async fn install(
         return Err(failed(&"it is no longer in the data directory; put it back, or start over on all members"));
     };
     tracing::info!("this node has the data that the cluster starts with: installing it");
-    let (cluster, membership) = (record.cluster_id(), record.membership());
+    let cluster = record.cluster_id();
+    let membership = record.membership();
     let pieces = reader.run(move |_| data.read(cluster, &membership)).await.map_err(|error| failed(&error))?;
     let pieces = pieces.map_err(|error| match error.kind() {
         // The data is intact, and this node has the best copy: the operator must not replace it as corrupt.

@@ -121,7 +121,9 @@ async fn run_startup(
     let run = Runtime::thread_rng().next_u64().max(1);
     // Each of these takes one more attempt, once: a rebuild of a corrupt store, forcing a new cluster, the bootstrap
     // that makes this node the source of the initial data, and the installation of that data.
-    let (mut has_rebuilt, mut is_forced, mut has_installed) = (false, false, false);
+    let mut has_rebuilt = false;
+    let mut is_forced = false;
+    let mut has_installed = false;
     loop {
         *resources = StartupResources::new();
         let mut opened = match &config.storage {
@@ -130,7 +132,8 @@ async fn run_startup(
             }
             Storage::Memory => open_memory(&platform, &config, machine.clone(), run).await?,
         };
-        let (log, store) = (opened.log.clone(), opened.store.clone());
+        let log = opened.log.clone();
+        let store = opened.store.clone();
         resources.data = Some((log.clone(), store.clone()));
         if let Some((dir, record)) = config.storage.dir().zip(opened.records.restored.as_ref()) {
             config.initial_data = Some(InitialData::restored(platform.disk(), dir, record));
@@ -163,7 +166,8 @@ async fn run_startup(
                 continue;
             }
         };
-        (resources.data, resources.node) = (None, Some(node.clone()));
+        resources.data = None;
+        resources.node = Some(node.clone());
         if node.launch(plan).await? == Launched::MustInstall {
             node.stop().await.map_err(StartError::Consensus)?;
             continue;
@@ -218,7 +222,8 @@ async fn assemble(
     }
     // Checked before anything runs, so that a misconfiguration is returned as an error.
     let mode = start_mode(&config, &opened)?;
-    let (is_admitted, has_restored_backup) = (opened.records.admission.is_some(), opened.records.restored.is_some());
+    let is_admitted = opened.records.admission.is_some();
+    let has_restored_backup = opened.records.restored.is_some();
     let quiet = opened.has_history.then(|| config.timing.quiet_after_restart());
     let raft_config = raft_config(opened.identity.node_id, &config.timing, &config.compaction, quiet.is_some())
         .map_err(StartError::Config)?;
@@ -233,7 +238,9 @@ async fn assemble(
     let heartbeat = Duration::from_millis(config.timing.heartbeat_ms());
     let network = NetworkFactory::new(peers.clone(), &opened.store, heartbeat);
     let streams = network.streams().clone();
-    let (id, log, store) = (opened.identity.node_id, opened.log.clone(), opened.store.clone());
+    let id = opened.identity.node_id;
+    let log = opened.log.clone();
+    let store = opened.store.clone();
     let consensus = Consensus::start(id, raft_config, network, log, store).await;
     let consensus = consensus
         .map_err(|why| StartError::Consensus(stop_cause(&config.storage, &opened.log, &opened.store, &why)))?;
@@ -344,7 +351,8 @@ fn start_mode(config: &NodeConfig, opened: &OpenedStorage) -> Result<StartMode, 
         return Err(claimed_error(claim).into());
     }
     let announcement = own_announcement(config, opened);
-    let (list, copy) = (config.initial_cluster.clone(), config.initial_data.as_ref().map(|data| data.copy));
+    let list = config.initial_cluster.clone();
+    let copy = config.initial_data.as_ref().map(|data| data.copy);
     let bootstrap = Bootstrap::with_copy(list, announcement, persisted, config.bootstrap_grace, copy)?;
     Ok(StartMode::Bootstrap(Box::new(bootstrap)))
 }

@@ -51,7 +51,9 @@ pub(crate) async fn open_dir(
     let readers = Jobs::start(disk, "log reads");
     handles.jobs.push(readers.clone());
     let recovery = Recovery { platform, config, dir, store_dir, machine, records, readers };
-    let (store_dir, mut rebuilt, mut rechecked) = (&recovery.store_dir, 0, false);
+    let store_dir = &recovery.store_dir;
+    let mut rebuilt = 0;
+    let mut rechecked = false;
     let (store, log) = loop {
         match recovery.open_data(&reserve).await {
             Ok(opened) => break opened,
@@ -99,7 +101,8 @@ pub(crate) async fn open_memory(
 ) -> Result<OpenedStorage, StartError> {
     let (durable, durable_watch) = OrderedWatch::channel(None::<LogId>);
     let log = LogStore::in_memory(config.log, durable);
-    let (applier, dirty_bytes_max) = (Jobs::start(platform.disk(), "apply"), config.store.dirty_bytes_max);
+    let applier = Jobs::start(platform.disk(), "apply");
+    let dirty_bytes_max = config.store.dirty_bytes_max;
     let store = OpenedStore::open(applier, StoreLocation::Memory, dirty_bytes_max, machine, durable_watch).await?;
     let identity = fresh_identity();
     let process = Process { boot_epoch: 1, run, ..Process::default() };
@@ -134,8 +137,10 @@ impl Recovery<'_> {
     /// Opens the store, then the log.
     async fn open_data(&self, reserve: &Reserve) -> Result<(OpenedStore, OpenedLog), StartError> {
         let (durable, durable_watch) = OrderedWatch::channel(None::<LogId>);
-        let (disk, location) = (self.platform.disk(), StoreLocation::Dir(self.store_dir.clone()));
-        let (applier, dirty_bytes_max) = (Jobs::start(disk, "apply"), self.config.store.dirty_bytes_max);
+        let disk = self.platform.disk();
+        let location = StoreLocation::Dir(self.store_dir.clone());
+        let applier = Jobs::start(disk, "apply");
+        let dirty_bytes_max = self.config.store.dirty_bytes_max;
         let store = OpenedStore::open(applier, location, dirty_bytes_max, self.machine.clone(), durable_watch).await?;
         let fresh = fresh_identity();
         let log_dir = LogDir { disk, jobs: &self.readers, path: self.dir, reserve };

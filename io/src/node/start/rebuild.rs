@@ -66,8 +66,11 @@ impl Recovery<'_> {
             Some(snapshot) => {
                 let sources = self.sources(&log);
                 if sources.is_empty() || !self.pull_from(&sources, &log, snapshot, generation).await? {
-                    let (dir, damage) = (self.dir.to_owned(), Box::new(corruption));
-                    return Err(StartError::StateLost { dir, damage, snapshot });
+                    return Err(StartError::StateLost {
+                        dir: self.dir.to_owned(),
+                        damage: Box::new(corruption),
+                        snapshot,
+                    });
                 }
             }
         }
@@ -128,7 +131,8 @@ impl Recovery<'_> {
         loop {
             for source in sources {
                 let mut partial: Option<SnapshotReceiver> = None;
-                let (mut bytes, mut interrupted_at) = (0, Moment::now());
+                let mut bytes = 0;
+                let mut interrupted_at = Moment::now();
                 loop {
                     match self.pull(&peers, source, at_least, generation, &mut partial).await {
                         Ok(()) => {
@@ -146,7 +150,8 @@ impl Recovery<'_> {
                     partial = partial.and_then(|mut part| part.resume().is_some().then_some(part));
                     let reached = partial.as_ref().map_or(0, SnapshotReceiver::bytes);
                     if reached > bytes {
-                        (bytes, interrupted_at) = (reached, Moment::now());
+                        bytes = reached;
+                        interrupted_at = Moment::now();
                     }
                     if reached == 0 || interrupted_at.elapsed() >= RESUME_TIMEOUT {
                         break;
@@ -286,7 +291,9 @@ impl PullSender {
             EncodedPart::Manifest(manifest) => PulledPart::Begin(manifest),
             EncodedPart::Chunk(chunk) => {
                 self.progress.add(chunk.len());
-                self.sending.iter().for_each(|sending| sending.record_sent(self.progress.bytes()));
+                if let Some(sending) = &self.sending {
+                    sending.record_sent(self.progress.bytes());
+                }
                 PulledPart::Chunk(chunk)
             }
             EncodedPart::Trailer(trailer) => {
@@ -309,7 +316,8 @@ impl NodeContext {
         at_least: LogId,
         partial: Option<PullProgress>,
     ) -> BoxStream<'static, PulledPart> {
-        let (node, from) = (self.clone(), from.clone());
+        let node = self.clone();
+        let from = from.clone();
         let parts = async move {
             match node.start_pull(&from, at_least, partial).await {
                 Ok(sender) => {

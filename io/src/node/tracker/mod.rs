@@ -93,7 +93,8 @@ impl PeerState {
 
     /// The member has responded, or has sent a ping itself.
     pub(crate) fn record_contact(&mut self) {
-        (self.missed_pings, self.had_contact) = (0, true);
+        self.missed_pings = 0;
+        self.had_contact = true;
     }
 
     pub(crate) fn record_missed_ping(&mut self) {
@@ -104,8 +105,14 @@ impl PeerState {
 impl PeerTracker {
     /// `is_disk_accepted`: no member can know of another process with this node's disk.
     pub(crate) fn new(ctx: &Arc<NodeContext>, is_disk_accepted: bool) -> Self {
-        let (started, is_disk_accepted) = (Moment::now(), AtomicBool::new(is_disk_accepted));
-        Self { started, members: Mutex::default(), listed: Mutex::default(), is_disk_accepted, ctx: ctx.clone() }
+        let started = Moment::now();
+        Self {
+            started,
+            members: Mutex::default(),
+            listed: Mutex::default(),
+            is_disk_accepted: AtomicBool::new(is_disk_accepted),
+            ctx: ctx.clone(),
+        }
     }
 
     /// The time since this node started: the clock of every [`Absence`].
@@ -138,7 +145,8 @@ impl PeerTracker {
 
     /// Records that no current or prospective member is at these addresses. See [`Absence::record_failure`].
     pub(crate) fn mark_missing(&self, addrs: &[String], why: String, level: Option<Level>) {
-        let (now, name) = (self.uptime(), self.ctx.config.name_at(addrs));
+        let now = self.uptime();
+        let name = self.ctx.config.name_at(addrs);
         let peer = MissingPeer { name: name.clone(), peer_addrs: addrs.to_vec(), why };
         let fresh = || ListedPeer { addrs: addrs.to_vec(), missing: Absence::default(), foreign: None };
         let event = lock(&self.listed).entry(name).or_insert_with(fresh).missing.record_failure(now, peer, level);
@@ -154,7 +162,9 @@ impl PeerTracker {
     /// Clears the absences of the peers for which `is_named` is false.
     pub(crate) fn retain_missing(&self, is_named: impl Fn(&str) -> bool) {
         let mut listed = lock(&self.listed);
-        listed.iter_mut().filter(|(name, _)| !is_named(name)).for_each(|(_, it)| it.missing = Absence::default());
+        for (_, it) in listed.iter_mut().filter(|(name, _)| !is_named(name)) {
+            it.missing = Absence::default();
+        }
     }
 
     /// The configured peers that are missing.

@@ -64,8 +64,7 @@ impl WritePath {
     fn check_write(&self, bytes: usize) -> Result<(), WriteError> {
         let bytes_max = self.ctx.config.command_bytes_max;
         if bytes > bytes_max {
-            let (bytes, bytes_max) = (bytes as u64, bytes_max as u64);
-            return Err(WriteError::NotApplied(Reason::TooLarge { bytes, bytes_max }));
+            return Err(WriteError::NotApplied(Reason::TooLarge { bytes: bytes as u64, bytes_max: bytes_max as u64 }));
         }
         self.requests.read_only_reason().map_or(Ok(()), |reason| Err(WriteError::NotApplied(reason)))
     }
@@ -80,9 +79,10 @@ impl WritePath {
         if permit.is_ok() && !delay.is_zero() {
             Runtime::sleep(delay.min(timeout / 8)).await;
         }
-        match self.life.is_stopping() {
-            true => Err(WriteError::NotApplied(Reason::Stopping)),
-            false => permit.map_err(|_| WriteError::NotApplied(Reason::Overloaded)),
+        if self.life.is_stopping() {
+            Err(WriteError::NotApplied(Reason::Stopping))
+        } else {
+            permit.map_err(|_| WriteError::NotApplied(Reason::Overloaded))
         }
     }
 

@@ -80,7 +80,8 @@ impl Stopwatch {
 
     /// The times so far, even if the write is still in flight.
     pub(super) fn read(&self, NodeContext { log, store, .. }: &NodeContext) -> WriteTimes {
-        let (mut times, now) = (self.times, Moment::now());
+        let mut times = self.times;
+        let now = Moment::now();
         let Some(since) = self.since else { return times };
         let mut until = now;
         if let WriteStage::Proposed = self.stage {

@@ -465,7 +465,9 @@ impl LogStore {
             state.push(record, Some(FlushWaiter::Record(sender)));
             self.shared.flush_in_memory(&mut state)
         };
-        flushed.into_iter().for_each(|waiter| waiter.notify(Ok(())));
+        for waiter in flushed {
+            waiter.notify(Ok(()));
+        }
         self.shared.wake();
         receiver.await.unwrap_or_else(|_| Err(io::ErrorKind::BrokenPipe.into()))
     }
@@ -614,7 +616,9 @@ impl RaftLogStorage<Types> for LogStore {
             flushed.extend(waiter);
             flushed
         };
-        flushed.into_iter().for_each(|waiter| waiter.notify(Ok(())));
+        for waiter in flushed {
+            waiter.notify(Ok(()));
+        }
         self.shared.wake();
         Ok(())
     }

@@ -55,12 +55,11 @@ pub enum OpenError {
 }
 
 fn recovery_advice(damage: &LogCorruption) -> &'static str {
-    match damage.kind.is_newer() {
-        true => "",
-        false => {
-            ". Do not start this node with this directory again: remove the node from the cluster, move the \
+    if damage.kind.is_newer() {
+        ""
+    } else {
+        ". Do not start this node with this directory again: remove the node from the cluster, move the \
              directory away, and join it again with an empty one"
-        }
     }
 }
 
@@ -107,13 +106,15 @@ pub async fn open(
     durable: DurableSender,
 ) -> Result<OpenedLog, OpenError> {
     let LogDir { disk, jobs, path: dir, reserve } = location;
-    let (job_dir, reserve) = (dir.to_owned(), reserve.clone());
+    let job_dir = dir.to_owned();
+    let reserve = reserve.clone();
     let recovery = move |disk: &DynDisk| recover_dir(disk, &job_dir, reserve, config, fresh, applied);
     let stopped = |e| OpenError::Io { path: dir.to_owned(), error: io::Error::other(e) };
     let (state, writer, segments, identity) = jobs.run(recovery).await.map_err(stopped)??;
     let boot_epoch = writer.boot_epoch();
     let has_history = state.vote.is_some() || state.purged.is_some() || !state.slots.is_empty();
-    let (term, last) = (state.durable_term, state.last().max(applied));
+    let term = state.durable_term;
+    let last = state.last().max(applied);
     let store = LogStore::new(state, config, Some((jobs.clone(), dir.to_owned())), durable);
     let wake = disk.start("log", LogWorker::new(&store.shared, writer, segments));
     // No other task has the store yet, so nothing was set before.
@@ -139,7 +140,8 @@ pub(crate) struct LogSummary {
 /// # Errors
 /// See [`OpenError`].
 pub(crate) async fn peek(jobs: &Jobs, dir: &Path) -> Result<Option<LogSummary>, OpenError> {
-    let (job_dir, path) = (dir.to_owned(), dir.to_owned());
+    let job_dir = dir.to_owned();
+    let path = dir.to_owned();
     let stopped = |e| OpenError::Io { path, error: io::Error::other(e) };
     jobs.run(move |disk| peek_dir(disk, &job_dir)).await.map_err(stopped)?
 }
@@ -337,7 +339,8 @@ fn log_recovery(dir: &Path, recovered: &Recovered) {
         tracing::info!(last, "reset the log to the snapshot that was installed last");
     }
     if recovered.log.is_some() {
-        let (entries, vote) = (recovered.entries.len(), base.vote.map(|v| v.to_string()));
+        let entries = recovered.entries.len();
+        let vote = base.vote.map(|v| v.to_string());
         tracing::info!(dir = %dir.display(), entries, vote, last = base.last.map(|id| id.to_string()), "log recovered");
     }
 }

@@ -75,7 +75,8 @@ impl LogReader {
 
     /// Returns the cached entries, and the locations of the uncached ones before them.
     fn find(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<(Vec<raft::Entry>, Vec<UncachedEntry>)> {
-        let (mut found, mut uncached) = (Vec::new(), Vec::new());
+        let mut found = Vec::new();
+        let mut uncached = Vec::new();
         let state = lock(&self.shared.state);
         let first = state.first_index();
         let from = usize::try_from(start.max(first) - first).map_err(io::Error::other)?;
@@ -132,9 +133,12 @@ fn read_entry(file: &impl File, id: LogId, location: RecordLocation) -> io::Resu
     let invalid = |what: String| io::Error::new(io::ErrorKind::InvalidData, what);
     let corrupt = |what| failed(invalid(what));
     let mut buf = vec![0; location.len as usize];
-    let check = |bytes: &[u8]| match bytes.len() == location.len as usize && record::checksum(bytes) == location.crc {
-        true => Ok(()),
-        false => Err(invalid(format!("entry {id} is not what was written"))),
+    let check = |bytes: &[u8]| {
+        if bytes.len() == location.len as usize && record::checksum(bytes) == location.crc {
+            Ok(())
+        } else {
+            Err(invalid(format!("entry {id} is not what was written")))
+        }
     };
     read_checked(file, location.offset, &mut buf, check).map_err(failed)?;
     match record::decode_one(&Bytes::from(buf)) {

@@ -37,7 +37,8 @@ impl SlowFlushes {
             if is_recovered && self.count < WARN_AFTER {
                 *self = Self::default();
             }
-            (self.count, self.fast_for) = (self.count.saturating_add(1), Duration::ZERO);
+            self.count = self.count.saturating_add(1);
+            self.fast_for = Duration::ZERO;
             self.longest = self.longest.max(took);
             return (self.count == WARN_AFTER).then_some(DiskSpeedChange::Slow(self.longest));
         }

@@ -63,7 +63,8 @@ impl<I: Copy + Ord + Sub<Output = Duration>> LogTimeline<I> {
             }
         };
         let within = |flush: &FlushRecord<I>| {
-            let (started, ended) = (flush.started.max(from), flush.ended.unwrap_or(until).min(until));
+            let started = flush.started.max(from);
+            let ended = flush.ended.unwrap_or(until).min(until);
             ended.max(started) - started
         };
         own.map_or(Duration::ZERO, |own| self.flushes.range(own.saturating_sub(1)..=own).map(within).sum())
@@ -83,7 +84,8 @@ mod tests {
 
     #[test]
     fn flush_wait_covers_the_entrys_flush_and_the_previous_one() {
-        let (mut all, ms) = (LogTimeline::default(), Duration::from_millis);
+        let mut all = LogTimeline::default();
+        let ms = Duration::from_millis;
         for (index, started, ended) in [(1, 0, 10), (2, 10, 100), (5, 100, 300)] {
             all.start_flush(Some(index), ms(started));
             all.end_flush(ms(ended));
@@ -94,7 +96,9 @@ mod tests {
         assert_eq!(all.flush_wait(Some(3), ms(60), ms(305)), ms(240));
         assert_eq!(all.flush_wait(Some(3), ms(60), ms(200)), ms(0), "the others were faster");
         assert_eq!(all.flush_wait(None, ms(390), ms(900)), ms(500), "the disk hangs");
-        (7..5000).for_each(|index| all.record_commit(index, ms(index)));
+        for index in 7..5000 {
+            all.record_commit(index, ms(index));
+        }
         assert_eq!(all.commits.len(), RECORDS_MAX);
     }
 }

@@ -42,7 +42,8 @@ impl LogStoreState {
             let count = up_to.map_or(0, |up_to| up_to.index.saturating_add(1).saturating_sub(first));
             usize::try_from(count).unwrap_or(usize::MAX).min(self.slots.len())
         };
-        let (from, up_to) = (count(from), count(up_to));
+        let from = count(from);
+        let up_to = count(up_to);
         if from >= up_to {
             return LogSize { entries: 0, bytes: 0 };
         }

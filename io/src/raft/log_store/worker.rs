@@ -57,7 +57,6 @@ pub(super) type SegmentPin = Arc<()>;
 
 impl SegmentFiles {
     pub(super) fn new(disk: DynDisk, dir: PathBuf, reserve: Reserve, segment_bytes: u64) -> Self {
-        let (retiring, spares) = (BTreeSet::new(), Vec::new());
         let spares_max = spares_max(disk.volume_bytes(&dir), segment_bytes);
         Self {
             disk,
@@ -66,8 +65,8 @@ impl SegmentFiles {
             segment_bytes,
             current: None,
             recycles: false,
-            retiring,
-            spares,
+            retiring: BTreeSet::new(),
+            spares: Vec::new(),
             spares_max,
             deleted: Vec::new(),
         }
@@ -216,7 +215,8 @@ impl SegmentFiles {
                 self.reserve.spend(|| self.disk.rename(&self.path(*segment), &self.spare_path(*segment)))
             }
             WriteStep::Delete { segment } => {
-                let (reserve, path) = (self.reserve.clone(), self.path(*segment));
+                let reserve = self.reserve.clone();
+                let path = self.path(*segment);
                 reserve.spend(|| self.delete(&path))
             }
         }
@@ -250,9 +250,19 @@ pub(super) struct FlushResult {
 impl LogWorker {
     pub(super) fn new(shared: &Arc<LogStoreInner>, writer: LogWriter, mut segments: SegmentFiles) -> Self {
         segments.enable_recycling();
-        let (waiting, now) = (VecDeque::new(), Moment::now());
-        let (started, ended, slow) = (now, now, SlowFlushes::default());
-        Self { shared: Arc::downgrade(shared), writer, segments, waiting, failed: false, started, ended, slow }
+        let now = Moment::now();
+        let started = now;
+        let ended = now;
+        Self {
+            shared: Arc::downgrade(shared),
+            writer,
+            segments,
+            waiting: VecDeque::new(),
+            failed: false,
+            started,
+            ended,
+            slow: SlowFlushes::default(),
+        }
     }
 
     /// Measures flushes, and logs when they have become slow.

@@ -37,15 +37,20 @@ impl StateMachineStore {
         while let Some(entries) = ready.next().await {
             let mut entries = entries.into_iter();
             while entries.len() > 0 {
-                let (applier, publisher) = (self.clone(), self.clone());
+                let applier = self.clone();
+                let publisher = self.clone();
                 *lock(&self.inner.applying_since) = Some(Moment::now());
                 let apply = move |_: &_| applier.apply_batch(entries);
                 let publish = move |batch: io::Result<_>| batch.map(|batch| publisher.publish(batch));
                 let published = self.inner.applier.run_then(apply, publish).await;
                 *lock(&self.inner.applying_since) = None;
                 let PublishedBatch { replaced: [committed, active], rest } = published.map_err(StoreError::from)??;
-                committed.into_iter().for_each(|layer| self.discard_committed(layer));
-                active.into_iter().for_each(|layer| self.discard(layer));
+                if let Some(layer) = committed {
+                    self.discard_committed(layer);
+                }
+                if let Some(layer) = active {
+                    self.discard(layer);
+                }
                 entries = rest;
                 self.apply_backpressure().await?;
             }
@@ -77,7 +82,8 @@ impl StateMachineStore {
 
     /// Applies entries until the batch's time is up, and returns the rest. The changes are not visible yet.
     fn apply_batch(&self, mut entries: EntriesToApply) -> io::Result<UnpublishedBatch> {
-        let (mut proposed_here, mut own_writes) = (Vec::with_capacity(entries.len()), Vec::new());
+        let mut proposed_here = Vec::with_capacity(entries.len());
+        let mut own_writes = Vec::new();
         let mut batch = ApplyBatch::new(self.view());
         let started = Moment::now();
         for next in entries.by_ref() {

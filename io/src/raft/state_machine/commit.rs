@@ -88,7 +88,8 @@ impl StateMachineStore {
         let started = Moment::now();
         let (base, paused) = match (&self.inner.disk, &freeze.base) {
             (_, BaseView::Memory(base)) => {
-                let (mut base, layer) = (base.clone(), freeze.layer.clone());
+                let mut base = base.clone();
+                let layer = freeze.layer.clone();
                 let merge = move || {
                     base.change(layer.materialize());
                     BaseView::Memory(base)
@@ -120,7 +121,8 @@ impl StateMachineStore {
         freeze: &FrozenLayer,
         on_full: DiskFullPolicy,
     ) -> Result<Option<(BaseView, Duration)>> {
-        let (store_dir, mut has_waited) = (&disk.store_dir, false);
+        let store_dir = &disk.store_dir;
+        let mut has_waited = false;
         loop {
             let (committed, paused) = self.try_commit(disk, freeze.clone()).await?;
             match committed {
@@ -145,7 +147,8 @@ impl StateMachineStore {
     }
 
     async fn try_commit(&self, disk: &DiskStore, freeze: FrozenLayer) -> Result<(CommitResult, Duration)> {
-        let (store, dirty_bytes_max) = (Arc::downgrade(&self.inner), self.inner.dirty_bytes_max);
+        let store = Arc::downgrade(&self.inner);
+        let dirty_bytes_max = self.inner.dirty_bytes_max;
         let commit = move |writer: &mut StoreWriter, disk: &DynDisk| {
             let throttled = disk.clone();
             let schedule = PacerSchedule {

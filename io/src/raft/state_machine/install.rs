@@ -52,7 +52,8 @@ impl StateMachineStore {
     /// Advances the durable state to `position`, using the snapshot unless those entries are already applied.
     pub(super) async fn install(&self, position: ApplyState, data: SnapshotData) -> Result<()> {
         self.check()?;
-        let (applied, durable) = (self.applied(), self.durable());
+        let applied = self.applied();
+        let durable = self.durable();
         if position.applied <= durable {
             return Ok(());
         }
@@ -79,7 +80,9 @@ impl StateMachineStore {
         let layers = Layers::new(epoch, base, position, self.inner.setup.clone());
         let replaced = std::mem::replace(&mut *lock(&self.inner.layers), layers);
         // Also outside the lock.
-        replaced.into_layers().into_iter().for_each(|layer| self.discard_committed(layer));
+        for layer in replaced.into_layers() {
+            self.discard_committed(layer);
+        }
         // The digests belong to the replaced state.
         lock(&self.inner.digests).clear();
         self.update_applied();
@@ -102,7 +105,8 @@ impl StateMachineStore {
                     ReceivedSnapshot::Memory(copy, position.into())
                 }
                 Some((store_dir, generation)) => {
-                    let (manifest, jobs) = (Manifest::from(position), store_dir.jobs.clone());
+                    let manifest = Manifest::from(position);
+                    let jobs = store_dir.jobs.clone();
                     let layout = layout_for(&manifest, self.inner.setup.layout);
                     let built = jobs.run(move |disk| {
                         let mut builder = GenerationBuilder::start(disk, &store_dir, generation, layout)?;
@@ -115,9 +119,10 @@ impl StateMachineStore {
                 }
             },
         };
-        match *received.manifest() == Manifest::from(position) {
-            true => Ok(received),
-            false => Err(StoreError::Refused("the snapshot does not cover what its metadata says".to_owned())),
+        if *received.manifest() == Manifest::from(position) {
+            Ok(received)
+        } else {
+            Err(StoreError::Refused("the snapshot does not cover what its metadata says".to_owned()))
         }
     }
 }

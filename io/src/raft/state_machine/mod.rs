@@ -460,7 +460,8 @@ impl RaftStateMachine<Types> for StateMachineStore {
 
 /// Checks that this binary supports the cluster's state machine version at this position.
 fn check_version(machine: &dyn StateMachine, position: &ApplyState) -> Result<()> {
-    let (needed, has) = (position.membership.membership.machine_version(), machine.version());
+    let needed = position.membership.membership.machine_version();
+    let has = machine.version();
     let what = "state machine version";
     if needed > has { Err(StoreError::OldProgram { what, needed, has }) } else { Ok(()) }
 }

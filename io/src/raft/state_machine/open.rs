@@ -49,7 +49,8 @@ impl OpenedStore {
         machine: Arc<dyn StateMachine>,
         durable: DurableWatch,
     ) -> Result<Self> {
-        let (layout, next_generation) = (machine.layout(), Arc::new(AtomicU64::new(1)));
+        let layout = machine.layout();
+        let next_generation = Arc::new(AtomicU64::new(1));
         let (epoch, base, manifest, disk) = match location {
             StoreLocation::Memory => (0, BaseView::Memory(MemoryBase::default()), Manifest::default(), None),
             StoreLocation::Dir(store_dir) => {

@@ -91,7 +91,8 @@ impl Memtable {
 
     /// The rows between the bounds.
     pub(super) fn scan<'a>(&'a self, bounds: KeyBounds<'a>, direction: ScanDirection) -> impl Iterator<Item = Row<'a>> {
-        let (mut root, mut path) = (self.root.as_deref(), Vec::<slice::Iter<'_, Slot<Arc<Node>>>>::new());
+        let mut root = self.root.as_deref();
+        let mut path = Vec::<slice::Iter<'_, Slot<Arc<Node>>>>::new();
         let leaves = iter::from_fn(move || {
             loop {
                 let node = match root.take() {
@@ -125,14 +126,16 @@ impl Node {
         match self {
             Self::Leaf(page) => {
                 let RowWrite { key, value, created, on_replace } = write;
-                let ((data, item), found) = (RowItem::of(value), page.search(key));
+                let (data, item) = RowItem::of(value);
+                let found = page.search(key);
                 let is_append = is_last && found == Err(page.slots().len());
                 match found {
                     Ok(at) => {
                         on_replace(page.row(&page.slots()[at]).1);
                         page.set_data(at, key, &data);
                         let slot = page.slot_mut(at);
-                        (slot.created, slot.item) = (slot.created + created, item);
+                        slot.created += created;
+                        slot.item = item;
                     }
                     Err(at) => page.insert(at, key, &data, created, item),
                 }
@@ -188,7 +191,8 @@ impl Page<Arc<Node>> {
 
     /// Inserts the node that was split off the child before `at`.
     fn insert_child(&mut self, at: usize, child: Node) {
-        let (created, child) = (child.created(), Arc::new(child));
+        let created = child.created();
+        let child = Arc::new(child);
         self.slot_mut(at - 1).created -= created;
         self.insert(at, child.first_key(), &[], created, child.clone());
     }

@@ -104,8 +104,10 @@ impl<T> Page<T> {
     /// Inserts a slot at the position that [`search`](Self::search) returned. [`split`](Self::split) must follow.
     pub(super) fn insert(&mut self, at: usize, key: &[u8], data: &[u8], created: i32, item: T) {
         let has_prefix = !self.slots.is_empty() && key.starts_with(&self.bytes[..self.prefix_len]);
-        let (start, long_key) = (self.append(key, data), (key.len() > INLINE_KEY_BYTES_MAX).then(|| key.into()));
-        let (key_len, data_len) = (len_of(inline_part(key)), len_of(data));
+        let start = self.append(key, data);
+        let long_key = (key.len() > INLINE_KEY_BYTES_MAX).then(|| key.into());
+        let key_len = len_of(inline_part(key));
+        let data_len = len_of(data);
         self.slots.insert(at, Slot { start, key_len, data_len, long_key, created, item });
         if has_prefix {
             self.hints.copy_within(at..self.slots.len() - 1, at + 1);
@@ -215,7 +217,9 @@ fn len_of(bytes: &[u8]) -> u16 {
 #[test]
 fn garbage_does_not_split_a_page() {
     let mut page = Page::new();
-    (0..17).for_each(|key| page.insert(key.into(), &[key], &[0; 511], 0, ()));
+    for key in 0..17 {
+        page.insert(key.into(), &[key], &[0; 511], 0, ());
+    }
     let mut last = page.split(true).expect("it is full");
     last.set_data(0, &[16], &[]);
     last.bytes.reserve(2 * BYTES_MAX);
@@ -228,7 +232,11 @@ fn garbage_does_not_split_a_page() {
 #[test]
 fn tombstones_free_the_bytes_of_their_values() {
     let mut page = Page::new();
-    (0..16).for_each(|key| page.insert(key.into(), &[key], &[0; 500], 0, ()));
-    (0..16).for_each(|key| page.set_data(key.into(), &[key], &[]));
+    for key in 0..16 {
+        page.insert(key.into(), &[key], &[0; 500], 0, ());
+    }
+    for key in 0..16 {
+        page.set_data(key.into(), &[key], &[]);
+    }
     assert!(page.bytes.capacity() <= 2 * 16);
 }

@@ -65,9 +65,12 @@ proptest! {
     fn memtable_matches_a_map_and_its_clones_never_change(
         writes in vec((key(), value(), -1..=1, bound(), bound()), 0..1_500),
     ) {
-        let (mut table, mut model, mut clones) = (Memtable::default(), Model::new(), Vec::new());
+        let mut table = Memtable::default();
+        let mut model = Model::new();
+        let mut clones = Vec::new();
         for (number, (key, value, created, from, to)) in writes.into_iter().enumerate() {
-            let (before, mut replaced) = (model.get(&key).map(|(value, _)| value.clone()), None);
+            let before = model.get(&key).map(|(value, _)| value.clone());
+            let mut replaced = None;
             prop_assert_eq!(table.get(&key).map(whole), before.clone());
             table.insert(&key, value.clone().map(Value::from), created, |old| replaced = Some(whole(old)));
             prop_assert_eq!(replaced, before);
@@ -78,7 +81,9 @@ proptest! {
             }
             clones.extend((number % 300 == 0).then(|| (table.clone(), model.clone())));
         }
-        clones.iter().chain([&(table, model)]).for_each(|(table, model)| check(table, model, ALL));
+        for (table, model) in clones.iter().chain([&(table, model)]) {
+            check(table, model, ALL);
+        }
     }
 }
 
@@ -86,7 +91,9 @@ proptest! {
 fn appended_keys_fill_their_pages_and_other_orders_fill_half() {
     let table_of = |keys: &mut dyn Iterator<Item = u32>| {
         let mut table = Memtable::default();
-        keys.for_each(|key| table.insert(&key.to_be_bytes(), None, 1, |_| {}));
+        for key in keys {
+            table.insert(&key.to_be_bytes(), None, 1, |_| {});
+        }
         assert_eq!(table.created(ALL), 4_096);
         levels(&table)
     };
@@ -98,7 +105,9 @@ fn appended_keys_fill_their_pages_and_other_orders_fill_half() {
 #[test]
 fn long_keys_do_not_make_the_tree_deep() {
     let mut table = Memtable::default();
-    (0..200).for_each(|key| table.insert(&[key; 100_000], None, 0, |_| {}));
+    for key in 0..200 {
+        table.insert(&[key; 100_000], None, 0, |_| {});
+    }
     assert_eq!(levels(&table), [1, 7]);
 }
 

@@ -98,10 +98,7 @@ impl File for MemFile {
     }
     fn sync(&self) -> io::Result<()> {
         let fails = lock(&self.0).fail_sync;
-        match fails {
-            true => Err(io::ErrorKind::StorageFull.into()),
-            false => self.act(Op::Sync),
-        }
+        if fails { Err(io::ErrorKind::StorageFull.into()) } else { self.act(Op::Sync) }
     }
 }
 
@@ -234,12 +231,16 @@ fn every_corrupt_byte_of_a_block_is_detected() {
 #[test]
 fn corruption_only_in_the_page_cache_is_cured_by_a_reread() {
     let (_, bytes) = two_commits();
-    let (mut wrong, file) = (bytes.clone(), MemFile::of(&bytes));
-    wrong.iter_mut().step_by(100).for_each(|byte| *byte ^= 1);
+    let mut wrong = bytes.clone();
+    let file = MemFile::of(&bytes);
+    for byte in wrong.iter_mut().step_by(100) {
+        *byte ^= 1;
+    }
     lock(&file.0).cached = Some(wrong.clone());
     let blocks = BlockFile::open(Box::new(file.clone()), GENERATION).expect("the header is read again");
     let whole = BlockFile::open(Box::new(MemFile::of(&bytes)), GENERATION).expect("whole");
-    let (mut read, mut expected) = (vec![0; BLOCK_BYTES], vec![0; BLOCK_BYTES]);
+    let mut read = vec![0; BLOCK_BYTES];
+    let mut expected = vec![0; BLOCK_BYTES];
     let mut count = 0;
     for number in 1..=(bytes.len() / BLOCK_BYTES - 5) as u64 {
         if whole.get(number, &mut expected).is_ok() {
@@ -295,7 +296,9 @@ fn corrupt_byte_is_harmless_or_detected() {
 #[test]
 fn misdirected_swapped_and_lost_writes_are_harmless_or_detected() {
     let (before, bytes) = two_commits();
-    let (mut misdirected, mut swapped, mut lost) = (0, 0, 0);
+    let mut misdirected = 0;
+    let mut swapped = 0;
+    let mut lost = 0;
     for one in blocks_of(&bytes).filter(|one| one.start >= GROUPS_AT) {
         let others = blocks_of(&bytes).filter(|other| other.start > one.start);
         for other in others.filter(|other| ((one.start + other.start) / BLOCK_BYTES).is_multiple_of(3)) {
@@ -361,7 +364,9 @@ fn crash_images(start: &[u8], journal: &[Op], done: usize) -> Vec<Vec<u8>> {
     let image = |lost: &dyn Fn(usize) -> bool| {
         let mut bytes = start.to_vec();
         let kept = journal[..done].iter().enumerate().filter(|(n, _)| *n < synced || !lost(*n));
-        kept.for_each(|(_, op)| perform(&mut bytes, op));
+        for (_, op) in kept {
+            perform(&mut bytes, op);
+        }
         bytes
     };
     let mut torn = image(&|_| true);
@@ -401,7 +406,8 @@ fn commit_larger_than_the_cache_writes_its_pages_once() {
     let fx = Fixture::new(MemFile::default());
     let rows = Model::from_iter((0..3_000).map(|n| (n, vec![n as u8; if n % 100 == 0 { 9_000 } else { 900 }])));
     fx.put(&rows).unwrap();
-    let (journal, mut contents) = (lock(&fx.file.0).journal.clone(), BTreeMap::new());
+    let journal = lock(&fx.file.0).journal.clone();
+    let mut contents = BTreeMap::new();
     for op in &journal {
         if let Op::Write(offset, data) = op {
             assert!(contents.insert(offset, data) != Some(data), "the same bytes again at {offset}");
@@ -493,7 +499,8 @@ fn header_is_never_durable_before_its_blocks() {
             for image in crash_images(&start, &journal, done) {
                 let reopened = BlockFile::open(Box::new(MemFile::of(&image)), GENERATION);
                 let reopened = RedbBackend(Arc::new(reopened.expect("one copy is valid")));
-                let (mut tag, mut block) = ([0], [0; 4096]);
+                let mut tag = [0];
+                let mut block = [0; 4096];
                 reopened.read(0, &mut tag).unwrap();
                 assert!(tag == [2] || (tag == [1] && done < journal.len()), "{space:?}, {done}: {tag:?}");
                 reopened.read(u64::from(tag[0]) * 4096, &mut block).unwrap();
@@ -556,7 +563,8 @@ fn any_offset_and_length_reads_back() {
 fn many_blocks_are_synced_in_slices_and_a_failed_slice_ends_all_writing() {
     let file = MemFile::default();
     let blocks = Arc::new(BlockFile::create(Box::new(file.clone()), GENERATION));
-    let (_writing, backend) = (blocks.write_guard(), RedbBackend(blocks.clone()));
+    let _writing = blocks.write_guard();
+    let backend = RedbBackend(blocks.clone());
     let write = |block: usize| backend.write((block * BLOCK_BYTES) as u64, &[1; BLOCK_BYTES]);
     (1..=2_048).try_for_each(write).unwrap();
     assert_eq!(Vec::from_iter(lock(&file.0).journal.split(|op| *op == Op::Sync).map(<[Op]>::len)), [1_024; 2]);

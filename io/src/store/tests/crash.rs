@@ -12,7 +12,9 @@ fn changes(tag: u8, count: u8) -> Vec<Change> {
 
 fn model(all: &[&[Change]]) -> Pairs {
     let mut model = Pairs::new();
-    all.iter().for_each(|changes| change_model(&mut model, changes));
+    for changes in all {
+        change_model(&mut model, changes);
+    }
     model
 }
 
@@ -128,7 +130,8 @@ fn reopen_interrupted() {
 #[test]
 fn failed_commit_is_not_retried() {
     block_on(async {
-        let (dir, disk) = (TempDir::new(), CrashDisk::healthy());
+        let dir = TempDir::new();
+        let disk = CrashDisk::healthy();
         let mut fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
         fx.apply(1, &changes(1, 40)).await;
         disk.crash_after(3);

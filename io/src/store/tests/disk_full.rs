@@ -18,7 +18,8 @@ fn changes(value: u8) -> Vec<Change> {
 #[test]
 fn commit_waits_for_space_without_advancing_the_durable_index() {
     block_on(async {
-        let (dir, disk) = (TempDir::new(), CrashDisk::healthy());
+        let dir = TempDir::new();
+        let disk = CrashDisk::healthy();
         let mut fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
         fx.apply(1, &changes(1)).await;
         fx.build().await.unwrap();
@@ -49,7 +50,8 @@ fn commit_waits_for_space_without_advancing_the_durable_index() {
 #[test]
 fn restart_on_a_full_disk_recovers_the_previous_commit() {
     block_on(async {
-        let (dir, disk) = (TempDir::new(), CrashDisk::healthy());
+        let dir = TempDir::new();
+        let disk = CrashDisk::healthy();
         let mut fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
         fx.apply(1, &changes(1)).await;
         fx.build().await.unwrap();
@@ -86,7 +88,8 @@ fn restart_on_a_full_disk_recovers_the_previous_commit() {
 #[test]
 fn snapshot_transfer_to_a_full_disk_fails_and_leaves_no_file() {
     block_on(async {
-        let (dir, disk) = (TempDir::new(), CrashDisk::healthy());
+        let dir = TempDir::new();
+        let disk = CrashDisk::healthy();
         let mut fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
         let mut leader = Fixture::open(None).await.unwrap();
         leader.apply(9, &changes(9)).await;

@@ -96,10 +96,7 @@ impl CrashDisk {
     }
 
     fn space(&self) -> io::Result<()> {
-        match self.1.load(Ordering::SeqCst) {
-            true => Err(io::ErrorKind::StorageFull.into()),
-            false => Ok(()),
-        }
+        if self.1.load(Ordering::SeqCst) { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
 
     pub fn crash_after(&self, changes: i64) {

@@ -40,7 +40,8 @@ struct CheckedStore {
 
 impl CheckedStore {
     async fn new() -> Self {
-        let (dir, disk) = (TempDir::new(), CrashDisk::healthy());
+        let dir = TempDir::new();
+        let disk = CrashDisk::healthy();
         let mut fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
         fx.upgrade(1).await;
         fx.store.rewrite().await.unwrap();
@@ -127,7 +128,8 @@ fn dead_value_file_is_removed_after_the_commit_and_the_last_view() {
     block_on(async {
         let mut it = CheckedStore::new().await;
         it.commit(&large(0..20, 1)).await;
-        let (view, before) = (it.fx.store.view(), it.model.clone());
+        let view = it.fx.store.view();
+        let before = it.model.clone();
         it.apply(&removed(0..20)).await;
         assert!(it.fx.store.may_free_much(RowSizeEstimate::Mean));
         it.commit(&[]).await;
@@ -161,7 +163,8 @@ fn rewrite_jobs_write_and_free_a_bounded_amount() {
     block_on(async {
         let mut it = CheckedStore::new().await;
         it.commit(&Vec::from_iter((0..2_000_u16).map(|n| (n.to_be_bytes().repeat(500), Some(vec![1]))))).await;
-        let (traffic, mut steps) = (it.disk.traffic(), Vec::new());
+        let traffic = it.disk.traffic();
+        let mut steps = Vec::new();
         traffic.written.store(0, SeqCst);
         for _ in 0..10_000 {
             let is_done = it.fx.store.rewrite_step(Some(3)).await.unwrap().is_none();
@@ -172,7 +175,8 @@ fn rewrite_jobs_write_and_free_a_bounded_amount() {
         }
         it.value_bytes().await;
         assert_eq!(Vec::from_iter(it.dir.names().into_iter().filter(|name| name.ends_with(".db"))), ["store-3.db"]);
-        let (written_max, freed_max) = (steps.into_iter().max().unwrap(), traffic.freed_max.load(SeqCst));
+        let written_max = steps.into_iter().max().unwrap();
+        let freed_max = traffic.freed_max.load(SeqCst);
         assert!(written_max < JOB_BYTES_MAX && freed_max < JOB_BYTES_MAX, "wrote {written_max}, freed {freed_max}");
         it.check().await;
     });
@@ -183,14 +187,17 @@ fn a_commit_waits_for_few_of_the_files_that_are_being_removed() {
     block_on(async {
         let mut it = CheckedStore::new().await;
         it.commit(&large(0..100, 1)).await;
-        let (view, files) = (it.fx.store.view(), value_files(&it.dir).len());
+        let view = it.fx.store.view();
+        let files = value_files(&it.dir).len();
         it.commit(&removed(0..100)).await;
         it.apply(&removed([0])).await;
-        let (jobs, dir) = (it.fx.store.staging_dir().unwrap().0.jobs, it.dir.0.clone());
+        let jobs = it.fx.store.staging_dir().unwrap().0.jobs;
+        let dir = it.dir.0.clone();
         let (resume, paused) = std::sync::mpsc::channel::<()>();
         jobs.post(move |_| _ = paused.recv());
         drop(view);
-        let (jobs, before) = (jobs.with_priority(Priority::High), dir.read_dir().unwrap().count());
+        let jobs = jobs.with_priority(Priority::High);
+        let before = dir.read_dir().unwrap().count();
         let after = jobs.run(move |_| dir.read_dir().unwrap().count());
         let (built, after, ()) = futures_util::future::join3(it.fx.build(), after, async { drop(resume) }).await;
         built.unwrap();
@@ -244,13 +251,15 @@ fn commit_of_large_values_does_not_lengthen_the_next_rewrite_step() {
 #[test]
 fn a_store_keeps_format_1_until_all_members_can_read_format_2() {
     block_on(async {
-        let (dir, disk) = (TempDir::new(), CrashDisk::healthy());
+        let dir = TempDir::new();
+        let disk = CrashDisk::healthy();
         let mut fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
         fx.apply(1, &large(0..50, 1)).await;
         fx.build().await.unwrap();
         assert!(!fx.store.is_rewrite_due());
         fx.store.defragment().await.unwrap();
-        let (hash, digest) = (fx.store.state_hash().unwrap(), fx.store.view().digest());
+        let hash = fx.store.state_hash().unwrap();
+        let digest = fx.store.view().digest();
         assert_eq!(value_files(&dir), [""; 0]);
 
         fx.upgrade(2).await;
@@ -269,7 +278,9 @@ fn a_full_disk_delays_a_commit_and_ends_a_rewrite() {
         assert!(it.fx.store.rewrite_step(Some(u64::MAX)).await.unwrap().is_some());
         it.apply(&large(10..40, 2)).await;
         it.disk.set_full(true);
-        let (disk, store, durable) = (it.disk.clone(), it.fx.store.clone(), it.fx.store.durable());
+        let disk = it.disk.clone();
+        let store = it.fx.store.clone();
+        let durable = it.fx.store.durable();
         let full = async {
             ::tokio::time::sleep(std::time::Duration::from_millis(100)).await;
             assert!(store.defragment().await.unwrap_err().is_full());
@@ -302,7 +313,8 @@ fn defragmentation_takes_several_passes_with_little_space_and_fails_with_none() 
 #[test]
 fn conversion_that_ran_out_of_space_is_retried_only_with_more_space() {
     block_on(async {
-        let (dir, disk) = (TempDir::new(), CrashDisk::healthy());
+        let dir = TempDir::new();
+        let disk = CrashDisk::healthy();
         let mut fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
         fx.apply(1, &large(0..200, 1)).await;
         fx.upgrade(2).await;
@@ -336,7 +348,8 @@ fn corrupt_truncated_or_missing_value_file_is_detected() {
             let names_it = |error: Option<_>| matches!(error, Some(StoreError::Damaged { file, .. }) if file == path);
             assert!(names_it(open::inspect(&DynDisk::new(RealDisk), &dir.0).err()));
             let error = Fixture::open(Some((&CrashDisk::healthy(), &dir))).await.and_then(|fx| {
-                let (view, seen) = (fx.store.view(), Cell::new(false));
+                let view = fx.store.view();
+                let seen = Cell::new(false);
                 assert_eq!(view.get_value(&[1]).map(|value| value.len()), Some(VALUE_BYTES));
                 view.check().unwrap();
                 view.range(Unbounded, Unbounded, &mut |_, _| seen.replace(true));

@@ -67,7 +67,8 @@ fn check(view: &StoreView, model: &Pairs, bounds: &Bounds) {
     for key in pairs_between(view, Bound::Unbounded, Bound::Unbounded).keys().chain([&vec![9], &vec![0], &vec![0xff]]) {
         assert_eq!(view.get(key).map(|v| v.to_vec()), model.get(key).cloned());
     }
-    let (from, to) = (bounds.0.as_ref().map(Vec::as_slice), bounds.1.as_ref().map(Vec::as_slice));
+    let from = bounds.0.as_ref().map(Vec::as_slice);
+    let to = bounds.1.as_ref().map(Vec::as_slice);
     let within = |key: &[u8]| {
         let after = match from {
             Bound::Included(from) => key >= from,
@@ -131,8 +132,13 @@ impl World {
                     self.model.frozen = Some(self.model.newest.clone());
                 }
                 let frozen = self.model.frozen.as_ref().and_then(|(id, _)| *id);
-                let (builder, previous) = (self.fx.store.get_snapshot_builder().await, self.model.durable.0);
-                self.builders.push(PendingBuild { builder, frozen, previous, is_superseded: false });
+                let builder = self.fx.store.get_snapshot_builder().await;
+                self.builders.push(PendingBuild {
+                    builder,
+                    frozen,
+                    previous: self.model.durable.0,
+                    is_superseded: false,
+                });
             }
             Op::Build if !self.builders.is_empty() => {
                 let PendingBuild { mut builder, frozen, previous, is_superseded } = self.builders.remove(0);
@@ -189,7 +195,9 @@ impl World {
         self.model.newest = (Some(LogId::new(1, self.index)), installed);
         self.model.durable = self.model.newest.clone();
         self.model.frozen = None;
-        self.builders.iter_mut().for_each(|build| build.is_superseded = true);
+        for build in &mut self.builders {
+            build.is_superseded = true;
+        }
     }
 
     fn check(&self, bounds: &Bounds) {

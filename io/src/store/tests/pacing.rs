@@ -62,7 +62,8 @@ fn freeze_after(base: &Arc<IndexView>) -> FrozenLayer {
 
 /// Pauses after every slice, and calls `pause` with the number of each, from 1.
 fn pausing(freeze: &FrozenLayer, pause: impl Fn(u64) + Send + 'static) -> PacerSchedule {
-    let (applied, pauses) = (AtomicU64::new(0), AtomicU64::new(1));
+    let applied = AtomicU64::new(0);
+    let pauses = AtomicU64::new(1);
     PacerSchedule {
         frozen_bytes: freeze.layer.bytes,
         dirty_bytes_max: u64::MAX,
@@ -75,7 +76,8 @@ fn pausing(freeze: &FrozenLayer, pause: impl Fn(u64) + Send + 'static) -> PacerS
 async fn rows_after(fault: fn(&CrashDisk), faulty_pause: u64) -> usize {
     let dir = TempDir::new();
     with_writer(&dir, move |disk, mut writer, base| {
-        let (freeze, faulty) = (freeze_after(&base), disk.clone());
+        let freeze = freeze_after(&base);
+        let faulty = disk.clone();
         let schedule = pausing(&freeze, move |pause| _ = (pause == faulty_pause).then(|| fault(&faulty)));
         let first = writer.commit_paced(&DynDisk::new(disk.clone()), &freeze, schedule);
         assert!(matches!(first, Ok((CommitResult::Full, _)) | Err(_)), "pause {faulty_pause}: {first:?}");
@@ -96,12 +98,16 @@ async fn rows_after(fault: fn(&CrashDisk), faulty_pause: u64) -> usize {
 
 #[test]
 fn a_crash_in_a_pause_leaves_the_previous_commit() {
-    (1..=4).for_each(|pause| assert_eq!(block_on(rows_after(|disk| disk.crash_after(0), pause)), 0));
+    for pause in 1..=4 {
+        assert_eq!(block_on(rows_after(|disk| disk.crash_after(0), pause)), 0);
+    }
 }
 
 #[test]
 fn a_commit_resumes_if_the_disk_fills_in_a_pause() {
-    (1..=4).for_each(|pause| assert_eq!(block_on(rows_after(|disk| disk.set_full(true), pause)), usize::from(ROWS)));
+    for pause in 1..=4 {
+        assert_eq!(block_on(rows_after(|disk| disk.set_full(true), pause)), usize::from(ROWS));
+    }
 }
 
 #[test]

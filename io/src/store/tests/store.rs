@@ -91,7 +91,8 @@ fn applied_state_is_what_was_durable_when_opened() {
 #[test]
 fn slow_commits_bound_the_dirty_bytes() {
     block_on(async {
-        let (dir, disk) = (TempDir::new(), CrashDisk::healthy());
+        let dir = TempDir::new();
+        let disk = CrashDisk::healthy();
         let mut fx = Fixture::open_with(Some((&disk, &dir)), 1_000).await.unwrap();
         fx.durable.send(None).unwrap();
         for index in 1..=4 {
@@ -183,7 +184,9 @@ struct SharingMachine(Arc<[u8]>);
 impl StateMachine for SharingMachine {
     fn apply(&self, _: &Context, _: &Bytes, state: &mut dyn StateMut) -> Bytes {
         let value = Bytes::from_owner(self.0.clone());
-        (0..9_000).for_each(|row| state.put(format!("{row}").into(), value.clone()));
+        for row in 0..9_000 {
+            state.put(format!("{row}").into(), value.clone());
+        }
         Bytes::new()
     }
 }
@@ -191,9 +194,13 @@ impl StateMachine for SharingMachine {
 #[test]
 fn a_read_in_flight_does_not_free_a_large_committed_layer() {
     block_on(async {
-        let (dir, disk, shared) = (TempDir::new(), CrashDisk::healthy(), Arc::<[u8]>::from([7; 600]));
-        let (machine, store_dir) = (Arc::new(SharingMachine(shared.clone())), store_dir(&disk, &dir.0));
-        let (worker, is_freed) = (store_dir.jobs.clone(), || Arc::strong_count(&shared) == 2);
+        let dir = TempDir::new();
+        let disk = CrashDisk::healthy();
+        let shared = Arc::<[u8]>::from([7; 600]);
+        let machine = Arc::new(SharingMachine(shared.clone()));
+        let store_dir = store_dir(&disk, &dir.0);
+        let worker = store_dir.jobs.clone();
+        let is_freed = || Arc::strong_count(&shared) == 2;
         let mut fx = Fixture::open_machine(&disk, StoreLocation::Dir(store_dir), u64::MAX, machine).await.unwrap();
         fx.apply(1, &[]).await;
         let view = fx.store.view();
@@ -370,7 +377,8 @@ fn commit_from_a_stale_position_is_superseded() {
                 base: BaseView::Disk(base.clone()),
             };
             let mut commit = |freeze| matches!(writer.commit(disk, &freeze).unwrap(), CommitResult::Done(_));
-            let (one, generation) = (Some(LogId::new(1, 1)), base.generation());
+            let one = Some(LogId::new(1, 1));
+            let generation = base.generation();
             [
                 commit(freeze(generation, None, 1)),
                 commit(freeze(generation, None, 2)),
@@ -441,7 +449,8 @@ fn newer_corrupt_or_missing_current_file_fails_open() {
 #[test]
 fn corruption_found_while_sending_a_snapshot_faults_the_store() {
     block_on(async {
-        let (dir, disk) = (TempDir::new(), CrashDisk::healthy());
+        let dir = TempDir::new();
+        let disk = CrashDisk::healthy();
         let mut fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
         let pairs: Vec<_> = (0..600).map(|n| (format!("key{n:04}").into_bytes(), Some(vec![b'x'; 5000]))).collect();
         fx.apply(1, &pairs).await;

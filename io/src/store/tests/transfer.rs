@@ -32,7 +32,8 @@ fn transfer_resumes_after_any_chunk() {
         let snapshot = leader.build().await.unwrap();
         let manifest = manifest(&snapshot);
         for cut_after in 0..9 {
-            let (dir, disk) = (TempDir::new(), CrashDisk::healthy());
+            let dir = TempDir::new();
+            let disk = CrashDisk::healthy();
             let mut fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
             let mut receiving = fx.store.receive(LEADER, manifest.clone());
             take(&mut receiving, &mut snapshot.snapshot.chunks().unwrap(), cut_after).await;
@@ -66,10 +67,12 @@ fn transfer_is_cancel_safe() {
         let mut leader = leader().await;
         let snapshot = leader.build().await.unwrap();
         let manifest = manifest(&snapshot);
-        let (dir, disk) = (TempDir::new(), CrashDisk::healthy());
+        let dir = TempDir::new();
+        let disk = CrashDisk::healthy();
         let mut fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
         let mut reader = snapshot.snapshot.chunks().unwrap();
-        let (mut attempts, mut ends) = (0, 0);
+        let mut attempts = 0;
+        let mut ends = 0;
         // Every wait for the disk is cancelled immediately, except the last.
         let data = loop {
             attempts += 1;
@@ -78,7 +81,9 @@ fn transfer_is_cancel_safe() {
             let mut chunks = std::iter::from_fn(|| reader.next_chunk().unwrap()).take(4).peekable();
             if chunks.peek().is_some() {
                 // The disk may have finished already.
-                chunks.for_each(|chunk| receiving.receiver().chunk(chunk).now_or_never().unwrap_or(Ok(())).unwrap());
+                for chunk in chunks {
+                    receiving.receiver().chunk(chunk).now_or_never().unwrap_or(Ok(())).unwrap();
+                }
             } else if ends < 2 {
                 ends += 1;
                 if let Some(data) = receiving.receiver().finish(reader.trailer()).now_or_never() {
@@ -106,7 +111,8 @@ fn unobserved_disk_failure_ends_the_transfer() {
         let mut leader = leader().await;
         let snapshot = leader.build().await.unwrap();
         let manifest = manifest(&snapshot);
-        let (dir, disk) = (TempDir::new(), CrashDisk::healthy());
+        let dir = TempDir::new();
+        let disk = CrashDisk::healthy();
         let fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
         let mut reader = snapshot.snapshot.chunks().unwrap();
         let mut receiving = fx.store.receive(LEADER, manifest.clone());
@@ -145,7 +151,8 @@ fn expired_and_failed_partial_snapshots_are_removed() {
     block_on(async {
         let mut leader = leader().await;
         let snapshot = leader.build().await.unwrap();
-        let (dir, disk) = (TempDir::new(), CrashDisk::healthy());
+        let dir = TempDir::new();
+        let disk = CrashDisk::healthy();
         let fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
         let begin = async || {
             let mut receiving = fx.store.receive(LEADER, manifest(&snapshot));
@@ -175,7 +182,8 @@ fn retry_gets_the_same_snapshot_until_the_log_is_purged_past_it() {
         let first = manifest(&leader.build().await.unwrap());
         let sending = leader.store.sending().clone();
         let begin = || sending.start(NodeId(2), first.clone().into(), leader.store.durable_state().1.base().clone());
-        let (sent, other) = (begin(), begin());
+        let sent = begin();
+        let other = begin();
         leader.apply(10, &[(vec![1], None)]).await;
         let second = manifest(&leader.build().await.unwrap());
         let mut store = leader.store.clone();

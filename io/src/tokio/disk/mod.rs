@@ -91,10 +91,7 @@ impl File for RealFile {
     }
 
     fn read_once(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
-        match is_shared_worker() {
-            true => block_in_place(|| self.0.read_at(buf, offset)),
-            false => self.0.read_at(buf, offset),
-        }
+        if is_shared_worker() { block_in_place(|| self.0.read_at(buf, offset)) } else { self.0.read_at(buf, offset) }
     }
 
     fn prefetch(&self, offset: u64, len: u64) -> bool {
@@ -207,7 +204,8 @@ impl Disk for RealDisk {
     type Lock = RealLock;
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<RealFile> {
-        let (create, create_new) = (matches!(mode, OpenMode::Create), matches!(mode, OpenMode::CreateNew));
+        let create = matches!(mode, OpenMode::Create);
+        let create_new = matches!(mode, OpenMode::CreateNew);
         let mut options = fs::OpenOptions::new();
         options.read(true).write(!matches!(mode, OpenMode::Read)).create(create).create_new(create_new);
         let file = options.mode(FILE_MODE).open(path)?;

@@ -44,12 +44,14 @@ fn file_is_readable_from_every_kind_of_runtime_thread() {
             is_shared_worker()
         }
     };
-    let (runtime, once) = (multi_threaded(), || read.clone());
+    let runtime = multi_threaded();
+    let once = || read.clone();
     assert!(!once()(), "no runtime");
     let in_task = once();
     assert!(runtime.block_on(runtime.spawn(async move { in_task() })).unwrap(), "a task");
     assert!(!runtime.block_on(async { once()() }), "the future of block_on");
-    let (in_set, spawned) = (once(), once());
+    let in_set = once();
+    let spawned = once();
     let local = LocalSet::new();
     let both = local.block_on(&runtime, async move {
         (in_set(), ::tokio::task::spawn_local(async move { spawned() }).await.unwrap())
@@ -103,7 +105,9 @@ fn create_dir_all_tolerates_ancestors_that_cannot_be_synced() {
 #[test]
 fn removed_or_replaced_directory_is_not_held() {
     let dir = Dir::new("held");
-    let (disk, data, aside) = (RealDisk, dir.0.join("data"), dir.0.join("aside"));
+    let disk = RealDisk;
+    let data = dir.0.join("data");
+    let aside = dir.0.join("aside");
     disk.create_dir_all(&data).unwrap();
     let lock = disk.lock(&data).unwrap();
     assert!(disk.holds(&data, &lock).unwrap());

@@ -34,7 +34,8 @@ const TOKEN_MISMATCH: &str = "the two nodes have different peer tokens: give all
 type ChallengeBytes = [u8; 32];
 
 pub(super) async fn dial(token: &PeerToken, socket: &mut PeerSocket) -> io::Result<()> {
-    let (key, own) = (key(token), nonce()?);
+    let key = key(token);
+    let own = nonce()?;
     send(socket, &own).await?;
     let other = receive_response(socket).await?;
     send(socket, hmac::sign(&key, &[DIALLING, &own, &other].concat()).as_ref()).await?;
@@ -43,7 +44,8 @@ pub(super) async fn dial(token: &PeerToken, socket: &mut PeerSocket) -> io::Resu
 }
 
 pub(super) async fn accept(token: &PeerToken, socket: &mut PeerSocket) -> io::Result<()> {
-    let (key, own) = (key(token), nonce()?);
+    let key = key(token);
+    let own = nonce()?;
     let other = receive(socket).await?;
     send(socket, &own).await?;
     let proof = receive(socket).await?;
@@ -68,7 +70,8 @@ async fn send(socket: &mut PeerSocket, bytes: &[u8]) -> io::Result<()> {
 }
 
 async fn receive(socket: &mut PeerSocket) -> io::Result<ChallengeBytes> {
-    let (mut magic, mut bytes) = ([0; 4], ChallengeBytes::default());
+    let mut magic = [0; 4];
+    let mut bytes = ChallengeBytes::default();
     socket.read_exact(&mut magic).await?;
     if magic != MAGIC {
         socket.put_back(&magic);

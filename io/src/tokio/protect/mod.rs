@@ -93,7 +93,8 @@ impl Protection {
         let mut first = [0; 4];
         socket.read_exact(&mut first).await?;
         socket.put_back(&first);
-        let (is_tls, is_challenge) = (matches!(first, [0x16, 3, 1..=4, _]), first == challenge::MAGIC);
+        let is_tls = matches!(first, [0x16, 3, 1..=4, _]);
+        let is_challenge = first == challenge::MAGIC;
         let why = match (&self.tls, &self.token) {
             (Some(tls), _) if is_tls => return mtls::accept(tls, socket).await,
             (None, _) if is_tls => {

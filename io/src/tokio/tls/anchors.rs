@@ -203,7 +203,9 @@ fn check_leaf(parsed: &X509Certificate<'_>, chain: CertChain<'_>) -> Result<Cert
     profile::check_critical(parsed).and_then(|()| algorithms::check_key(parsed)).map_err(rejected)?;
     let certificate = Certificate::from_parsed(parsed).ok_or(CertificateError::BadEncoding)?;
     let at = |seconds: i64| UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(seconds).unwrap_or(0)));
-    let (time, not_before, not_after) = (chain.now, at(certificate.not_before), at(certificate.not_after));
+    let time = chain.now;
+    let not_before = at(certificate.not_before);
+    let not_after = at(certificate.not_after);
     if time < not_before {
         return Err(CertificateError::NotValidYetContext { time, not_before });
     }

@@ -110,7 +110,8 @@ impl Certificate {
 pub fn date(unix_seconds: i64) -> String {
     let Ok(time) = ASN1Time::from_timestamp(unix_seconds) else { return format!("Unix time {unix_seconds}") };
     let time = time.to_datetime();
-    let (month, (hour, minute, second)) = (u8::from(time.month()), time.to_hms());
+    let month = u8::from(time.month());
+    let (hour, minute, second) = time.to_hms();
     format!("{:04}-{month:02}-{:02} {hour:02}:{minute:02}:{second:02} UTC", time.year(), time.day())
 }
 

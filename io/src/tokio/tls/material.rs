@@ -32,7 +32,8 @@ pub struct TlsStatus {
 /// # Errors
 /// The first problem found.
 pub fn check(files: &TlsFiles) -> Result<Certificate, TlsError> {
-    let (cert, key) = (pem::read_file(&files.cert)?, pem::read_file(&files.key)?);
+    let cert = pem::read_file(&files.cert)?;
+    let key = pem::read_file(&files.key)?;
     let own = TlsIdentity::parse((&files.cert, &cert), (&files.key, &key), CertUsage::Any)?;
     if let Some(path) = &files.trusted_ca {
         own.verify(&Anchors::parse(path, &pem::read_file(path)?, provider())?)?;
@@ -64,7 +65,8 @@ pub(super) struct TlsIdentity {
 
 impl TlsIdentity {
     pub(super) fn parse(cert: (&Path, &[u8]), key: (&Path, &[u8]), usage: CertUsage) -> Result<Self, TlsError> {
-        let ((path, cert), (key_path, key)) = (cert, key);
+        let (path, cert) = cert;
+        let (key_path, key) = key;
         let chain = pem::certificates(path, cert)?;
         let certificate = Certificate::parse(&chain[0]).map_err(|error| TlsError::of(path, error))?;
         let parsed = profile::parse(&chain[0]).map_err(|why| invalid(path, why))?;
@@ -95,7 +97,8 @@ impl TlsIdentity {
     /// Checks that an endpoint that trusts these CAs accepts the certificate.
     pub(super) fn verify(&self, trust: &Anchors) -> Result<(), TlsError> {
         let role = if self.certificate.for_servers { TlsRole::Server } else { TlsRole::Client };
-        let (leaf, intermediates) = (&self.key.cert[0], &self.key.cert[1..]);
+        let leaf = &self.key.cert[0];
+        let intermediates = &self.key.cert[1..];
         let Err(error) = trust.verify(CertChain { leaf, intermediates, role, now: UnixTime::now() }) else {
             return Ok(());
         };

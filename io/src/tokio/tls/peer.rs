@@ -62,9 +62,10 @@ impl PeerTls {
 
     /// Converts a TLS error into a readable `PermissionDenied` error, and returns others unchanged.
     pub(crate) fn explained(&self, error: io::Error) -> io::Error {
-        match error.get_ref().is_some_and(|inner| inner.is::<rustls::Error>()) {
-            true => io::Error::new(io::ErrorKind::PermissionDenied, self.0.explain(&error)),
-            false => error,
+        if error.get_ref().is_some_and(|inner| inner.is::<rustls::Error>()) {
+            io::Error::new(io::ErrorKind::PermissionDenied, self.0.explain(&error))
+        } else {
+            error
         }
     }
 }

@@ -35,13 +35,13 @@ pub(super) fn certificates(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateD
     if !found.is_empty() {
         return Ok(found);
     }
-    let why = match has(bytes, "PRIVATE KEY-----") {
-        _ if bytes.starts_with(BYTE_ORDER_MARK) => HAS_BYTE_ORDER_MARK,
-        true => "has a key, and no certificate: are the two files swapped?",
-        false => {
-            "has no certificate in PEM format (\"-----BEGIN CERTIFICATE-----\"); \
-             convert DER with `openssl x509 -inform der`"
-        }
+    let why = if bytes.starts_with(BYTE_ORDER_MARK) {
+        HAS_BYTE_ORDER_MARK
+    } else if has(bytes, "PRIVATE KEY-----") {
+        "has a key, and no certificate: are the two files swapped?"
+    } else {
+        "has no certificate in PEM format (\"-----BEGIN CERTIFICATE-----\"); \
+         convert DER with `openssl x509 -inform der`"
     };
     Err(TlsError::of(path, why))
 }

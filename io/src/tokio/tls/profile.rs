@@ -64,9 +64,10 @@ pub(super) fn check_critical(certificate: &X509Certificate<'_>) -> Result<(), St
         }
         _ => is_known(extension),
     };
-    match certificate.extensions().iter().all(|extension| !extension.critical || is_handled(extension)) {
-        true => Ok(()),
-        false => Err("has an unsupported critical extension: issue it again without that".to_owned()),
+    if certificate.extensions().iter().all(|extension| !extension.critical || is_handled(extension)) {
+        Ok(())
+    } else {
+        Err("has an unsupported critical extension: issue it again without that".to_owned())
     }
 }
 
@@ -82,9 +83,10 @@ pub(super) fn check_policies(certificate: &X509Certificate<'_>) -> Result<(), St
         }),
         _ => false,
     };
-    match certificate.extensions().iter().any(restricts) {
-        true => Err("has unsupported policy constraints or mappings: issue it again without them".to_owned()),
-        false => Ok(()),
+    if certificate.extensions().iter().any(restricts) {
+        Err("has unsupported policy constraints or mappings: issue it again without them".to_owned())
+    } else {
+        Ok(())
     }
 }
 

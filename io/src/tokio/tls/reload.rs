@@ -99,7 +99,8 @@ impl<T: Clone + Send + 'static> TlsReloader<T> {
         let current = Mutex::new(CurrentTls { built: build(&material)?, material, problem: None });
         let shared = Arc::new(ReloaderState { paths, build: Box::new(build), active: Mutex::new(contents), current });
         let (used, unused) = mpsc::channel();
-        let (reloader, span) = (shared.clone(), tracing::Span::current());
+        let reloader = shared.clone();
+        let span = tracing::Span::current();
         let watch = move || span.in_scope(|| reloader.watch(&unused));
         let started = thread::Builder::new().name("certificates".to_owned()).spawn(watch);
         started.map_err(|error| TlsError(format!("cannot start the thread that watches certificates: {error}")))?;
@@ -143,7 +144,8 @@ impl<T> fmt::Debug for TlsReloader<T> {
 
 impl<T> ReloaderState<T> {
     fn watch(&self, unused: &mpsc::Receiver<Infallible>) {
-        let (mut before, mut warned) = (TlsContents::default(), None);
+        let mut before = TlsContents::default();
+        let mut warned = None;
         while unused.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
             let mut active = lock(&self.active);
             let contents = self.paths.read();
@@ -158,16 +160,23 @@ impl<T> ReloaderState<T> {
     /// Loads the changed files that are valid. Returns whether any had changed.
     fn apply(&self, active: &mut TlsContents, found: TlsContents) -> Result<bool, TlsError> {
         let mut material = TlsMaterial::clone(&lock(&self.current).material);
-        let (mut next, mut problem) = (active.clone(), None);
+        let mut next = active.clone();
+        let mut problem = None;
         if found.own != active.own {
             match self.paths.own(&found) {
-                Ok(own) => (material.own, next.own) = (own, found.own.clone()),
+                Ok(own) => {
+                    material.own = own;
+                    next.own = found.own.clone();
+                }
                 Err(error) => problem = Some(error),
             }
         }
         if found.trusted_ca != active.trusted_ca {
             match self.paths.trust(&found) {
-                Ok(trust) => (material.trust, next.trusted_ca) = (trust, found.trusted_ca),
+                Ok(trust) => {
+                    material.trust = trust;
+                    next.trusted_ca = found.trusted_ca;
+                }
                 Err(error) => problem = Some(error),
             }
         }
@@ -178,7 +187,8 @@ impl<T> ReloaderState<T> {
                     self.log_change(&material, next.own != active.own, next.trusted_ca != active.trusted_ca);
                     *active = next;
                     let mut current = lock(&self.current);
-                    (current.material, current.built) = (Arc::new(material), built);
+                    current.material = Arc::new(material);
+                    current.built = built;
                 }
                 Err(error) => problem = Some(error),
             }
@@ -216,7 +226,8 @@ impl<T> ReloaderState<T> {
         if left > NOTICE_SECONDS_MAX.min((certificate.not_after - certificate.not_before) / 5) {
             *warned = None;
         } else if warned.replace(days) != Some(days) {
-            let (path, end) = (path.display(), date(certificate.not_after));
+            let path = path.display();
+            let end = date(certificate.not_after);
             if left < 0 {
                 tracing::error!("the certificate in {path} expired on {end}, so new connections fail: renew it");
             } else {

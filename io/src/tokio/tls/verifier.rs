@@ -32,8 +32,11 @@ impl ServerCertVerifier for Anchors {
     ) -> Result<ServerCertVerified, Error> {
         let certificate = self.verify(CertChain { leaf, intermediates, role: TlsRole::Server, now })?;
         if !certificate.is_valid_for(&name.to_str()) {
-            let (expected, presented) = (name.to_owned(), certificate.names);
-            return Err(CertificateError::NotValidForNameContext { expected, presented }.into());
+            return Err(CertificateError::NotValidForNameContext {
+                expected: name.to_owned(),
+                presented: certificate.names,
+            }
+            .into());
         }
         Ok(ServerCertVerified::assertion())
     }

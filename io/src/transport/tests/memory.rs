@@ -56,8 +56,7 @@ pub(super) struct MemoryListener(mpsc::UnboundedReceiver<Stream>, String);
 
 impl MemoryNet {
     pub(super) fn new() -> Self {
-        let (listeners, names) = Default::default();
-        Self { listeners, names, cut: watch::Sender::new(0), alive: Alive::default() }
+        Self { listeners: Arc::default(), names: Arc::default(), cut: watch::Sender::new(0), alive: Alive::default() }
     }
 
     /// Sets the lookup result of a name. Other names resolve to themselves.
@@ -131,9 +130,10 @@ impl Net for MemoryNet {
         let name = self.names.lock().unwrap().get(addr).cloned();
         let Some(FakeDnsEntry(takes, found)) = name else { return Ok(vec![addr.to_owned()]) };
         Runtime::sleep(takes).await;
-        match found.is_empty() {
-            true => Err(io::Error::other("no such host")),
-            false => Ok(found.into_iter().map(str::to_owned).collect()),
+        if found.is_empty() {
+            Err(io::Error::other("no such host"))
+        } else {
+            Ok(found.into_iter().map(str::to_owned).collect())
         }
     }
 

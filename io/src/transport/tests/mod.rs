@@ -116,12 +116,14 @@ impl PeerService for TestService {
         _from: PeerIdentity,
         requests: BoxStream<'static, AppendRequest>,
     ) -> BoxStream<'static, AppendResponse> {
-        let (taken, allowed) = (self.taken.clone(), self.allowed.clone());
+        let taken = self.taken.clone();
+        let allowed = self.allowed.clone();
         let ended = StreamEndGuard(Arc::new(self.ended.clone()));
         requests
             .then(move |request| {
                 let _ended = &ended;
-                let (taken, allowed) = (taken.clone(), allowed.clone());
+                let taken = taken.clone();
+                let allowed = allowed.clone();
                 async move {
                     let next = *taken.borrow() + 1;
                     reaches(&allowed, next).await;
@@ -165,7 +167,8 @@ fn start(boot_epoch: u64, run: u64) -> Process {
 }
 
 fn identity(node: u64, cluster_id: ClusterId) -> SharedIdentity {
-    let (node_id, name) = (NodeId(node), format!("n{node}"));
+    let node_id = NodeId(node);
+    let name = format!("n{node}");
     SharedIdentity::new(LocalIdentity { cluster_id, node_id, process: start(1, node), name, membership: None })
 }
 
@@ -375,7 +378,8 @@ fn joining_a_cluster_means_a_new_handshake() {
     run(async {
         let net = MemoryNet::new();
         let platform = net.platform();
-        let (service, config) = (TestService::new(), TransportConfig::default());
+        let service = TestService::new();
+        let config = TransportConfig::default();
         let here = identity(1, ClusterId::NONE);
         let there = identity(2, ClusterId::NONE);
         let server = PeerServer::start(&platform, "b:1", there, config.clone(), service.clone()).await.unwrap();
@@ -501,7 +505,8 @@ fn silent_connection_is_closed() {
         let stalled = stalled_peer(&net).await;
         let config = TransportConfig { ping_ms: 20, silence_ms_max: 100, ..Default::default() };
         let peers = PeerClient::new(net.platform(), identity(1, CLUSTER), config);
-        let (target, request) = (target(), bootstrap("x"));
+        let target = target();
+        let request = bootstrap("x");
         let call = peers.call(&target, &request, SECONDS);
         let (result, _halves) = futures_util::future::join(call, stalled).await;
         assert!(matches!(result, Err(CallError::Unknown(UnknownReason::Disconnected(why))) if why.contains("silent")));
@@ -524,7 +529,8 @@ fn pings_keep_an_idle_connection_open() {
 fn excess_concurrent_requests_are_rejected_as_not_applied() {
     run(async {
         let pair = pair(TransportConfig { requests_max: 2, ..Default::default() }).await;
-        let (hang, target) = (bootstrap("hang"), target());
+        let hang = bootstrap("hang");
+        let target = target();
         let calls = (0..5).map(|_| pair.peers.call(&target, &hang, Duration::from_millis(300)));
         let results = join_all(calls).await;
         let rejected = Ok(Response::Failed(WriteError::NotApplied(Reason::Overloaded)));

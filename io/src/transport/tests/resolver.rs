@@ -42,7 +42,8 @@ fn name_of_several_nodes_reaches_the_expected_node() {
 fn avoided_address_is_dialled_last() {
     run(async {
         let pair = pair(TransportConfig::default()).await;
-        let (config, other) = (TransportConfig::default(), TestService::new());
+        let config = TransportConfig::default();
+        let other = TestService::new();
         let platform = pair.net.platform();
         let _other = PeerServer::start(&platform, "c:1", identity(3, CLUSTER), config, other.clone()).await.unwrap();
         pair.net.name("all:1", FakeDnsEntry(QUICK, vec!["c:1", "b:1"]));
@@ -60,7 +61,8 @@ fn slow_lookup_continues_and_its_result_is_cached() {
     run(async {
         let pair = pair(TransportConfig::default()).await;
         // Longer than the connect timeout.
-        let (connect, takes) = (Duration::from_secs(1), Duration::from_millis(1_500));
+        let connect = Duration::from_secs(1);
+        let takes = Duration::from_millis(1_500);
         pair.net.name("slow:1", FakeDnsEntry(takes, vec!["b:1"]));
         while call_by_name(&pair, Some(SERVER), "slow:1").await.is_err() {
             Runtime::sleep(Duration::from_millis(10)).await;
@@ -92,7 +94,8 @@ fn stuck_lookup_does_not_delay_callers_after_dns_recovers() {
 #[test]
 fn late_result_does_not_replace_a_newer_lookup() {
     run(async {
-        let (net, takes) = (MemoryNet::new(), Duration::from_secs(3));
+        let net = MemoryNet::new();
+        let takes = Duration::from_secs(3);
         let names = Resolver::new(net.platform());
         net.name("moved:1", FakeDnsEntry(takes, vec!["old:1"]));
         assert!(Runtime::timeout(Duration::from_millis(50), names.resolve("moved:1")).await.is_err());

@@ -21,7 +21,8 @@ use crate::logged;
 fn tls_binds_each_member_to_its_own_certificate() {
     logged::capture();
     let dir = TempDir::new().unwrap();
-    let (ca, other) = (Ca::new(dir.path(), "ours"), Ca::new(dir.path(), "theirs"));
+    let ca = Ca::new(dir.path(), "ours");
+    let other = Ca::new(dir.path(), "theirs");
     run(async {
         let configs = NodeConfig::local_cluster(3).unwrap();
         let addr = &addr_of(&configs[0]);
@@ -120,7 +121,8 @@ fn member_cannot_hold_another_members_id_or_change_its_record() {
         let at = addrs(1).remove(0);
         let waiting = NodeConfig::in_memory("n2").listen(&at).peer_tls(ca.node("n2"));
         nodes.push(start(with(waiting, |it| it.initial_state = InitialState::Existing)).await);
-        let (n1, n2) = (nodes[0].node_id(), nodes[1].node_id());
+        let n1 = nodes[0].node_id();
+        let n2 = nodes[1].node_id();
         let dial = async |name: &str, cluster: ClusterId| {
             let files = ca.node(name);
             let tls = ClientTls::load(Some(&ca.path), Some((&files.cert, &files.key)), &[]).unwrap();
@@ -135,8 +137,15 @@ fn member_cannot_hold_another_members_id_or_change_its_record() {
         assert_eq!(early.read(&mut [0]).await.unwrap(), 0);
 
         let mut member = dial("n2", nodes[0].cluster().cluster_id).await;
-        let (name, peer_addrs, api_addrs) = ("mine".to_owned(), vec![addr.clone()], Vec::new());
-        let action = MemberAction::Moved { id: n1, name, peer_addrs, api_addrs, machine_version: 0, feature_level: 0 };
+        let peer_addrs = vec![addr.clone()];
+        let action = MemberAction::Moved {
+            id: n1,
+            name: "mine".to_owned(),
+            peer_addrs,
+            api_addrs: Vec::new(),
+            machine_version: 0,
+            feature_level: 0,
+        };
         let (what, payload) = Request::Member(MemberRequest { deadline_ms: 1000, action }).encode();
         member.write_all(&encode_frame(FrameKind::Request, what, 1, payload).unwrap().concat()).await.unwrap();
         let mut response = Vec::with_capacity(4096);
@@ -195,11 +204,13 @@ fn token_proof_cannot_be_reflected_or_replayed() {
     run(async {
         // The test listens on the second node's address.
         let unknown_peer = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (own, other) = (addrs(1).remove(0), unknown_peer.local_addr().unwrap().to_string());
+        let own = addrs(1).remove(0);
+        let other = unknown_peer.local_addr().unwrap().to_string();
         let node =
             start(NodeConfig::in_memory("n1").bootstrap([("n1", &own), ("n2", &other)]).peer_token(token(0))).await;
         let (mut dialled, _) = unknown_peer.accept().await.unwrap();
-        let (mut nonce, mut proof) = ([0; 36], [0; 36]);
+        let mut nonce = [0; 36];
+        let mut proof = [0; 36];
         dialled.read_exact(&mut nonce).await.unwrap();
         dialled.write_all(&nonce).await.unwrap();
         dialled.read_exact(&mut proof).await.unwrap();
@@ -207,7 +218,8 @@ fn token_proof_cannot_be_reflected_or_replayed() {
         dialled.write_all(&proof).await.unwrap();
         assert_eq!(dialled.read(&mut [0]).await.unwrap_or(0), 0);
 
-        let (mut dialling, mut responses) = (TcpStream::connect(&own).await.unwrap(), Vec::new());
+        let mut dialling = TcpStream::connect(&own).await.unwrap();
+        let mut responses = Vec::new();
         dialling.write_all(&[nonce, proof].concat()).await.unwrap();
         dialling.read_to_end(&mut responses).await.unwrap();
         assert_eq!(responses.windows(4).filter(|bytes| bytes == b"QTK1").count(), 1, "a nonce, and no proof");

@@ -97,7 +97,8 @@ fn a_version_1_certificate_authenticates_a_client() {
 fn a_version_1_certificate_gets_every_check() {
     let dir = TempDir::new().unwrap();
     let elsewhere = TempDir::new().unwrap();
-    let (ca, namesake) = (Ca::new(dir.path(), "ca"), Ca::new(elsewhere.path(), "ca"));
+    let ca = Ca::new(dir.path(), "ca");
+    let namesake = Ca::new(elsewhere.path(), "ca");
     let old = |change: Change| ca.sign_again(ca.issue("app", &[], change), to_version_1);
     let stolen = TlsFiles::new(old(|_| {}).cert, ca.client("app").key).trust(&ca.path);
     let expired_ca = ca.reissued(&dir.path().join("expired.pem"), |it| it.not_after = date_time_ymd(2002, 3, 4));
@@ -145,7 +146,8 @@ fn no_byte_of_a_certificate_can_be_changed() {
 fn a_certificate_of_a_ca_authenticates_its_holder() {
     let dir = TempDir::new().unwrap();
     let with_host: Change = |it| it.subject_alt_names = vec![SanType::IpAddress([127, 0, 0, 1].into())];
-    let (root, other) = (Ca::with(dir.path(), "root", None, with_host), Ca::with(dir.path(), "other", None, with_host));
+    let root = Ca::with(dir.path(), "root", None, with_host);
+    let other = Ca::with(dir.path(), "other", None, with_host);
     let intermediate = Ca::with(dir.path(), "intermediate", Some(&root), with_host);
     let limited = Ca::with(dir.path(), "limited", None, |it| it.extended_key_usages = vec![CodeSigning]);
     let reissued = TlsFiles::new(root.reissued(&dir.path().join("reissued.pem"), with_host), root.itself().key);

@@ -45,7 +45,9 @@ async fn restart(nodes: &mut Vec<Node>, n: usize, config: NodeConfig) {
 #[test]
 fn certificates_and_ca_rotate_under_writes() {
     let dir = TempDir::new().unwrap();
-    let (old, new, addrs) = (Ca::new(dir.path(), "old"), Ca::new(dir.path(), "new"), addrs(3));
+    let old = Ca::new(dir.path(), "old");
+    let new = Ca::new(dir.path(), "new");
+    let addrs = addrs(3);
     let pair = |ca: &Ca, n: usize| ca.node(&format!("n{n}"));
     let mut mounts = [0, 1, 2].map(|n| Mount::new(dir.path().join(format!("tls{n}")), &pair(&old, n), &[&old]));
     let configs = [0, 1, 2].map(|n| config(n, &addrs, dir.path()).peer_tls(mounts[n].files()));
@@ -60,7 +62,9 @@ fn certificates_and_ca_rotate_under_writes() {
         for (issuer, trusted, (shows, trusts, is_accepted)) in steps {
             let probe_files = shows.node("newcomer").trust(&trusts.path);
             under_writes(&nodes, async {
-                mounts.iter_mut().enumerate().for_each(|(n, mount)| mount.set(&pair(issuer, n), &trusted));
+                for (n, mount) in mounts.iter_mut().enumerate() {
+                    mount.set(&pair(issuer, n), &trusted);
+                }
                 for addr in &addrs {
                     until("the step", async || {
                         hello_with_files(&probe_files, addr, &joiner_hello()).await.is_ok() == is_accepted

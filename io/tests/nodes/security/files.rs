@@ -24,7 +24,8 @@ use crate::logged;
 #[test]
 fn start_explains_invalid_tls_and_token_files() {
     let dir = TempDir::new().unwrap();
-    let (ca, other) = (Ca::new(dir.path(), "ours"), Ca::new(dir.path(), "theirs"));
+    let ca = Ca::new(dir.path(), "ours");
+    let other = Ca::new(dir.path(), "theirs");
     let good = ca.node("n1");
     let file = |name: &str, text: &str| {
         fs::write(dir.path().join(name), text).unwrap();
@@ -34,7 +35,8 @@ fn start_explains_invalid_tls_and_token_files() {
     let with_key = |key| TlsFiles::new(&good.cert, key).trust(&ca.path);
     let dated = |from, to| {
         ca.issue("n1", &["127.0.0.1"], |it| {
-            (it.not_before, it.not_after) = (date_time_ymd(from, 1, 2), date_time_ymd(to, 3, 4))
+            it.not_before = date_time_ymd(from, 1, 2);
+            it.not_after = date_time_ymd(to, 3, 4);
         })
     };
     let cases: [(TlsFiles, &[&str]); 15] = [
@@ -147,13 +149,16 @@ async fn handshake(server: &ServerTls, client: &ClientTls, host: &str) -> (Resul
 #[test]
 fn listener_follows_its_client_certificate_mode() {
     let dir = TempDir::new().unwrap();
-    let (ca, other) = (Ca::new(dir.path(), "ours"), Ca::new(dir.path(), "theirs"));
+    let ca = Ca::new(dir.path(), "ours");
+    let other = Ca::new(dir.path(), "theirs");
     let server = |clients| ServerTls::load(&ca.issue("n1", &["n1", "10.0.0.1"], |_| {}), clients, &[b"h2"]).unwrap();
     let client = |own: &TlsFiles| ClientTls::load(Some(&ca.path), Some((&own.cert, &own.key)), &[b"h2"]).unwrap();
-    let (known, foreign) = (client(&ca.client("root")), client(&other.client("root")));
+    let known = client(&ca.client("root"));
+    let foreign = client(&other.client("root"));
     let anonymous = ClientTls::load(Some(&ca.path), None, &[]).unwrap();
-    let (none, optional, required) =
-        (server(ClientCerts::None), server(ClientCerts::Optional), server(ClientCerts::Required));
+    let none = server(ClientCerts::None);
+    let optional = server(ClientCerts::Optional);
+    let required = server(ClientCerts::Required);
     run(async {
         for (server, client) in [(&none, &foreign), (&optional, &anonymous), (&optional, &known), (&required, &known)] {
             assert_eq!(handshake(server, client, "n1").await, (Ok(()), Ok(())));
@@ -212,11 +217,11 @@ fn only_a_valid_ca_signs_for_others() {
     run(async {
         for (change, fault) in cases {
             let anchor = Ca::with(dir.path(), "anchor", None, change);
-            let (own, trusted) =
-                (anchor.node("n1"), bundle(&dir.path().join("trusted.pem"), &[&anchor.path, &ca.path]));
+            let own = anchor.node("n1");
+            let trusted = bundle(&dir.path().join("trusted.pem"), &[&anchor.path, &ca.path]);
             assert_eq!(verify_both_ways(&ca, &trusted, &ca.node("n2")).await, [Ok(()), Ok(())], "{fault:?}");
-            let (among_others, alone) =
-                (verify_both_ways(&ca, &trusted, &own).await, verify_both_ways(&ca, &anchor.path, &own).await);
+            let among_others = verify_both_ways(&ca, &trusted, &own).await;
+            let alone = verify_both_ways(&ca, &anchor.path, &own).await;
             let checked = check(&own).map(drop).map_err(|error| error.to_string());
             for result in among_others.into_iter().chain(alone).chain([checked]) {
                 match fault {
@@ -235,11 +240,14 @@ fn only_a_valid_ca_signs_for_others() {
 #[test]
 fn a_pinned_certificate_authenticates_only_itself() {
     let dir = TempDir::new().unwrap();
-    let (ca, unknown) = (Ca::new(dir.path(), "ours"), Ca::new(dir.path(), "theirs"));
+    let ca = Ca::new(dir.path(), "ours");
+    let unknown = Ca::new(dir.path(), "theirs");
     let self_signed = Ca::with(dir.path(), "app", None, |it| {
-        (it.is_ca, it.subject_alt_names) = (IsCa::ExplicitNoCa, vec![SanType::IpAddress([127, 0, 0, 1].into())]);
+        it.is_ca = IsCa::ExplicitNoCa;
+        it.subject_alt_names = vec![SanType::IpAddress([127, 0, 0, 1].into())];
     });
-    let (issued, elsewhere) = (unknown.node("n1"), unknown.issue("n2", &["a.example"], |_| {}));
+    let issued = unknown.node("n1");
+    let elsewhere = unknown.issue("n2", &["a.example"], |_| {});
     let trusted = bundle(&dir.path().join("trusted.pem"), &[&self_signed.path, &issued.cert, &elsewhere.cert]);
     run(async {
         for pinned in [self_signed.itself(), issued] {
@@ -250,7 +258,9 @@ fn a_pinned_certificate_authenticates_only_itself() {
             (self_signed.node("app"), "is not a CA"),
             (unknown.node("n1"), "another CA"),
         ] {
-            verify_both_ways(&ca, &trusted, &other).await.into_iter().for_each(|result| fails_with(result, &[why]));
+            for result in verify_both_ways(&ca, &trusted, &other).await {
+                fails_with(result, &[why]);
+            }
         }
         let [_, as_server] = verify_both_ways(&ca, &trusted, &elsewhere).await;
         fails_with(as_server, &["not valid for 127.0.0.1"]);
@@ -269,7 +279,8 @@ fn the_path_length_of_an_anchor_is_enforced() {
     let root = Ca::with(dir.path(), "root", None, |it| it.is_ca = IsCa::Ca(BasicConstraints::Constrained(1)));
     let first = Ca::with(dir.path(), "first", Some(&root), |_| {});
     let second = Ca::with(dir.path(), "second", Some(&first), |_| {});
-    let (near, far) = (first.node("n1"), second.node("n2"));
+    let near = first.node("n1");
+    let far = second.node("n2");
     // The root itself does not count, wherever it is sent.
     bundle(&near.cert, &[&near.cert, &root.path, &first.path]);
     bundle(&far.cert, &[&far.cert, &second.path, &first.path]);
@@ -312,7 +323,8 @@ fn an_anchor_is_checked_at_the_time_of_the_handshake() {
     let dir = TempDir::new().unwrap();
     let ca = Ca::new(dir.path(), "ours");
     let dated = Ca::with(dir.path(), "dated", None, |it| {
-        (it.not_before, it.not_after) = (date_time_ymd(3000, 1, 1), date_time_ymd(3001, 1, 1));
+        it.not_before = date_time_ymd(3000, 1, 1);
+        it.not_after = date_time_ymd(3001, 1, 1);
     });
     let own = dated.node("n1");
     let listener = ServerTls::load(&ca.node("n2").trust(&dated.path), ClientCerts::Required, &[]).unwrap();
@@ -337,8 +349,10 @@ fn an_anchor_is_checked_at_the_time_of_the_handshake() {
 fn invalid_key_pair_keeps_the_last_good_pair_and_cas_still_reload() {
     logged::capture();
     let dir = TempDir::new().unwrap();
-    let (ca, next_ca) = (Ca::new(dir.path(), "ca"), Ca::new(dir.path(), "next"));
-    let (files, next) = (ca.node("old"), next_ca.node("new"));
+    let ca = Ca::new(dir.path(), "ca");
+    let next_ca = Ca::new(dir.path(), "next");
+    let files = ca.node("old");
+    let next = next_ca.node("new");
     let tls = ServerTls::load(&files, ClientCerts::Required, &[]).unwrap();
     let name = || tls.loaded().certificate.unwrap().common_name.unwrap();
     assert_eq!(tls.reload(), Ok(false));

@@ -30,7 +30,8 @@ async fn wait_for_unready_reason(node: &Node, text: &str) {
 fn both_peers_explain_a_security_mismatch() {
     logged::capture();
     let dir = TempDir::new().unwrap();
-    let (ca, other) = (Ca::new(dir.path(), "ours"), Ca::new(dir.path(), "theirs"));
+    let ca = Ca::new(dir.path(), "ours");
+    let other = Ca::new(dir.path(), "theirs");
     let plain = |config: NodeConfig| config;
     let tls = |config: NodeConfig| config.peer_tls(ca.node("any"));
     let foreign = |config: NodeConfig| config.peer_tls(other.node("any"));
@@ -49,7 +50,8 @@ fn both_peers_explain_a_security_mismatch() {
     ];
     run(async {
         for (first, second, [first_says, second_says, line]) in cases {
-            let (before, configs) = (logged::in_this_test(line).len(), two());
+            let before = logged::in_this_test(line).len();
+            let configs = two();
             let nodes = vec![start(first(configs.0)).await, start(second(configs.1)).await];
             wait_for_unready_reason(&nodes[0], first_says).await;
             wait_for_unready_reason(&nodes[1], second_says).await;
@@ -80,7 +82,8 @@ fn adjacent_token_to_tls_migration_steps_interoperate() {
 fn peer_of_an_expired_ca_is_rejected_in_both_directions() {
     logged::capture();
     let dir = TempDir::new().unwrap();
-    let (ca, old) = (Ca::new(dir.path(), "ca"), Ca::new(dir.path(), "old"));
+    let ca = Ca::new(dir.path(), "ca");
+    let old = Ca::new(dir.path(), "old");
     // The same CA with a date in the past. Only the second node has this version.
     let expired = old.reissued(&dir.path().join("expired.pem"), |it| it.not_after = rcgen::date_time_ymd(2002, 3, 4));
     let first = old.node("n1").trust(bundle(&dir.path().join("first.pem"), &[&ca.path, &old.path]));
@@ -108,7 +111,8 @@ fn expired_certificate_is_rejected_with_its_date() {
     let dir = TempDir::new().unwrap();
     let ca = Ca::new(dir.path(), "ca");
     run(async {
-        let (configs, files) = (two(), short_lived(&ca, "n1", 4));
+        let configs = two();
+        let files = short_lived(&ca, "n1", 4);
         let certificate = Certificate::read(&files.cert).unwrap().remove(0);
         let expired = start(configs.0.peer_tls(files.clone())).await;
         until("it has expired", async || certificate.check_time().is_err()).await;

@@ -31,7 +31,8 @@ impl Ca {
 
     /// Self-signed, unless it has a `parent`.
     pub fn with(dir: &Path, name: &str, parent: Option<&Ca>, change: impl FnOnce(&mut CertificateParams)) -> Self {
-        let (mut params, key) = (params(name, &[]), KeyPair::generate().unwrap());
+        let mut params = params(name, &[]);
+        let key = KeyPair::generate().unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         change(&mut params);
         let path = dir.join(format!("{name}.pem"));
@@ -68,7 +69,8 @@ impl Ca {
     }
 
     pub fn issue(&self, name: &str, hosts: &[&str], change: impl FnOnce(&mut CertificateParams)) -> TlsFiles {
-        let (mut params, key) = (params(name, hosts), KeyPair::generate().unwrap());
+        let mut params = params(name, hosts);
+        let key = KeyPair::generate().unwrap();
         params.extended_key_usages = vec![ServerAuth, ClientAuth];
         change(&mut params);
         let number = self.issued.fetch_add(1, Ordering::Relaxed);
@@ -108,7 +110,8 @@ const SEQUENCE: u8 = 0x30;
 
 /// The encoded elements of a DER sequence.
 fn children(sequence: &[u8]) -> Vec<Vec<u8>> {
-    let (mut bytes, mut found) = (Any::from_der(sequence).unwrap().1.data, Vec::new());
+    let mut bytes = Any::from_der(sequence).unwrap().1.data;
+    let mut found = Vec::new();
     while let Ok((rest, _)) = Any::from_der(bytes) {
         found.push(bytes[..bytes.len() - rest.len()].to_vec());
         bytes = rest;

@@ -65,7 +65,8 @@ fn tag_of<'a>(text: &'a [u8], suffix: &str) -> Option<(Etag, &'a [u8])> {
     let (weak, quoted) = text.strip_prefix(b"W/").map_or((false, text), |strong| (true, strong));
     let opaque = quoted.strip_prefix(b"\"")?;
     let end = opaque.iter().position(|byte| *byte == b'"')?;
-    let (opaque, after) = (&opaque[..end], &opaque[end + 1..]);
+    let after = &opaque[end + 1..];
+    let opaque = &opaque[..end];
     // No server issues the tag "*". A client that sends it in quotes means *.
     if opaque == b"*" || opaque.iter().any(|byte| *byte <= b' ' || *byte == 0x7f) {
         return None;

@@ -66,7 +66,9 @@ pub fn app_with_seal(
     seal: Option<EtcdSeal>,
 ) -> (Router, BoxFuture<'static, ()>) {
     let store = Store::with_options(node, options);
-    seal.into_iter().for_each(|seal| store.set_etcd_seal(seal));
+    if let Some(seal) = seal {
+        store.set_etcd_seal(seal);
+    }
     let router = with_metrics(router(store.clone(), limits).0, &MetricsExporter::new(store.clone(), None));
     (router, Box::pin(store.run_leader_tasks()))
 }

@@ -34,7 +34,8 @@ macro_rules! problem_types {
                 let (r#type, status, title) = match self {
                     $(Self::$variant => (concat!("urn:quorate:problem:", $name), StatusCode::$status, $title),)*
                 };
-                let (status, detail) = (status.as_u16(), detail.into());
+                let status = status.as_u16();
+                let detail = detail.into();
                 Problem(Box::new(ProblemBody { r#type, title, status, detail, ..ProblemBody::default() }))
             }
         }
@@ -176,8 +177,11 @@ impl Problem {
     /// [`ProblemType::AnswerNotKept`], with the part of the response that is still known.
     pub(crate) fn response_dropped(detail: String, revision: u64, succeeded: Option<bool>) -> Self {
         let problem = ProblemType::AnswerNotKept.problem(detail);
-        problem
-            .with(|body| (body.outcome, body.revision, body.succeeded) = (Some("applied"), Some(revision), succeeded))
+        problem.with(|body| {
+            body.outcome = Some("applied");
+            body.revision = Some(revision);
+            body.succeeded = succeeded;
+        })
     }
 
     pub(crate) fn too_large(what: &str, bytes_max: usize) -> Self {
@@ -190,7 +194,10 @@ impl Problem {
         let key = mod_revision.map_or("does not exist".to_owned(), |at| format!("was last changed at revision {at}"));
         let detail = format!("the request's condition does not hold: at revision {revision} the key {key}");
         let etag = mod_revision.map(|at| etag::of(at, cluster));
-        ProblemType::PreconditionFailed.problem(detail).with(|body| (body.revision, body.etag) = (Some(revision), etag))
+        ProblemType::PreconditionFailed.problem(detail).with(|body| {
+            body.revision = Some(revision);
+            body.etag = etag;
+        })
     }
 
     pub(crate) fn not_json(error: &quorate_kv::NotJson, hint: Option<&str>) -> Self {

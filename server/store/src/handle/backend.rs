@@ -154,8 +154,8 @@ impl Backend for service::Store {
 
     fn observe(&self, name: Bytes) -> Items<KeyValue> {
         let next = |mut observer: ElectionObserver| async { Ok(Some((observer.next().await?.1, observer))) };
-        let (winners, node) =
-            (stream::try_unfold(ElectionObserver::new(self.clone(), name), next), self.node().clone());
+        let winners = stream::try_unfold(ElectionObserver::new(self.clone(), name), next);
+        let node = self.node().clone();
         winners.map_err(move |error| localize(error, node.is_ending())).boxed()
     }
 

@@ -124,14 +124,17 @@ impl Store {
     /// # Errors
     /// See [`Error`](crate::Error).
     pub async fn scan(&self, prefix: impl AsRef<[u8]>) -> Result<Scan> {
-        let (prefix, items_max, bytes_max) = (bytes_of(prefix), FIRST_PAGE_ITEMS, PAGE_BYTES);
-        let listing = quorate_kv::Listing { prefix, items_max, bytes_max, ..Default::default() };
+        let prefix = bytes_of(prefix);
+        let items_max = FIRST_PAGE_ITEMS;
+        let listing = quorate_kv::Listing { prefix, items_max, bytes_max: PAGE_BYTES, ..Default::default() };
         let (revision, first) = self.backend.first_page(listing.clone(), self.consistency).await?;
-        let (store, listing) = (self.clone(), quorate_kv::Listing { revision: Some(revision), ..listing });
+        let store = self.clone();
+        let listing = quorate_kv::Listing { revision: Some(revision), ..listing };
         let rest = stream::try_unfold((first.next, first.kvs.len()), move |(after, items)| {
             // A page prefetches `items_max` items, even those that then exceed its byte limit.
             let items_max = (2 * items).clamp(1, PAGE_ITEMS);
-            let (store, listing) = (store.clone(), quorate_kv::Listing { after, items_max, ..listing.clone() });
+            let store = store.clone();
+            let listing = quorate_kv::Listing { after, items_max, ..listing.clone() };
             async move {
                 if listing.after.is_none() {
                     return Ok(None);

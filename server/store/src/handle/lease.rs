@@ -60,9 +60,11 @@ impl Store {
     /// # Errors
     /// See [`Error`]. After [`Error::Unknown`] a lease may exist, which has no keys and expires. A retry is harmless.
     pub async fn lease(&self, ttl: Duration) -> Result<Lease> {
-        let (clock, ttl_s) = (self.backend.stopwatch(), ttl.as_secs().saturating_add((ttl.subsec_nanos() > 0).into()));
+        let clock = self.backend.stopwatch();
+        let ttl_s = ttl.as_secs().saturating_add((ttl.subsec_nanos() > 0).into());
         let (id, ttl_s) = self.backend.grant(ttl_s.try_into().unwrap_or(i64::MAX)).await?;
-        let (ttl, mut sent) = (Duration::from_secs(ttl_s.unsigned_abs()), Duration::ZERO);
+        let ttl = Duration::from_secs(ttl_s.unsigned_abs());
+        let mut sent = Duration::ZERO;
         // The TTL counts from some time after a request was sent, and the grant may have waited for a leader.
         if clock() > ttl / RENEWALS_PER_TTL {
             sent = clock();
@@ -70,7 +72,8 @@ impl Store {
                 return Err(Error::Unknown(Reason::Timeout));
             }
         }
-        let ((alive, lost), (release, released)) = (oneshot::channel(), oneshot::channel());
+        let (alive, lost) = oneshot::channel();
+        let (release, released) = oneshot::channel();
         let store = self.clone();
         self.spawn(async move {
             let ended = unless(released, store.keep_alive(id, ttl, clock, sent)).await;

@@ -161,7 +161,9 @@ impl Lock {
 
     /// Completes when the lock is lost: its [lease is](Lease::lost), or its key was deleted.
     pub fn lost(&self) -> impl Future<Output = ()> + Send + use<> {
-        let (store, key, held) = (self.lease.store.clone(), self.key.clone(), self.held());
+        let store = self.lease.store.clone();
+        let key = self.key.clone();
+        let held = self.held();
         let deleted = async move {
             while wait_for_deletion(&store, &key, held.clone()).await.is_err() {
                 store.sleep(RETRY_DELAY).await;

@@ -153,8 +153,13 @@ impl Compare {
             Operand::Value(_) => CompareTarget::Value,
             Operand::Lease(_) => CompareTarget::Lease,
         };
-        let (result, target) = (result.into(), target.into());
-        Self(Ok(api::Compare { result, target, key, operand: Some(operand), range_end: Bytes::new() }))
+        Self(Ok(api::Compare {
+            result: result.into(),
+            target: target.into(),
+            key,
+            operand: Some(operand),
+            range_end: Bytes::new(),
+        }))
     }
 }
 

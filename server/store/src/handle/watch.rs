@@ -120,9 +120,10 @@ impl Event {
 
     fn new(event: api::Event) -> Self {
         let entry = Entry::new(event.kv.unwrap_or_default());
-        match event.r#type == i32::from(EventType::Put) {
-            true => Self::Put(entry),
-            false => Self::Delete { key: entry.key, revision: entry.mod_revision },
+        if event.r#type == i32::from(EventType::Put) {
+            Self::Put(entry)
+        } else {
+            Self::Delete { key: entry.key, revision: entry.mod_revision }
         }
     }
 }

@@ -50,10 +50,20 @@ impl CallInfo {
         if request.method() != Method::POST {
             let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
             let watch = (is_read && request.uri().path() == "/watch").then(|| WatchFormat::of(request.headers()));
-            let (api, is_long_lived, has_events) = (ApiKind::Rest, watch.is_some(), watch.is_some());
-            return Self { api, is_long_lived, is_duplex: false, is_keep_alive: false, has_events, is_read, watch };
+            let is_long_lived = watch.is_some();
+            let has_events = watch.is_some();
+            return Self {
+                api: ApiKind::Rest,
+                is_long_lived,
+                is_duplex: false,
+                is_keep_alive: false,
+                has_events,
+                is_read,
+                watch,
+            };
         }
-        let (path, headers) = (request.uri().path(), request.headers());
+        let path = request.uri().path();
+        let headers = request.headers();
         let method = path.strip_prefix("/v3/").or_else(|| path.strip_prefix("/v3beta/"));
         let api = match headers.get(header::CONTENT_TYPE) {
             _ if method.is_some() => ApiKind::Gateway,
@@ -115,21 +125,27 @@ impl CallInfo {
 
     /// A response that replaces the router's.
     pub(super) fn reject(self, why: BodyReadError) -> Response {
-        self.unavailable(message(why)).unwrap_or_else(|| match self.is_long_lived && !self.is_read {
-            // A lock request may already be in the queue.
-            true => Problem::from(why).with_outcome(Outcome::Unknown).into_response(),
-            false => self.problem(why.into()),
+        self.unavailable(message(why)).unwrap_or_else(|| {
+            if self.is_long_lived && !self.is_read {
+                // A lock request may already be in the queue.
+                Problem::from(why).with_outcome(Outcome::Unknown).into_response()
+            } else {
+                self.problem(why.into())
+            }
         })
     }
 
     /// Replaces a response that exceeds the memory budget.
     pub(super) fn response_dropped(self) -> Response {
-        self.unavailable(RESPONSE_DROPPED).unwrap_or_else(|| match self.is_read {
-            true => self.problem(BodyReadError::Overloaded.into()),
-            false => ProblemType::OutcomeUnknown
-                .problem(RESPONSE_DROPPED.trim_start_matches("etcdserver: "))
-                .with_outcome(Outcome::Unknown)
-                .into_response(),
+        self.unavailable(RESPONSE_DROPPED).unwrap_or_else(|| {
+            if self.is_read {
+                self.problem(BodyReadError::Overloaded.into())
+            } else {
+                ProblemType::OutcomeUnknown
+                    .problem(RESPONSE_DROPPED.trim_start_matches("etcdserver: "))
+                    .with_outcome(Outcome::Unknown)
+                    .into_response()
+            }
         })
     }
 

@@ -500,7 +500,9 @@ mod tests {
                 let connection = ConnState::new(Arc::default(), Arc::default());
                 connection.enter(phase);
                 connection.blocked.store(true, Relaxed);
-                (0..30).for_each(|_| connection.tick());
+                for _ in 0..30 {
+                    connection.tick();
+                }
                 assert_eq!(connection.close_mode(), CloseMode::KeepOpen, "{phase:?}");
                 connection.transferred.store(bytes, Relaxed);
                 connection.tick();

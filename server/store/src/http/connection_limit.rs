@@ -65,7 +65,9 @@ impl ConnectionLimit {
             if let Ok(permit) = timeout(EVICTION_TIMEOUT, self.free.clone().acquire_owned()).await {
                 break permit.expect("the semaphore is never closed");
             }
-            self.connections().values().for_each(|connection| connection.force_evict());
+            for connection in self.connections().values() {
+                connection.force_evict();
+            }
             self.evict_one();
         };
         let connection = Arc::new(ConnState::new(self.budget.clone(), self.per_ip.add(address.ip())));
@@ -76,7 +78,9 @@ impl ConnectionLimit {
 
     /// Called once a second.
     pub(super) fn tick(&self) {
-        self.connections().values().for_each(|connection| connection.tick());
+        for connection in self.connections().values() {
+            connection.tick();
+        }
         lock(&self.eviction_queue).clear();
     }
 
@@ -90,7 +94,8 @@ impl ConnectionLimit {
 
     /// Evicts the most [idle](ConnState::idleness) connection of the address that has the most connections.
     fn evict_one(&self) {
-        let (connections, mut next) = (self.connections(), lock(&self.eviction_queue));
+        let connections = self.connections();
+        let mut next = lock(&self.eviction_queue);
         let stays = |connection: &ConnState| connection.close_mode() < CloseMode::Graceful;
         next.retain(|key| connections.get(key).is_some_and(|connection| stays(connection)));
         if next.is_empty() {

@@ -64,12 +64,16 @@ impl MessageFraming {
 
     /// How many of `bytes`, which is not empty, to consume, and whether they end a message.
     fn step(&mut self, bytes: &[u8]) -> (usize, bool) {
-        let (first, available) = (bytes[0], bytes.len());
+        let first = bytes[0];
+        let available = bytes.len();
         match &mut self.syntax {
             Syntax::Whole => (available, false),
             Syntax::Grpc { length, is_compressed, .. } if self.partial_bytes < PREFIX_BYTES => {
                 match self.partial_bytes {
-                    0 => (*length, *is_compressed) = (0, first != 0),
+                    0 => {
+                        *length = 0;
+                        *is_compressed = first != 0;
+                    }
                     _ => *length = *length << 8 | u32::from(first),
                 }
                 self.longest = self.longest.max((*length as usize).saturating_add(PREFIX_BYTES));
@@ -77,7 +81,8 @@ impl MessageFraming {
             }
             Syntax::Grpc { length, is_compressed, tail } => {
                 let missing = *length as usize - (self.partial_bytes - PREFIX_BYTES);
-                let (taken, ends) = (missing.min(available), missing <= available);
+                let taken = missing.min(available);
+                let ends = missing <= available;
                 if *is_compressed {
                     let last = &bytes[taken.saturating_sub(4)..taken];
                     *tail = last.iter().fold(*tail, |tail, byte| tail >> 8 | u32::from(*byte) << 24);
@@ -119,7 +124,9 @@ mod tests {
                     },
                     0,
                 );
-                body.chunks(cut).for_each(|piece| framing.feed(piece));
+                for piece in body.chunks(cut) {
+                    framing.feed(piece);
+                }
                 assert_eq!((framing.longest(), framing.is_between_messages()), (longest, is_between), "{body:?}");
             }
         }

@@ -85,7 +85,8 @@ impl HandshakeLimiter {
         from: SocketAddr,
         per_ip: &IpState,
     ) -> Option<ClientSocket> {
-        let (start, mut first) = (Instant::now(), [0]);
+        let start = Instant::now();
+        let mut first = [0];
         // Load balancers' health checks only connect, which is not a failure.
         timeout(HANDSHAKE_TIMEOUT, tcp.peek(&mut first)).await.ok()?.ok().filter(|len| *len > 0)?;
         let result = match first {
@@ -138,7 +139,8 @@ impl HandshakeLimiter {
     fn log(&self, client: SocketAddr, why: String) {
         let mut failures = lock(&self.failures);
         if failures.since.elapsed() >= LOG_INTERVAL {
-            (failures.since, failures.reasons) = (Instant::now(), BTreeSet::new());
+            failures.since = Instant::now();
+            failures.reasons = BTreeSet::new();
         }
         if failures.reasons.len() >= REASONS_MAX || failures.reasons.contains(&why) {
             failures.unlogged += 1;

@@ -230,7 +230,8 @@ mod tests {
     #[test]
     fn authentication_lifts_the_check_on_loopback_except_for_browsers_and_metrics() {
         let all = hosts();
-        let (api, metrics) = (all.for_listener(true, None, false), all.for_listener(true, None, true));
+        let api = all.for_listener(true, None, false);
+        let metrics = all.for_listener(true, None, true);
         let foreign = |headers: &[(&str, &str)]| request("GET", "/metrics", "lb.example.org", headers);
         assert!(api.check(&foreign(&[]), &ClientOrigin::default()).is_err(), "the node has not started");
         all.auth.set_source(|| true);

@@ -57,7 +57,9 @@ pub(super) async fn respond(stream: &mut TrackedSocket, error: &hyper::Error, un
     // The method is no longer known.
     let (head, body) = problem(error, unread).with_outcome(Outcome::NotApplied).into_response().into_parts();
     let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
-    let (status, date, length) = (head.status, httpdate::fmt_http_date(SystemTime::now()), body.len());
+    let status = head.status;
+    let date = httpdate::fmt_http_date(SystemTime::now());
+    let length = body.len();
     let mut bytes = format!("HTTP/1.1 {status}\r\nconnection: close\r\ndate: {date}\r\n").into_bytes();
     for (name, value) in &head.headers {
         bytes.extend([name.as_ref(), &b": "[..], value.as_bytes(), b"\r\n"].concat());
@@ -68,7 +70,8 @@ pub(super) async fn respond(stream: &mut TrackedSocket, error: &hyper::Error, un
 }
 
 fn problem(error: &hyper::Error, unread: &[u8]) -> Problem {
-    let (text, kib) = (error.to_string(), BUFFER_BYTES_MAX >> 10);
+    let text = error.to_string();
+    let kib = BUFFER_BYTES_MAX >> 10;
     if !error.is_parse_too_large() {
         let cause = CAUSES.iter().find(|(word, _)| text.contains(word));
         return Problem::invalid(cause.map_or(text.as_str(), |(_, detail)| detail));

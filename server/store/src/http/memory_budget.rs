@@ -217,7 +217,8 @@ mod tests {
 
     #[test]
     fn connection_gets_at_most_half_and_a_guaranteed_minimum() {
-        let (global, address) = (Arc::new(GlobalBudget::default()), Arc::new(UsedBytes::default()));
+        let global = Arc::new(GlobalBudget::default());
+        let address = Arc::new(UsedBytes::default());
         let [a, b, c] = [(); 3].map(|()| MemoryBudget::new(global.clone(), address.clone()));
         let fill = |one: &Arc<MemoryBudget>, bytes| {
             Vec::from_iter(std::iter::from_fn(|| one.try_charge(BudgetKind::Responses, bytes)))
@@ -237,7 +238,9 @@ mod tests {
         let budgets = [(); 8].map(|()| MemoryBudget::new(global.clone(), Arc::default()));
         let mib = budgets.each_ref().map(|budget| (0..100).take_while(|_| budget.reserve(1 << 20)).count());
         assert_eq!(mib, [64, 21, 7, 2, 2, 2, 2, 2]);
-        budgets.iter().for_each(|budget| budget.release());
+        for budget in &budgets {
+            budget.release();
+        }
         assert_eq!(global.used.bytes(BudgetKind::Http1), 0);
     }
 }

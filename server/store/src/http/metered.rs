@@ -50,7 +50,8 @@ impl<B: HttpBody> MeteredBody<B> {
         self.framing.feed(chunk);
         self.received += chunk.len();
         if self.received >= PROGRESS_BYTES || self.may_pause() {
-            (self.received, self.deadline) = (0, None);
+            self.received = 0;
+            self.deadline = None;
         }
         if self.framing.longest() > self.allowed {
             let mut charged = lock(&self.charged);

@@ -135,7 +135,9 @@ impl HttpServer {
     ) {
         let files = tls.as_ref().map(|tls| tls.files.clone());
         let hosts = Arc::new(self.hosts.for_listener(listener.is_local(), files, is_monitoring));
-        let (number, mut tasks, mut stopping) = (self.limit.next_id(), JoinSet::new(), pin!(stopping));
+        let number = self.limit.next_id();
+        let mut tasks = JoinSet::new();
+        let mut stopping = pin!(stopping);
         loop {
             let (stream, address) = tokio::select! {
                 biased;
@@ -147,7 +149,8 @@ impl HttpServer {
             tasks.spawn(self.clone().serve_connection(stream, permit, tls.clone(), hosts.clone(), routes.clone()));
             while tasks.try_join_next().is_some() {}
         }
-        let (start, mut listener) = (Instant::now(), Some(listener));
+        let start = Instant::now();
+        let mut listener = Some(listener);
         while start.elapsed() < BACKLOG_DRAIN_TIMEOUT
             && let Some((stream, address)) = next_or_close(&mut listener)
         {
@@ -158,11 +161,14 @@ impl HttpServer {
         while !tasks.is_empty() && start.elapsed() < DRAIN_TIMEOUT {
             let is_late = start.elapsed() >= DRAIN_READ_TIMEOUT;
             let own = (number, 0)..=(number, u64::MAX);
-            self.limit.connections().range(own).for_each(|(_, connection)| connection.drain_tick(is_late));
+            for (_, connection) in self.limit.connections().range(own) {
+                connection.drain_tick(is_late);
+            }
             let _ = timeout(DRAIN_TICK_INTERVAL, async { while tasks.join_next().await.is_some() {} }).await;
         }
         if !tasks.is_empty() {
-            let (connections, seconds) = (tasks.len(), DRAIN_TIMEOUT.as_secs());
+            let connections = tasks.len();
+            let seconds = DRAIN_TIMEOUT.as_secs();
             tracing::warn!(connections, seconds, "aborting requests that are still in flight at shutdown");
             tasks.shutdown().await;
         }
@@ -193,9 +199,10 @@ impl HttpServer {
         let certificate_name = socket.certificate_name.take();
         let origin = ClientOrigin { address: Some(permit.address.ip().to_canonical()), certificate_name };
         // Boxed, so that a connection needs no memory for these futures before it sends anything.
-        match is_http2 {
-            true => Box::pin(http2::serve(socket, connection, &hosts, &tracked, &origin, routes)).await,
-            false => Box::pin(serve_http1(socket, connection, &hosts, &tracked, &origin, routes)).await,
+        if is_http2 {
+            Box::pin(http2::serve(socket, connection, &hosts, &tracked, &origin, routes)).await
+        } else {
+            Box::pin(serve_http1(socket, connection, &hosts, &tracked, &origin, routes)).await
         }
     }
 }

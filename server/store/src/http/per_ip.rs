@@ -27,7 +27,8 @@ pub(super) struct IpState {
 
 impl Default for IpState {
     fn default() -> Self {
-        let (handshakes, cpu_permits) = (Semaphore::new(HANDSHAKES_PER_IP), Semaphore::new(CPU_PERMITS_PER_IP));
+        let handshakes = Semaphore::new(HANDSHAKES_PER_IP);
+        let cpu_permits = Semaphore::new(CPU_PERMITS_PER_IP);
         Self { connections: AtomicUsize::default(), used: Arc::default(), handshakes, cpu_permits }
     }
 }
@@ -52,7 +53,8 @@ impl IpTable {
     }
 
     pub(super) fn remove(&self, address: IpAddr) {
-        let (mut all, network) = (lock(&self.0), network_of(address));
+        let mut all = lock(&self.0);
+        let network = network_of(address);
         if all.get(&network).is_some_and(|state| state.connections.fetch_sub(1, Relaxed) == 1) {
             all.remove(&network);
         }
@@ -69,7 +71,9 @@ mod tests {
         let addresses = ["10.0.0.1", "::ffff:10.0.0.1", "10.0.0.2", "2001:db8::1", "2001:db8::2:1", "2001:db8:0:1::1"];
         let addresses = addresses.map(|address| address.parse().expect(address));
         assert_eq!(addresses.map(|address| sources.add(address).connections()), [1, 2, 1, 1, 2, 1]);
-        addresses.into_iter().for_each(|address| sources.remove(address));
+        for address in addresses {
+            sources.remove(address);
+        }
         assert!(lock(&sources.0).is_empty());
     }
 }

@@ -80,9 +80,10 @@ fn request_body(connection: &Arc<ConnState>, call: CallInfo, body: Incoming) -> 
         return Body::empty();
     }
     let body = RequestBody { body, connection: connection.clone(), call, bytes: 0, is_complete: false };
-    match call.is_duplex {
-        true => Body::new(MeteredBody::new(body, call, connection.budget().clone(), SharedCharge::default())),
-        false => Body::new(body),
+    if call.is_duplex {
+        Body::new(MeteredBody::new(body, call, connection.budget().clone(), SharedCharge::default()))
+    } else {
+        Body::new(body)
     }
 }
 

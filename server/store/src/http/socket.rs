@@ -46,7 +46,8 @@ impl ClientSocket {
 
     /// Whether the stream starts with `bytes`. Waits only while that is undecided, and consumes nothing.
     pub(super) async fn starts_with<const N: usize>(&mut self, bytes: &[u8; N]) -> io::Result<bool> {
-        let (mut first, mut len) = ([0; N], 0);
+        let mut first = [0; N];
+        let mut len = 0;
         while len < N && bytes.starts_with(&first[..len]) {
             match self.read(&mut first[len..]).await? {
                 0 => break,

@@ -11,9 +11,11 @@ pub(super) async fn log_progress(node: Node) {
     let mut logged = None;
     loop {
         tokio::time::sleep(LOG_INTERVAL).await;
-        let (cluster, metrics) = (node.cluster(), node.metrics());
+        let cluster = node.cluster();
+        let metrics = node.metrics();
         let own = cluster.nodes.iter().find(|member| member.id == cluster.node_id);
-        let (applied, received) = (metrics.applied_index, metrics.last_index);
+        let applied = metrics.applied_index;
+        let received = metrics.last_index;
         let is_caught_up = applied >= metrics.committed_index && node.health().ready.is_ok();
         if own.is_some_and(|own| own.voter || own.member.stays_learner && is_caught_up) {
             return logged.map_or((), |_| tracing::info!(applied, "this node has joined, and has caught up"));

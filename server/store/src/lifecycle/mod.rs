@@ -126,9 +126,13 @@ impl Bound {
     fn service(&mut self, node: Node) -> Service {
         let service = Service::with_options(node, self.settings.options);
         service.set_observer(self.request_log.clone());
-        self.seal.take().into_iter().for_each(|seal| service.set_etcd_seal(seal));
+        if let Some(seal) = self.seal.take() {
+            service.set_etcd_seal(seal);
+        }
         service.set_host(LocalHost::new(&self.settings.node, self.tls.take()));
-        self.settings.auditor.take().into_iter().for_each(|auditor| service.set_auditor(auditor));
+        if let Some(auditor) = self.settings.auditor.take() {
+            service.set_auditor(auditor);
+        }
         let source = service.clone();
         self.authentication.set_source(move || source.requires_authentication());
         service
@@ -145,7 +149,8 @@ impl Bound {
         servers.run(catch_up::log_progress(service.node().clone()));
         let waiting = service.clone();
         servers.accept_after(async move { waiting.wait_until_ready().await });
-        let (metrics, limits) = (MetricsExporter::new(service.clone(), Some(machine)), Limits::default());
+        let metrics = MetricsExporter::new(service.clone(), Some(machine));
+        let limits = Limits::default();
         servers.run(metrics.clone().sample_periodically());
         let (api, methods) = router(service.clone(), limits);
         let running = Arc::new(Running {
@@ -169,7 +174,8 @@ impl Bound {
                 dialect::router(name, service.clone(), limits).layer(metrics.layer(RouteSet::Dialect)).into()
             }
             ListenerKind::Api => {
-                let (router, counter) = (kind.restrict(with_app.clone(), has_gateway), metrics.layer(RouteSet::Native));
+                let router = kind.restrict(with_app.clone(), has_gateway);
+                let counter = metrics.layer(RouteSet::Native);
                 Routes::with_grpc(router, methods.clone(), counter)
             }
             ListenerKind::Http => kind.restrict(with_app.clone(), has_gateway).into(),

@@ -58,7 +58,8 @@ pub(super) async fn bind_all(all: &[ListenerConfig], tls: Option<&AcceptorTls>) 
                 (socket, endpoint.clone())
             }
         };
-        let (tls, router) = (tls.filter(|_| has_tls).cloned(), RouterCell::new(SetOnce::new()));
+        let tls = tls.filter(|_| has_tls).cloned();
+        let router = RouterCell::new(SetOnce::new());
         sockets.push((socket, ClientListener { endpoint, kind, tls, router }));
     }
     Ok(sockets)
@@ -82,7 +83,9 @@ impl Servers {
     /// transferred it would respond with "no leader", and after 30 seconds of that Kubernetes lists everything again.
     pub(super) fn start(http: impl FnOnce() -> Arc<HttpServer>, sockets: BoundSockets, is_migrating: bool) -> Self {
         let accepts_clients = Arc::new(SetOnce::new_with((!is_migrating).then_some(())));
-        let (tasks, ticker, stop) = (JoinSet::new(), JoinSet::new(), watch::Sender::new(false));
+        let tasks = JoinSet::new();
+        let ticker = JoinSet::new();
+        let stop = watch::Sender::new(false);
         let mut servers = Self { all: Vec::new(), tasks, ticker, stop, accepts_clients };
         // An HTTP server raises the process's limit of open files.
         if sockets.is_empty() {
@@ -91,7 +94,8 @@ impl Servers {
         let http = http();
         servers.ticker.spawn(http.clone().run_ticker());
         for (socket, listener) in sockets {
-            let (router, tls) = (listener.router.clone(), listener.tls.clone());
+            let router = listener.router.clone();
+            let tls = listener.tls.clone();
             let starting =
                 Routes::from(startup_router(router.clone(), !matches!(listener.kind, ListenerKind::Dialect(_))));
             let routes = move || router.get().and_then(Option::as_ref).unwrap_or(&starting).clone();
@@ -163,7 +167,9 @@ impl Servers {
         self.stop.send_replace(true);
         let _ = self.accepts_clients.set(());
         // Rejects the requests that wait for startup. A router that is already installed stays.
-        self.all.iter().for_each(|server| drop(server.router.set(None)));
+        for server in &self.all {
+            drop(server.router.set(None));
+        }
     }
 
     /// Waits until all clients are drained, for at most [`DRAIN_TIMEOUT`](crate::http::DRAIN_TIMEOUT).

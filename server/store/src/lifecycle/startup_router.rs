@@ -67,7 +67,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn starting_node_is_live_but_not_ready_and_requests_wait() {
         let cell = RouterCell::new(SetOnce::new());
-        let (api, dialect) = (startup_router(cell.clone(), true), startup_router(cell.clone(), false));
+        let api = startup_router(cell.clone(), true);
+        let dialect = startup_router(cell.clone(), false);
         assert_eq!(send(&api, Method::GET, "/livez").await, (200, "ok".to_owned()));
         let start = tokio::time::Instant::now();
         assert_eq!(send(&api, Method::GET, "/readyz").await.0, 503);

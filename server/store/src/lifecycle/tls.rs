@@ -34,7 +34,8 @@ fn beside_etcds(files: &TlsFiles) -> TlsFiles {
     if Certificate::read(&files.cert).is_ok_and(|found| found[0].subject == "O=etcd") {
         own.cert.set_file_name("quorate-cert.pem");
         own.key.set_file_name("quorate-key.pem");
-        let (theirs, ours) = (files.cert.display(), own.cert.display());
+        let theirs = files.cert.display();
+        let ours = own.cert.display();
         tracing::warn!(
             "--auto-tls: etcd's {theirs} has an unsupported key (P-521), so this node uses {ours}; give that to \
              clients that verify the certificate"

@@ -42,7 +42,8 @@ impl Store {
         let member = view.membership().members.get(&self.node.node_id());
         let name = member.ok_or_else(|| not_ready("this node is not a member of the cluster"))?.name.clone();
         let flags = MemberFlags::new(&name, initial.settings(), initial.retention);
-        let (before, is_recorded) = (limits(&name, &view)?, view.query(|state| flags.is_recorded(state))?);
+        let before = limits(&name, &view)?;
+        let is_recorded = view.query(|state| flags.is_recorded(state))?;
         drop(view);
         let mut after = before.clone();
         if !is_recorded {

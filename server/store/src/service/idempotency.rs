@@ -30,7 +30,8 @@ impl Idempotency {
 
     /// Two requests with the same `key` are identical if all their `parts` are.
     pub(crate) fn new<'a>(key: &[u8], parts: impl IntoIterator<Item = &'a [u8]>) -> Self {
-        let (key, fingerprint) = (hash([key]), hash(parts));
+        let key = hash([key]);
+        let fingerprint = hash(parts);
         Self(Some(Arc::new(IdempotencyKey { key, fingerprint, is_replayed: AtomicBool::new(false) })))
     }
 

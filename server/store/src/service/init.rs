@@ -95,9 +95,10 @@ impl Store {
             // The client's own request is not applied, whatever the outcome of this command.
             self.as_node().propose(&command, Idempotency::NONE).await.map_err(Error::before_write)?;
         }
-        match self.load_identity(&self.read_timed(Consistency::Linearizable).await?)? {
-            true => Ok(()),
-            false => Err(Error::NotApplied(Reason::NotReady("this node is not a member of the cluster".to_owned()))),
+        if self.load_identity(&self.read_timed(Consistency::Linearizable).await?)? {
+            Ok(())
+        } else {
+            Err(Error::NotApplied(Reason::NotReady("this node is not a member of the cluster".to_owned())))
         }
     }
 

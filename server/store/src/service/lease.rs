@@ -66,15 +66,19 @@ impl Store {
     /// Older versions of the state machine let any user renew any lease. They reject anonymous callers.
     async fn check_renewal(&self, ids: Vec<i64>) -> Result<()> {
         let view = self.view(Consistency::Linearizable).await?;
-        let (permissions, ids) = (self.permissions(&view)?, BTreeSet::from_iter(ids));
+        let permissions = self.permissions(&view)?;
+        let ids = BTreeSet::from_iter(ids);
         Ok(self.query(&view, move |state| ids.iter().try_for_each(|id| permissions.write_lease(state, *id))).await??)
     }
 
     pub(crate) async fn time_to_live(&self, id: i64, with_keys: bool) -> Result<Reserved<LeaseDetails>> {
         let view = self.view(Consistency::Linearizable).await?;
-        let (now, permissions, header) = (view.now(), self.permissions(&view)?, self.header_of(&view)?);
+        let now = view.now();
+        let permissions = self.permissions(&view)?;
+        let header = self.header_of(&view)?;
         let read = move |state: &dyn StateRef, reserve: Reserve<'_>| {
-            let (mut keys, mut bytes) = (Vec::new(), 0);
+            let mut keys = Vec::new();
+            let mut bytes = 0;
             if with_keys {
                 permissions.read_lease(state, id)?;
                 quorate_kv::each_attached(state, id, &[], &mut |key| {
@@ -93,9 +97,11 @@ impl Store {
     /// Lists all leases. As in etcd, the caller needs read permission for the keys of all of them.
     pub(crate) async fn leases(&self) -> Result<Reserved<(ResponseHeader, Vec<i64>)>> {
         let view = self.view(Consistency::Linearizable).await?;
-        let (permissions, header) = (self.permissions(&view)?, self.header_of(&view)?);
+        let permissions = self.permissions(&view)?;
+        let header = self.header_of(&view)?;
         let read = move |state: &dyn StateRef, reserve: Reserve<'_>| {
-            let (mut ids, mut permitted) = (Vec::new(), Ok(()));
+            let mut ids = Vec::new();
+            let mut permitted = Ok(());
             quorate_kv::each_lease(state, 0, &mut |id| {
                 permitted = permissions.read_lease(state, id);
                 ids.push(id);
@@ -109,7 +115,8 @@ impl Store {
     /// Lists the leases after an id (compared unsigned) whose keys the caller may read, and whether more follow.
     pub(crate) async fn leases_after(&self, after: i64, limit: usize) -> Result<(Vec<LeaseSummary>, bool)> {
         let view = self.view(Consistency::Linearizable).await?;
-        let (now, permissions) = (view.now(), self.permissions(&view)?);
+        let now = view.now();
+        let permissions = self.permissions(&view)?;
         let read = move |state: &dyn StateRef| {
             let mut leases = Vec::new();
             quorate_kv::each_lease(state, after, &mut |id| {

@@ -92,7 +92,8 @@ crate::sync::without_shuttle!(
 
         #[test]
         fn released_permit_goes_to_the_first_remaining_waiter() {
-            let (limiter, cx) = (WorkLimiter::new(RUNNING_MAX), Context::from_waker(Waker::noop()));
+            let limiter = WorkLimiter::new(RUNNING_MAX);
+            let cx = Context::from_waker(Waker::noop());
             let mut running = Vec::from_iter((0..RUNNING_MAX).map(|_| limiter.enqueue()));
             let mut waiting = [(); 3].map(|()| limiter.enqueue());
             assert!(

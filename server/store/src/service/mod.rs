@@ -164,7 +164,8 @@ impl Store {
 
     /// The response header for `revision`.
     pub(crate) fn header(&self, revision: u64) -> ResponseHeader {
-        let (cluster_id, member_id) = (self.public_cluster_id(), self.public_id.load(Ordering::Acquire));
+        let cluster_id = self.public_cluster_id();
+        let member_id = self.public_id.load(Ordering::Acquire);
         let raft_term = self.node.term();
         ResponseHeader { cluster_id, member_id, revision: revision.cast_signed(), raft_term }
     }

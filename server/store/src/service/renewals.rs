@@ -55,7 +55,8 @@ impl RenewalQueue {
         let mut completed = None;
         if state.waiting.is_empty() {
             let (sender, receiver) = oneshot::channel();
-            (state.is_incomplete, completed) = (Some(sender), Some(receiver));
+            state.is_incomplete = Some(sender);
+            completed = Some(receiver);
         }
         state.waiting_leases += renewal.ids.len();
         state.waiting.push(renewal);
@@ -96,7 +97,9 @@ impl PendingBatch {
 impl Drop for PendingBatch {
     fn drop(&mut self) {
         if let Some(store) = &self.0 {
-            store.renewals.take().into_iter().for_each(|renewal| store.renewals.finish(renewal.ids.len()));
+            for renewal in store.renewals.take() {
+                store.renewals.finish(renewal.ids.len());
+            }
         }
     }
 }
@@ -104,7 +107,8 @@ impl Drop for PendingBatch {
 /// Splits a batch into writes, each of which is authorized for one caller.
 fn into_writes(mut batch: Vec<Renewal>, leases_max: usize) -> Vec<Vec<Renewal>> {
     batch.sort_by(|a, b| a.context.user().cmp(&b.context.user()));
-    let (mut writes, mut leases) = (Vec::<Vec<Renewal>>::new(), 0);
+    let mut writes = Vec::<Vec<Renewal>>::new();
+    let mut leases = 0;
     for renewal in batch {
         leases += renewal.ids.len();
         match writes.last_mut() {
@@ -123,7 +127,8 @@ fn into_writes(mut batch: Vec<Renewal>, leases_max: usize) -> Vec<Vec<Renewal>> 
 /// Writes the renewals of one caller, and responds to them. Gives up when all of their streams have ended.
 async fn write(store: &Store, mut renewals: Vec<Renewal>) {
     let ids = Vec::from_iter(renewals.iter().flat_map(|renewal| &renewal.ids).copied());
-    let (leases, caller) = (ids.len(), store.with_context(renewals[0].context.clone()));
+    let leases = ids.len();
+    let caller = store.with_context(renewals[0].context.clone());
     let abandoned = async {
         for renewal in &mut renewals {
             renewal.response.cancellation().await;
@@ -188,7 +193,8 @@ mod tests {
         for id in 1..=3 {
             store.grant(id, 100 * id, Idempotency::NONE).await.expect("it is granted");
         }
-        let (before, other) = (node.metrics().last_index, store.as_node());
+        let before = node.metrics().last_index;
+        let other = store.as_node();
         let requests =
             [(&store, vec![3, 9]), (&store, vec![1]), (&store, vec![2; RENEWAL_BATCH_MAX]), (&other, vec![2])];
         let renewed = join_all(requests.map(|(store, ids)| store.renew_batched(ids))).await;

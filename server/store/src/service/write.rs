@@ -80,9 +80,11 @@ impl Store {
     ) -> Result<Reserved<Executed>> {
         let permit = Runtime::timeout(HEAVY_TIMEOUT, self.heavy_txns.acquire()).await;
         let permit = permit.map_err(|_| Error::NotApplied(Reason::Overloaded))?;
-        let (store, idempotency) = (self.clone(), idempotency.clone());
+        let store = self.clone();
+        let idempotency = idempotency.clone();
         uncancellable(async move {
-            let (_permit, value) = (permit, store.execute(&command, &idempotency).await?);
+            let _permit = permit;
+            let value = store.execute(&command, &idempotency).await?;
             let len = match &value.outcome {
                 KvOutcome::Txn(txn) => txn.encoded_len(),
                 KvOutcome::Put { prev_kv: Some(kv), .. } => kv.encoded_len(),

@@ -63,7 +63,9 @@ pub fn cursor(key: &[u8], revision: Option<u64>) -> String {
     let mut text = encode(key);
     if revision.is_some() || text.contains('%') || text.as_bytes().first() == Some(&HEXADECIMAL) {
         text = char::from(HEXADECIMAL).to_string();
-        key.iter().for_each(|byte| write!(text, "{byte:02X}").expect("a String takes everything"));
+        for byte in key {
+            write!(text, "{byte:02X}").expect("a String takes everything");
+        }
     }
     text.extend(revision.map(|revision| format!(".{revision}")));
     text

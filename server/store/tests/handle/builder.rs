@@ -102,7 +102,8 @@ async fn directory_is_released_by_a_stop_and_by_the_last_drop() {
 
     let dropped = builder().start().await.expect("the directory is free");
     within(dropped.ready()).await.expect("it runs");
-    let (mut watch, lock) = (dropped.watch_after("a", 0), dropped.lock("l", LONG).await.expect("it is free"));
+    let mut watch = dropped.watch_after("a", 0);
+    let lock = dropped.lock("l", LONG).await.expect("it is free");
     within(watch.next_event()).await.expect("the key is there");
     drop((dropped, watch, lock));
     eventually(async || async { builder().start().await.ok()?.stop().await.ok() }.await.is_some()).await;

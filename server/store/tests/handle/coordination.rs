@@ -11,11 +11,13 @@ use crate::{LONG, eventually, single, three, within};
 #[tokio::test]
 async fn lease_outlives_its_ttl_and_ends_when_dropped() -> Result<(), Error> {
     let store = single().await;
-    let (lease, dropped) = (store.lease(Duration::from_millis(4500)).await?, store.lease(LONG).await?);
+    let lease = store.lease(Duration::from_millis(4500)).await?;
+    let dropped = store.lease(LONG).await?;
     assert_eq!(lease.ttl(), Duration::from_secs(5));
     lease.put("renewed", "").await?;
     dropped.put("dropped", "").await?;
-    let (mut changes, id) = (store.watch("dropped").await?, dropped.id());
+    let mut changes = store.watch("dropped").await?;
+    let id = dropped.id();
     drop(dropped);
     assert!(matches!(within(changes.next_event()).await?, Event::Delete { .. }));
     let late = store.txn(Txn::new().then(Op::put_with_lease("late", "", id))).await;
@@ -49,9 +51,11 @@ async fn lock_excludes_others_and_fences_a_former_holder() -> Result<(), Error> 
     assert!(stores[1].try_lock("l/nested", LONG).await?.is_some());
     // A waiter that gives up must not block the next one.
     assert!(stores[1].timeout(Duration::from_millis(300), stores[1].lock("l", LONG)).await.is_none());
-    let (token, held) = (first.token(), first.held());
+    let token = first.token();
+    let held = first.held();
     let (second, unlocked) = within(async { tokio::join!(stores[2].lock("l", LONG), first.unlock()) }).await;
-    let (second, ()) = (second?, unlocked?);
+    let second = second?;
+    let () = unlocked?;
     assert!(second.token() > token);
     assert!(!stores[0].txn(Txn::new().when(held).then(Op::put("a", ""))).await?.succeeded);
     assert!(stores[0].txn(Txn::new().when(second.held())).await?.succeeded);

@@ -10,7 +10,8 @@ use crate::{eventually, single, within};
 #[tokio::test]
 async fn keys_have_revisions_versions_and_a_history() -> Result<(), Error> {
     let store = single().await;
-    let (first, second) = (store.put("a", "1").await?, store.put(b"a", vec![0xff]).await?);
+    let first = store.put("a", "1").await?;
+    let second = store.put(b"a", vec![0xff]).await?;
     let entry = store.get("a").await?.expect("it exists");
     assert_eq!((entry.create_revision, entry.mod_revision, entry.version), (first, second, 2));
     assert_eq!((&entry.value[..], entry.lease), (&[0xff][..], None));
@@ -53,7 +54,8 @@ async fn invalid_requests_are_rejected_permanently() -> Result<(), Error> {
 async fn transaction_applies_one_branch() -> Result<(), Error> {
     let store = single().await;
     let create = Txn::new().when(Compare::absent("a")).then(Op::put("a", Json(1))).otherwise(Op::get("a"));
-    let (created, found) = (store.txn(create.clone()).await?, store.txn(create).await?);
+    let created = store.txn(create.clone()).await?;
+    let found = store.txn(create).await?;
     assert!(created.succeeded && created.entries.is_empty() && !found.succeeded);
     let entry = found.entries[0].clone().expect("it exists");
     assert_eq!((entry.json::<u8>()?, entry.mod_revision, found.revision), (1, created.revision, created.revision));
@@ -75,7 +77,8 @@ async fn scan_reads_every_page_at_one_revision() -> Result<(), Error> {
         let puts = (100 * hundred..100 * hundred + 100).map(|number| Op::put(key(number), "old"));
         assert!(store.txn(puts.fold(Txn::new(), Txn::then)).await?.succeeded);
     }
-    let (scan, overtaken) = (store.scan("k/").await?, store.scan("k/").await?);
+    let scan = store.scan("k/").await?;
+    let overtaken = store.scan("k/").await?;
     store.delete(key(500)).await?;
     let newest = store.put(key(999), "new").await?;
     assert_eq!(scan.revision(), newest - 2);
@@ -92,7 +95,8 @@ async fn scan_reads_every_page_at_one_revision() -> Result<(), Error> {
 async fn watch_reports_exactly_the_later_changes_of_its_keys() -> Result<(), Error> {
     let store = single().await;
     let before = store.put("a/1", "before").await?;
-    let (mut prefix, mut key) = (store.watch_prefix("a/").await?, store.watch("a/1").await?);
+    let mut prefix = store.watch_prefix("a/").await?;
+    let mut key = store.watch("a/1").await?;
     assert!(store.txn(Txn::new().then(Op::put("a/10", "x")).then(Op::delete("a/1"))).await?.succeeded);
     store.put("b", "other").await?;
     store.put("a/2", "last").await?;

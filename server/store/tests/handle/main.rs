@@ -56,7 +56,8 @@ async fn http(url: &str, request: &str, body: &str) -> std::io::Result<(u16, Str
     let address = url.trim_start_matches("http://").to_owned();
     let request = format!("{request} HTTP/1.0\r\nHost: {address}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     let exchange = move || {
-        let (mut stream, mut response) = (TcpStream::connect(address)?, String::new());
+        let mut stream = TcpStream::connect(address)?;
+        let mut response = String::new();
         stream.set_read_timeout(Some(PATIENCE))?;
         stream.write_all(request.as_bytes())?;
         stream.read_to_string(&mut response)?;

@@ -56,9 +56,14 @@ impl History {
         history.apply(AuthCommand::BeginWithRoot(password("root")).into_command());
         history.apply(AuthCommand::AddUser(password("ann")).into_command());
         history.apply(AuthCommand::GrantRole(root_role()).into_command());
-        past.iter().for_each(|step| history.step(*step));
-        (history.start, history.views) = (history.state.clone(), Vec::new());
-        steps.iter().for_each(|step| history.step(*step));
+        for step in past {
+            history.step(*step);
+        }
+        history.start = history.state.clone();
+        history.views = Vec::new();
+        for step in steps {
+            history.step(*step);
+        }
         history
     }
 
@@ -80,7 +85,8 @@ impl History {
             Step::DeletePrefix(prefix) => {
                 self.changes
                     .extend(self.keys.extract_if(.., |key| key.starts_with(prefix)).map(|key| change(key, false)));
-                let (key, range_end) = (prefix.into(), format!("{prefix}~").into());
+                let key = prefix.into();
+                let range_end = format!("{prefix}~").into();
                 self.write([Request::DeleteRange(DeleteRangeRequest { key, range_end, prev_kv: false })]);
             }
             Step::Sweep => {

@@ -26,9 +26,11 @@ fn enter_and_leave(inside: &AtomicUsize, inside_max: usize) {
 fn every_waiter_gets_a_work_permit_within_the_limit() {
     explore_schedules(|| {
         let running_max = one_of(&[1, 2]);
-        let (limiter, running) = (WorkLimiter::new(running_max), Arc::new(AtomicUsize::new(0)));
+        let limiter = WorkLimiter::new(running_max);
+        let running = Arc::new(AtomicUsize::new(0));
         join([false, true, false, false].map(|gives_up| {
-            let (limiter, running) = (limiter.clone(), running.clone());
+            let limiter = limiter.clone();
+            let running = running.clone();
             spawn(async move {
                 let permit = limiter.acquire();
                 if let Some(_permit) = if gives_up { permit.now_or_never() } else { Some(permit.await) } {
@@ -44,10 +46,12 @@ fn every_waiter_gets_a_work_permit_within_the_limit() {
 #[test]
 fn an_address_checks_one_password_at_a_time() {
     explore_schedules(|| {
-        let (throttle, checking) = (Arc::new(LoginThrottle::new()), Arc::new(AtomicUsize::new(0)));
+        let throttle = Arc::new(LoginThrottle::new());
+        let checking = Arc::new(AtomicUsize::new(0));
         let address = Some([10, 0, 0, 1].into());
         join(["ann", "ann", "bob"].map(|name| {
-            let (throttle, checking) = (throttle.clone(), checking.clone());
+            let throttle = throttle.clone();
+            let checking = checking.clone();
             spawn(async move {
                 let mut attempt = throttle.start(address, name).await.expect("few attempts wait");
                 attempt.acquire_address().await.expect("few attempts wait");

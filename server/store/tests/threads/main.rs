@@ -63,5 +63,7 @@ fn spawn(task: impl Future<Output = ()> + Send + 'static) -> thread::JoinHandle<
 }
 
 fn join(threads: impl IntoIterator<Item = thread::JoinHandle<()>>) {
-    threads.into_iter().for_each(|thread| thread.join().expect("it does not panic"));
+    for thread in threads {
+        thread.join().expect("it does not panic");
+    }
 }

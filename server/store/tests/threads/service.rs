@@ -42,7 +42,8 @@ pub(crate) struct Store {
 impl Store {
     pub(crate) fn new(view: View, caller: Caller, step_rows: u64, watches_bytes: usize) -> Self {
         let budgets = Budgets { step: Work { rows: step_rows, bytes: 1 << 20 }, ..Budgets::default() };
-        let (node, hub) = (Arc::new(Node::new(view)), Arc::new(WatchHub::new(watches_bytes)));
+        let node = Arc::new(Node::new(view));
+        let hub = Arc::new(WatchHub::new(watches_bytes));
         Self { node, hub, options: StoreOptions { budgets, ..StoreOptions::default() }, caller }
     }
 

@@ -58,10 +58,12 @@ fn explore(steps: &[Step]) {
     let history = Arc::new(History::new(&PAST, steps));
     explore_schedules(move || {
         // The small budgets split revisions, evict events from the cache, and merge runs.
-        let (step_rows, memory_bytes) = (one_of(&[1, 4, 512]), one_of(&[4 << 10, 1 << 20]));
+        let step_rows = one_of(&[1, 4, 512]);
+        let memory_bytes = one_of(&[4 << 10, 1 << 20]);
         let store = Store::new(history.start.clone(), History::caller(), step_rows, memory_bytes);
         let clients = [one_of(&[false, true]), false].map(|leaves_early| {
-            let (store, history) = (store.clone(), history.clone());
+            let store = store.clone();
+            let history = history.clone();
             spawn(async move {
                 match Client::new(store, &history).run(leaves_early).await {
                     Ok(()) => {}
@@ -71,7 +73,9 @@ fn explore(steps: &[Step]) {
                 }
             })
         });
-        history.views.iter().for_each(|view| store.node().publish(Some(view.clone())));
+        for view in &history.views {
+            store.node().publish(Some(view.clone()));
+        }
         if history.stops {
             store.node().publish(None);
         }
@@ -184,7 +188,9 @@ impl<'a> Client<'a> {
         };
         assert!(revision >= applied, "progress {revision} is older than the request, at {applied}");
         let started = self.watchers.iter_mut().filter(|(id, _)| self.stream.has_started(**id));
-        started.for_each(|(_, watcher)| watcher.check_complete(revision));
+        for (_, watcher) in started {
+            watcher.check_complete(revision);
+        }
         Ok(())
     }
 }

@@ -76,9 +76,10 @@ impl SpaceTracker {
 
     /// Why a proposal was not committed by its deadline: lack of space if too many disks are full, else `otherwise`.
     pub(crate) fn uncommitted_reason(&self, otherwise: Reason) -> Reason {
-        match self.tracker.no_quorum_without(|peer| peer.disk_full) || self.has_dropped_commands() {
-            true => Reason::DiskFull(self.full_member_names()),
-            false => otherwise,
+        if self.tracker.no_quorum_without(|peer| peer.disk_full) || self.has_dropped_commands() {
+            Reason::DiskFull(self.full_member_names())
+        } else {
+            otherwise
         }
     }
 

@@ -74,7 +74,8 @@ impl Cluster {
         config.log.cache_bytes = 64 << 10;
         config.command_bytes_max = 64 << 10;
         config.request_timeout = Duration::from_secs(4);
-        (config.transport.append_bytes_max, config.transport.stream_bytes_max) = (64 << 10, 256 << 10);
+        config.transport.append_bytes_max = 64 << 10;
+        config.transport.stream_bytes_max = 256 << 10;
         Node::start_on(SmallPlatform::new(&self.disks[number]), config, Keys).await.unwrap().erase()
     }
 
@@ -210,7 +211,8 @@ fn full_leader_transfers_leadership_and_does_not_campaign() {
         cluster.nodes[first].transfer_leadership(Some(&second)).await.unwrap();
         // Stop each leader in turn. The full node has the whole log and could win, but waits for the others to
         // campaign. On a busy machine it may win anyway, and then transfers leadership again.
-        let (mut leader, mut won) = (cluster.leader().await, 0);
+        let mut leader = cluster.leader().await;
+        let mut won = 0;
         for _ in 0..3 {
             // A new leader may not have appended its first entry yet.
             let is_caught_up = |node: &Node| node.log().last_index() == cluster.nodes[leader].log().last_index();
@@ -230,7 +232,8 @@ fn full_leader_transfers_leadership_and_does_not_campaign() {
         for _ in 0..20 {
             cluster.write_with_retries(old).await;
         }
-        let (new, other) = (leader, 3 - old - leader);
+        let new = leader;
+        let other = 3 - old - leader;
         cluster.nodes[new].stop().await.unwrap();
         let led = |n: usize| cluster.nodes[n].leadership().current().is_local;
         eventually("another leader", || led(other).then_some(())).await;
@@ -260,7 +263,9 @@ fn reads_survive_restarts_when_all_disks_are_full() {
         for _ in 0..5 {
             cluster.write(leader).await.unwrap();
         }
-        cluster.disks.iter().for_each(SmallDisk::fill);
+        for disk in &cluster.disks {
+            disk.fill();
+        }
         let mut unknown = 0;
         for _ in 0..60 {
             match cluster.write(leader).await {
@@ -277,10 +282,12 @@ fn reads_survive_restarts_when_all_disks_are_full() {
             assert!(is_rejected(cluster.write(through).await));
             assert!(start.elapsed() < Duration::from_secs(1), "rejected after {:?}", start.elapsed());
             // A follower that has filled up one command before the others lacks that command, and its reads wait.
-            let (node, applied) = (&cluster.nodes[through], cluster.nodes[leader].store().applied());
-            match node.log().last_index() < applied.map(|id| id.index) {
-                true => assert!(node.health().ready.is_err_and(|why| why.contains("is full"))),
-                false => cluster.check(through).await,
+            let node = &cluster.nodes[through];
+            let applied = cluster.nodes[leader].store().applied();
+            if node.log().last_index() < applied.map(|id| id.index) {
+                assert!(node.health().ready.is_err_and(|why| why.contains("is full")))
+            } else {
+                cluster.check(through).await
             }
         }
         for node in &cluster.nodes {
@@ -294,7 +301,9 @@ fn reads_survive_restarts_when_all_disks_are_full() {
             cluster.check(through).await;
             assert!(is_rejected(cluster.write(through).await));
         }
-        cluster.disks.iter().for_each(|disk| disk.set_capacity(AMPLE));
+        for disk in &cluster.disks {
+            disk.set_capacity(AMPLE);
+        }
         eventually("no disk is full", || (0..3).all(|n| cluster.shows_full(n, &[])).then_some(())).await;
         for through in 0..3 {
             cluster.write(through).await.unwrap();
@@ -316,16 +325,22 @@ fn blocked_write_has_unknown_outcome_and_names_the_full_disks() {
             let Reason::DiskFull(names) = reason else { panic!("{reason:?}") };
             assert!(others.iter().any(|n| names.contains(&format!("n{n} ("))), "{names}");
         };
-        others.iter().for_each(|&n| cluster.disks[n].fill());
+        for &n in &others {
+            cluster.disks[n].fill();
+        }
         let reason = loop {
             match cluster.write(leader).await {
                 Ok(()) => {}
                 Err(WriteError::Unknown(reason)) => break reason,
                 Err(WriteError::NotApplied(_)) => {
                     // The leader had just pinged the followers.
-                    others.iter().for_each(|&n| cluster.disks[n].set_capacity(AMPLE));
+                    for &n in &others {
+                        cluster.disks[n].set_capacity(AMPLE);
+                    }
                     eventually("space", || cluster.shows_full(leader, &[]).then_some(())).await;
-                    others.iter().for_each(|&n| cluster.disks[n].fill());
+                    for &n in &others {
+                        cluster.disks[n].fill();
+                    }
                 }
             }
         };
@@ -340,7 +355,9 @@ fn blocked_write_has_unknown_outcome_and_names_the_full_disks() {
         let next = cluster.nodes[leader].remove_member(&gone, true).await;
         assert!(matches!(&next, Err(MemberError::Conflict(why)) if why.contains("disk space at n")), "{next:?}");
 
-        others.iter().for_each(|&n| cluster.disks[n].set_capacity(AMPLE));
+        for &n in &others {
+            cluster.disks[n].set_capacity(AMPLE);
+        }
         cluster.written += 1;
         eventually("both are done", || (cluster.nodes[leader].cluster().nodes.len() == 2).then_some(())).await;
         cluster.check(leader).await;
@@ -362,7 +379,9 @@ async fn a_restarted_leader_commits_its_last_entry() -> bool {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let others = [(leader + 1) % 3, (leader + 2) % 3];
-    others.iter().for_each(|&n| cluster.disks[n].fill());
+    for &n in &others {
+        cluster.disks[n].fill();
+    }
     while !others.iter().all(|&n| cluster.nodes[n].disk_full()) {
         let _ = cluster.write(leader).await;
     }

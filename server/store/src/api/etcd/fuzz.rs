@@ -31,8 +31,10 @@ const MESSAGE_FIELDS: &str =
 async fn every_route_handles_malformed_requests() {
     let node = Node::start(NodeConfig::in_memory("n1"), Kv).await.expect("it starts");
     node.ready().await.expect("it leads");
-    let (app, mut fuzzer) = (super::etcd(node.clone()), RequestFuzzer(SmallRng::seed_from_u64(1)));
-    let (paths, mut succeeded) = (paths(&app), BTreeSet::new());
+    let app = super::etcd(node.clone());
+    let mut fuzzer = RequestFuzzer(SmallRng::seed_from_u64(1));
+    let paths = paths(&app);
+    let mut succeeded = BTreeSet::new();
     for path in &paths {
         let may_wait =
             ["/watch", "/observe", "/lock", "/campaign"].iter().any(|end| path.to_lowercase().ends_with(end));
@@ -72,9 +74,10 @@ async fn call(app: &Router, path: &str, body: Vec<u8>) -> Option<Code> {
         return (!is_fault).then_some(status.code());
     }
     let lines: Vec<Value> = Deserializer::from_slice(&body.to_bytes()).into_iter().collect::<Result<_, _>>().ok()?;
-    let code = match head.status.is_success() {
-        true => lines.last().and_then(|last| last["error"]["code"].as_i64()).unwrap_or(0),
-        false => lines.last()?["code"].as_i64()?,
+    let code = if head.status.is_success() {
+        lines.last().and_then(|last| last["error"]["code"].as_i64()).unwrap_or(0)
+    } else {
+        lines.last()?["code"].as_i64()?
     };
     Some(Code::from_i32(code.try_into().ok()?)).filter(|code| *code != Code::Internal)
 }

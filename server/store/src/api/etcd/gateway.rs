@@ -28,7 +28,8 @@ pub(super) async fn unknown() -> Response {
 }
 
 async fn handle(method: &GrpcMethod, request: Request) -> Result<Response, Status> {
-    let (origin, (head, body)) = (ClientOrigin::of(&request), request.into_parts());
+    let origin = ClientOrigin::of(&request);
+    let (head, body) = request.into_parts();
     let is_unary = matches!(method.handler, MethodHandler::Unary(_));
     let head = CallHead::of(&head.headers, origin, if is_unary { WireFormat::Json } else { WireFormat::JsonLine });
     // base64 encodes three bytes as four.
@@ -124,13 +125,15 @@ fn lines(responses: MessageStream<Bytes>) -> Body {
 }
 
 pub(crate) fn error_line(status: &Status) -> String {
-    let (code, http, message) =
-        (i32::from(status.code()), http_status(status.code()).as_u16(), Value::from(status.message()));
+    let code = i32::from(status.code());
+    let http = http_status(status.code()).as_u16();
+    let message = Value::from(status.message());
     format!("{{\"error\":{{\"grpc_code\":{code},\"http_code\":{http},\"code\":{code},\"message\":{message}}}}}\n")
 }
 
 pub(crate) fn error_response(status: &Status) -> Response {
-    let (code, message) = (i32::from(status.code()), Value::from(status.message()));
+    let code = i32::from(status.code());
+    let message = Value::from(status.message());
     json(http_status(status.code()), format!("{{\"error\":{message},\"code\":{code},\"message\":{message}}}").into())
 }
 

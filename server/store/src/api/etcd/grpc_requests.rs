@@ -41,7 +41,8 @@ impl GrpcRequests {
         if !self.fill(PREFIX_BYTES).await? {
             return if self.buffer.is_empty() { Ok(None) } else { Err(truncated()) };
         }
-        let (flag, len) = (self.buffer.get_u8(), self.buffer.get_u32() as usize);
+        let flag = self.buffer.get_u8();
+        let len = self.buffer.get_u32() as usize;
         let is_compressed = match (flag, self.format) {
             (0, _) => false,
             (1, WireFormat::GzipProtobuf) => true,

@@ -37,7 +37,8 @@ pub(super) fn decompress(compressed: &[u8], bytes_max: usize) -> Result<Bytes, S
     let invalid = |why: &str| Status::internal(format!("grpc: failed to decompress the received message: {why}"));
     let len = u32::from_le_bytes(*compressed.last_chunk().ok_or_else(|| invalid("it has no gzip trailer"))?) as usize;
     check_size("message after decompression", len, bytes_max)?;
-    let (mut decoder, mut message) = (GzDecoder::new(compressed), Vec::with_capacity(len));
+    let mut decoder = GzDecoder::new(compressed);
+    let mut message = Vec::with_capacity(len);
     // With room for one more byte, the decoder reaches the trailer and verifies the checksum.
     decoder.by_ref().take(len as u64 + 1).read_to_end(&mut message).map_err(|error| invalid(&error.to_string()))?;
     if message.len() != len || !decoder.into_inner().is_empty() {

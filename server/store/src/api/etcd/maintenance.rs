@@ -38,7 +38,9 @@ pub(super) fn add(routes: GrpcRoutes) -> GrpcRoutes {
 
 async fn status(store: Store, _: Empty) -> Result<StatusResponse, Error> {
     let view = store.view(Consistency::Stale).await?;
-    let (header, table, sizes) = (store.header_of(&view)?, MemberTable::of(&view)?, store.sizes());
+    let header = store.header_of(&view)?;
+    let table = MemberTable::of(&view)?;
+    let sizes = store.sizes();
     let leader = store.node().leadership().current().leader.filter(|_| store.node().has_leader());
     let alarms =
         store.alarms(&view)?.into_iter().map(|alarm| format!("memberID:{} alarm:{} ", alarm.member, alarm.name()));

@@ -136,7 +136,10 @@ impl HttpBody for GrpcBody {
                 Some(Ok(long)) if long.len() >= UNBATCHED_BYTES => this.unbatched = Some(long),
                 Some(Ok(first)) if batch.is_empty() && first.len() >= BATCH_BYTES => this.unbatched = Some(first),
                 Some(Ok(short)) => batch.extend_from_slice(&short),
-                Some(Err(status)) => (this.messages, this.end) = (None, Some(Err(status))),
+                Some(Err(status)) => {
+                    this.messages = None;
+                    this.end = Some(Err(status));
+                }
                 None => this.messages = None,
             }
         }

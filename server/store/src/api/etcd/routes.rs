@@ -124,16 +124,19 @@ impl GrpcRoutes {
         authz: Authz,
         handler: impl Fn(Store, Q, WireFormat) -> F + Copy + Send + Sync + 'static,
     ) -> Self {
-        let (interceptor, is_txn) = (self.interceptor(name, authz), name == "Txn");
+        let interceptor = self.interceptor(name, authz);
+        let is_txn = name == "Txn";
         let call = move |head: CallHead, request: RequestFuture| {
-            let (interceptor, format) = (interceptor.clone(), head.format);
+            let interceptor = interceptor.clone();
+            let format = head.format;
             let responded = async move {
                 let (store, metadata) = interceptor.authorize(head).await?;
                 let encoded = request.await?;
                 let Reserved { value: request, memory } =
                     store.decode(encoded.decoded_bytes(is_txn), || encoded.decode::<Q>()).await?;
                 // Other requests are small once decoded, and some wait for hours.
-                let (request, _memory) = (request?, memory.filter(|_| is_txn));
+                let request = request?;
+                let _memory = memory.filter(|_| is_txn);
                 let entry =
                     interceptor.is_audited().then(|| store.start_audit(&interceptor.name, &json::text(&request)));
                 let responded = handler(store, request, format).await;
@@ -176,7 +179,8 @@ impl GrpcRoutes {
     ) -> Self {
         let interceptor = self.interceptor(name, authz);
         let call = move |head: CallHead| {
-            let (interceptor, format) = (interceptor.clone(), head.format);
+            let interceptor = interceptor.clone();
+            let format = head.format;
             let accepted = async move {
                 let (store, metadata) = interceptor.authorize(head).await?;
                 if interceptor.is_audited() {
@@ -210,7 +214,8 @@ impl GrpcRoutes {
             Authz::Public => PUBLIC_BYTES_MAX,
             _ => self.store.options().request_bytes_max.saturating_add(OVERHEAD_BYTES),
         };
-        let (grpc_path, method) = (format!("/{}/{name}", self.service), Arc::new(GrpcMethod { handler, bytes_max }));
+        let grpc_path = format!("/{}/{name}", self.service);
+        let method = Arc::new(GrpcMethod { handler, bytes_max });
         self.methods.0.insert(grpc_path.clone(), method.clone());
         Self { router: route(self.router, &grpc_path, paths, method), ..self }
     }
@@ -235,7 +240,8 @@ struct Interceptor {
 
 impl Interceptor {
     async fn authorize(&self, head: CallHead) -> Result<(Store, CallMetadata), Status> {
-        let (CallHead { mut metadata, credentials, origin, .. }, node) = (head, self.store.node());
+        let CallHead { mut metadata, credentials, origin, .. } = head;
+        let node = self.store.node();
         if metadata.needs_leader && !node.has_leader() {
             let _timer = self.store.timer(RequestPhase::Leader);
             let has_leader = async {

@@ -134,9 +134,12 @@ impl WatchSession {
                 self.idle_ticks.entry(id).and_modify(|ticks| *ticks = 0);
                 let empty = WatchResponse { fragment: is_fragment, ..response(id, header) };
                 let response = events.map(|events| WatchResponse { events, ..empty });
-                match self.fragmented.contains(&id) {
-                    true => fragments(response.value, FRAGMENT_BYTES).into_iter().for_each(|part| self.send(part)),
-                    false => self.ready.push_back(response),
+                if self.fragmented.contains(&id) {
+                    for part in fragments(response.value, FRAGMENT_BYTES) {
+                        self.send(part);
+                    }
+                } else {
+                    self.ready.push_back(response)
                 }
             }
             Some(WatchUpdate::Compacted { id, oldest }) => {
@@ -171,7 +174,8 @@ impl WatchSession {
 
     async fn create(&mut self, create: WatchCreate) -> Result<(), Status> {
         let key = if create.key.is_empty() { Bytes::from_static(b"\0") } else { create.key };
-        let (range, denial) = (KeyRange::new(&key, &create.range_end), self.denial());
+        let range = KeyRange::new(&key, &create.range_end);
+        let denial = self.denial();
         let error = match &range {
             _ if create.start_revision < 0 => Some(format!("etcdserver: {}", KvError::Compacted)),
             _ if denial.is_some() => denial.map(|why| cancel_reason_of(why.into())),
@@ -184,7 +188,8 @@ impl WatchSession {
         if let Some(why) = error {
             return self.reject(why).await;
         }
-        let (puts, deletes) = (!create.filters.contains(&NOPUT), !create.filters.contains(&NODELETE));
+        let puts = !create.filters.contains(&NOPUT);
+        let deletes = !create.filters.contains(&NODELETE);
         let filter = EventFilter { puts, deletes, prev_kv: create.prev_kv };
         let next = create.start_revision.unsigned_abs();
         let watcher = WatchSpec { range, next, filter, takes_fragments: create.fragment };
@@ -242,7 +247,9 @@ impl WatchSession {
 
     /// Sends the progress notifications that are due.
     async fn notify_idle_watchers(&mut self) -> Result<(), Status> {
-        self.idle_ticks.values_mut().for_each(|ticks| *ticks += 1);
+        for ticks in self.idle_ticks.values_mut() {
+            *ticks += 1;
+        }
         if self.idle_ticks.values().all(|ticks| *ticks < PROGRESS_TICKS) {
             return Ok(());
         }
@@ -272,7 +279,9 @@ fn canceled(watch_id: i64, header: ResponseHeader) -> WatchResponse {
 /// yet, and Kubernetes lists all its objects again if an event lacks its previous value.
 fn drop_prev_kvs(events: &mut [Event], compacted: u64) {
     let is_compacted = |event: &Event| event.kv.as_ref().is_some_and(|kv| kv.mod_revision.unsigned_abs() == compacted);
-    events.iter_mut().take_while(|event| is_compacted(event)).for_each(|event| event.prev_kv = None);
+    for event in events.iter_mut().take_while(|event| is_compacted(event)) {
+        event.prev_kv = None;
+    }
 }
 
 /// Ends a stream so that its client resumes the watchers on a new one.
@@ -291,7 +300,9 @@ fn fragments(mut response: WatchResponse, bytes_max: usize) -> Vec<WatchResponse
     if response.encoded_len() < bytes_max {
         return vec![response];
     }
-    let (mut parts, mut events, mut bytes) = (Vec::new(), Vec::<Event>::new(), 0);
+    let mut parts = Vec::new();
+    let mut events = Vec::<Event>::new();
+    let mut bytes = 0;
     for event in std::mem::take(&mut response.events) {
         let len = event.encoded_len();
         if bytes + len >= bytes_max && !events.is_empty() {

@@ -49,16 +49,19 @@ impl AuthRoute {
     async fn handle(&self, request: Request, is_write: bool) -> RestResult {
         let is_monitored = self.authz == Authz::User && request.extensions().get::<MetricsListener>().is_some();
         let authz = if is_monitored { Authz::Public } else { self.authz };
-        let (path, is_logged) = (request.uri().path(), matches!(authz, Authz::Root(_)) && self.api.store.is_audited());
+        let path = request.uri().path();
+        let is_logged = matches!(authz, Authz::Root(_)) && self.api.store.is_audited();
         let name = if is_logged { format!("{} {}", request.method(), request.uri()) } else { String::new() };
         // Bodies under /auth contain passwords. The service audits those changes itself.
         let is_audited = is_logged && (is_write || path == "/cluster/snapshot") && !path.starts_with("/auth");
-        let (credentials, origin) = (Credentials::of(request.headers()), request.extensions().get().cloned());
+        let credentials = Credentials::of(request.headers());
+        let origin = request.extensions().get().cloned();
         let store = self.api.store.authorize(authz, &name, credentials, origin.unwrap_or_default()).await?;
         let api = RestApi { store, limits: self.api.limits };
-        match is_audited {
-            false => Ok((self.handler)(request, api).await),
-            true => Box::pin(self.audited(&name, request, api)).await,
+        if is_audited {
+            Box::pin(self.audited(&name, request, api)).await
+        } else {
+            Ok((self.handler)(request, api).await)
         }
     }
 

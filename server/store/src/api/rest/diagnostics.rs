@@ -74,15 +74,20 @@ pub struct LogLevelResponse {
 
 pub(crate) async fn slow(State(api): State<RestApi>, uri: Uri) -> RestResult {
     QueryParams::parse(&uri, &[])?;
-    let (all, threshold) = (api.store.slow_requests().await, api.store.slow_threshold());
+    let all = api.store.slow_requests().await;
+    let threshold = api.store.slow_threshold();
     let threshold_ms = threshold.as_millis().try_into().unwrap_or(u64::MAX);
     Ok(sorted_json(&SlowResponse { threshold_ms, requests: all.items, missing: all.missing }))
 }
 
 pub(crate) async fn clients(State(api): State<RestApi>, uri: Uri) -> RestResult {
     QueryParams::parse(&uri, &[])?;
-    let (all, window_seconds) = (api.store.clients().await, CLIENTS_WINDOW.as_secs());
-    Ok(sorted_json(&ClientsResponse { window_seconds, clients: all.items, missing: all.missing }))
+    let all = api.store.clients().await;
+    Ok(sorted_json(&ClientsResponse {
+        window_seconds: CLIENTS_WINDOW.as_secs(),
+        clients: all.items,
+        missing: all.missing,
+    }))
 }
 
 pub(crate) async fn usage(State(api): State<RestApi>, uri: Uri) -> RestResult {

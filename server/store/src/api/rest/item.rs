@@ -44,14 +44,17 @@ impl<'a> KvJson<'a> {
 
     pub(crate) fn without_value(kv: &KeyValue) -> Self {
         let KeyValue { create_revision, mod_revision, version, lease, .. } = *kv;
-        let (key, lease) = (percent::encode(&kv.key), (lease != 0).then(|| lease_text(lease)));
+        let key = percent::encode(&kv.key);
+        let lease = (lease != 0).then(|| lease_text(lease));
         Self { key, value: None, value_base64: None, create_revision, mod_revision, version, lease }
     }
 }
 
 /// Replaces line breaks in JSON with spaces. They occur only between tokens, so the meaning is unchanged.
 pub(crate) fn one_line(json: &mut [u8]) {
-    json.iter_mut().filter(|byte| matches!(byte, b'\n' | b'\r')).for_each(|byte| *byte = b' ');
+    for byte in json.iter_mut().filter(|byte| matches!(byte, b'\n' | b'\r')) {
+        *byte = b' ';
+    }
 }
 
 /// Decodes and validates a percent-encoded key.

@@ -32,7 +32,8 @@ enum KeyChangeJson<'a> {
 pub(crate) async fn get(State(api): State<RestApi>, uri: Uri) -> RestResult {
     let key = item::key(uri.path().strip_prefix("/history/").unwrap_or_default())?;
     let query = QueryParams::parse(&uri, &["limit", "before", "consistency"])?;
-    let (consistency, before) = (query.consistency()?, query.revision("before")?);
+    let consistency = query.consistency()?;
+    let before = query.revision("before")?;
     let limits = (query.limit(&api.limits)?, api.limits.page_bytes_max);
     let range = KeyRange::Key(key.clone());
     let read = move |state: &dyn StateRef| {

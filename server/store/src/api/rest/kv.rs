@@ -61,10 +61,12 @@ pub struct DeleteJson {
 // The single-key handlers take the whole request, because a header extractor would copy all headers.
 
 pub(crate) async fn get(State(api): State<RestApi>, request: Request) -> RestResult {
-    let (uri, headers) = (request.uri(), request.headers());
+    let uri = request.uri();
+    let headers = request.headers();
     let key = path_key(uri)?;
     let query = QueryParams::parse(uri, &["consistency", "revision"])?;
-    let (consistency, at) = (query.consistency()?, query.revision("revision")?);
+    let consistency = query.consistency()?;
+    let at = query.revision("revision")?;
     let cluster = store::cluster(api.store.node(), consistency).await?;
     let if_match = precondition::if_match(headers, cluster)?;
     let if_none_match = precondition::if_none_match(headers, cluster)?;
@@ -117,14 +119,16 @@ pub(crate) async fn put(State(api): State<RestApi>, request: Request) -> RestRes
     let mut put = parse_put(&head, &api).await.map_err(Problem::for_write)?;
     let is_raw = is_raw(&head.headers);
     let write = RestWrite::new(head, read_body(body, api.limits.value_bytes_max).await?)?;
-    (put.request.value, put.with_version) = (write.body.clone(), true);
+    put.request.value = write.body.clone();
+    put.with_version = true;
     write.respond(put_value(&api, put, is_raw, &write).await)
 }
 
 /// Parses everything in a `PUT` except the value.
 async fn parse_put(head: &Parts, api: &RestApi) -> RestResult<PutCommand> {
     let query = QueryParams::parse(&head.uri, &["ttl", "lease"])?;
-    let (ttl_s, lease) = (query.ttl_s()?.unwrap_or(0), query.lease()?.unwrap_or(0));
+    let ttl_s = query.ttl_s()?.unwrap_or(0);
+    let lease = query.lease()?.unwrap_or(0);
     if ttl_s != 0 && lease != 0 {
         return Err(Problem::invalid_query("ttl grants a new lease, and lease names one; send one of them"));
     }
@@ -132,7 +136,8 @@ async fn parse_put(head: &Parts, api: &RestApi) -> RestResult<PutCommand> {
     check_whole(&head.headers)?;
     let cluster = store::cluster(api.store.node(), Consistency::Linearizable).await?;
     let mut put = PutCommand::from(PutRequest { key, lease, ..PutRequest::default() });
-    (put.condition, put.ttl_s) = (precondition::of_write(&head.headers, cluster)?, ttl_s);
+    put.condition = precondition::of_write(&head.headers, cluster)?;
+    put.ttl_s = ttl_s;
     Ok(put)
 }
 
@@ -142,7 +147,10 @@ const NOT_JSON_HINT: &str =
 async fn put_value(api: &RestApi, mut put: PutCommand, is_raw: bool, write: &RestWrite) -> RestResult {
     match Document::parse(&put.request.value) {
         Ok(document) if is_raw => put.is_document = document.bytes().len() == put.request.value.len(),
-        Ok(document) => (put.request.value, put.is_document) = (document.into_bytes(), true),
+        Ok(document) => {
+            put.request.value = document.into_bytes();
+            put.is_document = true;
+        }
         Err(_) if is_raw => {}
         Err(error) => return Err(Problem::not_json(&error, Some(NOT_JSON_HINT))),
     }

@@ -58,7 +58,8 @@ pub(crate) async fn list(State(api): State<RestApi>, uri: Uri) -> RestResult {
     let (leases, more) = api.store.leases_after(after.transpose()?.unwrap_or(0), limit).await?;
     let next = leases.last().filter(|_| more).map(|last| lease_text(last.id));
     let to_json = |LeaseSummary { id, ttl_s, remaining }| {
-        let (id, remaining) = (lease_text(id), remaining.as_secs());
+        let id = lease_text(id);
+        let remaining = remaining.as_secs();
         json!({ "id": id, "ttl": ttl_s, "remaining": remaining })
     };
     Ok(json(&json!({ "leases": Vec::from_iter(leases.into_iter().map(to_json)), "next": next })))
@@ -70,8 +71,8 @@ pub(crate) async fn get(State(api): State<RestApi>, uri: Uri) -> RestResult {
     let found = api.store.time_to_live(id, true).await?;
     let (lease, remaining) = found.value.lease.ok_or_else(|| Problem::lease_not_found(id))?;
     let render = move |found: &LeaseDetails, out: &mut Vec<u8>| {
-        let (id, remaining) = (lease_text(id), remaining.as_secs());
-        write_json(out, &LeaseJson { id, keys: &found.keys, remaining, ttl: lease.ttl_s });
+        let id = lease_text(id);
+        write_json(out, &LeaseJson { id, keys: &found.keys, remaining: remaining.as_secs(), ttl: lease.ttl_s });
     };
     Ok(rendered(found, |found| found.keys.iter().map(|key| key.len() + 3).sum(), render).await?)
 }

@@ -29,14 +29,16 @@ pub(crate) async fn get(State(api): State<RestApi>, uri: Uri) -> RestResult {
     let consistency = query.consistency()?;
     let (mut listing, is_pinned) = parse_listing(&query)?;
     if query.get("limit") == Some(b"all") {
-        (listing.items_max, listing.bytes_max) = (usize::MAX, CHUNK_BYTES);
+        listing.items_max = usize::MAX;
+        listing.bytes_max = CHUNK_BYTES;
         return list_all(api.store, listing, consistency, is_pinned).await;
     }
     listing.items_max = query.limit(&api.limits).map_err(|problem| problem.or_value("all"))?;
     listing.bytes_max = api.limits.page_bytes_max;
-    let (revision, page) = match is_pinned {
-        true => pinned(&api.store, &listing, consistency).await?,
-        false => unpinned(&api.store, &listing, consistency).await?,
+    let (revision, page) = if is_pinned {
+        pinned(&api.store, &listing, consistency).await?
+    } else {
+        unpinned(&api.store, &listing, consistency).await?
     };
     Ok(with_read_headers(document(render(&listing, revision, &page, is_pinned)), consistency, revision))
 }
@@ -57,7 +59,9 @@ fn parse_listing(query: &QueryParams) -> RestResult<(Listing, bool)> {
     if query.get("delimiter") == Some(b"") {
         return Err(invalid("the delimiter is empty; send one, such as delimiter=/, or leave it out"));
     }
-    let (prefix, delimiter, revision) = (query.bytes("prefix"), query.bytes("delimiter"), named.or(carried));
+    let prefix = query.bytes("prefix");
+    let delimiter = query.bytes("delimiter");
+    let revision = named.or(carried);
     let keys_only = query.flag("keys_only")?;
     Ok((Listing { prefix, after, delimiter, revision, keys_only, ..Listing::default() }, is_now || revision.is_some()))
 }
@@ -72,7 +76,8 @@ async fn unpinned(store: &Store, listing: &Listing, read: Consistency) -> RestRe
 
 /// A page and its revision, at which further pages can be read.
 async fn pinned(store: &Store, listing: &Listing, read: Consistency) -> RestResult<(u64, ListPage)> {
-    let (copy, range) = (listing.clone(), item::prefix_range(&listing.prefix));
+    let copy = listing.clone();
+    let range = item::prefix_range(&listing.prefix);
     let (current, page) = store.read_history(read, &range, move |state| copy.page(state)).await?;
     Ok((listing.revision.unwrap_or(current), page))
 }
@@ -84,7 +89,8 @@ async fn list_all(store: Store, listing: Listing, read: Consistency, is_pinned: 
         Some((revision, page)) if page.next.is_none() => (revision, page),
         // These are current values, which the `CORRUPT` alarm does not hide.
         Some(_) => {
-            let (copy, range) = (listing.clone(), item::prefix_range(&listing.prefix));
+            let copy = listing.clone();
+            let range = item::prefix_range(&listing.prefix);
             store.scan_keys(read, &range, move |state| copy.page(state)).await?
         }
         None => pinned(&store, &listing, read).await?,
@@ -92,7 +98,8 @@ async fn list_all(store: Store, listing: Listing, read: Consistency, is_pinned: 
     if page.next.is_none() {
         return Ok(with_read_headers(document(render(&listing, revision, &page, false)), read, revision));
     }
-    let (first_after, listing) = (listing.after.clone(), Listing { revision: Some(revision), ..listing });
+    let first_after = listing.after.clone();
+    let listing = Listing { revision: Some(revision), ..listing };
     let mut chunks =
         ListingStream { store, listing, first_after, section: Some(ListingSection::Items), is_empty: true };
     let first = chunks.render(head(revision), &page);
@@ -145,8 +152,10 @@ impl ListingStream {
             (Some(_), _) => {}
             (None, Some(ListingSection::Items)) if !self.listing.delimiter.is_empty() => {
                 json.extend_from_slice(BEFORE_GROUPS);
-                (self.section, self.is_empty) = (Some(ListingSection::Groups), true);
-                (self.listing.after, self.listing.keys_only) = (self.first_after.take(), true);
+                self.section = Some(ListingSection::Groups);
+                self.is_empty = true;
+                self.listing.after = self.first_after.take();
+                self.listing.keys_only = true;
             }
             (None, _) => {
                 write_end(&mut json, None);
@@ -181,7 +190,9 @@ fn write_items(json: &mut Vec<u8>, is_empty: &mut bool, listing: &Listing, page:
 }
 
 fn write_groups(json: &mut Vec<u8>, is_empty: &mut bool, page: &ListPage) {
-    page.groups.iter().for_each(|group| write_element(json, is_empty, &percent::encode(group)));
+    for group in &page.groups {
+        write_element(json, is_empty, &percent::encode(group));
+    }
 }
 
 fn write_element(json: &mut Vec<u8>, is_empty: &mut bool, element: &impl serde::Serialize) {

@@ -41,20 +41,24 @@ pub(crate) async fn acquire(State(api): State<RestApi>, request: Request) -> Res
 
 async fn wait(api: &RestApi, write: &RestWrite) -> RestResult {
     let lock = parse_request(write)?;
-    let (name, lock_lease) = (percent::encode(&lock.name), lock.lease);
+    let name = percent::encode(&lock.name);
+    let lock_lease = lock.lease;
     let outcome = api.store.lock(lock, &write.idempotency).await.map_err(|error| match lock_lease {
         LockLease::Existing(id) => leases::lease_problem(id, error),
         LockLease::NewWithTtl(_) => error.into(),
     });
     match outcome? {
         LockOutcome::Acquired { lock_key, ttl_s, is_retry } => {
-            let (key, lease, token) = (percent::encode(&lock_key.key), lease_text(lock_key.lease), lock_key.revision);
+            let key = percent::encode(&lock_key.key);
+            let lease = lease_text(lock_key.lease);
+            let token = lock_key.revision;
             let response = json(&json!({ "name": name, "key": key, "lease": lease, "ttl": ttl_s, "token": token }));
             // A retry whose queue key was gone has queued again, and is not a replay.
             Ok(if is_retry && write.idempotency.has_key() { replayed(response) } else { response })
         }
         LockOutcome::TimedOut(holder) => {
-            let (label, token) = (text(&holder), holder.create_revision);
+            let label = text(&holder);
+            let token = holder.create_revision;
             let who = if label.is_empty() { "another client".to_owned() } else { format!("{label:?}") };
             let detail =
                 format!("{who} holds the lock {name}, with the token {token}; wait longer, or try again later");
@@ -72,7 +76,8 @@ pub(crate) async fn get(State(api): State<RestApi>, uri: Uri) -> RestResult {
     let name = path_name(&uri)?;
     let state = api.store.lock_state(&name, 0).await?;
     let holder = state.holder.map(|holder| {
-        let (key, lease) = (percent::encode(&holder.key), lease_text(holder.lease));
+        let key = percent::encode(&holder.key);
+        let lease = lease_text(holder.lease);
         json!({ "key": key, "lease": lease, "token": holder.create_revision, "holder": text(&holder) })
     });
     let name = percent::encode(&name);

@@ -84,7 +84,8 @@ use crate::service::{Authz, RootCheck, Store};
 
 /// Adds `/metrics` and `/cluster/metrics` to a router, and counts the requests to all of its existing routes.
 pub(crate) fn with_metrics(router: Router, metrics: &MetricsExporter) -> Router {
-    let (api, scraped) = (RestApi { store: metrics.store().clone(), limits: Limits::default() }, metrics.clone());
+    let api = RestApi { store: metrics.store().clone(), limits: Limits::default() };
+    let scraped = metrics.clone();
     let page = get(api.auth(Authz::User, move || metrics::get(scraped)));
     let page = page.fallback(method_not_allowed).layer(MapResponseLayer::new(uncached));
     let sampled = metrics.clone();

@@ -52,7 +52,8 @@ impl QueryParams {
         let Some(value) = self.get(name) else { return Ok(None) };
         let digits = std::str::from_utf8(value).ok().filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()));
         let number = digits.and_then(|digits| digits.parse().ok()).filter(|number| range.contains(number));
-        let (min, max) = (range.start(), range.end());
+        let min = range.start();
+        let max = range.end();
         number.map(Some).ok_or_else(|| Problem::invalid_query(format!("{name} must be a number from {min} to {max}")))
     }
 

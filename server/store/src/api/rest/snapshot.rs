@@ -15,7 +15,8 @@ use crate::api::problem::Problem;
 /// closes the connection and leaves the client with an incomplete backup.
 pub(crate) async fn get(State(api): State<RestApi>, uri: Uri) -> RestResult {
     let params = QueryParams::parse(&uri, &["consistency", "format"])?;
-    let (consistency, is_etcd) = (params.consistency()?, is_etcd_format(&params)?);
+    let consistency = params.consistency()?;
+    let is_etcd = is_etcd_format(&params)?;
     if consistency == Consistency::Stale {
         query(&api.store.node().read(consistency).await?, |_| ())?;
     }

@@ -155,7 +155,8 @@ mod tests {
     }
 
     fn rewritten(sent: &[u8], cut: usize) -> (Vec<u8>, bool) {
-        let (mut rewriter, mut out) = (AuthorityRewriter::new(), [0; 1024]);
+        let mut rewriter = AuthorityRewriter::new();
+        let mut out = [0; 1024];
         let mut out = ReadBuf::new(&mut out);
         for piece in sent.chunks(cut) {
             rewriter.push(piece);

@@ -63,7 +63,8 @@ impl BatchedIo {
 
     pub(super) fn start_batch(&self) {
         let mut state = lock(&self.0);
-        (state.read, state.frames_left) = (0, READ_FRAMES_MAX);
+        state.read = 0;
+        state.frames_left = READ_FRAMES_MAX;
     }
 
     pub(super) fn frames_in_batch(&self) -> usize {
@@ -153,7 +154,8 @@ impl AsyncRead for &BatchedIo {
         if allowed == 0 {
             return Poll::Pending;
         }
-        let (before, mut left) = (buf.filled().len(), allowed);
+        let before = buf.filled().len();
+        let mut left = allowed;
         ready!(state.poll_frames(cx, buf, &mut left))?;
         state.frames_left -= allowed - left;
         state.credit_bytes -= if is_blocked { (allowed - left) * BYTES_PER_FRAME } else { 0 };

@@ -49,12 +49,15 @@ pub(super) fn exchange(
     respond: SendResponse<SendChunk>,
     collectors: &mut BodyCollectors,
 ) -> impl Future<Output = ()> + use<> {
-    let (call, budget, charged) = (stream.call, &stream.conn.budget, SharedCharge::default());
+    let call = stream.call;
+    let budget = &stream.conn.budget;
+    let charged = SharedCharge::default();
     let length = request.headers().get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
     let mut collector = None;
-    let request = request.map(|body| match body.is_end_stream() {
-        true => Body::empty(),
-        false => {
+    let request = request.map(|body| {
+        if body.is_end_stream() {
+            Body::empty()
+        } else {
             let received = RecvBody::new(body, length, call, budget.clone());
             collector = Some(received.collector());
             Body::new(MeteredBody::new(received, call, budget.clone(), charged.clone()))
@@ -84,7 +87,8 @@ async fn handle(
     charged: SharedCharge,
     mut respond: SendResponse<SendChunk>,
 ) {
-    let (call, budget) = (stream.call, &stream.conn.budget);
+    let call = stream.call;
+    let budget = &stream.conn.budget;
     let mut response = tokio::select! {
         biased;
         _ = poll_fn(|cx| respond.poll_reset(cx)) => return,
@@ -108,7 +112,8 @@ pub(super) async fn send(stream: Arc<H2Stream>, response: Response, mut respond:
     {
         head.headers.insert(header::DATE, date);
     }
-    let (is_empty, reserved) = (body.is_end_stream(), head.extensions.remove::<PoolPressure>());
+    let is_empty = body.is_end_stream();
+    let reserved = head.extensions.remove::<PoolPressure>();
     let Ok(out) = respond.send_response(Response::from_parts(head, ()), is_empty) else { return };
     let mut sender = ResponseSender { stream, out, reserved };
     if !is_empty && sender.send_body(body).await.is_none() {
@@ -165,7 +170,8 @@ impl ResponseSender {
 
     /// Charges a frame to the budget, if required.
     fn charge(&self, frame: &Frame<Bytes>) -> Result<Option<Arc<Charge>>, BodyReadError> {
-        let (budget, call) = (&self.stream.conn.budget, self.stream.call);
+        let budget = &self.stream.conn.budget;
+        let call = self.stream.call;
         let charge = match frame.data_ref().map_or(0, Bytes::len) {
             len if len <= SMALL_BYTES || call.is_keep_alive || self.reserved.is_some() => return Ok(None),
             len if call.has_events => budget.charge_events(len),
@@ -200,7 +206,8 @@ impl ResponseSender {
 
     /// Waits until the client has read nearly all that `h2` buffers. The whole frame of `len` bytes is held until then.
     async fn drained(&mut self, len: usize) -> Option<()> {
-        let (stream, mut stalls) = (&self.stream, 0);
+        let stream = &self.stream;
+        let mut stalls = 0;
         while !stream.is_drained() {
             stream.take_sent();
             // A reset or the end of the connection drops the chunks.

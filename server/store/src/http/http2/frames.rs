@@ -27,15 +27,17 @@ impl FrameScanner {
         while let Some(byte) = bytes.get(passed) {
             if self.rest > 0 {
                 let skipped = self.rest.min(bytes.len() - passed);
-                (self.rest, passed) = (self.rest - skipped, passed + skipped);
+                self.rest -= skipped;
+                passed += skipped;
                 continue;
             }
             if self.length_bytes == 0 {
                 let Some(left) = allowed.checked_sub(1) else { break };
                 *allowed = left;
             }
-            (self.length, self.length_bytes, passed) =
-                (self.length << 8 | usize::from(*byte), self.length_bytes + 1, passed + 1);
+            self.length = self.length << 8 | usize::from(*byte);
+            self.length_bytes += 1;
+            passed += 1;
             if self.length_bytes == LENGTH_BYTES {
                 *self = Self { rest: HEADER_BYTES - LENGTH_BYTES + self.length, length: 0, length_bytes: 0 };
             }
@@ -53,7 +55,8 @@ mod tests {
         let frame = |len: u16| [&[0][..], &len.to_be_bytes(), &vec![7; 6 + usize::from(len)]].concat();
         let bytes = [vec![b'P'; PREFACE_BYTES], frame(0), frame(300), frame(1)].concat();
         for piece in [1, 2, 10, 1_000] {
-            let (mut frames, mut allowed) = (FrameScanner::new(), 2);
+            let mut frames = FrameScanner::new();
+            let mut allowed = 2;
             let passed: usize = bytes.chunks(piece).map(|piece| frames.scan(piece, &mut allowed)).sum();
             assert_eq!((passed, allowed), (PREFACE_BYTES + 9 + 309, 0), "{piece}");
         }

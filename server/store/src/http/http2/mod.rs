@@ -67,7 +67,8 @@ pub(super) async fn serve(
     connection.start_request(false);
     connection.set_long_lived(true);
     let pings = http.ping_pong().expect("it is taken once");
-    let (mut has_yielded, mut collectors) = (false, BodyCollectors::default());
+    let mut has_yielded = false;
+    let mut collectors = BodyCollectors::default();
     // Connection errors are ignored: they concern only the client.
     let io_loop = poll_fn(|cx| {
         connection.register(cx.waker());

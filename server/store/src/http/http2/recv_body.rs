@@ -55,8 +55,17 @@ struct RecvState {
 
 impl RecvBody {
     pub(super) fn new(body: RecvStream, length: Option<u64>, call: CallInfo, budget: Arc<MemoryBudget>) -> Self {
-        let (collected, task) = (VecDeque::new(), Waker::noop().clone());
-        let state = RecvState { body, collected, charge: None, failure: None, task, is_awaited: false, call, budget };
+        let task = Waker::noop().clone();
+        let state = RecvState {
+            body,
+            collected: VecDeque::new(),
+            charge: None,
+            failure: None,
+            task,
+            is_awaited: false,
+            call,
+            budget,
+        };
         Self { state: Arc::new(Mutex::new(state)), missing: length }
     }
 

@@ -41,8 +41,14 @@ impl ConnStreams {
         let bytes = STREAM_BYTES + host + path + headers.sum::<usize>();
         let charge = self.budget.try_charge(BudgetKind::Streams, bytes)?;
         self.counter(call).fetch_add(1, SeqCst);
-        let (unsent, sent, task) = Default::default();
-        Some(Arc::new(H2Stream { conn: self.clone(), call, unsent, sent, task, _charge: charge }))
+        Some(Arc::new(H2Stream {
+            conn: self.clone(),
+            call,
+            unsent: AtomicUsize::new(0),
+            sent: AtomicUsize::new(0),
+            task: AtomicWaker::default(),
+            _charge: charge,
+        }))
     }
 
     pub(super) fn count(&self) -> usize {

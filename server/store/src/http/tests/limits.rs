@@ -11,7 +11,8 @@ use super::*;
 #[test]
 fn ip_gets_the_full_budget_and_a_connection_half() {
     for (kind, mib) in [(BudgetKind::Streams, 512), (BudgetKind::Requests, 128), (BudgetKind::Responses, 256)] {
-        let (all, address) = (Arc::new(GlobalBudget::default()), Arc::new(UsedBytes::default()));
+        let all = Arc::new(GlobalBudget::default());
+        let address = Arc::new(UsedBytes::default());
         let [a, b, c] = [(); 3].map(|()| MemoryBudget::new(all.clone(), address.clone()));
         let fill = |one: &Arc<MemoryBudget>| Vec::from_iter(std::iter::from_fn(|| one.try_charge(kind, 1 << 20)));
         let charges = [fill(&a), fill(&b)];
@@ -64,7 +65,8 @@ async fn http2_request_is_charged_above_4_kib() {
     for (bytes, counted) in [(4 << 10, 0), ((4 << 10) + 1, (4 << 10) + 1)] {
         let body = stream::iter([Ok::<_, BoxError>(Frame::data(Bytes::from(vec![0; bytes])))]);
         let call = CallInfo::of(&Request::put("/kv/a").body(()).expect("a request"));
-        let (all, charged) = (Arc::new(GlobalBudget::default()), SharedCharge::default());
+        let all = Arc::new(GlobalBudget::default());
+        let charged = SharedCharge::default();
         let budget = MemoryBudget::new(all.clone(), Arc::default());
         BodyExt::collect(MeteredBody::new(StreamBody::new(body), call, budget, charged.clone())).await.expect("a body");
         assert_eq!(all.used.bytes(BudgetKind::Requests), counted);

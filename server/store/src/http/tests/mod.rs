@@ -39,7 +39,8 @@ fn connection_limit_reserves_file_descriptors_for_the_node() {
 
 #[test]
 fn connections_share_one_budget_and_small_requests_are_free() {
-    let (all, source) = (Arc::new(GlobalBudget::default()), Arc::new(IpState::default()));
+    let all = Arc::new(GlobalBudget::default());
+    let source = Arc::new(IpState::default());
     let [a, b] = [(); 2].map(|()| ConnState::new(all.clone(), source.clone()));
     assert!(a.reserve(63 << 20));
     assert!(a.reserve(63 << 20), "these bytes are reserved already");
@@ -141,7 +142,8 @@ async fn is_closed(client: &mut TcpStream) -> bool {
 #[tokio::test]
 async fn idle_connection_is_evicted_first() {
     let server = serving(2).await;
-    let (mut idle, mut busy) = (server.connect().await, server.connect().await);
+    let mut idle = server.connect().await;
+    let mut busy = server.connect().await;
     server.get(&mut busy).await;
     for _ in 0..5 {
         server.get(&mut server.connect().await).await;
@@ -251,7 +253,9 @@ fn each_phase_has_its_timeout() {
     let connection = ConnState::new(Arc::default(), Arc::default());
     connection.enter(ConnPhase::Receiving);
     connection.close(CloseMode::Graceful);
-    (0..5).for_each(|_| connection.tick());
+    for _ in 0..5 {
+        connection.tick();
+    }
     assert_eq!(connection.close_mode(), CloseMode::Graceful);
     connection.tick();
     assert_eq!(connection.close_mode(), CloseMode::Abort);
@@ -273,8 +277,9 @@ fn is_last(response: &str) -> bool {
 #[tokio::test(start_paused = true)]
 async fn shutdown_responds_to_connected_clients() {
     let server = serving(10).await;
-    let (mut quiet, mut busy, mut pipelining) =
-        (server.connect().await, server.connect().await, server.connect().await);
+    let mut quiet = server.connect().await;
+    let mut busy = server.connect().await;
+    let mut pipelining = server.connect().await;
     server.get(&mut quiet).await;
     sleep(Duration::from_secs(5)).await;
     server.get(&mut busy).await;

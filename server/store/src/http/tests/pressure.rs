@@ -60,7 +60,8 @@ async fn a_panic_in_a_handler_resets_no_stream_of_http_2() {
 #[tokio::test(start_paused = true)]
 async fn keep_alives_succeed_while_response_budget_is_exhausted() {
     let server = serving_like_etcd().await;
-    let (client, mut unread) = (connect(&server).await, Vec::new());
+    let client = connect(&server).await;
+    let mut unread = Vec::new();
     let held = || server.http.limit.budget.used.bytes(BudgetKind::Responses) / LARGE;
     for _ in 0..4 {
         unread.push(call(&client, "etcdserverpb.KV/Range", EMPTY, true).await);
@@ -78,7 +79,8 @@ async fn keep_alives_succeed_while_response_budget_is_exhausted() {
 #[tokio::test(start_paused = true)]
 async fn unread_event_streams_leave_memory_for_other_responses() {
     let server = serving_like_etcd().await;
-    let (client, mut unread) = (connect(&server).await, Vec::new());
+    let client = connect(&server).await;
+    let mut unread = Vec::new();
     for _ in 0..200 {
         unread.push(call(&client, "v3electionpb.Election/Observe", EMPTY, true).await);
     }
@@ -99,7 +101,8 @@ async fn unread_event_streams_stay_open_and_delay_no_lock_while_none_is_paused()
     let floods = post(async || Body::from_stream(stream::repeat(vec![0; 1 << 20]).map(Ok::<_, io::Error>)));
     let router = Router::new().route("/etcdserverpb.Watch/Watch", floods);
     let server = serving_with(1, router.route("/v3lockpb.Lock/Lock", post(async || EMPTY))).await;
-    let (client, mut unread) = (connect(&server).await, Vec::new());
+    let client = connect(&server).await;
+    let mut unread = Vec::new();
     for _ in 0..64 {
         unread.push(call(&client, "etcdserverpb.Watch/Watch", EMPTY, true).await);
     }
@@ -119,7 +122,8 @@ async fn keep_alives_are_read_while_socket_writes_are_blocked() {
     let router = Router::new().route("/etcdserverpb.KV/Range", post(async || vec![0; LARGE]));
     let server = serving_with(1, router.route("/etcdserverpb.Lease/LeaseKeepAlive", renews)).await;
     // The client allows any amount, and never reads its socket.
-    let (socket, (silent, _peer)) = (server.connect().await, tokio::io::duplex(1));
+    let socket = server.connect().await;
+    let (silent, _peer) = tokio::io::duplex(1);
     socket.set_nodelay(true).expect("it is a socket");
     let mut builder = h2::client::Builder::new();
     builder.initial_window_size(1 << 30).initial_connection_window_size(1 << 30);
@@ -164,8 +168,10 @@ async fn keep_alives_are_buffered_while_request_budget_is_exhausted() {
 #[tokio::test]
 async fn requests_of_a_stalled_stream_stay_charged() {
     const REQUESTS: &[u8] = &[0; 60_000];
-    let (may_read, has_read) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
-    let (gate, done) = (may_read.clone(), has_read.clone());
+    let may_read = Arc::new(Notify::new());
+    let has_read = Arc::new(Notify::new());
+    let gate = may_read.clone();
+    let done = has_read.clone();
     let stalling = post(async move |mut body: Body| {
         gate.notified().await;
         let _first = http_body_util::BodyExt::frame(&mut body).await;

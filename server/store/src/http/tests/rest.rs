@@ -26,14 +26,16 @@ async fn send(server: &TestServer, request: &str) -> TcpStream {
 async fn watches_and_locks_last_until_disconnect_or_shutdown() {
     let server = serving_rest(0).await;
     let leaving = [send(&server, WATCH).await, send(&server, LOCK).await];
-    let (mut watch, mut lock) = (send(&server, WATCH).await, send(&server, LOCK).await);
+    let mut watch = send(&server, WATCH).await;
+    let mut lock = send(&server, LOCK).await;
     sleep(Duration::from_secs(3_600)).await;
     assert_eq!(server.http.limit.connections().len(), 4);
     drop(leaving);
     wait_until(3, "two have gone", || server.http.limit.connections().len() == 2).await;
     server.stop.send(()).expect("it serves");
     timeout(Duration::from_secs(1), server.serving).await.expect("it stops at once").expect("it does not panic");
-    let (watch, lock) = (read_all(&mut watch).await, read_all(&mut lock).await);
+    let watch = read_all(&mut watch).await;
+    let lock = read_all(&mut lock).await;
     assert!(watch.contains(r#"data: {"type":"error","problem":{"type":"urn:quorate:problem:stopping""#), "{watch:?}");
     assert!(watch.ends_with("}\n\n\r\n0\r\n\r\n"), "{watch:?}");
     assert!(lock.starts_with("HTTP/1.1 503") && lock.contains("problem:stopping"), "{lock:?}");

@@ -54,7 +54,8 @@ async fn watches_and_locks_end_at_shutdown_without_delaying_it() {
     let (lock, _) = call(&client, "v3lockpb.Lock/Lock", EMPTY, true).await;
     let (watch, _open) = call(&client, "etcdserverpb.Watch/Watch", EMPTY, false).await;
     let _reads_nothing = call(&client, "v3electionpb.Election/Observe", EMPTY, true).await;
-    let (lock, watch) = (tokio::spawn(read(lock)), tokio::spawn(read(watch)));
+    let lock = tokio::spawn(read(lock));
+    let watch = tokio::spawn(read(watch));
     sleep(Duration::from_secs(300)).await;
     assert!(!lock.is_finished() && !watch.is_finished());
     assert_eq!(server.http.limit.budget.used.bytes(BudgetKind::Responses), 1 << 20, "one piece waits for the slow one");
@@ -104,7 +105,8 @@ async fn incomplete_request_times_out() {
 #[tokio::test(start_paused = true)]
 async fn unread_responses_are_reset_sooner_under_memory_pressure() {
     let server = serving_like_etcd().await;
-    let (client, mut unread) = (connect(&server).await, Vec::new());
+    let client = connect(&server).await;
+    let mut unread = Vec::new();
     let held = || server.http.limit.budget.used.bytes(BudgetKind::Responses) / LARGE;
     for _ in 0..4 {
         unread.push(call(&client, "etcdserverpb.KV/Range", EMPTY, true).await.0);

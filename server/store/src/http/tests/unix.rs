@@ -18,8 +18,10 @@ async fn receive(client: &mut UnixStream) {
 #[tokio::test]
 async fn clients_share_the_connection_limit_and_are_drained() {
     let path = std::env::temp_dir().join(format!("quorate-http-{}.sock", std::process::id()));
-    let (server, listener) = (serving(1).await, Listener::bind_unix(&path).await.expect("the path is free"));
-    let ((stop, stopping), router) = (oneshot::channel::<()>(), Router::new().route("/", get("here")));
+    let server = serving(1).await;
+    let listener = Listener::bind_unix(&path).await.expect("the path is free");
+    let (stop, stopping) = oneshot::channel::<()>();
+    let router = Router::new().route("/", get("here"));
     let stopping = async { drop(stopping.await) };
     let serving =
         tokio::spawn(server.http.clone().serve(listener, None, false, move || router.clone().into(), stopping));

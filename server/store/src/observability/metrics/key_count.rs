@@ -119,7 +119,8 @@ mod tests {
 
     #[test]
     fn changed_store_is_recounted_and_a_large_one_only_after_a_cooldown() {
-        let (second, changed) = (Duration::from_secs(1), Some(LogId::default()));
+        let second = Duration::from_secs(1);
+        let changed = Some(LogId::default());
         let large = CountSample { keys: 5_000_000, leases: 0, applied: None, took: second };
         assert!(!large.is_stale(changed, second * 499));
         assert!(large.is_stale(changed, second * 500));

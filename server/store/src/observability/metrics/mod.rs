@@ -59,8 +59,8 @@ impl MetricsExporter {
     /// `machine` is the state machine of the store's node. Without it, the counts of applied operations are omitted.
     pub(crate) fn new(store: Store, machine: Option<Arc<CountingKv>>) -> Self {
         let key_counter = KeyCounter::new(store.node().clone());
-        let (requests, last_reading) = (Arc::new(RequestMetrics::new()), Mutex::default());
-        let sources = Arc::new(MetricSources { store, machine, requests, key_counter, last_reading });
+        let requests = Arc::new(RequestMetrics::new());
+        let sources = Arc::new(MetricSources { store, machine, requests, key_counter, last_reading: Mutex::default() });
         let mut registry = Registry::default();
         registry.register_collector(Box::new(sources.clone()));
         Self { sources, registry: Arc::new(registry) }

@@ -13,7 +13,8 @@ use crate::service::MemberTable;
 use crate::util::version::ETCD_VERSION;
 
 pub(super) fn write(page: &mut MetricsPage<'_>, node: &Node) -> fmt::Result {
-    let (metrics, cluster) = (node.metrics(), node.cluster());
+    let metrics = node.metrics();
+    let cluster = node.cluster();
     let state = node.store().view();
     let table =
         MemberTable { membership: state.membership().membership.clone(), registry: MemberRegistry::read(&state) };
@@ -40,8 +41,10 @@ fn etcd_id(table: &MemberTable, id: NodeId) -> String {
 
 fn leadership(page: &mut MetricsPage<'_>, node: &Node, metrics: &Metrics) -> fmt::Result {
     // A partitioned node keeps naming its last leader, which may be itself.
-    let (now, has_contact) = (node.leadership().current(), node.has_leader());
-    let (has_leader, leads) = (has_contact && now.leader.is_some(), has_contact && now.is_local);
+    let now = node.leadership().current();
+    let has_contact = node.has_leader();
+    let has_leader = has_contact && now.leader.is_some();
+    let leads = has_contact && now.is_local;
     page.gauge(&["quorate_ready"], "1 if this node can serve.", node.health().ready.is_ok())?;
     page.gauge(&["quorate_has_leader", "etcd_server_has_leader"], "1 if this node has a leader.", has_leader)?;
     page.gauge(&["quorate_is_leader", "etcd_server_is_leader"], "1 if this node leads a quorum.", leads)?;

@@ -68,7 +68,8 @@ impl MetricsExporter {
 
 impl MetricReading {
     fn take(sources: &MetricSources, counts_keys: bool) -> Self {
-        let (node, requests) = (sources.store.node().metrics(), sources.requests.totals());
+        let node = sources.store.node().metrics();
+        let requests = sources.requests.totals();
         let (keys, leases) = sources.key_counter.last().filter(|_| counts_keys).unzip();
         let peers = || node.peers.values();
         let total = |count: u64| Some(count as f64);
@@ -123,7 +124,9 @@ impl MetricReading {
 impl LatencyCounts {
     fn of<'a>(histograms: impl IntoIterator<Item = &'a Timings>) -> Self {
         let mut sum = Self::default();
-        histograms.into_iter().for_each(|timings| sum.add(timings));
+        for timings in histograms {
+            sum.add(timings);
+        }
         sum
     }
 
@@ -145,7 +148,8 @@ impl LatencyCounts {
             if count > 0.0 && count >= rank {
                 return Some(lower_ms + (upper_ms - lower_ms) * rank / count);
             }
-            (rank, lower_ms) = (rank - count, upper_ms);
+            rank -= count;
+            lower_ms = upper_ms;
         }
         None
     }
@@ -161,10 +165,13 @@ mod tests {
     fn quantiles_cover_only_the_observations_since_the_previous_sample() {
         let histogram = Histogram::default();
         let record = |durations_ms: &[u64]| {
-            durations_ms.iter().for_each(|ms| histogram.record(Duration::from_millis(*ms)));
+            for ms in durations_ms {
+                histogram.record(Duration::from_millis(*ms));
+            }
             LatencyCounts::of([&histogram.timings()])
         };
-        let (before, after) = (record(&[900, 900, 900]), record(&[1, 1, 4, 4]));
+        let before = record(&[900, 900, 900]);
+        let after = record(&[1, 1, 4, 4]);
         assert_eq!([0.25, 0.75].map(|share| after.quantile_ms(&before, share)), [Some(0.75), Some(3.0)]);
         assert_eq!(after.quantile_ms(&after, 0.5), None);
         // The last bucket has no upper bound.

@@ -16,7 +16,8 @@ pub(super) fn write(page: &mut MetricsPage<'_>, store: &Store) -> fmt::Result {
 fn revisions(page: &mut MetricsPage<'_>, store: &Store) -> fmt::Result {
     // Not `Store::view`, which starts the history.
     let state = store.node().store().view();
-    let (revision, compacted) = (quorate_kv::revision(&state), quorate_kv::compacted(&state));
+    let revision = quorate_kv::revision(&state);
+    let compacted = quorate_kv::compacted(&state);
     if state.check().is_err() {
         // The node stops and logs why. The other metrics are still valid.
         return Ok(());

@@ -115,7 +115,9 @@ impl ClientStats {
     }
 
     pub(super) fn collect(&self) {
-        self.connections().iter().for_each(|counters| self.collect_from(counters));
+        for counters in &self.connections() {
+            self.collect_from(counters);
+        }
     }
 
     /// The busiest clients, including connected idle ones, and one row for all others.
@@ -224,7 +226,8 @@ mod tests {
 
     #[test]
     fn counts_expire_with_the_window() {
-        let (mut table, at) = (RateTable::default(), Duration::from_secs);
+        let mut table = RateTable::default();
+        let at = Duration::from_secs;
         table.add(name("a"), ClientCounts { requests: 5, ..ClientCounts::default() }, at(3));
         table.add(name("a"), ClientCounts { requests: 2, ..ClientCounts::default() }, at(35));
         let requests = [59, 60, 89, 90].map(|age| {
@@ -236,7 +239,8 @@ mod tests {
 
     #[test]
     fn many_user_agents_stay_bounded_and_do_not_hide_the_busiest() {
-        let (stats, slow) = (Arc::new(ClientStats::new()), Arc::new(SlowLog::new("n1", Duration::ZERO)));
+        let stats = Arc::new(ClientStats::new());
+        let slow = Arc::new(SlowLog::new("n1", Duration::ZERO));
         let connection = TrackedConnection::new(&stats, "[::ffff:10.0.0.7]:4000".parse().expect("an address"), slow);
         for number in 0..3 * CLIENTS_MAX {
             let agent = if number % 100 == 99 { "busy".to_owned() } else { number.to_string() };

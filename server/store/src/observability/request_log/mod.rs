@@ -44,7 +44,8 @@ pub(crate) struct RequestLog {
 impl RequestLog {
     /// A request is slow if it takes at least `slow_threshold`; zero disables the slow log.
     pub(crate) fn new(node: &str, slow_threshold: Duration) -> Arc<Self> {
-        let (slow, stats) = (Arc::new(SlowLog::new(node, slow_threshold)), Arc::new(ClientStats::new()));
+        let slow = Arc::new(SlowLog::new(node, slow_threshold));
+        let stats = Arc::new(ClientStats::new());
         Arc::new(Self { node: node.to_owned(), slow, stats, writers: WriterTable::default() })
     }
 

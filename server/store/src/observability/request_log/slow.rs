@@ -93,7 +93,8 @@ mod tests {
 
     #[test]
     fn log_line_counts_suppressed_requests() {
-        let (mut state, started) = (SlowLogState::default(), Instant::now());
+        let mut state = SlowLogState::default();
+        let started = Instant::now();
         let lines = [0, 1, 999, 1000, 5000].map(|ms| state.try_log_at(started + Duration::from_millis(ms)));
         assert_eq!(lines, [Some(0), None, None, Some(2), Some(0)]);
     }

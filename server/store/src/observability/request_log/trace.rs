@@ -67,8 +67,15 @@ pub(crate) fn body_arrived() {
 
 impl RequestTrace {
     pub(super) fn new(caller: Arc<ClientIdentity>, target: Option<(Method, Uri)>) -> Self {
-        let (times, key, awaits_body, has_response) = Default::default();
-        Self { caller, target, started: Instant::now(), times, key, awaits_body, has_response }
+        Self {
+            caller,
+            target,
+            started: Instant::now(),
+            times: PhaseTimes::default(),
+            key: OnceCell::default(),
+            awaits_body: Cell::default(),
+            has_response: Cell::default(),
+        }
     }
 
     /// Makes this trace current while `response` runs.
@@ -83,7 +90,8 @@ impl RequestTrace {
 
     pub(super) fn record_key(&self, key: &[u8]) {
         self.key.get_or_init(|| {
-            let (mut first, len) = ([0; KEY_BYTES_MAX], key.len().min(KEY_BYTES_MAX));
+            let mut first = [0; KEY_BYTES_MAX];
+            let len = key.len().min(KEY_BYTES_MAX);
             first[..len].copy_from_slice(&key[..len]);
             (first, key.len())
         });
@@ -96,7 +104,9 @@ impl RequestTrace {
         }
         self.times.add_rest(if self.awaits_body.get() { RequestPhase::Body } else { RequestPhase::Other }, total);
         let target = uri.path_and_query().map_or("", |target| target.as_str());
-        let (parts, total_ms, abandoned) = (self.times.list(), PhaseTime::ms(total), !self.has_response.get());
+        let parts = self.times.list();
+        let total_ms = PhaseTime::ms(total);
+        let abandoned = !self.has_response.get();
         let waited = |it: &PhaseTime| format!("it waited {:.0} of {total_ms:.0} ms {}", it.ms, it.description());
         let end = if abandoned { "; then its client gave up" } else { "" };
         self.caller.slow.add(SlowRequest {
@@ -137,7 +147,8 @@ mod tests {
     #[tokio::test]
     async fn slow_log_blames_the_client_only_after_the_body_was_awaited() {
         for (is_awaited, phase) in [(false, "other"), (true, "body")] {
-            let (log, total) = (Arc::new(SlowLog::new("n1", Duration::ZERO)), Duration::from_secs(1000));
+            let log = Arc::new(SlowLog::new("n1", Duration::ZERO));
+            let total = Duration::from_secs(1000);
             let trace = RequestTrace::new(ClientIdentity::new(([10, 0, 0, 7], 4000).into(), b"", log.clone()), None);
             let report = |trace: &RequestTrace| trace.report(&Method::PUT, &Uri::from_static("/kv/a"), total);
             trace.scope(async { (is_awaited.then(body_awaited), RequestTrace::current(report)) }).await;

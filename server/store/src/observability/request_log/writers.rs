@@ -109,9 +109,12 @@ mod tests {
     fn hot_key_does_not_evict_the_writer_of_a_cold_key() {
         let slow = Arc::new(SlowLog::new("n1", Duration::ZERO));
         let [a, b] = [b"a", b"b"].map(|agent| ClientIdentity::new(([10, 0, 0, 7], 4000).into(), agent, slow.clone()));
-        let (writers, last) = (WriterTable::default(), 3 * WRITERS_MAX as u64);
+        let writers = WriterTable::default();
+        let last = 3 * WRITERS_MAX as u64;
         writers.record(WriteEffect::Modified { revision: 1, key: b"quiet" }, &a, None);
-        (2..=last).for_each(|revision| writers.record(WriteEffect::Modified { revision, key: b"busy" }, &b, None));
+        for revision in 2..=last {
+            writers.record(WriteEffect::Modified { revision, key: b"busy" }, &b, None);
+        }
         writers.record(WriteEffect::Revoked { revision: last, lease: 7 }, &a, None);
         let found = writers.of(&[1, 2, last - 1, last, last + 1], "n1");
         let found = Vec::from_iter(found.iter().map(|writer| (writer.revision, &*writer.agent)));

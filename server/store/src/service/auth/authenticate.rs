@@ -101,9 +101,10 @@ impl Store {
         };
         let is_unexpired = |token: &AuthToken| view.now().saturating_sub(token.issued) < self.options.token_ttl;
         let Some(token) = AuthToken::parse(text).filter(is_unexpired).filter(is_signed) else {
-            return match is_auth_enabled(&view)? {
-                false => Ok(self.ignore_credentials(is_confirmed)),
-                true => Err(if is_confirmed { PermissionError::Revoked.into() } else { unconfirmed_error() }),
+            return if is_auth_enabled(&view)? {
+                Err(if is_confirmed { PermissionError::Revoked.into() } else { unconfirmed_error() })
+            } else {
+                Ok(self.ignore_credentials(is_confirmed))
             };
         };
         let caller = user_caller(&token.name, Proof::Token(token.revision));
@@ -116,11 +117,14 @@ impl Store {
 
     /// A password that this node has verified before is not hashed again, if the user still has it in `view`.
     async fn verify_password(&self, name: &str, password: &str, view: View) -> Result<VerifiedUser> {
-        let (sessions, throttle, address) = (&self.auth.sessions, &self.auth.throttle, self.context.origin.address);
+        let sessions = &self.auth.sessions;
+        let throttle = &self.auth.throttle;
+        let address = self.context.origin.address;
         let key = sessions.key(&[name, password]);
         let verified = |view: &View, user| VerifiedUser { user, now: view.now() };
         let cached = |view: &View| {
-            let (caller, user) = (sessions.find(&key)?, view.query(|state| User::read(state, name)).ok()??);
+            let caller = sessions.find(&key)?;
+            let user = view.query(|state| User::read(state, name)).ok()??;
             matches!(*caller, Caller::User { proof: Proof::Password(at), .. } if at == user.password_revision)
                 .then(|| verified(view, user))
         };

@@ -62,7 +62,8 @@ impl LoginThrottle {
     }
 
     async fn acquire(&self, key: ThrottleKey) -> Result<LoginPermit<'_>, ServiceError> {
-        let (mut permit, started) = (self.enqueue(key)?, Moment::now());
+        let mut permit = self.enqueue(key)?;
+        let started = Moment::now();
         while !permit.try_acquire() {
             if started.elapsed() > WAIT_TIMEOUT {
                 return Err(ServiceError::TooManyLogins);
@@ -73,7 +74,8 @@ impl LoginThrottle {
     }
 
     fn enqueue(&self, key: ThrottleKey) -> Result<LoginPermit<'_>, ServiceError> {
-        let (now, mut all) = (Moment::now(), lock(&self.0));
+        let now = Moment::now();
+        let mut all = lock(&self.0);
         if all.len() >= ENTRIES_MAX {
             // Evict the entries of names first: one address can create many.
             all.retain(|key, entry| entry.attempts > 0 || (key.name.is_none() && now < entry.open_at + FAILURE_TTL));
@@ -125,12 +127,15 @@ impl LoginAttempt<'_> {
 
     /// Marks the attempt as not a wrong guess.
     pub(super) fn succeed(mut self) {
-        self.by_address.iter_mut().chain([&mut self.by_name]).for_each(|permit| permit.has_succeeded = true);
+        for permit in self.by_address.iter_mut().chain([&mut self.by_name]) {
+            permit.has_succeeded = true;
+        }
     }
 
     /// Returns shortly after the backoff ends, so other clients at the address get ahead of one that keeps failing.
     pub(super) async fn fail(self) {
-        let (throttle, permits) = (self.by_name.throttle, self.by_address.iter().chain([&self.by_name]));
+        let throttle = self.by_name.throttle;
+        let permits = self.by_address.iter().chain([&self.by_name]);
         let keys: Vec<_> = permits.map(|permit| permit.key.clone()).collect();
         drop(self);
         let open_at = keys.iter().filter_map(|key| Some(lock(&throttle.0).get(key)?.open_at)).max();
@@ -151,7 +156,8 @@ struct LoginPermit<'a> {
 impl LoginPermit<'_> {
     fn try_acquire(&mut self) -> bool {
         if let Some(entry) = lock(&self.throttle.0).get_mut(&self.key).filter(|entry| entry.is_free()) {
-            (entry.is_held, self.is_held) = (true, true);
+            entry.is_held = true;
+            self.is_held = true;
         }
         self.is_held
     }
@@ -189,7 +195,8 @@ crate::sync::without_shuttle!(
 
         #[tokio::test(start_paused = true)]
         async fn failed_logins_back_off_per_address_and_expire() {
-            let (throttle, mut waits_ms) = (LoginThrottle::new(), Vec::new());
+            let throttle = LoginThrottle::new();
+            let mut waits_ms = Vec::new();
             for _ in 0..8 {
                 waits_ms.push(guess(&throttle, 1, "root").await);
             }

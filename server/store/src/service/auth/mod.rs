@@ -58,9 +58,17 @@ pub(super) struct Authenticator {
 
 impl Authenticator {
     pub(super) fn new(token_ttl: Duration) -> Self {
-        let (is_enabled, awaits_root, auditor) = Default::default();
-        let (sessions, throttle, hasher) = (SessionCache::new(token_ttl), LoginThrottle::new(), PasswordPool::new());
-        Self { is_enabled, awaits_root, sessions, throttle, hasher, auditor }
+        let sessions = SessionCache::new(token_ttl);
+        let throttle = LoginThrottle::new();
+        let hasher = PasswordPool::new();
+        Self {
+            is_enabled: AtomicBool::new(false),
+            awaits_root: AtomicBool::new(false),
+            sessions,
+            throttle,
+            hasher,
+            auditor: OnceLock::new(),
+        }
     }
 }
 

@@ -51,7 +51,8 @@ impl PasswordPool {
 
     /// Takes equally long without a stored hash, so timing does not reveal which users exist.
     pub(super) async fn verify(&self, password: &str, stored: &str) -> Result<bool> {
-        let (password, stored) = (password.to_owned(), stored.to_owned());
+        let password = password.to_owned();
+        let stored = stored.to_owned();
         self.run(move || match PasswordHash::new(&stored) {
             _ if stored.starts_with("$2") => bcrypt::verify(&password, &stored).unwrap_or(false),
             Ok(stored) => Argon2::default().verify_password(password.as_bytes(), &stored).is_ok(),

@@ -44,7 +44,8 @@ impl SessionCache {
 
     /// Refreshes the session.
     pub(super) fn find(&self, key: &SessionKey) -> Option<Arc<Caller>> {
-        let (now, mut all) = (Moment::now(), lock(&self.all));
+        let now = Moment::now();
+        let mut all = lock(&self.all);
         let session = all.get_mut(key).filter(|session| now < session.last_used + self.idle_max)?;
         session.last_used = now;
         Some(session.caller.clone())
@@ -52,7 +53,8 @@ impl SessionCache {
 
     /// When the cache is full, the user with the most sessions loses the older half, so no user can evict others.
     pub(super) fn add(&self, key: SessionKey, caller: Arc<Caller>) {
-        let (now, mut all) = (Moment::now(), lock(&self.all));
+        let now = Moment::now();
+        let mut all = lock(&self.all);
         if all.len() >= SESSIONS_MAX {
             all.retain(|_, session| now < session.last_used + self.idle_max);
         }
@@ -63,7 +65,9 @@ impl SessionCache {
             }
             let mut most = by_user.into_values().max_by_key(Vec::len).unwrap_or_default();
             most.sort_unstable();
-            most.iter().take(most.len().div_ceil(2)).for_each(|(_, key)| drop(all.remove(key)));
+            for (_, key) in most.iter().take(most.len().div_ceil(2)) {
+                all.remove(key);
+            }
         }
         all.insert(key, AuthSession { caller, last_used: now });
     }

@@ -29,7 +29,8 @@ impl AuthToken {
     pub(super) fn parse(text: &str) -> Option<Self> {
         let mut parts = text.strip_prefix("q1.")?.split('.');
         let name = String::from_utf8(BASE64.decode(parts.next()?).ok()?).ok()?;
-        let (revision, issued_ms) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+        let revision = parts.next()?.parse().ok()?;
+        let issued_ms = parts.next()?.parse().ok()?;
         Some(Self { name, revision, issued: Duration::from_millis(issued_ms) })
     }
 

@@ -35,7 +35,8 @@ impl Store {
 
     /// The recorder of a backup that has all writes of `view`.
     pub(super) fn backup_recorder(&self, view: &View) -> Result<BackupRecorder> {
-        let (revision, node) = (view.query(|state| quorate_kv::revision(state))?, self.node.name().to_owned());
+        let revision = view.query(|state| quorate_kv::revision(state))?;
+        let node = self.node.name().to_owned();
         let backup = self.host().map(|host| LastBackup { time_s: host.now_s(), revision, node });
         Ok(BackupRecorder { store: self.as_node(), backup })
     }

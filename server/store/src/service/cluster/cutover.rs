@@ -41,8 +41,13 @@ pub(crate) struct CutoverState {
 
 impl CutoverState {
     pub(crate) fn new() -> Self {
-        let (is_complete, seal, is_sealed, public_cluster_id) = Default::default();
-        Self { is_complete, seal, is_sealed, public_cluster_id, attempts: WorkLimiter::new(1) }
+        Self {
+            is_complete: AtomicBool::new(false),
+            seal: OnceLock::new(),
+            is_sealed: AtomicBool::new(false),
+            public_cluster_id: AtomicU64::new(0),
+            attempts: WorkLimiter::new(1),
+        }
     }
 }
 
@@ -134,7 +139,8 @@ impl Store {
         drop(view);
         // Nodes may have joined since. The voters of etcd are those that have its member ids.
         quorums.push(slots.iter().filter(|it| it.is_taken && !it.is_learner).map(|it| NodeId(it.node)).collect());
-        let (mut sealed, mut failures) = (Vec::new(), Vec::new());
+        let mut sealed = Vec::new();
+        let mut failures = Vec::new();
         for response in self.fan_out::<Option<String>>(SEAL, ()).await {
             match response.result.unwrap_or_else(|error| Some(error.to_string())) {
                 None => sealed.push(response.id),

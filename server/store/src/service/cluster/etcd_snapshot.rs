@@ -41,7 +41,8 @@ impl Store {
         let recorder = self.backup_recorder(&view)?;
         let scratch = self.host().map_or_else(Scratch::in_memory, |host| host.scratch());
         let planned = Runtime::spawn_blocking(move || {
-            let (applied, time) = (view.applied().unwrap_or_default(), view.time());
+            let applied = view.applied().unwrap_or_default();
+            let time = view.time();
             let members = view.membership().members.values().map(|member| member.name.clone()).collect();
             let writer = view.query(|state| SnapshotWriter::new(state, applied, time, members, &scratch))?;
             let writer = writer.map_err(|error| Error::Internal(describe(&error)))?;

@@ -34,7 +34,8 @@ impl Store {
     }
 
     async fn run_maintenance(&self) {
-        let (mut logged, mut last_tick) = (BTreeSet::new(), Moment::now());
+        let mut logged = BTreeSet::new();
+        let mut last_tick = Moment::now();
         let mut applied = self.node.applied();
         loop {
             Runtime::sleep(POLL_INTERVAL).await;
@@ -49,7 +50,9 @@ impl Store {
                 let slots = self.fill_slots().await;
                 let is_settled = slots.as_ref().is_ok_and(|slots| slots.reserved == 0);
                 let errors = slots.map(|slots| slots.errors).unwrap_or_default();
-                errors.difference(&logged).for_each(|warning| tracing::warn!("{warning}"));
+                for warning in errors.difference(&logged) {
+                    tracing::warn!("{warning}");
+                }
                 logged = errors;
                 let is_counted = self.count_usage(Consistency::Stale).await.is_ok();
                 if self.auth_enabled_hint() {

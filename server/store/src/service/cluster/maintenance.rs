@@ -13,7 +13,8 @@ use crate::service::{Error, MemberTable, Result, Store};
 impl Store {
     /// All alarms known to this node.
     pub(crate) fn alarms(&self, view: &View) -> Result<BTreeSet<Alarm>> {
-        let (table, cluster) = (MemberTable::of(view)?, self.node.cluster());
+        let table = MemberTable::of(view)?;
+        let cluster = self.node.cluster();
         let mut full = cluster.disk_full;
         if view.query(|state| quorate_kv::usage(state).is_over_quota)? {
             full.extend(table.membership.members.keys());

@@ -59,7 +59,8 @@ impl SampleRing {
     fn read(&self) -> SampleColumns {
         let mut state = lock(&self.0);
         state.last_read = Some(Moment::now());
-        let (mut age_ms, mut series) = (Vec::new(), BTreeMap::new());
+        let mut age_ms = Vec::new();
+        let mut series = BTreeMap::new();
         for (row, (at, sample)) in state.samples.iter().enumerate() {
             age_ms.push(at.elapsed().as_millis().try_into().unwrap_or(u64::MAX));
             for &(name, value) in sample {
@@ -93,7 +94,9 @@ mod tests {
     #[tokio::test]
     async fn ring_keeps_the_latest_samples_in_aligned_columns() {
         let ring = SampleRing::new();
-        (0..1000_u16).for_each(|number| ring.push(vec![("always", number.into())]));
+        for number in 0..1000_u16 {
+            ring.push(vec![("always", number.into())]);
+        }
         ring.push(vec![("once", 7.0)]);
         assert!(!ring.was_read_within(Duration::MAX));
         let SampleColumns { age_ms, series } = ring.read();

@@ -37,7 +37,8 @@ impl Store {
     /// Newest first.
     pub(crate) async fn slow_requests(&self) -> FanoutResult<SlowRequest> {
         let logs = FanoutResult::of(self.fan_out::<MemberSlowLog>(SLOW_TOPIC, ()).await);
-        let (mut items, mut forwarded) = (Vec::new(), BTreeMap::new());
+        let mut items = Vec::new();
+        let mut forwarded = BTreeMap::new();
         for (node, log) in logs.items {
             items.extend(log.requests);
             let at_leader = |(index, parts)| (index, LeaderPhases { node: node.clone(), parts });
@@ -56,7 +57,8 @@ impl Store {
 
 impl LeaderPhases {
     fn explain(&self, total_ms: f64) -> Option<String> {
-        let (node, longest) = (&self.node, self.parts.first()?);
+        let node = &self.node;
+        let longest = self.parts.first()?;
         Some(match self.parts.iter().map(|part| part.ms).sum::<f64>() {
             ms if ms < total_ms / 2.0 => format!("it was at the leader {node} for only {ms:.0} ms"),
             _ => format!("at the leader {node} it waited {:.0} ms {}", longest.ms, longest.description()),

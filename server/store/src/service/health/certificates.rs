@@ -37,7 +37,8 @@ fn all(facts: &ClusterFacts) -> impl Iterator<Item = (&str, &CertValidity)> {
 
 fn finding(node: &str, certificate: &CertValidity, now_s: u64) -> Option<HealthFinding> {
     let CertValidity { kind, from_s, until_s, problem, .. } = certificate;
-    let (left_s, life_s) = (until_s.saturating_sub(now_s), until_s.saturating_sub(*from_s));
+    let left_s = until_s.saturating_sub(now_s);
+    let life_s = until_s.saturating_sub(*from_s);
     let threshold =
         EXPIRY_THRESHOLDS.into_iter().find(|(_, before_s, parts)| left_s <= (life_s / parts).min(*before_s));
     let (what, step) = match kind.strip_suffix("-ca") {

@@ -130,9 +130,10 @@ impl ClusterFacts {
         });
         let spare = spare.min().filter(|_| self.has_leader).unwrap_or(0);
         // With broken links, only a single failure is checked, so no more is promised.
-        match self.members.iter().any(|member| !self.unreachable_from(member).is_empty()) {
-            true => spare.min(healthy.iter().all(|member| self.survives_without(member)).into()),
-            false => spare,
+        if self.members.iter().any(|member| !self.unreachable_from(member).is_empty()) {
+            spare.min(healthy.iter().all(|member| self.survives_without(member)).into())
+        } else {
+            spare
         }
     }
 

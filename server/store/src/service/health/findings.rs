@@ -41,7 +41,8 @@ pub(super) fn of(facts: &ClusterFacts) -> Vec<HealthFinding> {
 
 /// A node cannot tell whether the peer has the data that this cluster lacks, or was removed and reused.
 fn other_cluster(facts: &ClusterFacts, peer: &MissingPeer, verdict: HealthStatus) -> HealthFinding {
-    let (node, name) = (&facts.node, &peer.name);
+    let node = &facts.node;
+    let name = &peer.name;
     let reason =
         format!("{name}, a configured peer of {node}, is in another cluster: your data may be there, and not here.");
     let step = format!(
@@ -67,8 +68,8 @@ fn finding(verdict: HealthStatus, reason: impl Into<String>, next_step: impl Int
 
 /// Why nothing can be committed.
 fn quorum(facts: &ClusterFacts) -> Option<HealthFinding> {
-    let (reachable, unreachable) =
-        (facts.voters(MemberFacts::is_reachable), facts.voters(|member| !member.is_reachable()));
+    let reachable = facts.voters(MemberFacts::is_reachable);
+    let unreachable = facts.voters(|member| !member.is_reachable());
     let full = facts.voters(|member| member.is_reachable() && member.is_full);
     let lost = facts.voters(MemberFacts::has_lost_data);
     if !facts.has_leader && !lost.is_empty() && !facts.has_quorum(|member| !member.has_lost_data()) {
@@ -79,8 +80,10 @@ fn quorum(facts: &ClusterFacts) -> Option<HealthFinding> {
         Some(finding(Down, reason, step))
     } else if !facts.has_leader && !facts.has_quorum(MemberFacts::is_reachable) {
         let stopped = names(&facts.voters(|member| !member.is_reachable() && !member.has_lost_data()));
-        let (node, unreachable, reachable, all) =
-            (&facts.node, names(&unreachable), reachable.len(), reachable.len() + unreachable.len());
+        let node = &facts.node;
+        let all = reachable.len() + unreachable.len();
+        let unreachable = names(&unreachable);
+        let reachable = reachable.len();
         let reason = format!("There is no quorum: {node} reaches {reachable} of {all} voters, and not {unreachable}.");
         let step = format!(
             "Start {stopped} again. If only {node} is cut off, `quorate status --api ADDR` at another node shows that. \
@@ -109,9 +112,10 @@ fn member_finding(facts: &ClusterFacts, member: &MemberFacts) -> Option<HealthFi
     let wait =
         format!("Run `quorate status` again. If it lasts, read the log of {name}, and check its disk and its network.");
     let (reason, step) = if member.has_lost_data() {
-        let step = match facts.has_leader {
-            true => format!("Run `quorate member remove {name}`, and see \"Replace a machine\" in the manual."),
-            false => "First get a quorum back, and check with `quorate status`.".to_owned(),
+        let step = if facts.has_leader {
+            format!("Run `quorate member remove {name}`, and see \"Replace a machine\" in the manual.")
+        } else {
+            "First get a quorum back, and check with `quorate status`.".to_owned()
         };
         (format!("{name} has lost its data: a node with another id responds at its address."), step)
     } else if let Some(why) = &member.unreachable {
@@ -146,9 +150,10 @@ fn member_finding(facts: &ClusterFacts, member: &MemberFacts) -> Option<HealthFi
     if !facts.has_leader && !member.is_reachable() && !member.has_lost_data() {
         return Some(finding(Degraded, reason, format!("Start {name} again, and check with `quorate status`.")));
     }
-    Some(match facts.has_leader && facts.is_voter(member) && facts.fault_tolerance() == 0 {
-        true => finding(AtRisk, format!("{reason} One more failure can stop all writes."), step),
-        false => finding(Degraded, reason, step),
+    Some(if facts.has_leader && facts.is_voter(member) && facts.fault_tolerance() == 0 {
+        finding(AtRisk, format!("{reason} One more failure can stop all writes."), step)
+    } else {
+        finding(Degraded, reason, step)
     })
 }
 
@@ -163,7 +168,8 @@ fn broken_links(facts: &ClusterFacts, member: &MemberFacts) -> Option<HealthFind
 fn low_disk_space(facts: &ClusterFacts, member: &MemberFacts) -> Option<HealthFinding> {
     let space = member.space.filter(|_| member.is_nearly_full() && !member.is_full)?;
     let is_needed = facts.is_voter(member) && !facts.has_quorum(|voter| voter.is_healthy() && !voter.is_nearly_full());
-    let (free, total) = (bytes(space.free_bytes), bytes(space.total_bytes));
+    let free = bytes(space.free_bytes);
+    let total = bytes(space.total_bytes);
     let reason = format!("The disk of {} is nearly full: {free} of {total} are free.", member.name);
     let step = "Free space there, or make the volume larger. `quorate usage` shows what grows in the store.";
     Some(finding(if is_needed { AtRisk } else { Degraded }, reason, step))
@@ -180,7 +186,8 @@ fn alarm(alarm: Alarm) -> HealthFinding {
 }
 
 fn quota(facts: &ClusterFacts) -> Option<HealthFinding> {
-    let (used, quota) = (facts.used_bytes?, facts.quota_bytes);
+    let used = facts.used_bytes?;
+    let quota = facts.quota_bytes;
     let percent = (u128::from(used) * 100).checked_div(quota.into())?;
     let (_, verdict) = QUOTA_THRESHOLDS.into_iter().find(|(from, _)| percent >= u128::from(*from))?;
     let effect = if verdict == Down { "puts are rejected" } else { "at 100 %, puts are rejected" };

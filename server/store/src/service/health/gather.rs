@@ -67,7 +67,8 @@ impl Store {
     }
 
     fn report_with(&self, space: Option<VolumeSpace>, certificates: Vec<CertValidity>, has_read: bool) -> MemberReport {
-        let (metrics, leadership) = (self.node.metrics(), self.node.leadership().current());
+        let metrics = self.node.metrics();
+        let leadership = self.node.leadership().current();
         // A new leader knows nothing about a member that it has not reached.
         let matched =
             metrics.peers.iter().filter_map(|(id, peer)| Some((id.0, peer.matched_index.filter(|at| *at > 0)?)));
@@ -89,7 +90,8 @@ impl Store {
 
     /// For a member that was not queried, the facts come from pings.
     pub(super) fn cluster_facts(&self, responses: Vec<MemberResponse<MemberReport>>) -> ClusterFacts {
-        let (cluster, membership) = (self.node.cluster(), self.node.membership());
+        let cluster = self.node.cluster();
+        let membership = self.node.membership();
         let reports = MemberReports(responses.into_iter().map(|response| (response.id, response.result)).collect());
         let observed = cluster.nodes.iter().map(|member| {
             let reachable = reports.why_unreachable(member, &cluster).is_none();
@@ -164,7 +166,8 @@ impl MemberReports {
     }
 
     fn member(&self, member: MemberStatus, cluster: &ClusterStatus) -> MemberFacts {
-        let (id, lag_entries) = (member.id, self.lag_entries(member.id));
+        let id = member.id;
+        let lag_entries = self.lag_entries(member.id);
         let report = self.0.get(&id).and_then(|response| response.as_ref().ok());
         let (version, unready) = match self.0.get(&id) {
             Some(Ok(report)) => (Some(report.version.clone()), report.unready.clone()),

@@ -67,7 +67,8 @@ pub(super) fn if_lost(facts: &ClusterFacts, member: &MemberFacts) -> Safety {
 pub(super) fn upgrade(facts: &ClusterFacts) -> Safety {
     let unhealthy: Vec<_> = facts.members.iter().filter(|member| !member.is_healthy()).collect();
     let needed = facts.voters(|member| !if_stopped(facts, member).safe);
-    let (needed_names, older) = (names(&needed), facts.outdated());
+    let needed_names = names(&needed);
+    let older = facts.outdated();
     if !facts.has_leader || facts.not_member.is_some() {
         not_safe("There is no leader.")
     } else if !unhealthy.is_empty() {

@@ -17,9 +17,11 @@ const GIB: u64 = 1 << 30;
 /// nearly full, `F` full, `m` in memory, `a`/`A` older version, `w` data lost, a digit: a member it cannot reach.
 fn cluster(words: &str) -> ClusterFacts {
     let mut facts = ClusterFacts { node: "n1".to_owned(), has_leader: true, ..ClusterFacts::default() };
-    let (mut old, mut new) = (BTreeSet::new(), BTreeSet::new());
+    let mut old = BTreeSet::new();
+    let mut new = BTreeSet::new();
     for (word, number) in words.split(' ').zip(1..) {
-        let (id, has) = (NodeId(number), |letter| word[1..].contains(letter));
+        let id = NodeId(number);
+        let has = |letter| word[1..].contains(letter);
         old.extend(word.starts_with(['v', 'o']).then_some(id));
         new.extend(word.starts_with(['v', 'n']).then_some(id));
         let record = Member { in_memory: has('m'), machine_version: u32::from(!has('a')), ..Member::default() };
@@ -132,7 +134,8 @@ fn member_states_determine_health_status_and_safe_operations() {
     ];
     for (members, verdict, tolerates, stopped, lost, upgrade, part) in table {
         let health = expect(&cluster(members), verdict, part);
-        let (may_stop, may_lose) = (marks(&health, |it| it.if_stopped.safe), marks(&health, |it| it.if_lost.safe));
+        let may_stop = marks(&health, |it| it.if_stopped.safe);
+        let may_lose = marks(&health, |it| it.if_lost.safe);
         let found = (health.tolerates, may_stop.as_str(), may_lose.as_str(), health.upgrade.safe);
         assert_eq!(found, (tolerates, stopped, lost, upgrade), "{members}: {health:#?}");
         let needs_force = |member: &super::MemberHealth| member.if_lost.text.contains("forced");
@@ -217,8 +220,14 @@ fn expiring_certificate_is_reported_in_advance() {
         (365 * DAY, 99 * DAY, Some("the key does not match"), Degraded, "the key does not match"),
     ] {
         let mut facts = ClusterFacts { now_s: Some(life - left), ..cluster("v v v") };
-        let (kind, subject, problem) = ("peer".to_owned(), "CN=n2".to_owned(), problem.map(str::to_owned));
-        facts.members[1].certificates.push(CertValidity { kind, subject, from_s: 0, until_s: life, problem });
+        let problem = problem.map(str::to_owned);
+        facts.members[1].certificates.push(CertValidity {
+            kind: "peer".to_owned(),
+            subject: "CN=n2".to_owned(),
+            from_s: 0,
+            until_s: life,
+            problem,
+        });
         let shown = expect(&facts, verdict, part).certificates;
         assert_eq!((shown.len(), shown[0].node.as_str(), shown[0].seconds_left), (1, "n2", left));
     }

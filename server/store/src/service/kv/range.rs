@@ -83,9 +83,10 @@ impl Store {
                 is_large |= bytes > whole_bytes_max;
                 !is_large && reserve(bytes)
             });
-            Ok(match is_large {
-                true => RangeScan::Large(Box::new(RangeStream::measure(state, &request, earlier.as_ref())?)),
-                false => RangeScan::Whole(found?),
+            Ok(if is_large {
+                RangeScan::Large(Box::new(RangeStream::measure(state, &request, earlier.as_ref())?))
+            } else {
+                RangeScan::Whole(found?)
             })
         };
         let Reserved { value, memory } = Box::pin(self.query_reserving(reader, Work::default(), &view, read)).await?;
@@ -143,9 +144,11 @@ impl Store {
         finish: fn(RangeResponse) -> T,
     ) -> impl Stream<Item = Result<Reserved<T>>> + Send {
         let budgets = self.options.budgets;
-        let (skip_inline, bytes_max) = (budgets.skip_inline(), budgets.batch().bytes as usize);
+        let skip_inline = budgets.skip_inline();
+        let bytes_max = budgets.batch().bytes as usize;
         stream::try_unfold(Some((range, source)), move |next| {
-            let (store, key_range) = (self.clone(), key_range.clone());
+            let store = self.clone();
+            let key_range = key_range.clone();
             async move {
                 let Some((rest, source)) = next else { return Ok(None) };
                 let (view, source) = match source {

@@ -112,11 +112,13 @@ impl Store {
             return found.map(Reserved::from);
         }
         let pool = &self.scans.memory;
-        let (mut memory, least) = (pool.empty(), with_encoding(self.options.budgets.batch().bytes as usize));
+        let mut memory = pool.empty();
+        let least = with_encoding(self.options.budgets.batch().bytes as usize);
         loop {
             let read = read.clone();
             let attempt = move |state: &dyn StateRef| {
-                let (mut needed, mut fits) = (0, true);
+                let mut needed = 0;
+                let mut fits = true;
                 let found = read(state, &mut |bytes| {
                     needed = needed.max(with_encoding(bytes));
                     let held = memory.bytes();
@@ -189,7 +191,8 @@ impl Store {
         read: impl FnOnce(&View) -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, ReadError> {
         let _timer = self.timer(RequestPhase::Scan);
-        let (permit, view) = (limiter.acquire().await, view.clone());
+        let permit = limiter.acquire().await;
+        let view = view.clone();
         let found =
             Runtime::spawn_blocking(move || (read(&view), matches!(consumer, ScanConsumer::Request).then_some(permit)));
         found.await.map_err(|error| ReadError(Reason::Failed(format!("the read failed: {error}"))))?.0

@@ -52,13 +52,15 @@ impl Store {
         if request.only_reads() && !idempotency.has_key() {
             return Box::pin(self.read_txn(request, read)).await;
         }
-        let (is_heavy, request) = match request.is_small() {
-            true => (self.has_large_values(&returned_keys(&request)).await, request),
-            false => Box::pin(self.measure(request, idempotency)).await?,
+        let (is_heavy, request) = if request.is_small() {
+            (self.has_large_values(&returned_keys(&request)).await, request)
+        } else {
+            Box::pin(self.measure(request, idempotency)).await?
         };
-        let Reserved { value: Executed { revision, outcome, .. }, memory } = match is_heavy {
-            true => Box::pin(self.execute_heavy(KvCommand::Txn(request), idempotency)).await?,
-            false => self.execute(&KvCommand::Txn(request), idempotency).await?.into(),
+        let Reserved { value: Executed { revision, outcome, .. }, memory } = if is_heavy {
+            Box::pin(self.execute_heavy(KvCommand::Txn(request), idempotency)).await?
+        } else {
+            self.execute(&KvCommand::Txn(request), idempotency).await?.into()
         };
         let KvOutcome::Txn(response) = outcome else { return Err(Error::unexpected_response()) };
         Ok(Reserved { value: TxnResponse { header: Some(self.header(revision)), ..response }, memory })
@@ -68,7 +70,9 @@ impl Store {
         let is_stale = |op: &RequestOp| matches!(&op.request, Some(Request::Range(range)) if range.serializable);
         let all_stale = !request.success.is_empty() && request.success.iter().chain(&request.failure).all(is_stale);
         let view = self.view(if all_stale { Consistency::Stale } else { Consistency::Linearizable }).await?;
-        let (permissions, size, header) = (self.permissions(&view)?, request.size(), Some(self.header_of(&view)?));
+        let permissions = self.permissions(&view)?;
+        let size = request.size();
+        let header = Some(self.header_of(&view)?);
         let read = move |state: &dyn StateRef, reserve: Reserve<'_>| {
             permissions.txn(state, &request)?;
             Ok(TxnResponse { header, ..read(state, &request, reserve)? })
@@ -93,15 +97,17 @@ impl Store {
     /// Returns whether a transaction is heavy. Fails if it exceeds the work budget or lacks a permission.
     async fn is_heavy(&self, txn: &Arc<TxnRequest>, idempotency: &Idempotency, read: Consistency) -> Result<bool> {
         let view = self.view(read).await?;
-        let (permissions, request, record_key) =
-            (self.permissions(&view)?, txn.clone(), idempotency.key(self.caller()));
+        let permissions = self.permissions(&view)?;
+        let request = txn.clone();
+        let record_key = idempotency.key(self.caller());
         let size = request.size();
         let measure = move |state: &dyn StateRef| -> Result<Work> {
             permissions.txn(state, &request)?;
             // A retry of a transaction that was applied gets its response, whatever it would cost now.
-            match record_key.as_ref().is_some_and(|key| quorate_kv::IdempotentCommand::has_record(state, key)) {
-                true => Ok(size),
-                false => Ok(quorate_kv::txn_work(state, &request)?),
+            if record_key.as_ref().is_some_and(|key| quorate_kv::IdempotentCommand::has_record(state, key)) {
+                Ok(size)
+            } else {
+                Ok(quorate_kv::txn_work(state, &request)?)
             }
         };
         let work_max = view.query(|state| quorate_kv::usage(state).settings.unwrap_or_default().work_max)?;

@@ -93,7 +93,8 @@ impl Store {
 
     /// The current queue of a lock, as seen from the entry with this fencing token.
     pub(crate) async fn lock_state(&self, name: &Bytes, token: i64) -> Result<LockState> {
-        let (view, name) = (self.view(Consistency::Linearizable).await?, name.clone());
+        let view = self.view(Consistency::Linearizable).await?;
+        let name = name.clone();
         self.permissions(&view)?.read(&first_key_range(&name).key_range())?;
         Ok(self.query(&view, move |state: &dyn StateRef| LockState::read(state, &name, token)).await?)
     }
@@ -206,12 +207,12 @@ impl<'a> LockWaiter<'a> {
         };
         let mut lock_key = LockKey::new(request.name.clone(), lease);
         lock_key.key = request.key(request_id).unwrap_or(lock_key.key);
-        let (key, holder) = (lock_key.key.clone(), request.holder.clone());
-        let again = match owns_lease {
-            true => {
-                Request::Put(PutRequest { key, value: holder.clone(), ignore_lease: true, ..PutRequest::default() })
-            }
-            false => lock_key.put(holder.clone()),
+        let key = lock_key.key.clone();
+        let holder = request.holder.clone();
+        let again = if owns_lease {
+            Request::Put(PutRequest { key, value: holder.clone(), ignore_lease: true, ..PutRequest::default() })
+        } else {
+            lock_key.put(holder.clone())
         };
         let enter =
             txn(lock_key.exists(), vec![lock_key.put(holder.clone()), lock_key.get()], vec![again, lock_key.get()]);
@@ -241,18 +242,21 @@ impl<'a> LockWaiter<'a> {
 
     async fn wait(&mut self, limit: Option<Duration>) -> Result<LockOutcome> {
         let started = Moment::now();
-        let (store, is_retry) = (self.store, self.is_retry());
+        let store = self.store;
+        let is_retry = self.is_retry();
         let mut is_fresh = !is_retry;
         loop {
             let queue = store.lock_state(&self.lock_key.name, self.lock_key.revision).await?;
             let Some(own) = queue.own else { return Ok(LockOutcome::Lost) };
             let Some((before, holder)) = queue.predecessor.zip(queue.holder) else {
-                return Ok(match self.confirm(&own, is_fresh).await? {
-                    true => LockOutcome::Acquired { lock_key: self.lock_key.clone(), ttl_s: self.ttl_s, is_retry },
-                    false => LockOutcome::Lost,
+                return Ok(if self.confirm(&own, is_fresh).await? {
+                    LockOutcome::Acquired { lock_key: self.lock_key.clone(), ttl_s: self.ttl_s, is_retry }
+                } else {
+                    LockOutcome::Lost
                 });
             };
-            (self.may_dequeue, is_fresh) = (true, false);
+            self.may_dequeue = true;
+            is_fresh = false;
             let changed = store.wait_for_deletion(store.header(queue.revision), [&before.key, &own.key]);
             match limit.map(|limit| limit.saturating_sub(started.elapsed())) {
                 None => changed.await?,
@@ -265,7 +269,8 @@ impl<'a> LockWaiter<'a> {
 
     /// Protects the entry from removal by other requests, and renews its lease. Returns whether the entry still exists.
     async fn confirm(&mut self, own: &KeyValue, is_fresh: bool) -> Result<bool> {
-        let (store, lock_key) = (self.store, &self.lock_key);
+        let store = self.store;
+        let lock_key = &self.lock_key;
         if own.mod_revision != self.written {
             self.may_dequeue = false;
             if !store.txn(txn(lock_key.exists(), vec![lock_key.put(self.holder.clone())], vec![])).await?.succeeded {
@@ -280,8 +285,15 @@ impl<'a> LockWaiter<'a> {
 
     /// If this fails, or the client has lost its permission, the key stays until its lease ends.
     async fn dequeue(&self, is_lost: bool) -> Result<()> {
-        let (target, operand) = (CompareTarget::Mod.into(), Some(Operand::ModRevision(self.written)));
-        let leave = txn(Compare { target, operand, ..self.lock_key.exists() }, vec![self.lock_key.delete()], vec![]);
+        let leave = txn(
+            Compare {
+                target: CompareTarget::Mod.into(),
+                operand: Some(Operand::ModRevision(self.written)),
+                ..self.lock_key.exists()
+            },
+            vec![self.lock_key.delete()],
+            vec![],
+        );
         let store = self.store;
         let is_gone = is_lost || (self.may_dequeue && store.txn(leave).await?.succeeded);
         // A retry that finds no entry grants another lease.

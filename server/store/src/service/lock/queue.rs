@@ -40,7 +40,8 @@ impl Store {
     ) -> Result<Option<(ResponseHeader, LockKey)>> {
         let lease = if lease == 0 { self.grant(0, LOCK_TTL_S, Idempotency::NONE).await?.1 } else { lease };
         let mut lock_key = LockKey::new(name, lease);
-        let (get, first) = (lock_key.get(), Request::Range(first_key_range(&lock_key.name)));
+        let get = lock_key.get();
+        let first = Request::Range(first_key_range(&lock_key.name));
         let create = vec![lock_key.put(value.clone()), get.clone(), first.clone()];
         let (header, [own, first]) = range_results(self.txn(txn(lock_key.exists(), create, vec![get, first])).await?);
         let own = own.ok_or_else(Error::unexpected_response)?;
@@ -110,8 +111,12 @@ impl LockKey {
     }
 
     pub(super) fn exists(&self) -> Compare {
-        let (target, operand) = (CompareTarget::Create.into(), Some(Operand::CreateRevision(self.revision)));
-        Compare { key: self.key.clone(), target, operand, ..Compare::default() }
+        Compare {
+            key: self.key.clone(),
+            target: CompareTarget::Create.into(),
+            operand: Some(Operand::CreateRevision(self.revision)),
+            ..Compare::default()
+        }
     }
 
     fn is_first(&self) -> Compare {
@@ -168,7 +173,10 @@ impl ElectionObserver {
                 Ok((_, holder)) if holder == self.holder => {}
                 Ok((header, Some(holder))) => return Ok((header, self.holder.insert(holder).clone())),
                 Ok((_, None)) => self.holder = None,
-                Err(Error::Kv(KvError::Compacted)) => (self.watch, self.events) = (None, VecDeque::new()),
+                Err(Error::Kv(KvError::Compacted)) => {
+                    self.watch = None;
+                    self.events = VecDeque::new();
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -222,7 +230,8 @@ fn watcher_after(header: ResponseHeader, range: KeyRange) -> WatchSpec {
 
 pub(super) fn first_key_range(name: &[u8]) -> RangeRequest {
     // '0' is the byte after '/'.
-    let (key, range_end) = ([name, b"/"].concat().into(), [name, b"0"].concat().into());
+    let key = [name, b"/"].concat().into();
+    let range_end = [name, b"0"].concat().into();
     RangeRequest { key, range_end, limit: 1, sort_target: SortTarget::Create.into(), ..RangeRequest::default() }
 }
 

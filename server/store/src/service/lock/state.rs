@@ -45,10 +45,13 @@ impl LockState {
 /// the document `a/1`.
 fn each_lock_key(state: &dyn StateRef, prefix: &[u8], mut each: impl FnMut(KeyValue)) {
     let is_number = |rest: &[u8]| rest.strip_prefix(b"-").unwrap_or(rest).iter().all(u8::is_ascii_hexdigit);
-    let (prefix, items_max, bytes_max) = (Bytes::copy_from_slice(prefix), PAGE_ITEMS_MAX, PAGE_BYTES_MAX);
-    let mut listing = Listing { prefix: prefix.clone(), items_max, bytes_max, ..Listing::default() };
+    let prefix = Bytes::copy_from_slice(prefix);
+    let mut listing =
+        Listing { prefix: prefix.clone(), items_max: PAGE_ITEMS_MAX, bytes_max: PAGE_BYTES_MAX, ..Listing::default() };
     while let Ok(page) = listing.page(state) {
-        page.kvs.into_iter().filter(|kv| kv.lease != 0 && is_number(&kv.key[prefix.len()..])).for_each(&mut each);
+        for kv in page.kvs.into_iter().filter(|kv| kv.lease != 0 && is_number(&kv.key[prefix.len()..])) {
+            each(kv);
+        }
         let Some(mut last) = page.next.map(Vec::from) else { return };
         if let Some(slash) = last[prefix.len()..].iter().position(|byte| *byte == b'/') {
             // Skip to the greatest key below that longer name.

@@ -111,7 +111,8 @@ mod tests {
     #[test]
     fn waiters_have_priority_over_growing_reservations() {
         let pool = MemoryPool::new(4096);
-        let (mut first, mut second) = (pool.empty(), pool.empty());
+        let mut first = pool.empty();
+        let mut second = pool.empty();
         assert!(first.try_grow(3072) && !second.try_grow(1025) && second.try_grow(512));
         let mut waiting = Box::pin(pool.reserve(2048));
         assert!((&mut waiting).now_or_never().is_none() && !second.try_grow(1024));

@@ -31,7 +31,8 @@ impl EventBatch {
     }
 
     pub(super) fn truncate_at(&mut self, at: Revision) {
-        (self.next, self.is_truncated) = (at, true);
+        self.next = at;
+        self.is_truncated = true;
     }
 
     /// Reads the events from the history.
@@ -48,7 +49,9 @@ impl EventBatch {
         if runs.is_empty() {
             return Ok(Self { waits_for: pending, ..Self::after(runs) });
         }
-        let (mut batch, mut changes, mut held) = (Self::after(runs), Vec::new(), 0);
+        let mut batch = Self::after(runs);
+        let mut changes = Vec::new();
+        let mut held = 0;
         let metered = MeteredState::new(state, Work::UNLIMITED);
         for run in runs {
             quorate_kv::each_change(&metered, run.first, &mut |at, key, kind| {
@@ -71,9 +74,12 @@ impl EventBatch {
         }
         // The value that a change wrote is stored as the previous value of the key's next change.
         let mut latest = BTreeMap::new();
-        changes.iter_mut().rev().for_each(|(at, key, later)| *later = latest.insert(std::mem::take(key), *at));
+        for (at, key, later) in changes.iter_mut().rev() {
+            *later = latest.insert(std::mem::take(key), *at);
+        }
         drop(latest);
-        let (mut events, mut bytes) = (Vec::new(), 0);
+        let mut events = Vec::new();
+        let mut bytes = 0;
         for (at, _, later) in changes {
             if bytes as u64 > limit.bytes || !reserve(held.max(bytes)) {
                 batch.truncate_at(at);

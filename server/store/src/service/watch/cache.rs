@@ -43,7 +43,8 @@ impl EventCache {
         while state.bytes > self.bytes_max
             && let Some((at, oldest)) = state.events.pop_front()
         {
-            (state.bytes, state.start) = (state.bytes - size(&oldest), at.next());
+            state.bytes -= size(&oldest);
+            state.start = at.next();
         }
     }
 
@@ -57,7 +58,8 @@ impl EventCache {
         if runs.iter().any(|run| !run.is_cached || run.first < state.start) {
             return None;
         }
-        let (mut batch, mut used) = (EventBatch::after(runs), Work::default());
+        let mut batch = EventBatch::after(runs);
+        let mut used = Work::default();
         let events = runs.iter().flat_map(|run| {
             let first = state.events.partition_point(|(at, _)| *at < run.first);
             state.events.range(first..).take_while(|(at, _)| *at <= run.last)

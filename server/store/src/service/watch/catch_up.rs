@@ -57,7 +57,8 @@ impl Store {
 }
 
 fn short_history(state: &dyn StateRef, from: u64, limit: Work) -> Option<Vec<ChangeRun>> {
-    let (end, metered) = (Revision { main: quorate_kv::revision(state) + 1, sub: 0 }, MeteredState::new(state, limit));
+    let end = Revision { main: quorate_kv::revision(state) + 1, sub: 0 };
+    let metered = MeteredState::new(state, limit);
     if end.main.saturating_sub(from) > limit.rows {
         return None;
     }
@@ -74,7 +75,9 @@ fn history_of_keys(state: &dyn StateRef, watcher: &WatchSpec, limit: Work) -> Op
 
 /// The catch-up task. It runs one step at a time, on a blocking thread.
 async fn run(store: Store) {
-    let (hub, limit, mut scan) = (&store.hub, store.options().budgets.batch(), CatchUpScan::default());
+    let hub = &store.hub;
+    let limit = store.options().budgets.batch();
+    let mut scan = CatchUpScan::default();
     while !hub.is_stopped() {
         let arrived = {
             let mut arrived = lock(&hub.catch_up);

@@ -54,8 +54,18 @@ impl EventFeed {
         let next = position.revision + 1;
         store.check_history(&view, next).await?;
         drop(view);
-        let (mut watch, filter) = (WatchStream::new(store.clone()), EventFilter { prev_kv, ..EventFilter::ALL_EVENTS });
-        watch.add(None, WatchSpec { range, next, filter, takes_fragments: true }).await?;
+        let mut watch = WatchStream::new(store.clone());
+        watch
+            .add(
+                None,
+                WatchSpec {
+                    range,
+                    next,
+                    filter: EventFilter { prev_kv, ..EventFilter::ALL_EVENTS },
+                    takes_fragments: true,
+                },
+            )
+            .await?;
         Ok((Self { watch, events: VecDeque::new(), is_fragment: false, position, seen: position }, current))
     }
 
@@ -69,9 +79,10 @@ impl EventFeed {
         let event = self.has_event().then(|| self.events.pop_front())??;
         let revision = revision_of(&event);
         let before = if revision == self.position.revision + 1 { self.position.events } else { 0 };
-        self.position = match self.events.front().map(revision_of) == Some(revision) {
-            true => FeedCursor { revision: revision - 1, events: before + 1 },
-            false => FeedCursor { revision, events: 0 },
+        self.position = if self.events.front().map(revision_of) == Some(revision) {
+            FeedCursor { revision: revision - 1, events: before + 1 }
+        } else {
+            FeedCursor { revision, events: 0 }
         };
         Some(event)
     }

@@ -50,8 +50,10 @@ impl<W: Ord> WatcherIndex<W> {
     }
 
     /// Calls `each` for the watchers of any of these keys.
-    pub(super) fn each(&self, keys: &KeyRange, each: impl FnMut(&W)) {
-        self.0.iter_overlaps(&interval_of(keys)).flat_map(|(_, all)| all).for_each(each);
+    pub(super) fn each(&self, keys: &KeyRange, mut each: impl FnMut(&W)) {
+        for watcher in self.0.iter_overlaps(&interval_of(keys)).flat_map(|(_, all)| all) {
+            each(watcher);
+        }
     }
 }
 
@@ -77,7 +79,9 @@ mod tests {
             .flat_map(|key| [KeyRange::Key(key.clone()), KeyRange::Key(key.clone()), KeyRange::From(key.clone())]);
         let ranges: Vec<_> = pairs.chain(singles).collect();
         let mut index = WatcherIndex::default();
-        ranges.iter().enumerate().for_each(|(watcher, key_range)| index.add(key_range, watcher));
+        for (watcher, key_range) in ranges.iter().enumerate() {
+            index.add(key_range, watcher);
+        }
         for removed in 0..ranges.len() {
             for key in &keys {
                 let mut found = BTreeSet::new();

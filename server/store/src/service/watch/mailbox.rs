@@ -44,14 +44,17 @@ impl ChangeRun {
     }
 
     pub(super) fn extend(&mut self, later: Self) {
-        (self.last, self.is_cached) = (self.last.max(later.last), self.is_cached && later.is_cached);
+        self.last = self.last.max(later.last);
+        self.is_cached = self.is_cached && later.is_cached;
     }
 }
 
 /// The runs up to the end of a revision.
 pub(super) fn until(mut runs: Vec<ChangeRun>, revision: u64) -> Vec<ChangeRun> {
     runs.retain(|run| run.first.main <= revision);
-    runs.last_mut().into_iter().for_each(|run| run.last = run.last.min(Revision { main: revision, sub: u32::MAX }));
+    if let Some(run) = runs.last_mut() {
+        run.last = run.last.min(Revision { main: revision, sub: u32::MAX });
+    }
     runs
 }
 
@@ -91,8 +94,17 @@ struct RunQueue {
 
 impl Mailbox {
     pub(super) fn new(memory: Reservation) -> Self {
-        let (slots, ready, parked, served, resuming, runs, is_notified, waker) = Default::default();
-        Self(Mutex::new(MailboxState { slots, ready, parked, served, resuming, runs, memory, is_notified, waker }))
+        Self(Mutex::new(MailboxState {
+            slots: BTreeMap::new(),
+            ready: BTreeSet::new(),
+            parked: BTreeSet::new(),
+            served: 0,
+            resuming: 0,
+            runs: 0,
+            memory,
+            is_notified: false,
+            waker: None,
+        }))
     }
 
     /// Adds a watcher. One that `resumes` gets nothing new until its catch-up is [finished](Self::finish_catch_up).
@@ -114,7 +126,10 @@ impl Mailbox {
 
     pub(super) fn close_all(&self) {
         let mut state = lock(&self.0);
-        (state.slots, state.ready, state.parked, state.resuming) = Default::default();
+        state.slots.clear();
+        state.ready.clear();
+        state.parked.clear();
+        state.resuming = 0;
         let runs = state.runs;
         state.release(runs);
     }
@@ -158,7 +173,8 @@ impl Mailbox {
         if !slot.queue.runs.is_empty() && !state.parked.contains(&serial) {
             state.ready.insert(serial);
         }
-        (state.resuming, state.is_notified) = (state.resuming - 1, true);
+        state.resuming -= 1;
+        state.is_notified = true;
         wake(guard);
     }
 
@@ -257,5 +273,7 @@ fn bytes_of(runs: usize) -> usize {
 fn wake(mut state: MutexGuard<'_, MailboxState>) {
     let waker = state.waker.take();
     drop(state);
-    waker.into_iter().for_each(Waker::wake);
+    if let Some(waker) = waker {
+        waker.wake();
+    }
 }

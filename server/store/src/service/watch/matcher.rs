@@ -78,8 +78,10 @@ impl Matcher {
 
     /// Adds a watcher for `revisions`. Those that are already passed become one run.
     pub(super) fn add(&mut self, subscription: Arc<Subscription>, revisions: RangeInclusive<u64>) {
-        let (key, start) = (subscription.key, Revision { main: *revisions.start(), sub: 0 });
-        let (range, filter) = (&subscription.watcher.range, subscription.watcher.filter);
+        let key = subscription.key;
+        let start = Revision { main: *revisions.start(), sub: 0 };
+        let range = &subscription.watcher.range;
+        let filter = subscription.watcher.filter;
         let same = self.index.exactly(range).find(|name| self.groups[*name].filter == filter).copied();
         let name = same.unwrap_or(key);
         self.index.add(range, name);
@@ -89,7 +91,8 @@ impl Matcher {
         if missed.is_some() {
             group.touch(name, &mut self.touched);
         }
-        let (first, last_revision) = (start.max(self.position), *revisions.end());
+        let first = start.max(self.position);
+        let last_revision = *revisions.end();
         self.members.insert((name, key), GroupMember { subscription, first, last_revision, missed });
         self.group_of.insert(key, name);
     }
@@ -123,14 +126,17 @@ impl Matcher {
     /// Matches the next changes, up to about `limit` of work. Matching events are added to `cache`, if given. Returns
     /// whether the matcher has reached the end of the state.
     pub(super) fn advance(&mut self, state: &dyn StateRef, limit: Work, cache: Option<&mut Vec<CachedEvent>>) -> bool {
-        let (start, end) = (self.position, Revision { main: quorate_kv::revision(state) + 1, sub: 0 });
+        let start = self.position;
+        let end = Revision { main: quorate_kv::revision(state) + 1, sub: 0 };
         self.skip_to(end.main);
         if self.position >= end {
             return true;
         }
-        let (metered, mut next) = (MeteredState::new(state, Work::UNLIMITED), end);
+        let metered = MeteredState::new(state, Work::UNLIMITED);
+        let mut next = end;
         let mut pending = quorate_kv::pending_deletes(state, start.main).into_iter().peekable();
-        let (mut revision, mut wanted) = (start.main, (Vec::new(), Vec::new()));
+        let mut revision = start.main;
+        let mut wanted = (Vec::new(), Vec::new());
         let scanned = quorate_kv::each_change(&metered, start, &mut |at, key, kind| {
             // If a step ended within a revision, the next one ends with that revision: only then are runs delivered.
             let starts_revision = std::mem::replace(&mut revision, at.main) < at.main;
@@ -154,7 +160,9 @@ impl Matcher {
         match scanned {
             Ok(()) => {
                 let passed = pending.take_while(|delete| Revision { main: delete.revision, sub: 0 } < next);
-                passed.for_each(|delete| self.record_pending(&metered, &delete));
+                for delete in passed {
+                    self.record_pending(&metered, &delete);
+                }
                 self.position = next;
             }
             Err(_) => self.skip_compacted(quorate_kv::compacted(state)),
@@ -165,7 +173,8 @@ impl Matcher {
     /// Adds a run to the matching groups. Returns whether any of them wants previous values; `None` if none matches.
     fn record(&mut self, meter: &Meter<'_, '_>, keys: &KeyRange, kind: EventType, run: ChangeRun) -> Option<bool> {
         self.changes += 1;
-        let (mut matches, mut prev_kv) = (0, None);
+        let mut matches = 0;
+        let mut prev_kv = None;
         self.index.each(keys, |name| {
             matches += 1;
             if let Some(group) = self.groups.get_mut(name).filter(|group| group.filter.wants(kind)) {

@@ -172,23 +172,27 @@ impl WatchStream {
         self.store.hub.wait_for_capacity(self.store.options().budgets.step).await;
         let view = self.store.view(Consistency::Stale).await?;
         self.store.check_permission(&view, |permissions| permissions.read(&spec.range)).await?;
-        let (memory, now) = (self.reserve(bytes)?, self.store.header_of(&view)?);
-        let (revision, from) = (now.revision.unsigned_abs(), spec.next);
+        let memory = self.reserve(bytes)?;
+        let now = self.store.header_of(&view)?;
+        let revision = now.revision.unsigned_abs();
+        let from = spec.next;
         let resumes = (1..=revision).contains(&from);
-        let history = match resumes {
-            true => match self.store.check_history(&view, from).await {
+        let history = if resumes {
+            match self.store.check_history(&view, from).await {
                 Ok(()) => Ok(self.store.find_history(&view, spec.clone()).await?),
                 Err(Error::Compacted { oldest }) => Err(oldest),
                 Err(error) => return Err(error),
-            },
-            false => Ok(Some(Vec::new())),
+            }
+        } else {
+            Ok(Some(Vec::new()))
         };
         let starts_compacted = resumes && from == view.query(|state| quorate_kv::compacted(state))?;
         // As in etcd, a rejected watcher consumes no id.
         let id = id.unwrap_or_else(|| self.new_id());
         self.last.serial += 1;
         self.bytes += memory.bytes();
-        let (key, hub) = (self.last, &self.store.hub);
+        let key = self.last;
+        let hub = &self.store.hub;
         let mailbox = self.mailbox.clone();
         let subscription = Arc::new(Subscription { key, watcher: spec, starts_compacted, mailbox, memory });
         self.mailbox.open(key.serial, id, matches!(history, Ok(None)));
@@ -201,7 +205,8 @@ impl WatchStream {
         hub.watchers.fetch_add(1, SeqCst);
         self.watchers.insert(id, subscription);
         self.starts.extend((from > revision).then_some((id, from)));
-        (self.sent_revision, self.is_synced) = (self.sent_revision.max(revision), false);
+        self.sent_revision = self.sent_revision.max(revision);
+        self.is_synced = false;
         if let Err(oldest) = history {
             self.cancel(id, WatchUpdate::Compacted { id, oldest });
         }
@@ -275,11 +280,14 @@ impl WatchStream {
         let hub = &self.store.hub;
         poll_fn(|cx| {
             let is_ready = self.mailbox.poll(cx.waker()) || self.is_urgent();
-            match () {
-                () if hub.is_stopped() => Poll::Ready(WatchWakeup::Stopped),
-                () if needs_leader && hub.is_leaderless() => Poll::Ready(WatchWakeup::NoLeader),
-                () if is_ready => Poll::Ready(WatchWakeup::Events),
-                () => Poll::Pending,
+            if hub.is_stopped() {
+                Poll::Ready(WatchWakeup::Stopped)
+            } else if needs_leader && hub.is_leaderless() {
+                Poll::Ready(WatchWakeup::NoLeader)
+            } else if is_ready {
+                Poll::Ready(WatchWakeup::Events)
+            } else {
+                Poll::Pending
             }
         })
         .await
@@ -318,7 +326,8 @@ impl WatchStream {
             self.store.hub.park(&subscription, revision);
             return Ok(None);
         }
-        let (serial, is_fragment) = (subscription.key.serial, fragment_of.is_some() && batch.value.is_truncated);
+        let serial = subscription.key.serial;
+        let is_fragment = fragment_of.is_some() && batch.value.is_truncated;
         let up_to = self.mailbox.consume(serial, batch.value.next);
         self.unfinished = fragment_of.filter(|_| is_fragment).map(|revision| (serial, revision));
         // The last fragment of a revision is sent even if it is empty.
@@ -373,7 +382,8 @@ impl WatchStream {
         }
         // Let pending output be sent first, so that nothing is read for a client that does not consume.
         Runtime::yield_now().await;
-        let (view, subscription) = (self.store.node().read(Consistency::Stale).await?, subscription.clone());
+        let view = self.store.node().read(Consistency::Stale).await?;
+        let subscription = subscription.clone();
         let read = move |state: &dyn StateRef, reserve: Reserve<'_>| {
             let batch =
                 EventBatch::read(state, &subscription.watcher, &runs, limit.unwrap_or(Work::UNLIMITED), reserve);
@@ -394,7 +404,9 @@ impl WatchStream {
             Err(why) => Some(*why),
         };
         let denied = Vec::from_iter(self.watchers.iter().filter_map(|(id, watcher)| Some((*id, error(watcher)?))));
-        denied.into_iter().for_each(|(id, why)| self.cancel(id, WatchUpdate::Canceled { id, why: why.into() }));
+        for (id, why) in denied {
+            self.cancel(id, WatchUpdate::Canceled { id, why: why.into() });
+        }
         Ok(())
     }
 

@@ -57,7 +57,8 @@ async fn a_range_of_any_size_is_streamed_at_one_revision() {
     let whole: RangeResponse = call(&app, "KV/Range", all.clone()).await.expect("it fits");
     let mut body =
         app.clone().oneshot(request("KV/RangeStream", frame(&all).into())).await.expect("a response").into_body();
-    let (mut merged, mut chunks) = (RangeStreamResponse::default(), 0);
+    let mut merged = RangeStreamResponse::default();
+    let mut chunks = 0;
     while let Some(Ok(data)) = body.frame().await.map(|frame| frame.expect("it is whole").into_data()) {
         assert_eq!(merged.range_response.as_ref().and_then(|so_far| so_far.header), None);
         merged.merge(&data[5..]).expect("one message");
@@ -175,7 +176,8 @@ async fn write_limit_is_1536_kib_and_message_limit_is_2_mib() {
 
 #[tokio::test]
 async fn a_request_of_the_gateway_may_be_a_third_longer_than_a_message() {
-    let (app, longest) = (start().await, (2 << 20) * 4 / 3);
+    let app = start().await;
+    let longest = (2 << 20) * 4 / 3;
     for (len, status) in [(longest, 200), (longest + 1, 429)] {
         let mut body = br#"{"key": "YQ=="}"#.to_vec();
         body.resize(len, b' ');

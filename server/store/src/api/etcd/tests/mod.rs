@@ -130,7 +130,8 @@ async fn watch(app: &Router, requests: Vec<WatchKind>) -> impl AsyncFnMut() -> W
     let frames = requests.into_iter().map(|kind| Ok::<_, std::io::Error>(frame(&WatchRequest { kind: Some(kind) })));
     let body = Body::from_stream(stream::iter(frames).chain(stream::pending()));
     let response = app.clone().oneshot(request("Watch/Watch", body)).await.expect("a response");
-    let (mut body, mut bytes) = (BodyStream::new(response.into_body()), Vec::new());
+    let mut body = BodyStream::new(response.into_body());
+    let mut bytes = Vec::new();
     async move || {
         loop {
             if let Some(len) = bytes.get(1..5).map(|len: &[u8]| u32::from_be_bytes(len.try_into().expect("four"))) {
@@ -158,7 +159,9 @@ async fn watch_sends_events_from_its_start_revision_then_progress() {
         let _: PutResponse = call(&app, "KV/Put", put("a", value)).await.expect("it is written");
     }
     let mut next = watch(&app, vec![from("a", 3), from("b", 0), WatchKind::Progress(WatchProgress {})]).await;
-    let (first, second, changed) = (next().await, next().await, next().await);
+    let first = next().await;
+    let second = next().await;
+    let changed = next().await;
     assert_eq!((first.watch_id, first.created, second.watch_id, second.created), (0, true, 1, true));
     let event = &changed.events[0];
     assert_eq!((changed.watch_id, changed.events.len(), event.r#type()), (0, 1, EventType::Put));

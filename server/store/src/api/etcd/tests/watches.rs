@@ -102,7 +102,8 @@ async fn only_the_watchers_of_a_large_delete_wait_for_its_sweep() {
     let settings = quorate_kv::Settings::default().with_work_max(quorate::Work { rows: 64, bytes: 1 << 20 });
     store.configure(settings).await.expect("it is set");
     let watchers = [watcher(0, 200, 3), watcher(98, 99, 3), watcher(100, 200, 3)];
-    let (mut live, mut received) = (open(&app, &watchers, false).await, Received::default());
+    let mut live = open(&app, &watchers, false).await;
+    let mut received = Received::default();
     for _ in &watchers {
         assert!(live().await.created);
     }
@@ -134,7 +135,9 @@ async fn oversized_revision_cancels_only_watchers_without_fragments() {
     let app = start_small().await;
     put_all(&app, 0..10, 100_000).await;
     let watchers = [watcher(0, 10, 2), WatchCreate { fragment: true, ..watcher(0, 10, 2) }];
-    let (mut next, mut received, mut ended) = (open(&app, &watchers, false).await, Received::default(), None);
+    let mut next = open(&app, &watchers, false).await;
+    let mut received = Received::default();
+    let mut ended = None;
     while ended.is_none() || received.of(1).len() < 10 {
         match next().await {
             response if response.canceled => ended = Some(response),
@@ -164,12 +167,14 @@ async fn many_resuming_watchers_get_exact_events_and_no_early_progress() {
 
     let client = async |client: usize| {
         let watchers = Vec::from_iter((client * 8..client * 8 + 8).map(|number| {
-            let (first, start_revision) = (number * 7 % 30, 2 + (number as i64 * 11) % (HISTORY_END - 1));
+            let first = number * 7 % 30;
+            let start_revision = 2 + (number as i64 * 11) % (HISTORY_END - 1);
             WatchCreate { fragment: number % 2 == 0, ..watcher(first, first + [1, 4, 40][number % 3], start_revision) }
         }));
         let expected = Vec::from_iter(watchers.iter().map(|watcher| changes_for(watcher, &history)));
-        let (mut next, mut received, mut has_progress) =
-            (open(&app, &watchers, true).await, Received::default(), false);
+        let mut next = open(&app, &watchers, true).await;
+        let mut received = Received::default();
+        let mut has_progress = false;
         while !has_progress || !received.has_as_many(&expected) {
             let response = next().await;
             if response.watch_id == -1 && !response.canceled {
@@ -239,7 +244,8 @@ async fn stream_may_use_half_of_the_free_watcher_memory() {
     let app = start_small().await;
     let short = vec![watcher(0, 1, 0); REQUESTED];
     let long = vec![WatchCreate { key: vec![b'a'; KEY_BYTES_MAX].into(), ..WatchCreate::default() }; REQUESTED];
-    let (mut first, mut second) = (open(&app, &short, false).await, open(&app, &short, false).await);
+    let mut first = open(&app, &short, false).await;
+    let mut second = open(&app, &short, false).await;
     // A watcher counts as 1,280 bytes, and the first two of a stream as nothing.
     assert_eq!(
         (count_admitted(&mut first, REQUESTED).await, count_admitted(&mut second, REQUESTED).await),

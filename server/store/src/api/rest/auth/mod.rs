@@ -25,7 +25,8 @@ use crate::util::percent;
 const BODY_BYTES_MAX: usize = 8 << 10;
 
 pub(super) fn routes(api: &RestApi) -> Router {
-    let (root, own) = (Authz::Root(RootCheck::Service), Authz::Permission);
+    let root = Authz::Root(RootCheck::Service);
+    let own = Authz::Permission;
     let membership = put(api.auth(root, users::grant)).delete(api.auth(root, users::revoke));
     let permissions = put(api.auth(root, roles::grant)).delete(api.auth(root, roles::revoke));
     Router::new()

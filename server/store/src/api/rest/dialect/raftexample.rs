@@ -25,7 +25,8 @@ use crate::service::{Authz, RootCheck};
 use crate::util::address::Address;
 
 pub(super) fn router(api: &RestApi) -> Router {
-    let (keys, members) = (api.auth(Authz::Permission, handle), api.auth(Authz::Root(RootCheck::Quorum), handle));
+    let keys = api.auth(Authz::Permission, handle);
+    let members = api.auth(Authz::Root(RootCheck::Quorum), handle);
     Router::new().fallback(move |request: Request| match *request.method() {
         Method::POST | Method::DELETE => members.call(request, ()),
         _ => keys.call(request, ()),

@@ -56,7 +56,9 @@ fn to_json(yaml: &Yaml) -> Value {
 fn merge(into: &mut Value, more: Value) {
     match (into, more) {
         (Value::Object(into), Value::Object(more)) => {
-            more.into_iter().for_each(|(name, value)| merge(into.entry(name).or_insert(Value::Null), value));
+            for (name, value) in more {
+                merge(into.entry(name).or_insert(Value::Null), value);
+            }
         }
         (into, more) => *into = more,
     }

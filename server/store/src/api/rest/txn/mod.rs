@@ -45,7 +45,8 @@ pub(crate) async fn post(State(api): State<RestApi>, request: Request) -> RestRe
 }
 
 async fn run(api: &RestApi, write: &RestWrite) -> RestResult {
-    let (body, limits) = (write.body.clone(), api.limits);
+    let body = write.body.clone();
+    let limits = api.limits;
     let decode = move || parse_json::<TxnBody<'_>>(&body, EXAMPLE)?.parse(&limits);
     // Documents are not parsed into trees, so the length is a tighter bound than the count of braces.
     let bytes = write.body.len() + json_structure_bytes(&write.body).min(DECODED_SIZE_FACTOR * write.body.len());

@@ -26,10 +26,13 @@ const CHUNK_BYTES_MAX: usize = 2 << 20;
 
 pub(crate) async fn get(State(api): State<RestApi>, uri: Uri, headers: HeaderMap) -> RestResult {
     let query = QueryParams::parse(&uri, &["key", "prefix", "from_revision", "prev"])?;
-    let (range, after, prev) = (key_range(&query)?, resume_cursor(&query, &headers)?, query.flag("prev")?);
+    let range = key_range(&query)?;
+    let after = resume_cursor(&query, &headers)?;
+    let prev = query.flag("prev")?;
     let format = WatchFormat::of(&headers);
     let (feed, current) = EventFeed::open(&api.store, range, after, prev).await?;
-    let (mut first, position) = (Vec::new(), feed.position());
+    let mut first = Vec::new();
+    let position = feed.position();
     WatchMessage::Watching { revision: position.revision, current }.write(format, &mut first, Some(position));
     let others = stream::unfold(Some(feed), move |feed| async move {
         let mut feed = feed?;

@@ -46,7 +46,9 @@ impl Store {
     /// Sets the scheme of a member's peer URLs to the one that this node uses: the membership stores none.
     pub(crate) fn with_schemes(&self, mut info: MemberInfo) -> MemberInfo {
         if info.node.is_some() && self.host().is_some_and(|host| host.has_peer_tls()) {
-            info.peer_urls.iter_mut().for_each(|url| *url = url.replacen("http://", "https://", 1));
+            for url in &mut info.peer_urls {
+                *url = url.replacen("http://", "https://", 1);
+            }
         }
         info
     }
@@ -137,9 +139,10 @@ impl Store {
         }
         let voter = table.find(id).ok().and_then(|info| info.node).filter(|node| table.membership.is_voter(*node));
         let voter = voter.ok_or(ServiceError::BadTransferee)?;
-        match self.node.transfer_leadership(Some(&voter.to_string())).await? == voter {
-            true => Ok(()),
-            false => Err(Error::NotApplied(quorate::Reason::LeaderChanged)),
+        if self.node.transfer_leadership(Some(&voter.to_string())).await? == voter {
+            Ok(())
+        } else {
+            Err(Error::NotApplied(quorate::Reason::LeaderChanged))
         }
     }
 

@@ -84,7 +84,9 @@ impl MemberTable {
                     self.registry.seats.retain(|other| other.id != slot.id);
                 }
                 Some((node, member)) if !slot.is_taken => {
-                    (slot.node, slot.is_taken, slot.not_for) = (node.0, true, Vec::new());
+                    slot.node = node.0;
+                    slot.is_taken = true;
+                    slot.not_for = Vec::new();
                     slot.seen_at.clone_from(&member.peer_addrs);
                 }
                 None if !slot.is_cancelled => slot.not_for = self.nodes(),
@@ -139,7 +141,10 @@ impl MemberTable {
         let member = info.node.and_then(|node| self.membership.members.get(&node));
         let seen_at = member.map(|member| member.peer_addrs.clone()).unwrap_or_default();
         match self.slot_mut(id) {
-            Some(slot) => (slot.peer_urls, slot.seen_at) = (peer_urls, seen_at),
+            Some(slot) => {
+                slot.peer_urls = peer_urls;
+                slot.seen_at = seen_at;
+            }
             None => {
                 let node = info.node.unwrap_or_default().0;
                 let slot = MemberSlot { id, peer_urls, node, is_taken: true, seen_at, ..MemberSlot::default() };

@@ -82,7 +82,8 @@ pub(crate) struct WatchStats {
 
 impl WatchHub {
     pub(crate) fn new(memory_bytes: usize) -> Self {
-        let (cache_bytes, runs_bytes) = ((memory_bytes / 4).min(CACHE_BYTES_MAX), memory_bytes / 16);
+        let cache_bytes = (memory_bytes / 4).min(CACHE_BYTES_MAX);
+        let runs_bytes = memory_bytes / 16;
         Self {
             state: Mutex::default(),
             cache: EventCache::new(cache_bytes),
@@ -100,7 +101,8 @@ impl WatchHub {
 
     /// Registers a client, which must [unregister](Self::unregister) later.
     pub(super) fn register(&self) -> (u64, Arc<Mailbox>) {
-        let (mailbox, mut state) = (Arc::new(Mailbox::new(self.runs_memory.empty())), lock(&self.state));
+        let mailbox = Arc::new(Mailbox::new(self.runs_memory.empty()));
+        let mut state = lock(&self.state);
         state.last_client += 1;
         let client = state.last_client;
         state.clients.insert(client, mailbox.clone());
@@ -165,7 +167,8 @@ impl WatchHub {
     }
 
     pub(super) fn stats(&self) -> WatchStats {
-        let (mailboxes, cache_start) = (self.mailboxes(), self.cache.start());
+        let mailboxes = self.mailboxes();
+        let cache_start = self.cache.start();
         let slow = mailboxes.iter().map(|mailbox| mailbox.slow(cache_start)).sum();
         WatchStats { streams: mailboxes.len(), watchers: self.watchers.load(SeqCst), slow }
     }
@@ -175,7 +178,9 @@ impl WatchHub {
     }
 
     fn notify_all(&self) {
-        self.mailboxes().iter().for_each(|mailbox| mailbox.notify());
+        for mailbox in &self.mailboxes() {
+            mailbox.notify();
+        }
     }
 
     async fn wait_for_command(&self) {
@@ -202,7 +207,8 @@ impl WatchHub {
     fn stop(&self) {
         self.is_stopped.store(true, SeqCst);
         let mut state = lock(&self.state);
-        (state.is_running, state.commands) = (false, VecDeque::new());
+        state.is_running = false;
+        state.commands = VecDeque::new();
         drop(state);
         self.notify_all();
     }
@@ -214,14 +220,19 @@ fn send(mut state: MutexGuard<'_, HubState>, command: HubCommand) {
         state.commands.push_back(command);
         let task = state.task.take();
         drop(state);
-        task.into_iter().for_each(Waker::wake);
+        if let Some(waker) = task {
+            waker.wake();
+        }
     }
 }
 
 /// The hub's task. It runs from the first watcher until no client is left.
 async fn run(store: Store) {
-    let (hub, mut dispatcher, mut applied) = (&store.hub, Dispatcher::default(), store.node().applied());
-    let (mut leaderless, mut poll_at) = (0, Moment::now() + LEADER_POLL_INTERVAL);
+    let hub = &store.hub;
+    let mut dispatcher = Dispatcher::default();
+    let mut applied = store.node().applied();
+    let mut leaderless = 0;
+    let mut poll_at = Moment::now() + LEADER_POLL_INTERVAL;
     loop {
         // A failed read is retried at the next change. A node whose store is corrupt stops.
         let stepped = dispatcher.step(&store).await;
@@ -265,7 +276,8 @@ struct Dispatcher {
 impl Dispatcher {
     /// Does a bounded amount of work. Returns whether none is left.
     async fn step(&mut self, store: &Store) -> Result<bool, ReadError> {
-        let (hub, step) = (&store.hub, store.options().budgets.step);
+        let hub = &store.hub;
+        let step = store.options().budgets.step;
         let view = self.view_to_read(store.node().read(Consistency::Stale).await?)?;
         let mut events = Vec::new();
         let (is_done, auth_revision) = view.query(|state| {
@@ -282,7 +294,9 @@ impl Dispatcher {
         }
         if let Some(up_to) = self.matcher.deliver(false) {
             hub.up_to.fetch_max(up_to, SeqCst);
-            self.syncs.extract_if(.., |(revision, _)| *revision <= up_to).for_each(|(_, sender)| _ = sender.send(()));
+            for (_, sender) in self.syncs.extract_if(.., |(revision, _)| *revision <= up_to) {
+                _ = sender.send(());
+            }
         }
         if view.query(|state| quorate_kv::revision(state))? < self.matcher.position().main {
             self.views.pop_front();

@@ -32,7 +32,8 @@ impl Fixture {
     fn watch(&mut self, serial: u64, key: &'static str, from: u64) {
         let range = KeyRange::Between(key.into(), format!("{key}~").into());
         let watcher = WatchSpec { range, next: from, filter: EventFilter::ALL_EVENTS, takes_fragments: true };
-        let (mailbox, memory) = (self.mailbox.clone(), self.store.hub.watchers_memory.empty());
+        let mailbox = self.mailbox.clone();
+        let memory = self.store.hub.watchers_memory.empty();
         mailbox.open(serial, 0, false);
         let key = WatcherKey { client: 1, serial };
         let subscription = Subscription { key, watcher, starts_compacted: false, mailbox, memory };
@@ -64,7 +65,9 @@ impl Fixture {
 #[tokio::test]
 async fn identical_watchers_share_a_match_and_keep_their_start_revisions() {
     let mut fixture = Fixture::new().await;
-    (0..3_000).for_each(|serial| fixture.watch(serial, "k", 3 + serial % 3));
+    for serial in 0..3_000 {
+        fixture.watch(serial, "k", 3 + serial % 3);
+    }
     fixture.dispatcher.matcher.remove(WatcherKey { client: 1, serial: 0 }).expect("the first of its group");
     fixture.put("k", 50).await;
     fixture.put("k", 50).await;
@@ -94,9 +97,12 @@ async fn compactions_that_overtake_the_hub_do_not_end_the_watcher_of_a_quiet_key
 async fn full_hub_command_queue_applies_backpressure() {
     let mut fixture = Fixture::new().await;
     let store = fixture.store.clone();
-    let (hub, step) = (&store.hub, store.options().budgets.step);
+    let hub = &store.hub;
+    let step = store.options().budgets.step;
     lock(&hub.state).is_running = true;
-    (0..step.rows).for_each(|serial| hub.remove(WatcherKey { client: 1, serial }));
+    for serial in 0..step.rows {
+        hub.remove(WatcherKey { client: 1, serial });
+    }
     assert!(hub.wait_for_capacity(step).now_or_never().is_some());
     hub.remove(WatcherKey { client: 1, serial: step.rows });
     let mut capacity = pin!(hub.wait_for_capacity(step));
